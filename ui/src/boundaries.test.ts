@@ -15,7 +15,11 @@ function importsOf(file: string): string[] {
   const text = readFileSync(join(SRC_DIR, file), 'utf8');
   return [...text.matchAll(/(?:from|import)\s*\(?\s*'([^']+)'/g)].map((match) => {
     const target = match[1] ?? '';
-    return target.startsWith('.') ? normalize(join(dirname(file), target)).split(sep).join('/') : target;
+    return target.startsWith('.')
+      ? normalize(join(dirname(file), target))
+          .split(sep)
+          .join('/')
+      : target;
   });
 }
 
@@ -37,14 +41,18 @@ describe('module boundaries', () => {
   it('the scan finds the source files', () => expect(files.length).toBeGreaterThan(60));
 
   it('only the platform layer imports Tauri', () =>
-    expect(findViolations((file) => !file.startsWith('platform/'), (target) => target.startsWith('@tauri-apps'))).toEqual([]));
+    expect(
+      findViolations(
+        (file) => !file.startsWith('platform/'),
+        (target) => target.startsWith('@tauri-apps'),
+      ),
+    ).toEqual([]));
 
   it('features never import each other', () =>
     expect(
       findViolations(
         (file) => file.startsWith('features/'),
-        (target, file) =>
-          target.startsWith('features/') && target.split('/')[1] !== file.split('/')[1],
+        (target, file) => target.startsWith('features/') && target.split('/')[1] !== file.split('/')[1],
       ),
     ).toEqual([]));
 
@@ -65,7 +73,12 @@ describe('module boundaries', () => {
     ).toEqual([]));
 
   it('production code never imports test support', () =>
-    expect(findViolations(() => true, (target) => target.includes('testing/'))).toEqual([]));
+    expect(
+      findViolations(
+        () => true,
+        (target) => target.includes('testing/'),
+      ),
+    ).toEqual([]));
 
   it('only the app shell composes features', () =>
     expect(

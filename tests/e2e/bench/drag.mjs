@@ -36,10 +36,7 @@ async function recordDrag(page) {
   });
   for (let move = 0; move < MOVES; move += 1) {
     const turn = (move / MOVES) * Math.PI * 8;
-    await page.mouse.move(
-      map.x + map.width * (0.5 + 0.46 * Math.sin(turn)),
-      map.y + map.height * (0.5 + 0.48 * Math.sin(turn / 3.1)),
-    );
+    await page.mouse.move(map.x + map.width * (0.5 + 0.46 * Math.sin(turn)), map.y + map.height * (0.5 + 0.48 * Math.sin(turn / 3.1)));
   }
   const frames = await page.evaluate(() => {
     cancelAnimationFrame(window.measuring);

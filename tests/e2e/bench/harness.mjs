@@ -55,7 +55,10 @@ function serveFile(request, response) {
 /** Opens the map of a scene whose usage keeps changing. Throws unless the pool has the given size. */
 export async function openPool(page, { scene, hosts, instances }) {
   await page.goto(`/testing.html?scene=${scene}&churn=1`);
-  await page.locator('[data-machine-id]').nth(hosts - 1).waitFor({ state: 'attached' });
+  await page
+    .locator('[data-machine-id]')
+    .nth(hosts - 1)
+    .waitFor({ state: 'attached' });
   const [hostCount, instanceCount] = await page.evaluate(() => [
     document.querySelectorAll('[data-machine-id]').length,
     document.querySelectorAll('[data-instance-id]').length,

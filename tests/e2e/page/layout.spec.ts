@@ -65,7 +65,10 @@ test('fixed columns leave room for the names of instances at every width', async
   await serveTestPage(context);
   // Its instances have groups, replicas and backups.
   await openScene(page, 'firewall');
-  await page.getByRole('navigation', { name: 'Main navigation' }).getByRole('link', { name: /^Instances/ }).click();
+  await page
+    .getByRole('navigation', { name: 'Main navigation' })
+    .getByRole('link', { name: /^Instances/ })
+    .click();
   for (let width = 800; width <= 1400; width += 40) {
     await page.setViewportSize({ width, height: 800 });
     const box = await page.getByRole('columnheader', { name: 'Name' }).boundingBox();

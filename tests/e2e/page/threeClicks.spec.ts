@@ -16,29 +16,72 @@ interface Job {
   readonly goal: Find;
 }
 
-const link = (name: string): Find => (page) => page.getByRole('navigation', { name: 'Main navigation' }).getByRole('link', { name, exact: true });
-const button = (name: string | RegExp): Find => (page) => page.getByRole('button', { name, exact: true }).first();
-const tab = (name: string): Find => (page) => page.getByRole('tab', { name, exact: true });
-const radio = (name: RegExp): Find => (page) => page.getByRole('radiogroup').getByText(name);
-const form = (name: string | RegExp): Find => (page) => page.getByRole('dialog', { name });
-const row = (name: RegExp): Find => (page) => page.getByRole('main').getByRole('row', { name }).first();
+const link =
+  (name: string): Find =>
+  (page) =>
+    page.getByRole('navigation', { name: 'Main navigation' }).getByRole('link', { name, exact: true });
+const button =
+  (name: string | RegExp): Find =>
+  (page) =>
+    page.getByRole('button', { name, exact: true }).first();
+const tab =
+  (name: string): Find =>
+  (page) =>
+    page.getByRole('tab', { name, exact: true });
+const radio =
+  (name: RegExp): Find =>
+  (page) =>
+    page.getByRole('radiogroup').getByText(name);
+const form =
+  (name: string | RegExp): Find =>
+  (page) =>
+    page.getByRole('dialog', { name });
+const row =
+  (name: RegExp): Find =>
+  (page) =>
+    page.getByRole('main').getByRole('row', { name }).first();
 /** An instance's block on the map. */
 const instance = (name: string) => button(new RegExp(`^${name}, `));
 
 const JOBS: Readonly<Record<string, Job>> = {
   'enable HA': { scene: 'rack', clicks: [link('High availability'), button('Enable HA…')], goal: form('Enable high availability (HA)?') },
-  'live-migrate': { scene: 'office', clicks: [instance('wiki'), button('Migrate…')], goal: (page) => form('Migrate wiki')(page).getByText(/^Live migration\./) },
+  'live-migrate': {
+    scene: 'office',
+    clicks: [instance('wiki'), button('Migrate…')],
+    goal: (page) => form('Migrate wiki')(page).getByText(/^Live migration\./),
+  },
   'set up replication': { scene: 'office', clicks: [instance('wiki'), button('Enable… (Replication)')], goal: form('Enable replication for wiki?') },
-  'schedule nightly backups': { scene: 'office', clicks: [link('Backups'), button('New backup job')], goal: (page) => form('New backup job')(page).getByLabel('Start time') },
+  'schedule nightly backups': {
+    scene: 'office',
+    clicks: [link('Backups'), button('New backup job')],
+    goal: (page) => form('New backup job')(page).getByLabel('Start time'),
+  },
   'check last night’s backups': { scene: 'backed_up', clicks: [link('Backups')], goal: row(/^nvr .*Failed/) },
-  'restore': { scene: 'backed_up', clicks: [link('Backups'), button('Restore from backup…')], goal: form('Restore from backup') },
+  restore: { scene: 'backed_up', clicks: [link('Backups'), button('Restore from backup…')], goal: form('Restore from backup') },
   'see storage usage': { scene: 'infrastructure', clicks: [link('Storage')], goal: (page) => page.getByRole('meter', { name: 'Usage' }).first() },
-  'forward a port': { scene: 'office', clicks: [link('Network'), button('Add port forward')], goal: (page) => form('Add port forward')(page).getByLabel('Instance port') },
-  'see a VM’s last day': { scene: 'office', clicks: [instance('db-01'), tab('Metrics'), radio(/^24 hours$/)], goal: (page) => page.getByRole('img', { name: /^Chart of CPU/ }) },
+  'forward a port': {
+    scene: 'office',
+    clicks: [link('Network'), button('Add port forward')],
+    goal: (page) => form('Add port forward')(page).getByLabel('Instance port'),
+  },
+  'see a VM’s last day': {
+    scene: 'office',
+    clicks: [instance('db-01'), tab('Metrics'), radio(/^24 hours$/)],
+    goal: (page) => page.getByRole('img', { name: /^Chart of CPU/ }),
+  },
   'see failed tasks': { scene: 'office', clicks: [link('Tasks'), radio(/^Failed/)], goal: row(/^Back up nvr .*Failed/) },
   'add a disk': { scene: 'office', clicks: [instance('db-01'), tab('Hardware'), button('Add disk…')], goal: form('Add a disk to db-01') },
-  'enter maintenance': { scene: 'office', clicks: [link('Hosts'), (page) => page.getByRole('link', { name: 'kvm-02' }), button('Enter maintenance…')], goal: form('Enter maintenance on kvm-02') },
-  'find a VM by IP': { scene: 'infrastructure', clicks: [button('Search by name, IP or action')], text: '10.77.1.11', goal: (page) => page.getByRole('option', { name: /^db-01/, selected: true }) },
+  'enter maintenance': {
+    scene: 'office',
+    clicks: [link('Hosts'), (page) => page.getByRole('link', { name: 'kvm-02' }), button('Enter maintenance…')],
+    goal: form('Enter maintenance on kvm-02'),
+  },
+  'find a VM by IP': {
+    scene: 'infrastructure',
+    clicks: [button('Search by name, IP or action')],
+    text: '10.77.1.11',
+    goal: (page) => page.getByRole('option', { name: /^db-01/, selected: true }),
+  },
 };
 
 for (const [name, { scene, clicks, text, goal }] of Object.entries(JOBS)) {

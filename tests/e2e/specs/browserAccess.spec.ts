@@ -105,7 +105,10 @@ test.describe('over TLS', () => {
     await expect(new AppPage(page).consoleText()).toContainText('login:', { timeout: 90_000 });
     expect(await findViolations(page)).toEqual([]);
 
-    const stop = await page.request.post(`${origin}/api/portal/instances/${omar.instance}/actions`, { headers: { authorization: `Bearer ${token}` }, data: { kind: 'force_stop' } });
+    const stop = await page.request.post(`${origin}/api/portal/instances/${omar.instance}/actions`, {
+      headers: { authorization: `Bearer ${token}` },
+      data: { kind: 'force_stop' },
+    });
     expect(stop.status()).toBe(404);
     const firstMessage = await page.evaluate(
       ({ url, protocols }) => new Promise((resolve) => (new WebSocket(url, protocols).onmessage = ({ data }) => resolve(data))),

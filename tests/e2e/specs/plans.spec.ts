@@ -6,11 +6,7 @@ import { Agent } from '../support/agent.ts';
 import { SshServer } from '../support/sshd.ts';
 import { expect, test } from '../support/fixtures.ts';
 
-test('with two hosts, anti-affinity for three instances is refused and a drain plan goes out of date', { tag: '@long' }, async ({
-  app,
-  page,
-  backend,
-}) => {
+test('with two hosts, anti-affinity for three instances is refused and a drain plan goes out of date', { tag: '@long' }, async ({ app, page, backend }) => {
   // All specs share the backend, so each additional host needs its own subdirectory.
   const dir = join(backend.dir, 'boreas');
   const agent = await Agent.start(join(dir, 'agent'), 600);

@@ -59,7 +59,9 @@ for (const seed of [1, 2]) {
     request('advance_to', { at_s: setup.start_s + 24 * HOUR_S });
 
     const { snapshot, events } = request<Observation>('observe', { events_seen: 0, samples_seen: null });
-    expect(events.map(({ kind }) => kind.event)).toEqual(expect.arrayContaining(['failed_over', 'quorum_lost', 'migrated', 'service_scaled', 'host_suspended']));
+    expect(events.map(({ kind }) => kind.event)).toEqual(
+      expect.arrayContaining(['failed_over', 'quorum_lost', 'migrated', 'service_scaled', 'host_suspended']),
+    );
     const recording = test.info().outputPath('recording.json');
     writeFileSync(recording, JSON.stringify(request('recording')));
     const replayed = execFileSync(binaryPath('host-runner'), ['simulate', recording, '--json'], { encoding: 'utf8' });

@@ -34,7 +34,10 @@ test('rolls an instance back to a snapshot and forward again, and saves it as an
   /** Rolls back to the named snapshot and waits until the instance is ready again. */
   const rollBackTo = async (name: string) => {
     await app.row('Snapshots', name).getByRole('button', { name: 'Roll back…' }).click();
-    await page.getByRole('dialog', { name: `Roll back traveller to “${name}”?` }).getByRole('button', { name: 'Roll back' }).click();
+    await page
+      .getByRole('dialog', { name: `Roll back traveller to “${name}”?` })
+      .getByRole('button', { name: 'Roll back' })
+      .click();
     await expect(app.instanceState('running')).toBeHidden();
     await expect(app.instanceState('running')).toBeVisible();
   };

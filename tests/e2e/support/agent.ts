@@ -22,17 +22,7 @@ export class Agent {
     const [child] = await TestProcess.start(
       'host-runner',
       binaryPath('host-runner'),
-      [
-        'serve',
-        '--state-dir',
-        stateDir,
-        '--runtime-dir',
-        runtimeDir,
-        '--socket',
-        socket,
-        '--offer-memory-mib',
-        String(offerMemoryMib),
-      ],
+      ['serve', '--state-dir', stateDir, '--runtime-dir', runtimeDir, '--socket', socket, '--offer-memory-mib', String(offerMemoryMib)],
       process.env,
       async () => ((await get(socket, '/v1/host').catch(() => undefined)) === undefined ? undefined : true),
     );

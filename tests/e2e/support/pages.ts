@@ -5,7 +5,19 @@ import { expect, type Page } from '@playwright/test';
 import { openScene, serveTestPage } from './views.ts';
 
 /** The pages in the sidebar, in order. */
-export const SECTIONS = ['Pool', 'Instances', 'Hosts', 'Services', 'Storage', 'Images', 'Network', 'Backups', 'High availability', 'Tasks', 'Settings'] as const;
+export const SECTIONS = [
+  'Pool',
+  'Instances',
+  'Hosts',
+  'Services',
+  'Storage',
+  'Images',
+  'Network',
+  'Backups',
+  'High availability',
+  'Tasks',
+  'Settings',
+] as const;
 
 type Section = (typeof SECTIONS)[number];
 

@@ -98,11 +98,7 @@ function descendants(pid: number): number[] {
 }
 
 /** Polls until `poll` returns a value. On timeout, throws an error that includes `description`. */
-export async function eventually<Value>(
-  description: string,
-  poll: () => Promise<Value | undefined> | Value | undefined,
-  timeoutMs = 30_000,
-): Promise<Value> {
+export async function eventually<Value>(description: string, poll: () => Promise<Value | undefined> | Value | undefined, timeoutMs = 30_000): Promise<Value> {
   const deadline = Date.now() + timeoutMs;
   for (;;) {
     const value = await poll();

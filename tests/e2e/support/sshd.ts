@@ -67,9 +67,7 @@ async function launch(dir: string, socket: string, port: number, hostKeyName: st
   );
   // When run as root, Debian's sshd requires its empty privilege separation directory.
   if (process.getuid?.() === 0) mkdirSync('/run/sshd', { recursive: true });
-  const [sshd] = await TestProcess.start('sshd', '/usr/sbin/sshd', ['-D', '-e', '-f', config], process.env, () =>
-    probePort(port),
-  );
+  const [sshd] = await TestProcess.start('sshd', '/usr/sbin/sshd', ['-D', '-e', '-f', config], process.env, () => probePort(port));
   const output = execFileSync('ssh-keygen', ['-lf', `${hostKey}.pub`]).toString();
   const fingerprint = output.split(' ')[1];
   if (fingerprint === undefined) throw new Error(`ssh-keygen printed no fingerprint: ${output}`);

@@ -148,9 +148,7 @@ describe('the app', () => {
     const form = await screen.findByRole('dialog', { name: 'New instance' });
     expect(await within(form).findByRole('radio', { name: /^Best host: atlas.*this computer ranks last/ })).toBeChecked();
     await user.click(within(form).getByRole('button', { name: 'Start' }));
-    await waitFor(() =>
-      expect(platform.commands.find(({ name }) => name === 'instance_create')).toMatchObject({ args: { machine: fixtureId(2) } }),
-    );
+    await waitFor(() => expect(platform.commands.find(({ name }) => name === 'instance_create')).toMatchObject({ args: { machine: fixtureId(2) } }));
   });
 
   it('asks before pasting lines that the guest would execute into its console', async () => {
@@ -239,7 +237,9 @@ describe('the app', () => {
     await user.click(within(form).getByRole('button', { name: 'Start' }));
     await waitFor(() => expect(platform.commands.some(({ name }) => name === 'instance_create')).toBe(true));
     expect(platform.commands.find(({ name }) => name === 'instance_create')).toMatchObject({
-      args: { request: { spec: { image: 'debian-12', ports: [{ guest: 22 }], first_boot: { user: 'ada', ssh_keys: [expect.stringMatching(/^ssh-ed25519 /)] } } } },
+      args: {
+        request: { spec: { image: 'debian-12', ports: [{ guest: 22 }], first_boot: { user: 'ada', ssh_keys: [expect.stringMatching(/^ssh-ed25519 /)] } } },
+      },
     });
 
     await user.click(await screen.findByRole('button', { name: /^dns, / }));
@@ -302,15 +302,15 @@ describe('the app', () => {
     await user.type(memory, '4 GB');
     expect(within(form).getByText('The instance is shut down and restarted to apply the changes. This can take minutes.')).toBeVisible();
     await user.keyboard('{Enter}');
-    await waitFor(() =>
-      expect(platform.commands.find(({ name }) => name === 'instance_update')).toMatchObject({ args: { change: { memory_mib: 4096 } } }),
-    );
+    await waitFor(() => expect(platform.commands.find(({ name }) => name === 'instance_update')).toMatchObject({ args: { change: { memory_mib: 4096 } } }));
   });
 
   it('allows LAN access from a dialog that asks for nothing else', async () => {
     const { user, platform } = setup('seven');
     await screen.findByRole('button', { name: /^files, / });
-    const forwarded = [...session.pool.getState().pool.instances.values()].flat().find(({ ports }) => ports.some(({ guest, open: isOpen }) => guest !== 22 && isOpen !== true));
+    const forwarded = [...session.pool.getState().pool.instances.values()]
+      .flat()
+      .find(({ ports }) => ports.some(({ guest, open: isOpen }) => guest !== 22 && isOpen !== true));
     if (!forwarded) throw new Error('no instance has a private port forward other than SSH');
     act(() => session.view.getState().navigate({ page: 'instance', id: forwarded.id, tab: 'network' }));
     await user.click(await screen.findByRole('button', { name: /^Edit.*LAN access/ }));
@@ -334,7 +334,10 @@ describe('the app', () => {
     await app.user.click(await screen.findByRole('button', { name: /^tiny-1, / }));
     expect(await screen.findByText('http://192.168.1.115')).toBeVisible();
     expect(screen.queryByText(/has the same address/)).toBeNull();
-    const duplicates = instances.map(({ machine: host, instance }) => ({ machine: host, instance: { ...instance, id: fixtureId(999), spec: { ...instance.spec, name: 'twin' } } }));
+    const duplicates = instances.map(({ machine: host, instance }) => ({
+      machine: host,
+      instance: { ...instance, id: fixtureId(999), spec: { ...instance.spec, name: 'twin' } },
+    }));
     act(() => app.platform.updatePool({ instances: duplicates }));
     expect(await screen.findByText(/^twin has the same address/)).toBeVisible();
   });
@@ -504,7 +507,9 @@ describe('adding a host', () => {
 
   it('stays on the login step, with the password field focused, when the password is rejected', async () => {
     const rejected: AddHostOutcome = { outcome: 'password_needed', login: 'ada@atlas:22', refused: true, left: [] };
-    const { user, dialog } = await connect({ addHostResults: [{ ...rejected, refused: false }, rejected, { code: 'authentication_failed', message: '', details: { user: 'ada' } }] });
+    const { user, dialog } = await connect({
+      addHostResults: [{ ...rejected, refused: false }, rejected, { code: 'authentication_failed', message: '', details: { user: 'ada' } }],
+    });
     const currentStep = () => within(dialog).getByRole('list', { name: 'Steps' }).querySelector('[aria-current]')?.textContent;
     for (const problem of [undefined, 'The password was rejected.']) {
       if (problem !== undefined) expect(await within(dialog).findByText(problem)).toBeVisible();

@@ -67,7 +67,14 @@ export function SignIn({ initial, settings, onSignedIn }: SignInProps) {
             void submit(input);
           }}
         >
-          <Field label={i18n.t('sign_in.key')} hint={i18n.t('sign_in.key.hint')} value={input} onValue={setInput} autoCapitalize="characters" autoCorrect="off" />
+          <Field
+            label={i18n.t('sign_in.key')}
+            hint={i18n.t('sign_in.key.hint')}
+            value={input}
+            onValue={setInput}
+            autoCapitalize="characters"
+            autoCorrect="off"
+          />
           <Button wide kind="primary" type="submit" disabledReason={input.trim() === '' ? i18n.t('sign_in.key.empty') : busyReason}>
             {i18n.t('sign_in.submit')}
           </Button>

@@ -72,11 +72,7 @@ function ToastCard({ toast }: { toast: Toast }) {
     >
       {body.kind !== 'said' && <Icon name="warning" />}
       <ToastMessage toast={toast} />
-      {action && (
-        <Button onClick={action.run}>
-          {i18n.format(action.label)}
-        </Button>
-      )}
+      {action && <Button onClick={action.run}>{i18n.format(action.label)}</Button>}
       <IconButton icon="close" label={i18n.t('toast.dismiss')} onClick={() => dismiss(toast.id)} />
       {action && <i className={styles.time} style={{ animationDuration: `${String(toast.durationMs)}ms` }} />}
     </div>

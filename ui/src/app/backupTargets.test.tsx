@@ -19,7 +19,13 @@ const SAVE_VAULT: BackupAction = { kind: 'save_target', id: 'vault', target: { s
 const SAVE_JOB: BackupAction = {
   kind: 'save_job',
   id: 'nightly',
-  spec: { name: 'Nightly', schedule: { start: '02:00', time_zone: 'UTC', every_hours: 24, days: [] }, retention: RETENTION, target: { folder: '/mnt/nas' }, is_paused: false },
+  spec: {
+    name: 'Nightly',
+    schedule: { start: '02:00', time_zone: 'UTC', every_hours: 24, days: [] },
+    retention: RETENTION,
+    target: { folder: '/mnt/nas' },
+    is_paused: false,
+  },
 };
 const COPY_TO_VAULT: BackupAction = { kind: 'set_offsite_copy', job: 'nightly', copy: { target: { folder: 'target:vault' }, retention: RETENTION } };
 
@@ -62,7 +68,7 @@ it('tests an S3 target, and forgets the result when its settings change', async 
   const { user, platform } = await openPage();
   await user.click(button('Add target'));
   await screen.findByLabelText('Endpoint');
-  fill({ 'Name': 'Vault', 'Endpoint': ' s3.example.com', 'Bucket': 'missing', 'Access key ID': 'KEY', 'Secret access key': 'secret' });
+  fill({ Name: 'Vault', Endpoint: ' s3.example.com', Bucket: 'missing', 'Access key ID': 'KEY', 'Secret access key': 'secret' });
   await user.click(button('Test connection'));
   await screen.findByText('The bucket does not exist.');
   fill({ Bucket: 'vault' });
@@ -113,7 +119,10 @@ it('enables an off-site copy, and restores from it without the recovery key', as
 it('reports a failing copy with its cause', async () => {
   const { platform } = await openPage(SAVE_VAULT, SAVE_JOB, COPY_TO_VAULT);
   const problem = { code: 'backup_failed', message: 'cannot use backup target Vault: timed out', details: {} } as const;
-  await changeStatus(platform, (status) => ({ ...status, jobs: (status.jobs ?? []).map((view) => ({ ...view, ...(view.offsite && { offsite: { ...view.offsite, problem } }) })) }));
+  await changeStatus(platform, (status) => ({
+    ...status,
+    jobs: (status.jobs ?? []).map((view) => ({ ...view, ...(view.offsite && { offsite: { ...view.offsite, problem } }) })),
+  }));
   await screen.findAllByText(/^Off-site copy of Nightly failed on/);
   expect(screen.getAllByText(/timed out/).length).toBeGreaterThan(0);
   expect(within(screen.getByRole('table', { name: 'Jobs' })).queryByText('Up to date')).toBeNull();

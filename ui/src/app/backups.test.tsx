@@ -27,8 +27,12 @@ async function openPage(scene: string, script: Partial<Script> = {}) {
   return app;
 }
 
-const rowOf = (table: 'Jobs' | 'By instance' | 'Repositories by host', name: string) => within(screen.getByRole('table', { name: table })).getByRole('row', { name: new RegExp(`^${name}`) });
-const actionsSent = ({ commands }: ScriptedPlatform) => commands.flatMap((command) => (command.name === 'host_backups' && !['look', 'list_restore_tests', 'list_restore_points'].includes(command.args.action.kind) ? [command.args] : []));
+const rowOf = (table: 'Jobs' | 'By instance' | 'Repositories by host', name: string) =>
+  within(screen.getByRole('table', { name: table })).getByRole('row', { name: new RegExp(`^${name}`) });
+const actionsSent = ({ commands }: ScriptedPlatform) =>
+  commands.flatMap((command) =>
+    command.name === 'host_backups' && !['look', 'list_restore_tests', 'list_restore_points'].includes(command.args.action.kind) ? [command.args] : [],
+  );
 
 async function openSettings(hostIndex: number, scene = 'seven') {
   const app = await openPage(scene);
@@ -133,9 +137,18 @@ it('asks to confirm the expiry rule for the backups from before the upgrade', as
 it('lists a failed host’s restore point without the recovery key, and asks for the key at the restore', async () => {
   const { user, platform } = await openPage('backed_up');
   const call = platform.call.bind(platform);
-  const points = LOST_HOST_BACKUPS.map((backup) => ({ ...backup, taken_by: backup.machine, target: { folder: '/mnt/old' }, sequence: 1, needs_key: true, retention: 'unmanaged' }));
+  const points = LOST_HOST_BACKUPS.map((backup) => ({
+    ...backup,
+    taken_by: backup.machine,
+    target: { folder: '/mnt/old' },
+    sequence: 1,
+    needs_key: true,
+    retention: 'unmanaged',
+  }));
   const list = { restore_points: { points, expiry: { manual_days: 90, deleted_days: 30 }, hosts: [] } };
-  vi.spyOn(platform, 'call').mockImplementation(async (name, args) => (JSON.stringify(args).includes('list_restore_points') ? (list as never) : call(name, args)));
+  vi.spyOn(platform, 'call').mockImplementation(async (name, args) =>
+    JSON.stringify(args).includes('list_restore_points') ? (list as never) : call(name, args),
+  );
   await user.click(screen.getByRole('button', { name: 'Restore from backup…' }));
   const key = `AGE-SECRET-KEY-1${'Q'.repeat(58)}`;
   await user.click(await screen.findByLabelText('Recovery key'));
@@ -149,7 +162,15 @@ it('does not report a backup that waits for a migration as failed, nor its insta
   const { platform } = await openPage('storages');
   const { backups } = await session.platform.call('host_backups', { machine: fixtureId(1), action: { kind: 'look' } });
   const problem = { code: 'backup_failed', message: 'it is migrating', details: { why: 'migrating' } } as const;
-  const instances = (backups?.instances ?? []).map(({ instance, name }) => ({ instance, name, added_mib: 0, size_mib: 0, is_late: false, is_left_out: false, problem }));
+  const instances = (backups?.instances ?? []).map(({ instance, name }) => ({
+    instance,
+    name,
+    added_mib: 0,
+    size_mib: 0,
+    is_late: false,
+    is_left_out: false,
+    problem,
+  }));
   await overrideStatus(platform, { ...backups, instances });
   expect(screen.queryByRole('region', { name: 'Needs attention' })).toBeNull();
   expect(screen.getAllByText('Not backed up')[0]?.parentElement).toHaveTextContent('files');
@@ -202,7 +223,11 @@ it('keeps the recovery key on screen until the user confirms saving it', async (
   session = appSession;
   act(() => session.view.getState().openDialog({ kind: 'recovery_key', host: '', key: 'AGE-SECRET-KEY-1QQQQ', problem: undefined }));
   const dialog = await screen.findByRole('dialog');
-  expect(within(dialog).getAllByRole('button').map((button) => button.textContent)).toEqual(['Copy', 'I have saved the key', 'Print']);
+  expect(
+    within(dialog)
+      .getAllByRole('button')
+      .map((button) => button.textContent),
+  ).toEqual(['Copy', 'I have saved the key', 'Print']);
   expect(within(dialog).getByRole('button', { name: 'Copy' })).toHaveFocus();
   await user.keyboard('{Escape}');
   fireEvent(dialog, new Event('cancel', { cancelable: true }));
@@ -377,7 +402,8 @@ it('shows progress from submitting a restore until the host responds', async () 
   await screen.findByLabelText('Restore point');
   let failRestore: () => void = () => undefined;
   const pendingRestore = new Promise<never>((_resolve, reject) => {
-    failRestore = () => reject(new CommandRefused({ error: { code: 'backup_failed', message: 'the share is gone', details: {} }, machine: null, request_id: '1' }));
+    failRestore = () =>
+      reject(new CommandRefused({ error: { code: 'backup_failed', message: 'the share is gone', details: {} }, machine: null, request_id: '1' }));
   });
   const call = platform.call.bind(platform);
   vi.spyOn(platform, 'call').mockImplementation((name, args) => (JSON.stringify(args).includes('"restore"') ? pendingRestore : call(name, args)));
@@ -391,37 +417,44 @@ it('shows progress from submitting a restore until the host responds', async () 
 it.each([
   ['inside', 3, 'same', /^Use this only if atlas is powered off\. .* the restored instance takes precedence/],
   ['outside', 5, 'new', /a new address\. If atlas has failed permanently, choose “Original instance”\. .* the instance runs twice/],
-])('explains a restore from a failed host, and what happens if it returns: target %s the cluster network', async (_description, hostNumber, restoreAs, description) => {
-  const scene = SCENES['replicated']?.() ?? { version: 1, machines: [], instances: [] };
-  const instances = scene.instances.map((placed) =>
-    placed.instance.spec.name === 'files' ? { ...placed, instance: { ...placed.instance, id: fixtureId(901) } } : placed,
-  );
-  const { user, session: appSession } = openScene('replicated', { pool: { ...scene, instances } });
-  session = appSession;
-  await waitFor(() => expect(session.pool.getState().read).toBe(true));
-  act(() => session.view.getState().openDialog({ kind: 'restore', host: fixtureId(hostNumber), instance: fixtureId(901), fromOtherHost: true }));
-  await user.selectOptions(await screen.findByRole('combobox', { name: 'Backup source' }), 'Backups of any host, in a folder');
-  await user.type(await screen.findByLabelText('Folder'), '/mnt/nas{Enter}');
-  const select = await screen.findByLabelText('Restore as');
-  expect(select).toHaveValue(restoreAs);
-  expect(restoreAs === 'same' ? screen.getByRole('button', { name: 'Restore instance' }) : select).toHaveAccessibleDescription(description);
-});
+])(
+  'explains a restore from a failed host, and what happens if it returns: target %s the cluster network',
+  async (_description, hostNumber, restoreAs, description) => {
+    const scene = SCENES['replicated']?.() ?? { version: 1, machines: [], instances: [] };
+    const instances = scene.instances.map((placed) =>
+      placed.instance.spec.name === 'files' ? { ...placed, instance: { ...placed.instance, id: fixtureId(901) } } : placed,
+    );
+    const { user, session: appSession } = openScene('replicated', { pool: { ...scene, instances } });
+    session = appSession;
+    await waitFor(() => expect(session.pool.getState().read).toBe(true));
+    act(() => session.view.getState().openDialog({ kind: 'restore', host: fixtureId(hostNumber), instance: fixtureId(901), fromOtherHost: true }));
+    await user.selectOptions(await screen.findByRole('combobox', { name: 'Backup source' }), 'Backups of any host, in a folder');
+    await user.type(await screen.findByLabelText('Folder'), '/mnt/nas{Enter}');
+    const select = await screen.findByLabelText('Restore as');
+    expect(select).toHaveValue(restoreAs);
+    expect(restoreAs === 'same' ? screen.getByRole('button', { name: 'Restore instance' }) : select).toHaveAccessibleDescription(description);
+  },
+);
 
-it.each(['New backup job', 'Restore from backup…'])('suggests only available storages that are not on the local disk as the backup folder: %s', async (buttonName) => {
-  const scene = SCENES['storages']?.() ?? { version: 1, machines: [], instances: [] };
-  const onLocalDisk = { ...buildStorage('own', '/srv/own'), total_mib: 100_000, available_mib: 50_000 };
-  const storages = [onLocalDisk, buildStorage('nas', '/mnt/share'), buildStorage('gone', '/mnt/gone', 'it has not answered for 41 s')];
-  const hosts = scene.machines.map((host) => ({
-    ...host,
-    usage: host.usage && { ...host.usage, storages, disk_total_mib: onLocalDisk.total_mib, disk_available_mib: onLocalDisk.available_mib },
-  }));
-  const { user } = await openPage('storages', { pool: { ...scene, machines: hosts } });
-  await user.click(await screen.findByRole('button', { name: buttonName }));
-  if (buttonName !== 'New backup job') await user.selectOptions(await screen.findByRole('combobox', { name: 'Backup source' }), 'Backups of any host, in a folder');
-  await user.click(await screen.findByRole('button', { name: 'Use storage nas' }));
-  expect(screen.getByLabelText('Folder')).toHaveValue('/mnt/share');
-  expect(screen.getAllByRole('button', { name: /^Use storage/ })).toHaveLength(1);
-});
+it.each(['New backup job', 'Restore from backup…'])(
+  'suggests only available storages that are not on the local disk as the backup folder: %s',
+  async (buttonName) => {
+    const scene = SCENES['storages']?.() ?? { version: 1, machines: [], instances: [] };
+    const onLocalDisk = { ...buildStorage('own', '/srv/own'), total_mib: 100_000, available_mib: 50_000 };
+    const storages = [onLocalDisk, buildStorage('nas', '/mnt/share'), buildStorage('gone', '/mnt/gone', 'it has not answered for 41 s')];
+    const hosts = scene.machines.map((host) => ({
+      ...host,
+      usage: host.usage && { ...host.usage, storages, disk_total_mib: onLocalDisk.total_mib, disk_available_mib: onLocalDisk.available_mib },
+    }));
+    const { user } = await openPage('storages', { pool: { ...scene, machines: hosts } });
+    await user.click(await screen.findByRole('button', { name: buttonName }));
+    if (buttonName !== 'New backup job')
+      await user.selectOptions(await screen.findByRole('combobox', { name: 'Backup source' }), 'Backups of any host, in a folder');
+    await user.click(await screen.findByRole('button', { name: 'Use storage nas' }));
+    expect(screen.getByLabelText('Folder')).toHaveValue('/mnt/share');
+    expect(screen.getAllByRole('button', { name: /^Use storage/ })).toHaveLength(1);
+  },
+);
 
 it('replaces the restore button with a progress bar while the restore runs', async () => {
   const { user, platform, session: appSession } = openScene('replicated');
@@ -497,7 +530,9 @@ it('tells how to make jobs run on a host with an older agent', async () => {
   const { user, platform } = await openPage('backed_up');
   await createJob(user);
   const call = platform.call.bind(platform);
-  vi.spyOn(platform, 'call').mockImplementation(async (name, args) => ('machine' in args && args.machine === fixtureId(3) && name === 'host_backups' ? ({ backups: { instances: [] } } as never) : call(name, args)));
+  vi.spyOn(platform, 'call').mockImplementation(async (name, args) =>
+    'machine' in args && args.machine === fixtureId(3) && name === 'host_backups' ? ({ backups: { instances: [] } } as never) : call(name, args),
+  );
   await act(() => session.backups.refresh([fixtureId(3)]));
   expect(screen.getByRole('region', { name: 'Needs attention' })).toHaveTextContent(/Backup jobs do not run on borea.*Upgrade it/);
 });

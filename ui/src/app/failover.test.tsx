@@ -112,7 +112,8 @@ describe('the recovery report', () => {
 
   it('reports a failure to calculate it, and can be retried', async () => {
     let isFailing = true;
-    const refuse: Script['refuse'] = ({ name }) => (name === 'recovery_report' && isFailing ? { code: 'internal', message: 'interrupted', details: {} } : undefined);
+    const refuse: Script['refuse'] = ({ name }) =>
+      name === 'recovery_report' && isFailing ? { code: 'internal', message: 'interrupted', details: {} } : undefined;
     const { user } = await openHaPage('two', { pool: threeHosts(true), refuse });
     expect(await screen.findByText('Cannot calculate the recovery report')).toBeVisible();
     isFailing = false;

@@ -41,7 +41,11 @@ async function setup(tab: InstanceTab, pool = buildPool()) {
 }
 
 const findCard = async (name: string) => within(await screen.findByRole('region', { name }));
-const rowTexts = (card: ReturnType<typeof within>) => (card as typeof screen).getAllByRole('row').slice(1).map((row) => row.textContent);
+const rowTexts = (card: ReturnType<typeof within>) =>
+  (card as typeof screen)
+    .getAllByRole('row')
+    .slice(1)
+    .map((row) => row.textContent);
 
 beforeEach(() => initI18n('en'));
 afterEach(() => session.dispose());
@@ -87,7 +91,10 @@ it('shows the policy that an instance inherits from its group', async () => {
 });
 
 it('says that the rules of a group do not protect its instances on an older agent', async () => {
-  const withOldAgents = (pool: PoolSnapshot) => ({ ...pool, machines: pool.machines.map((machine) => ({ ...machine, host: machine.host && { ...machine.host, supports_firewall: false } })) });
+  const withOldAgents = (pool: PoolSnapshot) => ({
+    ...pool,
+    machines: pool.machines.map((machine) => ({ ...machine, host: machine.host && { ...machine.host, supports_firewall: false } })),
+  });
   const { platform, id } = await setup('overview', buildPool(withOldAgents));
   await platform.call('group_firewall_set', { group: 'shop', request: { firewall: SAMPLE_GROUP_FIREWALL } });
   act(() => session.view.getState().navigate({ page: 'instance', id, tab: 'firewall' }));

@@ -71,7 +71,10 @@ it('ejects a CD and inserts another without dropping the pending changes', async
   expect(dialog.getByText('Changes apply immediately, without a restart.')).toBeVisible();
   await user.selectOptions(dialog.getByLabelText('CD image'), 'VirtIO drivers for Windows');
   await user.click(dialog.getByRole('button', { name: 'Save' }));
-  expect(sentConfigs().map(({ memory_mib: memory, hardware }) => [memory, hardware.cd_drives])).toEqual([[16_384, [{}]], [16_384, [{ image: 'virtio-win' }]]]);
+  expect(sentConfigs().map(({ memory_mib: memory, hardware }) => [memory, hardware.cd_drives])).toEqual([
+    [16_384, [{}]],
+    [16_384, [{ image: 'virtio-win' }]],
+  ]);
 });
 
 it('connects the network of an imported VM, which cannot be reinstalled', async () => {
@@ -81,7 +84,11 @@ it('connects the network of an imported VM, which cannot be reinstalled', async 
   await user.keyboard('{Escape}');
   await user.click(button('Connect network'));
   await waitFor(() => expect(screen.queryByText('All network interfaces are disconnected.')).toBeNull());
-  expect(sentConfigs()[0]?.hardware.nics).toEqual([{ mac: 'bc:24:11:a3:da:b1' }, { mac: 'bc:24:11:5e:07:42', model: 'e1000', trunk: [10, 20, 21, 22] }, { isolated_network: 'lab' }]);
+  expect(sentConfigs()[0]?.hardware.nics).toEqual([
+    { mac: 'bc:24:11:a3:da:b1' },
+    { mac: 'bc:24:11:5e:07:42', model: 'e1000', trunk: [10, 20, 21, 22] },
+    { isolated_network: 'lab' },
+  ]);
   const networks = listNetworks(session.pool.getState().pool).filter(({ instances }) => instances.some(({ spec }) => spec.name === 'router'));
   expect(networks.map(({ kind, vlan, name }) => name ?? vlan ?? kind)).toEqual(['lan', 5, 10, 20, 21, 22, 'lab']);
 });

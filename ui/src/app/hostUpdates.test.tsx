@@ -52,7 +52,11 @@ it('previews an update of the selected hosts, shows its progress and cancels it'
 
   const card = within(await screen.findByRole('region', { name: 'Rolling update' }));
   const rows = await card.findAllByRole('listitem');
-  expect(rows.map((row) => row.textContent)).toEqual([expect.stringMatching(/^kvm-01Updated/), expect.stringMatching(/^kvm-02Migrating.*Step 2 of 7/), expect.stringMatching(/^kvm-03/)]);
+  expect(rows.map((row) => row.textContent)).toEqual([
+    expect.stringMatching(/^kvm-01Updated/),
+    expect.stringMatching(/^kvm-02Migrating.*Step 2 of 7/),
+    expect.stringMatching(/^kvm-03/),
+  ]);
   await user.click(card.getByRole('button', { name: 'Cancel update' }));
   await user.click(await card.findByRole('button', { name: 'Dismiss' }));
   await waitFor(() => expect(screen.queryByRole('region', { name: 'Rolling update' })).toBeNull());
@@ -89,7 +93,9 @@ it('says what to do if every agent is too old', async () => {
 
 it('sets a UPS after showing the host’s refusal, and disables it', async () => {
   const unknownUps: ApiError = { code: 'ups_failed', message: 'no such UPS', details: { why: 'unknown_ups' } };
-  const { user, sent, hosts } = await openHosts('office', { refuse: (command) => (command.name === 'set_ups' && command.args.request.settings.name === 'rac' ? unknownUps : undefined) });
+  const { user, sent, hosts } = await openHosts('office', {
+    refuse: (command) => (command.name === 'set_ups' && command.args.request.settings.name === 'rac' ? unknownUps : undefined),
+  });
   act(() => session.view.getState().navigate({ page: 'host', id: hosts[0]?.id ?? '', tab: 'system' }));
   const card = within(await screen.findByRole('region', { name: 'UPS' }));
   await card.findByText(/monitors no UPS/);
@@ -100,7 +106,9 @@ it('sets a UPS after showing the host’s refusal, and disables it', async () =>
   expect(await dialog.findByText(/has no UPS with this name/)).toBeVisible();
   await user.type(dialog.getByLabelText('UPS name'), 'k{Enter}');
   expect(await card.findByText('On mains power')).toBeVisible();
-  expect(sent('set_ups').at(-1)).toMatchObject({ request: { settings: { name: 'rack', server: 'localhost', port: 3493, user: null, shutdown_below_percent: 40 }, password: null } });
+  expect(sent('set_ups').at(-1)).toMatchObject({
+    request: { settings: { name: 'rack', server: 'localhost', port: 3493, user: null, shutdown_below_percent: 40 }, password: null },
+  });
   await user.click(card.getByRole('button', { name: 'Stop monitoring' }));
   expect(await card.findByText(/monitors no UPS/)).toBeVisible();
 });

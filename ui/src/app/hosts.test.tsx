@@ -28,7 +28,10 @@ function setup(...scene: Parameters<typeof openScene>) {
 beforeEach(() => initI18n('en'));
 afterEach(() => session.dispose());
 
-const rowNames = (table: HTMLElement) => within(table).queryAllByRole('rowheader').map((cell) => cell.textContent);
+const rowNames = (table: HTMLElement) =>
+  within(table)
+    .queryAllByRole('rowheader')
+    .map((cell) => cell.textContent);
 
 async function openHostsPage(...scene: Parameters<typeof openScene>) {
   const app = setup(...scene);
@@ -288,7 +291,13 @@ it('warns that some pool hosts are not added to this app, and offers to add them
 });
 
 it('keeps the result of joining the cluster network open until it is dismissed', async () => {
-  const scene = buildPool([{ number: 2, name: 'nuc', gib: 8 }, { number: 3, name: 'mini', gib: 8 }], []);
+  const scene = buildPool(
+    [
+      { number: 2, name: 'nuc', gib: 8 },
+      { number: 3, name: 'mini', gib: 8 },
+    ],
+    [],
+  );
   const hosts = scene.machines.map((poolHost) => ({ ...poolHost, host: poolHost.host && { ...poolHost.host, network: 'pool' as const } }));
   const { user } = setup('one', { pool: { ...scene, machines: hosts } });
   await screen.findByRole('button', { name: /^nuc: / });
@@ -331,7 +340,14 @@ it('shows one progress bar for the entire installation, and its value never decr
   const { platform, user, sudo } = await logIn(INSTALL_PROPOSAL.login);
   await user.type(sudo, '{Enter}');
   const bar = await within(screen.getByRole('dialog')).findByRole<HTMLProgressElement>('progressbar');
-  const updates = [['sending', 100], ['packages', null], ['packages', 50], ['packages', 10], ['agent', null], ['check', null]] as const;
+  const updates = [
+    ['sending', 100],
+    ['packages', null],
+    ['packages', 50],
+    ['packages', 10],
+    ['agent', null],
+    ['check', null],
+  ] as const;
   const values = updates.map(([step, percent]) => {
     act(() => platform.emit({ kind: 'installing', installing: { id: INSTALL_PROPOSAL.id, step, percent } }));
     return bar.value;
@@ -395,7 +411,10 @@ it('adds the remaining pool hosts one by one, under their existing names', async
 it('counts instances that are about to start as booting', async () => {
   const instances = (['creating', 'starting', 'stopped'] as const).map((state, index) => ({ number: 101 + index, host: 2, name: state, mib: 128, state }));
   const pool = buildPool([{ number: 2, name: 'nuc', gib: 8 }], instances);
-  const withDesiredState = pool.instances.map(({ machine: host, instance }) => ({ machine: host, instance: { ...instance, wanted_running: instance.state !== 'stopped' } }));
+  const withDesiredState = pool.instances.map(({ machine: host, instance }) => ({
+    machine: host,
+    instance: { ...instance, wanted_running: instance.state !== 'stopped' },
+  }));
   setup('one', { pool: { ...pool, instances: withDesiredState } });
   expect(await screen.findByText('1 host · 2 instances booting')).toBeVisible();
 });

@@ -85,7 +85,9 @@ describe('an image download', () => {
     await user.click(await screen.findByRole('button', { name: /^tiny-1, being created/ }));
     const progress = await screen.findByRole('region', { name: 'Downloading Ubuntu 24.04' });
     expect(progress).toHaveTextContent('retried automatically');
-    expect(progress).toHaveTextContent('Cannot reach cloud-images.ubuntu.com: no such host. If this computer can reach the source, it downloads the image for the host.');
+    expect(progress).toHaveTextContent(
+      'Cannot reach cloud-images.ubuntu.com: no such host. If this computer can reach the source, it downloads the image for the host.',
+    );
   });
 });
 

@@ -31,15 +31,25 @@ it('tells a failover as one alert, without a toast or a warning on a healthy hos
   expect(attention).toHaveTextContent('Bring atlas back, or replace it.');
   expect(screen.getByRole('button', { name: /^borea: / }).closest('li')).not.toHaveTextContent(/cannot reach|Replication/);
 
-  incidents = incidents.map((incident) => ({ ...incident, failover_in_s: null, instances: incident.instances.map((instance) => ({ ...instance, state: 'failed_over', lost_s: 95 })) }));
+  incidents = incidents.map((incident) => ({
+    ...incident,
+    failover_in_s: null,
+    instances: incident.instances.map((instance) => ({ ...instance, state: 'failed_over', lost_s: 95 })),
+  }));
   expect(await within(attention).findByText('shop failed over to borea and lost the last 1 min 35 s of writes.', {}, { timeout: 5000 })).toBeVisible();
   expect(session.toasts.getState().toasts).toEqual([]);
 });
 
 it('does not repeat what is left to do as problems of the remaining hosts', async () => {
   const scene = SCENES['failing_over']?.() ?? { version: 0, machines: [], instances: [] };
-  const problems: Problem[] = [{ kind: 'ha_voters_missing', voters: 2 }, { kind: 'replication_late', host: 'cygnus', instances: ['shop'] }, { kind: 'replication_late', host: 'borea', instances: ['other'] }];
-  const machines = scene.machines.map((host) => (host.name === 'borea' && host.host ? { ...host, host: { ...host.host, health: { problems, notifications: { generation: 0 } } } } : host));
+  const problems: Problem[] = [
+    { kind: 'ha_voters_missing', voters: 2 },
+    { kind: 'replication_late', host: 'cygnus', instances: ['shop'] },
+    { kind: 'replication_late', host: 'borea', instances: ['other'] },
+  ];
+  const machines = scene.machines.map((host) =>
+    host.name === 'borea' && host.host ? { ...host, host: { ...host.host, health: { problems, notifications: { generation: 0 } } } } : host,
+  );
   ({ session } = openScene('failing_over', { pool: { ...scene, machines } }));
   await within(await findAttention()).findByRole('timer');
   expect(screen.getByRole('button', { name: '2 alerts' })).toBeVisible();

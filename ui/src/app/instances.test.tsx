@@ -87,8 +87,14 @@ it('does not count an orphaned instance as lacking a replica', async () => {
 it('shows the running count as a lower bound while a host with instances is unreachable', async () => {
   const link = { state: 'refused', error: { code: 'authentication_failed', message: '', details: {} } } as const;
   const pool = buildPool(
-    [{ number: 2, name: 'atlas', gib: 8 }, { number: 3, name: 'nuc', gib: 8, link }],
-    [{ number: 1, host: 2, name: 'web', mib: 1024 }, { number: 2, host: 3, name: 'mail', mib: 1024 }],
+    [
+      { number: 2, name: 'atlas', gib: 8 },
+      { number: 3, name: 'nuc', gib: 8, link },
+    ],
+    [
+      { number: 1, host: 2, name: 'web', mib: 1024 },
+      { number: 2, host: 3, name: 'mail', mib: 1024 },
+    ],
   );
   session = openScene('one', { pool }).session;
   expect(await screen.findByText('2 hosts · at least 1 running')).toBeVisible();

@@ -13,7 +13,10 @@ vi.mock('../session/download', () => ({ downloadFile: vi.fn() }));
 const FIRST_TITLE = 'One instance, one host';
 const FIRST_LESSON = BUILT_IN_LESSONS[0] as { lesson: string; translation: string };
 
-const TIMED_LESSON = FIRST_LESSON.lesson.replace('id: one-host', 'id: timed').replace(FIRST_TITLE, 'Against the clock').replace('minutes: 10', 'start: 10:00\npause: [10:30]\nend: 11:00');
+const TIMED_LESSON = FIRST_LESSON.lesson
+  .replace('id: one-host', 'id: timed')
+  .replace(FIRST_TITLE, 'Against the clock')
+  .replace('minutes: 10', 'start: 10:00\npause: [10:30]\nend: 11:00');
 
 beforeEach(() => {
   localStorage.clear();
@@ -91,7 +94,11 @@ describe('a lesson', () => {
     await user.click(panel().getByRole('radio', { name: /^Yes, because/ }));
     await user.click(panel().getByRole('button', { name: 'Submit prediction' }));
     await waitFor(() => expect(panel().getByRole('heading', { level: 3 })).toHaveFocus());
-    expect(panel().getAllByRole('listitem').find((item) => item.textContent.includes('A big instance'))).toHaveTextContent('Target: at least 1 0 not met');
+    expect(
+      panel()
+        .getAllByRole('listitem')
+        .find((item) => item.textContent.includes('A big instance')),
+    ).toHaveTextContent('Target: at least 1 0 not met');
     expect(screen.queryByText(/Your prediction was/)).toBeNull();
 
     await solve();
@@ -208,9 +215,24 @@ it('class results count only what replays, and name every file that is not used'
   await solve();
   const honest = await save('王小明');
   const [record] = honest.lessons;
-  const edited = { ...honest, origin: 'b', name: ' =1+1', lessons: [{ ...record, solution: { ...record?.solution, actions: [] } }, { ...record, id: 'unknown' }] };
+  const edited = {
+    ...honest,
+    origin: 'b',
+    name: ' =1+1',
+    lessons: [
+      { ...record, solution: { ...record?.solution, actions: [] } },
+      { ...record, id: 'unknown' },
+    ],
+  };
   const text = JSON.stringify(honest);
-  drop(file('wang.json', text), file('wang (1).json', text), file('edited.json', JSON.stringify(edited)), file('cut.json', text.slice(0, 200)), file('notes.txt', 'Homework'), file('video.mp4', '', 2 ** 30));
+  drop(
+    file('wang.json', text),
+    file('wang (1).json', text),
+    file('edited.json', JSON.stringify(edited)),
+    file('cut.json', text.slice(0, 200)),
+    file('notes.txt', 'Homework'),
+    file('video.mp4', '', 2 ** 30),
+  );
 
   expect(await screen.findByText('2 students. 4 files were not used.')).toBeVisible();
   const unused = within(screen.getByRole('region', { name: 'Files not used' })).getAllByRole('listitem');
@@ -265,7 +287,15 @@ it('the teacher’s page prints the answers and the measured figures', async () 
   await user.click(await button('Print page'));
   expect(print).toHaveBeenCalledOnce();
   const sheet = screen.getByRole('region', { name: 'Teacher’s page' });
-  for (const text of ['The free memory of several hosts adds up.', 'small-1, small-2', 'No (correct)', 'at least 1✗ 0✓ 1✗ 0', 'create big on atlas', '{available}', 'Let students vote']) {
+  for (const text of [
+    'The free memory of several hosts adds up.',
+    'small-1, small-2',
+    'No (correct)',
+    'at least 1✗ 0✓ 1✗ 0',
+    'create big on atlas',
+    '{available}',
+    'Let students vote',
+  ]) {
     expect(sheet).toHaveTextContent(text);
   }
 });

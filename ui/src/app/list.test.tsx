@@ -96,9 +96,7 @@ describe('the instance list', () => {
     let failuresLeft = 1;
     const { user, platform } = setup('one_running', {
       refuse: (command) =>
-        command.name === 'instance_act' && failuresLeft-- > 0
-          ? { code: 'timed_out', message: 'too long', details: { deadline_ms: 1000 } }
-          : undefined,
+        command.name === 'instance_act' && failuresLeft-- > 0 ? { code: 'timed_out', message: 'too long', details: { deadline_ms: 1000 } } : undefined,
     });
     await findRow('tiny-1');
     screen.getByRole('grid').focus();

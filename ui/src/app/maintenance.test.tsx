@@ -85,7 +85,9 @@ it('explains why an instance cannot migrate, and proceeds only once it is exclud
 it('offers to overcommit CPU if CPU load alone prevents the drain', async () => {
   const { user, platform, sent, openForm } = openHost();
   const call = platform.call.bind(platform);
-  const stranded = [{ instance: WEB, name: 'web', nearest: fixtureId(3), refusals: [{ reason: 'too_busy' as const, expected_percent: 101, limit_percent: 100 }] }];
+  const stranded = [
+    { instance: WEB, name: 'web', nearest: fixtureId(3), refusals: [{ reason: 'too_busy' as const, expected_percent: 101, limit_percent: 100 }] },
+  ];
   const withStranded = (plan: GeneratedPlan): GeneratedPlan => ({ ...plan, report: { ...plan.report, steps: [], stranded } });
   vi.spyOn(platform, 'call').mockImplementation(async (name, args) => {
     const response = await call(name, args);
@@ -118,7 +120,9 @@ it('does not execute a plan that is out of date', async () => {
 });
 
 it('stays open and plans again if the drain cannot start', async () => {
-  const { user, sent, openForm } = openHost({ refuse: ({ name }) => (name === 'maintenance_enter' ? { code: 'wrong_state', message: 'another plan is running', details: {} } : undefined) });
+  const { user, sent, openForm } = openHost({
+    refuse: ({ name }) => (name === 'maintenance_enter' ? { code: 'wrong_state', message: 'another plan is running', details: {} } : undefined),
+  });
   const { form, enter } = await openForm();
   await form.findByText(/^atlas can be drained/);
   await user.click(enter);

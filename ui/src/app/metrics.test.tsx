@@ -71,7 +71,10 @@ it('asks for an upgrade if the agent records no metrics', async () => {
 
 it('reports a failure and loads the charts on retry', async () => {
   let isFailing = true;
-  const { user } = openInstanceMetrics({}, { refuse: ({ name }) => (isFailing && name === 'metrics_charts' ? { code: 'timed_out', message: 'no', details: {} } : undefined) });
+  const { user } = openInstanceMetrics(
+    {},
+    { refuse: ({ name }) => (isFailing && name === 'metrics_charts' ? { code: 'timed_out', message: 'no', details: {} } : undefined) },
+  );
   const retry = await screen.findByRole('button', { name: 'Reload metrics' });
   isFailing = false;
   await user.click(retry);

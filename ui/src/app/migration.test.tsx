@@ -29,8 +29,8 @@ async function setupWithWebServer(scene: string, name: string) {
   );
   if (!placed) throw new Error(`the scene has no instance named ${name}`);
   const instance: Instance = { ...placed.instance, ports: [{ guest: 80, host: 80, open: true }] };
-  const hosts = [...pool.hosts.values()].map(
-    (host, index): PoolHost => (host.host ? { ...host, host: { ...host.host, addresses: [`192.168.50.${String(11 + index)}`] } } : host),
+  const hosts = [...pool.hosts.values()].map((host, index): PoolHost =>
+    host.host ? { ...host, host: { ...host.host, addresses: [`192.168.50.${String(11 + index)}`] } } : host,
   );
   act(() => app.platform.updatePool({ hosts, instances: [{ machine: placed.machine, instance }] }));
   return { ...app, instance, machine: placed.machine };
@@ -58,7 +58,9 @@ it('shows the instance’s new LAN address before and after a migration is confi
   const { user, instance } = await setupWithWebServer('rack', 'shop');
   act(() => session.view.getState().openDialog({ kind: 'migrate', id: instance.id, to: undefined }));
   const dialog = await screen.findByRole('dialog');
-  expect(within(dialog).getByText(/^LAN clients then reach the instance at 192\.168\.50\.\d+:80\. For a stable address, choose “Set virtual IP…”/)).toBeInTheDocument();
+  expect(
+    within(dialog).getByText(/^LAN clients then reach the instance at 192\.168\.50\.\d+:80\. For a stable address, choose “Set virtual IP…”/),
+  ).toBeInTheDocument();
   await user.click(within(dialog).getByRole('button', { name: 'Migrate' }));
   expect(await screen.findByText(/^Migrating shop to .* LAN clients will then reach it at 192\.168\.50\.\d+:80\.$/)).toBeInTheDocument();
 });

@@ -107,7 +107,10 @@ it('selects the instance with exactly the typed name, even below a page', async 
 
 it('finds an instance by its note and its LAN address, and a short word only at the start of a word', async () => {
   const pool = buildPool([{ number: 2, name: 'atlas', gib: 8 }], [{ number: 1, host: 2, name: 'lab-1', mib: 128 }]);
-  const instances = pool.instances.map(({ machine, instance }) => ({ machine, instance: { ...instance, lan_address: '192.168.1.115', spec: { ...instance.spec, note: 'Grace' } } }));
+  const instances = pool.instances.map(({ machine, instance }) => ({
+    machine,
+    instance: { ...instance, lan_address: '192.168.1.115', spec: { ...instance.spec, note: 'Grace' } },
+  }));
   const { search } = await openPalette({ pool: { ...pool, instances } });
   for (const query of ['grace', '192.168.1.115']) expect((await search(query))[0], query).toBe('lab-1 (Grace)');
   expect(await search('ace')).toEqual([]);

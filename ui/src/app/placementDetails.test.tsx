@@ -33,7 +33,9 @@ async function detailsWithTerms(terms: ScoreTerm[]) {
   const details = await pickUpTemplate(setup('one_running').user);
   await details.findByRole('row', { name: /Memory remaining/ });
   const score = terms.reduce((sum, { value, weight }) => sum + value * weight, 0);
-  act(() => session.drag.setState(({ resultsByHost }) => ({ resultsByHost: new Map([...resultsByHost].map(([id, result]) => [id, { ...result, score, terms }])) })));
+  act(() =>
+    session.drag.setState(({ resultsByHost }) => ({ resultsByHost: new Map([...resultsByHost].map(([id, result]) => [id, { ...result, score, terms }])) })),
+  );
   return details;
 }
 
@@ -50,7 +52,9 @@ describe('hypervisor memory overhead', () => {
 
   it('appears in the placement details during a drag', async () => {
     const details = await pickUpTemplate(await setupWithOverhead());
-    expect(await details.findByRole('row', { name: /Memory remaining/ })).toHaveTextContent(/after 336 MiB of hypervisor overhead and [\d.]+ .iB for instances/);
+    expect(await details.findByRole('row', { name: /Memory remaining/ })).toHaveTextContent(
+      /after 336 MiB of hypervisor overhead and [\d.]+ .iB for instances/,
+    );
   });
 
   it('appears in the host’s caption, next to the remaining memory', async () => {
@@ -121,7 +125,13 @@ it.each([
   ['is not flagged when no host is in it', false, 'cygnus', false],
 ])('a host outside the cluster network %s', async (_, hasClusterNetwork, target, isFlagged) => {
   const peers = hasClusterNetwork ? { clusterPeers: [{ machine: fixtureId(70), name: 'other', state: 'up' as const }] } : {};
-  const pool = buildPool([{ number: 2, name: 'atlas', gib: 8, ...peers }, { number: 3, name: 'cygnus', gib: 8 }], []);
+  const pool = buildPool(
+    [
+      { number: 2, name: 'atlas', gib: 8, ...peers },
+      { number: 3, name: 'cygnus', gib: 8 },
+    ],
+    [],
+  );
   const app = openScene('two', { pool });
   session = app.session;
   const details = await pickUpTemplate(app.user);

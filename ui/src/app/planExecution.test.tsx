@@ -28,9 +28,16 @@ const MIGRATING_WEB: InstanceOptions = { ...WEB, moving: { machine: ATLAS, step:
 /** Renders the app with a plan that migrates web and then mail from borea to atlas. */
 async function setup(instances: InstanceOptions[], webState: PlannedMigration['state'], progress: PlanExecution['progress'] = 'running') {
   const peers = [{ machine: fixtureId(70), name: 'other', state: 'up' as const }];
-  const scene = buildPool(['atlas', 'borea'].map((name, index) => ({ number: 2 + index, name, gib: 8, clusterPeers: peers })), instances);
-  const stepFor = (sketch: InstanceOptions, state: PlannedMigration['state']) => ({ moves: [{ instance: buildInstance(sketch).id, name: sketch.name, from: BOREA, to: ATLAS, state }] });
-  const plans = [{ id: fixtureId(80), purpose: 'chosen', begun_at: '2020-01-01T00:00:00Z', progress, steps: [stepFor(WEB, webState), stepFor(MAIL, 'waiting')], sleep: [] }];
+  const scene = buildPool(
+    ['atlas', 'borea'].map((name, index) => ({ number: 2 + index, name, gib: 8, clusterPeers: peers })),
+    instances,
+  );
+  const stepFor = (sketch: InstanceOptions, state: PlannedMigration['state']) => ({
+    moves: [{ instance: buildInstance(sketch).id, name: sketch.name, from: BOREA, to: ATLAS, state }],
+  });
+  const plans = [
+    { id: fixtureId(80), purpose: 'chosen', begun_at: '2020-01-01T00:00:00Z', progress, steps: [stepFor(WEB, webState), stepFor(MAIL, 'waiting')], sleep: [] },
+  ];
   const app = openScene('two', { pool: { ...scene, machines: scene.machines.map((host) => (host.name === 'atlas' ? { ...host, plans } : host)) } });
   session = app.session;
   await waitFor(() => expect(session.pool.getState().read).toBe(true));
@@ -53,7 +60,10 @@ it('also reports the migrations that were cancelled because the first reinstall 
   const others = [1, 2, 3].map((number) => ({ ...WEB, number, name: `other-${String(number)}` }));
   const sketches = [WEB, ...others, MAIL];
   const { user, platform } = await setup(sketches, 'waiting');
-  const hostsWithStoppedPlan = [...session.pool.getState().pool.hosts.values()].map((host) => ({ ...host, plans: host.plans.map((plan) => ({ ...plan, progress: 'stopped' as const })) }));
+  const hostsWithStoppedPlan = [...session.pool.getState().pool.hosts.values()].map((host) => ({
+    ...host,
+    plans: host.plans.map((plan) => ({ ...plan, progress: 'stopped' as const })),
+  }));
   const call = platform.call.bind(platform);
   vi.spyOn(platform, 'call').mockImplementation(async (name, args) => {
     if (name === 'instance_act') {
@@ -79,7 +89,9 @@ it('offers to plan the remaining migrations again, including that of a reinstall
   expect(await screen.findByText(/web failed to migrate to atlas/)).toHaveTextContent('The instance was reinstalled or recreated before its migration.');
   expect(screen.getByText(/mail failed to migrate to atlas/)).toBeVisible();
   await user.click(screen.getByRole('button', { name: 'Plan 2 remaining migrations' }));
-  expect(session.simulation.store.getState().moves).toMatchObject([reinstalled, MAIL].map((sketch) => ({ instance: buildInstance(sketch).id, to: fixtureId(2) })));
+  expect(session.simulation.store.getState().moves).toMatchObject(
+    [reinstalled, MAIL].map((sketch) => ({ instance: buildInstance(sketch).id, to: fixtureId(2) })),
+  );
 });
 
 it('shows running and queued migrations with their target host in the instance list', async () => {
@@ -91,7 +103,13 @@ it('shows running and queued migrations with their target host in the instance l
 
 it('caps progress at 99% until the last instance has been handed over', async () => {
   const transfer = { machine: ATLAS, step: 'copying', percent: 100 } as const;
-  await setup([{ ...WEB, moving: transfer }, { ...MAIL, moving: transfer }], 'moving');
+  await setup(
+    [
+      { ...WEB, moving: transfer },
+      { ...MAIL, moving: transfer },
+    ],
+    'moving',
+  );
   const { pool } = session.pool.getState();
   const plan = listPlanExecutions(pool)[0]?.plan;
   if (!plan) throw new Error('the scene has no plan');
@@ -101,7 +119,13 @@ it('caps progress at 99% until the last instance has been handed over', async ()
 
 it('shows failback progress with text that matches the progress bar', async () => {
   const recovered = { from: ATLAS, at: new Date().toISOString(), copied_at: new Date(0).toISOString() };
-  await setup([{ ...MIGRATING_WEB, recovered }, { ...MAIL, recovered }], 'moving');
+  await setup(
+    [
+      { ...MIGRATING_WEB, recovered },
+      { ...MAIL, recovered },
+    ],
+    'moving',
+  );
   const failback = within(await screen.findByRole('region', { name: 'Needs attention' }));
   expect(await failback.findByRole('progressbar', { name: /0 of 2 migrations complete, 1 in progress: 40\s?% overall$/ })).toHaveAttribute('value', '40');
   expect(await screen.findByText(/^0 of 2 migrations complete, 1 in progress/)).toBeVisible();

@@ -164,7 +164,13 @@ describe('a plan', () => {
     const done = { ...plan, id, purpose: 'balance', progress: 'done' as const, steps: [{ moves: [migration] }] };
     act(() => platform.updatePool({ hosts: [{ ...borea, plans: [done] }] }));
     expect(await within(panel).findByRole('button', { name: 'Revert plan' })).toBeVisible();
-    const undo = { ...done, id: fixtureId(5001), purpose: 'undo', begun_at: '2026-01-31T15:00:00Z', steps: [{ moves: [{ ...migration, from: migration.to, to: migration.from }] }] };
+    const undo = {
+      ...done,
+      id: fixtureId(5001),
+      purpose: 'undo',
+      begun_at: '2026-01-31T15:00:00Z',
+      steps: [{ moves: [{ ...migration, from: migration.to, to: migration.from }] }],
+    };
     act(() => platform.updatePool({ hosts: [{ ...borea, plans: [undo, done] }] }));
     expect(await within(panel).findByRole('heading', { name: 'Migrate back' })).toBeVisible();
     expect(within(panel).getAllByText(/^Done: /)).toHaveLength(1);

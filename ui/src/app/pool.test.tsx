@@ -99,7 +99,8 @@ it('offers a single host neither simulation, rebalancing nor HA', async () => {
 });
 
 describe('the template dock', () => {
-  const cardIds = () => [...screen.getByRole('navigation', { name: 'Templates' }).querySelectorAll('[data-template-id]')].map((card) => card.getAttribute('data-template-id'));
+  const cardIds = () =>
+    [...screen.getByRole('navigation', { name: 'Templates' }).querySelectorAll('[data-template-id]')].map((card) => card.getAttribute('data-template-id'));
 
   it('shows the most used templates, then the user’s own, and the rest with the stacks under “All”', async () => {
     const custom = { ...TINY, id: 'custom', title: 'Custom', spec: { ...TINY.spec, memory_mib: 300 } };

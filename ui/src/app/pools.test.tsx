@@ -16,7 +16,10 @@ const scene = (name: string) => SCENES[name]?.() ?? expect.fail(name);
 
 /** Opens the scene `one_running` as the first pool. With `hasLab`, the pool Lab has the large host atlas. */
 async function open(hasLab: boolean, script: Partial<Script> = {}) {
-  const pools = new ScriptedPools({ createPlatform: (pool, membership) => new ScriptedPlatform({ ...script, pool, pools: membership }), place: previewPlacement });
+  const pools = new ScriptedPools({
+    createPlatform: (pool, membership) => new ScriptedPlatform({ ...script, pool, pools: membership }),
+    place: previewPlacement,
+  });
   const first = pools.add(null, scene('one_running'));
   const two = scene('two');
   const lab = hasLab ? pools.add('Lab', { ...two, machines: two.machines.slice(1) }) : undefined;
@@ -86,7 +89,9 @@ describe('several pools', () => {
   it('leads from a form that fits nowhere to the pool that has room', async () => {
     const { user, lab } = await open(true);
     const spec = { ...firstInstance().instance.spec, name: '', memory_mib: 48 * GIB };
-    act(() => session.view.getState().openDialog({ kind: 'new_instance', template: { id: 'large', title: 'Large', name_prefix: 'large', spec, catalogue: null } }));
+    act(() =>
+      session.view.getState().openDialog({ kind: 'new_instance', template: { id: 'large', title: 'Large', name_prefix: 'large', spec, catalogue: null } }),
+    );
     await user.click(await screen.findByRole('button', { name: 'Continue in Lab' }));
     await waitFor(() => expect(session.platform).toBe(lab));
     expect(session.view.getState().dialog).toMatchObject({ kind: 'new_instance', template: { spec: { memory_mib: 48 * GIB } } });

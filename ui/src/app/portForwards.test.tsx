@@ -124,7 +124,9 @@ it('offers a restart when an older agent rejects a port change', async () => {
   const error = { code: 'wrong_state', message: '', details: { state: 'running', action: 'change' } } as const;
   const call = vi.spyOn(session.platform, 'call');
   call.mockImplementation((name, args) =>
-    name === 'instance_update' && !JSON.stringify(args).includes('restart') ? Promise.reject(new CommandRefused({ error, machine: null, request_id: '' })) : new Promise<never>(() => undefined),
+    name === 'instance_update' && !JSON.stringify(args).includes('restart')
+      ? Promise.reject(new CommandRefused({ error, machine: null, request_id: '' }))
+      : new Promise<never>(() => undefined),
   );
   await user.keyboard('{Enter}');
   await user.click(await screen.findByRole('button', { name: 'Save and restart' }));

@@ -58,7 +58,9 @@ describe('the practice pool', () => {
     button('huge').focus();
     await user.keyboard('{Enter}');
     await user.keyboard('{Enter}');
-    await waitFor(() => expect(practice.store.getState().lastRefusal).toMatchObject({ instance: 'huge', refusals: SMALL_POOL.hosts.map(({ name }) => ({ host: name })) }));
+    await waitFor(() =>
+      expect(practice.store.getState().lastRefusal).toMatchObject({ instance: 'huge', refusals: SMALL_POOL.hosts.map(({ name }) => ({ host: name })) }),
+    );
   });
 
   it('disables what a lesson forbids, with the reason', async () => {
@@ -72,7 +74,8 @@ describe('the practice pool', () => {
 
   it('opens a recording, and keeps the run if the file is something else', async () => {
     const { practice, user } = await openPractice(SMALL_POOL);
-    const upload = (text: string) => user.upload(screen.getByLabelText('Open recording…'), Object.assign(new File([text], 'run.json'), { text: () => Promise.resolve(text) }));
+    const upload = (text: string) =>
+      user.upload(screen.getByLabelText('Open recording…'), Object.assign(new File([text], 'run.json'), { text: () => Promise.resolve(text) }));
     await upload(JSON.stringify({ ...practice.recording(), until_s: START_S + 600 }));
     await waitFor(() => expect(screen.getByRole('timer')).toHaveTextContent('10:10:00'));
     await upload('{"format": 1}');

@@ -95,11 +95,14 @@ it('no page, tab, button, menu or form uses what is not modelled', async () => {
       seen.add(kind);
       const click = (within: string, text: string) => () => fireEvent.click(findControls(within).find((control) => labelOf(control) === text) ?? document.body);
       await explore(`${route.page} > ${label}`, route, click(scope, label));
-      for (const item of findControls('[role="menu"]').map(labelOf)) await explore(`${route.page} > ${label} > ${item}`, route, click(scope, label), click('[role="menu"]', item));
+      for (const item of findControls('[role="menu"]').map(labelOf))
+        await explore(`${route.page} > ${label} > ${item}`, route, click(scope, label), click('[role="menu"]', item));
     }
   }
   expect([...violations]).toEqual([]);
-  expect([...commands]).toEqual(expect.arrayContaining(['instance_act', 'instance_migrate', 'replica_promote', 'plan_generate', 'service_scale', 'delete_service', 'ha_disable']));
+  expect([...commands]).toEqual(
+    expect.arrayContaining(['instance_act', 'instance_migrate', 'replica_promote', 'plan_generate', 'service_scale', 'delete_service', 'ha_disable']),
+  );
 }, 180_000);
 
 it('no palette entry uses what is not modelled', async () => {

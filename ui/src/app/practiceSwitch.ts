@@ -21,7 +21,10 @@ export function watchPracticeRequests(session: Session, screen: Screen): () => v
   let practice: Session | undefined;
 
   const open = async () => {
-    const [{ mountPractice }, engine] = await Promise.all([import('./mountPractice'), import('../platform/practice/engine').then(({ loadEngine }) => loadEngine())]);
+    const [{ mountPractice }, engine] = await Promise.all([
+      import('./mountPractice'),
+      import('../platform/practice/engine').then(({ loadEngine }) => loadEngine()),
+    ]);
     if (!engine) {
       session.toasts.getState().show({ kind: 'refused', title: { key: 'practice.missing' }, reasons: [{ key: 'practice.missing.remedy' }] });
       showPractice(false);
@@ -29,7 +32,11 @@ export function watchPracticeRequests(session: Session, screen: Screen): () => v
     }
     screen.hide();
     history.replaceState(null, '', '#/pool');
-    practice = await mountPractice(engine, { settings: session.settings.store.getState().settings, zoom: session.platform.zoom, onLeave: () => showPractice(false) });
+    practice = await mountPractice(engine, {
+      settings: session.settings.store.getState().settings,
+      zoom: session.platform.zoom,
+      onLeave: () => showPractice(false),
+    });
   };
 
   const close = () => {
@@ -49,7 +56,9 @@ export function watchPracticeRequests(session: Session, screen: Screen): () => v
     if (!isPracticeOpen) close();
     else
       open().catch((thrown: unknown) => {
-        session.toasts.getState().show({ kind: 'refused', title: { key: 'practice.failed' }, reasons: [{ key: 'practice.error.other', values: { message: String(thrown) } }] });
+        session.toasts
+          .getState()
+          .show({ kind: 'refused', title: { key: 'practice.failed' }, reasons: [{ key: 'practice.error.other', values: { message: String(thrown) } }] });
         showPractice(false);
       });
   });

@@ -38,7 +38,12 @@ async function openBulkReplication() {
 }
 
 it('previews the replica distribution for the selected instances only', async () => {
-  const { user } = await setup(buildPool(NETWORKED_HOSTS, [1, 2, 3, 4].map((number) => tiny(number, 3))));
+  const { user } = await setup(
+    buildPool(
+      NETWORKED_HOSTS,
+      [1, 2, 3, 4].map((number) => tiny(number, 3)),
+    ),
+  );
   const dialog = await openBulkReplication();
   expect(dialog.getByLabelText('Target host')).toHaveAccessibleDescription('pc1: 2 · pc2: 2');
   await user.click(dialog.getByLabelText('tiny-1'));
@@ -62,7 +67,10 @@ it('marks instances that already have a replica and preselects the others', asyn
 it('lists HA-protected instances by display name, in order', async () => {
   const failover: HaStatus = { state: 'ready', machines: HOSTS.map(({ number }) => fixtureId(900_000 + number)) };
   const copy = { machine: fixtureId(900_001), every_minutes: 15, failover: true, is_guarded: true };
-  const pool = buildPool(NETWORKED_HOSTS.map((sketch) => ({ ...sketch, failover })), [10, 9, 3].map((number) => ({ ...tiny(number, 2), copy })));
+  const pool = buildPool(
+    NETWORKED_HOSTS.map((sketch) => ({ ...sketch, failover })),
+    [10, 9, 3].map((number) => ({ ...tiny(number, 2), copy })),
+  );
   const instances = pool.instances.map(({ machine: host, instance }) => ({
     machine: host,
     instance: instance.spec.name === 'tiny-3' ? { ...instance, spec: { ...instance.spec, note: 'Ada' } } : instance,
@@ -91,7 +99,9 @@ it('describes an orphaned instance correctly when its activity entry arrives bef
   const { platform } = await setup(buildPool(NETWORKED_HOSTS, []));
   const instance = buildInstance(ORPHAN);
   const subject = { machine: 'pc2', instance: instance.spec.name, instance_id: instance.id };
-  act(() => session.activity.getState().add({ id: 5000, at: instance.created_at, kind: 'instance_created', ...subject, took_ms: null, error: null, request_id: null }));
+  act(() =>
+    session.activity.getState().add({ id: 5000, at: instance.created_at, kind: 'instance_created', ...subject, took_ms: null, error: null, request_id: null }),
+  );
   act(() => platform.updatePool({ instances: [{ machine: fixtureId(2), instance }] }));
   expect(await screen.findByText('The old disks of tiny-1 on pc2 were kept as tiny-1-before')).toBeVisible();
 });
@@ -146,23 +156,40 @@ it('looks for a failed host’s backups on a peer without backups, and warns tha
 });
 
 it('links to backups when replication is unavailable', async () => {
-  const { user, note } = await findProtectionNote(buildPool(HOSTS, [tiny(2, 2)]), '1 instance has no replica or backup', /Replication is currently unavailable\./);
+  const { user, note } = await findProtectionNote(
+    buildPool(HOSTS, [tiny(2, 2)]),
+    '1 instance has no replica or backup',
+    /Replication is currently unavailable\./,
+  );
   await user.click(note.getByRole('button', { name: 'Set up backups…' }));
   expect(session.view.getState().dialog).toEqual({ kind: 'backup_job' });
 });
 
 it('does not offer unavailable replication for an instance that has backups', async () => {
-  const { note } = await findProtectionNote(buildPool(HOSTS, [tiny(1, 1)]), '1 instance has only backups', /^tiny-1 has backups.* Replication is currently unavailable\./);
+  const { note } = await findProtectionNote(
+    buildPool(HOSTS, [tiny(1, 1)]),
+    '1 instance has only backups',
+    /^tiny-1 has backups.* Replication is currently unavailable\./,
+  );
   expect(note.queryByRole('button', { name: 'Enable replication…' })).toBeNull();
 });
 
 it('does not claim that disks are replicated when no instance has a disk', async () => {
-  await findProtectionNote(buildPool(NETWORKED_HOSTS, [{ number: 1, host: 1, name: 'web', mib: 512 }]), 'Failover capacity for one host failure', /^Checked for all/);
+  await findProtectionNote(
+    buildPool(NETWORKED_HOSTS, [{ number: 1, host: 1, name: 'web', mib: 512 }]),
+    'Failover capacity for one host failure',
+    /^Checked for all/,
+  );
   expect(screen.queryByText(en['recovery.replicated'], { exact: false })).toBeNull();
 });
 
 it('reports skipped and failed instances when bulk replication is interrupted', async () => {
-  const { platform, user } = await setup(buildPool(NETWORKED_HOSTS, [1, 2, 3, 4, 5, 6].map((number) => tiny(number, 2))));
+  const { platform, user } = await setup(
+    buildPool(
+      NETWORKED_HOSTS,
+      [1, 2, 3, 4, 5, 6].map((number) => tiny(number, 2)),
+    ),
+  );
   const dialog = await openBulkReplication();
   const resolvers: (() => void)[] = [];
   const call = platform.call.bind(platform);
@@ -191,7 +218,9 @@ it('sends an action to the instance’s current host if it migrated after being 
 it('clears the “no backup” warning while the backups dialog is still open', async () => {
   const { platform } = await setup(buildPool(HOSTS, [tiny(1, 1)]));
   const call = platform.call.bind(platform);
-  const backupsDisabled = vi.spyOn(platform, 'call').mockImplementation(async (name, args) => (name === 'host_backups' ? ({ backups: { instances: [] } } as never) : call(name, args)));
+  const backupsDisabled = vi
+    .spyOn(platform, 'call')
+    .mockImplementation(async (name, args) => (name === 'host_backups' ? ({ backups: { instances: [] } } as never) : call(name, args)));
   act(() => session.view.getState().openDialog({ kind: 'backup_settings', host: fixtureId(1) }));
   await screen.findByText('1 instance has no replica or backup', {}, { timeout: 10_000 });
   backupsDisabled.mockRestore();
@@ -200,7 +229,12 @@ it('clears the “no backup” warning while the backups dialog is still open', 
 });
 
 it('returns to the backups dialog after the prompt to join the cluster network is cancelled', async () => {
-  const { user } = await setup(buildPool(HOSTS.map((sketch) => ({ ...sketch, clusterPeers: [] })), [tiny(2, 2)]));
+  const { user } = await setup(
+    buildPool(
+      HOSTS.map((sketch) => ({ ...sketch, clusterPeers: [] })),
+      [tiny(2, 2)],
+    ),
+  );
   act(() => session.view.getState().openDialog({ kind: 'backup_settings', host: fixtureId(2) }));
   await screen.findByLabelText('Schedule');
   await user.click(within(screen.getByRole('dialog')).getByRole('button', { name: /^Join cluster network/ }));

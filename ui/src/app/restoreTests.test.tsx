@@ -34,7 +34,9 @@ async function testRestore(name: string) {
 }
 
 const schedulesSent = ({ commands }: ScriptedPlatform) =>
-  commands.flatMap((command) => (command.name === 'host_backups' && command.args.action.kind === 'schedule_restore_tests' ? [command.args.action.schedule] : []));
+  commands.flatMap((command) =>
+    command.name === 'host_backups' && command.args.action.kind === 'schedule_restore_tests' ? [command.args.action.schedule] : [],
+  );
 
 beforeEach(() => initI18n('en'));
 afterEach(() => session.dispose());
@@ -82,7 +84,9 @@ it('shows the measured time of a restore and the unproven backups in the recover
     { proven_at: null, back_after_s: null, gap: 'untested' },
   ];
   const restored = { outcome: { kind: 'restore' }, data_loss: { kind: 'recent_writes', seconds: 60 }, gap: null, fix: null } as const;
-  const report: HostRecovery[] = [{ host, fenced: [], instances: proofs.map((backup, index) => ({ ...restored, instance: instances[index]?.id ?? '', backup })) }];
+  const report: HostRecovery[] = [
+    { host, fenced: [], instances: proofs.map((backup, index) => ({ ...restored, instance: instances[index]?.id ?? '', backup })) },
+  ];
   const call = platform.call.bind(platform);
   vi.spyOn(platform, 'call').mockImplementation(async (name, args) => {
     const response = await call(name, args);

@@ -33,7 +33,9 @@ async function setup() {
 
 it('lists each service with its health, listener and scaling', async () => {
   await setup();
-  const rows = within(screen.getByRole('table', { name: 'Services and stacks' })).getAllByRole('row').slice(1);
+  const rows = within(screen.getByRole('table', { name: 'Services and stacks' }))
+    .getAllByRole('row')
+    .slice(1);
   expect(rows.map((row) => [...row.children].map((cell) => cell.textContent.trim()))).toEqual([
     ['queue', 'Needs attention', '0 of 2', 'TCP 5672', 'Fixed, 2 members', '–'],
     ['shop', 'Healthy', '2 of 2', 'HTTPS 8080', 'Automatic, 2 to 6', '12'],
@@ -71,7 +73,11 @@ it('rolls back on request and reports an automatic rollback', async () => {
   const { platform, select, choose } = await setup();
   await choose('Roll back update');
   await select('queue');
-  expect(screen.getByText(/^The update failed and was rolled back to the previous version\. queue-2 fails its health check \(TCP on port 5672\)\. The connection is refused/)).toBeVisible();
+  expect(
+    screen.getByText(
+      /^The update failed and was rolled back to the previous version\. queue-2 fails its health check \(TCP on port 5672\)\. The connection is refused/,
+    ),
+  ).toBeVisible();
   expect(platform.commands.some(({ name }) => name === 'service_roll_back')).toBe(true);
 });
 
@@ -207,9 +213,11 @@ it('enables TLS only with both certificate and key, and disables it again', asyn
   expect(screen.getAllByText('Missing PEM block: PRIVATE KEY')[0]).toBeVisible();
   await user.paste('-----BEGIN PRIVATE KEY-----\n');
   await user.click(screen.getByRole('button', { name: 'Save certificate' }));
-  await waitFor(() => expect(lastRequest()).toMatchObject({
+  await waitFor(() =>
+    expect(lastRequest()).toMatchObject({
       args: { certificate: '-----BEGIN CERTIFICATE-----\n-----BEGIN PRIVATE KEY-----\n' },
-    }));
+    }),
+  );
   await choose('TLS certificate…');
   await user.click(await screen.findByRole('button', { name: 'Disable TLS' }));
   await waitFor(() => expect(lastRequest()).toMatchObject({ args: { certificate: null } }));
@@ -240,7 +248,9 @@ it('sets a virtual IP for the pool’s services', async () => {
   expect(address).toBeInvalid();
   await user.clear(address);
   await user.type(address, '192.168.1.200{Enter}');
-  await waitFor(() => expect(platform.commands.find(({ name }) => name === 'automation_set')).toMatchObject({ args: { change: { address: '192.168.1.200' } } }));
+  await waitFor(() =>
+    expect(platform.commands.find(({ name }) => name === 'automation_set')).toMatchObject({ args: { change: { address: '192.168.1.200' } } }),
+  );
 });
 
 it('switches between autoscaling and a fixed member count with scale to zero', async () => {

@@ -56,7 +56,10 @@ it('shows the Prometheus configuration only while the metrics listeners are enab
   expect(await card.findByRole('group', { name: 'Prometheus configuration' })).toHaveTextContent('127.0.0.1:9766');
   await user.click(card.getByRole('button', { name: 'Disable metrics' }));
   await waitFor(() => expect(card.queryByRole('group', { name: 'Prometheus configuration' })).toBeNull());
-  expect(platform.commands.filter(({ name }) => name === 'metrics_listeners_set').map(({ args }) => args)).toEqual([{ address: '127.0.0.1:9766' }, { address: null }]);
+  expect(platform.commands.filter(({ name }) => name === 'metrics_listeners_set').map(({ args }) => args)).toEqual([
+    { address: '127.0.0.1:9766' },
+    { address: null },
+  ]);
 });
 
 it('sends no invalid metrics port, and shows a host’s refusal of a valid one', async () => {

@@ -66,7 +66,11 @@ describe('during a simulation', () => {
     await drag('build', DIONE);
     expect(await screen.findByRole('button', { name: 'build would be on dione' })).toBeInTheDocument();
     expect(screen.getByRole('button', { name: /^build, / })).toHaveAttribute('data-departing', 'true');
-    expect(within(await findSimulationPanel()).getByText('build').closest('li')).toHaveTextContent('buildatlasdione');
+    expect(
+      within(await findSimulationPanel())
+        .getByText('build')
+        .closest('li'),
+    ).toHaveTextContent('buildatlasdione');
     const summary = screen.getByRole('region', { name: /before and after the simulated/ });
     expect(summary).toHaveTextContent('1 simulated migration');
     expect(summary).toHaveTextContent('CPU2–71%8–50%');
@@ -151,7 +155,11 @@ describe('during a simulation', () => {
     await drag('build', DIONE);
     act(() => platform.updatePool({ removed: [instanceNamed('shop').id] }));
     expect(await within(await findSimulationPanel()).findByText('The instance no longer exists.')).toBeVisible();
-    expect(within(await findSimulationPanel()).getByText('build').closest('li')).toHaveTextContent('atlasdione');
+    expect(
+      within(await findSimulationPanel())
+        .getByText('build')
+        .closest('li'),
+    ).toHaveTextContent('atlasdione');
   });
 });
 
@@ -223,7 +231,11 @@ describe('simulated migrations', () => {
 
 it('refuses to drag an instance to a host that shares no cluster network with its own', async () => {
   const peers = [{ machine: fixtureId(70), name: 'other', state: 'up' as const }];
-  const hosts = [{ number: 2, name: 'atlas', gib: 8, clusterPeers: peers }, { number: 4, name: 'castor', gib: 8, clusterPeers: peers }, { number: 5, name: 'dione', gib: 64 }];
+  const hosts = [
+    { number: 2, name: 'atlas', gib: 8, clusterPeers: peers },
+    { number: 4, name: 'castor', gib: 8, clusterPeers: peers },
+    { number: 5, name: 'dione', gib: 64 },
+  ];
   setup('two', { pool: buildPool(hosts, [{ number: 11, host: 2, name: 'web', mib: 128 }]) });
   await screen.findByRole('button', { name: /^web, / });
   const { id, spec } = instanceNamed('web');

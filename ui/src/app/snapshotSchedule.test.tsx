@@ -25,7 +25,10 @@ async function setup(scene: 'snapshots' | 'snapshot-schedule', script: Partial<S
     await user.click(within(card).getByRole('button', { name: button }));
     return within(await screen.findByRole('dialog', { name: 'Schedule snapshots of web' }));
   };
-  const policies = () => platform.commands.flatMap((command) => (command.name === 'set_snapshot_schedule' ? [command.args.request] : command.name === 'disable_snapshot_schedule' ? [null] : []));
+  const policies = () =>
+    platform.commands.flatMap((command) =>
+      command.name === 'set_snapshot_schedule' ? [command.args.request] : command.name === 'disable_snapshot_schedule' ? [null] : [],
+    );
   return { user, card, openForm, policies };
 }
 

@@ -194,7 +194,10 @@ it('clones the current state by taking a snapshot first', async () => {
   await choose('Clone…');
   await user.click(await screen.findByRole('button', { name: 'Clone and start' }));
   expect(await screen.findByRole('heading', { name: 'web-copy-2' })).toBeVisible();
-  expect(argsOf('instance_snapshot')).toMatchObject([{ action: { kind: 'take', name: 'For clone web-copy-2' } }, { action: { kind: 'clone', snapshot: latestSnapshot()?.id } }]);
+  expect(argsOf('instance_snapshot')).toMatchObject([
+    { action: { kind: 'take', name: 'For clone web-copy-2' } },
+    { action: { kind: 'clone', snapshot: latestSnapshot()?.id } },
+  ]);
 });
 
 describe('saving as an image', () => {

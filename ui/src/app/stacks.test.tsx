@@ -40,7 +40,10 @@ const stackCard = (name: string) => {
   return screen.findByRole('region', { name }).then(within);
 };
 const findRole = async (stack: string, name: string) => (await stackCard(stack)).getByRole('listitem', { name });
-const rowTexts = (list: HTMLElement) => within(list).getAllByRole('listitem').map((row) => [...row.children].map((cell) => cell.textContent).join(', '));
+const rowTexts = (list: HTMLElement) =>
+  within(list)
+    .getAllByRole('listitem')
+    .map((row) => [...row.children].map((cell) => cell.textContent).join(', '));
 
 /** Applies `change` to the named service in the state that the hosts report. */
 async function updateService(name: string, change: (service: ServiceState) => ServiceState) {
@@ -222,7 +225,9 @@ describe('a stack on the Services page', () => {
     expect(card.queryByRole('button', { name: 'Passwords…' })).toBeNull();
     await user.click(card.getByRole('button', { name: 'Download kubeconfig' }));
     expect(argsOf('stack_kubeconfig')).toEqual([{ machine: ATLAS, stack: 'shop', server: '192.168.1.11' }]);
-    await waitFor(() => expect(downloadFile).toHaveBeenCalledWith(session.toasts, 'shop-kubeconfig.yaml', 'application/yaml', 'server: https://192.168.1.11:6443'));
+    await waitFor(() =>
+      expect(downloadFile).toHaveBeenCalledWith(session.toasts, 'shop-kubeconfig.yaml', 'application/yaml', 'server: https://192.168.1.11:6443'),
+    );
   });
 
   it('scales only roles that no other role depends on, and asks before removing a stateful member', async () => {
@@ -281,7 +286,9 @@ describe('stateful members', () => {
     });
     await user.click(await screen.findByRole('button', { name }));
     const entry = screen.getByRole('region', { name });
-    const buttons = within(entry).getAllByRole('button').filter((button) => !button.hasAttribute('aria-haspopup'));
+    const buttons = within(entry)
+      .getAllByRole('button')
+      .filter((button) => !button.hasAttribute('aria-haspopup'));
     await user.click(within(entry).getByRole('button', { name: 'More' }));
     const enabled = [...buttons, ...screen.getAllByRole('menuitem')].filter((control) => control.getAttribute('aria-disabled') !== 'true');
     return { entry, offered: enabled.map(({ textContent }) => textContent) };

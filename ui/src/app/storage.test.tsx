@@ -28,7 +28,10 @@ beforeEach(() => initI18n('en'));
 afterEach(() => session.dispose());
 
 const findLocations = () => screen.findByRole('table', { name: 'Storage' });
-const contentNames = () => within(screen.getByRole('table', { name: 'Contents' })).queryAllByRole('rowheader').map((cell) => cell.textContent);
+const contentNames = () =>
+  within(screen.getByRole('table', { name: 'Contents' }))
+    .queryAllByRole('rowheader')
+    .map((cell) => cell.textContent);
 
 async function findLocationRow(title: string | RegExp) {
   const name = await within(await findLocations()).findByRole('button', { name: title });
@@ -103,10 +106,7 @@ describe('additional storage', () => {
     expect(await findLocationRow('disk on this computer')).toBeVisible();
     await user.click(screen.getByRole('button', { name: 'Actions for bulk on this computer' }));
     await user.click(screen.getByRole('menuitem', { name: 'Remove from this computer' }));
-    expect(argsOf('host_storage')).toMatchObject([
-      { action: { kind: 'add', path: '/mnt/usb' } },
-      { action: { kind: 'remove', name: 'bulk' } },
-    ]);
+    expect(argsOf('host_storage')).toMatchObject([{ action: { kind: 'add', path: '/mnt/usb' } }, { action: { kind: 'remove', name: 'bulk' } }]);
   });
 
   it('can be added on all hosts in one step, for a share mounted on each', async () => {
@@ -216,7 +216,10 @@ describe('network storage', () => {
     expect(await dialog.findByRole('alert')).toHaveTextContent('rejects the user or password');
     await user.selectOptions(dialog.getByLabelText('Type'), 'NFS');
     await submit();
-    const mount = (request: object) => ({ machine: expect.any(String) as string, action: { kind: 'mount_share', request: { server: 'nas', share: 'vms', ...request } } });
+    const mount = (request: object) => ({
+      machine: expect.any(String) as string,
+      action: { kind: 'mount_share', request: { server: 'nas', share: 'vms', ...request } },
+    });
     expect(argsOf('host_storage')).toEqual([mount({ protocol: 'smb', user: 'ada', password: ' secret' }), mount({ protocol: 'nfs' })]);
   });
 });

@@ -29,7 +29,10 @@ function scene(name: string): PoolSnapshot {
 }
 
 function changeInstance(pool: PoolSnapshot, name: string, change: (instance: Instance) => Instance): PoolSnapshot {
-  return { ...pool, instances: pool.instances.map((placed) => (placed.instance.spec.name === name ? { ...placed, instance: change(placed.instance) } : placed)) };
+  return {
+    ...pool,
+    instances: pool.instances.map((placed) => (placed.instance.spec.name === name ? { ...placed, instance: change(placed.instance) } : placed)),
+  };
 }
 
 const asMicrovm = (instance: Instance): Instance => ({ ...instance, engine: { kind: 'microvm', accelerated: true, reason: '' } });
@@ -73,8 +76,14 @@ it.each([
 });
 
 it('disables the choice for a disk on storage that the target shares', async () => {
-  const pool = changeInstance(scene('synchronous'), 'wiki', (instance) => ({ ...instance, spec: { ...instance.spec, disks: [{ size_mib: 1024, storage: 'nas' }] } }));
-  const storages = scene('storages').machines.flatMap(({ usage }) => usage?.storages ?? []).filter(({ name }) => name === 'nas').slice(0, 1);
+  const pool = changeInstance(scene('synchronous'), 'wiki', (instance) => ({
+    ...instance,
+    spec: { ...instance.spec, disks: [{ size_mib: 1024, storage: 'nas' }] },
+  }));
+  const storages = scene('storages')
+    .machines.flatMap(({ usage }) => usage?.storages ?? [])
+    .filter(({ name }) => name === 'nas')
+    .slice(0, 1);
   const { idOf } = await setup({ ...pool, machines: pool.machines.map((host) => ({ ...host, usage: host.usage && { ...host.usage, storages } })) });
   const dialog = await open({ kind: 'replication', id: idOf('wiki') });
   expect(dialog.getByRole('option', { name: 'Synchronous' })).toBeDisabled();

@@ -31,9 +31,13 @@ async function setup(route: Route, script: Partial<Script> = {}) {
 
 const drawer = () => within(screen.getByRole('contentinfo'));
 const argsOf = (name: string) => platform.commands.filter((command) => command.name === name).map(({ args }) => args);
-const titles = async () => within(await screen.findByRole('table', { name: 'Tasks' })).getAllByRole('rowheader').map((cell) => cell.textContent);
+const titles = async () =>
+  within(await screen.findByRole('table', { name: 'Tasks' }))
+    .getAllByRole('rowheader')
+    .map((cell) => cell.textContent);
 const emit = (task: Task) => act(() => platform.emit({ kind: 'task', placed: { machine: KVM_01, task } }));
-const download = (fields: Partial<Task>) => buildTask(99, { kind: 'image_download', target: { name: 'debian-13', instance: null, destination: null }, ...fields });
+const download = (fields: Partial<Task>) =>
+  buildTask(99, { kind: 'image_download', target: { name: 'debian-13', instance: null, destination: null }, ...fields });
 
 describe('the task drawer', () => {
   it('keeps a failure until it is dismissed', async () => {
@@ -64,7 +68,11 @@ describe('the Tasks page', () => {
     const user = await setup({ page: 'tasks' });
     const details = await screen.findByRole('region', { name: 'Back up nvr' });
     expect(details).toHaveTextContent(/backup target stopped responding/);
-    expect(within(details).getAllByRole('listitem').map((step) => step.textContent)).toEqual(['Take snapshotDone', 'Copy disksFailed']);
+    expect(
+      within(details)
+        .getAllByRole('listitem')
+        .map((step) => step.textContent),
+    ).toEqual(['Take snapshotDone', 'Copy disksFailed']);
     await user.click(within(details).getByRole('button', { name: 'Retry task: Back up nvr' }));
     expect(await within(details).findByRole('button', { name: 'Cancel task: Back up nvr' })).toBeVisible();
   });
@@ -108,7 +116,11 @@ describe('the Tasks page', () => {
     await waitFor(() => expect(within(screen.getByRole('table', { name: 'Audit log of kvm-03' })).getAllByRole('rowheader')).toHaveLength(8));
     await user.selectOptions(screen.getByRole('combobox', { name: 'Host' }), 'kvm-01');
     await screen.findByRole('table', { name: 'Audit log of kvm-01' });
-    expect(argsOf('host_audit')).toEqual([{ machine: KVM_03, before: null }, { machine: KVM_03, before: '4096' }, { machine: KVM_01, before: null }]);
+    expect(argsOf('host_audit')).toEqual([
+      { machine: KVM_03, before: null },
+      { machine: KVM_03, before: '4096' },
+      { machine: KVM_01, before: null },
+    ]);
   });
 });
 

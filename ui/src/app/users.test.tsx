@@ -32,7 +32,12 @@ async function open(route: Route, students: readonly string[] = [], script: Part
   await screen.findByRole('link', { name: 'Users' });
   const saved = await act(() => enrollSampleClass(stage.platform, students));
   // The store applies changes at the next frame, and a page that is already open samples it later still.
-  const ownedCount = () => listAccounts(saved.map(({ user }) => user), session.pool.getState().pool, 'en').flatMap(({ owned }) => owned).length;
+  const ownedCount = () =>
+    listAccounts(
+      saved.map(({ user }) => user),
+      session.pool.getState().pool,
+      'en',
+    ).flatMap(({ owned }) => owned).length;
   await waitFor(() => expect(ownedCount()).toBe(students.length));
   stage.platform.commands.length = 0;
   act(() => session.view.getState().navigate(route));
@@ -107,7 +112,9 @@ it('adds only the late student of a roster file, and refuses a workbook', async 
   expect(await screen.findByText('Already in the class')).toBeVisible();
   await press('Create 1 instance');
   await screen.findByRole('dialog', { name: 'Access slip' });
-  expect(sent('student_enroll')).toMatchObject([{ class: { name: SAMPLE_CLASS, ends_at: expect.any(String) as string }, student: { display_name: 'Grace Hopper' } }]);
+  expect(sent('student_enroll')).toMatchObject([
+    { class: { name: SAMPLE_CLASS, ends_at: expect.any(String) as string }, student: { display_name: 'Grace Hopper' } },
+  ]);
 });
 
 it('warns that reprinting replaces the links, and that a loopback address is useless', async () => {
@@ -149,7 +156,9 @@ it('adds a user with a quota, and keeps the instances of a removed user by defau
   await fill('Memory (GiB)', '1,5');
   await press('Add user');
   await press('Done');
-  expect(sent('users_save')).toEqual([{ request: { users: [{ name: 'mei', display_name: '', role: 'owner', quota: { memory_mib: 1536 } }], update_existing: false } }]);
+  expect(sent('users_save')).toEqual([
+    { request: { users: [{ name: 'mei', display_name: '', role: 'owner', quota: { memory_mib: 1536 } }], update_existing: false } },
+  ]);
 
   await choose('Actions for Ada Lovelace', /^Remove user/);
   expect(await screen.findByText(/^The instance stays as it is/)).toBeVisible();
@@ -179,7 +188,10 @@ it('connects at most 36 visible tiles, never types, and disconnects those that l
       disconnect = () => undefined;
     },
   );
-  const { platform } = await open({ ...CLASS_PAGE, tab: 'screens' }, Array.from({ length: 40 }, (_, index) => `Student ${String(index + 1)}`));
+  const { platform } = await open(
+    { ...CLASS_PAGE, tab: 'screens' },
+    Array.from({ length: 40 }, (_, index) => `Student ${String(index + 1)}`),
+  );
   let openStreams = 0;
   const write = vi.fn();
   platform.openStream = (_target, _host, { onData }) => {
@@ -189,7 +201,8 @@ it('connects at most 36 visible tiles, never types, and disconnects those that l
     return { write, resize: () => undefined, close: () => void (openStreams -= 1) };
   };
   await waitFor(() => expect(document.querySelectorAll('[data-tile]')).toHaveLength(40));
-  const showFirst = (count: number) => report([...document.querySelectorAll('[data-tile]')].map((target, index) => ({ target, isIntersecting: index < count })));
+  const showFirst = (count: number) =>
+    report([...document.querySelectorAll('[data-tile]')].map((target, index) => ({ target, isIntersecting: index < count })));
   expect(openStreams).toBe(0);
 
   showFirst(40);

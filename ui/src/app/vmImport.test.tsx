@@ -28,7 +28,8 @@ async function setup(script: Partial<Script> = {}) {
   await waitFor(() => expect(session.tasks.store.getState().isLoaded).toBe(true));
 }
 
-const argsOf = <Name extends CommandName>(name: Name) => platform.commands.filter((command) => command.name === name).map(({ args }) => args as CommandArgs<Name>);
+const argsOf = <Name extends CommandName>(name: Name) =>
+  platform.commands.filter((command) => command.name === name).map(({ args }) => args as CommandArgs<Name>);
 const dialog = async (name: string | RegExp) => within(await screen.findByRole('dialog', { name }));
 const tray = async () => within(await screen.findByRole('region', { name: 'VMs to import' }));
 const row = async (name: string) => (await tray()).findByRole('listitem', { name });
@@ -143,7 +144,9 @@ describe('the tray', () => {
     await user.type(review.getByLabelText('VLAN of NIC 1'), '5');
     await press('Import VM', review);
     await within(await row('nextcloud')).findByRole('progressbar', { name: /Importing onto kvm-03/ });
-    expect(argsOf('import_start')).toMatchObject([{ host: KVM_03, request: { source: PROXMOX, vm: '100', then: 'test_boot', spec: { name: 'nextcloud', networks: [{ lan: { vlan: 205 } }] } } }]);
+    expect(argsOf('import_start')).toMatchObject([
+      { host: KVM_03, request: { source: PROXMOX, vm: '100', then: 'test_boot', spec: { name: 'nextcloud', networks: [{ lan: { vlan: 205 } }] } } },
+    ]);
   });
 
   it('refuses a host whose agent is too old', async () => {
@@ -181,7 +184,9 @@ describe('a started import', () => {
     await openProxmox();
     await within(await row('wiki')).findByRole('button', { name: 'Cancel import' });
     const id = argsOf('import_start')[0]?.id ?? '';
-    act(() => platform.updatePool({ instances: [{ machine: KVM_01, instance: { ...buildInstance({ number: 99, host: 1, name: 'wiki-2', mib: 2048 }), id } }] }));
+    act(() =>
+      platform.updatePool({ instances: [{ machine: KVM_01, instance: { ...buildInstance({ number: 99, host: 1, name: 'wiki-2', mib: 2048 }), id } }] }),
+    );
     updateTask({ state: 'succeeded' });
     expect(await within(await row('wiki')).findByRole('link', { name: 'wiki-2' })).toHaveAttribute('href', `#/instances/${id}`);
   });
@@ -225,7 +230,9 @@ describe('files on this computer', () => {
     await user.selectOptions(await screen.findByLabelText('Hyper-V generation'), 'Generation 1 (BIOS)');
     await press('Import VM');
     await screen.findByRole('button', { name: 'Cancel import' });
-    expect(argsOf('import_start')).toMatchObject([{ host: KVM_01, request: { source: { kind: 'upload', upload: UPLOAD_ID }, spec: { hardware: { firmware: 'bios' } } } }]);
+    expect(argsOf('import_start')).toMatchObject([
+      { host: KVM_01, request: { source: { kind: 'upload', upload: UPLOAD_ID }, spec: { hardware: { firmware: 'bios' } } } },
+    ]);
     expect(argsOf('import_upload_discard')).toEqual([]);
     updateTask({ state: 'succeeded' });
     expect(argsOf('import_upload_discard')).toEqual([{ host: KVM_01, upload: UPLOAD_ID }]);

@@ -104,7 +104,8 @@ export function DataTable<Row>({ label, rows: unsorted, rowId, columns, empty, i
 
   const isAllSelected = rows.length > 0 && selection?.value.ids.size === rows.length;
   const activeId = selection?.value.focused;
-  const minWidthOf = (shown: readonly Column<Row>[]) => `${String(shown.reduce((sum, { width }) => sum + (width ?? FLEXIBLE_COLUMN_MIN_PX), selection ? CHECKBOX_COLUMN_PX : 0))}px`;
+  const minWidthOf = (shown: readonly Column<Row>[]) =>
+    `${String(shown.reduce((sum, { width }) => sum + (width ?? FLEXIBLE_COLUMN_MIN_PX), selection ? CHECKBOX_COLUMN_PX : 0))}px`;
   const minWidths = { '--min-width': minWidthOf(columns), '--narrow-min-width': minWidthOf(columns.filter(({ optional }) => !optional)) } as CSSProperties;
   return (
     <div ref={scrollerRef} className={styles.scroller}>

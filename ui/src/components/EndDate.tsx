@@ -8,7 +8,16 @@ import { useNow } from '../primitives/useNow';
 /** `day` is the value of a date input, and empty for no end. */
 export function EndDateField({ day, onDay, isInvalid }: { day: string; onDay: (day: string) => void; isInvalid: boolean }) {
   const i18n = useI18n();
-  return <Field type="date" label={i18n.t('users.end')} hint={i18n.t('users.end.hint')} problem={isInvalid ? i18n.t('users.end.past') : undefined} value={day} onValue={onDay} />;
+  return (
+    <Field
+      type="date"
+      label={i18n.t('users.end')}
+      hint={i18n.t('users.end.hint')}
+      problem={isInvalid ? i18n.t('users.end.past') : undefined}
+      value={day}
+      onValue={onDay}
+    />
+  );
 }
 
 export function EndDate({ end }: { end: string | undefined }) {

@@ -23,8 +23,7 @@ export function FingerprintInstructions({ type }: { type: string }) {
   const i18n = useI18n();
   return (
     <p className={styles.quiet}>
-      {i18n.t('add_host.key.compare')} <code className={styles.command}>{fingerprintCommand(type)}</code>{' '}
-      {i18n.t('add_host.key.same')}
+      {i18n.t('add_host.key.compare')} <code className={styles.command}>{fingerprintCommand(type)}</code> {i18n.t('add_host.key.same')}
     </p>
   );
 }

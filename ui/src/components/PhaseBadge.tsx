@@ -3,7 +3,14 @@ import { useI18n } from '../i18n/useI18n';
 import { Badge } from '../primitives/Badge';
 import type { Tone } from '../primitives/Page';
 
-const PHASE_TONES: Readonly<Partial<Record<Phase, Tone>>> = { ready: 'ok', failed: 'no', crashed: 'no', booting: 'accent', starting: 'accent', creating: 'accent' };
+const PHASE_TONES: Readonly<Partial<Record<Phase, Tone>>> = {
+  ready: 'ok',
+  failed: 'no',
+  crashed: 'no',
+  booting: 'accent',
+  starting: 'accent',
+  creating: 'accent',
+};
 
 /** An instance's status. */
 export function PhaseBadge({ phase }: { phase: Phase }) {

@@ -38,7 +38,11 @@ export function ReplicationSettingsFields({ settings, onChange, haLabel, synchro
         value={String(intervalMinutes)}
         options={[...intervals]
           .sort((a, b) => a - b)
-          .map((minutes) => ({ value: String(minutes), label: describeReplicationInterval(minutes, i18n), disabled: minutes === SYNCHRONOUS_INTERVAL && reason !== undefined }))}
+          .map((minutes) => ({
+            value: String(minutes),
+            label: describeReplicationInterval(minutes, i18n),
+            disabled: minutes === SYNCHRONOUS_INTERVAL && reason !== undefined,
+          }))}
         hint={reason}
         problem={isSynchronous ? reason : undefined}
         onValue={(value) => onChange({ ...settings, intervalMinutes: Number(value) })}

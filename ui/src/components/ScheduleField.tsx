@@ -39,7 +39,12 @@ export function ScheduleField({ value, onChange }: { value: Schedule; onChange: 
         <fieldset className={styles.days} aria-describedby={hintId}>
           <legend>{i18n.t('schedule.days')}</legend>
           {WEEKDAYS.map((day) => (
-            <Checkbox key={day} label={formatWeekday(day, i18n.locale)} checked={activeDays(value).includes(day)} onCheck={(isActive) => onChange(withDay(value, day, isActive))} />
+            <Checkbox
+              key={day}
+              label={formatWeekday(day, i18n.locale)}
+              checked={activeDays(value).includes(day)}
+              onCheck={(isActive) => onChange(withDay(value, day, isActive))}
+            />
           ))}
           <small id={hintId}>{i18n.t('schedule.days.hint')}</small>
         </fieldset>

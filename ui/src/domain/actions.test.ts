@@ -30,9 +30,7 @@ describe('instance actions', () => {
     ['stopping', null, ['force_stop', 'reset', 'delete']],
     ['failed', null, ['start', 'reset', 'delete']],
     ['deleting', null, []],
-  ] as const)('allowed in state %s (%s): %j', (state, progress, actions) =>
-    expect(allowedActions(instanceIn(state, progress))).toEqual(actions),
-  );
+  ] as const)('allowed in state %s (%s): %j', (state, progress, actions) => expect(allowedActions(instanceIn(state, progress))).toEqual(actions));
 
   it('report why they are disabled', () => {
     expect(actionDisabledReason('start', instanceIn('running', 'ready'), CONNECTED)).toEqual({ key: 'blocked.ready' });

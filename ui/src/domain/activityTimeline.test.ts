@@ -11,6 +11,8 @@ it('keeps problems and earlier minutes on the timeline after a burst of events',
 });
 
 it('does not keep an entry on top that was made while the clock was a year ahead', () => {
-  const entries = ['2026-01-01T10:00:00Z', '2027-01-01T10:05:00Z', '2026-01-01T10:10:00Z', '2026-01-01T09:00:00Z'].map((at, id) => ({ id, at }) as ActivityEntry);
+  const entries = ['2026-01-01T10:00:00Z', '2027-01-01T10:05:00Z', '2026-01-01T10:10:00Z', '2026-01-01T09:00:00Z'].map(
+    (at, id) => ({ id, at }) as ActivityEntry,
+  );
   expect(sortNewestFirst(entries, Date.parse('2026-01-01T11:00:00Z')).map(({ id }) => id)).toEqual([2, 1, 0, 3]);
 });

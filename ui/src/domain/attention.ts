@@ -113,12 +113,27 @@ function refusedHostAlerts(host: PoolHost, nowMs: number, i18n: I18n): Attention
   const state = describeConnection(link, nowMs);
   // A host asks for its password again after every start of the app. The error would call that a failed login.
   const detail = state.key === 'connection.refused' ? describeError(link.error, i18n).cause : i18n.t('attention.refused.line', { state: i18n.format(state) });
-  return [{ id: `connection ${id}`, tone: 'no', title: i18n.t('attention.refused', { host: createHostNamer(i18n).within(host) }), detail, remedies: [{ kind: 'open_host', host: id }] }];
+  return [
+    {
+      id: `connection ${id}`,
+      tone: 'no',
+      title: i18n.t('attention.refused', { host: createHostNamer(i18n).within(host) }),
+      detail,
+      remedies: [{ kind: 'open_host', host: id }],
+    },
+  ];
 }
 
 function incidentAlert(incident: Incident, pool: Pool, i18n: I18n): AttentionItem {
   const remedies: Remedy[] = [...incidentRemedies(incident, pool), { kind: 'open_incident', incident: incident.id }];
-  return { id: `incident ${incident.id}`, tone: incident.instances.some(isDown) ? 'no' : 'warn', title: describeIncident(incident, i18n), detail: '', incident, remedies };
+  return {
+    id: `incident ${incident.id}`,
+    tone: incident.instances.some(isDown) ? 'no' : 'warn',
+    title: describeIncident(incident, i18n),
+    detail: '',
+    incident,
+    remedies,
+  };
 }
 
 /** Returns the actions for what is left to do in an incident. */
@@ -131,7 +146,12 @@ export function incidentRemedies({ host: failed, instances, remaining }: Inciden
       case 'recover_instances':
         return host !== undefined && canFailOver ? [{ kind: 'fail_over', host }] : [{ kind: 'open_page', page: 'backups' }];
       case 'restore_host':
-        return host === undefined ? [] : [{ kind: 'open_host', host }, { kind: 'replace_host', host }];
+        return host === undefined
+          ? []
+          : [
+              { kind: 'open_host', host },
+              { kind: 'replace_host', host },
+            ];
       case 'restore_voters':
       case 'restore_replicas':
         return [{ kind: 'open_page', page: 'ha' }];
@@ -166,7 +186,14 @@ function unreachableHostAlert(pool: Pool, host: PoolHost, i18n: I18n): Attention
     title: i18n.t('attention.unreachable', { host: createHostNamer(i18n).title(host) }),
     detail: i18n.join(
       i18n.t('host.unreachable.remedy'),
-      restarted.length > 0 ? i18n.t('incident.expected', { names: formatNameList(restarted.map(({ spec }) => formatNameWithNote(spec)), i18n) }) : undefined,
+      restarted.length > 0
+        ? i18n.t('incident.expected', {
+            names: formatNameList(
+              restarted.map(({ spec }) => formatNameWithNote(spec)),
+              i18n,
+            ),
+          })
+        : undefined,
       isQuorumAtRisk && restarted.length === 0 ? i18n.t('ha.quorum_at_risk') : undefined,
     ),
     remedies: [{ kind: 'open_host', host: id }, ...(canFailOver ? [{ kind: 'fail_over', host: id } as const] : [])],
@@ -193,7 +220,13 @@ export function outOfSyncItems(pool: Pool, incidents: readonly Incident[], state
   const instances = connected.flatMap(({ id }) => pool.instances.get(id) ?? []).filter((instance) => syncStateOf(instance) === state && !told.has(instance.id));
   const [first] = instances;
   if (!first) return [];
-  const values = { names: formatNameList(instances.map(({ spec }) => formatNameWithNote(spec)), i18n), count: instances.length };
+  const values = {
+    names: formatNameList(
+      instances.map(({ spec }) => formatNameWithNote(spec)),
+      i18n,
+    ),
+    count: instances.length,
+  };
   const percent = instances.length === 1 && state === 'resynchronizing' ? first.copy?.percent : undefined;
   return [
     {
@@ -270,7 +303,12 @@ function failedBackupAlerts(pool: Pool, backups: BackupReports, i18n: I18n): Att
   const failed = listBackupCoverage(pool, backups).filter(({ state }) => state === 'failed');
   const error = failed[0]?.error;
   if (!error) return [];
-  const title = i18n.t('attention.backups_failed', { names: formatNameList(failed.map(({ instance }) => instance.spec.name), i18n) });
+  const title = i18n.t('attention.backups_failed', {
+    names: formatNameList(
+      failed.map(({ instance }) => instance.spec.name),
+      i18n,
+    ),
+  });
   return [{ id: 'backups', tone: 'no', title, detail: describeError(error, i18n).cause, remedies: [{ kind: 'open_page', page: 'backups' }] }];
 }
 
@@ -323,5 +361,13 @@ function capacityAlerts(pool: Pool, report: HostFailureReport | undefined, i18n:
 function quorumRiskAlerts(pool: Pool, i18n: I18n): AttentionItem[] {
   const ha = summarizeHa(pool);
   if (ha?.state !== 'ready' || ha.toleratesFailure || unaddedPeerNames([...pool.hosts.values()]).length > 0) return [];
-  return [{ id: 'quorum at risk', tone: 'warn', title: i18n.t('recovery.manual'), detail: i18n.t('ha.quorum_at_risk'), remedies: [{ kind: 'open_page', page: 'ha' }] }];
+  return [
+    {
+      id: 'quorum at risk',
+      tone: 'warn',
+      title: i18n.t('recovery.manual'),
+      detail: i18n.t('ha.quorum_at_risk'),
+      remedies: [{ kind: 'open_page', page: 'ha' }],
+    },
+  ];
 }

@@ -5,7 +5,12 @@ import { mergeRuns, resultStateOf } from './backupJobs';
 
 const succeeded = (name: string): BackupRunResult => ({ instance: name, name, added_mib: 1, finished_at: '2026-03-02T02:05:00Z' });
 const failed = (name: string): BackupRunResult => ({ ...succeeded(name), problem: { code: 'backup_failed', message: 'the share is gone', details: {} } });
-const run = (day: number, results: BackupRunResult[]): BackupRun => ({ job: 'job', scheduled_at: `2026-03-0${String(day)}T02:00:00Z`, is_manual: false, results });
+const run = (day: number, results: BackupRunResult[]): BackupRun => ({
+  job: 'job',
+  scheduled_at: `2026-03-0${String(day)}T02:00:00Z`,
+  is_manual: false,
+  results,
+});
 
 it('merges the parts of a run, and counts an instance that migrated once, with its best result', () => {
   const parts = [

@@ -26,14 +26,20 @@ export function findRemoteTarget(reports: BackupReports, { folder }: BackupDesti
 
 /** A connected host whose agent supports remote targets and off-site copies. Any accepts a change for the whole pool. */
 export function chooseTargetHost(pool: Pick<Pool, 'hosts'>, reports: BackupReports): PoolHost | undefined {
-  const hosts = [...pool.hosts.values()].filter(({ id, link, host }) => link.state === 'connected' && host?.door === undefined && reports.get(id)?.status?.remote_targets);
+  const hosts = [...pool.hosts.values()].filter(
+    ({ id, link, host }) => link.state === 'connected' && host?.door === undefined && reports.get(id)?.status?.remote_targets,
+  );
   // A host that makes backups gives the more telling connection test.
   return hosts.find(({ id }) => reports.get(id)?.status?.target) ?? hosts[0];
 }
 
 /** Formats where a target is, such as "https://s3.example.com/vault/lab" or "backup@nas:/srv". */
 export function formatRemoteLocation({ s3, sftp }: RemoteTargetSpec): string {
-  if (s3) return [s3.endpoint, s3.bucket, s3.prefix].map((part) => part.replace(/^\/+|\/+$/g, '')).filter(Boolean).join('/');
+  if (s3)
+    return [s3.endpoint, s3.bucket, s3.prefix]
+      .map((part) => part.replace(/^\/+|\/+$/g, ''))
+      .filter(Boolean)
+      .join('/');
   return sftp ? `${sftp.user}@${sftp.host}:${sftp.path}` : '';
 }
 

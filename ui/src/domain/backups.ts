@@ -39,7 +39,9 @@ export function formatBackupInterval(hours: number, i18n: Pick<I18n, 't'>): stri
 /** Formats retention counts, such as "7 daily · 8 weekly". */
 export function formatRetention(retention: BackupRetention, i18n: Pick<I18n, 't'>): string {
   const periods = (['daily', 'weekly', 'monthly'] as const).filter((period) => retention[period] > 0);
-  return periods.length === 0 ? i18n.t('backups.retention.latest') : periods.map((period) => i18n.t(`backups.retention.${period}`, { number: retention[period] })).join(' · ');
+  return periods.length === 0
+    ? i18n.t('backups.retention.latest')
+    : periods.map((period) => i18n.t(`backups.retention.${period}`, { number: retention[period] })).join(' · ');
 }
 
 const HOUR_MS = 3_600_000;
@@ -124,7 +126,9 @@ export interface BackupPeer {
 /** The hosts that can store this host's backups: its cluster peers and the current target. */
 export function listBackupPeers({ host }: PoolHost, currentTarget?: string): readonly BackupPeer[] {
   const peers = (host?.links?.machines ?? []).map(({ machine: agentId, name }) => ({ host: agentId, name }));
-  return currentTarget === undefined || peers.some(({ host: agentId }) => agentId === currentTarget) ? peers : [...peers, { host: currentTarget, name: currentTarget.slice(0, 8) }];
+  return currentTarget === undefined || peers.some(({ host: agentId }) => agentId === currentTarget)
+    ? peers
+    : [...peers, { host: currentTarget, name: currentTarget.slice(0, 8) }];
 }
 
 /** The name of the host that stores a host's backups. Undefined if the target is a folder. */

@@ -31,5 +31,8 @@ export function hypervisorOverheadMib({ host, usage }: PoolHost): number {
 export function allocatedMemoryMib({ link, usage }: PoolHost, instances: readonly Instance[]): number {
   const reported = usage?.memory_promised_mib ?? 0;
   if (link.state === 'connected') return reported;
-  return Math.min(reported, instances.reduce((sum, instance) => sum + (holdsMemory(phaseOf(instance)) ? instance.spec.memory_mib : 0), 0));
+  return Math.min(
+    reported,
+    instances.reduce((sum, instance) => sum + (holdsMemory(phaseOf(instance)) ? instance.spec.memory_mib : 0), 0),
+  );
 }

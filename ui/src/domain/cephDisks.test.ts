@@ -7,7 +7,17 @@ import { listDestinationsFor, migrationDisabledReason } from './migration';
 import { poolFromSnapshot } from './pool';
 
 const scene = poolFromSnapshot(SCENES['replicated']?.() ?? { version: 1, machines: [], instances: [] });
-const vms: Storage = { id: 'a', name: 'vms', kind: 'ceph', path: 'rbd:vms', state: 'ready', total_mib: 4096, promised_mib: 0, free_mib: 4096, available_mib: 4096 };
+const vms: Storage = {
+  id: 'a',
+  name: 'vms',
+  kind: 'ceph',
+  path: 'rbd:vms',
+  state: 'ready',
+  total_mib: 4096,
+  promised_mib: 0,
+  free_mib: 4096,
+  available_mib: 4096,
+};
 
 function hostWith(name: string, storages: Storage[]): PoolHost {
   const host = [...scene.hosts.values()].find((candidate) => candidate.name === name);

@@ -10,7 +10,11 @@ function submission(file: string, name: string, origin: string, minute = 0): Sub
 
 describe('mergeSubmissions', () => {
   it('counts a student’s newest save, and names the other files', () => {
-    const { results, skipped } = mergeSubmissions([submission('old', 'Li Lei', 'a', 1), submission('new', 'li  lei', 'a', 2), submission('copy', 'li  lei', 'a', 2)]);
+    const { results, skipped } = mergeSubmissions([
+      submission('old', 'Li Lei', 'a', 1),
+      submission('new', 'li  lei', 'a', 2),
+      submission('copy', 'li  lei', 'a', 2),
+    ]);
     expect(results.map(({ file, notes }) => [file, notes])).toEqual([['new', []]]);
     expect(skipped).toEqual([
       { file: 'copy', problem: { key: 'lessons.file.duplicate', values: { other: 'new' } } },

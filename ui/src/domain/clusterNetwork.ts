@@ -31,7 +31,11 @@ export function canJoinHosts(hosts: Iterable<PoolHost>): boolean {
 export function unaddedPeerNames(hosts: readonly PoolHost[]): readonly string[] {
   const addedIds = new Set(hosts.map(({ host }) => host?.id));
   const peers = hosts.flatMap(({ host, link }) => (link.state === 'connected' ? (host?.links?.machines ?? []) : []));
-  return [...new Map(peers.filter(({ machine: agentId, state }) => state === 'up' && !addedIds.has(agentId)).map(({ machine: agentId, name }) => [agentId, name])).values()];
+  return [
+    ...new Map(
+      peers.filter(({ machine: agentId, state }) => state === 'up' && !addedIds.has(agentId)).map(({ machine: agentId, name }) => [agentId, name]),
+    ).values(),
+  ];
 }
 
 /** Summarizes the cluster network. Failures come first, and hosts that have not joined or cannot join are named. */
@@ -40,7 +44,10 @@ export function describeClusterNetwork(hosts: readonly PoolHost[], formatNames: 
   const messageFor = (key: 'cluster_network.broken' | 'cluster_network.some' | 'cluster_network.outside', subset: readonly PoolHost[]): Message[] =>
     subset.length === 0 ? [] : [{ key, values: { hosts: formatNames(subset) } }];
   if (hostsIn('linked').length === 0) return [{ key: 'cluster_network.not_joined' }];
-  const broken = messageFor('cluster_network.broken', hosts.filter(({ host, link }) => link.state === 'connected' && host?.links?.trouble !== undefined));
+  const broken = messageFor(
+    'cluster_network.broken',
+    hosts.filter(({ host, link }) => link.state === 'connected' && host?.links?.trouble !== undefined),
+  );
   const issues = [...broken, ...messageFor('cluster_network.some', hostsIn('ready'))];
   return [...(issues.length > 0 ? issues : [{ key: 'cluster_network.all' } as const]), ...messageFor('cluster_network.outside', hostsIn('no_addresses'))];
 }

@@ -8,8 +8,9 @@ describe('formatCsv', () => {
   it('writes a byte order mark, quoted text, plain numbers and CRLF', () =>
     expect(formatCsv([['王小明', 'O’Neil, "Sam"\nJr.', 3, null], ['Anne-Marie']])).toBe('\uFEFF"王小明","O’Neil, ""Sam""\nJr.",3,\r\n"Anne-Marie"\r\n'));
 
-  it.each(['=1+1', '+1', '-1', '@SUM(A1)', '  =1+1', '\u3000=1', '\u00A0=1', '\u200B=1', '\uFEFF=1', '\0=1', '＝1＋1', '＋1', '－1', '＠a', '﹦1'])('keeps %j from becoming a formula', (text) =>
-    expect(cell(text)).toBe(`"'${text}"`),
+  it.each(['=1+1', '+1', '-1', '@SUM(A1)', '  =1+1', '\u3000=1', '\u00A0=1', '\u200B=1', '\uFEFF=1', '\0=1', '＝1＋1', '＋1', '－1', '＠a', '﹦1'])(
+    'keeps %j from becoming a formula',
+    (text) => expect(cell(text)).toBe(`"'${text}"`),
   );
 
   it.each([

@@ -13,11 +13,9 @@ export function hostDisplayName(host: Pick<PoolHost, 'name' | 'address'>, thisCo
 export function createHostNamer(i18n: Pick<I18n, 't'>) {
   return {
     /** On its own. */
-    title: (host: Pick<PoolHost, 'name' | 'address'>) =>
-      hostDisplayName(host, i18n.t('host.this_computer')),
+    title: (host: Pick<PoolHost, 'name' | 'address'>) => hostDisplayName(host, i18n.t('host.this_computer')),
     /** Within a sentence. */
-    within: (host: Pick<PoolHost, 'name' | 'address'>) =>
-      hostDisplayName(host, i18n.t('host.this_computer.within')),
+    within: (host: Pick<PoolHost, 'name' | 'address'>) => hostDisplayName(host, i18n.t('host.this_computer.within')),
   };
 }
 

@@ -16,13 +16,22 @@ const host = { ...borea, host: { ...borea.host, addresses: ['192.168.50.12'] } }
 const web = buildInstance({ number: 9, host: 1, name: 'web', mib: 512, snapshots: [] });
 
 it('reports an open port at the address of the instance’s host', () => {
-  const ports = [{ guest: 80, host: 80, open: true }, { guest: 22, host: 40_022 }];
+  const ports = [
+    { guest: 80, host: 80, open: true },
+    { guest: 22, host: 40_022 },
+  ];
   expect(endpointsOnHost(pool, { ...web, ports }, host, i18n)).toEqual(['192.168.50.12:80']);
   expect(endpointsOnHost(pool, web, host, i18n)).toEqual([]);
 });
 
 it('reports the requested ports of a stopped instance', () => {
-  const spec = { ...web.spec, ports: [{ guest: 80, host: null, open: true }, { guest: 443, host: 8443, open: true }] };
+  const spec = {
+    ...web.spec,
+    ports: [
+      { guest: 80, host: null, open: true },
+      { guest: 443, host: 8443, open: true },
+    ],
+  };
   expect(endpointsOnHost(pool, { ...web, spec, ports: [] }, host, i18n)).toEqual(['192.168.50.12:80', '192.168.50.12:8443']);
 });
 
@@ -53,7 +62,10 @@ it('reports a service member at its service’s address', () => {
 it('prefers the virtual IP to the host’s address, but only while a host can hold it', () => {
   const automation = { generation: 1, balance: false, save_power: false, address: '192.168.50.250' };
   const membership = { id: 'pool', name: 'pond', revision: '', number: 2, upkeep: automation };
-  const poolWith = (infoOverrides: object) => ({ ...pool, hosts: new Map([[host.id, { ...host, host: { ...host.host, pool: membership, ...infoOverrides } }]]) });
+  const poolWith = (infoOverrides: object) => ({
+    ...pool,
+    hosts: new Map([[host.id, { ...host, host: { ...host.host, pool: membership, ...infoOverrides } }]]),
+  });
   const instance = { ...web, ports: [{ guest: 80, host: 20_080, open: true, pool: 80 }] };
   const withVirtualIp = poolWith({ pool_address: { is_here: true } });
   expect(listEndpoints(withVirtualIp, instance, host)).toEqual(['http://192.168.50.250']);

@@ -79,5 +79,9 @@ export function endpointsOnHost(pool: Pick<Pool, 'instances' | 'hosts'>, instanc
   const others = (pool.instances.get(host.id) ?? NO_INSTANCES).filter(({ id }) => id !== instance.id);
   const usedPorts = new Set(others.flatMap(({ ports }) => ports.map(({ host }) => host)));
   const address = hostLanAddress(host) ?? host.name;
-  return [...new Set(openHostPorts(instance).map((port) => (usedPorts.has(port) ? i18n.t('migration.reached.other_port', { address, port }) : `${address}:${String(port)}`)))];
+  return [
+    ...new Set(
+      openHostPorts(instance).map((port) => (usedPorts.has(port) ? i18n.t('migration.reached.other_port', { address, port }) : `${address}:${String(port)}`)),
+    ),
+  ];
 }

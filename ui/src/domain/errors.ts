@@ -153,7 +153,8 @@ export function describeError(error: ApiError, i18n: MessageLookup): ErrorDescri
   const showInline = isEnglish && reason === undefined && !CODES_WITH_TECHNICAL_MESSAGE.includes(code);
   return {
     cause: reason ?? i18n.find(`error.${code}`, values) ?? toSentence(error.message),
-    remedy: [showInline && extraMessage !== undefined ? toSentence(extraMessage) : undefined, remedy].filter((part) => part !== undefined).join(' ') || undefined,
+    remedy:
+      [showInline && extraMessage !== undefined ? toSentence(extraMessage) : undefined, remedy].filter((part) => part !== undefined).join(' ') || undefined,
     details: showInline ? undefined : extraMessage,
   };
 }

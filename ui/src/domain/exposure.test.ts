@@ -35,7 +35,10 @@ it('tells an idle service from one without healthy members', () => {
 });
 
 it('lists the forwards of a stopped instance as inactive, with an endpoint only if the host port is fixed', () => {
-  const ports = [{ guest: 22, host: null }, { guest: 80, host: 8080, open: true }];
+  const ports = [
+    { guest: 22, host: null },
+    { guest: 80, host: 8080, open: true },
+  ];
   expect(summarize(withInstance({ ports }, { state: 'stopped', ports: [] }))).toEqual([
     ['forward', 'lan', 'atlas:8080', 'web', 'inactive'],
     ['forward', 'private', undefined, 'web', 'inactive'],

@@ -52,7 +52,10 @@ function serviceTarget({ id, name }: ServiceState): ExposureTarget {
 /** Lists everything that accepts connections, widest audience first. */
 export function listExposures(pool: Pool): readonly Exposure[] {
   const instances = [...pool.hosts.values()].flatMap((host) =>
-    (pool.instances.get(host.id) ?? NO_INSTANCES).flatMap((instance) => [...bridgedExposures(host, instance), ...TRANSPORTS.flatMap((transport) => forwardExposures(pool, host, instance, transport))]),
+    (pool.instances.get(host.id) ?? NO_INSTANCES).flatMap((instance) => [
+      ...bridgedExposures(host, instance),
+      ...TRANSPORTS.flatMap((transport) => forwardExposures(pool, host, instance, transport)),
+    ]),
   );
   const all = [...listGateways(pool).flatMap((gateway) => ingressExposures(pool, gateway)), ...loadBalancerExposures(pool), ...instances];
   return AUDIENCES.flatMap((audience) => all.filter((exposure) => exposure.audience === audience));
@@ -94,7 +97,18 @@ function bridgedExposures(host: PoolHost, instance: Instance): readonly Exposure
   if (!instance.spec.networks.some(({ lan }) => lan !== undefined)) return [];
   const statusWhileRunning = instance.lan_address === undefined ? 'no_address' : 'active';
   const status = host.link.state !== 'connected' ? 'unknown' : instance.state === 'running' ? statusWhileRunning : 'inactive';
-  return [{ id: `bridged/${instance.id}`, kind: 'bridged', audience: 'lan', endpoint: instance.lan_address, target: instanceTarget(instance), status, host, instance }];
+  return [
+    {
+      id: `bridged/${instance.id}`,
+      kind: 'bridged',
+      audience: 'lan',
+      endpoint: instance.lan_address,
+      target: instanceTarget(instance),
+      status,
+      host,
+      instance,
+    },
+  ];
 }
 
 function loadBalancerExposures(pool: Pool): readonly Exposure[] {
@@ -103,7 +117,17 @@ function loadBalancerExposures(pool: Pool): readonly Exposure[] {
     if (service.port === undefined) return [];
     const address = (host.host?.links ? virtualIp : undefined) ?? hostLanAddress(host) ?? host.name;
     const status = service.members.some(({ answers }) => answers) ? 'active' : isScaledToZero(service) ? 'idle' : 'no_response';
-    return [{ id: `service/${service.id}`, kind: 'load_balancer', audience: 'lan', endpoint: `${address}:${String(service.port)}`, target: serviceTarget(service), status, service }];
+    return [
+      {
+        id: `service/${service.id}`,
+        kind: 'load_balancer',
+        audience: 'lan',
+        endpoint: `${address}:${String(service.port)}`,
+        target: serviceTarget(service),
+        status,
+        service,
+      },
+    ];
   });
 }
 

@@ -43,7 +43,10 @@ export function listGroupNames(pool: Pick<Pool, 'instances'>): readonly string[]
 }
 
 /** The hosts that cannot enforce a group's rules, each with the group's instances on it. */
-export function listUnfilteredMembers(pool: Pick<Pool, 'hosts' | 'instances'>, group: string): readonly { hostId: string; obstacle: Message; instances: readonly Instance[] }[] {
+export function listUnfilteredMembers(
+  pool: Pick<Pool, 'hosts' | 'instances'>,
+  group: string,
+): readonly { hostId: string; obstacle: Message; instances: readonly Instance[] }[] {
   return [...pool.hosts.values()].flatMap((host) => {
     const obstacle = enforcementObstacle(host);
     const instances = (pool.instances.get(host.id) ?? NO_INSTANCES).filter(({ spec }) => spec.placement?.group === group);

@@ -1,6 +1,16 @@
 import { describe, expect, it } from 'vitest';
 
-import { formatSizeChange, formatTime, formatDuration, formatMib, formatTimestamp, formatPartOfTotal, formatScore, formatPercent, formatElapsed } from './format';
+import {
+  formatSizeChange,
+  formatTime,
+  formatDuration,
+  formatMib,
+  formatTimestamp,
+  formatPartOfTotal,
+  formatScore,
+  formatPercent,
+  formatElapsed,
+} from './format';
 
 describe('formatMib', () => {
   it.each([

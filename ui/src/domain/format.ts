@@ -133,7 +133,9 @@ function formatWithUnit(value: number, unit: DurationUnit, decimals: number, loc
   const symbol = locale.startsWith('zh') ? undefined : UNIT_SYMBOLS[unit];
   const unitOptions = { style: 'unit', unit, unitDisplay: unit === 'day' ? 'long' : 'short', ...digits } as const;
   return symbol === undefined
-    ? cachedFormatter(locale, unitOptions).format(truncated).replace(/(?<=\d)(?=\p{Script=Han})/u, ' ')
+    ? cachedFormatter(locale, unitOptions)
+        .format(truncated)
+        .replace(/(?<=\d)(?=\p{Script=Han})/u, ' ')
     : `${cachedFormatter(locale, digits).format(truncated)} ${symbol}`;
 }
 

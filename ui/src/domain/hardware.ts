@@ -112,7 +112,8 @@ export function listMissingSupport({ firmware, tpm }: Hardware, { name, host }: 
   if (!support) return [];
   const values = { host: name };
   const missing: Message[] = [];
-  if ((firmware === 'uefi' || firmware === 'secure_boot') && !support.firmware.includes(firmware)) missing.push({ key: `hardware.missing.${firmware}`, values });
+  if ((firmware === 'uefi' || firmware === 'secure_boot') && !support.firmware.includes(firmware))
+    missing.push({ key: `hardware.missing.${firmware}`, values });
   if (tpm === true && !support.tpm) missing.push({ key: 'hardware.missing.tpm', values });
   return missing;
 }

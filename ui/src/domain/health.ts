@@ -38,7 +38,12 @@ export function listHostProblems(host: PoolHost, locale: string): readonly HostP
 
 /** Whether the problem only says that another host has failed, which the pool's alerts tell once. */
 function isPartOfHostFailure(problem: Problem, { host }: PoolHost): boolean {
-  const peer = problem.kind === 'machine_silent' ? problem.machine : problem.kind === 'replication_failing' || problem.kind === 'replication_late' ? problem.host : undefined;
+  const peer =
+    problem.kind === 'machine_silent'
+      ? problem.machine
+      : problem.kind === 'replication_failing' || problem.kind === 'replication_late'
+        ? problem.host
+        : undefined;
   return (host?.links?.machines ?? []).some(({ machine, name }) => name === peer && host?.failover?.silent?.includes(machine) === true);
 }
 
@@ -121,7 +126,10 @@ function describeProblem(problem: Problem, locale: string): HostProblem {
     }
     case 'backups_stay': {
       const { folder } = problem;
-      return { ...createProblem(`${kind} ${folder}`, { key: 'problem.backups_stay' }, { key: 'problem.backups_stay.line', values: { folder } }), canWait: true };
+      return {
+        ...createProblem(`${kind} ${folder}`, { key: 'problem.backups_stay' }, { key: 'problem.backups_stay.line', values: { folder } }),
+        canWait: true,
+      };
     }
     case 'offsite_copy_failing':
     case 'offsite_copy_late': {
@@ -134,11 +142,23 @@ function describeProblem(problem: Problem, locale: string): HostProblem {
       return createProblem(`${kind} ${folder}`, { key: 'problem.backups_damaged' }, { key: descriptionKey, values: { count, folder } });
     }
     case 'restore_test_failed':
-      return createProblem(`${kind} ${problem.id}`, { key: 'problem.restore_test_failed', values: { name: problem.name } }, { key: 'problem.restore_test_failed.line' });
+      return createProblem(
+        `${kind} ${problem.id}`,
+        { key: 'problem.restore_test_failed', values: { name: problem.name } },
+        { key: 'problem.restore_test_failed.line' },
+      );
     case 'restore_tests_overdue':
-      return createProblem(kind, { key: 'problem.restore_tests_overdue' }, { key: 'problem.restore_tests_overdue.line', values: { names: formatList(problem.instances, locale) } });
+      return createProblem(
+        kind,
+        { key: 'problem.restore_tests_overdue' },
+        { key: 'problem.restore_tests_overdue.line', values: { names: formatList(problem.instances, locale) } },
+      );
     case 'backup_settings_unreadable':
-      return createProblem(kind, { key: 'problem.backup_settings_unreadable' }, { key: 'problem.backup_settings_unreadable.line', values: { file: problem.file } });
+      return createProblem(
+        kind,
+        { key: 'problem.backup_settings_unreadable' },
+        { key: 'problem.backup_settings_unreadable.line', values: { file: problem.file } },
+      );
     case 'state_file_damaged': {
       const { file } = problem;
       return createProblem(`${kind} ${file}`, { key: 'problem.state_file_damaged' }, { key: 'problem.state_file_damaged.line', values: { file } });
@@ -171,7 +191,10 @@ function describeProblem(problem: Problem, locale: string): HostProblem {
     case 'duplicate_address': {
       const { address, instances } = problem;
       const values = { address, keeper: instances[0] ?? '', names: formatList(instances.slice(1), locale) };
-      return { ...createProblem(`${kind} ${address}`, { key: 'problem.duplicate_address', values }, { key: 'problem.duplicate_address.line', values }), isShared: true };
+      return {
+        ...createProblem(`${kind} ${address}`, { key: 'problem.duplicate_address', values }, { key: 'problem.duplicate_address.line', values }),
+        isShared: true,
+      };
     }
     case 'storage_lost':
       return createProblem(problem.storage, { key: 'problem.storage_lost', values: { storage: problem.storage } }, { key: 'problem.storage_lost.line' });

@@ -27,5 +27,7 @@ export function listCoordinators(all: readonly PoolHost[], selected: readonly Po
 /** Returns the task of the rolling update that is running, has failed or has just ended. */
 export function findUpdateTask(tasks: TasksById, nowMs: number): PlacedTask | undefined {
   const updates = sortTasks([...tasks.values()].filter(({ task }) => task.kind === 'rolling_update' && !task.dismissed));
-  return updates.find(({ task }) => isRunning(task)) ?? updates.find(({ task }) => needsAttention(task) || nowMs - Date.parse(task.updated_at) < FINISHED_SHOWN_MS);
+  return (
+    updates.find(({ task }) => isRunning(task)) ?? updates.find(({ task }) => needsAttention(task) || nowMs - Date.parse(task.updated_at) < FINISHED_SHOWN_MS)
+  );
 }

@@ -45,7 +45,10 @@ export function describeCountdown({ failover_in_s: seconds }: Incident, i18n: Wo
 export function describeAffected({ name, state, host, lost_s: lostS, error }: AffectedInstance, i18n: Words): string {
   const values = { name, host: host.name, error: error ?? '' };
   if (state !== 'failed_over' || lostS === null) return i18n.t(`incident.instance.${state}`, values);
-  return i18n.t(lostS === 0 ? 'incident.instance.lost_nothing' : 'incident.instance.lost_writes', { ...values, lost: formatElapsed(lostS * 1000, i18n.locale) });
+  return i18n.t(lostS === 0 ? 'incident.instance.lost_nothing' : 'incident.instance.lost_writes', {
+    ...values,
+    lost: formatElapsed(lostS * 1000, i18n.locale),
+  });
 }
 
 export function describeStep({ kind, names }: RemainingStep, i18n: Words): string {

@@ -22,9 +22,17 @@ const rows = buildRows(pool, { hostName: ({ name }) => name, state: (phase) => p
 describe('instance table', () => {
   it('shows instances on an unreachable host as unreachable', () => {
     const [atlas, ...others] = HOSTS;
-    const unreachableHost = { ...atlas, number: 1, name: 'atlas', gib: 16, link: { state: 'unreachable' as const, since: '2026-01-01T00:00:00Z', retry_at: null, error: { code: 'unreachable' as const, message: '', details: {} } } };
+    const unreachableHost = {
+      ...atlas,
+      number: 1,
+      name: 'atlas',
+      gib: 16,
+      link: { state: 'unreachable' as const, since: '2026-01-01T00:00:00Z', retry_at: null, error: { code: 'unreachable' as const, message: '', details: {} } },
+    };
     const degradedPool = poolFromSnapshot(buildPool([unreachableHost, ...others], [{ number: 1, host: 1, name: 'web-1', mib: 512 }]));
-    expect(buildRows(degradedPool, { hostName: ({ name }) => name, state: (phase) => phase, unreachable: 'away', migrating: 'moving' }).map(({ state }) => state)).toEqual(['away']);
+    expect(
+      buildRows(degradedPool, { hostName: ({ name }) => name, state: (phase) => phase, unreachable: 'away', migrating: 'moving' }).map(({ state }) => state),
+    ).toEqual(['away']);
     expect(poolTotals(degradedPool).running).toBe(0);
   });
 
@@ -37,7 +45,10 @@ describe('instance table', () => {
   it('finds instances by IP address and image', () => {
     const [first] = rows;
     if (!first) throw new Error('expected at least one row');
-    const addressed = { ...first, instance: { ...first.instance, address: '10.77.1.5', lan_address: '192.0.2.9', spec: { ...first.instance.spec, image: 'debian-12' } } };
+    const addressed = {
+      ...first,
+      instance: { ...first.instance, address: '10.77.1.5', lan_address: '192.0.2.9', spec: { ...first.instance.spec, image: 'debian-12' } },
+    };
     for (const query of ['10.77.1.5', '192.0.2.9', 'debian']) expect(filterRows([addressed, ...rows.slice(1)], query, searchableText)).toEqual([addressed]);
   });
 

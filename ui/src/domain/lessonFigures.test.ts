@@ -22,4 +22,6 @@ it.each([
   [null, 0, 'exactly'],
   [2, 2, 'exactly'],
   [1, 2, 'between'],
-])('describes the range from %s to %s', (min, max, key) => expect(describeTarget({ ...ENERGY, at_least: min, at_most: max }, 'en').key).toBe(`lessons.target.${key}`));
+])('describes the range from %s to %s', (min, max, key) =>
+  expect(describeTarget({ ...ENERGY, at_least: min, at_most: max }, 'en').key).toBe(`lessons.target.${key}`),
+);

@@ -2,7 +2,10 @@ import { describe, expect, it } from 'vitest';
 
 import { emptyProgress, parseProgress, parseProgressFile, progressFileName, withRecord } from './lessonProgress';
 
-const PROGRESS = withRecord({ ...emptyProgress('origin-1', new Date('2026-03-02T10:00:00Z')), name: '王小明' }, 'one-host', { predictions: [1], failed_tries: 2 });
+const PROGRESS = withRecord({ ...emptyProgress('origin-1', new Date('2026-03-02T10:00:00Z')), name: '王小明' }, 'one-host', {
+  predictions: [1],
+  failed_tries: 2,
+});
 const TEXT = JSON.stringify(PROGRESS, null, 2);
 
 describe('parseProgressFile', () => {

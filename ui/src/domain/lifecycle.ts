@@ -60,9 +60,7 @@ export type BootStepState = 'done' | 'now' | 'ahead' | 'failed';
  * Returns the state of each boot step, or undefined if the instance is stopped, stopping, paused or being deleted. A
  * failure is shown at the step that the instance had reached.
  */
-export function bootStepStates(
-  instance: PhaseInput & Pick<Instance, 'engine' | 'wanted_running'>,
-): readonly BootStepState[] | undefined {
+export function bootStepStates(instance: PhaseInput & Pick<Instance, 'engine' | 'wanted_running'>): readonly BootStepState[] | undefined {
   const phase = phaseOf(instance);
   switch (phase) {
     case 'creating':
@@ -76,9 +74,7 @@ export function bootStepStates(
     case 'ready':
       return ['done', 'done', 'done', 'done'];
     case 'failed':
-      return instance.engine === null
-        ? ['failed', 'ahead', 'ahead', 'ahead']
-        : ['done', 'failed', 'ahead', 'ahead'];
+      return instance.engine === null ? ['failed', 'ahead', 'ahead', 'ahead'] : ['done', 'failed', 'ahead', 'ahead'];
     default:
       return undefined;
   }

@@ -28,7 +28,10 @@ export function loadDistributionAfter(pool: Pool, migrations: readonly FeasibleM
     const instance = findInstance(pool, id)?.instance;
     if (!instance || !holdsMemory(phaseOf(instance))) continue;
     const threads = (instance.usage?.cpu_percent ?? 0) / 100;
-    for (const [hostId, sign] of [[from, -1], [to, 1]] as const) {
+    for (const [hostId, sign] of [
+      [from, -1],
+      [to, 1],
+    ] as const) {
       const { mib, threads: busyThreads } = deltas.get(hostId) ?? { mib: 0, threads: 0 };
       deltas.set(hostId, { mib: mib + sign * instance.spec.memory_mib, threads: busyThreads + sign * threads });
     }
@@ -51,7 +54,11 @@ export interface DistributionRow {
 }
 
 /** Compares the load distribution before and after the migrations. Undefined if no host is connected. */
-export function distributionRows(pool: Pool, migrations: readonly FeasibleMigration[], i18n: Pick<I18n, 't' | 'locale'>): readonly DistributionRow[] | undefined {
+export function distributionRows(
+  pool: Pool,
+  migrations: readonly FeasibleMigration[],
+  i18n: Pick<I18n, 't' | 'locale'>,
+): readonly DistributionRow[] | undefined {
   const [before, after] = [loadDistributionAfter(pool, []), loadDistributionAfter(pool, migrations)];
   if (!before || !after) return undefined;
   const percent = (fraction: number) => Math.round(fraction * 100);

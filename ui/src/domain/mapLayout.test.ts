@@ -22,12 +22,10 @@ describe('hosts in view', () => {
   it('are a fraction of a large pool', () => expect(inView(200)).toBeLessThan(25));
 });
 
-describe("tank height", () => {
+describe('tank height', () => {
   const scale = chooseMapScale(5, MAP);
-  it('is the maximum for the largest host', () =>
-    expect(tankHeight(65_536, 65_536, scale)).toBe(scale.heightMax));
-  it('is half the maximum for a quarter of the memory', () =>
-    expect(tankHeight(16_384, 65_536, scale)).toBe(scale.heightMax / 2));
+  it('is the maximum for the largest host', () => expect(tankHeight(65_536, 65_536, scale)).toBe(scale.heightMax));
+  it('is half the maximum for a quarter of the memory', () => expect(tankHeight(16_384, 65_536, scale)).toBe(scale.heightMax / 2));
   it('has a minimum, even for a host that has never connected', () => {
     expect(tankHeight(128, 1_048_576, scale)).toBe(scale.heightMin);
     expect(tankHeight(0, 0, scale)).toBe(scale.heightMin);
@@ -37,16 +35,7 @@ describe("tank height", () => {
 describe('map scale', () => {
   const names = (area: Size, counts: number[]) => counts.map((count) => chooseMapScale(count, area).name);
   it('is large for few hosts and small for many', () =>
-    expect(names(MAP, [0, 1, 2, 3, 7, 12, 30, 200])).toEqual([
-      'hero',
-      'hero',
-      'hero',
-      'roomy',
-      'cosy',
-      'cosy',
-      'snug',
-      'dense',
-    ]));
+    expect(names(MAP, [0, 1, 2, 3, 7, 12, 30, 200])).toEqual(['hero', 'hero', 'hero', 'roomy', 'cosy', 'cosy', 'snug', 'dense']));
   it.each([5, 6, 7, 12])('shows %i hosts without scrolling', (count) => {
     const { tankWidth, gap, heightMax } = chooseMapScale(count, MAP);
     const rows = Math.ceil(count / Math.floor((MAP.width - 40 + gap) / (tankWidth + gap)));
@@ -74,8 +63,7 @@ describe('map scale', () => {
     expect(4 * tankWidth + 3 * gap + 40).toBeLessThanOrEqual(shortMap.width);
     expect(heightMax).toBeGreaterThan(250);
   });
-  it('shrinks on a narrow map', () =>
-    expect(chooseMapScale(1, { width: 300, height: 400 }).tankWidth).toBeLessThan(chooseMapScale(1, MAP).tankWidth));
+  it('shrinks on a narrow map', () => expect(chooseMapScale(1, { width: 300, height: 400 }).tankWidth).toBeLessThan(chooseMapScale(1, MAP).tankWidth));
 });
 
 it('computes a proportional fill level, clamped to the tank', () => {
@@ -113,10 +101,7 @@ describe('instance blocks', () => {
   it.each([1, 7, 20, 100, 500])('stay inside the tank and never overlap with %d instances', (count) => {
     const placed = layoutBlocks(makeBlocks(count, 512), TANK, 32_768, MIN_BLOCK);
     expect(placed).toHaveLength(count);
-    const outside = placed.filter(
-      (block) =>
-        block.left + block.width > TANK.width + 0.01 || block.bottom + block.height > TANK.height + 0.01,
-    );
+    const outside = placed.filter((block) => block.left + block.width > TANK.width + 0.01 || block.bottom + block.height > TANK.height + 0.01);
     expect(outside).toEqual([]);
     const overlapping = placed.filter((block, index) =>
       placed
@@ -160,7 +145,10 @@ describe('instance blocks', () => {
 });
 
 it('never stacks a tank higher than one with more instances of the same size', () => {
-  const [area, minBlock] = [{ width: 130, height: 246 }, { width: 60, height: 25 }];
+  const [area, minBlock] = [
+    { width: 130, height: 246 },
+    { width: 60, height: 25 },
+  ];
   for (let maxCount = 2; maxCount <= 16; maxCount += 1) {
     const tops = Array.from({ length: maxCount }, (_, index) => {
       const blocks = Array.from({ length: index + 1 }, (__, rank) => ({ id: String(rank), rank, memoryMib: 128, holdsMemory: true }));
@@ -171,6 +159,12 @@ it('never stacks a tank higher than one with more instances of the same size', (
 });
 
 it('keeps a lone block wide enough for its name, however full other tanks are', () => {
-  const [block] = layoutBlocks([{ id: 'printer', rank: 0, memoryMib: 128, holdsMemory: true }], { width: 130, height: 246 }, 21_000, { width: 60, height: 25 }, 60);
+  const [block] = layoutBlocks(
+    [{ id: 'printer', rank: 0, memoryMib: 128, holdsMemory: true }],
+    { width: 130, height: 246 },
+    21_000,
+    { width: 60, height: 25 },
+    60,
+  );
   expect(block?.width).toBe(130);
 });

@@ -107,7 +107,9 @@ export function chooseMapScale(hostCount: number, mapSize: Size): MapScale {
   }
   if (hostCount <= COSY_GUARANTEED_HOSTS) return stretchToRow({ ...COSY, heightMax: 186 }, mapSize);
   const snug = stretchToRow(SNUG, mapSize);
-  return hostCount <= SNUG_GUARANTEED_HOSTS || (hostCount <= SNUG_MAX_HOSTS && fitsWithoutScrolling(hostCount, snug, mapSize)) ? snug : stretchToRow(DENSE, mapSize);
+  return hostCount <= SNUG_GUARANTEED_HOSTS || (hostCount <= SNUG_MAX_HOSTS && fitsWithoutScrolling(hostCount, snug, mapSize))
+    ? snug
+    : stretchToRow(DENSE, mapSize);
 }
 
 /**
@@ -212,12 +214,7 @@ export function layoutBlocks(
   minSize: MinBlockSize,
   maxNameWidth = NAME_WIDTH,
 ): readonly PlacedBlock[] {
-  const ordered = [...blocks].sort(
-    (a, b) =>
-      Number(b.holdsMemory) - Number(a.holdsMemory) ||
-      b.memoryMib - a.memoryMib ||
-      a.rank - b.rank,
-  );
+  const ordered = [...blocks].sort((a, b) => Number(b.holdsMemory) - Number(a.holdsMemory) || b.memoryMib - a.memoryMib || a.rank - b.rank);
   const areaPerMib = allocatable > 0 ? (tank.width * tank.height) / allocatable : 0;
   // A lone block ignores the limit: widening it cannot add a row.
   for (const width of candidateWidths(tank.width, minSize.width).filter((candidate) => candidate <= maxNameWidth || blocks.length === 1)) {

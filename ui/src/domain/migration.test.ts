@@ -35,20 +35,38 @@ describe('bulk replica placement', () => {
   }));
   if (!firstHost || !secondHost || !thirdHost) throw new Error('expected three connected hosts');
   const files = [1, 2, 3].map((number) => buildInstance({ number, host: 1, name: `files-${String(number)}`, mib: 512, snapshots: [] }));
-  const poolWith = (instances: typeof files) => poolFromSnapshot({ ...haScene, machines: [firstHost, secondHost, thirdHost], instances: instances.map((instance) => ({ machine: firstHost.id, instance })) });
+  const poolWith = (instances: typeof files) =>
+    poolFromSnapshot({
+      ...haScene,
+      machines: [firstHost, secondHost, thirdHost],
+      instances: instances.map((instance) => ({ machine: firstHost.id, instance })),
+    });
   const destinations = (pool: ReturnType<typeof poolWith>, requestedHostId?: string) =>
-    placeReplicas(pool, files.map(({ id }) => id), requestedHostId).placements.map((placement) => placement.to);
+    placeReplicas(
+      pool,
+      files.map(({ id }) => id),
+      requestedHostId,
+    ).placements.map((placement) => placement.to);
 
   describe('automatic distribution', () => {
-    const tenInstances = Array.from({ length: 10 }, (_, index) => buildInstance({ number: index, host: 2, name: `tiny-${String(index)}`, mib: 512, snapshots: [] }));
+    const tenInstances = Array.from({ length: 10 }, (_, index) =>
+      buildInstance({ number: index, host: 2, name: `tiny-${String(index)}`, mib: 512, snapshots: [] }),
+    );
     const withCapacity = (host: typeof firstHost, memory: number, disk: number) => ({
       ...host,
       usage: host.usage && { ...host.usage, memory_free_mib: memory, disk_available_mib: disk },
     });
     /** Counts the new replicas that each host receives for the unreplicated instances on `secondHost`. */
     const replicaCounts = (hosts: readonly (typeof firstHost)[], instances = tenInstances) => {
-      const pool = poolFromSnapshot({ ...haScene, machines: [secondHost, ...hosts], instances: instances.map((instance) => ({ machine: secondHost.id, instance })) });
-      const { placements } = placeReplicas(pool, instances.filter(({ copy }) => !copy).map(({ id }) => id));
+      const pool = poolFromSnapshot({
+        ...haScene,
+        machines: [secondHost, ...hosts],
+        instances: instances.map((instance) => ({ machine: secondHost.id, instance })),
+      });
+      const { placements } = placeReplicas(
+        pool,
+        instances.filter(({ copy }) => !copy).map(({ id }) => id),
+      );
       return hosts.map(({ id }) => placements.filter((placement) => placement.to === id).length);
     };
     const remote = { ...firstHost, address: thirdHost.address };
@@ -74,8 +92,15 @@ describe('bulk replica placement', () => {
 
   it('uses the requested host unless it is the instance’s own', () => {
     expect(destinations(poolWith(files), thirdHost.id)).toEqual([thirdHost.id, thirdHost.id, thirdHost.id]);
-    const { placements, skipped } = placeReplicas(poolWith(files), files.map(({ id }) => id), firstHost.id);
-    expect([placements, skipped.map(({ reason }) => reason.key)]).toEqual([[], ['replication.bulk.same_host', 'replication.bulk.same_host', 'replication.bulk.same_host']]);
+    const { placements, skipped } = placeReplicas(
+      poolWith(files),
+      files.map(({ id }) => id),
+      firstHost.id,
+    );
+    expect([placements, skipped.map(({ reason }) => reason.key)]).toEqual([
+      [],
+      ['replication.bulk.same_host', 'replication.bulk.same_host', 'replication.bulk.same_host'],
+    ]);
   });
 
   it('keeps an existing replica on its host', () => {
@@ -88,9 +113,15 @@ describe('bulk replica placement', () => {
   it('skips diskless instances and service members', () => {
     const [first, second] = files;
     if (!first || !second) throw new Error('expected two instances');
-    const member = { ...first, spec: { ...first.spec, placement: { group: null, affinities: [], priority: 0, mobility: 'live' as const, hint: null, pin: null, service: 'shop' } } };
+    const member = {
+      ...first,
+      spec: { ...first.spec, placement: { group: null, affinities: [], priority: 0, mobility: 'live' as const, hint: null, pin: null, service: 'shop' } },
+    };
     const diskless = { ...second, spec: { ...second.spec, disks: [] } };
-    const { placements, skipped } = placeReplicas(poolWith([member, diskless]), files.map(({ id }) => id));
+    const { placements, skipped } = placeReplicas(
+      poolWith([member, diskless]),
+      files.map(({ id }) => id),
+    );
     expect([placements, skipped.map(({ reason }) => reason.key)]).toEqual([[], ['replication.bulk.member', 'replication.bulk.diskless']]);
   });
 });
@@ -106,7 +137,8 @@ it('tolerates a host failure only if a majority of voters would remain', () => {
 
 it('ignores a replica on a host that has left the pool', () => {
   const scene = SCENES['replicated']?.() ?? { version: 1, machines: [], instances: [] };
-  const unreplicatedNames = (hosts: typeof scene.machines) => listUnreplicatedInstances(poolFromSnapshot({ ...scene, machines: hosts })).map(({ spec }) => spec.name);
+  const unreplicatedNames = (hosts: typeof scene.machines) =>
+    listUnreplicatedInstances(poolFromSnapshot({ ...scene, machines: hosts })).map(({ spec }) => spec.name);
   expect(unreplicatedNames(scene.machines)).not.toContain('web');
   expect(unreplicatedNames(scene.machines.filter(({ name }) => name !== 'borea'))).toContain('web');
 });
@@ -121,7 +153,8 @@ it('migrates live between CPUs of one vendor if the destination supports the nam
   const web = buildInstance({ number: 9, host: 3, name: 'web', mib: 512, snapshots: [] });
   const base = hostNamed('borea');
   const hardware = { firmware: [], tpm: false, cpu_models: ['host', 'x86-64-v3'], devices: [], shared_folders: [] };
-  const hostWith = (cpu: string) => (base.host ? { ...base, host: { ...base.host, hardware, hardware_virtualization: { available: true, reason: '' }, cpu_model: cpu } } : base);
+  const hostWith = (cpu: string) =>
+    base.host ? { ...base, host: { ...base.host, hardware, hardware_virtualization: { available: true, reason: '' }, cpu_model: cpu } } : base;
   const isLive = (model: string, destinationCpu: string) => {
     const running = { ...web, wanted_running: true, cpu_model: model, engine: { kind: 'qemu' as const, accelerated: true, reason: '' } };
     return migrationRestartReason(running, hostWith('AMD EPYC 7443P'), hostWith(destinationCpu)) === undefined;
@@ -143,7 +176,9 @@ it('migrates a running instance live unless its CPU or clipboard prevents it', (
   expect(restartKey(withCpu(source, accelerated, 'one'), withCpu(destination, accelerated, 'one'))).toBeUndefined();
   expect(restartKey(withCpu(source, accelerated, 'one'), withCpu(destination, accelerated, 'other'))).toBe('migration.restart.cpu');
   expect(restartKey(withCpu(source, accelerated, 'one'), withCpu(destination, emulated, 'one'))).toBe('migration.restart.cpu');
-  expect(migrationRestartReason({ ...runningOn('qemu'), wanted_running: false }, withCpu(source, accelerated, 'one'), withCpu(destination, accelerated, 'other'))).toBeUndefined();
+  expect(
+    migrationRestartReason({ ...runningOn('qemu'), wanted_running: false }, withCpu(source, accelerated, 'one'), withCpu(destination, accelerated, 'other')),
+  ).toBeUndefined();
   const desktop = { ...runningOn('qemu'), has_screen: true };
   const cloud = { ...desktop, spec: { ...desktop.spec, first_boot: { user: 'ada', ssh_keys: [] } } };
   expect([desktop, cloud].map((instance) => migrationRestartReason(instance, source, source)?.key)).toEqual(['migration.restart.clipboard', undefined]);

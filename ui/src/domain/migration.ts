@@ -23,9 +23,7 @@ export function findHostByAgentId(pool: Pick<Pool, 'hosts'>, agentId: string): P
 /** The hosts that can receive an instance or replica from `source`: its connected cluster peers. */
 export function listDestinations(pool: Pick<Pool, 'hosts'>, source: PoolHost): readonly PoolHost[] {
   if (!source.host?.links) return [];
-  return [...pool.hosts.values()].filter(
-    (host) => host.id !== source.id && host.link.state === 'connected' && host.host?.links !== undefined,
-  );
+  return [...pool.hosts.values()].filter((host) => host.id !== source.id && host.link.state === 'connected' && host.host?.links !== undefined);
 }
 
 /** Those of the destinations that can reach the instance's disks on Ceph. */
@@ -50,7 +48,8 @@ function createReplicaAllocator(pool: Pool) {
   const pairKey = (sourceId: string, destination: PoolHost) => `${sourceId} ${destination.id}`;
   const requiredMemory = ({ spec }: Instance, destination: PoolHost) => spec.memory_mib + (destination.host?.instance_overhead_mib ?? 0);
   const freeDisk = ({ id, usage }: PoolHost) => (usage?.disk_available_mib ?? usage?.disk_free_mib ?? 0) - (reservedDisk.get(id) ?? 0);
-  const freeMemory = (sourceId: string, destination: PoolHost) => (destination.usage?.memory_free_mib ?? 0) - (reservedMemory.get(pairKey(sourceId, destination)) ?? 0);
+  const freeMemory = (sourceId: string, destination: PoolHost) =>
+    (destination.usage?.memory_free_mib ?? 0) - (reservedMemory.get(pairKey(sourceId, destination)) ?? 0);
   const reserveMemory = (instance: Instance, sourceId: string, destination: PoolHost) =>
     reservedMemory.set(pairKey(sourceId, destination), (reservedMemory.get(pairKey(sourceId, destination)) ?? 0) + requiredMemory(instance, destination));
   for (const [sourceId, instances] of pool.instances) {
@@ -66,7 +65,9 @@ function createReplicaAllocator(pool: Pool) {
     },
     best: (instance: Instance, sourceId: string, candidates: readonly PoolHost[]): PoolHost | undefined => {
       const byDisk = [...candidates].sort((a, b) => freeDisk(b) - freeDisk(a));
-      const withDiskSpace = byDisk.filter((candidate) => freeDisk(candidate) > totalDiskMib(instance.spec)).sort((a, b) => freeMemory(sourceId, b) - freeMemory(sourceId, a));
+      const withDiskSpace = byDisk
+        .filter((candidate) => freeDisk(candidate) > totalDiskMib(instance.spec))
+        .sort((a, b) => freeMemory(sourceId, b) - freeMemory(sourceId, a));
       const withMemory = withDiskSpace.filter((candidate) => freeMemory(sourceId, candidate) >= requiredMemory(instance, candidate));
       const preferred = withMemory.length > 0 ? withMemory : withDiskSpace;
       // This computer comes last because it is switched off more often. If no disk can hold the full size, the data
@@ -96,8 +97,11 @@ export function placeReplicas(
     const { host, instance } = located;
     const candidates = listDestinationsFor(pool, host, instance);
     const replicaHost = instance.copy && findHostByAgentId(pool, instance.copy.machine);
-    const destination = candidates.find((candidate) => candidate.id === (requestedHostId ?? replicaHost?.id)) ?? (requestedHostId === undefined ? allocator.best(instance, host.id, candidates) : undefined);
-    const reason = replicationDisabledReason(pool, host, instance) ?? (isSynchronous && destination ? synchronousDisabledReason(instance, host, destination) : undefined);
+    const destination =
+      candidates.find((candidate) => candidate.id === (requestedHostId ?? replicaHost?.id)) ??
+      (requestedHostId === undefined ? allocator.best(instance, host.id, candidates) : undefined);
+    const reason =
+      replicationDisabledReason(pool, host, instance) ?? (isSynchronous && destination ? synchronousDisabledReason(instance, host, destination) : undefined);
     const requested = requestedHostId === undefined ? undefined : pool.hosts.get(requestedHostId);
     const storage = requested && findMissingCephStorage(instance, host, requested);
     if (reason) skipped.push({ instance, reason });
@@ -133,7 +137,11 @@ export function isMigrating(migration: InstanceMigration | undefined): migration
 }
 
 /** Returns why an instance cannot migrate to any host, or undefined if it can. */
-export function migrationDisabledReason(pool: Pick<Pool, 'hosts'>, host: PoolHost, { spec, state, moving: migration, disk_move: diskMove }: Instance): Message | undefined {
+export function migrationDisabledReason(
+  pool: Pick<Pool, 'hosts'>,
+  host: PoolHost,
+  { spec, state, moving: migration, disk_move: diskMove }: Instance,
+): Message | undefined {
   if (host.link.state !== 'connected') return { key: 'blocked.link' };
   if (isMigrating(migration)) return { key: 'migration.blocked.migrating' };
   if (diskMove) return { key: 'disk_move.in_progress' };
@@ -186,7 +194,10 @@ export function migrationRestartReason(instance: Instance, source: PoolHost, des
 }
 
 /** Splits a failed host's instances with disks by whether they can start from a replica on another host. */
-export function partitionByRecoverability(pool: Pool, hostId: string): { readonly recoverable: readonly Instance[]; readonly unrecoverable: readonly Instance[] } {
+export function partitionByRecoverability(
+  pool: Pool,
+  hostId: string,
+): { readonly recoverable: readonly Instance[]; readonly unrecoverable: readonly Instance[] } {
   const withDisks = (pool.instances.get(hostId) ?? []).filter(({ spec }) => spec.disks.length > 0);
   const isRecoverable = (instance: Instance) => {
     const replica = completeReplica(instance);

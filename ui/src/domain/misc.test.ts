@@ -52,9 +52,7 @@ describe('display names', () => {
     expect(hostDisplayName({ name: 'vm', address: { kind: 'local' } }, 'This computer')).toBe('This computer');
   });
   it('formats an SSH target as it would be typed', () => {
-    expect(formatSshTarget({ kind: 'ssh', host: 'atlas', user: 'admin', port: 2222, identity_file: null })).toBe(
-      'admin@atlas:2222',
-    );
+    expect(formatSshTarget({ kind: 'ssh', host: 'atlas', user: 'admin', port: 2222, identity_file: null })).toBe('admin@atlas:2222');
     expect(formatSshTarget({ kind: 'ssh', host: 'atlas', user: null, port: null, identity_file: null })).toBe('atlas');
   });
 });

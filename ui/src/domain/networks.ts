@@ -66,7 +66,10 @@ export function listNetworks(pool: PoolInstances): readonly Network[] {
   const vlans = new Set(placed.flatMap(({ instance }) => listVlans(instance)).filter((vlan) => vlan !== undefined));
   return [
     network('pool', placed.filter(isOnPoolNetwork)),
-    network('user', placed.filter((entry) => hasPoolNic(entry.instance.spec) && !isOnPoolNetwork(entry))),
+    network(
+      'user',
+      placed.filter((entry) => hasPoolNic(entry.instance.spec) && !isOnPoolNetwork(entry)),
+    ),
     network('lan', bridgedTo(undefined)),
     ...[...vlans].sort((a, b) => a - b).map((vlan) => network('lan', bridgedTo(vlan), vlan)),
     ...listIsolatedNetworks(pool),

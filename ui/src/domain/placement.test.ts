@@ -42,8 +42,7 @@ it('defaults to this computer only if no other host fits', () => {
 });
 
 describe('a drop', () => {
-  it('on a host that fits creates the instance on it', () =>
-    expect(resolveDrop(PREVIEW, { kind: 'machine', id: 'a' })).toEqual({ kind: 'create', host: 'a' }));
+  it('on a host that fits creates the instance on it', () => expect(resolveDrop(PREVIEW, { kind: 'machine', id: 'a' })).toEqual({ kind: 'create', host: 'a' }));
   it('on the map background creates the instance on the best host', () =>
     expect(resolveDrop(PREVIEW, { kind: 'water' })).toEqual({ kind: 'create', host: 'b' }));
   it('on a refusing host creates nothing and returns the refusals', () =>
@@ -54,8 +53,7 @@ describe('a drop', () => {
     }));
   it('on the map background creates nothing if no host fits', () =>
     expect(resolveDrop({ verdicts: [REFUSED], best: null }, { kind: 'water' })).toEqual({ kind: 'nowhere_fits' }));
-  it('outside the map is cancelled', () =>
-    expect(resolveDrop(PREVIEW, { kind: 'outside' })).toEqual({ kind: 'cancelled' }));
+  it('outside the map is cancelled', () => expect(resolveDrop(PREVIEW, { kind: 'outside' })).toEqual({ kind: 'cancelled' }));
   it('on a host added since the preview lets that host decide', () =>
     expect(resolveDrop(PREVIEW, { kind: 'machine', id: 'new' })).toEqual({ kind: 'create', host: 'new' }));
 });

@@ -134,10 +134,7 @@ export function describePlacementResult(result: PlacementResult, best: string | 
 }
 
 /** Where an item was dropped: on a host, on the map background (`water`) or outside the map. */
-export type DropTarget =
-  | { readonly kind: 'machine'; readonly id: string }
-  | { readonly kind: 'water' }
-  | { readonly kind: 'outside' };
+export type DropTarget = { readonly kind: 'machine'; readonly id: string } | { readonly kind: 'water' } | { readonly kind: 'outside' };
 
 /** The effect of a drop. Pointer, keyboard and menu input all share this logic. */
 export type DropOutcome =
@@ -192,9 +189,7 @@ export function describeConnection(connection: ConnectionState, nowMs: number): 
       if (outage) return { key: `practice.outage.${outage}` };
       const seconds = Math.ceil((Date.parse(connection.retry_at) - nowMs) / 1000);
       if (seconds > MAX_COUNTDOWN_SECONDS) return { key: 'connection.unreachable_later', values: { minutes: Math.round(seconds / 60) } };
-      return seconds > 0
-        ? { key: 'connection.unreachable_retry', values: { seconds } }
-        : { key: 'connection.unreachable' };
+      return seconds > 0 ? { key: 'connection.unreachable_retry', values: { seconds } } : { key: 'connection.unreachable' };
     }
   }
 }

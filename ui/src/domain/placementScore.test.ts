@@ -104,7 +104,9 @@ describe('displayed score terms', () => {
     if (comparison?.kind !== 'ahead') throw new Error('expected the host to be ahead');
     expect(comparison.margin).toBeCloseTo(0.2, 6);
     const [ownPoints = [], rivalPoints = []] = results.map((result) => roundTerms(result).map(({ points }) => points));
-    expect(comparison.differences.map(({ value }) => value)).toEqual(ownPoints.map((points, row) => expect.closeTo(points - (rivalPoints[row] ?? 0), 6) as number));
+    expect(comparison.differences.map(({ value }) => value)).toEqual(
+      ownPoints.map((points, row) => expect.closeTo(points - (rivalPoints[row] ?? 0), 6) as number),
+    );
     expect(comparison.differences.reduce((sum, { value }) => sum + value, 0)).toBeCloseTo(0.2, 6);
   });
 });

@@ -80,7 +80,10 @@ export interface RoundedTerm extends ScoreTerm {
  * displayed weight.
  */
 export function roundTerms({ terms }: PlacementResult): readonly RoundedTerm[] {
-  const weights = apportion(terms.map(({ weight }) => weight), WEIGHT_STEPS);
+  const weights = apportion(
+    terms.map(({ weight }) => weight),
+    WEIGHT_STEPS,
+  );
   return terms.map(({ name, value }, index) => {
     const [rating, weight] = [Math.round(value * SCORE_STEPS), weights[index] ?? 0];
     const points = Math.round((rating * weight) / WEIGHT_STEPS);
@@ -94,7 +97,11 @@ export function roundingRemainder(result: PlacementResult): number {
 }
 
 /** The resources that count towards load balance, each with the term that rates its free share. */
-const RESOURCE_TERMS = [['cpu', 'cpu_left'], ['memory', 'memory_left'], ['disk', 'disk_left']] as const;
+const RESOURCE_TERMS = [
+  ['cpu', 'cpu_left'],
+  ['memory', 'memory_left'],
+  ['disk', 'disk_left'],
+] as const;
 
 /** A host's load on one resource after placement, as the scheduler saw it. */
 export interface ResourceLoad {

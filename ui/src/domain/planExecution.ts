@@ -23,7 +23,9 @@ export function listPlanExecutions(pool: Pick<Pool, 'hosts'>): readonly HostPlan
 /** Finds a later plan that has reverted, or is reverting, this plan's migrations. */
 export function findRevertingPlan(pool: Pick<Pool, 'hosts'>, plan: PlanExecution): HostPlanExecution | undefined {
   const origins = new Set(planMigrations(plan).migrations.map(({ instance, from }) => `${instance} ${from}`));
-  const laterReverts = listPlanExecutions(pool).filter(({ plan: candidate }) => candidate.purpose === 'undo' && Date.parse(candidate.begun_at) > Date.parse(plan.begun_at));
+  const laterReverts = listPlanExecutions(pool).filter(
+    ({ plan: candidate }) => candidate.purpose === 'undo' && Date.parse(candidate.begun_at) > Date.parse(plan.begun_at),
+  );
   return laterReverts.find(({ plan: candidate }) => planMigrations(candidate).migrations.some(({ instance, to }) => origins.has(`${instance} ${to}`)));
 }
 
@@ -88,7 +90,9 @@ export function remainingMigrations(pool: Pool, plan: PlanExecution): readonly {
 /** A plan's progress from 0 to 100, including the partial progress of running migrations. */
 export function planProgressPercent(pool: Pool, plan: PlanExecution): number {
   const { migrations, done } = planMigrations(plan);
-  const runningPercents = migrations.filter(({ state }) => state === 'moving').map(({ instance }) => findInstance(pool, instance)?.instance.moving?.percent ?? 0);
+  const runningPercents = migrations
+    .filter(({ state }) => state === 'moving')
+    .map(({ instance }) => findInstance(pool, instance)?.instance.moving?.percent ?? 0);
   const overall = runningPercents.reduce((sum, percent) => sum + percent, done * 100) / Math.max(1, migrations.length);
   // A fully transferred instance still has to be handed over.
   return done < migrations.length ? Math.min(overall, 99) : overall;
@@ -108,7 +112,10 @@ export function describePlanProgress(pool: Pool, plan: PlanExecution, i18n: I18n
  * Returns the host that a plan drained and those of its instances that are still on other hosts, or undefined if
  * there are none. While that host is in maintenance mode, the user must be able to migrate them back.
  */
-export function findDrainedInstances(pool: Pool, { purpose, steps }: PlanExecution): { readonly host: PoolHost; readonly instances: readonly Instance[] } | undefined {
+export function findDrainedInstances(
+  pool: Pool,
+  { purpose, steps }: PlanExecution,
+): { readonly host: PoolHost; readonly instances: readonly Instance[] } | undefined {
   if (purpose !== 'drain') return undefined;
   const done = steps.flatMap(({ moves: migrations }) => migrations).filter(({ state }) => state === 'done');
   const host = [...pool.hosts.values()].find(({ host }) => host?.id === done[0]?.from);
@@ -129,7 +136,8 @@ export function findDrainOf(pool: Pick<Pool, 'hosts'>, { host }: PoolHost): Host
 export function describeRevertRestarts(pool: Pool, plan: PlanExecution, i18n: I18n): string | undefined {
   const names = planMigrations(plan).migrations.flatMap(({ instance, from, state }) => {
     const [located, origin] = [findInstance(pool, instance), findHostByAgentId(pool, from)];
-    const needsRestart = state === 'done' && located && origin && located.host.id !== origin.id && migrationRestartReason(located.instance, located.host, origin);
+    const needsRestart =
+      state === 'done' && located && origin && located.host.id !== origin.id && migrationRestartReason(located.instance, located.host, origin);
     return needsRestart ? [located.instance.spec.name] : [];
   });
   return names.length === 0 ? undefined : i18n.t('execution.back.restarts', { names: formatNameList(names, i18n), count: names.length });

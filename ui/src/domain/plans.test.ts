@@ -49,7 +49,13 @@ describe('plan summary', () => {
   });
 
   it('explains why no migration is needed', () => {
-    const requests: PlanRequest[] = [DRAIN, { ask: 'failure', machine: fixtureId(3) }, { ask: 'balance' }, { ask: 'consolidate' }, { ask: 'what_if', edits: [] }];
+    const requests: PlanRequest[] = [
+      DRAIN,
+      { ask: 'failure', machine: fixtureId(3) },
+      { ask: 'balance' },
+      { ask: 'consolidate' },
+      { ask: 'what_if', edits: [] },
+    ];
     expect(requests.map((request) => summarizePlan(request, emptyPlan, nameOf).key)).toEqual([
       'plan.drain.empty',
       'plan.failure.nothing',
@@ -80,7 +86,15 @@ describe('plan summary', () => {
 it('sums the longest migration of each step to get the duration', () => {
   const [first] = plannedMigrations(reportOf(DRAIN));
   if (!first) throw new Error('expected a migration');
-  const steps = [{ moves: [{ ...first, duration_s: 3 }, { ...first, duration_s: 9 }] }, { moves: [{ ...first, duration_s: 2 }] }];
+  const steps = [
+    {
+      moves: [
+        { ...first, duration_s: 3 },
+        { ...first, duration_s: 9 },
+      ],
+    },
+    { moves: [{ ...first, duration_s: 2 }] },
+  ];
   expect(planDurationMs({ steps })).toBe(11_000);
   expect(planDurationMs({ steps: [] })).toBe(0);
 });
@@ -128,12 +142,8 @@ it('groups skipped instances by reason', () => {
 });
 
 it('includes the numbers in the reason for a skipped instance', () => {
-  expect(describeSkipReason({ reason: 'moves_spent', moves_max: 2 }, nameOf)).toEqual([
-    { key: 'plan.left.moves_spent', values: { count: 2 } },
-  ]);
-  expect(describeSkipReason({ reason: 'cooldown', remaining_s: 61 }, nameOf)).toEqual([
-    { key: 'plan.left.cooldown', values: { count: 2 } },
-  ]);
+  expect(describeSkipReason({ reason: 'moves_spent', moves_max: 2 }, nameOf)).toEqual([{ key: 'plan.left.moves_spent', values: { count: 2 } }]);
+  expect(describeSkipReason({ reason: 'cooldown', remaining_s: 61 }, nameOf)).toEqual([{ key: 'plan.left.cooldown', values: { count: 2 } }]);
   expect(describeSkipReason({ reason: 'balanced_enough', imbalance: 0.031, threshold: 0.05 }, nameOf)[0]?.values).toEqual({
     imbalance: 3.1,
     threshold: 5,

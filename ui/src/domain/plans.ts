@@ -54,16 +54,18 @@ export function assessFailureImpact(pool: Pool, hostId: string): readonly Failur
   // Automatic failover needs quorum without the failed host.
   const hasQuorum = isHostDisconnected(pool, hostId) ? ha?.state === 'ready' : ha?.toleratesFailure === true;
   const hostIdOf = (agentId: string) => findHostByAgentId(pool, agentId)?.id;
-  return (pool.instances.get(hostId) ?? []).filter(({ wanted_running: shouldRun }) => shouldRun).map((instance): FailureImpact => {
-    const { spec } = instance;
-    const isStateful = spec.placement?.keeps_data === true;
-    if (spec.placement?.service !== undefined && !isStateful) return { instance, outcome: 'replaced', replicaHostId: undefined };
-    if (spec.disks.length === 0 && !isStateful) return { instance, outcome: 'anew', replicaHostId: undefined };
-    const replica = completeReplica(instance);
-    const replicaHostId = replica && hostIdOf(replica.machine);
-    if (replicaHostId === undefined) return { instance, outcome: isStateful ? 'awaited' : 'not', replicaHostId };
-    return { instance, outcome: failsOverAutomatically(instance) && hasQuorum ? 'by_itself' : 'by_hand', replicaHostId };
-  });
+  return (pool.instances.get(hostId) ?? [])
+    .filter(({ wanted_running: shouldRun }) => shouldRun)
+    .map((instance): FailureImpact => {
+      const { spec } = instance;
+      const isStateful = spec.placement?.keeps_data === true;
+      if (spec.placement?.service !== undefined && !isStateful) return { instance, outcome: 'replaced', replicaHostId: undefined };
+      if (spec.disks.length === 0 && !isStateful) return { instance, outcome: 'anew', replicaHostId: undefined };
+      const replica = completeReplica(instance);
+      const replicaHostId = replica && hostIdOf(replica.machine);
+      if (replicaHostId === undefined) return { instance, outcome: isStateful ? 'awaited' : 'not', replicaHostId };
+      return { instance, outcome: failsOverAutomatically(instance) && hasQuorum ? 'by_itself' : 'by_hand', replicaHostId };
+    });
 }
 
 /** A lower bound on a plan's duration: each step takes as long as its longest migration. */
@@ -160,11 +162,7 @@ export function describeMigrationReason({ reason, from }: Pick<Move, 'reason' | 
 }
 
 /** A gain that rounds to zero is described without a number. */
-function describeBalanceGain(
-  key: 'plan.reason.balance' | 'plan.reason.exchange',
-  gain: number,
-  extraValues: Record<string, string | number>,
-): Message {
+function describeBalanceGain(key: 'plan.reason.balance' | 'plan.reason.exchange', gain: number, extraValues: Record<string, string | number>): Message {
   if (toPoints(gain) <= 0) return { key: 'plan.reason.balance_little' };
   return { key, values: { ...extraValues, points: toPoints(gain) } };
 }
@@ -185,7 +183,11 @@ export interface SkippedGroup {
  * Groups the instances that a plan leaves in place by reason, in order of first occurrence. `labelOf` returns an
  * instance's display label.
  */
-export function groupSkippedInstances(plan: Pick<PlanReport, 'left_out'>, nameOf: NameLookup, labelOf: (id: string, name: string) => string): readonly SkippedGroup[] {
+export function groupSkippedInstances(
+  plan: Pick<PlanReport, 'left_out'>,
+  nameOf: NameLookup,
+  labelOf: (id: string, name: string) => string,
+): readonly SkippedGroup[] {
   const groups = new Map<string, { names: string[]; reasons: readonly Message[] }>();
   for (const skipped of plan.left_out) {
     const reasons = describeSkipReason(skipped.reason, nameOf);
@@ -210,9 +212,7 @@ export function describeSkipReason(reason: LeftOutReason, nameOf: NameLookup): r
       return [{ key: 'plan.left.cooldown', values: { count: Math.ceil(reason.remaining_s / 60) } }];
     case 'gain_too_small':
       if (toPoints(reason.gain) <= 0) return [{ key: 'plan.left.gain_none' }];
-      return [
-        { key: 'plan.left.gain_too_small', values: { gain: toPoints(reason.gain), needed: toPoints(reason.needed) } },
-      ];
+      return [{ key: 'plan.left.gain_too_small', values: { gain: toPoints(reason.gain), needed: toPoints(reason.needed) } }];
     case 'moves_spent':
       return [{ key: 'plan.left.moves_spent', values: { count: reason.moves_max } }];
     case 'no_place':

@@ -44,7 +44,15 @@ export type Gated<Entry> = Entry & { readonly needs?: PlatformFeature | undefine
 
 type FeatureTable<Key extends string> = Readonly<Partial<Record<Key, PlatformFeature>>>;
 
-export const SECTION_FEATURES: FeatureTable<Section> = { lessons: 'lessons', storage: 'storage', images: 'images', network: 'networks', backups: 'backups', users: 'users', tasks: 'tasks' };
+export const SECTION_FEATURES: FeatureTable<Section> = {
+  lessons: 'lessons',
+  storage: 'storage',
+  images: 'images',
+  network: 'networks',
+  backups: 'backups',
+  users: 'users',
+  tasks: 'tasks',
+};
 
 export const INSTANCE_TAB_FEATURES: FeatureTable<InstanceTab> = {
   console: 'consoles',

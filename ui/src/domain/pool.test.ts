@@ -29,11 +29,9 @@ function withDelta(pool: Pool, overrides: Partial<PoolDelta>): Pool {
 }
 
 describe('applying a delta', () => {
-  it('ignores a delta that was already applied', () =>
-    expect(applyDelta(sevenHostPool(), deltaFrom(0, {}))).toEqual({ kind: 'known' }));
+  it('ignores a delta that was already applied', () => expect(applyDelta(sevenHostPool(), deltaFrom(0, {}))).toEqual({ kind: 'known' }));
 
-  it('reports a gap after a missed delta', () =>
-    expect(applyDelta(sevenHostPool(), deltaFrom(5, {}))).toEqual({ kind: 'gap' }));
+  it('reports a gap after a missed delta', () => expect(applyDelta(sevenHostPool(), deltaFrom(5, {}))).toEqual({ kind: 'gap' }));
 
   it('keeps the identity of everything but the changed host, to avoid re-rendering', () => {
     const before = sevenHostPool();

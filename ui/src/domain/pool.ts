@@ -49,10 +49,7 @@ export function poolFromSnapshot(snapshot: PoolSnapshot): Pool {
 }
 
 /** The result of applying a delta: `known` if it was already applied, `gap` if an earlier one was missed. */
-export type DeltaResult =
-  | { readonly kind: 'applied'; readonly pool: Pool }
-  | { readonly kind: 'known' }
-  | { readonly kind: 'gap' };
+export type DeltaResult = { readonly kind: 'applied'; readonly pool: Pool } | { readonly kind: 'known' } | { readonly kind: 'gap' };
 
 /** Applies a delta. After a gap, the caller must fetch a new snapshot. */
 export function applyDelta(pool: Pool, delta: PoolDelta): DeltaResult {
@@ -76,11 +73,7 @@ function applyHostChanges(pool: Pool, delta: PoolDelta): Pick<Pool, 'order' | 'h
 }
 
 function applyInstanceChanges(pool: Pool, delta: PoolDelta): Pick<Pool, 'instances' | 'places'> {
-  if (
-    delta.instances.length === 0 &&
-    delta.removed_instances.length === 0 &&
-    delta.removed_machines.length === 0
-  ) {
+  if (delta.instances.length === 0 && delta.removed_instances.length === 0 && delta.removed_machines.length === 0) {
     return { instances: pool.instances, places: pool.places };
   }
   const instances = new Map(pool.instances);
@@ -89,7 +82,10 @@ function applyInstanceChanges(pool: Pool, delta: PoolDelta): Pick<Pool, 'instanc
     const hostId = places.get(id);
     if (hostId === undefined) return;
     places.delete(id);
-    instances.set(hostId, (instances.get(hostId) ?? []).filter((instance) => instance.id !== id));
+    instances.set(
+      hostId,
+      (instances.get(hostId) ?? []).filter((instance) => instance.id !== id),
+    );
   };
   for (const id of delta.removed_instances) remove(id);
   for (const { machine: hostId, instance } of delta.instances) {
@@ -110,10 +106,7 @@ function upsertInstance(list: readonly Instance[], instance: Instance): readonly
 }
 
 /** Finds an instance and its host. Returns undefined if the instance no longer exists. */
-export function findInstance(
-  pool: Pool,
-  id: string,
-): { readonly host: PoolHost; readonly instance: Instance } | undefined {
+export function findInstance(pool: Pool, id: string): { readonly host: PoolHost; readonly instance: Instance } | undefined {
   const host = pool.hosts.get(pool.places.get(id) ?? '');
   const instance = host && pool.instances.get(host.id)?.find((candidate) => candidate.id === id);
   return host && instance ? { host, instance } : undefined;
@@ -231,9 +224,7 @@ export function poolTotals(pool: Pool): PoolTotals {
  */
 export function capacityFingerprint(pool: Pool): string {
   return [...pool.hosts.values()]
-    .map(({ id, link, draining, usage }) =>
-      [id, link.state, draining, usage?.memory_free_mib, usage?.disk_free_mib, instancesFingerprint(pool, id)].join(' '),
-    )
+    .map(({ id, link, draining, usage }) => [id, link.state, draining, usage?.memory_free_mib, usage?.disk_free_mib, instancesFingerprint(pool, id)].join(' '))
     .join('\n');
 }
 
@@ -244,7 +235,9 @@ export function instancesFingerprint(pool: Pool, hostId: string): string {
 
 const fingerprintList = memoizeByIdentity((list) => list.map((instance) => `${instance.id}${instance.state}${String(instance.generation)}`).join(' '));
 
-const replicationCandidates = memoizeByIdentity((list) => list.filter(({ spec, left_of: leftOf }) => spec.disks.length > 0 && spec.placement?.service === undefined && leftOf === undefined));
+const replicationCandidates = memoizeByIdentity((list) =>
+  list.filter(({ spec, left_of: leftOf }) => spec.disks.length > 0 && spec.placement?.service === undefined && leftOf === undefined),
+);
 
 /**
  * The instances whose disks exist on one host only and would not survive its failure. Service members are excluded

@@ -1,6 +1,14 @@
 // Network access modes of an instance, and parsing and formatting of port forwards.
 
-import { SPEC_BOUNDS, type Instance, type InstanceSpec, type InstanceUpdate, type NetworkSpec, type PoolHost, type PortForwardSpec } from '../api/generated/contract';
+import {
+  SPEC_BOUNDS,
+  type Instance,
+  type InstanceSpec,
+  type InstanceUpdate,
+  type NetworkSpec,
+  type PoolHost,
+  type PortForwardSpec,
+} from '../api/generated/contract';
 import { hasPoolNic, hasStandardNics } from './hardware';
 import type { Message } from './message';
 
@@ -102,7 +110,10 @@ export function formatPortForward({ guest, host }: PortForwardSpec): string {
  * Returns undefined if a port is invalid or duplicated, or if there are too many.
  */
 export function parsePortForwards(text: string): readonly PortForwardSpec[] | undefined {
-  const tokens = text.normalize('NFKC').split(/[\s,;、]+/).filter((token) => token !== '');
+  const tokens = text
+    .normalize('NFKC')
+    .split(/[\s,;、]+/)
+    .filter((token) => token !== '');
   const ports = tokens.map((token): PortForwardSpec | undefined => {
     const match = /^(?:(\d{1,5}):)?(\d{1,5})$/.exec(token);
     const [host, guest] = [match?.[1], match?.[2]].map((number) => (number === undefined ? null : Number(number)));

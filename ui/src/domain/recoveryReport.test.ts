@@ -10,8 +10,19 @@ const failover = (instance: string, seconds: number): InstanceRecovery => ({
   gap: null,
   fix: null,
 });
-const unprotected = (instance: string): InstanceRecovery => ({ ...failover(instance, 1), outcome: { kind: 'manual_failover', host: 'b' }, gap: { kind: 'not_protected' }, fix: { kind: 'protect' } });
-const lost = (instance: string, host: string): InstanceRecovery => ({ instance, outcome: { kind: 'down' }, data_loss: { kind: 'everything' }, gap: { kind: 'no_replica' }, fix: { kind: 'replicate', host } });
+const unprotected = (instance: string): InstanceRecovery => ({
+  ...failover(instance, 1),
+  outcome: { kind: 'manual_failover', host: 'b' },
+  gap: { kind: 'not_protected' },
+  fix: { kind: 'protect' },
+});
+const lost = (instance: string, host: string): InstanceRecovery => ({
+  instance,
+  outcome: { kind: 'down' },
+  data_loss: { kind: 'everything' },
+  gap: { kind: 'no_replica' },
+  fix: { kind: 'replicate', host },
+});
 const summarize = (host: string, instances: InstanceRecovery[], fenced: string[] = []) => summarizeHostRecovery({ host, instances, fenced });
 
 it('summarizes a failure by its slowest recovery, largest loss and worst outcome', () => {

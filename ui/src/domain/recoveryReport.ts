@@ -66,7 +66,8 @@ export function groupByVerdict({ instances, fenced }: HostRecovery): readonly { 
 export function findWorstFailure(summaries: readonly HostRecoverySummary[]): HostRecoverySummary | undefined {
   const losesEverything = ({ worstLoss }: HostRecoverySummary) => Number(worstLoss.kind === 'everything');
   return [...summaries].sort(
-    (a, b) => losesEverything(b) - losesEverything(a) || b.counts.down - a.counts.down || b.counts.manual - a.counts.manual || b.counts.automatic - a.counts.automatic,
+    (a, b) =>
+      losesEverything(b) - losesEverything(a) || b.counts.down - a.counts.down || b.counts.manual - a.counts.manual || b.counts.automatic - a.counts.automatic,
   )[0];
 }
 

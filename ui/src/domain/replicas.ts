@@ -29,10 +29,13 @@ export interface ReplicationEntry {
 
 /** Lists the instances that are replicated or could be: those with a disk, other than service members and orphans. */
 export function listReplicationEntries(pool: Pick<Pool, 'hosts' | 'instances'>): readonly ReplicationEntry[] {
-  const isEligible = ({ spec, copy, left_of: leftOf }: Instance) => copy !== undefined || (spec.disks.length > 0 && spec.placement?.service === undefined && leftOf === undefined);
+  const isEligible = ({ spec, copy, left_of: leftOf }: Instance) =>
+    copy !== undefined || (spec.disks.length > 0 && spec.placement?.service === undefined && leftOf === undefined);
   return [...pool.hosts.values()].flatMap((host) => {
     const lateNames = new Set(host.host?.health?.problems.flatMap((problem) => (problem.kind === 'replication_late' ? problem.instances : [])));
-    return (pool.instances.get(host.id) ?? []).filter(isEligible).map((instance) => ({ instance, host, replica: completeReplica(instance), state: replicationState(instance, lateNames) }));
+    return (pool.instances.get(host.id) ?? [])
+      .filter(isEligible)
+      .map((instance) => ({ instance, host, replica: completeReplica(instance), state: replicationState(instance, lateNames) }));
   });
 }
 

@@ -5,7 +5,11 @@ import { indexRestorePoints, type RestorePoint } from './restorePoints';
 
 function point(backup: string, epoch: number, sequence: number, year: number): RestorePoint {
   const info = { backup, machine: 'atlas', machine_name: 'atlas', instance: 'db', name: 'db', taken_at: `${String(year)}-01-01T00:00:00Z` };
-  return { hostId: 'a', backup: info, listed: { hostId: 'a', point: { ...info, taken_by: 'atlas', target: { folder: '/nas' }, epoch, sequence, needs_key: false, retention: 'retained' } } };
+  return {
+    hostId: 'a',
+    backup: info,
+    listed: { hostId: 'a', point: { ...info, taken_by: 'atlas', target: { folder: '/nas' }, epoch, sequence, needs_key: false, retention: 'retained' } },
+  };
 }
 
 it('merges the lists of several hosts by epoch and sequence, whatever their dates', () => {

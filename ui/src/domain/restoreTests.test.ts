@@ -5,7 +5,13 @@ import { restoreTestStateOf } from './restoreTests';
 
 const postponed = { code: 'insufficient_memory', message: '', details: {} } as const;
 const stateAfter = (outcome: RestoreTestOutcome | undefined, change: Partial<RestoreTestStatus> = {}) =>
-  restoreTestStateOf({ is_scheduled: true, is_running: false, is_overdue: false, ...(outcome && { last: { started_at: '2026-01-04T05:00:00Z', outcome } }), ...change });
+  restoreTestStateOf({
+    is_scheduled: true,
+    is_running: false,
+    is_overdue: false,
+    ...(outcome && { last: { started_at: '2026-01-04T05:00:00Z', outcome } }),
+    ...change,
+  });
 
 it('keeps showing a failure until the next test runs', () => {
   expect(stateAfter('boot_failed', { is_overdue: true, postponed })).toBe('boot_failed');

@@ -13,7 +13,21 @@ export type ClassTab = (typeof CLASS_TABS)[number];
 export type LessonsTab = (typeof LESSONS_TABS)[number];
 
 /** The pages in the sidebar, in order. */
-export const SECTIONS = ['lessons', 'pool', 'instances', 'hosts', 'services', 'storage', 'images', 'network', 'backups', 'ha', 'users', 'tasks', 'settings'] as const;
+export const SECTIONS = [
+  'lessons',
+  'pool',
+  'instances',
+  'hosts',
+  'services',
+  'storage',
+  'images',
+  'network',
+  'backups',
+  'ha',
+  'users',
+  'tasks',
+  'settings',
+] as const;
 export type Section = (typeof SECTIONS)[number];
 
 /** What the Pool page can show beside the map. */
@@ -48,7 +62,12 @@ export function poolPanelOf(route: Route): PoolPanel | undefined {
 
 /** Formats a route as a URL fragment, such as `#/instances/0198…/snapshots`. */
 export function formatRoute(route: Route): string {
-  const segments = [sectionOf(route), 'id' in route ? route.id : undefined, 'tab' in route ? route.tab : undefined, 'subject' in route ? route.subject : undefined];
+  const segments = [
+    sectionOf(route),
+    'id' in route ? route.id : undefined,
+    'tab' in route ? route.tab : undefined,
+    'subject' in route ? route.subject : undefined,
+  ];
   return `#/${segments.flatMap((segment) => (segment === undefined ? [] : [encodeURIComponent(segment)])).join('/')}`;
 }
 

@@ -2,7 +2,11 @@ import { expect, it } from 'vitest';
 
 import { searchItems } from './search';
 
-const find = (query: string, ...titles: string[]) => searchItems(query, titles.map((title) => ({ title }))).map(({ title }) => title);
+const find = (query: string, ...titles: string[]) =>
+  searchItems(
+    query,
+    titles.map((title) => ({ title })),
+  ).map(({ title }) => title);
 
 it('returns every item, in order, for an empty query', () => expect(find('  ', 'b', 'a')).toEqual(['b', 'a']));
 

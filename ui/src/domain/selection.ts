@@ -46,7 +46,12 @@ export function selectAllRows(selection: RowSelection, order: readonly string[])
 export function pruneSelection(selection: RowSelection, order: readonly string[]): RowSelection {
   const visible = new Set(order);
   const ifVisible = (id: string | undefined) => (id !== undefined && visible.has(id) ? id : undefined);
-  if ([...selection.ids].every((id) => visible.has(id)) && ifVisible(selection.focused) === selection.focused && ifVisible(selection.anchor) === selection.anchor) return selection;
+  if (
+    [...selection.ids].every((id) => visible.has(id)) &&
+    ifVisible(selection.focused) === selection.focused &&
+    ifVisible(selection.anchor) === selection.anchor
+  )
+    return selection;
   return { ids: new Set([...selection.ids].filter((id) => visible.has(id))), anchor: ifVisible(selection.anchor), focused: ifVisible(selection.focused) };
 }
 

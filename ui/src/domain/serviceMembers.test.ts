@@ -58,5 +58,7 @@ it('explains a failed health check and an unusable certificate in both languages
   expect(await describeIn('zh-CN', 'unreachable', status)).toContain('HTTP 状态码 400');
   expect(await describeIn('en', 'unreachable', { ...check, cause: 'from_a_later_agent' })).toBe('shop-1:80 is not responding.');
   const certificate = { field: 'certificate', why: 'unusable_certificate', reason: 'HAProxy rejects it (ee key too small)' };
-  expect(await describeIn('en', 'malformed_request', certificate)).toContain('on atlas, which cannot use the certificate: HAProxy rejects it (ee key too small)');
+  expect(await describeIn('en', 'malformed_request', certificate)).toContain(
+    'on atlas, which cannot use the certificate: HAProxy rejects it (ee key too small)',
+  );
 });

@@ -63,7 +63,9 @@ export function degradedServices(pool: Pool, nowMs: number): readonly ServiceSta
     const desired = Math.max(scale.members_min, Math.min(recentScalingEvents(pool, id)[0]?.to ?? 1, scale.members_max));
     return failing > 0 && members.length - failing < desired;
   };
-  return listServices(pool).map(({ service }) => service).filter(isDegraded);
+  return listServices(pool)
+    .map(({ service }) => service)
+    .filter(isDegraded);
 }
 
 /** Whether any member is unhealthy. Only then does a service's status depend on the current time. */
@@ -83,7 +85,8 @@ export function highestOrdinalMember({ name, scale, members }: ServiceState): Se
 
 /** Describes what deleting services does to their members, with one message each for stateful and stateless members. */
 export function describeServiceDeletion(services: readonly ServiceState[]): readonly Message[] {
-  const countMembers = (isStateful: boolean) => services.filter((service) => (service.keeps_data === true) === isStateful).flatMap(({ members }) => members).length;
+  const countMembers = (isStateful: boolean) =>
+    services.filter((service) => (service.keeps_data === true) === isStateful).flatMap(({ members }) => members).length;
   const [stateful, stateless] = [countMembers(true), countMembers(false)];
   if (stateful + stateless === 0) return [{ key: 'stacks.delete.none' }];
   if (stateful === 0) return [{ key: 'services.delete.line', values: { count: stateless } }];

@@ -103,9 +103,7 @@ export function configuredMemberCount({ members_min: min, members_max: max }: Pi
 
 /** The connected hosts that accept requests for a service, which are those that report it. */
 export function hostsServing(pool: Pick<Pool, 'hosts'>, id: string): readonly PoolHost[] {
-  return [...pool.hosts.values()].filter(
-    (host) => host.link.state === 'connected' && host.host?.services?.some((service) => service.id === id),
-  );
+  return [...pool.hosts.values()].filter((host) => host.link.state === 'connected' && host.host?.services?.some((service) => service.id === id));
 }
 
 /** The sites assigned to the pool's hosts. */
@@ -132,7 +130,10 @@ export function parseBoundedInteger(text: string, min: number, max: number): num
 /** The pool's automation settings with the highest generation. A host that was disconnected may report older ones. */
 export function poolAutomationOf(pool: Pick<Pool, 'hosts'>): PoolAutomation | undefined {
   const reported = [...pool.hosts.values()].flatMap(({ host }) => host?.pool?.upkeep ?? []);
-  return reported.reduce<PoolAutomation | undefined>((newest, candidate) => (newest && newest.generation >= candidate.generation ? newest : candidate), undefined);
+  return reported.reduce<PoolAutomation | undefined>(
+    (newest, candidate) => (newest && newest.generation >= candidate.generation ? newest : candidate),
+    undefined,
+  );
 }
 
 /**

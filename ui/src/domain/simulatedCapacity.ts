@@ -50,7 +50,12 @@ export function createCapacityTracker(pool: Pool) {
 }
 
 /** Adjusts a placement preview for the capacity that simulated migrations would free and consume. */
-export function previewAfterMigrations(preview: PlacementPreview, pool: Pool, migrations: readonly FeasibleMigration[], draggedInstanceId: string): PlacementPreview {
+export function previewAfterMigrations(
+  preview: PlacementPreview,
+  pool: Pool,
+  migrations: readonly FeasibleMigration[],
+  draggedInstanceId: string,
+): PlacementPreview {
   const located = findInstance(pool, draggedInstanceId);
   if (!located) return preview;
   const tracker = createCapacityTracker(pool);

@@ -50,7 +50,6 @@ export function takeSnapshotDisabledReason(instance: SnapshotSource, connection:
   return snapshotActionsDisabledReason(instance, connection) ?? (hasMaxSnapshots(instance) ? limitReached : undefined);
 }
 
-
 /**
  * Returns why an instance cannot be saved as an image, or undefined if it can. A running instance needs a snapshot
  * first.

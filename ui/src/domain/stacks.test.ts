@@ -19,7 +19,8 @@ describe('automatic stack placement', () => {
   const groups = listHostGroups(pool);
   const fits: StackPreviewResult = { kind: 'fits', plan: { name: 'spark', is_unchanged: false, members: [], ends: [] } };
   const refused: StackPreviewResult = { kind: 'refused', error: { code: 'no_network', message: '', details: {} }, requestId: '' };
-  const best = (previews: Record<number, StackPreviewResult>) => chooseStackPlacement(groups, new Map(Object.entries(previews).map(([number, preview]) => [fixtureId(Number(number)), preview]))).best;
+  const best = (previews: Record<number, StackPreviewResult>) =>
+    chooseStackPlacement(groups, new Map(Object.entries(previews).map(([number, preview]) => [fixtureId(Number(number)), preview]))).best;
 
   it('ranks the cluster network first and this computer last', () =>
     expect(groups.map((group) => group.map(({ name }) => name))).toEqual([['atlas', 'borea', 'castor'], ['loft'], ['workbench']]));
@@ -36,7 +37,9 @@ describe('automatic stack placement', () => {
 it('keeps same-named stacks separate if their hosts share no cluster network', () => {
   const loftServices = POSTGRESQL.roles.map((role) => ({ ...buildRoleService('postgresql', role), id: `loft-${role.name}` }));
   const hosts = snapshot.machines.flatMap((host) => (host.name === 'loft' ? withServices([host], () => loftServices) : host));
-  const stacks = listStacks(poolFromSnapshot({ ...snapshot, machines: hosts })).map(({ name, roles }) => [name, ...roles.map(({ role }) => role.name)].join(' '));
+  const stacks = listStacks(poolFromSnapshot({ ...snapshot, machines: hosts })).map(({ name, roles }) =>
+    [name, ...roles.map(({ role }) => role.name)].join(' '),
+  );
   expect(stacks).toEqual(['postgresql etcd db', 'postgresql etcd db', 'spark master worker']);
 });
 
@@ -56,11 +59,11 @@ it('keeps a member’s role visible when its label is truncated', () => {
 });
 
 it('waits for stateful members and replaces stateless ones after a host failure', () =>
-  expect(assessFailureImpact(pool, fixtureId(4)).map(({ instance, outcome }) => `${instance.spec.name} ${outcome}`).sort()).toEqual([
-    'postgresql-etcd-3 awaited',
-    'spark-master-1 awaited',
-    'spark-worker-3 replaced',
-  ]));
+  expect(
+    assessFailureImpact(pool, fixtureId(4))
+      .map(({ instance, outcome }) => `${instance.spec.name} ${outcome}`)
+      .sort(),
+  ).toEqual(['postgresql-etcd-3 awaited', 'spark-master-1 awaited', 'spark-worker-3 replaced']));
 
 it('reports no endpoint for a member of a service without a port', () => {
   const located = findInstance(pool, snapshot.instances.find(({ instance }) => instance.spec.name === 'postgresql-etcd-1')?.instance.id ?? '');

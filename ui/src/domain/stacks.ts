@@ -101,7 +101,7 @@ export function shortMemberName(stack: string, member: string): string {
  * instance name if the note is not unique.
  */
 export function splitBlockLabel(spec: InstanceSpec, label: string): readonly [string, string] {
-  if (spec.note !== undefined && label !== spec.name) return [spec.note, label === spec.note ? '' : /-[^-]{1,8}$/.exec(spec.name)?.[0] ?? ` ${spec.name}`];
+  if (spec.note !== undefined && label !== spec.name) return [spec.note, label === spec.note ? '' : (/-[^-]{1,8}$/.exec(spec.name)?.[0] ?? ` ${spec.name}`)];
   const stack = spec.placement?.service === undefined ? null : spec.placement.group;
   const hasRoleSuffix = stack !== null && label.startsWith(`${stack}-`) && shortMemberName(stack, label).includes('-');
   return hasRoleSuffix ? [stack, label.slice(stack.length)] : splitNameSuffix(label);
@@ -153,7 +153,8 @@ export function describeStackPreview(pool: PoolHosts, preview: StackPreviewResul
     const { cause, remedy } = describeError(preview.error, i18n);
     return i18n.join(cause, remedy);
   }
-  const describeShare = ({ host: agentId, members }: HostShare) => i18n.t('stacks.share', { host: hostNameByAgentId(pool, agentId, i18n), names: describeMembers(members, i18n) });
+  const describeShare = ({ host: agentId, members }: HostShare) =>
+    i18n.t('stacks.share', { host: hostNameByAgentId(pool, agentId, i18n), names: describeMembers(members, i18n) });
   return i18n.join(...groupPlanByHost(preview.plan).map(describeShare));
 }
 

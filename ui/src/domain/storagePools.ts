@@ -42,7 +42,9 @@ export function findSharedStorage({ spec }: Pick<Instance, 'spec'>, source: Pick
   const names = new Set(spec.disks.map(({ storage }) => storage));
   const [name] = names;
   const sourceStorage = listStoragePools(source).find((storage) => storage.name === name);
-  return names.size === 1 && sourceStorage && listStoragePools(destination).some(({ id, state }) => id === sourceStorage.id && state === 'ready') ? name : undefined;
+  return names.size === 1 && sourceStorage && listStoragePools(destination).some(({ id, state }) => id === sourceStorage.id && state === 'ready')
+    ? name
+    : undefined;
 }
 
 /** The storage pools that hold an instance's disks but are unavailable on its host. */
@@ -73,7 +75,9 @@ export function backupStorageCandidates(host: Pick<PoolHost, 'usage'>): readonly
  */
 export function suggestSharedDirectories(host: PoolHost, hosts: Iterable<PoolHost>): ReadonlyMap<string, PoolHost> {
   const ownIds = new Set(listStoragePools(host).map(({ id }) => id));
-  const candidates = [...hosts].flatMap((other) => backupStorageCandidates(other).flatMap(({ id, path, source }) => (ownIds.has(id) || source !== undefined ? [] : [{ id, path, other }])));
+  const candidates = [...hosts].flatMap((other) =>
+    backupStorageCandidates(other).flatMap(({ id, path, source }) => (ownIds.has(id) || source !== undefined ? [] : [{ id, path, other }])),
+  );
   const shared = candidates.filter(({ id, other }) => candidates.some((entry) => entry.id === id && entry.other !== other));
   return new Map(shared.map(({ path, other }) => [path, other]));
 }

@@ -75,7 +75,11 @@ it('attributes each disk to its storage, and replicates only the disks that are 
   const hosts = [host(1, 60_000, NAS), host(2, 60_000, NAS)];
   const disks: DiskSpec[] = [{ size_mib: 100 }, { size_mib: 700, storage: 'nas' }];
   const built = buildInstance({ number: 1, host: 1, name: 'db', mib: 128, copy: { machine: fixtureId(900_002), every_minutes: 5 } });
-  const pool = poolFromSnapshot({ version: 1, machines: hosts, instances: [{ machine: fixtureId(1), instance: { ...built, spec: { ...built.spec, disks } } }] });
+  const pool = poolFromSnapshot({
+    version: 1,
+    machines: hosts,
+    instances: [{ machine: fixtureId(1), instance: { ...built, spec: { ...built.spec, disks } } }],
+  });
   expect(listStorageLocations(hosts).map((location) => listVolumes(pool, location))).toMatchObject([
     [{ kind: 'disk', diskNumber: 1, sizeMib: 100 }],
     [{ kind: 'replica', sizeMib: 100 }],

@@ -151,7 +151,9 @@ export function listVolumes(pool: Pick<Pool, 'hosts' | 'instances'>, { mounts }:
   return mounts.flatMap(({ host, storage }) => {
     const disks = (pool.instances.get(host.id) ?? NO_INSTANCES).flatMap((instance) =>
       instance.spec.disks.flatMap((disk, index): Volume[] =>
-        disk.storage === storage?.name ? [{ id: `${instance.id}/${String(index)}`, kind: 'disk', host, instance, diskNumber: index + 1, sizeMib: disk.size_mib }] : [],
+        disk.storage === storage?.name
+          ? [{ id: `${instance.id}/${String(index)}`, kind: 'disk', host, instance, diskNumber: index + 1, sizeMib: disk.size_mib }]
+          : [],
       ),
     );
     if (storage) return disks;

@@ -46,6 +46,8 @@ export function describeSyncState(state: KnownSyncState, percent: number | undef
 export function synchronousDisabledReason({ engine, spec }: Instance, source: PoolHost, target: PoolHost): Message | undefined {
   if ((engine?.kind ?? spec.engine) === 'microvm') return { key: 'sync.blocked.microvm' };
   const targetIds = new Set(listStoragePools(target).map(({ id }) => id));
-  const shared = listStoragePools(source).find(({ id, name, kind }) => (kind === 'ceph' || targetIds.has(id)) && spec.disks.some(({ storage }) => storage === name));
+  const shared = listStoragePools(source).find(
+    ({ id, name, kind }) => (kind === 'ceph' || targetIds.has(id)) && spec.disks.some(({ storage }) => storage === name),
+  );
   return shared && { key: 'sync.blocked.shared', values: { storage: shared.name } };
 }

@@ -5,7 +5,11 @@ import { nextSortOrder, sortRows, type SortableColumn } from './table';
 type Row = readonly [name: string, size: number];
 const NAME: SortableColumn<Row> = { id: 'name', sortKey: ([name]) => name };
 const SIZE: SortableColumn<Row> = { id: 'size', sortKey: ([, size]) => size, descendingFirst: true };
-const ROWS: readonly Row[] = [['web-10', 0.5], ['web-2', 0.5], ['db', 0.25]];
+const ROWS: readonly Row[] = [
+  ['web-10', 0.5],
+  ['web-2', 0.5],
+  ['db', 0.25],
+];
 const sortedNames = (column: string, descending: boolean) => sortRows(ROWS, [NAME, SIZE], { column, descending }, 'en').map(([name]) => name);
 
 it('sorts numbers in text naturally', () => {

@@ -51,7 +51,11 @@ export function withTaskList(known: TasksById, list: TaskList): TasksById {
 
 /** Sorts failures that need attention first, then running tasks, then the rest; each group newest first. */
 export function sortTasks(tasks: readonly PlacedTask[]): readonly PlacedTask[] {
-  const keyed = tasks.map((placed) => ({ placed, rank: needsAttention(placed.task) ? 0 : isRunning(placed.task) ? 1 : 2, startedMs: Date.parse(placed.task.started_at) }));
+  const keyed = tasks.map((placed) => ({
+    placed,
+    rank: needsAttention(placed.task) ? 0 : isRunning(placed.task) ? 1 : 2,
+    startedMs: Date.parse(placed.task.started_at),
+  }));
   return keyed.sort((a, b) => a.rank - b.rank || b.startedMs - a.startedMs).map(({ placed }) => placed);
 }
 
@@ -59,7 +63,9 @@ export function sortTasks(tasks: readonly PlacedTask[]): readonly PlacedTask[] {
 export function listTasks(tasks: TasksById, hosts: Pool['hosts'], { instanceId, hostId }: TaskScope): readonly PlacedTask[] {
   const agentId = hostId === undefined ? undefined : hosts.get(hostId)?.host?.id;
   const isInScope = ({ machine, task: { target } }: PlacedTask) =>
-    hosts.has(machine) && (instanceId === undefined || target.instance === instanceId) && (hostId === undefined || machine === hostId || target.destination === agentId);
+    hosts.has(machine) &&
+    (instanceId === undefined || target.instance === instanceId) &&
+    (hostId === undefined || machine === hostId || target.destination === agentId);
   return sortTasks([...tasks.values()].filter(isInScope));
 }
 

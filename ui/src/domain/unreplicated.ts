@@ -26,7 +26,10 @@ export function describeUnreplicated(pool: Pool, reports: BackupReports | undefi
   const [first] = exposures;
   if (!first) return undefined;
   const describe = (key: MessageKey, group: readonly Exposure[]) => {
-    const names = formatNameList(group.map(({ instance }) => instanceLabel(instance, listDuplicateNotes(pool))), i18n);
+    const names = formatNameList(
+      group.map(({ instance }) => instanceLabel(instance, listDuplicateNotes(pool))),
+      i18n,
+    );
     return group.length === 0 ? undefined : i18n.t(key, { names, count: group.length });
   };
   // Disks on shared storage survive a host failure.
@@ -37,7 +40,8 @@ export function describeUnreplicated(pool: Pool, reports: BackupReports | undefi
   const obstacle = replicableIds.length === 0 ? describeMissingClusterNetwork(pool.hosts.values(), first.host) : undefined;
   const remedies: Remedy[] = [];
   if (replicableIds.length > 0) remedies.push({ kind: 'replicate', ids: replicableIds });
-  if (!reports) return { id: 'unreplicated', tone: 'plain', title: summarize(pool, exposures, i18n), detail: describe('recovery.disks', exposures) ?? '', remedies };
+  if (!reports)
+    return { id: 'unreplicated', tone: 'plain', title: summarize(pool, exposures, i18n), detail: describe('recovery.disks', exposures) ?? '', remedies };
   if (unprotected.length > 0) remedies.push({ kind: 'set_up_backups' });
   if (obstacle?.key === 'cluster_network.blocked.open') remedies.push({ kind: 'join_cluster_network' });
   const detail = i18n.join(
@@ -46,7 +50,10 @@ export function describeUnreplicated(pool: Pool, reports: BackupReports | undefi
     describe('replication.missing.note.unknown', atRisk('unknown')),
     describe('replication.missing.note.backed', atRisk('remote')),
     describe('replication.missing.note.own_disk', atRisk('local')),
-    describe('attention.unreplicated.shared', exposures.filter(({ isOnSharedStorage }) => isOnSharedStorage)),
+    describe(
+      'attention.unreplicated.shared',
+      exposures.filter(({ isOnSharedStorage }) => isOnSharedStorage),
+    ),
     obstacle && i18n.t('replication.missing.note.unavailable', { why: i18n.format(obstacle) }),
   );
   return { id: 'unreplicated', tone: 'plain', title: summarize(pool, exposures, i18n), detail, remedies };
@@ -72,7 +79,8 @@ function listExposures(pool: Pool, reports: BackupReports): readonly Exposure[] 
       host,
       backups: classifyBackups(instance, reports.get(host.id)?.status),
       canReplicate: targets.length > 0,
-      isOnSharedStorage: instance.spec.disks.some(({ storage }) => storage !== undefined) && targets.some((target) => findSharedStorage(instance, host, target) !== undefined),
+      isOnSharedStorage:
+        instance.spec.disks.some(({ storage }) => storage !== undefined) && targets.some((target) => findSharedStorage(instance, host, target) !== undefined),
     }));
   });
 }

@@ -23,9 +23,7 @@ describe('size input', () => {
     ['１０ＧＢ', 10_240],
   ])('parses %s', (text, mib) => expect(parseSizeMib(text)).toBe(mib));
 
-  it.each(['', 'much', '1.5', '-1', '1e3', '10 KB', '1.2.3', '1,00,0', '5 GBB', 'GB'])('rejects "%s"', (text) =>
-    expect(parseSizeMib(text)).toBeUndefined(),
-  );
+  it.each(['', 'much', '1.5', '-1', '1e3', '10 KB', '1.2.3', '1,00,0', '5 GBB', 'GB'])('rejects "%s"', (text) => expect(parseSizeMib(text)).toBeUndefined());
 
   it('parses a count as a plain integer', () => {
     expect(parseInteger(' 30 ')).toBe(30);
@@ -70,9 +68,7 @@ describe('batch names', () => {
     ['ada lin  mo', ['ada', 'lin', 'mo']],
     ['ada', ['ada']],
     ['', []],
-  ])('are parsed from the list %j', (text, names) =>
-    expect(parseNameList(text, 'tiny', new Set()).map(({ name }) => name)).toEqual(names),
-  );
+  ])('are parsed from the list %j', (text, names) => expect(parseNameList(text, 'tiny', new Set()).map(({ name }) => name)).toEqual(names));
 
   it('are unique for clones, even of an instance with the longest name', () => {
     expect(defaultCloneName('web', new Set(['web']))).toBe('web-copy');

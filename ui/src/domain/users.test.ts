@@ -14,7 +14,8 @@ it('builds links from addresses as people type them', () => {
     const address = parseSignInAddress(text);
     return address && personalLink(address, 'a b');
   };
-  for (const text of ['lab.example:4170', ' https://lab.example:4170/#/users ', 'lab.example：4170']) expect(linkFor(text)).toBe('https://lab.example:4170/#key=a%20b');
+  for (const text of ['lab.example:4170', ' https://lab.example:4170/#/users ', 'lab.example：4170'])
+    expect(linkFor(text)).toBe('https://lab.example:4170/#key=a%20b');
   for (const text of ['', 'ftp://lab.example', 'my laptop']) expect(linkFor(text)).toBeUndefined();
 });
 

@@ -45,7 +45,12 @@ export function listClasses(accounts: readonly Account[]): readonly SchoolClass[
 /** Adds up the instances that the app sees. Unlike one agent, it also sees hosts outside the cluster network. */
 export function usageOf({ owned }: Account): Omit<QuotaUsage, 'snapshots'> {
   const sum = (amount: (instance: Instance) => number) => owned.reduce((total, { instance }) => total + amount(instance), 0);
-  return { instances: owned.length, vcpus: sum(({ spec }) => spec.vcpus), memory_mib: sum(({ spec }) => spec.memory_mib), disk_mib: sum(({ spec }) => totalDiskMib(spec)) };
+  return {
+    instances: owned.length,
+    vcpus: sum(({ spec }) => spec.vcpus),
+    memory_mib: sum(({ spec }) => spec.memory_mib),
+    disk_mib: sum(({ spec }) => totalDiskMib(spec)),
+  };
 }
 
 /** The end that most members have. Others may have been given an extension. */

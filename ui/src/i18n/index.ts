@@ -31,7 +31,12 @@ const searchTextByKey = new Map<string, string>();
 /** A message's text in all languages, without its placeholders, so that a search finds it whatever the UI's language. */
 export function inEveryLanguage(key: MessageKey): string {
   const catalogues: readonly Readonly<Record<string, string | undefined>>[] = Object.values(CATALOGUES);
-  const text = searchTextByKey.get(key) ?? catalogues.map((catalogue) => catalogue[key]).join(' ').replace(/\{\{.*?\}\}/g, '');
+  const text =
+    searchTextByKey.get(key) ??
+    catalogues
+      .map((catalogue) => catalogue[key])
+      .join(' ')
+      .replace(/\{\{.*?\}\}/g, '');
   searchTextByKey.set(key, text);
   return text;
 }

@@ -43,12 +43,42 @@ describe('message catalogues', () => {
 
   it('reserve “server” for programs such as SSH, and never use it for an instance', () => {
     // Search synonyms may use terms that the UI does not display. The servers of backup targets are such programs.
-    const displayed = [...Object.entries(en), ...Object.entries(zhCN)].filter(([key]) => !key.startsWith('palette.also.') && !key.startsWith('backup_targets.'));
+    const displayed = [...Object.entries(en), ...Object.entries(zhCN)].filter(
+      ([key]) => !key.startsWith('palette.also.') && !key.startsWith('backup_targets.'),
+    );
     expect(displayed.filter(([, text]) => /(?<!文件|(?:file|SSH|web|time) )(?:\bservers?\b(?! 20\d\d)|服务器)|台实例/i.test(text))).toEqual([]);
   });
 
   it('leave only proper names and units untranslated', () => {
-    const allowed = ['Millpond', 'NFS', 'SMB', 'Ceph', 'RBD', 'Tiny', 'Linux', 'QEMU', 'microVM', 'CPU', 'vCPU', 'GiB', 'W', 'Docker', 'Windows', 'UEFI', 'TPM', 'VirtIO', 'SCSI', 'SATA', 'IDE', 'USB', 'PCI', 'TCP', 'UDP', 'ICMP', 'Prometheus'];
+    const allowed = [
+      'Millpond',
+      'NFS',
+      'SMB',
+      'Ceph',
+      'RBD',
+      'Tiny',
+      'Linux',
+      'QEMU',
+      'microVM',
+      'CPU',
+      'vCPU',
+      'GiB',
+      'W',
+      'Docker',
+      'Windows',
+      'UEFI',
+      'TPM',
+      'VirtIO',
+      'SCSI',
+      'SATA',
+      'IDE',
+      'USB',
+      'PCI',
+      'TCP',
+      'UDP',
+      'ICMP',
+      'Prometheus',
+    ];
     for (const [key, text] of Object.entries(zhCN)) {
       if (/\p{Script=Han}/u.test(text)) continue;
       const latinWords = text.replace(/\{\{.*?\}\}/g, '').match(/\p{Letter}+/gu) ?? [];
@@ -109,9 +139,7 @@ describe('describeError', () => {
       remedy: 'passt is not installed; install passt.',
       details: undefined,
     });
-    expect(describeError({ code: 'port_taken', message: 'port 80 is taken', details: {} }, english).cause).toBe(
-      'Port 80 is taken.',
-    );
+    expect(describeError({ code: 'port_taken', message: 'port 80 is taken', details: {} }, english).cause).toBe('Port 80 is taken.');
     // A leading name is not capitalized.
     for (const [message, expected] of [
       ['there is no folder /mnt/nas on this machine', 'There is no folder /mnt/nas on this machine.'],
@@ -212,12 +240,7 @@ function findHardCodedText(path: string): string[] {
   const texts: string[] = [];
   const visit = (node: ts.Node) => {
     if (ts.isJsxText(node) && /\p{Letter}/u.test(node.text)) texts.push(node.text.trim());
-    if (
-      ts.isJsxAttribute(node) &&
-      TEXT_ATTRIBUTES.has(node.name.getText()) &&
-      node.initializer &&
-      ts.isStringLiteral(node.initializer)
-    ) {
+    if (ts.isJsxAttribute(node) && TEXT_ATTRIBUTES.has(node.name.getText()) && node.initializer && ts.isStringLiteral(node.initializer)) {
       texts.push(node.getText());
     }
     ts.forEachChild(node, visit);

@@ -13,7 +13,10 @@ it.each<[Partial<Schedule>, string, string]>([
   [{ every_hours: 48 }, 'Every 2 days at 02:00', '每 2 天 02:00'],
   [{ every_hours: 168, time_zone: 'Pacific/Chatham' }, 'Mon at 02:00 (Pacific/Chatham)', '周一 02:00（Pacific/Chatham）'],
 ])('words the schedule %j in both languages', async (change, english, chinese) => {
-  for (const [locale, expected] of [['en', english], ['zh-CN', chinese]] as const) {
+  for (const [locale, expected] of [
+    ['en', english],
+    ['zh-CN', chinese],
+  ] as const) {
     const catalogue = await initI18n(locale);
     expect(formatSchedule({ ...defaultSchedule(), ...change }, { locale, t: (key, values) => catalogue.t(key, { ...values }) })).toBe(expected);
   }

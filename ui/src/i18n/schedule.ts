@@ -42,5 +42,7 @@ function formatDays(days: readonly number[], i18n: Wording): string | undefined 
   if (days.length === WEEKDAYS.length) return undefined;
   const names = days.map((day) => formatWeekday(day, i18n.locale));
   const isRange = days.length > 2 && days.every((day, index) => day - index === days[0]);
-  return isRange ? i18n.t('schedule.day_range', { first: names[0] ?? '', last: names.at(-1) ?? '' }) : new Intl.ListFormat(i18n.locale, { style: 'narrow' }).format(names);
+  return isRange
+    ? i18n.t('schedule.day_range', { first: names[0] ?? '', last: names.at(-1) ?? '' })
+    : new Intl.ListFormat(i18n.locale, { style: 'narrow' }).format(names);
 }

@@ -104,7 +104,11 @@ function toFailure(value: unknown): SignInFailure | undefined {
 }
 
 /** Sends a request with the session's token. If the session has ended, returns to the sign-in page. */
-export async function fetchInSession(token: string, path: string, request: Omit<RequestInit, 'headers'> & { headers?: Record<string, string> }): Promise<Response> {
+export async function fetchInSession(
+  token: string,
+  path: string,
+  request: Omit<RequestInit, 'headers'> & { headers?: Record<string, string> },
+): Promise<Response> {
   const response = await fetch(path, { ...request, headers: { ...request.headers, authorization: `Bearer ${token}` } });
   // A command whose SSH login fails has the same status, but not this header.
   if (response.status === 401 && response.headers.has('www-authenticate')) forgetSession(token, await rejectionReason(response.clone()));

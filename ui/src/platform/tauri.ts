@@ -50,11 +50,7 @@ function readInitialState(): InitialState | undefined {
   return json ? (JSON.parse(json) as InitialState) : undefined;
 }
 
-async function call<Name extends CommandName>(
-  pool: PoolArgument,
-  name: Name,
-  args: CommandArgs<Name>,
-): Promise<CommandResults[Name]> {
+async function call<Name extends CommandName>(pool: PoolArgument, name: Name, args: CommandArgs<Name>): Promise<CommandResults[Name]> {
   const requestId = crypto.randomUUID();
   try {
     return await invoke<CommandResults[Name]>('call', {

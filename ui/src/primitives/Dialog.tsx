@@ -27,7 +27,18 @@ type DialogProps = DismissProps & {
  * A modal dialog built on the native `<dialog>`, which traps focus, hides the rest of the page from assistive
  * technology, closes on Escape and restores focus.
  */
-export function Dialog({ title, subtitle, closeLabel, onClose, children, danger = false, ignoreBackdropClick = false, hideHeader = false, wide = false, sheet = false }: DialogProps) {
+export function Dialog({
+  title,
+  subtitle,
+  closeLabel,
+  onClose,
+  children,
+  danger = false,
+  ignoreBackdropClick = false,
+  hideHeader = false,
+  wide = false,
+  sheet = false,
+}: DialogProps) {
   const dialog = useRef<HTMLDialogElement>(null);
   const toastSlot = useRef<HTMLDivElement>(null);
   const headingId = useId();

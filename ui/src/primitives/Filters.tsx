@@ -18,7 +18,15 @@ export function FilterField({ label, value, onChange, ref }: FilterFieldProps) {
   return (
     <label className={styles.field}>
       <Icon name="search" size={14} />
-      <input ref={ref} type="search" aria-label={label} placeholder={label} spellCheck={false} value={value} onChange={(event) => onChange(event.target.value)} />
+      <input
+        ref={ref}
+        type="search"
+        aria-label={label}
+        placeholder={label}
+        spellCheck={false}
+        value={value}
+        onChange={(event) => onChange(event.target.value)}
+      />
     </label>
   );
 }

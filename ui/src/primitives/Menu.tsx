@@ -79,14 +79,7 @@ export function Menu({ label, items, position, header, onSelect, onClose }: Menu
   };
 
   return createPortal(
-    <div
-      ref={menu}
-      role="menu"
-      tabIndex={-1}
-      aria-label={label}
-      className={styles.menu}
-      onKeyDown={onKeyDown}
-    >
+    <div ref={menu} role="menu" tabIndex={-1} aria-label={label} className={styles.menu} onKeyDown={onKeyDown}>
       {header !== undefined && (
         <div className={styles.header} role="presentation">
           {header}

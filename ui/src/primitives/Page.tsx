@@ -83,7 +83,11 @@ export function Toolbar({ children, actions }: { children: ReactNode; actions?: 
 
 /** A row of `Tile`s that summarizes a page. `compact` leaves more height to a page that fills the window. */
 export function Tiles({ compact = false, children }: { compact?: boolean; children: ReactNode }) {
-  return <dl className={styles.tiles} data-compact={compact}>{children}</dl>;
+  return (
+    <dl className={styles.tiles} data-compact={compact}>
+      {children}
+    </dl>
+  );
 }
 
 /** One figure. `detail` is a line of text or a `Meter`. */

@@ -46,7 +46,10 @@ export function createBackupMonitor(platform: Pick<Platform, 'call'>, pool: Pool
     const { reports } = store.getState();
     // Most polls change nothing, and must not re-render tables with thousands of rows.
     if (JSON.stringify(reports.get(hostId)) !== JSON.stringify(report)) store.setState({ reports: new Map(reports).set(hostId, report) });
-    const isActive = report.status?.work !== undefined || report.status?.check?.is_running === true || report.status?.instances.some(({ restore_test: tests }) => tests?.is_running) === true;
+    const isActive =
+      report.status?.work !== undefined ||
+      report.status?.check?.is_running === true ||
+      report.status?.instances.some(({ restore_test: tests }) => tests?.is_running) === true;
     current.timer = setTimeout(() => void poll(hostId), isActive ? ACTIVE_POLL_INTERVAL_MS : Math.min(...[...watchers].map(({ intervalMs }) => intervalMs)));
   };
 

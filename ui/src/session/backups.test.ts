@@ -40,7 +40,10 @@ it('warns that the restored instance is no longer backed up if its host leaves i
 
 it('warns before a migration unless a job on the destination selects the instance', async () => {
   // Two hosts store each other's backups, and the job that applies to borea selects one group.
-  const jobs = [{ job: { spec: { target: { machine: 'borea' } } } }, { job: { spec: { target: { machine: 'atlas' }, selection: { instances: [], groups: ['shop'] } } } }];
+  const jobs = [
+    { job: { spec: { target: { machine: 'borea' } } } },
+    { job: { spec: { target: { machine: 'atlas' }, selection: { instances: [], groups: ['shop'] } } } },
+  ];
   const call = vi.fn().mockResolvedValue({ backups: { instances: [{ instance: 'web', is_left_out: false }], jobs } });
   const wouldLose = (group: string | undefined) => wouldLoseBackups({ call }, { id: 'web', group }, 'atlas', 'borea', 'borea');
   expect([await wouldLose(undefined), await wouldLose('shop')]).toEqual([true, false]);

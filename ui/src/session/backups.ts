@@ -11,7 +11,13 @@ import type { ToastStore } from './toasts';
  * Whether an instance that is backed up on host `from` would not be on host `to`. False if either host cannot be
  * queried.
  */
-export async function wouldLoseBackups(platform: Pick<Platform, 'call'>, instance: { id: string; group: string | undefined }, from: string, to: string, toAgentId: string | undefined): Promise<boolean> {
+export async function wouldLoseBackups(
+  platform: Pick<Platform, 'call'>,
+  instance: { id: string; group: string | undefined },
+  from: string,
+  to: string,
+  toAgentId: string | undefined,
+): Promise<boolean> {
   const fetchStatus = async (host: string): Promise<BackupStatus | undefined> => {
     const result = await platform.call('host_backups', { machine: host, action: { kind: 'look' } }).catch(() => undefined);
     return result?.backups;
@@ -22,7 +28,10 @@ export async function wouldLoseBackups(platform: Pick<Platform, 'call'>, instanc
   const selects = (selection: BackupSelection | undefined) => isSelected(selection, instance.id, instance.group);
   if (destination.keep && selects(destination.keep.only)) return false;
   // A job leaves out the host that stores its backups.
-  return !destination.jobs?.some(({ job: { spec }, problem }) => !spec.is_paused && !problem && selects(spec.selection) && (spec.target.machine === undefined || spec.target.machine !== toAgentId));
+  return !destination.jobs?.some(
+    ({ job: { spec }, problem }) =>
+      !spec.is_paused && !problem && selects(spec.selection) && (spec.target.machine === undefined || spec.target.machine !== toAgentId),
+  );
 }
 
 const POLL_INTERVAL_MS = 2000;
@@ -51,7 +60,9 @@ export function describeRestoreOutcome({ name }: Restore, status: BackupStatus):
   const failure = failed?.[0] ?? (problem && { name: '' });
   if (failure) return failure.name === '' ? { key: 'backups.restore.failed' } : { key: 'backups.restore.failed.named', values: { name: failure.name } };
   const isBackedUp = makesBackups(status) && !status.instances.some((entry) => entry.name === name && entry.is_left_out);
-  return name === undefined ? { key: 'backups.restore.done' } : { key: isBackedUp ? 'backups.restore.done.named' : 'backups.restore.done.unset', values: { name } };
+  return name === undefined
+    ? { key: 'backups.restore.done' }
+    : { key: isBackedUp ? 'backups.restore.done.named' : 'backups.restore.done.unset', values: { name } };
 }
 
 /** Creates a tracker that shows each restore's outcome in a toast, even if its dialog was closed long before. */

@@ -35,7 +35,11 @@ const CONCURRENCY = 4;
 export async function runBulkAction<Target>(
   targets: readonly Target[],
   action: (target: Target) => Promise<unknown>,
-  { onProgress, onAborted, signal }: { readonly onProgress: (completed: number) => void; readonly onAborted?: (summary: AbortSummary<Target>) => void; readonly signal: AbortSignal },
+  {
+    onProgress,
+    onAborted,
+    signal,
+  }: { readonly onProgress: (completed: number) => void; readonly onAborted?: (summary: AbortSummary<Target>) => void; readonly signal: AbortSignal },
 ): Promise<readonly BulkFailure<Target>[]> {
   const queue = [...targets];
   const failures: BulkFailure<Target>[] = [];
@@ -66,7 +70,10 @@ export function createAbortReporter(toasts: ToastStore, i18n: I18n): (summary: A
     const { show } = toasts.getState();
     if (skipped > 0) show({ kind: 'said', message: { key: 'bulk.skipped', values: { count: skipped } } });
     if (failures.length === 0) return;
-    const names = formatNameList(failures.map(({ placed }) => formatNameWithNote(placed.instance.spec)), i18n);
+    const names = formatNameList(
+      failures.map(({ placed }) => formatNameWithNote(placed.instance.spec)),
+      i18n,
+    );
     show({ kind: 'refused', title: { key: 'bulk.failed_for', values: { names } }, reasons: [] });
   };
 }

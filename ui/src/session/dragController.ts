@@ -9,7 +9,17 @@ import { resolveDrop, describeExclusion, describeRefusal, type DropTarget, type 
 import { uuidV7 } from '../domain/uuid';
 import type { ImportableVm } from '../domain/vmImport';
 import type { Platform } from '../platform';
-import { IDLE_DRAG, type DragSource, type DragStore, type LiftedItem, type LiftedInstance, type LiftedStack, selectStackPreview, AUTO_PLACE_TARGET, OUTSIDE_TARGET } from './dragStore';
+import {
+  IDLE_DRAG,
+  type DragSource,
+  type DragStore,
+  type LiftedItem,
+  type LiftedInstance,
+  type LiftedStack,
+  selectStackPreview,
+  AUTO_PLACE_TARGET,
+  OUTSIDE_TARGET,
+} from './dragStore';
 import type { ImportController } from './imports';
 import { showCommandError, type InstanceActions } from './instances';
 import type { PoolStore } from './pool';
@@ -61,7 +71,20 @@ interface Dependencies {
   readonly getHostName: (host: string) => string;
 }
 
-export function createDragController({ platform, pool, drag, toasts, instances, stacks, simulation, imports, reviewImport, requestMigration, getHostName, offerRoom }: Dependencies): DragController {
+export function createDragController({
+  platform,
+  pool,
+  drag,
+  toasts,
+  instances,
+  stacks,
+  simulation,
+  imports,
+  reviewImport,
+  requestMigration,
+  getHostName,
+  offerRoom,
+}: Dependencies): DragController {
   // The current drag's first preview request. A drop waits for it to finish.
   let pendingPreview: Promise<unknown> = Promise.resolve();
   // Fingerprint of the pool capacity on which the latest preview is based.
@@ -246,9 +269,7 @@ export function createDragController({ platform, pool, drag, toasts, instances, 
     },
     setTarget: (target) => {
       const current = drag.getState().target;
-      const isSameTarget =
-        current.kind === target.kind &&
-        (current.kind !== 'machine' || target.kind !== 'machine' || current.id === target.id);
+      const isSameTarget = current.kind === target.kind && (current.kind !== 'machine' || target.kind !== 'machine' || current.id === target.id);
       if (!isSameTarget) drag.setState({ target });
     },
     drop,

@@ -40,13 +40,18 @@ export function createExportController({ platform, toasts, view }: Dependencies)
   const find = (instance: string) => store.getState().jobs.get(instance);
   const save = (job: ExportJob) => store.setState(({ jobs }) => ({ jobs: new Map(jobs).set(job.target.instance, job) }));
   const isRunning = ({ progress, error }: ExportJob) => progress.stage !== 'saved' && error === undefined;
-  const deleteFiles = ({ host, target }: ExportJob) => platform.call('export_discard', { host, target }).catch((thrown: unknown) => showCommandError(toasts, thrown));
+  const deleteFiles = ({ host, target }: ExportJob) =>
+    platform.call('export_discard', { host, target }).catch((thrown: unknown) => showCommandError(toasts, thrown));
 
   const announceEnd = ({ name, target, error }: ExportJob) => {
     const { dialog, openDialog } = view.getState();
     if (dialog?.kind === 'export' && dialog.id === target.instance) return;
     const message = { key: error ? 'export.stopped' : 'export.saved', values: { name } } as const;
-    offerAction(toasts, { kind: 'said', message }, { label: { key: 'export.show' }, run: () => openDialog({ kind: 'export', id: target.instance, snapshot: undefined }) });
+    offerAction(
+      toasts,
+      { kind: 'said', message },
+      { label: { key: 'export.show' }, run: () => openDialog({ kind: 'export', id: target.instance, snapshot: undefined }) },
+    );
   };
 
   const run = async ({ host, name, target, progress }: ExportJob) => {

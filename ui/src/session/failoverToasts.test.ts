@@ -45,7 +45,11 @@ it('reports a new failover once and ignores failovers from before startup', () =
 });
 
 it('does not report the failover again after the instance is reinstalled', () => {
-  const reinstalled = ({ recovered, ...instance }: Instance): Instance => ({ ...instance, id: 'anew', ...(recovered && { recovered: { ...recovered, is_reset: true } }) });
+  const reinstalled = ({ recovered, ...instance }: Instance): Instance => ({
+    ...instance,
+    id: 'anew',
+    ...(recovered && { recovered: { ...recovered, is_reset: true } }),
+  });
   expect(toastsAfter(withFailover, firstOnly(reinstalled))).toEqual([]);
 });
 
@@ -62,7 +66,12 @@ it('reports a port forward that was reassigned because its port was in use', () 
     ports: [{ guest: 80, host: 20_080 }],
     ports_given_up: [{ guest: 80, host: 8080 }],
   });
-  expect(toastsAfter(withoutFailover, firstOnly((instance) => renumbered(withoutFailover(instance)))).at(0)).toMatchObject({
+  expect(
+    toastsAfter(
+      withoutFailover,
+      firstOnly((instance) => renumbered(withoutFailover(instance))),
+    ).at(0),
+  ).toMatchObject({
     message: { key: 'ha.port_reassigned', values: { taken: 8080, port: 20_080 } },
   });
   session?.dispose();

@@ -26,7 +26,10 @@ interface Dependencies {
  * Returns a function that reports events of one kind in a single toast. Events that occur while it is visible are
  * merged into it.
  */
-function createGroupedToast({ toasts, words }: Pick<Dependencies, 'toasts' | 'words'>, summaryKey: Message['key']): (id: string, name: string, singleMessage: Message) => void {
+function createGroupedToast(
+  { toasts, words }: Pick<Dependencies, 'toasts' | 'words'>,
+  summaryKey: Message['key'],
+): (id: string, name: string, singleMessage: Message) => void {
   const namesById = new Map<string, string>();
   let toastId: number | undefined;
   return (id, name, singleMessage) => {
@@ -34,7 +37,10 @@ function createGroupedToast({ toasts, words }: Pick<Dependencies, 'toasts' | 'wo
     if (toastId !== undefined && visibleToasts.some((toast) => toast.id === toastId)) dismiss(toastId);
     else namesById.clear();
     namesById.set(id, name);
-    const message = namesById.size === 1 ? singleMessage : { key: summaryKey, values: { count: namesById.size, names: formatNameList([...new Set(namesById.values())], words()) } };
+    const message =
+      namesById.size === 1
+        ? singleMessage
+        : { key: summaryKey, values: { count: namesById.size, names: formatNameList([...new Set(namesById.values())], words()) } };
     toastId = show({ kind: 'said', message }, { durationMs: TOAST_DURATION_MS });
   };
 }

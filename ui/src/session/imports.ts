@@ -2,7 +2,16 @@
 
 import { create, type StoreApi, type UseBoundStore } from 'zustand';
 
-import type { ApiError, ImportPlacementRequest, ImportSource, ImportUpload, InstanceSpec, PlacedTask, PlannedImport, StartImport } from '../api/generated/contract';
+import type {
+  ApiError,
+  ImportPlacementRequest,
+  ImportSource,
+  ImportUpload,
+  InstanceSpec,
+  PlacedTask,
+  PlannedImport,
+  StartImport,
+} from '../api/generated/contract';
 import type { HostExclusion } from '../domain/placement';
 import { poolPanelOf } from '../domain/route';
 import { findExcludedHosts, importPhaseOf, importTasksByInstance, isSameSource, type SourceListing } from '../domain/vmImport';
@@ -203,7 +212,8 @@ export function createImportController({ platform, pool, tasks, toasts, view }: 
     start: async (host, id, request) => {
       const task = await platform.call('import_start', { host, id, request });
       const { listing, started } = store.getState();
-      if (listing && isSameSource(listing.source, request.source)) store.setState({ started: new Map(started).set(request.vm, { id, host, spec: request.spec }) });
+      if (listing && isSameSource(listing.source, request.source))
+        store.setState({ started: new Map(started).set(request.vm, { id, host, spec: request.spec }) });
       tasks.handleEvent({ machine: host, task });
     },
     retry: async (placed) => {

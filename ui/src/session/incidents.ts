@@ -21,7 +21,10 @@ function listWitnesses({ hosts }: Pool): readonly (readonly [id: string, silent:
 }
 
 /** Follows the open incidents, and raises a desktop notification for a new one while the app is not focused. */
-export function watchIncidents(platform: Pick<Platform, 'call' | 'notify' | 'missingFeatures'>, pool: PoolStore): { readonly store: IncidentStore; readonly dispose: () => void } {
+export function watchIncidents(
+  platform: Pick<Platform, 'call' | 'notify' | 'missingFeatures'>,
+  pool: PoolStore,
+): { readonly store: IncidentStore; readonly dispose: () => void } {
   const store: IncidentStore = create(() => ({ open: [] as readonly Incident[] }));
   if (platform.missingFeatures?.has('incidents')) return { store, dispose: () => undefined };
   /** Undefined until the first response, whose incidents are not news. */

@@ -118,7 +118,11 @@ export function startSession(platform: Platform, settings: Settings, initialStat
     void templates.getState().reload();
     if (supports('images')) void stacks.reload();
     // On failure the activity log stays empty; the pool's connection status is the more useful error.
-    if (supports('tasks')) activity.getState().reload().catch(() => undefined);
+    if (supports('tasks'))
+      activity
+        .getState()
+        .reload()
+        .catch(() => undefined);
   };
   const requestMigration = (id: string, to: string) => {
     if (simulation.store.getState().on) simulation.setDestination(id, to);
@@ -126,12 +130,31 @@ export function startSession(platform: Platform, settings: Settings, initialStat
   };
   const imports = createImportController({ platform, pool: feed.store, tasks, toasts, view });
   const reviewImport = (vm: string, host: string | null) => view.getState().openDialog({ kind: 'import_review', vms: [vm], host });
-  const dragActions = createDragController({ platform, pool: feed.store, drag, toasts, instances, stacks, simulation, imports, reviewImport, requestMigration, getHostName, offerRoom: pools.offerRoom });
+  const dragActions = createDragController({
+    platform,
+    pool: feed.store,
+    drag,
+    toasts,
+    instances,
+    stacks,
+    simulation,
+    imports,
+    reviewImport,
+    requestMigration,
+    getHostName,
+    offerRoom: pools.offerRoom,
+  });
   const plans = createPlanController({ platform, pool: feed.store, view });
   const recovery = watchRecovery(platform, feed.store);
   const alerts = watchHealthAlerts({ platform, pool: feed.store, getHostName });
   const incidents = watchIncidents(platform, feed.store);
-  const failovers = watchFailovers({ pool: feed.store, incidents: incidents.store, toasts, getHostName, words: () => ({ t: (key, values) => i18next.t(key, { ...values }), locale: i18next.language }) });
+  const failovers = watchFailovers({
+    pool: feed.store,
+    incidents: incidents.store,
+    toasts,
+    getHostName,
+    words: () => ({ t: (key, values) => i18next.t(key, { ...values }), locale: i18next.language }),
+  });
   const failbacks = watchReturningHosts({ pool: feed.store, toasts, view, getHostName });
   const uploads = createUploadController({ platform, pool: feed.store, toasts });
   const installProgress = create<{ readonly status: InstallStatus | undefined }>(() => ({ status: undefined }));
@@ -257,4 +280,3 @@ export function useSession(): Session {
   if (!session) throw new Error('useSession must be used within a SessionProvider');
   return session;
 }
-

@@ -48,7 +48,12 @@ export function showCommandError(toasts: ToastStore, thrown: unknown): void {
 }
 
 function offerToOpen(toasts: ToastStore, name: string, run: () => void): void {
-  offerAction(toasts, { kind: 'said', message: { key: 'map.created', values: { name } } }, { label: { key: 'attention.open.instance' }, run }, CREATED_TOAST_DURATION_MS);
+  offerAction(
+    toasts,
+    { kind: 'said', message: { key: 'map.created', values: { name } } },
+    { label: { key: 'attention.open.instance' }, run },
+    CREATED_TOAST_DURATION_MS,
+  );
 }
 
 export function createInstanceActions({ platform, toasts, view, drag, showList, getSuspendedHostName, offerRoom }: Dependencies): InstanceActions {

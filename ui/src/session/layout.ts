@@ -25,7 +25,11 @@ export function createLayoutController({ zoom }: Pick<Platform, 'zoom'>, setting
     setCollapsed: updateSettings,
     zoom: (direction) => {
       const current = zoomPercent();
-      const next = { larger: ZOOM_PERCENTAGES.find((step) => step > current), smaller: ZOOM_PERCENTAGES.findLast((step) => step < current), usual: DEFAULT_ZOOM_PERCENT }[direction];
+      const next = {
+        larger: ZOOM_PERCENTAGES.find((step) => step > current),
+        smaller: ZOOM_PERCENTAGES.findLast((step) => step < current),
+        usual: DEFAULT_ZOOM_PERCENT,
+      }[direction];
       if (next === undefined || next === current) return;
       zoom?.(next / 100);
       updateSettings({ zoom_percent: next === DEFAULT_ZOOM_PERCENT ? null : next });

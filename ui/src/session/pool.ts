@@ -35,11 +35,7 @@ const BUFFERED_DELTAS_MAX = 1000;
  * Creates the pool feed. Deltas that arrive within one frame are published together, so that a busy pool with
  * hundreds of hosts costs one render per frame.
  */
-export function createPoolFeed(
-  platform: Pick<Platform, 'call'>,
-  schedule: (flush: () => void) => void,
-  initialSnapshot?: PoolSnapshot,
-): PoolFeed {
+export function createPoolFeed(platform: Pick<Platform, 'call'>, schedule: (flush: () => void) => void, initialSnapshot?: PoolSnapshot): PoolFeed {
   let latest = initialSnapshot ? poolFromSnapshot(initialSnapshot) : EMPTY_POOL;
   const store = create<PoolStoreState>(() => ({ pool: latest, read: initialSnapshot !== undefined, live: initialSnapshot !== undefined }));
   let bufferedDeltas: PoolDelta[] | undefined;

@@ -46,7 +46,11 @@ export function createPoolsController(platform: Pick<Platform, 'call' | 'pools'>
       const found = findPoolWithRoom(await platform.call('pools_place', { request, is_move: false }).catch(() => []));
       if (!found) return;
       const values = { pool: found.name ?? i18next.t('pools.first') };
-      offerAction(toasts, { kind: 'said', message: { key: 'pools.room', values } }, { label: { key: 'pools.room.go', values }, run: () => createIn(found.pool, request) });
+      offerAction(
+        toasts,
+        { kind: 'said', message: { key: 'pools.room', values } },
+        { label: { key: 'pools.room.go', values }, run: () => createIn(found.pool, request) },
+      );
     },
   };
 }

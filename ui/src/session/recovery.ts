@@ -16,10 +16,7 @@ export type RecoveryStore = UseBoundStore<StoreApi<RecoveryState>>;
 export const RECOVERY_CHECK_DELAY_MS = 2_000;
 
 /** Repeats the host failure check whenever a relevant part of the pool changes. */
-export function watchRecovery(
-  platform: Pick<Platform, 'call'>,
-  pool: PoolStore,
-): { readonly store: RecoveryStore; readonly dispose: () => void } {
+export function watchRecovery(platform: Pick<Platform, 'call'>, pool: PoolStore): { readonly store: RecoveryStore; readonly dispose: () => void } {
   const store = create<RecoveryState>(() => ({ report: undefined }));
   let timer: ReturnType<typeof setTimeout> | undefined;
   let checkedFingerprint: string | undefined;

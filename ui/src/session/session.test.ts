@@ -105,16 +105,17 @@ describe('session', () => {
     expect(session.toasts.getState().toasts[0]?.body).toEqual({
       kind: 'refused',
       title: { key: 'drag.refused', values: { host: 'castor' } },
-      reasons: [
-        { key: 'refusal.insufficient_memory', values: { host: 'castor', needed: 8192, free: 2048 } },
-      ],
+      reasons: [{ key: 'refusal.insufficient_memory', values: { host: 'castor', needed: 8192, free: 2048 } }],
     });
   });
 
   it('opens the migration dialog when an instance is dropped on another host', async () => {
     const { id, spec } = instanceOnHost(2);
     const template = { ...TINY, id: 'instance', spec };
-    for (const [hostNumber, opensDialog] of [[2, false], [3, true]] as const) {
+    for (const [hostNumber, opensDialog] of [
+      [2, false],
+      [3, true],
+    ] as const) {
       session.dragController.lift(template, 'pointer', { instance: id, from: fixtureId(2) });
       session.dragController.setTarget({ kind: 'machine', id: fixtureId(hostNumber) });
       expect(await session.dragController.drop()).toEqual({ kind: 'cancelled' });

@@ -117,7 +117,11 @@ export function createSimulationController({ platform, pool, view, settings, toa
       const existing = moves.find((migration) => migration.instance === instance);
       if (host === (existing?.to ?? placed.host.id)) return;
       if (placed.host.id === host) removeMigration(instance);
-      else applyEdit([...moves.filter((migration) => migration !== existing), { instance, name: currentInstanceLabel(pool.getState().pool, instance, placed.instance.spec.name), to: host }]);
+      else
+        applyEdit([
+          ...moves.filter((migration) => migration !== existing),
+          { instance, name: currentInstanceLabel(pool.getState().pool, instance, placed.instance.spec.name), to: host },
+        ]);
       showPanel();
     },
     removeMigration,
@@ -157,7 +161,10 @@ export function createSimulationController({ platform, pool, view, settings, toa
       }
       const submitted = new Set(feasibleMigrations(schedule).map(({ instance }) => instance));
       // Clear the undo history: submitted migrations are cancelled or reversed from the plan execution section.
-      setMigrations(store.getState().moves.filter(({ instance }) => !submitted.has(instance)), []);
+      setMigrations(
+        store.getState().moves.filter(({ instance }) => !submitted.has(instance)),
+        [],
+      );
       if (store.getState().moves.length === 0) setEnabled(false);
       toasts.getState().show({ kind: 'said', message: { key: 'simulation.begun', values: { count: submitted.size } } });
     },

@@ -29,7 +29,8 @@ export async function takeSnapshot(session: Dependencies, target: SnapshotTarget
 /** Takes a snapshot that the user asked for, and reports its outcome in a toast. */
 export async function takeNamedSnapshot(session: Dependencies, target: SnapshotTarget, name: string, withMemory: boolean): Promise<void> {
   const snapshot = await runAndAwaitSnapshot(session, target, { kind: 'take', name, ...(withMemory && { memory: true }) });
-  if (snapshot) session.toasts.getState().show({ kind: 'said', message: { key: 'snapshots.taken', values: { name: target.instance.spec.name, snapshot: name } } });
+  if (snapshot)
+    session.toasts.getState().show({ kind: 'said', message: { key: 'snapshots.taken', values: { name: target.instance.spec.name, snapshot: name } } });
 }
 
 /**

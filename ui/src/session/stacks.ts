@@ -71,9 +71,12 @@ export function createStackController({ platform, pool, drag, toasts, view, simu
 
   /** Starts the stack, and shows its planned members as pending on the map until the host responds. */
   const submitStack = async (template: StackTemplate, host: string, plan: StackPlan | undefined) => {
-    const pendingDrops = (plan?.members ?? []).map(
-      ({ name, memory_mib: memoryMib, machine: host }): PendingDrop => ({ id: uuidV7(), host: findHostByAgentId(pool.getState().pool, host)?.id ?? '', name, memoryMib }),
-    );
+    const pendingDrops = (plan?.members ?? []).map(({ name, memory_mib: memoryMib, machine: host }): PendingDrop => ({
+      id: uuidV7(),
+      host: findHostByAgentId(pool.getState().pool, host)?.id ?? '',
+      name,
+      memoryMib,
+    }));
     drag.setState((state) => ({ landings: [...state.landings, ...pendingDrops] }));
     try {
       return await toPreviewResult(platform.call('stack_start', { machine: host, template }));

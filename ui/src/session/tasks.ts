@@ -36,7 +36,15 @@ function connectionsFingerprint({ hosts }: Pool): string {
   return [...hosts.values()].map(({ id, link }) => (link.state === 'connected' ? `${id}@${link.since}` : '')).join();
 }
 
-export function createTaskFeed({ platform, pool, toasts }: { platform: Pick<Platform, 'call' | 'missingFeatures'>; pool: PoolStore; toasts: ToastStore }): TaskFeed {
+export function createTaskFeed({
+  platform,
+  pool,
+  toasts,
+}: {
+  platform: Pick<Platform, 'call' | 'missingFeatures'>;
+  pool: PoolStore;
+  toasts: ToastStore;
+}): TaskFeed {
   const store = create<TasksState>(() => ({ tasks: new Map(), isLoaded: false, error: undefined, failedHosts: [] }));
   let listedFor: string | undefined;
   /** Set while a listing is in flight, which may predate these events. */

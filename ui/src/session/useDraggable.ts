@@ -32,7 +32,11 @@ export interface DragHandlers {
  * Calls `startDrag` when a press passes the drag threshold, or on Enter or Space, after which the arrow keys select
  * the target. A press that never becomes a drag calls `onPress`.
  */
-export function useDraggable(matchesDrag: (lifted: LiftedItem) => boolean, startDrag: (inputMethod: LiftedItem['by']) => void, onPress: (element: HTMLElement) => void): DragHandlers {
+export function useDraggable(
+  matchesDrag: (lifted: LiftedItem) => boolean,
+  startDrag: (inputMethod: LiftedItem['by']) => void,
+  onPress: (element: HTMLElement) => void,
+): DragHandlers {
   const session = useSession();
   const i18n = useI18n();
   const pressRef = useRef<PointerPress | undefined>(undefined);

@@ -2,7 +2,28 @@
 
 import { create, type StoreApi, type UseBoundStore } from 'zustand';
 
-import type { ApiError, BackupExpiry, BackupInfo, BackupJob, BackupLocation, Firewall, InstanceAction, InstanceRequest, HostAddress, HostOutcome, OffsiteCopy, PoolSummary, PowerAction, RemoteTarget, RestorePoint, SavedUser, StackTemplate, Template, User, UpsSettings } from '../api/generated/contract';
+import type {
+  ApiError,
+  BackupExpiry,
+  BackupInfo,
+  BackupJob,
+  BackupLocation,
+  Firewall,
+  InstanceAction,
+  InstanceRequest,
+  HostAddress,
+  HostOutcome,
+  OffsiteCopy,
+  PoolSummary,
+  PowerAction,
+  RemoteTarget,
+  RestorePoint,
+  SavedUser,
+  StackTemplate,
+  Template,
+  User,
+  UpsSettings,
+} from '../api/generated/contract';
 import type { FirewallSubject } from '../domain/firewall';
 import type { AddablePart, HardwareTarget } from '../domain/hardware';
 import type { Message } from '../domain/message';
@@ -146,7 +167,13 @@ export type OpenDialog =
   /** Replace the recovery key on all hosts with one that `host` generates. */
   | { readonly kind: 'replace_recovery_key'; readonly host: string }
   /** Show a new backup recovery key, and any error that may have kept a host from accepting it. */
-  | { readonly kind: 'recovery_key'; readonly host: string; readonly key: string; readonly problem: ApiError | undefined; readonly others?: readonly HostOutcome[] }
+  | {
+      readonly kind: 'recovery_key';
+      readonly host: string;
+      readonly key: string;
+      readonly problem: ApiError | undefined;
+      readonly others?: readonly HostOutcome[];
+    }
   /** Add storage to a host. Without `host`, the dialog asks for one. */
   | { readonly kind: 'add_storage'; readonly host?: string }
   /** Replace the key of the cephx user `user` for the storage with this ID. */

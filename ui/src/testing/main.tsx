@@ -27,7 +27,10 @@ const script = {
   addHostResults: [HOST_KEY_PROMPT, PASSWORD_PROMPT],
 };
 const otherScenes = query.get('pools')?.split(',') ?? [];
-const pools = new ScriptedPools({ createPlatform: (snapshot, membership) => new ScriptedPlatform({ ...script, pool: snapshot, pools: membership }), place: previewPlacement });
+const pools = new ScriptedPools({
+  createPlatform: (snapshot, membership) => new ScriptedPlatform({ ...script, pool: snapshot, pools: membership }),
+  place: previewPlacement,
+});
 const platform = pools.add(null, pool);
 for (const scene of otherScenes) pools.add(scene, SCENES[scene]?.() ?? { version: 1, machines: [], instances: [] });
 const engine = query.get('scene') === 'practice' ? await loadEngine() : undefined;

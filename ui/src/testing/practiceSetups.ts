@@ -2,7 +2,16 @@ import type { HostConfig, InstanceTemplate, PoolSetup } from '../api/generated/p
 
 const host = (name: string): HostConfig => ({ name, threads: 4, memory_mib: 4096, disk_mib: 102_400, idle_watts: 25, full_watts: 75 });
 
-const SMALL: InstanceTemplate = { name: 'small', vcpus: 1, memory_mib: 1024, disk_mib: 10_240, boot_s: 20, load: { kind: 'constant', percent: 20 }, group: null, spread: false };
+const SMALL: InstanceTemplate = {
+  name: 'small',
+  vcpus: 1,
+  memory_mib: 1024,
+  disk_mib: 10_240,
+  boot_s: 20,
+  load: { kind: 'constant', percent: 20 },
+  group: null,
+  spread: false,
+};
 
 /** Three hosts of 4 GiB with HA, at 10:00. `db` on atlas is replicated to borea, `app` runs on borea, and the service `web` has one member. */
 export const SMALL_POOL: PoolSetup = {

@@ -7,7 +7,18 @@ import { TINY } from '../platform/testing/scenes';
 export const SAMPLE_CLASS = 'Linux 101';
 
 export const SAMPLE_STUDENTS: readonly string[] = [
-  ...['Ada Lovelace', 'Alan Turing', 'Grace Hopper', '张伟', '李娜', 'María del Carmen García López', 'Omar Haddad', 'Priya Nair', 'Jonas Müller', 'Sofia Rossi'],
+  ...[
+    'Ada Lovelace',
+    'Alan Turing',
+    'Grace Hopper',
+    '张伟',
+    '李娜',
+    'María del Carmen García López',
+    'Omar Haddad',
+    'Priya Nair',
+    'Jonas Müller',
+    'Sofia Rossi',
+  ],
   ...['Kwame Mensah', 'Yuki Tanaka', 'Chloé Martin', 'Ivan Petrov', 'Noah Smith', '欧阳明', '王芳', 'Leila Karimi', 'Mateo Silva', 'Emma Jansen'],
   ...['Tariq Aziz', 'Hana Novak', 'Liam Murphy', 'Zara Khan', 'Erik Lund', '陈静', '刘洋', 'Amara Okafor', 'Ben Cohen', 'Freya Olsen'],
 ];
@@ -16,6 +27,8 @@ export const SAMPLE_STUDENTS: readonly string[] = [
 export async function enrollSampleClass(platform: Pick<Platform, 'call'>, names = SAMPLE_STUDENTS): Promise<SavedUser[]> {
   const settings = { name: SAMPLE_CLASS, template: TINY.spec, keep_user_data: false, ends_at: new Date(Date.now() + 30 * 86_400_000).toISOString() };
   const preview = await platform.call('class_preview', { class: settings, roster: names.join('\n') });
-  const enrollments = await Promise.all((preview.outcome === 'read' ? preview.students : []).map((student) => platform.call('student_enroll', { class: settings, student })));
+  const enrollments = await Promise.all(
+    (preview.outcome === 'read' ? preview.students : []).map((student) => platform.call('student_enroll', { class: settings, student })),
+  );
   return enrollments.map(({ saved }) => saved);
 }

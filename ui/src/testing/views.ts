@@ -81,12 +81,7 @@ export const INSTALL_PROMPT: AddHostOutcome = {
         way: 'package',
         rights: 'sudo_password',
         version: '0.1.0',
-        places: [
-          '/usr/bin/host-runner',
-          '/usr/bin/microvm',
-          '/usr/lib/systemd/system/host-runner*.service',
-          '/var/lib/millpond',
-        ],
+        places: ['/usr/bin/host-runner', '/usr/bin/microvm', '/usr/lib/systemd/system/host-runner*.service', '/var/lib/millpond'],
         packages: ['qemu-system-x86', 'passt'],
         starts_with_machine: true,
       },
@@ -142,7 +137,7 @@ export const VIEWS: Readonly<Record<string, View>> = {
     },
   },
   'pool, large': { scene: 'fifty' },
-  'settings': { scene: 'classroom', open: ({ session }) => showPageWith(session, { page: 'settings' }, 'main table') },
+  settings: { scene: 'classroom', open: ({ session }) => showPageWith(session, { page: 'settings' }, 'main table') },
   'users, none': { scene: 'two', open: ({ session }) => showPageWith(session, { page: 'users' }, 'main [data-kind="primary"][aria-disabled="false"]') },
   'add a user': { scene: 'two', open: ({ session }) => showDialog(session, { kind: 'edit_user' }) },
   'new class': {
@@ -167,9 +162,9 @@ export const VIEWS: Readonly<Record<string, View>> = {
   },
   'template menu': { scene: 'seven', open: () => clickAndWait('[data-template-id]', '[role="menu"]') },
   'instance menu': { scene: 'classroom', open: () => rightClick('[data-map-stop="block"]') },
-  'dragging': { scene: 'classroom', open: ({ session }) => liftTemplate(session, 0) },
+  dragging: { scene: 'classroom', open: ({ session }) => liftTemplate(session, 0) },
   'dragging, no valid host': { scene: 'one_running', open: ({ session }) => liftTemplate(session, TEMPLATES.length) },
-  'palette': { scene: 'classroom', open: ({ session }) => showDialog(session, { kind: 'palette' }) },
+  palette: { scene: 'classroom', open: ({ session }) => showDialog(session, { kind: 'palette' }) },
   'new instance': { scene: 'classroom', open: ({ session }) => showDialog(session, { kind: 'new_instance', template: TINY }) },
   'new instances': {
     scene: 'classroom',
@@ -186,7 +181,7 @@ export const VIEWS: Readonly<Record<string, View>> = {
       await clickAndWait('dialog form > div > span > button', 'dialog textarea');
     },
   },
-  'list': { scene: 'classroom', open: ({ session }) => showList(session) },
+  list: { scene: 'classroom', open: ({ session }) => showList(session) },
   'list, with a selection': {
     scene: 'classroom',
     open: async ({ session }) => {
@@ -207,7 +202,7 @@ export const VIEWS: Readonly<Record<string, View>> = {
   'recycle bin': {
     scene: 'classroom',
     open: async ({ session, platform }) => {
-      const [placed] = (await platform.call('pool_get', {}) as PoolSnapshot).instances;
+      const [placed] = ((await platform.call('pool_get', {})) as PoolSnapshot).instances;
       if (placed) await platform.call('instance_act', { machine: placed.machine, instance: placed.instance.id, action: 'delete' });
       await showDialog(session, { kind: 'recycle_bin' });
       await waitForElement('dialog li');
@@ -215,7 +210,10 @@ export const VIEWS: Readonly<Record<string, View>> = {
   },
   'instance hardware': { scene: 'storages', open: ({ session }) => selectInstance(session, 'shop', 'hardware') },
   'instance network': { scene: 'office', open: ({ session }) => selectInstance(session, 'db-01', 'network') },
-  'instance metrics': { scene: 'office', open: ({ session }) => showPageWith(session, { page: 'instance', id: findInstanceId(session, 'db-01'), tab: 'metrics' }, 'main img') },
+  'instance metrics': {
+    scene: 'office',
+    open: ({ session }) => showPageWith(session, { page: 'instance', id: findInstanceId(session, 'db-01'), tab: 'metrics' }, 'main img'),
+  },
   'host metrics': {
     scene: 'office',
     open: ({ session }) => showPageWith(session, { page: 'host', id: session.pool.getState().pool.order[0] ?? '', tab: 'metrics' }, 'main img'),
@@ -235,16 +233,34 @@ export const VIEWS: Readonly<Record<string, View>> = {
   ),
   'hardware with pending changes': { scene: 'hardware', open: ({ session }) => selectInstance(session, 'desktop', 'hardware') },
   'hardware of an imported VM': { scene: 'hardware', open: ({ session }) => selectInstance(session, 'router', 'hardware') },
-  'edit the processor': { scene: 'hardware', open: ({ session }) => showDialog(session, { kind: 'edit_hardware', id: findInstanceId(session, 'desktop'), target: { part: 'processor' } }) },
-  'edit the boot order': { scene: 'hardware', open: ({ session }) => showDialog(session, { kind: 'edit_hardware', id: findInstanceId(session, 'desktop'), target: { part: 'boot_order' } }) },
-  'edit a NIC': { scene: 'hardware', open: ({ session }) => showDialog(session, { kind: 'edit_hardware', id: findInstanceId(session, 'router'), target: { part: 'nic', index: 1 } }) },
-  'add a PCI device': { scene: 'hardware', open: ({ session }) => showDialog(session, { kind: 'add_hardware', id: findInstanceId(session, 'router'), target: { part: 'pci', index: 0 } }) },
-  'remove a TPM': { scene: 'hardware', open: ({ session }) => showDialog(session, { kind: 'remove_hardware', id: findInstanceId(session, 'desktop'), target: { part: 'tpm' } }) },
+  'edit the processor': {
+    scene: 'hardware',
+    open: ({ session }) => showDialog(session, { kind: 'edit_hardware', id: findInstanceId(session, 'desktop'), target: { part: 'processor' } }),
+  },
+  'edit the boot order': {
+    scene: 'hardware',
+    open: ({ session }) => showDialog(session, { kind: 'edit_hardware', id: findInstanceId(session, 'desktop'), target: { part: 'boot_order' } }),
+  },
+  'edit a NIC': {
+    scene: 'hardware',
+    open: ({ session }) => showDialog(session, { kind: 'edit_hardware', id: findInstanceId(session, 'router'), target: { part: 'nic', index: 1 } }),
+  },
+  'add a PCI device': {
+    scene: 'hardware',
+    open: ({ session }) => showDialog(session, { kind: 'add_hardware', id: findInstanceId(session, 'router'), target: { part: 'pci', index: 0 } }),
+  },
+  'remove a TPM': {
+    scene: 'hardware',
+    open: ({ session }) => showDialog(session, { kind: 'remove_hardware', id: findInstanceId(session, 'desktop'), target: { part: 'tpm' } }),
+  },
   'host devices': { scene: 'hardware', open: ({ session }) => selectHost(session, 0, 'devices') },
   'new Windows instance': { scene: 'hardware', open: ({ session }) => showDialog(session, { kind: 'new_instance', template: undefined, image: 'win11-24h2' }) },
   'add a disk': { scene: 'storages', open: ({ session }) => showDialog(session, { kind: 'instance_disk', id: findInstanceId(session, 'shop') }) },
   'add a port forward': { scene: 'snapshots', open: ({ session }) => showDialog(session, { kind: 'port_forward' }) },
-  'remove a port forward': { scene: 'snapshots', open: ({ session }) => showDialog(session, { kind: 'remove_port_forward', id: findInstanceId(session, 'web'), guest: 22 }) },
+  'remove a port forward': {
+    scene: 'snapshots',
+    open: ({ session }) => showDialog(session, { kind: 'remove_port_forward', id: findInstanceId(session, 'web'), guest: 22 }),
+  },
   'instance firewall': {
     scene: 'firewall',
     open: async ({ session, platform }) => {
@@ -252,17 +268,29 @@ export const VIEWS: Readonly<Record<string, View>> = {
       await selectInstance(session, 'web', 'firewall');
     },
   },
-  'edit a firewall rule': { scene: 'firewall', open: ({ session }) => showDialog(session, { kind: 'firewall_rule', subject: { kind: 'group', name: 'shop' }, firewall: SAMPLE_GROUP_FIREWALL, index: 0 }) },
+  'edit a firewall rule': {
+    scene: 'firewall',
+    open: ({ session }) => showDialog(session, { kind: 'firewall_rule', subject: { kind: 'group', name: 'shop' }, firewall: SAMPLE_GROUP_FIREWALL, index: 0 }),
+  },
   'instance with snapshots': { scene: 'snapshots', open: ({ session }) => selectInstance(session, 'web', 'snapshots') },
   'take a snapshot': { scene: 'snapshots', open: ({ session }) => showDialog(session, { kind: 'take_snapshot', id: findInstanceId(session, 'web') }) },
   'instance with a snapshot schedule': { scene: 'snapshot-schedule', open: ({ session }) => selectInstance(session, 'web', 'snapshots') },
-  'schedule snapshots': { scene: 'snapshot-schedule', open: ({ session }) => showDialog(session, { kind: 'snapshot_schedule', id: findInstanceId(session, 'web') }) },
+  'schedule snapshots': {
+    scene: 'snapshot-schedule',
+    open: ({ session }) => showDialog(session, { kind: 'snapshot_schedule', id: findInstanceId(session, 'web') }),
+  },
   'delete a snapshot': { scene: 'snapshots', open: (stage) => openSnapshotDialog(stage, 'delete_snapshot') },
   'instance with a replica': { scene: 'replicated', open: ({ session }) => selectInstance(session, 'shop', 'ha') },
   'instance, migrating': { scene: 'replicated', open: ({ session }) => selectInstance(session, 'mail', 'overview') },
-  'migrate an instance': { scene: 'replicated', open: ({ session }) => showDialog(session, { kind: 'migrate', id: findInstanceId(session, 'shop'), to: undefined }) },
+  'migrate an instance': {
+    scene: 'replicated',
+    open: ({ session }) => showDialog(session, { kind: 'migrate', id: findInstanceId(session, 'shop'), to: undefined }),
+  },
   'enable replication': { scene: 'replicated', open: ({ session }) => showDialog(session, { kind: 'replication', id: findInstanceId(session, 'mail') }) },
-  'synchronous replication': { scene: 'synchronous', open: ({ session }) => showDialog(session, { kind: 'replication', id: findInstanceId(session, 'db-01') }) },
+  'synchronous replication': {
+    scene: 'synchronous',
+    open: ({ session }) => showDialog(session, { kind: 'replication', id: findInstanceId(session, 'db-01') }),
+  },
   'instance with a stale replica': { scene: 'synchronous', open: ({ session }) => selectInstance(session, 'files', 'ha') },
   'bulk enable replication': {
     scene: 'rack',
@@ -291,14 +319,18 @@ export const VIEWS: Readonly<Record<string, View>> = {
     },
   },
   'host with additional storage': { scene: 'storages', open: ({ session }) => selectHost(session, 0, 'storage') },
-  'storage': { scene: 'infrastructure', open: ({ session }) => showPageWith(session, { page: 'storage' }, 'main tbody [role="meter"]') },
-  'network': { scene: 'infrastructure', open: showNetworkPage },
+  storage: { scene: 'infrastructure', open: ({ session }) => showPageWith(session, { page: 'storage' }, 'main tbody [role="meter"]') },
+  network: { scene: 'infrastructure', open: showNetworkPage },
   'network, empty': { scene: 'one', open: showNetworkPage },
-  'backups': { scene: 'backed_up', open: ({ session }) => showPageWith(session, { page: 'backups' }, 'main [data-filled="true"]') },
-  'instance backups': { scene: 'backed_up', open: ({ session }) => showPageWith(session, { page: 'instance', id: findInstanceId(session, 'nvr'), tab: 'backups' }, 'main tbody th') },
+  backups: { scene: 'backed_up', open: ({ session }) => showPageWith(session, { page: 'backups' }, 'main [data-filled="true"]') },
+  'instance backups': {
+    scene: 'backed_up',
+    open: ({ session }) => showPageWith(session, { page: 'instance', id: findInstanceId(session, 'nvr'), tab: 'backups' }, 'main tbody th'),
+  },
   'backup expiry rule': {
     scene: 'backed_up',
-    open: ({ session }) => showDialog(session, { kind: 'backup_expiry', hosts: session.pool.getState().pool.order, expiry: { manual_days: 90, deleted_days: 30 }, unconfirmed: 4 }),
+    open: ({ session }) =>
+      showDialog(session, { kind: 'backup_expiry', hosts: session.pool.getState().pool.order, expiry: { manual_days: 90, deleted_days: 30 }, unconfirmed: 4 }),
   },
   'delete a restore point': {
     scene: 'backed_up',
@@ -317,7 +349,10 @@ export const VIEWS: Readonly<Record<string, View>> = {
       await waitForElement('dialog form select');
     },
   },
-  'new backup target': { scene: 'office', open: ({ session }) => showDialog(session, { kind: 'backup_target', host: session.pool.getState().pool.order[0] ?? '' }) },
+  'new backup target': {
+    scene: 'office',
+    open: ({ session }) => showDialog(session, { kind: 'backup_target', host: session.pool.getState().pool.order[0] ?? '' }),
+  },
   'off-site copy': {
     scene: 'office',
     open: async ({ session }) => {
@@ -380,15 +415,18 @@ export const VIEWS: Readonly<Record<string, View>> = {
     open: ({ session }) => showDialog(session, { kind: 'add_storage', host: session.pool.getState().pool.order[0] ?? '' }),
   },
   'Ceph storage': { scene: 'network_storage', open: ({ session }) => showPageWith(session, { page: 'storage' }, 'main dl') },
-  'replace Ceph key': { scene: 'network_storage', open: ({ session }) => showDialog(session, { kind: 'replace_ceph_key', storage: 'storage-vms', user: 'millpond' }) },
+  'replace Ceph key': {
+    scene: 'network_storage',
+    open: ({ session }) => showDialog(session, { kind: 'replace_ceph_key', storage: 'storage-vms', user: 'millpond' }),
+  },
   'instance with unavailable storage': { scene: 'storages', open: ({ session }) => selectInstance(session, 'files', 'overview') },
   'instance with first boot errors': { scene: 'storages', open: ({ session }) => selectInstance(session, 'shop', 'overview') },
-  'images': { scene: 'image_download', open: ({ session }) => showPageWith(session, { page: 'images' }, 'main tbody th') },
+  images: { scene: 'image_download', open: ({ session }) => showPageWith(session, { page: 'images' }, 'main tbody th') },
   'add an image': { scene: 'image_download', open: ({ session }) => showDialog(session, { kind: 'add_image', source: 'https://images.example/shop.qcow2' }) },
   'instance waiting for its image': { scene: 'image_download', open: ({ session }) => selectInstance(session, 'ubuntu-1', 'overview') },
   'capacity simulation': { scene: 'classroom', open: ({ session }) => showDialog(session, { kind: 'what_if' }) },
   'simulation, empty': { scene: 'classroom', open: ({ session }) => simulateMigrations(session) },
-  'simulation': { scene: 'rack', open: ({ session }) => simulateMigrations(session, ['shop', 3], ['build', 4], ['mail', 1], ['ci', 3]) },
+  simulation: { scene: 'rack', open: ({ session }) => simulateMigrations(session, ['shop', 3], ['build', 4], ['mail', 1], ['ci', 3]) },
   'simulation, off with saved migrations': {
     scene: 'rack',
     open: async ({ session }) => {
@@ -437,8 +475,8 @@ export const VIEWS: Readonly<Record<string, View>> = {
   },
   'add a host: host key changed': { scene: 'classroom', open: (stage) => addHost(stage, HOST_KEY_CHANGED_ERROR) },
   'add a host: unreachable': { scene: 'classroom', open: (stage) => addHost(stage, UNREACHABLE_ERROR) },
-  'hosts': { scene: 'seven', open: ({ session }) => showPageWith(session, { page: 'hosts' }, 'main tbody [role="meter"]') },
-  'host': { scene: 'classroom', open: ({ session }) => selectHost(session, 0) },
+  hosts: { scene: 'seven', open: ({ session }) => showPageWith(session, { page: 'hosts' }, 'main tbody [role="meter"]') },
+  host: { scene: 'classroom', open: ({ session }) => selectHost(session, 0) },
   'host system': { scene: 'host_problems', open: ({ session }) => selectHost(session, 1, 'system') },
   'host actions menu': {
     scene: 'office',
@@ -477,7 +515,7 @@ export const VIEWS: Readonly<Record<string, View>> = {
     scene: 'office',
     open: ({ session }) => showDialog(session, { kind: 'leave_cluster_network', host: session.pool.getState().pool.order[0] ?? '' }),
   },
-  'services': { scene: 'services', open: ({ session }) => showPageWith(session, { page: 'services' }, 'main tbody th') },
+  services: { scene: 'services', open: ({ session }) => showPageWith(session, { page: 'services' }, 'main tbody th') },
   'services, empty': { scene: 'one', open: ({ session }) => showPageWith(session, { page: 'services' }, 'main section b') },
   'create a service from any source': { scene: 'services', open: ({ session }) => showDialog(session, { kind: 'new_service' }) },
   'create a service': {
@@ -528,7 +566,7 @@ export const VIEWS: Readonly<Record<string, View>> = {
       await waitForElement('dialog li');
     },
   },
-  'stacks': { scene: 'stacks', open: ({ session }) => showPageWith(session, { page: 'services' }, 'main ol h3') },
+  stacks: { scene: 'stacks', open: ({ session }) => showPageWith(session, { page: 'services' }, 'main ol h3') },
   'stack passwords': {
     scene: 'stacks',
     open: async ({ session }) => {
@@ -556,7 +594,7 @@ export const VIEWS: Readonly<Record<string, View>> = {
     },
   },
   'pool during a failover': { scene: 'failing_over', open: () => waitForElement('[role="timer"]') },
-  'incidents': {
+  incidents: {
     scene: 'ha_enabled',
     open: ({ session }) => {
       session.view.getState().navigate({ page: 'tasks', tab: 'incidents' });
@@ -578,9 +616,9 @@ export const VIEWS: Readonly<Record<string, View>> = {
   'enable HA': { scene: 'ha_enabled', open: ({ session }) => showDialog(session, { kind: 'enable_ha' }) },
   'unreachable host': { scene: 'seven', open: ({ session }) => selectHost(session, 4) },
   'host with a changed key': { scene: 'seven', open: ({ session }) => selectHost(session, 5) },
-  'instance': { scene: 'classroom', open: ({ session }) => selectInstance(session, 'student-linux-17', 'overview') },
+  instance: { scene: 'classroom', open: ({ session }) => selectInstance(session, 'student-linux-17', 'overview') },
   'failed instance': { scene: 'seven', open: ({ session }) => selectInstance(session, 'probe', 'overview') },
-  'console': { scene: 'classroom', open: ({ session }) => selectInstance(session, 'student-linux-17', 'console') },
+  console: { scene: 'classroom', open: ({ session }) => selectInstance(session, 'student-linux-17', 'console') },
   'plan: balance': {
     scene: 'seven',
     open: async ({ session }) => {
@@ -595,7 +633,7 @@ export const VIEWS: Readonly<Record<string, View>> = {
       await waitForElement('aside table');
     },
   },
-  'tasks': {
+  tasks: {
     scene: 'office',
     open: ({ session }) => {
       session.view.getState().navigate({ page: 'tasks' });
@@ -622,14 +660,14 @@ export const VIEWS: Readonly<Record<string, View>> = {
       return waitForElement('footer time');
     },
   },
-  'events': {
+  events: {
     scene: 'seven',
     open: ({ session }) => {
       session.view.getState().navigate({ page: 'tasks', tab: 'events' });
       return waitForElement('main time');
     },
   },
-  'toasts': {
+  toasts: {
     scene: 'classroom',
     open: async ({ session }) => {
       const { show } = session.toasts.getState();
@@ -648,7 +686,10 @@ export const VIEWS: Readonly<Record<string, View>> = {
       await waitForElement('dialog [type="submit"]:not([aria-disabled="true"])');
     },
   },
-  'UPS settings': { scene: 'infrastructure', open: ({ session }) => showDialog(session, { kind: 'ups', host: session.pool.getState().pool.order[0] ?? '', settings: undefined }) },
+  'UPS settings': {
+    scene: 'infrastructure',
+    open: ({ session }) => showDialog(session, { kind: 'ups', host: session.pool.getState().pool.order[0] ?? '', settings: undefined }),
+  },
   // The following views come last, because they change their scene.
   'hosts, during an update': { scene: 'infrastructure', open: showHostUpdate },
   'HA, during a host replacement': {
@@ -683,7 +724,7 @@ export const VIEWS: Readonly<Record<string, View>> = {
     },
   },
   'users, with a class': { scene: 'office', open: (stage) => showSampleClass(stage, { page: 'users' }, 'main table') },
-  'class': { scene: 'office', open: (stage) => showSampleClass(stage, { page: 'users', id: SAMPLE_CLASS }, 'main [role="tabpanel"] table') },
+  class: { scene: 'office', open: (stage) => showSampleClass(stage, { page: 'users', id: SAMPLE_CLASS }, 'main [role="tabpanel"] table') },
   'class, screens': { scene: 'office', open: (stage) => showSampleClass(stage, { page: 'users', id: SAMPLE_CLASS, tab: 'screens' }, 'main [data-tile]') },
   'class, access slips': {
     scene: 'office',
@@ -721,7 +762,7 @@ function openBulkAction({ session }: Stage, action: 'delete' | 'stop', count: nu
  */
 function openSnapshotDialog({ session }: Stage, kind: 'rollback' | 'clone' | 'delete_snapshot' | 'export' | 'save_image'): Promise<unknown> {
   const instances = [...session.pool.getState().pool.instances.values()].flat();
-  const [id = '', snapshot = ''] = instances.flatMap((instance) => instance.snapshots?.[1] ? [instance.id, instance.snapshots[1].id] : []);
+  const [id = '', snapshot = ''] = instances.flatMap((instance) => (instance.snapshots?.[1] ? [instance.id, instance.snapshots[1].id] : []));
   return showDialog(session, kind === 'save_image' ? { kind, id, snapshot: undefined } : { kind, id, snapshot });
 }
 
@@ -729,7 +770,9 @@ const IMPORT_SERVER = { address: 'pve.example', port: 22, user: 'root' };
 
 /** Submits the source form, which leads to a question about the host key. */
 async function logInToImportSource(session: Session, knownFingerprint: string | undefined): Promise<void> {
-  await session.settings.update({ import_servers: knownFingerprint === undefined ? [] : [{ kind: 'proxmox', ...IMPORT_SERVER, fingerprint: knownFingerprint }] });
+  await session.settings.update({
+    import_servers: knownFingerprint === undefined ? [] : [{ kind: 'proxmox', ...IMPORT_SERVER, fingerprint: knownFingerprint }],
+  });
   await showDialog(session, { kind: 'import_source' });
   fillField(i18next.t('import.address'), IMPORT_SERVER.address);
   fillField(i18next.t('import.password'), SOURCE_PASSWORD);
@@ -834,7 +877,13 @@ async function showSampleClass({ session, platform }: Stage, route: Route, selec
 /** Shows the Backups page with a job that has run once. */
 async function showBackupJob(session: Session): Promise<void> {
   const host = session.pool.getState().pool.order[0] ?? '';
-  const spec = { name: 'Nightly', schedule: defaultSchedule(), retention: { daily: 7, weekly: 8, monthly: 0 }, target: { folder: '/mnt/nas' }, is_paused: false };
+  const spec = {
+    name: 'Nightly',
+    schedule: defaultSchedule(),
+    retention: { daily: 7, weekly: 8, monthly: 0 },
+    target: { folder: '/mnt/nas' },
+    is_paused: false,
+  };
   await session.platform.call('host_backups', { machine: host, action: { kind: 'save_job', id: 'nightly', spec } });
   await session.platform.call('host_backups', { machine: host, action: { kind: 'run_job', id: 'nightly' } });
   await showPageWith(session, { page: 'backups' }, 'main [data-filled="true"]');

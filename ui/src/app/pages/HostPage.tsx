@@ -91,7 +91,11 @@ function HostTabContent({ host, tab }: { host: PoolHost; tab: HostTab }) {
     case 'network':
       return (
         <>
-          <Columns equal main={host.host && <HostNetworkCard info={host.host} />} aside={host.host?.door ? <HostGatewayCard host={host} /> : <HostClusterNetworkCard host={host} />} />
+          <Columns
+            equal
+            main={host.host && <HostNetworkCard info={host.host} />}
+            aside={host.host?.door ? <HostGatewayCard host={host} /> : <HostClusterNetworkCard host={host} />}
+          />
           {!host.host?.door && <HostGatewayCard host={host} />}
           <ExposuresCard host={host} />
         </>

@@ -22,7 +22,11 @@ export function HostsPage() {
   const states = [...pool.hosts.values()].map(hostStateOf);
   const online = states.filter((state) => state === 'online' || state === 'gateway').length;
   const maintenance = states.filter((state) => state === 'maintenance').length;
-  const counts = [['online', online], ['maintenance', maintenance], ['offline', states.length - online - maintenance]] as const;
+  const counts = [
+    ['online', online],
+    ['maintenance', maintenance],
+    ['offline', states.length - online - maintenance],
+  ] as const;
   const summary = counts.flatMap(([group, number]) => (number > 0 ? [i18n.t(`hosts.summary.${group}`, { number })] : [])).join(' · ');
   const actions = (
     <>

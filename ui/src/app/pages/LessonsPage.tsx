@@ -15,7 +15,12 @@ export function LessonsPage({ tab }: { tab: LessonsTab }) {
   const title = i18n.t('nav.lessons');
   return (
     <Page title={title} summary={i18n.t('lessons.summary')}>
-      <Tabs label={title} tabs={LESSONS_TABS.map((id) => ({ id, label: i18n.t(`lessons.tab.${id}`) }))} selected={tab} onSelect={(id) => view.getState().navigate({ page: 'lessons', tab: id }, { replace: true })}>
+      <Tabs
+        label={title}
+        tabs={LESSONS_TABS.map((id) => ({ id, label: i18n.t(`lessons.tab.${id}`) }))}
+        selected={tab}
+        onSelect={(id) => view.getState().navigate({ page: 'lessons', tab: id }, { replace: true })}
+      >
         {tab === 'course' && <LessonList />}
         {tab === 'guides' && <TeacherPages />}
         {tab === 'results' && <ClassResults />}

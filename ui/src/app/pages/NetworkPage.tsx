@@ -16,7 +16,11 @@ export function NetworkPage() {
   const i18n = useI18n();
   const pool = useSampledPool();
   const addButton = (
-    <Button icon="plus" disabledReason={pool.places.size === 0 ? i18n.t('network.no_instance') : undefined} onClick={() => session.view.getState().openDialog({ kind: 'port_forward' })}>
+    <Button
+      icon="plus"
+      disabledReason={pool.places.size === 0 ? i18n.t('network.no_instance') : undefined}
+      onClick={() => session.view.getState().openDialog({ kind: 'port_forward' })}
+    >
       {i18n.t('port_forward.add.submit')}
     </Button>
   );

@@ -44,7 +44,10 @@ function Timeline({ entries }: { entries: readonly ActivityEntry[] }) {
   const describeEntry = useEntryDescriber();
   const dots = useMemo(
     () =>
-      selectTimelineMarkers(entries.filter(({ at }) => timelinePosition(at, now, TIMELINE_SPAN_MS) !== undefined), TIMELINE_DOTS_MAX).flatMap((entry) => {
+      selectTimelineMarkers(
+        entries.filter(({ at }) => timelinePosition(at, now, TIMELINE_SPAN_MS) !== undefined),
+        TIMELINE_DOTS_MAX,
+      ).flatMap((entry) => {
         const position = timelinePosition(entry.at, now, TIMELINE_SPAN_MS);
         return position === undefined ? [] : [{ entry, position }];
       }),
@@ -87,11 +90,7 @@ function EntryList({ entries }: { entries: readonly ActivityEntry[] }) {
           <EntryRow key={entry.id} entry={entry} now={now} />
         ))}
       </ol>
-      {hasMore && (
-        <Button onClick={loadOlder}>
-          {i18n.t('activity.older')}
-        </Button>
-      )}
+      {hasMore && <Button onClick={loadOlder}>{i18n.t('activity.older')}</Button>}
     </div>
   );
 }
@@ -99,9 +98,7 @@ function EntryList({ entries }: { entries: readonly ActivityEntry[] }) {
 function EntryRow({ entry, now }: { entry: ActivityEntry; now: number }) {
   const session = useSession();
   const i18n = useI18n();
-  const instanceExists = session.pool(
-    (state) => entry.instance_id !== null && state.pool.places.has(entry.instance_id),
-  );
+  const instanceExists = session.pool((state) => entry.instance_id !== null && state.pool.places.has(entry.instance_id));
   const text = useEntrySummarizer()(entry);
   const errorText = entry.error && describeError(entry.error, i18n);
   return (

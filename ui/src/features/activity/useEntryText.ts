@@ -48,7 +48,9 @@ export function useEntrySummarizer(): (entry: ActivityEntry) => string {
         return i18n.t('activity.instance_left_over', { instance: current.spec.name, name: current.left_of, host: labels.hostName.within(entry.machine) });
       }
       const displayName = current && instanceLabel(current, listDuplicateNotes(pool));
-      return i18n.format(describeActivity({ ...entry, instance: current?.spec.name ?? instance }, labels, displayName === current?.spec.name ? undefined : displayName));
+      return i18n.format(
+        describeActivity({ ...entry, instance: current?.spec.name ?? instance }, labels, displayName === current?.spec.name ? undefined : displayName),
+      );
     };
   }, [localHostName, i18n, session]);
 }

@@ -38,7 +38,13 @@ export function AttentionCard() {
         {!isCurrent && <Item icon="warning" tone="warn" title={i18n.t('attention.stale')} />}
         {isCurrent && alerts.length === 0 && <Item icon="check" tone="ok" title={i18n.t('attention.none')} />}
         {shown.map(({ id, tone, title, detail, incident, progress, remedies }) => (
-          <Item key={id} icon={ICONS[tone]} tone={tone} title={title} actions={remedies.length > 0 ? remedies.map((remedy) => <RemedyButton key={remedy.kind} remedy={remedy} />) : undefined}>
+          <Item
+            key={id}
+            icon={ICONS[tone]}
+            tone={tone}
+            title={title}
+            actions={remedies.length > 0 ? remedies.map((remedy) => <RemedyButton key={remedy.kind} remedy={remedy} />) : undefined}
+          >
             {incident ? <IncidentProgress incident={incident} instancesMax={INCIDENT_INSTANCE_COUNT} /> : detail}
             {progress && <Progress {...progress} />}
           </Item>

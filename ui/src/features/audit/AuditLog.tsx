@@ -63,7 +63,11 @@ function HostAuditLog({ host }: { host: PoolHost }) {
   const { data: page, error, reload } = useQuery('host_audit', blocker ? undefined : { machine: host.id, before: cursor });
   const entries = useMemo(() => [...newer, ...(page?.entries ?? [])], [newer, page]);
   const rows = useMemo(() => {
-    const described = entries.map((entry, index) => ({ ...entry, id: String(index), text: i18n.format(describeAuditEntry(entry, i18n.t('activity.something.within'))) }));
+    const described = entries.map((entry, index) => ({
+      ...entry,
+      id: String(index),
+      text: i18n.format(describeAuditEntry(entry, i18n.t('activity.something.within'))),
+    }));
     return filterRows(described, query, ({ login, text }) => `${login} ${text}`);
   }, [entries, query, i18n]);
   const columns = useMemo<readonly Column<AuditRow>[]>(

@@ -15,13 +15,26 @@ export function BackupActionBar({ reports }: { reports: BackupReports }) {
   const restoreHost = enabledHost ?? chooseRestoreHost(hosts);
   return (
     <>
-      <Button icon="key" disabledReason={keyHost ? undefined : i18n.t('backups.key.none')} onClick={() => openDialog(keyHost && { kind: 'replace_recovery_key', host: keyHost.id })}>
+      <Button
+        icon="key"
+        disabledReason={keyHost ? undefined : i18n.t('backups.key.none')}
+        onClick={() => openDialog(keyHost && { kind: 'replace_recovery_key', host: keyHost.id })}
+      >
         {i18n.t('backups.key.new')}
       </Button>
-      <Button icon="backup" disabledReason={restoreHost ? undefined : i18n.t('backups.no_host')} onClick={() => openDialog(restoreHost && { kind: 'restore', host: restoreHost.id })}>
+      <Button
+        icon="backup"
+        disabledReason={restoreHost ? undefined : i18n.t('backups.no_host')}
+        onClick={() => openDialog(restoreHost && { kind: 'restore', host: restoreHost.id })}
+      >
         {i18n.t('backups.restore.open')}
       </Button>
-      <Button icon="plus" kind="primary" disabledReason={restoreHost ? undefined : i18n.t('backups.no_host')} onClick={() => openDialog({ kind: 'backup_job' })}>
+      <Button
+        icon="plus"
+        kind="primary"
+        disabledReason={restoreHost ? undefined : i18n.t('backups.no_host')}
+        onClick={() => openDialog({ kind: 'backup_job' })}
+      >
         {i18n.t('backup_jobs.new')}
       </Button>
     </>

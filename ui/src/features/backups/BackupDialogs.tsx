@@ -12,7 +12,26 @@ import { RestoreTestScheduleDialog } from './RestoreTestScheduleDialog';
 import { DeleteRestorePointDialog, ExpiryDialog } from './RetentionDialogs';
 import { RunHistoryDialog } from './RunHistoryDialog';
 
-type BackupDialog = Extract<OpenDialog, { kind: 'backup_job' | 'delete_backup_job' | 'backup_target' | 'delete_backup_target' | 'offsite_copy' | 'backup_files' | 'backup_expiry' | 'delete_restore_point' | 'backup_runs' | 'backup_settings' | 'restore' | 'restore_test_schedule' | 'replace_recovery_key' | 'recovery_key' }>;
+type BackupDialog = Extract<
+  OpenDialog,
+  {
+    kind:
+      | 'backup_job'
+      | 'delete_backup_job'
+      | 'backup_target'
+      | 'delete_backup_target'
+      | 'offsite_copy'
+      | 'backup_files'
+      | 'backup_expiry'
+      | 'delete_restore_point'
+      | 'backup_runs'
+      | 'backup_settings'
+      | 'restore'
+      | 'restore_test_schedule'
+      | 'replace_recovery_key'
+      | 'recovery_key';
+  }
+>;
 
 /** The backup dialogs load together, so that a new recovery key replaces the form that requested it without a gap. */
 export function BackupDialogs({ dialog }: { dialog: BackupDialog }) {

@@ -56,8 +56,12 @@ export function BackupProblems({ reports, restorePoints }: { reports: BackupRepo
           actions={status?.failed && <RetryRestoreButton hostId={hostId} name={status.failed.length === 1 && name !== '' ? name : undefined} />}
         />
       )),
-      status?.check?.damage && <DamageItem key={`${hostId} damage`} hostId={hostId} hostName={host} damage={status.check.damage} isChecking={status.check.is_running} />,
-      ...(status?.instances ?? []).filter(hasRestoreTestProblem).map((record) => <RestoreTestProblem key={`${hostId} test ${record.instance}`} record={record} />),
+      status?.check?.damage && (
+        <DamageItem key={`${hostId} damage`} hostId={hostId} hostName={host} damage={status.check.damage} isChecking={status.check.is_running} />
+      ),
+      ...(status?.instances ?? [])
+        .filter(hasRestoreTestProblem)
+        .map((record) => <RestoreTestProblem key={`${hostId} test ${record.instance}`} record={record} />),
       errorItem('check', status?.check?.problem),
       errorItem('prune', status?.untidy),
       errorItem('listing', restorePoints.errors.get(hostId), retryListing),
@@ -77,10 +81,18 @@ export function BackupProblems({ reports, restorePoints }: { reports: BackupRepo
         </Item>,
       ];
     }
-    const unsupported = status?.jobs && !status.remote_targets ? affectedJobs.filter(({ id, spec }) => isRemoteFolder(spec.target.folder) || summarizeOffsiteCopy(reports, id)) : [];
+    const unsupported =
+      status?.jobs && !status.remote_targets
+        ? affectedJobs.filter(({ id, spec }) => isRemoteFolder(spec.target.folder) || summarizeOffsiteCopy(reports, id))
+        : [];
     const upgrade = unsupported.length > 0 && (
       <Item key={`${host.id} outdated`} icon="warning" tone="warn" title={i18n.t('backup_targets.outdated', { host: hostName })} trailing={openHost}>
-        {i18n.t('backup_targets.outdated.line', { jobs: formatNameList(unsupported.map(({ spec }) => spec.name), i18n) })}
+        {i18n.t('backup_targets.outdated.line', {
+          jobs: formatNameList(
+            unsupported.map(({ spec }) => spec.name),
+            i18n,
+          ),
+        })}
       </Item>
     );
     const targetProblems = affectedJobs.flatMap(({ id, spec: { name } }) => {
@@ -97,7 +109,10 @@ export function BackupProblems({ reports, restorePoints }: { reports: BackupRepo
     (status?.jobs ?? []).flatMap(({ job: { id, spec }, offsite }) => {
       const [key, values] = [`${hostId} offsite ${id}`, { host, name: spec.name }];
       const retry = <RunBackupButton hostId={hostId} label={i18n.t('backups.restore.again')} onlyFailed />;
-      if (offsite?.problem) return [<ErrorItem key={key} title={i18n.t('offsite.problem', values)} error={offsite.problem} note={i18n.t('offsite.problem.note')} actions={retry} />];
+      if (offsite?.problem)
+        return [
+          <ErrorItem key={key} title={i18n.t('offsite.problem', values)} error={offsite.problem} note={i18n.t('offsite.problem.note')} actions={retry} />,
+        ];
       if (!offsite?.is_late) return [];
       return [
         <Item key={key} icon="warning" tone="warn" title={i18n.t('offsite.late', values)}>
@@ -108,7 +123,9 @@ export function BackupProblems({ reports, restorePoints }: { reports: BackupRepo
 
   const problems = hosts.flatMap((host) => {
     const report = reports.get(host.id);
-    return report ? [...listJobProblems(host, report), ...listProblems(host.id, namer.within(host), report), ...listOffsiteProblems(host.id, namer.within(host), report)] : [];
+    return report
+      ? [...listJobProblems(host, report), ...listProblems(host.id, namer.within(host), report), ...listOffsiteProblems(host.id, namer.within(host), report)]
+      : [];
   });
   if (problems.length + onOwnDisk.length === 0) return null;
   return (

@@ -1,7 +1,15 @@
 import { useState } from 'react';
 
 import type { BackupConfig, BackupDestination, BackupRetention, HostOutcome, PoolHost } from '../../api/generated/contract';
-import { BACKUP_INTERVALS_HOURS, DEFAULT_BACKUP_INTERVAL_HOURS, RETENTION_PRESETS, describeIncompleteForm, listBackupPeers, formatBackupInterval, normalizeTarget } from '../../domain/backups';
+import {
+  BACKUP_INTERVALS_HOURS,
+  DEFAULT_BACKUP_INTERVAL_HOURS,
+  RETENTION_PRESETS,
+  describeIncompleteForm,
+  listBackupPeers,
+  formatBackupInterval,
+  normalizeTarget,
+} from '../../domain/backups';
 import { createHostNamer } from '../../domain/displayNames';
 import { useI18n } from '../../i18n/useI18n';
 import { Dialog } from '../../primitives/Dialog';
@@ -29,7 +37,8 @@ export function BackupSettingsDialog({ hostId }: { hostId: string }) {
   if (!host) return null;
   const hostName = createHostNamer(i18n).within(host);
   const status = report?.status;
-  if (status && !status.settings_problem && !incompleteOutcomes) return <BackupSettingsForm host={host} config={status.keep} onIncomplete={setIncompleteOutcomes} />;
+  if (status && !status.settings_problem && !incompleteOutcomes)
+    return <BackupSettingsForm host={host} config={status.keep} onIncomplete={setIncompleteOutcomes} />;
   return (
     <Dialog title={i18n.t('backups.of', { host: hostName })} closeLabel={i18n.t('dialog.close')} onClose={close}>
       <div className={styles.sheet}>
@@ -63,7 +72,8 @@ function BackupSettingsForm({ host, config, onIncomplete }: BackupSettingsFormPr
   const [retention, setRetention] = useState<BackupRetention>(config ?? RETENTION_PRESETS.months);
   const [selection, setSelection] = useState(config?.only);
   // The target host cannot use the same settings, and neither can a host outside its cluster network.
-  const canApplyToOthers = target.machine !== undefined ? peers.length > 1 : [...pool.hosts.values()].some(({ id, link }) => id !== host.id && link.state === 'connected');
+  const canApplyToOthers =
+    target.machine !== undefined ? peers.length > 1 : [...pool.hosts.values()].some(({ id, link }) => id !== host.id && link.state === 'connected');
   // On by default for a new setup, so that an instance is still backed up after it migrates.
   const [applyToAll, setApplyToAll] = useState(config === undefined);
   const incomplete = describeIncompleteForm(target, selection);
@@ -71,7 +81,13 @@ function BackupSettingsForm({ host, config, onIncomplete }: BackupSettingsFormPr
   const save = async () => {
     const { daily, weekly, monthly } = retention;
     const common = { folder: target.folder, every_hours: hours, ...(selection && { only: selection }) };
-    const action = { kind: 'keep', ...common, ...(target.machine !== undefined && { holder: target.machine }), kept: { daily, weekly, monthly }, ...(canApplyToOthers && applyToAll && { everywhere: applyToAll }) } as const;
+    const action = {
+      kind: 'keep',
+      ...common,
+      ...(target.machine !== undefined && { holder: target.machine }),
+      kept: { daily, weekly, monthly },
+      ...(canApplyToOthers && applyToAll && { everywhere: applyToAll }),
+    } as const;
     const result = await run(action);
     if (!result) return;
     const { others = [] } = result;
@@ -104,12 +120,7 @@ function BackupSettingsForm({ host, config, onIncomplete }: BackupSettingsFormPr
       <RetentionField value={retention} onChange={setRetention} />
       <BackupSelectionField instances={pool.instances.get(host.id) ?? []} selection={selection} onChange={setSelection} />
       {canApplyToOthers && (
-        <Checkbox
-          label={i18n.t('backups.everywhere')}
-          checked={applyToAll}
-          onCheck={setApplyToAll}
-          hint={i18n.t('backups.everywhere.hint')}
-        />
+        <Checkbox label={i18n.t('backups.everywhere')} checked={applyToAll} onCheck={setApplyToAll} hint={i18n.t('backups.everywhere.hint')} />
       )}
     </FormDialog>
   );

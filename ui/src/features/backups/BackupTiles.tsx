@@ -12,7 +12,8 @@ export function BackupTiles({ coverage, reports }: { coverage: readonly BackupCo
   const i18n = useI18n();
   const summary = summarizeBackups(coverage);
   const loading = summary.loading > 0 && <Status tone="plain">{i18n.t('backups.state.loading')}</Status>;
-  const lacksBackup = ({ state, record }: BackupCoverage) => state === 'unprotected' || (['pending', 'failed', 'overdue'].includes(state) && record?.taken_at === undefined);
+  const lacksBackup = ({ state, record }: BackupCoverage) =>
+    state === 'unprotected' || (['pending', 'failed', 'overdue'].includes(state) && record?.taken_at === undefined);
   const unprotectedNames = coverage.filter(lacksBackup).map(({ instance }) => instance.spec.name);
   const unknownNote = summary.unknown > 0 ? i18n.t('backups.summary.unknown', { number: summary.unknown }) : undefined;
   const ratio = summary.scheduled > 0 ? i18n.t('backups.summary.ratio', { succeeded: summary.succeeded, total: summary.scheduled }) : undefined;
@@ -41,7 +42,9 @@ function NextBackupTile({ reports }: { reports: BackupReports }) {
   const isUpcoming = Number.isFinite(dueMs) && dueMs > now;
   return (
     <Tile label={i18n.t('backups.tile.next')} detail={isUpcoming ? formatDateTime(new Date(dueMs), i18n.locale) : undefined}>
-      {isUpcoming ? i18n.t('backups.tile.next.in', { time: formatDuration(dueMs - now, i18n.locale) }) : i18n.t(dueMs <= now ? 'backups.tile.next.due' : 'backups.tile.next.none')}
+      {isUpcoming
+        ? i18n.t('backups.tile.next.in', { time: formatDuration(dueMs - now, i18n.locale) })
+        : i18n.t(dueMs <= now ? 'backups.tile.next.due' : 'backups.tile.next.none')}
     </Tile>
   );
 }
@@ -52,11 +55,17 @@ function RepositoryTile({ reports }: { reports: BackupReports }) {
   const checks = [...reports.values()].flatMap(({ status }) => status?.check ?? []);
   const checkTimes = checks.flatMap(({ checked_at: checkedAt }) => (checkedAt === undefined ? [] : Date.parse(checkedAt)));
   const areAllChecked = checks.length > 0 && checkTimes.length === checks.length;
-  const detail = areAllChecked ? i18n.t('backups.check.age', { age: formatAge(new Date(Math.min(...checkTimes)), new Date(now), i18n.locale) }) : i18n.t('backups.check.never');
+  const detail = areAllChecked
+    ? i18n.t('backups.check.age', { age: formatAge(new Date(Math.min(...checkTimes)), new Date(now), i18n.locale) })
+    : i18n.t('backups.check.never');
   const renderResult = () => {
     if (checks.some(({ damage }) => damage)) return <Status tone="no">{i18n.t('backups.check.state.damaged')}</Status>;
     if (checks.some(({ problem }) => problem)) return <Status tone="warn">{i18n.t('backups.check.state.failed')}</Status>;
-    return areAllChecked ? <Status tone="ok">{i18n.t('backups.check.state.clean')}</Status> : <Status tone="plain">{i18n.t('backups.check.state.never')}</Status>;
+    return areAllChecked ? (
+      <Status tone="ok">{i18n.t('backups.check.state.clean')}</Status>
+    ) : (
+      <Status tone="plain">{i18n.t('backups.check.state.never')}</Status>
+    );
   };
   return (
     <Tile label={i18n.t('backups.tile.integrity')} detail={detail}>

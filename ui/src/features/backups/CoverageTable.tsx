@@ -36,7 +36,8 @@ export function CoverageTable({ coverage, reports, restorePoints }: CoverageTabl
   const disklessCount = coverage.length - withDisks.length;
   const pointsOf = ({ instance }: BackupCoverage) => restorePoints.byInstance.get(instance.id) ?? [];
   const arePointsKnown = (row: BackupCoverage) =>
-    pointsOf(row).length > 0 || (row.state !== 'unknown' && row.state !== 'loading' && !restorePoints.loading.has(row.host.id) && !restorePoints.errors.has(row.host.id));
+    pointsOf(row).length > 0 ||
+    (row.state !== 'unknown' && row.state !== 'loading' && !restorePoints.loading.has(row.host.id) && !restorePoints.errors.has(row.host.id));
   const takenAtOf = (row: BackupCoverage) => row.record?.taken_at ?? pointsOf(row)[0]?.backup.taken_at;
   const sizeColumn = (id: 'size_mib' | 'added_mib', label: string): Column<BackupCoverage> => ({
     id,
@@ -87,7 +88,13 @@ export function CoverageTable({ coverage, reports, restorePoints }: CoverageTabl
     },
     sizeColumn('size_mib', i18n.t('backups.column.size')),
     sizeColumn('added_mib', i18n.t('backups.column.added')),
-    { id: 'days', label: i18n.t('backups.column.days', { days: HISTORY_DAYS }), width: 170, optional: true, cell: (row) => arePointsKnown(row) && <DayStrip points={pointsOf(row)} now={now} /> },
+    {
+      id: 'days',
+      label: i18n.t('backups.column.days', { days: HISTORY_DAYS }),
+      width: 170,
+      optional: true,
+      cell: (row) => arePointsKnown(row) && <DayStrip points={pointsOf(row)} now={now} />,
+    },
     {
       id: 'points',
       label: i18n.t('backups.points'),

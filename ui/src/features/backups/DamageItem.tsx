@@ -42,7 +42,12 @@ export function DamageItem({ hostId, hostName, damage, isChecking }: DamageItemP
     </>
   );
   return (
-    <Item icon="error" tone={isRepaired && backups.length === 0 ? 'warn' : 'no'} title={i18n.t('backups.problem.damage', { host: hostName })} actions={backups.length > 0 ? actions : undefined}>
+    <Item
+      icon="error"
+      tone={isRepaired && backups.length === 0 ? 'warn' : 'no'}
+      title={i18n.t('backups.problem.damage', { host: hostName })}
+      actions={backups.length > 0 ? actions : undefined}
+    >
       <p>{i18n.t(isRepaired ? 'backups.damage.repaired' : 'backups.damage.unrepaired')}</p>
       <p>{i18n.t('backups.damage.reason', { reason })}</p>
       {backups.length > 0 && (

@@ -14,7 +14,10 @@ beforeEach(() => initI18n('en'));
 afterEach(() => session.dispose());
 
 it('suggests storage shared by other hosts, but not another host’s local storage', async () => {
-  const snapshot = buildPool([2, 3, 4].map((number) => ({ number, name: `pc${String(number)}`, gib: 16 })), []);
+  const snapshot = buildPool(
+    [2, 3, 4].map((number) => ({ number, name: `pc${String(number)}`, gib: 16 })),
+    [],
+  );
   const nas = buildStorage('nas', '/mnt/share');
   const storages = [[nas, buildStorage('bulk', '/mnt/bulk')], [], [nas]];
   const hosts = snapshot.machines.map((host, index) => ({ ...host, usage: host.usage && { ...host.usage, storages: storages[index] ?? [] } }));

@@ -65,10 +65,16 @@ function UnreachableHost({ coverage: { host, instance }, reports }: { coverage: 
   // A host does not know the name of another host's instance until it is restored, so any restore may be this one.
   const restoringHost = [...hosts.values()].find(({ id }) => reports.get(id)?.status?.work?.is_restore);
   const action = restoringHost ? (
-    <Progress text={i18n.t('backups.unreachable.work', { host: namer.within(restoringHost) })} percent={reports.get(restoringHost.id)?.status?.work?.percent ?? null} />
+    <Progress
+      text={i18n.t('backups.unreachable.work', { host: namer.within(restoringHost) })}
+      percent={reports.get(restoringHost.id)?.status?.work?.percent ?? null}
+    />
   ) : (
     restoreHost && (
-      <Button icon="backup" onClick={() => session.view.getState().openDialog({ kind: 'restore', host: restoreHost.id, instance: instance.id, fromOtherHost: true })}>
+      <Button
+        icon="backup"
+        onClick={() => session.view.getState().openDialog({ kind: 'restore', host: restoreHost.id, instance: instance.id, fromOtherHost: true })}
+      >
         {i18n.t('backups.unreachable.open', { host: namer.within(restoreHost) })}
       </Button>
     )

@@ -4,7 +4,16 @@ import type { BackupJob, BackupJobSpec, PoolHost } from '../../api/generated/con
 import { ScheduleField } from '../../components/ScheduleField';
 import type { BackupReports } from '../../domain/backupCoverage';
 import { listCoveredInstances, listJobHosts, listOutdatedHosts, listPoolJobs } from '../../domain/backupJobs';
-import { backupTargetOf, describeIncompleteForm, formatBackupTarget, isSameTarget, listBackupHosts, listBackupPeers, normalizeTarget, RETENTION_PRESETS } from '../../domain/backups';
+import {
+  backupTargetOf,
+  describeIncompleteForm,
+  formatBackupTarget,
+  isSameTarget,
+  listBackupHosts,
+  listBackupPeers,
+  normalizeTarget,
+  RETENTION_PRESETS,
+} from '../../domain/backups';
 import { isRemoteFolder } from '../../domain/backupTargets';
 import { createHostNamer, formatNameList } from '../../domain/displayNames';
 import { defaultSchedule, isValidSchedule } from '../../domain/schedule';
@@ -40,7 +49,11 @@ export function JobDialog({ job }: { job: BackupJob | undefined }) {
   const isLoading = [...pool.hosts.values()].some(({ id, link }) => link.state === 'connected' && !reports.has(id));
   return (
     <Dialog sheet title={i18n.t('backup_jobs.new')} closeLabel={i18n.t('dialog.close')} onClose={close}>
-      <p>{outdated.length > 0 ? i18n.t('backup_jobs.outdated.form', { hosts: formatNameList(outdated, i18n) }) : i18n.t(isLoading ? 'backups.reading' : 'backups.no_host')}</p>
+      <p>
+        {outdated.length > 0
+          ? i18n.t('backup_jobs.outdated.form', { hosts: formatNameList(outdated, i18n) })
+          : i18n.t(isLoading ? 'backups.reading' : 'backups.no_host')}
+      </p>
     </Dialog>
   );
 }
@@ -69,7 +82,8 @@ function JobForm({ job, fallbackHost, reports }: { job: BackupJob | undefined; f
   const namesOf = (list: readonly PoolHost[]) => formatNameList(list.map(createHostNamer(i18n).within), i18n);
   const outdated = listOutdatedHosts(pool, reports);
   const offline = hosts.filter(({ link }) => link.state !== 'connected');
-  const movedJobs = job && !isSameTarget(job.spec.target, result.target) ? otherJobs.filter((other) => isSameTarget(other.job.spec.target, job.spec.target)) : [];
+  const movedJobs =
+    job && !isSameTarget(job.spec.target, result.target) ? otherJobs.filter((other) => isSameTarget(other.job.spec.target, job.spec.target)) : [];
   const conflicts = jobHosts.filter(hasInstances).flatMap((member) => {
     const status = reports.get(member.id)?.status;
     const inUse = backupTargetOf(status);
@@ -77,7 +91,12 @@ function JobForm({ job, fallbackHost, reports }: { job: BackupJob | undefined; f
     return inUse && !movesWithJob && !isSameTarget(inUse, result.target) ? [{ member, inUse }] : [];
   });
 
-  const incomplete = result.name === '' ? 'backups.restore.name.missing' : !isValidSchedule(spec.schedule) ? 'schedule.start.invalid' : describeIncompleteForm(result.target, spec.selection);
+  const incomplete =
+    result.name === ''
+      ? 'backups.restore.name.missing'
+      : !isValidSchedule(spec.schedule)
+        ? 'schedule.start.invalid'
+        : describeIncompleteForm(result.target, spec.selection);
   const disabledReason = isBusy ? i18n.t('backups.busy') : incomplete && i18n.t(incomplete);
   const save = async () => {
     if (await run({ kind: 'save_job', id, spec: result })) close();
@@ -104,14 +123,35 @@ function JobForm({ job, fallbackHost, reports }: { job: BackupJob | undefined; f
           setSpec({ name, schedule, retention, target, is_paused: isPaused, ...(selection && { selection }) });
         }}
       />
-      <TargetField host={host} peers={[...peers.values()]} folderHint={i18n.t('backup_jobs.folder.hint')} value={spec.target} onChange={(target) => setSpec({ ...spec, target })} />
+      <TargetField
+        host={host}
+        peers={[...peers.values()]}
+        folderHint={i18n.t('backup_jobs.folder.hint')}
+        value={spec.target}
+        onChange={(target) => setSpec({ ...spec, target })}
+      />
       {job && !isSameTarget(job.spec.target, result.target) && (
         <Notice tone="warn">
-          {i18n.join(i18n.t('backup_jobs.target.changed'), movedJobs.length > 0 ? i18n.t('backup_jobs.target.shared', { jobs: formatNameList(movedJobs.map((other) => other.job.spec.name), i18n) }) : undefined)}
+          {i18n.join(
+            i18n.t('backup_jobs.target.changed'),
+            movedJobs.length > 0
+              ? i18n.t('backup_jobs.target.shared', {
+                  jobs: formatNameList(
+                    movedJobs.map((other) => other.job.spec.name),
+                    i18n,
+                  ),
+                })
+              : undefined,
+          )}
         </Notice>
       )}
       {conflicts[0] && (
-        <Notice tone="warn">{i18n.t('backup_jobs.target.conflict', { hosts: namesOf(conflicts.map(({ member }) => member)), target: formatBackupTarget(pool, reports, conflicts[0].inUse, i18n) })}</Notice>
+        <Notice tone="warn">
+          {i18n.t('backup_jobs.target.conflict', {
+            hosts: namesOf(conflicts.map(({ member }) => member)),
+            target: formatBackupTarget(pool, reports, conflicts[0].inUse, i18n),
+          })}
+        </Notice>
       )}
       <ScheduleField value={spec.schedule} onChange={(schedule) => setSpec({ ...spec, schedule })} />
       <RetentionField value={spec.retention} onChange={(retention) => setSpec({ ...spec, retention })} />

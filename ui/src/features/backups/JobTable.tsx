@@ -110,7 +110,12 @@ export function JobTable({ coverage, reports }: { coverage: readonly BackupCover
     { id: 'name', label: i18n.t('backup_jobs.column.job'), sortKey: ({ name }) => name, cell: ({ name }) => <TruncatedText text={name} /> },
     { id: 'instances', label: i18n.t('backup_jobs.column.instances'), width: 112, optional: true, cell: ({ instances }) => instances },
     { id: 'schedule', label: i18n.t('backups.schedule'), cell: ({ schedule }) => schedule },
-    { id: 'target', label: i18n.t('backups.column.target'), optional: true, cell: ({ target }) => <TruncatedText text={formatBackupTarget(pool, reports, target, i18n)} /> },
+    {
+      id: 'target',
+      label: i18n.t('backups.column.target'),
+      optional: true,
+      cell: ({ target }) => <TruncatedText text={formatBackupTarget(pool, reports, target, i18n)} />,
+    },
     { id: 'retention', label: i18n.t('backups.retention'), optional: true, cell: ({ retention }) => <TruncatedText text={formatRetention(retention, i18n)} /> },
     { id: 'result', label: i18n.t('backup_jobs.column.last_run'), width: 168, cell: ({ result }) => result },
     ...(rows.some(({ offsite }) => offsite) ? [offsiteColumn] : []),
@@ -132,7 +137,17 @@ export function JobTable({ coverage, reports }: { coverage: readonly BackupCover
   );
 }
 
-function PoolJobActions({ poolJob: { job }, hostId, offsite, supportsOffsite }: { poolJob: PoolJob; hostId: string; offsite: PoolOffsiteCopy | undefined; supportsOffsite: boolean }) {
+function PoolJobActions({
+  poolJob: { job },
+  hostId,
+  offsite,
+  supportsOffsite,
+}: {
+  poolJob: PoolJob;
+  hostId: string;
+  offsite: PoolOffsiteCopy | undefined;
+  supportsOffsite: boolean;
+}) {
   const i18n = useI18n();
   const { openDialog } = useSession().view.getState();
   const { run, isBusy } = useBackupAction(hostId, 'toast');
@@ -170,7 +185,8 @@ function HostJobActions({ host, name, hasHistory }: { host: PoolHost; name: stri
   const { openDialog } = session.view.getState();
   const { run, isBusy } = useBackupAction(host.id, 'toast');
   const remove = async () => {
-    if (await run({ kind: 'end' })) session.toasts.getState().show({ kind: 'said', message: { key: 'backups.disabled', values: { host: createHostNamer(i18n).within(host) } } });
+    if (await run({ kind: 'end' }))
+      session.toasts.getState().show({ kind: 'said', message: { key: 'backups.disabled', values: { host: createHostNamer(i18n).within(host) } } });
   };
   return (
     <>
@@ -179,9 +195,19 @@ function HostJobActions({ host, name, hasHistory }: { host: PoolHost; name: stri
         compact
         label={i18n.t('backup_jobs.more', { name })}
         actions={[
-          { label: i18n.t('backup_jobs.history'), disabledReason: hasHistory ? undefined : i18n.t('backups.check.unsupported'), run: () => openDialog({ kind: 'backup_runs', job: host.host?.id ?? '', name }) },
+          {
+            label: i18n.t('backup_jobs.history'),
+            disabledReason: hasHistory ? undefined : i18n.t('backups.check.unsupported'),
+            run: () => openDialog({ kind: 'backup_runs', job: host.host?.id ?? '', name }),
+          },
           { label: i18n.t('backup_jobs.edit'), run: () => openDialog({ kind: 'backup_settings', host: host.id }) },
-          { label: i18n.t('backup_jobs.delete.yes'), disabledReason: isBusy ? i18n.t('backups.busy') : undefined, isDanger: true, separated: true, run: () => void remove() },
+          {
+            label: i18n.t('backup_jobs.delete.yes'),
+            disabledReason: isBusy ? i18n.t('backups.busy') : undefined,
+            isDanger: true,
+            separated: true,
+            run: () => void remove(),
+          },
         ]}
       />
     </>

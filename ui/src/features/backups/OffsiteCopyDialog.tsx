@@ -38,16 +38,30 @@ function OffsiteCopyForm({ host, job, copy }: Omit<OffsiteCopyDialogProps, 'host
   const { run, isBusy, error } = useBackupAction(host.id, 'inline');
   const [isEnabled, setEnabled] = useState(true);
   const [typedTarget, setTarget] = useState<BackupDestination>(
-    () => copy?.target ?? { folder: listRemoteTargets(reports).map(remoteFolderOf).find((folder) => folder !== job.spec.target.folder) ?? '' },
+    () =>
+      copy?.target ?? {
+        folder:
+          listRemoteTargets(reports)
+            .map(remoteFolderOf)
+            .find((folder) => folder !== job.spec.target.folder) ?? '',
+      },
   );
   const [retention, setRetention] = useState(copy?.retention ?? job.spec.retention);
   const [limit, setLimit] = useState(String(copy?.upload_mbit_per_s ?? ''));
-  const peers = new Map(listBackupHosts(hosts.values()).flatMap((member) => listBackupPeers(member, copy?.target.machine)).map((peer) => [peer.host, peer]));
+  const peers = new Map(
+    listBackupHosts(hosts.values())
+      .flatMap((member) => listBackupPeers(member, copy?.target.machine))
+      .map((peer) => [peer.host, peer]),
+  );
 
   const target = normalizeTarget(typedTarget);
   const mbit = limit.trim() === '' ? undefined : Number(limit);
   const isLimitValid = mbit === undefined || (Number.isInteger(mbit) && mbit >= 1 && mbit <= UPLOAD_MBIT_PER_S_MAX);
-  const incomplete = isSameTarget(target, job.spec.target) ? 'offsite.same_target' : isLimitValid ? describeIncompleteForm(target, undefined) : 'offsite.limit.invalid';
+  const incomplete = isSameTarget(target, job.spec.target)
+    ? 'offsite.same_target'
+    : isLimitValid
+      ? describeIncompleteForm(target, undefined)
+      : 'offsite.limit.invalid';
   const disabledReason = isEnabled && incomplete !== undefined ? i18n.t(incomplete) : undefined;
   const save = async () => {
     const changed = { target, retention, ...(mbit !== undefined && { upload_mbit_per_s: mbit }) };

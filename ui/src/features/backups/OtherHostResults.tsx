@@ -18,7 +18,9 @@ export function OtherHostResults({ originId, outcomes }: { originId?: string; ou
   return (
     <>
       {succeededNames.length > 0 && <p>{i18n.t('backups.others', { hosts: formatNameList(succeededNames, i18n) })}</p>}
-      {originId !== undefined && outcomes.length > 0 && skippedNames.length > 0 && <p>{i18n.t('backups.others.not', { hosts: formatNameList(skippedNames, i18n) })}</p>}
+      {originId !== undefined && outcomes.length > 0 && skippedNames.length > 0 && (
+        <p>{i18n.t('backups.others.not', { hosts: formatNameList(skippedNames, i18n) })}</p>
+      )}
       {outcomes.map(({ machine: id, error }) => {
         const host = hosts.get(id);
         return error !== null && <ErrorNotice key={id} error={error} title={host && namer.title(host)} />;

@@ -40,7 +40,9 @@ export function RecoveryKeyDialog({ hostId, recoveryKey, problem, otherOutcomes 
   const coveredIds = [...new Set([hostId, ...otherOutcomes.filter(({ error }) => error === null).map((outcome) => outcome.machine)])];
   const coveredNames = coveredIds.flatMap((id) => hosts.get(id) ?? []).map(createHostNamer(i18n).within);
   const coverageNote = coveredNames.length > 0 && <p>{i18n.t('backups.key.of', { hosts: formatNameList(coveredNames, i18n) })}</p>;
-  const unreachableNames = [...hosts.values()].filter(({ id, link }) => link.state !== 'connected' && !coveredIds.includes(id)).map(createHostNamer(i18n).within);
+  const unreachableNames = [...hosts.values()]
+    .filter(({ id, link }) => link.state !== 'connected' && !coveredIds.includes(id))
+    .map(createHostNamer(i18n).within);
   const [printedAt, setPrintedAt] = useState<Date | undefined>(undefined);
   return (
     <Dialog title={i18n.t('backups.key')} subtitle={i18n.t('backups.key.line')}>
@@ -66,7 +68,13 @@ export function RecoveryKeyDialog({ hostId, recoveryKey, problem, otherOutcomes 
           <p>{i18n.t('backups.key.printed', { date: formatDateTime(printedAt, i18n.locale) })}</p>
           <pre>{recoveryKey}</pre>
           {coverageNote}
-          {config && <p>{targetHost === undefined ? i18n.t('backups.where', { folder: remoteTarget ? formatRemoteLocation(remoteTarget.spec) : config.folder }) : i18n.t('backups.where.host', { host: targetHost })}</p>}
+          {config && (
+            <p>
+              {targetHost === undefined
+                ? i18n.t('backups.where', { folder: remoteTarget ? formatRemoteLocation(remoteTarget.spec) : config.folder })
+                : i18n.t('backups.where.host', { host: targetHost })}
+            </p>
+          )}
           <p>{i18n.t('backups.key.use')}</p>
           <p>{i18n.t('backups.key.secret')}</p>
         </PrintSheet>

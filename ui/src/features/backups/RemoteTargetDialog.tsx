@@ -36,7 +36,12 @@ function toRequest({ name, kind, s3, secret, sftp }: Draft): SetRemoteTarget {
   return {
     spec: {
       name: name.trim(),
-      s3: { ...bucket, ...trimmed, endpoint: endpoint === '' || endpoint.includes('://') ? endpoint : `https://${endpoint}`, ...(certificate.trim() !== '' && { ca_certificate: certificate }) },
+      s3: {
+        ...bucket,
+        ...trimmed,
+        endpoint: endpoint === '' || endpoint.includes('://') ? endpoint : `https://${endpoint}`,
+        ...(certificate.trim() !== '' && { ca_certificate: certificate }),
+      },
     },
     ...(secret.trim() !== '' && { secret_access_key: secret.trim() }),
   };
@@ -54,7 +59,13 @@ export function RemoteTargetDialog({ hostId, target }: { hostId: string; target:
   const close = useCloseDialog();
   const { run, isBusy, error } = useBackupAction(hostId, 'inline');
   const [id] = useState(() => target?.id ?? crypto.randomUUID());
-  const [draft, setDraft] = useState<Draft>({ name: target?.spec.name ?? '', kind: target?.spec.sftp ? 'sftp' : 's3', s3: target?.spec.s3 ?? NEW_BUCKET, secret: '', sftp: target?.spec.sftp ?? NEW_FOLDER });
+  const [draft, setDraft] = useState<Draft>({
+    name: target?.spec.name ?? '',
+    kind: target?.spec.sftp ? 'sftp' : 's3',
+    s3: target?.spec.s3 ?? NEW_BUCKET,
+    secret: '',
+    sftp: target?.spec.sftp ?? NEW_FOLDER,
+  });
   const [lastTest, setLastTest] = useState<{ draft: Draft; result: RemoteTargetTest } | undefined>(undefined);
   // A result says nothing about settings that were edited since.
   const result = lastTest?.draft === draft ? lastTest.result : undefined;
@@ -111,7 +122,13 @@ export function RemoteTargetDialog({ hostId, target }: { hostId: string; target:
         />
       )}
       {draft.kind === 's3' ? (
-        <S3Fields bucket={draft.s3} onChange={(s3) => setDraft({ ...draft, s3 })} secret={draft.secret} onSecret={(secret) => setDraft({ ...draft, secret })} hasStoredSecret={target !== undefined} />
+        <S3Fields
+          bucket={draft.s3}
+          onChange={(s3) => setDraft({ ...draft, s3 })}
+          secret={draft.secret}
+          onSecret={(secret) => setDraft({ ...draft, secret })}
+          hasStoredSecret={target !== undefined}
+        />
       ) : (
         <SftpFields hostId={hostId} targetId={id} folder={draft.sftp} onChange={(sftp) => setDraft({ ...draft, sftp })} />
       )}

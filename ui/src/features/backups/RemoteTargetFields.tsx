@@ -39,11 +39,27 @@ export function S3Fields({ bucket, onChange, secret, onSecret, hasStoredSecret }
       </div>
       <Field {...text('prefix')} />
       <Field {...text('access_key_id')} />
-      <Field type="password" label={i18n.t('backup_targets.s3.secret')} hint={i18n.t(hasStoredSecret ? 'backup_targets.s3.secret.keep' : 'backup_targets.s3.secret.hint')} value={secret} onValue={onSecret} />
+      <Field
+        type="password"
+        label={i18n.t('backup_targets.s3.secret')}
+        hint={i18n.t(hasStoredSecret ? 'backup_targets.s3.secret.keep' : 'backup_targets.s3.secret.hint')}
+        value={secret}
+        onValue={onSecret}
+      />
       <Disclosure title={i18n.t('backup_targets.s3.advanced')} startsOpen={hasAdvancedSettings}>
         <Stack>
-          <Checkbox label={i18n.t('backup_targets.s3.dns')} hint={i18n.t('backup_targets.s3.dns.hint')} checked={bucket.is_dns_style} onCheck={(isDnsStyle) => onChange({ ...bucket, is_dns_style: isDnsStyle })} />
-          <TextArea label={i18n.t('backup_targets.s3.ca')} hint={i18n.t('backup_targets.s3.ca.hint')} value={bucket.ca_certificate ?? ''} onValue={(pem) => onChange({ ...bucket, ca_certificate: pem })} />
+          <Checkbox
+            label={i18n.t('backup_targets.s3.dns')}
+            hint={i18n.t('backup_targets.s3.dns.hint')}
+            checked={bucket.is_dns_style}
+            onCheck={(isDnsStyle) => onChange({ ...bucket, is_dns_style: isDnsStyle })}
+          />
+          <TextArea
+            label={i18n.t('backup_targets.s3.ca')}
+            hint={i18n.t('backup_targets.s3.ca.hint')}
+            value={bucket.ca_certificate ?? ''}
+            onValue={(pem) => onChange({ ...bucket, ca_certificate: pem })}
+          />
         </Stack>
       </Disclosure>
     </>
@@ -65,11 +81,27 @@ export function SftpFields({ hostId, targetId, folder, onChange }: SftpFieldsPro
     <>
       <div className={styles.fieldPair}>
         {/* The confirmed host key belongs to the previous server. */}
-        <Field label={i18n.t('backup_targets.sftp.host')} placeholder="nas.example.com" value={host} onValue={(typed) => onChange({ host: typed, port, user, path })} />
-        <Field label={i18n.t('backup_targets.sftp.port')} inputMode="numeric" value={port === 0 ? '' : String(port)} onValue={(typed) => onChange({ host, port: parsePort(typed), user, path })} />
+        <Field
+          label={i18n.t('backup_targets.sftp.host')}
+          placeholder="nas.example.com"
+          value={host}
+          onValue={(typed) => onChange({ host: typed, port, user, path })}
+        />
+        <Field
+          label={i18n.t('backup_targets.sftp.port')}
+          inputMode="numeric"
+          value={port === 0 ? '' : String(port)}
+          onValue={(typed) => onChange({ host, port: parsePort(typed), user, path })}
+        />
       </div>
       <Field label={i18n.t('backup_targets.sftp.user')} value={user} onValue={(typed) => onChange({ ...folder, user: typed })} />
-      <Field label={i18n.t('backups.folder')} placeholder="/srv/backups" hint={i18n.t('backup_targets.sftp.path.hint')} value={path} onValue={(typed) => onChange({ ...folder, path: typed })} />
+      <Field
+        label={i18n.t('backups.folder')}
+        placeholder="/srv/backups"
+        hint={i18n.t('backup_targets.sftp.path.hint')}
+        value={path}
+        onValue={(typed) => onChange({ ...folder, path: typed })}
+      />
       <PublicKey hostId={hostId} targetId={targetId} />
     </>
   );
@@ -89,7 +121,9 @@ function PublicKey({ hostId, targetId }: { hostId: string; targetId: string }) {
   return (
     <div className={styles.sheet}>
       <p>{i18n.t(key === undefined ? 'backups.state.loading' : 'backup_targets.sftp.key.hint')}</p>
-      {key !== undefined && <CopyableCode label={i18n.t('backup_targets.sftp.key')} text={key} copyLabels={[i18n.t('backups.key.copy'), i18n.t('backups.key.copied')]} />}
+      {key !== undefined && (
+        <CopyableCode label={i18n.t('backup_targets.sftp.key')} text={key} copyLabels={[i18n.t('backups.key.copy'), i18n.t('backups.key.copied')]} />
+      )}
     </div>
   );
 }

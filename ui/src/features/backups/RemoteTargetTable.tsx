@@ -52,7 +52,12 @@ export function RemoteTargetTable({ reports }: { reports: BackupReports }) {
     { id: 'name', label: i18n.t('backups.column.target'), sortKey: ({ spec }) => spec.name, cell: ({ spec }) => <TruncatedText text={spec.name} /> },
     { id: 'kind', label: i18n.t('backup_targets.kind'), width: 80, cell: ({ spec }) => (spec.s3 ? 'S3' : 'SFTP') },
     { id: 'location', label: i18n.t('backup_targets.location'), cell: ({ spec }) => <TruncatedText text={formatRemoteLocation(spec)} /> },
-    { id: 'jobs', label: i18n.t('backup_targets.used_by'), optional: true, cell: (target) => <TruncatedText text={usersOf(target) ?? i18n.t('backups.host.disabled')} /> },
+    {
+      id: 'jobs',
+      label: i18n.t('backup_targets.used_by'),
+      optional: true,
+      cell: (target) => <TruncatedText text={usersOf(target) ?? i18n.t('backups.host.disabled')} />,
+    },
     { id: 'actions', label: i18n.t('table.actions'), hideLabel: true, width: 56, cell: menu },
   ];
   const add = (
@@ -62,7 +67,13 @@ export function RemoteTargetTable({ reports }: { reports: BackupReports }) {
   );
   return (
     <Card title={i18n.t('backup_targets.title')} actions={add}>
-      <DataTable label={i18n.t('backup_targets.title')} rows={listRemoteTargets(reports)} rowId={({ id }) => id} columns={columns} empty={i18n.t('backup_targets.none')} />
+      <DataTable
+        label={i18n.t('backup_targets.title')}
+        rows={listRemoteTargets(reports)}
+        rowId={({ id }) => id}
+        columns={columns}
+        empty={i18n.t('backup_targets.none')}
+      />
     </Card>
   );
 }

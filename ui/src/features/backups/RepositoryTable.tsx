@@ -47,7 +47,13 @@ export function RepositoryTable({ coverage, reports }: { coverage: readonly Back
         </Link>
       ),
     },
-    { id: 'result', label: i18n.t('backups.column.result'), sortKey: ({ summary }) => summary.failed + summary.overdue, descendingFirst: true, cell: (row) => <HostResult row={row} /> },
+    {
+      id: 'result',
+      label: i18n.t('backups.column.result'),
+      sortKey: ({ summary }) => summary.failed + summary.overdue,
+      descendingFirst: true,
+      cell: (row) => <HostResult row={row} />,
+    },
     { id: 'target', label: i18n.t('backups.column.target'), cell: renderTarget },
     { id: 'check', label: i18n.t('backups.column.check'), width: 124, optional: true, cell: ({ report }) => <CheckResult check={report?.status?.check} /> },
     { id: 'actions', label: i18n.t('table.actions'), hideLabel: true, width: 160, cell: (row) => <HostActions row={row} /> },
@@ -72,7 +78,8 @@ function HostResult({ row: { host, report, summary } }: { row: HostRow }) {
   if (!status) return <Status tone="warn">{i18n.t('backups.state.unknown')}</Status>;
   if (status.work) return <WorkStatus work={status.work} text={describeWork(status.work, i18n)} />;
   if (status.settings_problem) return <Status tone="no">{i18n.t('backups.host.suspended')}</Status>;
-  if (summary.scheduled === 0 && !backupTargetOf(status)) return <Status tone={summary.unprotected > 0 ? 'warn' : 'plain'}>{i18n.t('backups.host.disabled')}</Status>;
+  if (summary.scheduled === 0 && !backupTargetOf(status))
+    return <Status tone={summary.unprotected > 0 ? 'warn' : 'plain'}>{i18n.t('backups.host.disabled')}</Status>;
   return summary.scheduled === 0 ? <Status tone="plain">{i18n.t('backups.host.idle')}</Status> : <SummaryResult summary={summary} />;
 }
 
@@ -118,7 +125,8 @@ function HostActions({ row: { host, report } }: { row: HostRow }) {
           { label: i18n.t('backups.restore'), disabledReason: suspendedReason, run: () => openDialog({ kind: 'restore', host: host.id }) },
           {
             label: i18n.t('backups.check.now'),
-            disabledReason: manageReason ?? (!status?.check ? i18n.t('backups.check.unsupported') : status.check.is_running ? i18n.t('backups.check.running') : undefined),
+            disabledReason:
+              manageReason ?? (!status?.check ? i18n.t('backups.check.unsupported') : status.check.is_running ? i18n.t('backups.check.running') : undefined),
             run: () => void run({ kind: 'check' }),
           },
         ]}

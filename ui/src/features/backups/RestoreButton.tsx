@@ -14,7 +14,13 @@ export function RestoreButton({ coverage: { host, instance, record }, point }: {
   const hasBackup = isHostDown || point !== undefined || record?.taken_at !== undefined;
   const open = () => {
     if (hostId === undefined) return;
-    session.view.getState().openDialog({ kind: 'restore', host: hostId, instance: instance.id, ...(isHostDown && { fromOtherHost: true }), ...(point && { point: point.backup.backup }) });
+    session.view.getState().openDialog({
+      kind: 'restore',
+      host: hostId,
+      instance: instance.id,
+      ...(isHostDown && { fromOtherHost: true }),
+      ...(point && { point: point.backup.backup }),
+    });
   };
   return (
     <Button small disabledReason={hostId === undefined ? i18n.t('backups.no_host') : hasBackup ? undefined : i18n.t('backups.points.none')} onClick={open}>

@@ -43,7 +43,10 @@ const STORAGE_AUTOMATIC = '';
 /** The API's name for a host's local disk. */
 const STORAGE_LOCAL_DISK = 'default';
 
-const NO_BACKUPS_MESSAGES: Readonly<Record<string, Message['key']>> = { [SOURCE_OWN]: 'backups.restore.none.own', [SOURCE_FOLDER]: 'backups.restore.none.folder' };
+const NO_BACKUPS_MESSAGES: Readonly<Record<string, Message['key']>> = {
+  [SOURCE_OWN]: 'backups.restore.none.own',
+  [SOURCE_FOLDER]: 'backups.restore.none.folder',
+};
 
 /** A long-lived toast, because the instance appears only when the restore has finished. */
 const RESTORE_TOAST_MS = 20_000;
@@ -79,7 +82,13 @@ function RestoreFormLoader({ hostId, ...shared }: SharedProps & { hostId: string
 }
 
 /** `points` is undefined if the host's agent lists only its own repository. */
-function RestoreForm({ host, report, points, request, onHostChange }: SharedProps & { host: PoolHost; report: BackupReport; points: readonly RestorePoint[] | undefined }) {
+function RestoreForm({
+  host,
+  report,
+  points,
+  request,
+  onHostChange,
+}: SharedProps & { host: PoolHost; report: BackupReport; points: readonly RestorePoint[] | undefined }) {
   const session = useSession();
   const i18n = useI18n();
   const pool = session.pool((state) => state.pool);
@@ -92,7 +101,8 @@ function RestoreForm({ host, report, points, request, onHostChange }: SharedProp
   const hasOwnBackups = config !== undefined;
   const { instance: requestedInstanceId, fromOtherHost = false } = request;
   const hasPoints = hasOwnBackups || Boolean(points?.length);
-  const isListed = points?.some(({ instance, machine }) => (requestedInstanceId === undefined ? machine !== host.host?.id : instance === requestedInstanceId)) === true;
+  const isListed =
+    points?.some(({ instance, machine }) => (requestedInstanceId === undefined ? machine !== host.host?.id : instance === requestedInstanceId)) === true;
   const needsOtherSource = !isListed && (fromOtherHost || (requestedInstanceId !== undefined && host.id !== request.host));
   // A host without backups of its own is probably the backup target of its peers.
   const likelySource = needsOtherSource && !hasOwnBackups && peers.length > 0 ? host.host?.id : undefined;
@@ -160,12 +170,17 @@ function RestoreForm({ host, report, points, request, onHostChange }: SharedProp
   const isKeyMalformed = (source === SOURCE_OWN ? restoreError : listError) !== undefined && key.trim() !== '' && !isRecoveryKey(key);
 
   const instances = groupBackupsByInstance(listing?.found ?? []);
-  const requestedBackup = listing?.found.find(({ backup: id }) => id === request.point) ?? listing?.found.find(({ instance }) => instance === requestedInstanceId);
+  const requestedBackup =
+    listing?.found.find(({ backup: id }) => id === request.point) ?? listing?.found.find(({ instance }) => instance === requestedInstanceId);
   const isAll = selectedId === ALL_INSTANCES;
-  const selected = isAll ? undefined : (instances.find(({ id }) => id === selectedId) ?? instances.find(({ backups }) => requestedBackup && backups.includes(requestedBackup)) ?? instances[0]);
+  const selected = isAll
+    ? undefined
+    : (instances.find(({ id }) => id === selectedId) ?? instances.find(({ backups }) => requestedBackup && backups.includes(requestedBackup)) ?? instances[0]);
   const backup = selected?.backups.find((candidate) => candidate.backup === restorePoint) ?? selected?.backups[0];
   const lockedTarget = source === SOURCE_OWN ? points?.find((point) => point === backup && point.needs_key)?.target : undefined;
-  const backupPlace = lockedTarget ? { ...(lockedTarget.machine === undefined ? { folder: lockedTarget.folder } : { machine: lockedTarget.machine }), key: key.trim() } : listing?.place;
+  const backupPlace = lockedTarget
+    ? { ...(lockedTarget.machine === undefined ? { folder: lockedTarget.folder } : { machine: lockedTarget.machine }), key: key.trim() }
+    : listing?.place;
   const existing = backup && findInstance(pool, backup.instance);
   const name = nameInput ?? (selected ? `${selected.name.slice(0, NAME_PREFIX_CHARS_MAX)}-restored` : '');
   const otherHost = existing?.host.id === host.id ? undefined : existing?.host;
@@ -178,7 +193,11 @@ function RestoreForm({ host, report, points, request, onHostChange }: SharedProp
   const effectiveMode = existsOnOtherHost ? 'new' : mode;
   const hostReturnNote = i18n.t(originalHostYields ? 'backups.restore.return.linked' : 'backups.restore.return.apart');
   const newInstanceHint = otherHost
-    ? i18n.join(i18n.t('backups.restore.new.hint'), i18n.t('backups.restore.new.unreachable', { host: createHostNamer(i18n).within(otherHost) }), hostReturnNote)
+    ? i18n.join(
+        i18n.t('backups.restore.new.hint'),
+        i18n.t('backups.restore.new.unreachable', { host: createHostNamer(i18n).within(otherHost) }),
+        hostReturnNote,
+      )
     : i18n.t('backups.restore.new.hint');
   const originalIdentityWarning = otherHost
     ? i18n.join(i18n.t('backups.restore.same.unreachable', { host: createHostNamer(i18n).within(otherHost) }), hostReturnNote)
@@ -186,7 +205,11 @@ function RestoreForm({ host, report, points, request, onHostChange }: SharedProp
       ? i18n.t('backups.restore.same.runs', { name: existing.instance.spec.name })
       : i18n.t('backups.restore.same.lost');
   const warning = isAll ? i18n.t('backups.restore.all.twice') : backup && effectiveMode === 'same' ? originalIdentityWarning : undefined;
-  const addressHint = otherHost && i18n.t(activeVirtualIp(pool) === undefined ? 'backups.restore.other_host' : 'backups.restore.other_host.pool', { host: createHostNamer(i18n).within(host) });
+  const addressHint =
+    otherHost &&
+    i18n.t(activeVirtualIp(pool) === undefined ? 'backups.restore.other_host' : 'backups.restore.other_host.pool', {
+      host: createHostNamer(i18n).within(host),
+    });
   const hint = mode === 'same' ? addressHint : newInstanceHint;
   const disabledReason =
     isListing || isBusy
@@ -202,7 +225,9 @@ function RestoreForm({ host, report, points, request, onHostChange }: SharedProp
               : undefined;
   const onStarted = () => {
     const values = { host: createHostNamer(i18n).within(host) };
-    session.toasts.getState().show({ kind: 'said', message: { key: hasOwnBackups ? 'backups.restore.begun' : 'backups.restore.unset', values } }, { durationMs: RESTORE_TOAST_MS });
+    session.toasts
+      .getState()
+      .show({ kind: 'said', message: { key: hasOwnBackups ? 'backups.restore.begun' : 'backups.restore.unset', values } }, { durationMs: RESTORE_TOAST_MS });
     close();
   };
   const restore = async () => {
@@ -238,13 +263,20 @@ function RestoreForm({ host, report, points, request, onHostChange }: SharedProp
   return (
     <FormDialog
       title={i18n.t('backups.restore.title')}
-      subtitle={i18n.join(i18n.t('backups.restore.line', { host: createHostNamer(i18n).within(host) }), report.status && !hasOwnBackups ? i18n.t('backups.restore.line.unset') : undefined)}
+      subtitle={i18n.join(
+        i18n.t('backups.restore.line', { host: createHostNamer(i18n).within(host) }),
+        report.status && !hasOwnBackups ? i18n.t('backups.restore.line.unset') : undefined,
+      )}
       closeLabel={i18n.t('dialog.close')}
       cancelLabel={i18n.t('dialog.cancel')}
       submit={{ label: i18n.t('backups.restore.yes'), icon: 'rewind', disabledReason }}
       note={
         <>
-          {isSubmitting ? <Progress text={i18n.t('backups.restore.opening')} percent={null} /> : warning !== undefined && <Notice tone="warn">{warning}</Notice>}
+          {isSubmitting ? (
+            <Progress text={i18n.t('backups.restore.opening')} percent={null} />
+          ) : (
+            warning !== undefined && <Notice tone="warn">{warning}</Notice>
+          )}
           {!isKeyMalformed && <ErrorNotice error={listError ?? restoreError ?? report.error} />}
         </>
       }
@@ -256,7 +288,12 @@ function RestoreForm({ host, report, points, request, onHostChange }: SharedProp
       }}
     >
       {restoreHosts.length > 1 && (
-        <Select label={i18n.t('backups.restore.to')} value={host.id} options={restoreHosts.map((option) => ({ value: option.id, label: createHostNamer(i18n).title(option) }))} onValue={onHostChange} />
+        <Select
+          label={i18n.t('backups.restore.to')}
+          value={host.id}
+          options={restoreHosts.map((option) => ({ value: option.id, label: createHostNamer(i18n).title(option) }))}
+          onValue={onHostChange}
+        />
       )}
       <Select
         label={i18n.t('backups.restore.from')}
@@ -280,16 +317,14 @@ function RestoreForm({ host, report, points, request, onHostChange }: SharedProp
         <>
           {source === SOURCE_FOLDER && <FolderField host={host} value={folder} onValue={setFolder} onKeyDown={listOnEnter} />}
           {keyField(isOffsiteCopy ? i18n.t('offsite.key.hint') : undefined)}
-          <Button
-            icon="search"
-            disabledReason={isListing ? i18n.t('backups.busy') : undefined}
-            onClick={() => void listBackups()}
-          >
+          <Button icon="search" disabledReason={isListing ? i18n.t('backups.busy') : undefined} onClick={() => void listBackups()}>
             {i18n.t('backups.restore.find')}
           </Button>
         </>
       )}
-      {listing && instances.length === 0 && <p>{i18n.t(NO_BACKUPS_MESSAGES[source] ?? 'backups.restore.none', { host: createHostNamer(i18n).within(host) })}</p>}
+      {listing && instances.length === 0 && (
+        <p>{i18n.t(NO_BACKUPS_MESSAGES[source] ?? 'backups.restore.none', { host: createHostNamer(i18n).within(host) })}</p>
+      )}
       {instances.length > 0 && requestedInstanceId !== undefined && !requestedBackup && <Notice tone="warn">{i18n.t('backups.restore.none.instance')}</Notice>}
       {instances.length > 0 && (
         <Select
@@ -298,7 +333,10 @@ function RestoreForm({ host, report, points, request, onHostChange }: SharedProp
           options={[
             ...instances.map(({ id, name: instanceName, hostName, backups }) => ({
               value: id,
-              label: source === SOURCE_OWN && instances.every((other) => other.id === id || other.name !== instanceName) ? instanceName : i18n.t('backups.restore.instance.of', { name: instanceName, host: peerName(backups[0]?.machine ?? '', hostName) }),
+              label:
+                source === SOURCE_OWN && instances.every((other) => other.id === id || other.name !== instanceName)
+                  ? instanceName
+                  : i18n.t('backups.restore.instance.of', { name: instanceName, host: peerName(backups[0]?.machine ?? '', hostName) }),
             })),
             ...(source === SOURCE_OWN ? [] : [{ value: ALL_INSTANCES, label: i18n.t('backups.restore.all') }]),
           ]}

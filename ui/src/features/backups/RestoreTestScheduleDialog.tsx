@@ -57,7 +57,9 @@ export function RestoreTestScheduleDialog({ job }: { job: BackupJob }) {
           <ScheduleField value={schedule} onChange={setSchedule} />
           <p>{i18n.t('restore_tests.cost')}</p>
           {job.spec.is_paused && <Notice tone="warn">{i18n.t('restore_tests.paused')}</Notice>}
-          {outdated.length > 0 && <Notice tone="warn">{i18n.t('restore_tests.outdated', { hosts: formatNameList(outdated.map(createHostNamer(i18n).within), i18n) })}</Notice>}
+          {outdated.length > 0 && (
+            <Notice tone="warn">{i18n.t('restore_tests.outdated', { hosts: formatNameList(outdated.map(createHostNamer(i18n).within), i18n) })}</Notice>
+          )}
         </>
       )}
     </FormDialog>

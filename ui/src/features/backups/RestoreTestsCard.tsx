@@ -38,7 +38,9 @@ export function RestoreTestsCard({ coverage: { host, instance }, record, reports
   }, [lastStartedAt, reload]);
   const results = data?.restore_tests ?? [];
 
-  const jobs = listPoolJobs(reports).flatMap(({ job }) => (jobCovers(job.spec, host, instance) ? [{ job, schedule: findRestoreTestSchedule(job.id, reports) }] : []));
+  const jobs = listPoolJobs(reports).flatMap(({ job }) =>
+    jobCovers(job.spec, host, instance) ? [{ job, schedule: findRestoreTestSchedule(job.id, reports) }] : [],
+  );
   const shown = jobs.find(({ job, schedule }) => schedule && !job.spec.is_paused) ?? jobs[0];
   const time = (at: string | undefined) => (at === undefined ? '–' : formatDateTime(new Date(at), i18n.locale));
   const duration = (ms: number | undefined) => (ms === undefined ? '–' : formatElapsed(ms, i18n.locale));
@@ -59,14 +61,22 @@ export function RestoreTestsCard({ coverage: { host, instance }, record, reports
   );
   const actions = (
     <>
-      <Button small disabledReason={shown ? undefined : i18n.t('restore_tests.no_job')} onClick={() => shown && openDialog({ kind: 'restore_test_schedule', job: shown.job })}>
+      <Button
+        small
+        disabledReason={shown ? undefined : i18n.t('restore_tests.no_job')}
+        onClick={() => shown && openDialog({ kind: 'restore_test_schedule', job: shown.job })}
+      >
         {i18n.t('restore_tests.schedule.short')}
       </Button>
       <TestRestoreButton hostId={host.id} record={record} />
     </>
   );
   return (
-    <Card title={i18n.t('restore_tests.title')} hint={tests?.is_scheduled && shown?.schedule ? formatSchedule(shown.schedule, i18n) : i18n.t('restore_tests.unscheduled')} actions={actions}>
+    <Card
+      title={i18n.t('restore_tests.title')}
+      hint={tests?.is_scheduled && shown?.schedule ? formatSchedule(shown.schedule, i18n) : i18n.t('restore_tests.unscheduled')}
+      actions={actions}
+    >
       {tests && <Findings tests={tests} consoleTail={results.find((test) => test.started_at === lastStartedAt)?.console_tail} />}
       <DataTable label={i18n.t('restore_tests.title')} rows={results} rowId={(test) => test.started_at} columns={columns} empty={empty} />
     </Card>
@@ -87,7 +97,9 @@ function Findings({ tests, consoleTail }: { tests: RestoreTestStatus; consoleTai
       )}
       {postponed && <Notice tone="warn">{i18n.join(i18n.t('restore_tests.postponed'), describeTestError(postponed, i18n))}</Notice>}
       {tests.is_overdue && <Notice tone="no">{i18n.t('restore_tests.overdue')}</Notice>}
-      {isFailure(outcome) && <Notice tone="no">{i18n.join(last?.problem && describeTestError(last.problem, i18n), i18n.t(`restore_tests.${outcome}.remedy`))}</Notice>}
+      {isFailure(outcome) && (
+        <Notice tone="no">{i18n.join(last?.problem && describeTestError(last.problem, i18n), i18n.t(`restore_tests.${outcome}.remedy`))}</Notice>
+      )}
       {outcome === 'inconclusive' && <Notice tone="warn">{i18n.t('restore_tests.inconclusive.remedy')}</Notice>}
       {consoleTail !== undefined && (
         <Disclosure title={i18n.t('restore_tests.console')}>

@@ -8,7 +8,13 @@ import { RestorePointTable } from './RestorePointTable';
 import type { RestorePoints } from './useRestorePoints';
 
 /** The pool's expiry rule, and the restore points of the instances that it no longer has. */
-export function RetentionCards({ coverage, restorePoints: { byInstance, expiry, reload } }: { coverage: readonly BackupCoverage[]; restorePoints: RestorePoints }) {
+export function RetentionCards({
+  coverage,
+  restorePoints: { byInstance, expiry, reload },
+}: {
+  coverage: readonly BackupCoverage[];
+  restorePoints: RestorePoints;
+}) {
   const session = useSession();
   const i18n = useI18n();
   const existing = new Set(coverage.map(({ instance }) => instance.id));
@@ -22,7 +28,10 @@ export function RetentionCards({ coverage, restorePoints: { byInstance, expiry, 
           title={i18n.t('backup_expiry.title')}
           hint={i18n.t('backup_expiry.never')}
           actions={
-            <Button small onClick={() => session.view.getState().openDialog({ kind: 'backup_expiry', hosts: expiry.hostIds, expiry: expiry.rule, unconfirmed })}>
+            <Button
+              small
+              onClick={() => session.view.getState().openDialog({ kind: 'backup_expiry', hosts: expiry.hostIds, expiry: expiry.rule, unconfirmed })}
+            >
               {i18n.t(unconfirmed > 0 ? 'backup_expiry.review' : 'backup_expiry.edit')}
             </Button>
           }

@@ -24,7 +24,8 @@ export function ExpiryDialog({ request: { hosts, expiry, unconfirmed } }: { requ
   const [deleted, setDeleted] = useState(String(expiry.deleted_days));
   const [isBusy, setBusy] = useState(false);
   const [error, setError] = useState<ApiError | undefined>(undefined);
-  const problemOf = (days: string) => (Number.isInteger(Number(days)) && Number(days) >= 1 && Number(days) <= DAYS_MAX ? undefined : i18n.t('backup_expiry.range'));
+  const problemOf = (days: string) =>
+    Number.isInteger(Number(days)) && Number(days) >= 1 && Number(days) <= DAYS_MAX ? undefined : i18n.t('backup_expiry.range');
   const problem = problemOf(manual) ?? problemOf(deleted);
   const save = () => {
     if (isBusy || problem !== undefined) return;
@@ -48,7 +49,14 @@ export function ExpiryDialog({ request: { hosts, expiry, unconfirmed } }: { requ
       onSubmit={save}
     >
       <Field inputMode="numeric" label={i18n.t('backup_expiry.manual.field')} value={manual} onValue={setManual} problem={problemOf(manual)} />
-      <Field inputMode="numeric" label={i18n.t('backup_expiry.deleted.field')} hint={i18n.t('backup_expiry.deleted.hint')} value={deleted} onValue={setDeleted} problem={problemOf(deleted)} />
+      <Field
+        inputMode="numeric"
+        label={i18n.t('backup_expiry.deleted.field')}
+        hint={i18n.t('backup_expiry.deleted.hint')}
+        value={deleted}
+        onValue={setDeleted}
+        problem={problemOf(deleted)}
+      />
       {unconfirmed > 0 && <Notice tone="warn">{i18n.t('backup_expiry.confirm.effect', { number: unconfirmed })}</Notice>}
     </FormDialog>
   );

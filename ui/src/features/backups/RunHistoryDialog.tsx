@@ -56,7 +56,9 @@ export function RunHistoryDialog({ jobId, name }: { jobId: string; name: string 
   return (
     <Dialog sheet wide title={i18n.t('backup_jobs.history.of', { name })} closeLabel={i18n.t('dialog.close')} onClose={close}>
       <div className={styles.runs}>
-        {missing.length > 0 && <Notice tone="warn">{i18n.t('backup_jobs.history.missing', { hosts: formatNameList(missing.map(createHostNamer(i18n).within), i18n) })}</Notice>}
+        {missing.length > 0 && (
+          <Notice tone="warn">{i18n.t('backup_jobs.history.missing', { hosts: formatNameList(missing.map(createHostNamer(i18n).within), i18n) })}</Notice>
+        )}
         {runs.length === 0 && <p>{i18n.t(parts ? 'backup_jobs.history.none' : 'backups.state.loading')}</p>}
         {runs.map((run, index) => {
           const isOpen = openRunId === undefined ? index === 0 : openRunId === run.id;
@@ -101,8 +103,19 @@ function RunResults({ results }: { results: readonly RunResult[] }) {
       sortKey: (result) => RESULT_STATES.indexOf(resultStateOf(result)),
       cell: (result) => <Status tone={RESULT_TONES[resultStateOf(result)]}>{i18n.t(`backups.state.${resultStateOf(result)}`)}</Status>,
     },
-    { id: 'finished', label: i18n.t('backup_jobs.column.finished'), width: 160, cell: ({ finished_at: at }) => (at === undefined ? '–' : formatDateTime(new Date(at), i18n.locale)) },
-    { id: 'added', label: i18n.t('backups.column.added'), width: 92, align: 'end', cell: (result) => (resultStateOf(result) === 'succeeded' ? formatMib(result.added_mib, i18n.locale) : '–') },
+    {
+      id: 'finished',
+      label: i18n.t('backup_jobs.column.finished'),
+      width: 160,
+      cell: ({ finished_at: at }) => (at === undefined ? '–' : formatDateTime(new Date(at), i18n.locale)),
+    },
+    {
+      id: 'added',
+      label: i18n.t('backups.column.added'),
+      width: 92,
+      align: 'end',
+      cell: (result) => (resultStateOf(result) === 'succeeded' ? formatMib(result.added_mib, i18n.locale) : '–'),
+    },
   ];
   const causes = new Map(results.flatMap(({ problem }) => (problem ? [[problem.message, problem] as const] : [])));
   const namesWith = (message: string) => results.filter(({ problem }) => problem?.message === message).map(({ name }) => name);
@@ -113,7 +126,14 @@ function RunResults({ results }: { results: readonly RunResult[] }) {
           <ErrorNotice error={error} title={formatNameList(namesWith(message), i18n)} />
         </div>
       ))}
-      <DataTable label={i18n.t('backup_jobs.results')} rows={results} rowId={({ instance }) => instance} columns={columns} initialSort={{ column: 'result', descending: false }} empty={null} />
+      <DataTable
+        label={i18n.t('backup_jobs.results')}
+        rows={results}
+        rowId={({ instance }) => instance}
+        columns={columns}
+        initialSort={{ column: 'result', descending: false }}
+        empty={null}
+      />
     </>
   );
 }

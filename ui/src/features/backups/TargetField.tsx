@@ -40,7 +40,10 @@ export function TargetField({ host, peers, value: { folder, machine: targetId },
           value={isRemote ? folder : (targetId ?? '')}
           options={[
             { value: '', label: i18n.t('backups.target.folder') },
-            ...remoteTargets.map((target) => ({ value: remoteFolderOf(target), label: i18n.t('backup_targets.option', { name: target.spec.name, location: formatRemoteLocation(target.spec) }) })),
+            ...remoteTargets.map((target) => ({
+              value: remoteFolderOf(target),
+              label: i18n.t('backup_targets.option', { name: target.spec.name, location: formatRemoteLocation(target.spec) }),
+            })),
             ...peers.map((peer) => ({ value: peer.host, label: i18n.t('backups.target.host', { host: peerName(peer.host, peer.name) }) })),
           ]}
           hint={targetId === undefined ? undefined : i18n.t('backups.target.host.hint', { host: peerName(targetId, '') })}
@@ -50,14 +53,20 @@ export function TargetField({ host, peers, value: { folder, machine: targetId },
       {targetId === undefined && !isRemote && (
         <FolderField
           host={host}
-          hint={i18n.join(folderHint, remoteTargets.length === 0 ? i18n.t('backup_targets.hint') : undefined, canJoinNetwork ? i18n.t('backups.target.unlinked') : undefined)}
+          hint={i18n.join(
+            folderHint,
+            remoteTargets.length === 0 ? i18n.t('backup_targets.hint') : undefined,
+            canJoinNetwork ? i18n.t('backups.target.unlinked') : undefined,
+          )}
           value={folder}
           onValue={(typed) => onChange({ folder: typed })}
         />
       )}
       {canJoinNetwork && !isRemote && (
         <Actions>
-          <Button onClick={() => session.view.getState().openDialog({ kind: 'join_cluster_network', from: session.view.getState().dialog })}>{i18n.t('cluster_network.join')}</Button>
+          <Button onClick={() => session.view.getState().openDialog({ kind: 'join_cluster_network', from: session.view.getState().dialog })}>
+            {i18n.t('cluster_network.join')}
+          </Button>
         </Actions>
       )}
     </>

@@ -17,7 +17,8 @@ export function TestRestoreButton({ hostId, record }: { hostId: string; record: 
     return isBusy ? i18n.t('backups.busy') : undefined;
   };
   const start = async () => {
-    if (await run({ kind: 'test_restore', instance })) session.toasts.getState().show({ kind: 'said', message: { key: 'restore_tests.started', values: { name } } });
+    if (await run({ kind: 'test_restore', instance }))
+      session.toasts.getState().show({ kind: 'said', message: { key: 'restore_tests.started', values: { name } } });
   };
   return (
     <Button small disabledReason={findObstacle()} onClick={() => void start()}>

@@ -43,7 +43,9 @@ export function useRestorePoints(reports: BackupReports): RestorePoints {
   const [reloads, setReloads] = useState(0);
   // An older agent runs restic to list its repository, which is too slow to poll.
   const olderAgents = useRef(new Map<string, { version: string; backups: Promise<readonly BackupInfo[]> }>());
-  const hosts = JSON.stringify([...reports].flatMap(([id, { status }]) => (status ? [[id, backupTargetOf(status) ? `${String(reloads)} ${repositoryVersion(status)}` : '']] : [])).sort());
+  const hosts = JSON.stringify(
+    [...reports].flatMap(([id, { status }]) => (status ? [[id, backupTargetOf(status) ? `${String(reloads)} ${repositoryVersion(status)}` : '']] : [])).sort(),
+  );
   // A dialog may have deleted a restore point, or changed the rule.
   const hasDialog = session.view((state) => state.dialog !== undefined);
   useEffect(() => {
@@ -63,7 +65,9 @@ export function useRestorePoints(reports: BackupReports): RestorePoints {
       const covered = new Set<string | undefined>();
       for (const [hostId, version] of JSON.parse(hosts) as [string, string][]) {
         const isCovered = covered.has(session.pool.getState().pool.hosts.get(hostId)?.host?.id);
-        const listing = isCovered ? {} : await fetchListing(hostId, version).catch((thrown: unknown): Listing => ({ error: toCommandRefused(thrown, '').error }));
+        const listing = isCovered
+          ? {}
+          : await fetchListing(hostId, version).catch((thrown: unknown): Listing => ({ error: toCommandRefused(thrown, '').error }));
         for (const agentId of listing.list?.hosts ?? []) covered.add(agentId);
         next.set(hostId, listing);
       }

@@ -63,7 +63,8 @@ export function BulkActionDialog({ action, ids, warning }: { action: InstanceAct
       const hostId = pool.places.get(instance.id) ?? originalHostId;
       const updated = await session.platform.call('instance_act', { machine: hostId, instance: instance.id, action });
       const migration = findPendingMigrations(pool).get(instance.id) ?? initiallyPending.get(instance.id);
-      if (destroysInstance(action) && migration && migration.to !== pool.hosts.get(hostId)?.host?.id) cancelledMigrations.push(formatNameWithNote(instance.spec));
+      if (destroysInstance(action) && migration && migration.to !== pool.hosts.get(hostId)?.host?.id)
+        cancelledMigrations.push(formatNameWithNote(instance.spec));
       const { route, navigate } = session.view.getState();
       // A reinstalled instance has a new ID.
       if (updated && route.page === 'instance' && route.id === instance.id) navigate({ ...route, id: updated.id }, { replace: true });
@@ -150,7 +151,11 @@ function formatTitle(action: InstanceAction, attempted: readonly BulkTarget[], p
 }
 
 /** Splits the instances into those eligible for the action and those excluded, with the reasons. */
-function partitionByEligibility(pool: Pool, ids: readonly string[], action: InstanceAction): { eligible: readonly BulkTarget[]; excluded: readonly ExclusionGroup[] } {
+function partitionByEligibility(
+  pool: Pool,
+  ids: readonly string[],
+  action: InstanceAction,
+): { eligible: readonly BulkTarget[]; excluded: readonly ExclusionGroup[] } {
   const eligible: BulkTarget[] = [];
   const ineligible: { instance: Instance; reason: Message }[] = [];
   for (const id of ids) {
@@ -172,7 +177,11 @@ function ActionSummary({ action, eligible, excluded }: { action: InstanceAction;
   const i18n = useI18n();
   const session = useSession();
   const pool = session.pool((state) => state.pool);
-  const listNames = (subset: readonly BulkTarget[]) => formatBulkNames(subset.map(({ instance }) => formatNameWithNote(instance.spec)), i18n);
+  const listNames = (subset: readonly BulkTarget[]) =>
+    formatBulkNames(
+      subset.map(({ instance }) => formatNameWithNote(instance.spec)),
+      i18n,
+    );
   const memory = eligible.reduce((total, { instance }) => total + instance.spec.memory_mib, 0);
   const diskless = action === 'start' ? [] : eligible.filter(({ instance }) => totalDiskMib(instance.spec) === 0);
   const unrecoverable = destroysInstance(action) ? eligible.filter(({ host }) => !pool.hosts.get(host)?.keeps_deleted) : [];
@@ -181,23 +190,30 @@ function ActionSummary({ action, eligible, excluded }: { action: InstanceAction;
   const migrating = destroysInstance(action) ? eligible.filter(({ instance }) => pending.has(instance.id)) : [];
   const affectedPlans = new Set(migrating.map(({ instance }) => pending.get(instance.id)?.plan));
   // A plan stops at its first failed migration.
-  const stopsOtherMigrations = [...pending].some(([id, { plan, isQueued }]) => isQueued && affectedPlans.has(plan) && !migrating.some(({ instance }) => instance.id === id));
+  const stopsOtherMigrations = [...pending].some(
+    ([id, { plan, isQueued }]) => isQueued && affectedPlans.has(plan) && !migrating.some(({ instance }) => instance.id === id),
+  );
   const statefulMembers = action === 'delete' ? eligible.filter(({ instance }) => instance.spec.placement?.keeps_data === true) : [];
   const areOrphans = action === 'delete' && eligible.every(({ instance }) => instance.left_of !== undefined && instance.state === 'stopped');
   return (
     <>
-      {eligible.length > unrecoverable.length && <p>{i18n.t(areOrphans ? 'bulk.delete.orphans' : `bulk.${action}.line`, { count: eligible.length, memory })}</p>}
+      {eligible.length > unrecoverable.length && (
+        <p>{i18n.t(areOrphans ? 'bulk.delete.orphans' : `bulk.${action}.line`, { count: eligible.length, memory })}</p>
+      )}
       {eligible.length > 1 && <p className={styles.names}>{listNames(eligible)}</p>}
       {unrecoverable.length > 0 && <Notice tone="no">{i18n.t(lossKey, { count: unrecoverable.length, names: listNames(unrecoverable) })}</Notice>}
       {migrating.length > 0 && (
         <Notice tone="warn">
-          {i18n.join(i18n.t('bulk.migrating', { count: migrating.length, names: listNames(migrating) }), stopsOtherMigrations ? i18n.t('bulk.migrating.plan') : undefined)}
+          {i18n.join(
+            i18n.t('bulk.migrating', { count: migrating.length, names: listNames(migrating) }),
+            stopsOtherMigrations ? i18n.t('bulk.migrating.plan') : undefined,
+          )}
         </Notice>
       )}
-      {statefulMembers.length > 0 && <Notice tone="warn">{i18n.t('stacks.stateful.replaced', { count: statefulMembers.length, names: listNames(statefulMembers) })}</Notice>}
-      {diskless.length > 0 && (
-        <Notice tone="warn">{i18n.t('bulk.diskless', { count: diskless.length, names: listNames(diskless) })}</Notice>
+      {statefulMembers.length > 0 && (
+        <Notice tone="warn">{i18n.t('stacks.stateful.replaced', { count: statefulMembers.length, names: listNames(statefulMembers) })}</Notice>
       )}
+      {diskless.length > 0 && <Notice tone="warn">{i18n.t('bulk.diskless', { count: diskless.length, names: listNames(diskless) })}</Notice>}
       <ExclusionList groups={excluded} />
     </>
   );

@@ -74,9 +74,7 @@ export function FailureList({ failures }: { failures: readonly BulkFailure[] }) 
           <li key={placed.instance.id}>
             <Notice tone="no">
               <b>{formatNameWithNote(placed.instance.spec)}</b> {host && i18n.t('instance.on', { host: namer.within(host) })}
-              <p>
-                {i18n.join(cause, remedy)}
-              </p>
+              <p>{i18n.join(cause, remedy)}</p>
               <Disclosure title={i18n.t('details.technical')}>{details}</Disclosure>
             </Notice>
           </li>

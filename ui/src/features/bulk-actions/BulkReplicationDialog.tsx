@@ -52,7 +52,10 @@ export function BulkReplicationDialog({ ids, to, intervalMinutes }: { ids: reado
   const [targetId, setTargetId] = useState(to ?? '');
   const [deselected, setDeselected] = useState(() => initiallyDeselected(session.pool.getState().pool, ids));
   const haAvailability = checkHaAvailability(pool);
-  const [settings, setSettings] = useState<ReplicationSettings>(() => ({ intervalMinutes: intervalMinutes ?? initialIntervalMinutes(pool, ids), isHaProtected: haAvailability === 'ready' }));
+  const [settings, setSettings] = useState<ReplicationSettings>(() => ({
+    intervalMinutes: intervalMinutes ?? initialIntervalMinutes(pool, ids),
+    isHaProtected: haAvailability === 'ready',
+  }));
   const isSynchronous = settings.intervalMinutes === SYNCHRONOUS_INTERVAL;
   const synchronousBlocker = poolSynchronousDisabledReason(haAvailability);
   const [stage, setStage] = useState<Stage>({ kind: 'asking' });
@@ -96,7 +99,11 @@ export function BulkReplicationDialog({ ids, to, intervalMinutes }: { ids: reado
         instance: instance.id,
         action: { kind: 'copy', to: targetByInstance.get(instance.id) ?? '', ...toReplicationRequest(settings, haAvailability) },
       });
-    const failures = await runBulkAction(instances, enableReplication, { signal, onAborted: createAbortReporter(session.toasts, i18n), onProgress: (done) => setStage({ kind: 'working', done, count }) });
+    const failures = await runBulkAction(instances, enableReplication, {
+      signal,
+      onAborted: createAbortReporter(session.toasts, i18n),
+      onProgress: (done) => setStage({ kind: 'working', done, count }),
+    });
     if (signal.aborted) return;
     if (failures.length > 0) {
       setStage({ kind: 'ended', failures, count });
@@ -110,7 +117,13 @@ export function BulkReplicationDialog({ ids, to, intervalMinutes }: { ids: reado
       ? i18n.t('bulk.failed', { count: stage.failures.length, total: stage.count })
       : i18n.t('replication.bulk.ask', { count: placements.length });
   return (
-    <Dialog title={title} subtitle={i18n.t(isSynchronous ? 'sync.line' : 'replication.bulk.line')} closeLabel={i18n.t('dialog.close')} onClose={close} ignoreBackdropClick={stage.kind === 'working'}>
+    <Dialog
+      title={title}
+      subtitle={i18n.t(isSynchronous ? 'sync.line' : 'replication.bulk.line')}
+      closeLabel={i18n.t('dialog.close')}
+      onClose={close}
+      ignoreBackdropClick={stage.kind === 'working'}
+    >
       <div className={styles.body}>
         {stage.kind === 'asking' && (
           <>

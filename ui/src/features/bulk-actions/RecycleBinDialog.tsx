@@ -33,7 +33,10 @@ export function RecycleBinDialog() {
   const [isBusy, setBusy] = useState(false);
   const restoreAll = async (targets: readonly RecycleBinItem[]) => {
     setBusy(true);
-    await restoreFromRecycleBin(session, targets.map(({ machine: host, deleted }) => ({ host, instance: deleted })));
+    await restoreFromRecycleBin(
+      session,
+      targets.map(({ machine: host, deleted }) => ({ host, instance: deleted })),
+    );
     await reload();
     setBusy(false);
   };
@@ -49,11 +52,7 @@ export function RecycleBinDialog() {
     setBusy(false);
   };
   return (
-    <Dialog
-      title={i18n.t('recycle_bin.title')}
-      closeLabel={i18n.t('dialog.close')}
-      onClose={() => session.view.getState().openDialog(undefined)}
-    >
+    <Dialog title={i18n.t('recycle_bin.title')} closeLabel={i18n.t('dialog.close')} onClose={() => session.view.getState().openDialog(undefined)}>
       <p className={styles.line}>{i18n.t('recycle_bin.line')}</p>
       {items !== undefined && items.length > 1 && (
         <Actions>
@@ -73,7 +72,9 @@ export function RecycleBinDialog() {
       )}
       {items?.length === 0 && <p className={styles.empty}>{i18n.t('recycle_bin.none')}</p>}
       <ul className={styles.list}>
-        {items?.map((item) => <RecycleBinRow key={item.deleted.id} item={item} onChanged={reload} />)}
+        {items?.map((item) => (
+          <RecycleBinRow key={item.deleted.id} item={item} onChanged={reload} />
+        ))}
       </ul>
     </Dialog>
   );

@@ -14,7 +14,13 @@ export function ClassActions({ schoolClass }: { schoolClass: SchoolClass }) {
   const owned = members.flatMap((member) => member.owned);
   const onAll = (action: InstanceAction) => ({
     disabledReason: owned.some(({ host, instance }) => !actionDisabledReason(action, instance, host.link)) ? undefined : i18n.t('classes.all.none'),
-    onClick: () => openDialog({ kind: 'bulk_action', action, ids: owned.map(({ instance }) => instance.id), ...(action === 'reset' && { warning: { key: 'classes.all.reset.loss' } }) }),
+    onClick: () =>
+      openDialog({
+        kind: 'bulk_action',
+        action,
+        ids: owned.map(({ instance }) => instance.id),
+        ...(action === 'reset' && { warning: { key: 'classes.all.reset.loss' } }),
+      }),
   });
   const reset = onAll('reset');
   return (
@@ -31,9 +37,20 @@ export function ClassActions({ schoolClass }: { schoolClass: SchoolClass }) {
       <MenuButton
         label={i18n.t('classes.more')}
         actions={[
-          { label: i18n.t('classes.slips.open'), note: i18n.t('classes.slips.note'), run: () => openDialog({ kind: 'issue_links', users: members.map(({ user }) => user) }) },
+          {
+            label: i18n.t('classes.slips.open'),
+            note: i18n.t('classes.slips.note'),
+            run: () => openDialog({ kind: 'issue_links', users: members.map(({ user }) => user) }),
+          },
           { label: i18n.t('classes.date.open'), run: () => openDialog({ kind: 'class_end_date', schoolClass }) },
-          { label: i18n.t('classes.all.reset'), note: i18n.t('classes.all.reset.note'), isDanger: true, separated: true, disabledReason: reset.disabledReason, run: reset.onClick },
+          {
+            label: i18n.t('classes.all.reset'),
+            note: i18n.t('classes.all.reset.note'),
+            isDanger: true,
+            separated: true,
+            disabledReason: reset.disabledReason,
+            run: reset.onClick,
+          },
           { label: i18n.t('classes.end.open'), isDanger: true, run: () => openDialog({ kind: 'remove_users', accounts: members, className: name }) },
         ]}
       />

@@ -26,7 +26,14 @@ export function ClassesCard({ classes }: { classes: readonly SchoolClass[] }) {
     { id: 'students', label: i18n.t('classes.students'), width: 100, cell: ({ members }) => members.length },
     { id: 'running', label: i18n.t('classes.running'), width: 110, cell: describeRunning },
     { id: 'end', label: i18n.t('users.end'), width: 180, cell: (schoolClass) => <EndDate end={classEnd(schoolClass)} /> },
-    { id: 'screens', label: i18n.t('classes.screens'), hideLabel: true, width: 130, align: 'end', cell: ({ name }) => <Link to={{ page: 'users', id: name, tab: 'screens' }}>{i18n.t('classes.screens.open')}</Link> },
+    {
+      id: 'screens',
+      label: i18n.t('classes.screens'),
+      hideLabel: true,
+      width: 130,
+      align: 'end',
+      cell: ({ name }) => <Link to={{ page: 'users', id: name, tab: 'screens' }}>{i18n.t('classes.screens.open')}</Link>,
+    },
   ];
   return (
     <Card title={i18n.t('classes.title')}>

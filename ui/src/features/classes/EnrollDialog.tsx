@@ -48,7 +48,12 @@ export function EnrollDialog({ existing }: { existing: SchoolClass | undefined }
   const saved = useRef<SavedUser[]>([]);
 
   const template = templates.find(({ value }) => value === templateId) ?? templates[0];
-  const settings: ClassSettings | undefined = template && { name: name.trim(), template: template.spec, keep_user_data: keepsUserData, ends_at: endOfDay(endDay) ?? null };
+  const settings: ClassSettings | undefined = template && {
+    name: name.trim(),
+    template: template.spec,
+    keep_user_data: keepsUserData,
+    ends_at: endOfDay(endDay) ?? null,
+  };
   const { preview, error, isCurrent } = useClassPreview(isSubmitted ? undefined : settings, roster);
   const plan = preview?.outcome === 'read' ? preview : undefined;
   const rosterProblem = preview?.outcome === 'unreadable' ? describeRosterProblem(preview.problem, i18n) : undefined;
@@ -90,9 +95,19 @@ export function EnrollDialog({ existing }: { existing: SchoolClass | undefined }
       subtitle={i18n.t('classes.new.line')}
       closeLabel={i18n.t('dialog.close')}
       cancelLabel={i18n.t(bulk.progress ? 'bulk.rest' : isSubmitted ? 'slips.continue' : 'dialog.cancel')}
-      submit={{ label: isSubmitted ? i18n.t('add_host.failed.retry') : count > 0 ? i18n.t('classes.submit', { count }) : i18n.t('classes.submit.empty'), disabledReason }}
+      submit={{
+        label: isSubmitted ? i18n.t('add_host.failed.retry') : count > 0 ? i18n.t('classes.submit', { count }) : i18n.t('classes.submit.empty'),
+        disabledReason,
+      }}
       busyLabel={bulk.progress && i18n.t('classes.creating')}
-      note={!isSubmitted && (error ?? plan) && <div className={styles.verdict} aria-live="polite">{error ? <Notice tone="no">{formatError(error, i18n)}</Notice> : plan && <CapacityVerdict plan={plan} />}</div>}
+      note={
+        !isSubmitted &&
+        (error ?? plan) && (
+          <div className={styles.verdict} aria-live="polite">
+            {error ? <Notice tone="no">{formatError(error, i18n)}</Notice> : plan && <CapacityVerdict plan={plan} />}
+          </div>
+        )
+      }
       onClose={bulk.progress ? bulk.stop : finish}
       onSubmit={() => {
         if (settings && disabledReason === undefined && !bulk.progress) void enroll(settings);
@@ -105,7 +120,15 @@ export function EnrollDialog({ existing }: { existing: SchoolClass | undefined }
         </>
       ) : (
         <>
-          {!existing && <Field label={i18n.t('classes.name')} hint={isNameInUse ? i18n.t('classes.name.in_use') : undefined} maxLength={CLASS_NAME_CHARS_MAX} value={name} onValue={setName} />}
+          {!existing && (
+            <Field
+              label={i18n.t('classes.name')}
+              hint={isNameInUse ? i18n.t('classes.name.in_use') : undefined}
+              maxLength={CLASS_NAME_CHARS_MAX}
+              value={name}
+              onValue={setName}
+            />
+          )}
           <div className={styles.pair}>
             <Select
               label={i18n.t('classes.template')}
@@ -151,7 +174,8 @@ function describeRosterProblem(problem: RosterProblem, i18n: I18n): string {
 }
 
 function describeTemplate(spec: InstanceSpec, plan: ClassPlan | undefined, i18n: I18n): string {
-  const withheld = plan?.withheld.flatMap((setting) => (setting === 'user_data' || setting === 'private_key' ? [] : [i18n.t(`classes.withheld.${setting}`)])) ?? [];
+  const withheld =
+    plan?.withheld.flatMap((setting) => (setting === 'user_data' || setting === 'private_key' ? [] : [i18n.t(`classes.withheld.${setting}`)])) ?? [];
   return i18n.join(
     i18n.t('classes.template.size', { count: spec.vcpus, memory: spec.memory_mib, disk: totalDiskMib(spec) }),
     withheld.length > 0 ? i18n.t('classes.withheld', { settings: formatList(withheld, i18n.locale) }) : undefined,
@@ -159,7 +183,17 @@ function describeTemplate(spec: InstanceSpec, plan: ClassPlan | undefined, i18n:
 }
 
 /** User data often holds passwords, so students get it only after the teacher has opted in. */
-function UserDataChoice({ userData, plan, isKept, onKept }: { userData: string | undefined; plan: ClassPlan | undefined; isKept: boolean; onKept: (isKept: boolean) => void }) {
+function UserDataChoice({
+  userData,
+  plan,
+  isKept,
+  onKept,
+}: {
+  userData: string | undefined;
+  plan: ClassPlan | undefined;
+  isKept: boolean;
+  onKept: (isKept: boolean) => void;
+}) {
   const i18n = useI18n();
   if (!userData) return null;
   return (

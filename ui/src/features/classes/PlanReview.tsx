@@ -30,7 +30,17 @@ export function StudentList({ plan: { students, skipped } }: { plan: ClassPlan }
         ))}
       </ol>
       {namesakes.length > 0 && <Notice tone="warn">{i18n.t('classes.namesakes', { names: formatNameList(namesakes, i18n) })}</Notice>}
-      {skipped.length > 0 && <small>{i18n.t('classes.skipped', { count: skipped.length, lines: formatNameList(skipped.map((line) => `“${line}”`), i18n) })}</small>}
+      {skipped.length > 0 && (
+        <small>
+          {i18n.t('classes.skipped', {
+            count: skipped.length,
+            lines: formatNameList(
+              skipped.map((line) => `“${line}”`),
+              i18n,
+            ),
+          })}
+        </small>
+      )}
     </section>
   );
 }
@@ -52,9 +62,15 @@ export function CapacityVerdict({ plan: { students, refusal } }: { plan: ClassPl
   if (refusal) {
     return <Notice tone="no">{i18n.join(...describeBatchFailure(refusal, false, hostName).map(i18n.format), i18n.t('classes.no_room.remedy'))}</Notice>;
   }
-  const counts = countPerHost(students.flatMap(({ instance }) => instance?.host ?? []), order);
+  const counts = countPerHost(
+    students.flatMap(({ instance }) => instance?.host ?? []),
+    order,
+  );
   if (counts.length === 0) return null;
-  const places = formatList(counts.map(([id, count]) => i18n.t('classes.room.host', { count, host: hostName(id) })), i18n.locale);
+  const places = formatList(
+    counts.map(([id, count]) => i18n.t('classes.room.host', { count, host: hostName(id) })),
+    i18n.locale,
+  );
   const unfiltered = counts.filter(([id]) => hosts.get(id)?.host?.network !== 'pool').map(([id]) => hostName(id));
   return (
     <>

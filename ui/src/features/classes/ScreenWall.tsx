@@ -20,7 +20,9 @@ interface ScreenWallProps {
 /** A tile for each instance of a class. Only tiles on screen are connected, and each opens its console. */
 export function ScreenWall({ members, renderThumbnail }: ScreenWallProps) {
   const i18n = useI18n();
-  const tiles = members.flatMap(({ user, owned }) => owned.map((one) => ({ ...one, name: userLabel(user), isRunning: !consoleDisabledReason(one.instance, one.host.link) })));
+  const tiles = members.flatMap(({ user, owned }) =>
+    owned.map((one) => ({ ...one, name: userLabel(user), isRunning: !consoleDisabledReason(one.instance, one.host.link) })),
+  );
   const [container, visible] = useVisibleTiles(tiles.map(({ instance }) => instance.id));
   const wanted = tiles.filter(({ instance, isRunning }) => isRunning && visible.has(instance.id));
   const live = new Set(wanted.slice(0, LIVE_TILES_MAX));
@@ -38,7 +40,11 @@ export function ScreenWall({ members, renderThumbnail }: ScreenWallProps) {
           return (
             <li key={instance.id} data-tile={instance.id}>
               <div className={styles.picture}>{live.has(tile) ? renderThumbnail(tile) : <span>{placeholderOf(tile)}</span>}</div>
-              <Link className={styles.caption} to={{ page: 'instance', id: instance.id, tab: instance.has_screen ? 'display' : 'console' }} aria-label={i18n.t('classes.screens.tile', { name, instance: instance.spec.name })}>
+              <Link
+                className={styles.caption}
+                to={{ page: 'instance', id: instance.id, tab: instance.has_screen ? 'display' : 'console' }}
+                aria-label={i18n.t('classes.screens.tile', { name, instance: instance.spec.name })}
+              >
                 <bdi>{name}</bdi>
               </Link>
             </li>

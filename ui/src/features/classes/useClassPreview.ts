@@ -23,7 +23,11 @@ export function useClassPreview(settings: ClassSettings | undefined, roster: str
     const timer = setTimeout(() => setRequested(wanted), TYPING_PAUSE_MS);
     return () => clearTimeout(timer);
   }, [wanted]);
-  const { data, error } = useQuery('class_preview', requested === undefined ? undefined : (JSON.parse(requested) as { class: ClassSettings; roster: string }), REFRESH_INTERVAL_MS);
+  const { data, error } = useQuery(
+    'class_preview',
+    requested === undefined ? undefined : (JSON.parse(requested) as { class: ClassSettings; roster: string }),
+    REFRESH_INTERVAL_MS,
+  );
   const [latest, setLatest] = useState(data);
   if (data !== undefined && data !== latest) setLatest(data);
   if (wanted === undefined) return { preview: undefined, error: undefined, isCurrent: false };

@@ -20,13 +20,25 @@ export function HostClusterNetworkCard({ host }: { host: PoolHost }) {
   if (!network) {
     return (
       <Card padded title={i18n.t('cluster_network.title')} actions={joinState === 'ready' && <JoinButton />}>
-        <p>{i18n.t(joinState === 'no_addresses' ? `cluster_network.why.${noAddressesReason(host)}` : joinState === 'ready' ? 'cluster_network.not_joined' : 'blocked.link')}</p>
+        <p>
+          {i18n.t(
+            joinState === 'no_addresses'
+              ? `cluster_network.why.${noAddressesReason(host)}`
+              : joinState === 'ready'
+                ? 'cluster_network.not_joined'
+                : 'blocked.link',
+          )}
+        </p>
       </Card>
     );
   }
   const isConnected = host.link.state === 'connected';
   const leaveButton = (
-    <Button small disabledReason={isConnected ? undefined : i18n.t('blocked.link')} onClick={() => session.view.getState().openDialog({ kind: 'leave_cluster_network', host: host.id })}>
+    <Button
+      small
+      disabledReason={isConnected ? undefined : i18n.t('blocked.link')}
+      onClick={() => session.view.getState().openDialog({ kind: 'leave_cluster_network', host: host.id })}
+    >
       {i18n.t('cluster_network.leave')}
     </Button>
   );

@@ -8,7 +8,11 @@ export function JoinButton() {
   const i18n = useI18n();
   const canJoin = session.pool(({ pool }) => canJoinHosts(pool.hosts.values()));
   return (
-    <Button small disabledReason={canJoin ? undefined : i18n.t('cluster_network.none')} onClick={() => session.view.getState().openDialog({ kind: 'join_cluster_network' })}>
+    <Button
+      small
+      disabledReason={canJoin ? undefined : i18n.t('cluster_network.none')}
+      onClick={() => session.view.getState().openDialog({ kind: 'join_cluster_network' })}
+    >
       {i18n.t('cluster_network.join')}
     </Button>
   );

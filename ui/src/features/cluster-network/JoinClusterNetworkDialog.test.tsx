@@ -15,7 +15,10 @@ afterEach(() => session.dispose());
 it.each<[Partial<HostInfo>, string]>([
   [{ privileged: false }, 'millpond-agent'],
   [{ privileged: true }, '--network pool'],
-  [{ privileged: true, capabilities: [{ name: 'network', state: 'limited', finding: 'nft is missing', remedy: 'install it' }] }, 'in the host’s System tab for the fix'],
+  [
+    { privileged: true, capabilities: [{ name: 'network', state: 'limited', finding: 'nft is missing', remedy: 'install it' }] },
+    'in the host’s System tab for the fix',
+  ],
 ])('shows the remedy for a host that cannot join: %#', async (info, remedy) => {
   const scene = SCENES['cluster_network']?.() ?? { version: 1, machines: [], instances: [] };
   const hosts = scene.machines.map((host) => (host.name === 'loft' && host.host ? { ...host, host: { ...host.host, ...info } } : host));
@@ -28,8 +31,15 @@ it.each<[Partial<HostInfo>, string]>([
 });
 
 it('explains on the Network page why no host can join when all are blocked', async () => {
-  const scene = buildPool([1, 2].map((number) => ({ number, name: `pc${String(number)}`, gib: 16 })), []);
-  const info: Partial<HostInfo> = { privileged: true, network: 'user', capabilities: [{ name: 'network', state: 'limited', finding: 'ufw drops it', remedy: 'let it pass' }] };
+  const scene = buildPool(
+    [1, 2].map((number) => ({ number, name: `pc${String(number)}`, gib: 16 })),
+    [],
+  );
+  const info: Partial<HostInfo> = {
+    privileged: true,
+    network: 'user',
+    capabilities: [{ name: 'network', state: 'limited', finding: 'ufw drops it', remedy: 'let it pass' }],
+  };
   const hosts = scene.machines.map((host) => ({ ...host, host: host.host && { ...host.host, ...info } }));
   session = openScene('one', { pool: { ...scene, machines: hosts } }).session;
   act(() => session.view.getState().navigate({ page: 'network' }));
@@ -37,7 +47,10 @@ it('explains on the Network page why no host can join when all are blocked', asy
 });
 
 it('shows the error and allows a retry if the whole request is rejected', async () => {
-  const scene = buildPool([1, 2].map((number) => ({ number, name: `pc${String(number)}`, gib: 16, clusterPeers: [] })), []);
+  const scene = buildPool(
+    [1, 2].map((number) => ({ number, name: `pc${String(number)}`, gib: 16, clusterPeers: [] })),
+    [],
+  );
   const error = { code: 'port_taken', message: 'port 7766 is taken', details: {} } as const;
   const app = openScene('one', { pool: scene, refuse: ({ name }) => (name === 'cluster_network_join' ? error : undefined) });
   session = app.session;

@@ -36,7 +36,11 @@ function DisplayPicture({ hostId, instanceId, connection: { attempt, onOutput, o
   const container = useRef<HTMLDivElement>(null);
   useEffect(() => {
     if (!container.current) return;
-    return openVncThumbnail(container.current, { openStream: (listener) => platform.openStream({ kind: 'screen', instance: instanceId }, hostId, listener), onReady: onOutput, onClosed });
+    return openVncThumbnail(container.current, {
+      openStream: (listener) => platform.openStream({ kind: 'screen', instance: instanceId }, hostId, listener),
+      onReady: onOutput,
+      onClosed,
+    });
   }, [platform, hostId, instanceId, attempt, onOutput, onClosed]);
   return <div ref={container} className={styles.display} aria-hidden="true" />;
 }

@@ -80,8 +80,7 @@ export function GuestDisplay({ host, instance }: GuestViewProps) {
       </div>
       <footer className={styles.foot}>
         <span role="status">
-          {i18n.t(`screen.${state.status}`)}{' '}
-          {state.status === 'closed' && state.rejection && describeError(state.rejection.error, i18n).cause}
+          {i18n.t(`screen.${state.status}`)} {state.status === 'closed' && state.rejection && describeError(state.rejection.error, i18n).cause}
         </span>
         {state.status === 'closed' && (
           <Button kind="quiet" onClick={reconnect}>

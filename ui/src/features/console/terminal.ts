@@ -90,7 +90,14 @@ interface TerminalOptions {
 }
 
 function isBlank({ rows, buffer: { active } }: Terminal): boolean {
-  for (let row = 0; row < rows; row += 1) if (active.getLine(active.baseY + row)?.translateToString().trim()) return false;
+  for (let row = 0; row < rows; row += 1)
+    if (
+      active
+        .getLine(active.baseY + row)
+        ?.translateToString()
+        .trim()
+    )
+      return false;
   return true;
 }
 

@@ -32,7 +32,9 @@ async function openDialog(count: number, updateHosts: (atlas: PoolHost) => PoolH
 }
 
 it('explains that a host gets no instances because it is outside the cluster network', async () => {
-  const dialog = await openDialog(2, () => [buildHost({ number: 2, name: 'atlas', gib: 62, clusterPeers: [{ machine: fixtureId(3), name: 'borea', state: 'up' }] })]);
+  const dialog = await openDialog(2, () => [
+    buildHost({ number: 2, name: 'atlas', gib: 62, clusterPeers: [{ machine: fixtureId(3), name: 'borea', state: 'up' }] }),
+  ]);
   expect(await dialog.findByText(/^None on this computer: not in the cluster network/)).toBeVisible();
 });
 

@@ -41,7 +41,9 @@ export function BulkPlacementSection({ batch, batchPreview, preview }: BulkPlace
               {i18n.t('start.bulk.without', { host: getHostName(hostId), why: i18n.format(reason) })}
             </li>
           ))}
-          {unusedHosts.length > MAX_UNUSED_HOSTS && <li className={styles.without}>{i18n.t('placement.more', { count: unusedHosts.length - MAX_UNUSED_HOSTS })}</li>}
+          {unusedHosts.length > MAX_UNUSED_HOSTS && (
+            <li className={styles.without}>{i18n.t('placement.more', { count: unusedHosts.length - MAX_UNUSED_HOSTS })}</li>
+          )}
         </ul>
       )}
       {batchPreview?.outcome === 'refused' && (

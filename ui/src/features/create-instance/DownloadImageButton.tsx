@@ -28,9 +28,7 @@ export function DownloadImageButton({ name, title, origin, hosts, selectedHostId
   const startDownload = () => {
     if (!host) return;
     const request = { address: origin.address, digest: origin.digest, title };
-    session.platform
-      .call('download_image', { host: host.id, image: name, request })
-      .catch((thrown: unknown) => showCommandError(session.toasts, thrown));
+    session.platform.call('download_image', { host: host.id, image: name, request }).catch((thrown: unknown) => showCommandError(session.toasts, thrown));
   };
   return (
     <>

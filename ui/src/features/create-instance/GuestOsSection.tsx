@@ -29,8 +29,18 @@ export function GuestOsSection({ form, onChange }: { form: InstanceForm; onChang
       />
       {isPreset && (
         <>
-          <Checkbox label={i18n.t('windows.drivers')} hint={i18n.t('windows.drivers.hint')} checked={form.hasDriverCd} onCheck={(hasDriverCd) => onChange({ ...form, hasDriverCd })} />
-          <Checkbox label={i18n.t('windows.unattended')} hint={i18n.t('windows.unattended.hint')} checked={form.isUnattended} onCheck={(isUnattended) => onChange({ ...form, isUnattended })} />
+          <Checkbox
+            label={i18n.t('windows.drivers')}
+            hint={i18n.t('windows.drivers.hint')}
+            checked={form.hasDriverCd}
+            onCheck={(hasDriverCd) => onChange({ ...form, hasDriverCd })}
+          />
+          <Checkbox
+            label={i18n.t('windows.unattended')}
+            hint={i18n.t('windows.unattended.hint')}
+            checked={form.isUnattended}
+            onCheck={(isUnattended) => onChange({ ...form, isUnattended })}
+          />
         </>
       )}
       {isPreset && form.isUnattended && (

@@ -24,13 +24,7 @@ export function ImportTemplateDialog() {
         if (disabledReason === undefined) void openTemplateFile(session, path.trim());
       }}
     >
-      <FileField
-        label={i18n.t('file.path')}
-        value={path}
-        onValue={setPath}
-        choose={session.platform.chooseFile}
-        chooseLabel={i18n.t('file.choose')}
-      />
+      <FileField label={i18n.t('file.path')} value={path} onValue={setPath} choose={session.platform.chooseFile} chooseLabel={i18n.t('file.choose')} />
     </FormDialog>
   );
 }

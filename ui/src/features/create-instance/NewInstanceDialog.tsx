@@ -23,7 +23,18 @@ import { FormDialog } from '../../primitives/FormDialog';
 import { useSession } from '../../session';
 import { useCloseDialog } from '../../session/useCloseDialog';
 import { DownloadImageButton } from './DownloadImageButton';
-import { usesCloudInit, listImageOptions, initialForm, resolveName, parseNumberField, namePrefixForImage, validateField, buildRequest, withImage, type InstanceForm } from './form';
+import {
+  usesCloudInit,
+  listImageOptions,
+  initialForm,
+  resolveName,
+  parseNumberField,
+  namePrefixForImage,
+  validateField,
+  buildRequest,
+  withImage,
+  type InstanceForm,
+} from './form';
 import { GuestOsSection, HardwareRequirements } from './GuestOsSection';
 import { NameConflictWarning, NameListField, nameHint } from './InstanceNames';
 import styles from './NewInstanceDialog.module.css';
@@ -65,7 +76,10 @@ export function NewInstanceDialog({ template, initialImage }: { template: Templa
     () => listEntries?.map(({ name }) => name) ?? (count > 1 ? numberedNames(prefix, count, usedNames) : []),
     [listEntries, count, prefix, usedNames],
   );
-  const batch = request && isBulk && count > 0 && !exceedsLimit ? { ids: ids.slice(0, count), names: [...names], notes: listEntries?.map(noteForName) ?? [], request, apart: isAntiAffine } : undefined;
+  const batch =
+    request && isBulk && count > 0 && !exceedsLimit
+      ? { ids: ids.slice(0, count), names: [...names], notes: listEntries?.map(noteForName) ?? [], request, apart: isAntiAffine }
+      : undefined;
   const batchPreview = useBatchPreview(batch);
   const [isStarting, setStarting] = useState(false);
   const startedCount = session.pool((state) => ids.filter((id) => state.pool.places.has(id)).length);
@@ -117,7 +131,12 @@ export function NewInstanceDialog({ template, initialImage }: { template: Templa
       submit={{
         label: isBulk ? i18n.t('start.bulk.submit', { count: requestedCount }) : i18n.t('start.submit'),
         icon: 'play',
-        disabledReason: canSubmit || isStarting ? undefined : !request || exceedsLimit ? i18n.t('start.template.not_yet') : i18n.t(count === 0 ? 'start.names.none' : isBulk ? 'start.bulk.none' : 'map.auto_place.none', { count }),
+        disabledReason:
+          canSubmit || isStarting
+            ? undefined
+            : !request || exceedsLimit
+              ? i18n.t('start.template.not_yet')
+              : i18n.t(count === 0 ? 'start.names.none' : isBulk ? 'start.bulk.none' : 'map.auto_place.none', { count }),
       }}
       busyLabel={isStarting ? i18n.t('start.bulk.under_way', { done: startedCount, count }) : undefined}
       note={listEntries ? <NameConflictWarning entries={listEntries} /> : !isBulk && request && preview?.best === null && <RoomInOtherPool request={request} />}
@@ -143,7 +162,13 @@ export function NewInstanceDialog({ template, initialImage }: { template: Templa
       {image?.is_installer && <GuestOsSection form={form} onChange={setForm} />}
       {request && <HardwareRequirements spec={request.spec} hosts={[...hosts.values()].filter(({ id }) => (selectedHostId ?? id) === id)} />}
       {/* Above the fields that can grow, such as the name list, so that the user always sees the network access before starting. */}
-      <Field label={i18n.t(portsLabelKey(accessMode))} value={form.ports} onValue={setField('ports')} problem={fieldError('ports')} hint={i18n.t(`${portsLabelKey(accessMode)}.hint`)} />
+      <Field
+        label={i18n.t(portsLabelKey(accessMode))}
+        value={form.ports}
+        onValue={setField('ports')}
+        problem={fieldError('ports')}
+        hint={i18n.t(`${portsLabelKey(accessMode)}.hint`)}
+      />
       <Select
         label={i18n.t('start.audience')}
         value={form.audience}
@@ -168,7 +193,13 @@ export function NewInstanceDialog({ template, initialImage }: { template: Templa
         <Field label={i18n.t('start.user')} value={form.user} onValue={setField('user')} problem={fieldError('user')} hint={i18n.t('start.user.hint')} />
       )}
       {hasCloudInit && form.user !== '' && (
-        <TextArea label={i18n.t('start.keys')} value={form.sshKeys} onValue={setField('sshKeys')} problem={fieldError('sshKeys')} hint={i18n.t('start.keys.hint')} />
+        <TextArea
+          label={i18n.t('start.keys')}
+          value={form.sshKeys}
+          onValue={setField('sshKeys')}
+          problem={fieldError('sshKeys')}
+          hint={i18n.t('start.keys.hint')}
+        />
       )}
       {hasCloudInit && (
         <Select
@@ -190,17 +221,21 @@ export function NewInstanceDialog({ template, initialImage }: { template: Templa
       )}
       <div className={styles.numbers}>
         <Field inputMode="numeric" label={i18n.t('start.vcpus')} value={form.vcpus} onValue={setField('vcpus')} problem={fieldError('vcpus')} />
-        <Field inputMode="numeric" label={i18n.t('start.memory')} value={form.memory} onValue={setField('memory')} problem={fieldError('memory')} hint={sizeHint('memory')} />
+        <Field
+          inputMode="numeric"
+          label={i18n.t('start.memory')}
+          value={form.memory}
+          onValue={setField('memory')}
+          problem={fieldError('memory')}
+          hint={sizeHint('memory')}
+        />
         <Field
           inputMode="numeric"
           label={i18n.t('start.disk')}
           value={form.disk}
           onValue={setField('disk')}
           problem={fieldError('disk')}
-          hint={
-            sizeHint('disk') ??
-            (image && image.disk_min_mib > 0 ? i18n.t('start.disk.image', { min: image.disk_min_mib }) : i18n.t('start.disk.hint'))
-          }
+          hint={sizeHint('disk') ?? (image && image.disk_min_mib > 0 ? i18n.t('start.disk.image', { min: image.disk_min_mib }) : i18n.t('start.disk.hint'))}
         />
         {storages.length > 0 && (
           <Select
@@ -243,7 +278,12 @@ export function NewInstanceDialog({ template, initialImage }: { template: Templa
           suggestions={listGroups(session.pool.getState().pool)}
         />
       </div>
-      <Checkbox label={i18n.t(form.group === '' ? 'start.anti_affinity' : 'start.anti_affinity.group')} checked={isAntiAffine} disabled={!isBulk} onCheck={setAntiAffine} />
+      <Checkbox
+        label={i18n.t(form.group === '' ? 'start.anti_affinity' : 'start.anti_affinity.group')}
+        checked={isAntiAffine}
+        disabled={!isBulk}
+        onCheck={setAntiAffine}
+      />
       <SaveTemplateForm request={request} title={template?.title ?? ''} />
       {isBulk ? (
         batch && !isStarting && <BulkPlacementSection batch={batch} batchPreview={batchPreview} preview={preview} />
@@ -297,12 +337,7 @@ function HostPicker({ hosts, preview, bestHostId, request, selectedHostId, onSel
         const inlineName = host ? namer.within(host) : name;
         return (
           <label key={result.machine} className={styles.machine} data-fit={placementFitOf(result, bestHostId)}>
-            <input
-              type="radio"
-              name="machine"
-              checked={selectedHostId === result.machine}
-              onChange={() => onSelect(result.machine)}
-            />
+            <input type="radio" name="machine" checked={selectedHostId === result.machine} onChange={() => onSelect(result.machine)} />
             <b>{name}</b>
             {/* An invalid form has no placement results. */}
             {request && <small>{i18n.format(describePlacementResult(result, bestHostId, inlineName, remainingMib))}</small>}

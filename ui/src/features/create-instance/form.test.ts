@@ -56,7 +56,13 @@ describe('new instance form', () => {
     const templates = [makeTemplate('tiny-linux', 128, 256, 80), makeTemplate('tiny-linux', 1024, 1024, 80), makeTemplate('debian', 1024, 10_240, 22)];
     const images = listImageOptions([{ ...host, images: [TINY, DEBIAN] }], [{ ...makeTemplate('tiny-linux', 64, 512, 81), title: 'Mine' }, ...templates]);
     const tiny = initialForm(undefined, images, 'tiny-linux');
-    expect(buildRequest(tiny, undefined, images.find(({ name }) => name === 'tiny-linux'))?.spec).toMatchObject(templates[0]?.spec ?? {});
+    expect(
+      buildRequest(
+        tiny,
+        undefined,
+        images.find(({ name }) => name === 'tiny-linux'),
+      )?.spec,
+    ).toMatchObject(templates[0]?.spec ?? {});
     const debian = withImage(tiny, 'debian', images);
     expect(debian).toMatchObject({ memory: '1024', disk: '10240', ports: '22' });
     expect(withImage(debian, 'tiny-linux', images)).toEqual(tiny);
@@ -81,10 +87,16 @@ describe('new instance form', () => {
   });
 
   it('parses port forwards in container syntax and applies the network access setting', () => {
-    expect(parsePortForwards('80, 8080:443')).toEqual([{ guest: 80, host: null }, { guest: 443, host: 8080 }]);
+    expect(parsePortForwards('80, 8080:443')).toEqual([
+      { guest: 80, host: null },
+      { guest: 443, host: 8080 },
+    ]);
     expect(parsePortForwards(' ')).toEqual([]);
     const lanPorts = portsForAccessMode('network', parsePortForwards('22, 80') ?? []);
-    expect(lanPorts).toEqual([{ guest: 22, host: null }, { guest: 80, host: null, open: true }]);
+    expect(lanPorts).toEqual([
+      { guest: 22, host: null },
+      { guest: 80, host: null, open: true },
+    ]);
     const networks = networksForAccessMode('lan', { networks: [{}] });
     expect(networks).toEqual([{}, { lan: {} }]);
     expect(accessModeOf({ ports: lanPorts, networks })).toBe('lan');
@@ -93,7 +105,13 @@ describe('new instance form', () => {
     const withSsh = portsForAccessMode('network_ssh', parsePortForwards('80') ?? []);
     expect(withSsh.filter(({ open }) => open).map(({ guest }) => guest)).toEqual([80, 22]);
     expect(accessModeOf({ ports: withSsh, networks: [{}] })).toBe('network_ssh');
-    const existing = { ports: [{ guest: 80, host: null, open: true }, { guest: 5432, host: null }], networks: [{}] };
+    const existing = {
+      ports: [
+        { guest: 80, host: null, open: true },
+        { guest: 5432, host: null },
+      ],
+      networks: [{}],
+    };
     const updated = portsForAccessMode('network', parsePortForwards('80, 5432, 443') ?? [], existing);
     expect(updated.map(({ open }) => open === true)).toEqual([true, false, true]);
     for (const text of ['http', '0', '65536', '80, 80', '8080:80 8080:81', '80:', '-1']) expect(parsePortForwards(text)).toBeUndefined();
@@ -115,9 +133,7 @@ describe('new instance form', () => {
   it('limits the network rate only if a valid limit is entered', () => {
     const form = initialForm(undefined, [TINY]);
     expect(buildRequest(form, undefined, TINY)?.spec.networks).toEqual([{}]);
-    expect(buildRequest({ ...form, networkSpeed: '100' }, undefined, TINY)?.spec.networks).toEqual([
-      { limit: { mbit_per_second: 100 } },
-    ]);
+    expect(buildRequest({ ...form, networkSpeed: '100' }, undefined, TINY)?.spec.networks).toEqual([{ limit: { mbit_per_second: 100 } }]);
     for (const networkSpeed of ['0', '1.5', '-1', ' ', '1000001']) {
       expect(validateField('networkSpeed', { ...form, networkSpeed }, TINY)).toMatchObject({ values: { min: 1, max: 1_000_000 } });
     }
@@ -160,7 +176,10 @@ describe('new instance form', () => {
     });
 
     it('restores the install choice from a template', () => {
-      for (const choice of [{ install: 'docker', userData: '' }, { install: 'own', userData: '#!/bin/sh\n' }] as const) {
+      for (const choice of [
+        { install: 'docker', userData: '' },
+        { install: 'own', userData: '#!/bin/sh\n' },
+      ] as const) {
         const request = buildRequest({ ...form, ...choice }, undefined, CLOUD_IMAGE);
         if (!request) throw new Error('expected a valid form');
         expect(initialForm({ ...TINY_TEMPLATE, ...request }, images)).toMatchObject(choice);
@@ -201,8 +220,16 @@ it('uses the first non-numeric word of the image name as the name prefix', () =>
 describe('hardware of a new instance', () => {
   const scene = SCENES['hardware']?.();
   const images = listImageOptions(scene?.machines ?? [], []);
-  const templateOf = (name: string, image: string) => ({ ...TINY_TEMPLATE, spec: { ...TINY_TEMPLATE.spec, ...scene?.instances.find(({ instance }) => instance.spec.name === name)?.instance.spec, image } });
-  const specOf = (form: InstanceForm, template?: typeof TINY_TEMPLATE) => buildRequest(form, template, images.find(({ name }) => name === form.image))?.spec;
+  const templateOf = (name: string, image: string) => ({
+    ...TINY_TEMPLATE,
+    spec: { ...TINY_TEMPLATE.spec, ...scene?.instances.find(({ instance }) => instance.spec.name === name)?.instance.spec, image },
+  });
+  const specOf = (form: InstanceForm, template?: typeof TINY_TEMPLATE) =>
+    buildRequest(
+      form,
+      template,
+      images.find(({ name }) => name === form.image),
+    )?.spec;
 
   it('does not offer a data CD as the image', () => expect(images.map(({ name }) => name)).toEqual(['debian-12', 'tiny-linux', 'win11-24h2']));
 
@@ -211,7 +238,11 @@ describe('hardware of a new instance', () => {
     const hardware = { firmware: 'secure_boot', tpm: true, os: 'windows', clock: 'local', cd_drives: [{ image: 'win11-24h2' }, { image: 'virtio-win' }] };
     expect(specOf(form)).toMatchObject({ vcpus: 2, memory_mib: 4096, disks: [{ size_mib: 65_536 }] });
     expect(specOf(form)?.hardware).toEqual(hardware);
-    expect(specOf({ ...form, hasDriverCd: false, isUnattended: true })?.hardware).toEqual({ ...hardware, cd_drives: [{ image: 'win11-24h2' }], windows_setup: { user: 'admin', locale: 'en-US' } });
+    expect(specOf({ ...form, hasDriverCd: false, isUnattended: true })?.hardware).toEqual({
+      ...hardware,
+      cd_drives: [{ image: 'win11-24h2' }],
+      windows_setup: { user: 'admin', locale: 'en-US' },
+    });
     expect(specOf({ ...form, isUnattended: true, windowsUser: 'Administrator' })).toBeUndefined();
     expect(specOf(withImage(form, 'debian-12', images))).not.toHaveProperty('hardware');
   });

@@ -127,7 +127,9 @@ export function withImage(form: InstanceForm, name: string, images: readonly Ima
   const image = images.find((image) => image.name === name);
   const adjustSize = (input: string, field: 'memory_mib' | 'disk_mib', minimum: number | undefined) => {
     const defaultSize = image?.defaults?.[field];
-    return defaultSize !== undefined && input === String(previousImage?.defaults?.[field]) ? String(defaultSize) : raiseToMinimum(input, defaultSize ?? minimum);
+    return defaultSize !== undefined && input === String(previousImage?.defaults?.[field])
+      ? String(defaultSize)
+      : raiseToMinimum(input, defaultSize ?? minimum);
   };
   const switched: InstanceForm = {
     ...form,
@@ -144,7 +146,13 @@ export function withImage(form: InstanceForm, name: string, images: readonly Ima
 export function withOs(form: InstanceForm, os: InstanceForm['os']): InstanceForm {
   if (os !== 'windows_11') return { ...form, os };
   const { vcpus, memory_mib: memory, disks } = WINDOWS_PRESET;
-  return { ...form, os, vcpus: raiseToMinimum(form.vcpus, vcpus), memory: raiseToMinimum(form.memory, memory), disk: raiseToMinimum(form.disk, disks[0]?.size_mib) };
+  return {
+    ...form,
+    os,
+    vcpus: raiseToMinimum(form.vcpus, vcpus),
+    memory: raiseToMinimum(form.memory, memory),
+    disk: raiseToMinimum(form.disk, disks[0]?.size_mib),
+  };
 }
 
 function raiseToMinimum(input: string, minimum = 0): string {
@@ -272,11 +280,7 @@ export function validateField(field: keyof InstanceForm, form: InstanceForm, ima
 }
 
 /** Builds the instance request, or returns undefined if any field is invalid. */
-export function buildRequest(
-  form: InstanceForm,
-  template: Template | undefined,
-  image: ImageOption | undefined,
-): InstanceRequest | undefined {
+export function buildRequest(form: InstanceForm, template: Template | undefined, image: ImageOption | undefined): InstanceRequest | undefined {
   const fields = Object.keys(form) as (keyof InstanceForm)[];
   if (fields.some((field) => validateField(field, form, image) !== undefined)) return undefined;
   const numberValue = (field: NumberField) => parseNumberField(field, form) ?? 0;
@@ -311,7 +315,9 @@ export function buildRequest(
       disks: disk.size_mib > 0 ? [disk, ...otherDisks] : [],
       networks: networksForAccessMode(form.audience, { networks: [network, ...otherNetworks], hardware }),
       ...(isCustomized(hardware) && { hardware }),
-      ...(form.group !== (baseSpec.placement?.group ?? '') && { placement: { ...DEFAULT_PLACEMENT, ...baseSpec.placement, group: form.group === '' ? null : form.group } }),
+      ...(form.group !== (baseSpec.placement?.group ?? '') && {
+        placement: { ...DEFAULT_PLACEMENT, ...baseSpec.placement, group: form.group === '' ? null : form.group },
+      }),
       ...(usesCloudInit(image) && form.user !== '' && { first_boot: buildCloudInitSettings(form) }),
     },
   };
@@ -338,6 +344,9 @@ function buildCloudInitSettings(form: InstanceForm): CloudInitSettings {
 
 /** Derives a hostname prefix from an image name: `tiny-linux` gives `tiny`. */
 export function namePrefixForImage(image: string): string {
-  const word = image.toLowerCase().split(/[^a-z0-9]/).find((part) => /[a-z]/.test(part));
+  const word = image
+    .toLowerCase()
+    .split(/[^a-z0-9]/)
+    .find((part) => /[a-z]/.test(part));
   return word?.slice(0, 32) ?? 'instance';
 }

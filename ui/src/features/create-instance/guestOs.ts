@@ -53,14 +53,29 @@ function omit(hardware: Hardware, members: readonly (keyof Hardware)[]): Hardwar
 }
 
 /** The settings that suit one guest system, and so do not carry over to another image or OS. */
-const GUEST_SPECIFIC: readonly (keyof Hardware)[] = ['os', 'firmware', 'tpm', 'clock', 'machine_type', 'scsi_controller', 'disks', 'cd_drives', 'boot_order', 'windows_setup'];
+const GUEST_SPECIFIC: readonly (keyof Hardware)[] = [
+  'os',
+  'firmware',
+  'tpm',
+  'clock',
+  'machine_type',
+  'scsi_controller',
+  'disks',
+  'cd_drives',
+  'boot_order',
+  'windows_setup',
+];
 
 function buildWindowsSetup({ windowsUser, windowsLocale, windowsEdition }: GuestOsFields): WindowsSetup {
   return { user: windowsUser.trim(), locale: windowsLocale.trim(), ...(windowsEdition.trim() !== '' && { edition: windowsEdition.trim() }) };
 }
 
 /** Builds the hardware section. Settings that the form does not show keep the template's values as far as they still fit. */
-export function buildHardware(fields: GuestOsFields, spec: Pick<InstanceSpec, 'image' | 'vcpus'> & { readonly isInstaller: boolean }, template: InstanceSpec | undefined): Hardware {
+export function buildHardware(
+  fields: GuestOsFields,
+  spec: Pick<InstanceSpec, 'image' | 'vcpus'> & { readonly isInstaller: boolean },
+  template: InstanceSpec | undefined,
+): Hardware {
   const { os } = fields;
   const original = template?.hardware ?? {};
   const isSameGuest = template?.image === spec.image && osOptionOf(original) === os;

@@ -52,17 +52,27 @@ export function FirewallRuleDialog({ subject, firewall, index }: FirewallDialogP
       subtitle={describeSubject(subject, i18n)}
       closeLabel={i18n.t('dialog.close')}
       cancelLabel={i18n.t('dialog.cancel')}
-      submit={{ label: i18n.t(index === undefined ? 'firewall.add.submit' : 'firewall.edit.submit'), disabledReason: firstProblem && i18n.format(firstProblem) }}
+      submit={{
+        label: i18n.t(index === undefined ? 'firewall.add.submit' : 'firewall.edit.submit'),
+        disabledReason: firstProblem && i18n.format(firstProblem),
+      }}
       busyLabel={isBusy ? i18n.t('dialog.working') : undefined}
       onClose={close}
       onSubmit={save}
     >
-      <Select label={i18n.t('firewall.direction')} {...bind('direction')} options={(['in', 'out'] as const).map((value) => ({ value, label: i18n.t(`firewall.direction.${value}`) }))} />
+      <Select
+        label={i18n.t('firewall.direction')}
+        {...bind('direction')}
+        options={(['in', 'out'] as const).map((value) => ({ value, label: i18n.t(`firewall.direction.${value}`) }))}
+      />
       <Select label={i18n.t('firewall.action')} {...bind('action')} options={actionOptions(i18n)} hint={i18n.t('firewall.action.hint')} />
       <Select
         label={i18n.t('firewall.protocol')}
         {...bind('protocol')}
-        options={[...(['tcp', 'udp', 'icmp'] as const).map((value) => ({ value, label: i18n.t(`firewall.protocol.${value}`) })), { value: 'any', label: i18n.t('firewall.any') }]}
+        options={[
+          ...(['tcp', 'udp', 'icmp'] as const).map((value) => ({ value, label: i18n.t(`firewall.protocol.${value}`) })),
+          { value: 'any', label: i18n.t('firewall.any') },
+        ]}
       />
       {hasPorts(form) && <Field label={i18n.t('firewall.ports.label')} {...bind('ports')} problem={problemOf('ports')} hint={i18n.t('firewall.ports.hint')} />}
       <Select
@@ -88,7 +98,10 @@ export function FirewallRuleDialog({ subject, firewall, index }: FirewallDialogP
         label={i18n.t('firewall.interface')}
         {...bind('interface')}
         problem={problemOf('interface')}
-        options={[{ value: 'any', label: i18n.t('firewall.any') }, ...(['pool', 'lan'] as const).map((value) => ({ value, label: i18n.t(`firewall.interface.${value}`) }))]}
+        options={[
+          { value: 'any', label: i18n.t('firewall.any') },
+          ...(['pool', 'lan'] as const).map((value) => ({ value, label: i18n.t(`firewall.interface.${value}`) })),
+        ]}
       />
       <Field label={i18n.t('firewall.comment')} {...bind('comment')} maxLength={MAX_COMMENT_LENGTH} />
       <Checkbox label={i18n.t('firewall.enabled')} checked={form.enabled} onCheck={(enabled) => setForm({ ...form, enabled })} />

@@ -80,7 +80,9 @@ function Enforcement({ status, error }: { status: FirewallStatus | undefined; er
     <>
       <Status tone={STATE_TONES[state]}>{i18n.t(`firewall.state.${state}`)}</Status>
       {/* The agent's message is in English only. */}
-      {problem !== undefined && <Notice tone="no">{i18n.locale.startsWith('en') ? toSentence(problem) : <Disclosure title={i18n.t('details.technical')}>{problem}</Disclosure>}</Notice>}
+      {problem !== undefined && (
+        <Notice tone="no">{i18n.locale.startsWith('en') ? toSentence(problem) : <Disclosure title={i18n.t('details.technical')}>{problem}</Disclosure>}</Notice>
+      )}
     </>
   );
 }

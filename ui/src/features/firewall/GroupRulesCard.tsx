@@ -39,7 +39,14 @@ export function GroupRulesCard({ pool }: { pool: Pool }) {
   const isSupported = [...pool.hosts.values()].some(({ host }) => host?.supports_firewall === true);
   const options = names.map((value) => ({ value, label: i18n.t('firewall.groups.option', { name: value, count: rulesOf(value).rules.length }) }));
   return (
-    <RulesCard title={title} hint={i18n.t('firewall.rules.group.hint')} subject={{ kind: 'group', name }} firewall={firewall} disabledReason={isSupported ? undefined : i18n.t('firewall.groups.old_agents')} onSaved={reload}>
+    <RulesCard
+      title={title}
+      hint={i18n.t('firewall.rules.group.hint')}
+      subject={{ kind: 'group', name }}
+      firewall={firewall}
+      disabledReason={isSupported ? undefined : i18n.t('firewall.groups.old_agents')}
+      onSaved={reload}
+    >
       <div className={styles.picker}>
         <Select label={i18n.t('firewall.group')} value={name} options={options} onValue={setSelected} />
       </div>
@@ -47,7 +54,15 @@ export function GroupRulesCard({ pool }: { pool: Pool }) {
       {isFirewallActive(firewall) &&
         listUnfilteredMembers(pool, name).map(({ hostId, obstacle, instances }) => (
           <Notice key={hostId} tone="no">
-            {i18n.join(i18n.t('firewall.groups.unfiltered', { names: formatNameList(instances.map(({ spec }) => spec.name), i18n) }), i18n.format(obstacle))}
+            {i18n.join(
+              i18n.t('firewall.groups.unfiltered', {
+                names: formatNameList(
+                  instances.map(({ spec }) => spec.name),
+                  i18n,
+                ),
+              }),
+              i18n.format(obstacle),
+            )}
           </Notice>
         ))}
     </RulesCard>

@@ -57,13 +57,18 @@ function listRows(firewall: Firewall, inherited: Firewall | undefined, hits: Hit
     const comment = i18n.t(action === firewall[field] ? 'firewall.policy.row' : 'firewall.policy.inherited');
     return { rule: { direction, action, comment, enabled: true }, index: undefined, hits: hits?.[field] };
   };
-  return [...firewall.rules.map((rule, index) => ({ rule, index, hits: hits?.rules[index] })), policyRow('in', 'inbound_policy'), policyRow('out', 'outbound_policy')];
+  return [
+    ...firewall.rules.map((rule, index) => ({ rule, index, hits: hits?.rules[index] })),
+    policyRow('in', 'inbound_policy'),
+    policyRow('out', 'outbound_policy'),
+  ];
 }
 
 function ruleColumns(i18n: I18n): readonly Column<Row>[] {
   const any = <small>{i18n.t('firewall.any')}</small>;
   const text = (value: string) => <span data-tip={value}>{value}</span>;
-  const traffic = ({ protocol, ports }: FirewallRule) => (protocol ? text([i18n.t(`firewall.protocol.${protocol}`), ports?.replace(/,\s*/g, ', ')].filter(Boolean).join(' ')) : any);
+  const traffic = ({ protocol, ports }: FirewallRule) =>
+    protocol ? text([i18n.t(`firewall.protocol.${protocol}`), ports?.replace(/,\s*/g, ', ')].filter(Boolean).join(' ')) : any;
   const peer = ({ cidr, group, interface: only }: FirewallRule) => (
     <>
       {group !== undefined ? text(i18n.t('firewall.peer.group', { group })) : cidr !== undefined ? <code data-tip={cidr}>{cidr}</code> : any}
@@ -75,16 +80,38 @@ function ruleColumns(i18n: I18n): readonly Column<Row>[] {
     return enabled ? <Badge tone={ACTION_TONES[value]}>{label}</Badge> : <Badge title={label}>{i18n.t('firewall.disabled')}</Badge>;
   };
   return [
-    { id: 'number', label: i18n.t('firewall.rule'), width: 76, cell: ({ index }) => (index === undefined ? <small>{i18n.t('firewall.default')}</small> : index + 1) },
+    {
+      id: 'number',
+      label: i18n.t('firewall.rule'),
+      width: 76,
+      cell: ({ index }) => (index === undefined ? <small>{i18n.t('firewall.default')}</small> : index + 1),
+    },
     { id: 'direction', label: i18n.t('firewall.direction'), width: 96, cell: ({ rule }) => i18n.t(`firewall.direction.${rule.direction}`) },
     { id: 'action', label: i18n.t('firewall.action'), width: 96, cell: ({ rule }) => action(rule) },
     { id: 'traffic', label: i18n.t('firewall.traffic'), cell: ({ rule }) => traffic(rule) },
     { id: 'peer', label: i18n.t('firewall.peer'), cell: ({ rule }) => peer(rule) },
-    { id: 'comment', label: i18n.t('firewall.comment'), optional: true, cell: ({ rule: { comment } }) => comment !== undefined && <small>{text(comment)}</small> },
+    {
+      id: 'comment',
+      label: i18n.t('firewall.comment'),
+      optional: true,
+      cell: ({ rule: { comment } }) => comment !== undefined && <small>{text(comment)}</small>,
+    },
   ];
 }
 
-export function RulesCard({ title, hint, subject, firewall, inherited, hits, hidesPolicies = false, disabledReason, addDisabledReason = disabledReason, onSaved, children }: RulesCardProps) {
+export function RulesCard({
+  title,
+  hint,
+  subject,
+  firewall,
+  inherited,
+  hits,
+  hidesPolicies = false,
+  disabledReason,
+  addDisabledReason = disabledReason,
+  onSaved,
+  children,
+}: RulesCardProps) {
   const session = useSession();
   const i18n = useI18n();
   const { openDialog } = session.view.getState();
@@ -115,19 +142,32 @@ export function RulesCard({ title, hint, subject, firewall, inherited, hits, hid
     });
     return [
       { label: i18n.t('firewall.edit'), disabledReason, run: () => openDialog({ kind: 'firewall_rule', subject, firewall, index }) },
-      { label: i18n.t(rule.enabled ? 'firewall.disable' : 'firewall.enable'), disabledReason, run: () => void save(firewall, withRule(firewall, index, { ...rule, enabled: !rule.enabled })) },
+      {
+        label: i18n.t(rule.enabled ? 'firewall.disable' : 'firewall.enable'),
+        disabledReason,
+        run: () => void save(firewall, withRule(firewall, index, { ...rule, enabled: !rule.enabled })),
+      },
       move(index - 1, 'up'),
       move(index + 1, 'down'),
       { label: i18n.t('firewall.remove'), disabledReason, isDanger: true, separated: true, run: () => void remove(index) },
     ];
   };
   const menuLabel = ({ rule, index }: Row) =>
-    index === undefined ? i18n.t('firewall.actions.policy', { direction: i18n.t(`firewall.direction.${rule.direction}`) }) : i18n.t('firewall.actions.rule', { number: index + 1 });
+    index === undefined
+      ? i18n.t('firewall.actions.policy', { direction: i18n.t(`firewall.direction.${rule.direction}`) })
+      : i18n.t('firewall.actions.rule', { number: index + 1 });
   const hitsColumn: Column<Row> = { id: 'hits', label: i18n.t('firewall.hits'), width: 84, align: 'end', cell: (row) => row.hits?.toLocaleString(i18n.locale) };
   const columns: readonly Column<Row>[] = [
     ...ruleColumns(i18n),
     ...(hits ? [hitsColumn] : []),
-    { id: 'actions', label: i18n.t('action.menu'), hideLabel: true, width: 56, align: 'end', cell: (row) => <MenuButton compact label={menuLabel(row)} actions={listActions(row)} /> },
+    {
+      id: 'actions',
+      label: i18n.t('action.menu'),
+      hideLabel: true,
+      width: 56,
+      align: 'end',
+      cell: (row) => <MenuButton compact label={menuLabel(row)} actions={listActions(row)} />,
+    },
   ];
   const rows = listRows(firewall, inherited, hits, i18n).filter(({ index }) => index !== undefined || !hidesPolicies);
   const fullReason = firewall.rules.length >= MAX_FIREWALL_RULES ? i18n.t('firewall.full', { max: MAX_FIREWALL_RULES }) : undefined;
@@ -144,7 +184,13 @@ export function RulesCard({ title, hint, subject, firewall, inherited, hits, hid
   return (
     <Card title={title} hint={hint} actions={actions}>
       <div className={styles.header}>{children}</div>
-      <DataTable label={title} rows={rows} rowId={({ rule, index }) => String(index ?? rule.direction)} columns={columns} empty={i18n.t('firewall.rules.none')} />
+      <DataTable
+        label={title}
+        rows={rows}
+        rowId={({ rule, index }) => String(index ?? rule.direction)}
+        columns={columns}
+        empty={i18n.t('firewall.rules.none')}
+      />
     </Card>
   );
 }

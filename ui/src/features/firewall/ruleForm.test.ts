@@ -6,7 +6,16 @@ import { formFromRule, ruleFromForm, validateRule, type RuleForm } from './ruleF
 const form = (changes: Partial<RuleForm>): RuleForm => ({ ...formFromRule(), ...changes });
 
 it('returns an edited rule unchanged', () => {
-  const rule: FirewallRule = { direction: 'out', action: 'reject', protocol: 'udp', ports: '53,5000-5100', cidr: 'fd00::/8', interface: 'lan', comment: 'DNS', enabled: false };
+  const rule: FirewallRule = {
+    direction: 'out',
+    action: 'reject',
+    protocol: 'udp',
+    ports: '53,5000-5100',
+    cidr: 'fd00::/8',
+    interface: 'lan',
+    comment: 'DNS',
+    enabled: false,
+  };
   expect(validateRule(formFromRule(rule))).toEqual({});
   expect(ruleFromForm(formFromRule(rule))).toEqual(rule);
 });
@@ -21,6 +30,7 @@ it('normalizes ports, and leaves out hidden fields', () => {
 it('names the invalid field', () => {
   const invalidFields = (changes: Partial<RuleForm>) => Object.keys(validateRule(form(changes)));
   for (const ports of ['0', '65536', '9-8', 'ssh', '1-2-3']) expect(invalidFields({ ports })).toEqual(['ports']);
-  for (const cidr of ['', '10.0.0', '10.0.0.256', '10.0.0.0/33', '1::2::3', '::/129', 'example.org']) expect(invalidFields({ peerKind: 'cidr', cidr })).toEqual(['cidr']);
+  for (const cidr of ['', '10.0.0', '10.0.0.256', '10.0.0.0/33', '1::2::3', '::/129', 'example.org'])
+    expect(invalidFields({ peerKind: 'cidr', cidr })).toEqual(['cidr']);
   expect(invalidFields({ peerKind: 'group', group: 'Web', interface: 'lan' })).toEqual(['group', 'interface']);
 });

@@ -34,7 +34,12 @@ export function hasPorts({ protocol }: RuleForm): boolean {
 
 /** Accepts the separators of Chinese keyboards, and the colon of iptables and Proxmox for a range. */
 function normalizePorts(text: string): string {
-  return text.normalize('NFKC').replace(/\s*[-:]\s*/g, '-').split(/[\s,、]+/).filter(Boolean).join(',');
+  return text
+    .normalize('NFKC')
+    .replace(/\s*[-:]\s*/g, '-')
+    .split(/[\s,、]+/)
+    .filter(Boolean)
+    .join(',');
 }
 
 function isPortRange(text: string): boolean {

@@ -9,7 +9,12 @@ export async function saveFirewall(session: Session, subject: FirewallSubject, b
   const request = { firewall: after, replaces: before };
   if (subject.kind === 'instance') {
     const host = findInstance(session.pool.getState().pool, subject.id)?.host;
-    if (!host) throw new CommandRefused({ error: { code: 'instance_not_found', message: 'the instance no longer exists', details: { id: subject.id } }, machine: null, request_id: '' });
+    if (!host)
+      throw new CommandRefused({
+        error: { code: 'instance_not_found', message: 'the instance no longer exists', details: { id: subject.id } },
+        machine: null,
+        request_id: '',
+      });
     await session.platform.call('set_firewall', { host: host.id, id: subject.id, request });
     return;
   }

@@ -52,7 +52,9 @@ export function HaNotices({ pool }: { pool: Pool }) {
           </ol>
         </Notice>
       )}
-      {withoutQuorum.length > 0 && missingVoters.length === 0 && <Notice tone="warn">{i18n.t('ha.cut_off', { hosts: formatHosts(withoutQuorum, i18n) })}</Notice>}
+      {withoutQuorum.length > 0 && missingVoters.length === 0 && (
+        <Notice tone="warn">{i18n.t('ha.cut_off', { hosts: formatHosts(withoutQuorum, i18n) })}</Notice>
+      )}
       {error !== undefined && withoutQuorum.length === 0 && <Notice tone="warn">{error}</Notice>}
     </>
   );
@@ -67,7 +69,10 @@ export function HaTiles({ pool, entries }: { pool: Pool; entries: readonly Repli
     <Tiles>
       <QuorumTile ha={ha} />
       <CapacityTile pool={pool} />
-      <Tile label={i18n.t('ha.tile.protected')} detail={<Meter label={i18n.t('ha.tile.protected')} fraction={protectedCount / entries.length} warnsWhenFull={false} />}>
+      <Tile
+        label={i18n.t('ha.tile.protected')}
+        detail={<Meter label={i18n.t('ha.tile.protected')} fraction={protectedCount / entries.length} warnsWhenFull={false} />}
+      >
         {protectedCount} <small>{i18n.t('ha.tile.protected.of', { count: entries.length })}</small>
       </Tile>
       <OldestReplicaTile entries={entries} />
@@ -87,7 +92,9 @@ function QuorumTile({ ha }: { ha: HaSummary | undefined }) {
   const connected = ha.voters.filter(({ link }) => link.state === 'connected').length;
   return (
     <Tile label={i18n.t('ha.tile.quorum')} detail={formatHosts(ha.voters, i18n)}>
-      <Status tone={ha.state === 'ready' && !ha.toleratesFailure ? 'warn' : STATE_TONES[ha.state]}>{i18n.t('ha.tile.quorum.voters', { connected, count: ha.voterCount })}</Status>
+      <Status tone={ha.state === 'ready' && !ha.toleratesFailure ? 'warn' : STATE_TONES[ha.state]}>
+        {i18n.t('ha.tile.quorum.voters', { connected, count: ha.voterCount })}
+      </Status>
     </Tile>
   );
 }
@@ -98,7 +105,8 @@ function CapacityTile({ pool }: { pool: Pool }) {
   const recovery = useSession().recovery((state) => state.report?.recovery);
   const label = i18n.t('ha.tile.capacity');
   // The check is meaningless if some of the pool's hosts have not been added to the app.
-  if (!recovery || recovery.verdict === 'not_judged' || unaddedPeerNames([...pool.hosts.values()]).length > 0) return <Tile label={label}>{i18n.t('ha.tile.capacity.unknown')}</Tile>;
+  if (!recovery || recovery.verdict === 'not_judged' || unaddedPeerNames([...pool.hosts.values()]).length > 0)
+    return <Tile label={label}>{i18n.t('ha.tile.capacity.unknown')}</Tile>;
   const isEnough = recovery.verdict === 'recoverable';
   return (
     <Tile label={label} detail={isEnough ? i18n.t('ha.tile.capacity.enough.line') : i18n.format(describeFailoverCapacity(recovery, nameOf))}>
@@ -112,12 +120,17 @@ function OldestReplicaTile({ entries }: { entries: readonly ReplicationEntry[] }
   const now = useNow(10_000);
   const label = i18n.t('ha.tile.oldest');
   const lagging = entries.filter(({ instance }) => syncStateOf(instance) !== 'in_sync');
-  const replicas = lagging.flatMap(({ instance, replica }) => (replica && instance.copy ? [{ instance, minutes: instance.copy.every_minutes, takenAt: Date.parse(replica.taken_at) }] : []));
+  const replicas = lagging.flatMap(({ instance, replica }) =>
+    replica && instance.copy ? [{ instance, minutes: instance.copy.every_minutes, takenAt: Date.parse(replica.taken_at) }] : [],
+  );
   const [oldest] = replicas.sort((a, b) => a.takenAt - b.takenAt);
   if (!oldest) return <Tile label={label}>{i18n.t(lagging.length < entries.length ? 'sync.state.in_sync' : 'ha.tile.none')}</Tile>;
   const syncState = syncStateOf(oldest.instance);
   return (
-    <Tile label={label} detail={`${oldest.instance.spec.name} · ${syncState ? i18n.t(`sync.state.${syncState}`) : describeReplicationInterval(oldest.minutes, i18n)}`}>
+    <Tile
+      label={label}
+      detail={`${oldest.instance.spec.name} · ${syncState ? i18n.t(`sync.state.${syncState}`) : describeReplicationInterval(oldest.minutes, i18n)}`}
+    >
       {formatDuration(now - oldest.takenAt, i18n.locale)}
     </Tile>
   );
@@ -125,5 +138,8 @@ function OldestReplicaTile({ entries }: { entries: readonly ReplicationEntry[] }
 
 function formatHosts(hosts: readonly PoolHost[], i18n: I18n): string {
   const namer = createHostNamer(i18n);
-  return formatList(hosts.map((host) => namer.within(host)), i18n.locale);
+  return formatList(
+    hosts.map((host) => namer.within(host)),
+    i18n.locale,
+  );
 }

@@ -21,12 +21,21 @@ export function HostFailureCard({ host }: { host: PoolHost }) {
   const recovery = error ? undefined : data?.find((candidate) => candidate.host === host.id);
   const groups = recovery ? groupByVerdict(recovery) : [];
   if (groups.length === 0) return null;
-  const formatNames = (ids: readonly string[]) => formatNameList(ids.flatMap((id) => findInstance(pool, id)?.instance.spec.name ?? []), i18n);
+  const formatNames = (ids: readonly string[]) =>
+    formatNameList(
+      ids.flatMap((id) => findInstance(pool, id)?.instance.spec.name ?? []),
+      i18n,
+    );
   return (
     <Card title={i18n.t('report.this_host')} actions={<Link to={{ page: 'ha' }}>{i18n.t('report.open')}</Link>}>
       <Items>
         {groups.map(({ verdict, instances }) => (
-          <Item key={verdict} icon={ICONS[verdict]} tone={VERDICT_TONES[verdict]} title={i18n.t(verdict === 'automatic' ? 'report.recovers' : `report.verdict.${verdict}`, { count: instances.length })}>
+          <Item
+            key={verdict}
+            icon={ICONS[verdict]}
+            tone={VERDICT_TONES[verdict]}
+            title={i18n.t(verdict === 'automatic' ? 'report.recovers' : `report.verdict.${verdict}`, { count: instances.length })}
+          >
             {formatNames(instances)}
           </Item>
         ))}

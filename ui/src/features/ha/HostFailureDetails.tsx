@@ -51,7 +51,13 @@ export function HostFailureDetails({ pool, host, recovery }: { pool: Pool; host:
           </>
         ),
       },
-      { id: 'back', label: i18n.t('report.column.back'), width: 110, sortKey: (row) => backAfterSeconds(row) ?? Infinity, cell: (row) => <BackAfter seconds={backAfterSeconds(row)} /> },
+      {
+        id: 'back',
+        label: i18n.t('report.column.back'),
+        width: 110,
+        sortKey: (row) => backAfterSeconds(row) ?? Infinity,
+        cell: (row) => <BackAfter seconds={backAfterSeconds(row)} />,
+      },
       { id: 'loss', label: i18n.t('report.column.loss'), sortKey: (row) => lossSeverity(row.data_loss), cell: (row) => <DataLossCell loss={row.data_loss} /> },
     ],
     [i18n, nameOf],
@@ -59,7 +65,11 @@ export function HostFailureDetails({ pool, host, recovery }: { pool: Pool; host:
   const title = i18n.t('report.host', { host: createHostNamer(i18n).within(host) });
   const gaps = groupGaps(instances);
   const backupGaps = groupBackupGaps(instances);
-  const formatNames = (ids: readonly string[]) => formatNameList(ids.map((id) => nameOf(id)), i18n);
+  const formatNames = (ids: readonly string[]) =>
+    formatNameList(
+      ids.map((id) => nameOf(id)),
+      i18n,
+    );
   const simulateButton = (
     <Button small onClick={() => void session.plans.generate({ ask: 'failure', machine: host.id })}>
       {i18n.t('report.simulate')}
@@ -88,7 +98,12 @@ export function HostFailureDetails({ pool, host, recovery }: { pool: Pool; host:
               </Item>
             )}
             {gaps.map(({ key, gap, fix, instances: ids, severity }) => (
-              <Item key={key} {...GAP_STYLES[severity]} title={describeGap(gap, nameOf, i18n)} {...(fix && { actions: <FixButton pool={pool} fix={fix} ids={ids} /> })}>
+              <Item
+                key={key}
+                {...GAP_STYLES[severity]}
+                title={describeGap(gap, nameOf, i18n)}
+                {...(fix && { actions: <FixButton pool={pool} fix={fix} ids={ids} /> })}
+              >
                 {i18n.join(i18n.t('report.gap.affects', { names: formatNames(ids) }), fix ? describeFix(fix, nameOf, i18n) : undefined)}
               </Item>
             ))}

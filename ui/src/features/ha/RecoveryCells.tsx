@@ -25,7 +25,8 @@ export function DataLossCell({ loss }: { loss: DataLoss }) {
 export function BackupProofNote({ proof: { proven_at: provenAt, gap } }: { proof: BackupProof }) {
   const i18n = useI18n();
   const now = new Date(useNow(10_000));
-  const proven = provenAt === null ? i18n.t('restore_tests.never_proven') : i18n.t('restore_tests.proven', { age: formatAge(new Date(provenAt), now, i18n.locale) });
+  const proven =
+    provenAt === null ? i18n.t('restore_tests.never_proven') : i18n.t('restore_tests.proven', { age: formatAge(new Date(provenAt), now, i18n.locale) });
   return (
     <div>
       <small>{gap === 'test_failed' ? i18n.t('restore_tests.gap.test_failed') : proven}</small>

@@ -5,7 +5,14 @@ import { DataTable, type Column } from '../../components/DataTable';
 import { describeError } from '../../domain/errors';
 import { createHostNamer } from '../../domain/displayNames';
 import type { Pool } from '../../domain/pool';
-import { findWorstFailure, lossSeverity, RECOVERY_REPORT_INTERVAL_MS, RECOVERY_VERDICTS, summarizeHostRecovery, type HostRecoverySummary } from '../../domain/recoveryReport';
+import {
+  findWorstFailure,
+  lossSeverity,
+  RECOVERY_REPORT_INTERVAL_MS,
+  RECOVERY_VERDICTS,
+  summarizeHostRecovery,
+  type HostRecoverySummary,
+} from '../../domain/recoveryReport';
 import { useI18n } from '../../i18n/useI18n';
 import { Button } from '../../primitives/Button';
 import { Card, EmptyState, Status } from '../../primitives/Page';
@@ -58,10 +65,22 @@ export function RecoveryReport({ pool }: { pool: Pool }) {
         id: 'automatic',
         label: i18n.t('report.column.automatic'),
         sortKey: ({ counts }) => counts.automatic,
-        cell: ({ verdict, counts }) => verdict !== 'idle' && i18n.t('report.automatic', { automatic: counts.automatic, total: counts.automatic + counts.manual + counts.down }),
+        cell: ({ verdict, counts }) =>
+          verdict !== 'idle' && i18n.t('report.automatic', { automatic: counts.automatic, total: counts.automatic + counts.manual + counts.down }),
       },
-      { id: 'back', label: i18n.t('report.column.back'), width: 110, sortKey: (row) => row.backAfterSeconds ?? Infinity, cell: (row) => <BackAfter seconds={row.backAfterSeconds} /> },
-      { id: 'loss', label: i18n.t('report.column.worst_loss'), sortKey: ({ worstLoss }) => lossSeverity(worstLoss), cell: ({ worstLoss }) => <DataLossCell loss={worstLoss} /> },
+      {
+        id: 'back',
+        label: i18n.t('report.column.back'),
+        width: 110,
+        sortKey: (row) => row.backAfterSeconds ?? Infinity,
+        cell: (row) => <BackAfter seconds={row.backAfterSeconds} />,
+      },
+      {
+        id: 'loss',
+        label: i18n.t('report.column.worst_loss'),
+        sortKey: ({ worstLoss }) => lossSeverity(worstLoss),
+        cell: ({ worstLoss }) => <DataLossCell loss={worstLoss} />,
+      },
     ];
   }, [i18n, pool.hosts, shownId]);
 
@@ -76,7 +95,15 @@ export function RecoveryReport({ pool }: { pool: Pool }) {
   return (
     <>
       <Card title={i18n.t('report.title')} hint={i18n.t('report.line')}>
-        <DataTable label={i18n.t('report.title')} rows={summaries} rowId={({ recovery }) => recovery.host} columns={columns} currentId={shownId} onOpen={({ recovery }) => choose(recovery.host)} empty={empty} />
+        <DataTable
+          label={i18n.t('report.title')}
+          rows={summaries}
+          rowId={({ recovery }) => recovery.host}
+          columns={columns}
+          currentId={shownId}
+          onOpen={({ recovery }) => choose(recovery.host)}
+          empty={empty}
+        />
       </Card>
       {shown && shownHost && <HostFailureDetails pool={pool} host={shownHost} recovery={shown.recovery} />}
     </>

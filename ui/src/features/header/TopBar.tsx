@@ -31,7 +31,12 @@ export function TopBar({ actions, status }: { actions?: ReactNode; status: React
       {isSimulating && !isOnPoolPage && <Link to={{ page: 'pool', panel: 'simulation' }}>{i18n.t('top.simulating')}</Link>}
       {actions}
       {status}
-      <Button kind="primary" icon="plus" disabledReason={restrictionOn('create_instance')} onClick={() => openDialog({ kind: 'new_instance', template: undefined })}>
+      <Button
+        kind="primary"
+        icon="plus"
+        disabledReason={restrictionOn('create_instance')}
+        onClick={() => openDialog({ kind: 'new_instance', template: undefined })}
+      >
         {i18n.t('top.new_instance')}
       </Button>
     </header>

@@ -88,7 +88,8 @@ export function AddHostDialog({ retryAddress, upgradeHostId }: { retryAddress: H
       if (outcome) setStage(stageAfterOutcome(outcome, credentials));
       const password = credentials?.secrets[lastLoginRef.current];
       if (outcome?.outcome === 'added' && password !== undefined) setAcceptedCredentials({ login: lastLoginRef.current, password });
-      if (outcome?.outcome === 'added' && shouldAuthorizeKey && Object.keys(credentials?.secrets ?? {}).length > 0) void authorizeKey(session, outcome.machine.id);
+      if (outcome?.outcome === 'added' && shouldAuthorizeKey && Object.keys(credentials?.secrets ?? {}).length > 0)
+        void authorizeKey(session, outcome.machine.id);
     } catch (thrown) {
       if (!(thrown instanceof CommandRefused)) throw thrown;
       const nextStage = stageAfterError(thrown.error);
@@ -209,9 +210,7 @@ export function AddHostDialog({ retryAddress, upgradeHostId }: { retryAddress: H
           <LoginChallengeForm
             key={stage.challenge.id}
             challenge={stage.challenge}
-            onAnswer={(answers) =>
-              void connect('login', session.platform.call('login_answer', { questions: stage.challenge.id, answers }))
-            }
+            onAnswer={(answers) => void connect('login', session.platform.call('login_answer', { questions: stage.challenge.id, answers }))}
           >
             <StepFooter>
               <Button kind="quiet" onClick={backToAddress}>
@@ -233,9 +232,7 @@ export function AddHostDialog({ retryAddress, upgradeHostId }: { retryAddress: H
             onInstall={(plan, password) => void install(stage.proposal, plan, password)}
           />
         )}
-        {stage.kind === 'installing' && (
-          <InstallProgress proposal={stage.proposal} onCancel={() => cancelInstall(stage.proposal.id)} />
-        )}
+        {stage.kind === 'installing' && <InstallProgress proposal={stage.proposal} onCancel={() => cancelInstall(stage.proposal.id)} />}
         {stage.kind === 'passphrase' && (
           <SecretStep
             key={`${stage.path}-${String(stage.refused)}`}
@@ -367,13 +364,7 @@ function AddressStep({ form, suggestions, queuedHosts, isAborted, onFormChange, 
           problem={isValidPort(form.port) ? undefined : i18n.t('add_host.port.bad')}
         />
       </div>
-      <Field
-        label={i18n.t('add_host.key')}
-        hint={i18n.t('add_host.key.hint')}
-        placeholder="~/.ssh/id_ed25519"
-        value={form.key}
-        onValue={setField('key')}
-      />
+      <Field label={i18n.t('add_host.key')} hint={i18n.t('add_host.key.hint')} placeholder="~/.ssh/id_ed25519" value={form.key} onValue={setField('key')} />
       {queuedHosts.length > 0 && <p className={styles.quiet}>{i18n.t('add_host.later', { names: queuedHosts.join(', ') })}</p>}
       <StepFooter>
         <Button kind="quiet" onClick={onCancel}>
@@ -516,9 +507,7 @@ function HostKeyChangedStep({ error, onClose }: { error: ApiError; onClose: () =
         <b>{i18n.t('add_host.changed.title')}</b>
         <p>{i18n.t('add_host.changed.line')}</p>
       </Notice>
-      {fingerprint !== undefined && (
-        <Fingerprint label={i18n.t('add_host.changed.now')} type={String(type ?? '')} fingerprint={String(fingerprint)} />
-      )}
+      {fingerprint !== undefined && <Fingerprint label={i18n.t('add_host.changed.now')} type={String(type ?? '')} fingerprint={String(fingerprint)} />}
       <p className={styles.quiet}>{i18n.t('add_host.changed.remedy')}</p>
       <code className={styles.command}>{`ssh-keygen -R ${knownHostsName(String(address ?? ''))}`}</code>
       <StepFooter>
@@ -581,7 +570,9 @@ function AddedStep({ host, queuedHosts, suggestions, onNext, onClose }: AddedSte
   const name = hostDisplayName(host, i18n.t('host.this_computer'));
   const canJoinNetwork = session.pool((state) => canJoinHosts(state.pool.hosts.values()));
   const missingNames = unaddedPeerNames([...session.pool((state) => state.pool.hosts).values()]);
-  const missingAddresses = suggestions.filter((suggestion) => suggestion.source === 'pool' && missingNames.includes(suggestion.name)).map(({ host: address }) => address);
+  const missingAddresses = suggestions
+    .filter((suggestion) => suggestion.source === 'pool' && missingNames.includes(suggestion.name))
+    .map(({ host: address }) => address);
   const target = host.address.kind === 'ssh' ? formatSshTarget(host.address) : undefined;
   return (
     <div className={styles.added}>
@@ -589,11 +580,7 @@ function AddedStep({ host, queuedHosts, suggestions, onNext, onClose }: AddedSte
         <Icon name="check" size={22} />
       </span>
       <h3>{i18n.t('add_host.done.title', { host: name })}</h3>
-      {host.host && (
-        <p className={styles.quiet}>
-          {i18n.t('add_host.done.line', { memory: host.host.memory_offered_mib, threads: host.host.threads })}
-        </p>
-      )}
+      {host.host && <p className={styles.quiet}>{i18n.t('add_host.done.line', { memory: host.host.memory_offered_mib, threads: host.host.threads })}</p>}
       {target !== undefined && target !== name && <p className={styles.quiet}>{target}</p>}
       {queuedHosts[0] !== undefined && (
         <Button kind="primary" icon="arrow" onClick={() => onNext(queuedHosts)}>

@@ -60,8 +60,7 @@ export function ConnectionCard({ host }: { host: PoolHost }) {
     }
   };
   if (challenge && connection.state !== 'connected') {
-    const submitAnswers = async (answers: string[]) =>
-      challengeFromOutcome(await session.platform.call('login_answer', { questions: challenge.id, answers }));
+    const submitAnswers = async (answers: string[]) => challengeFromOutcome(await session.platform.call('login_answer', { questions: challenge.id, answers }));
     return (
       <Card padded title={i18n.t('host.address')}>
         <div className={styles.trouble}>
@@ -144,10 +143,7 @@ export function ConnectionCard({ host }: { host: PoolHost }) {
           {!required && <SshKeyHelp error={connection.error} />}
           {connection.error.code === 'agent_missing' && host.address.kind === 'ssh' && (
             <p>
-              <Button
-                kind="primary"
-                onClick={() => session.view.getState().openDialog({ kind: 'add_host', again: host.address })}
-              >
+              <Button kind="primary" onClick={() => session.view.getState().openDialog({ kind: 'add_host', again: host.address })}>
                 {i18n.t('install.again')}
               </Button>
             </p>

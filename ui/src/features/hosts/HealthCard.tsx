@@ -17,14 +17,30 @@ export function HealthCard({ host }: { host: PoolHost }) {
   const links = countClusterLinks([host]);
   const limitedCount = info.capabilities.filter(({ state }) => state !== 'ok').length;
   const check = (title: string, isOk: boolean, tab: HostTab, result: string) => (
-    <Item icon={isOk ? 'check' : 'warning'} tone={isOk ? 'ok' : 'warn'} title={title} trailing={<Link to={{ page: 'host', id: host.id, tab }}>{result}</Link>} />
+    <Item
+      icon={isOk ? 'check' : 'warning'}
+      tone={isOk ? 'ok' : 'warn'}
+      title={title}
+      trailing={<Link to={{ page: 'host', id: host.id, tab }}>{result}</Link>}
+    />
   );
   return (
     <Card title={i18n.t('host.health')}>
       <Items>
-        {check(i18n.t('host.capabilities'), limitedCount === 0, 'system', limitedCount === 0 ? i18n.t('host.health.all_available') : i18n.t('host.health.limited', { count: limitedCount }))}
+        {check(
+          i18n.t('host.capabilities'),
+          limitedCount === 0,
+          'system',
+          limitedCount === 0 ? i18n.t('host.health.all_available') : i18n.t('host.health.limited', { count: limitedCount }),
+        )}
         {storage && check(i18n.t('nav.storage'), storage.status === 'online', 'storage', i18n.t(`storage.status.${storage.status}`))}
-        {info.links && check(i18n.t('cluster_network.links'), links.up === links.total && info.links.trouble === undefined, 'network', i18n.t('cluster_network.links.up', links))}
+        {info.links &&
+          check(
+            i18n.t('cluster_network.links'),
+            links.up === links.total && info.links.trouble === undefined,
+            'network',
+            i18n.t('cluster_network.links.up', links),
+          )}
         {check(i18n.t('host.agent'), !canUpgrade, 'system', canUpgrade ? i18n.t('host.health.upgrade') : info.agent_version)}
       </Items>
     </Card>

@@ -52,23 +52,42 @@ function DevicesCard({ support, instances }: CardProps) {
   };
   const busOf = ({ bus, is_gpu: isGpu }: HostDevice) => i18n.t(isGpu ? 'devices.gpu' : `devices.bus.${bus}`);
   const columns: readonly Column<HostDevice>[] = [
-    { id: 'name', label: i18n.t('hardware.device'), sortKey: ({ name }) => name, cell: ({ name, model }) => <span data-tip={`${name} (${model})`}>{name}</span> },
+    {
+      id: 'name',
+      label: i18n.t('hardware.device'),
+      sortKey: ({ name }) => name,
+      cell: ({ name, model }) => <span data-tip={`${name} (${model})`}>{name}</span>,
+    },
     { id: 'bus', label: i18n.t('images.column.type'), width: 84, sortKey: busOf, cell: busOf },
     { id: 'address', label: i18n.t('devices.address'), width: 116, sortKey: ({ address }) => address, cell: ({ address }) => <code>{address}</code> },
     { id: 'model', label: i18n.t('devices.model'), width: 110, optional: true, cell: ({ model }) => <code>{model}</code> },
-    { id: 'group', label: i18n.t('devices.iommu_group'), width: 112, align: 'end', sortKey: ({ iommu_group: group }) => group ?? -1, cell: ({ iommu_group: group }) => group ?? '–' },
+    {
+      id: 'group',
+      label: i18n.t('devices.iommu_group'),
+      width: 112,
+      align: 'end',
+      sortKey: ({ iommu_group: group }) => group ?? -1,
+      cell: ({ iommu_group: group }) => group ?? '–',
+    },
     { id: 'state', label: i18n.t('images.column.used'), cell: renderState },
   ];
   return (
     <Card title={i18n.t('devices.title')} hint={i18n.t('devices.hint')}>
-      <DataTable label={i18n.t('devices.title')} rows={support.devices} rowId={({ bus, address }) => `${bus}/${address}`} columns={columns} empty={i18n.t('devices.none')} />
+      <DataTable
+        label={i18n.t('devices.title')}
+        rows={support.devices}
+        rowId={({ bus, address }) => `${bus}/${address}`}
+        columns={columns}
+        empty={i18n.t('devices.none')}
+      />
     </Card>
   );
 }
 
 function FoldersCard({ support, instances }: CardProps) {
   const i18n = useI18n();
-  const usersOf = ({ name }: SharedFolder) => instances.filter(({ spec }) => spec.hardware?.shared_folders?.some((mount) => mount.name === name)).map(({ spec }) => spec.name);
+  const usersOf = ({ name }: SharedFolder) =>
+    instances.filter(({ spec }) => spec.hardware?.shared_folders?.some((mount) => mount.name === name)).map(({ spec }) => spec.name);
   const columns: readonly Column<SharedFolder>[] = [
     { id: 'name', label: i18n.t('start.name'), width: 170, cell: ({ name }) => name },
     { id: 'path', label: i18n.t('devices.folders.path'), cell: ({ path }) => <code data-tip={path}>{path}</code> },
@@ -76,7 +95,13 @@ function FoldersCard({ support, instances }: CardProps) {
   ];
   return (
     <Card title={i18n.t('devices.folders')}>
-      <DataTable label={i18n.t('devices.folders')} rows={support.shared_folders} rowId={({ name }) => name} columns={columns} empty={i18n.join(i18n.t('devices.folders.none'), i18n.t('devices.folders.how'))} />
+      <DataTable
+        label={i18n.t('devices.folders')}
+        rows={support.shared_folders}
+        rowId={({ name }) => name}
+        columns={columns}
+        empty={i18n.join(i18n.t('devices.folders.none'), i18n.t('devices.folders.how'))}
+      />
     </Card>
   );
 }

@@ -31,9 +31,7 @@ export function HostOverview({ host, failback, maintenance, gateway, failureImpa
   return (
     <>
       {/* The cause and harmless remedies come first, then instance recovery. */}
-      <IfSupported feature="host_agents">
-        {plannedDowntime(host) ? <PlannedDowntimeCard host={host} /> : <ConnectionCard host={host} />}
-      </IfSupported>
+      <IfSupported feature="host_agents">{plannedDowntime(host) ? <PlannedDowntimeCard host={host} /> : <ConnectionCard host={host} />}</IfSupported>
       <ManualFailoverCard host={host} />
       {failback}
       {!isGateway && maintenance}
@@ -47,9 +45,7 @@ export function HostOverview({ host, failback, maintenance, gateway, failureImpa
         }
         aside={
           <>
-            <IfSupported feature="recovery_report">
-              {failureImpact}
-            </IfSupported>
+            <IfSupported feature="recovery_report">{failureImpact}</IfSupported>
             <IfSupported feature="host_agents">
               <HealthCard host={host} />
             </IfSupported>

@@ -34,15 +34,11 @@ function DetailsCard({ host }: { host: PoolHost }) {
     <Card padded title={i18n.t('host.facts')}>
       <Facts>
         <Fact name={i18n.t('host.address')}>
-          {address.kind === 'local'
-            ? i18n.t('host.address.local')
-            : i18n.t('host.address.ssh', { target: formatSshTarget(address) })}
+          {address.kind === 'local' ? i18n.t('host.address.local') : i18n.t('host.address.ssh', { target: formatSshTarget(address) })}
         </Fact>
         {info && (
           <>
-            {info.pool && host.link.state === 'connected' && (
-              <SiteFact hostId={host.id} site={info.pool.site ?? ''} delayMs={host.delay_ms} />
-            )}
+            {info.pool && host.link.state === 'connected' && <SiteFact hostId={host.id} site={info.pool.site ?? ''} delayMs={host.delay_ms} />}
             <Fact name={i18n.t('host.os')} note={info.hostname}>
               {info.os}
             </Fact>

@@ -61,9 +61,30 @@ function buildColumns(i18n: I18n): readonly Gated<Column<HostRow>>[] {
         </Link>
       ),
     },
-    { id: 'state', label: i18n.t('hosts.column.state'), width: 146, sortKey: ({ host }) => HOST_STATES.indexOf(hostStateOf(host)), cell: ({ host }) => <HostStateBadge host={host} /> },
-    { id: 'health', label: i18n.t('host.health'), width: 116, descendingFirst: true, sortKey: ({ problems }) => problems.length, cell: (row) => <HealthCell {...row} /> },
-    { id: 'address', needs: 'networks', label: i18n.t('hosts.column.address'), width: 124, optional: true, sortKey: ({ address }) => address, cell: ({ address }) => <code data-tip={address}>{address}</code> },
+    {
+      id: 'state',
+      label: i18n.t('hosts.column.state'),
+      width: 146,
+      sortKey: ({ host }) => HOST_STATES.indexOf(hostStateOf(host)),
+      cell: ({ host }) => <HostStateBadge host={host} />,
+    },
+    {
+      id: 'health',
+      label: i18n.t('host.health'),
+      width: 116,
+      descendingFirst: true,
+      sortKey: ({ problems }) => problems.length,
+      cell: (row) => <HealthCell {...row} />,
+    },
+    {
+      id: 'address',
+      needs: 'networks',
+      label: i18n.t('hosts.column.address'),
+      width: 124,
+      optional: true,
+      sortKey: ({ address }) => address,
+      cell: ({ address }) => <code data-tip={address}>{address}</code>,
+    },
     {
       id: 'cpu',
       label: i18n.t('host.cpu'),
@@ -71,7 +92,8 @@ function buildColumns(i18n: I18n): readonly Gated<Column<HostRow>>[] {
       optional: true,
       descendingFirst: true,
       sortKey: ({ cpuFraction }) => cpuFraction ?? -1,
-      cell: ({ cpuFraction }) => cpuFraction !== undefined && <Meter label={i18n.t('host.cpu')} fraction={cpuFraction} text={formatPercent(cpuFraction, i18n.locale)} />,
+      cell: ({ cpuFraction }) =>
+        cpuFraction !== undefined && <Meter label={i18n.t('host.cpu')} fraction={cpuFraction} text={formatPercent(cpuFraction, i18n.locale)} />,
     },
     {
       id: 'memory',
@@ -82,11 +104,24 @@ function buildColumns(i18n: I18n): readonly Gated<Column<HostRow>>[] {
       cell: (row) =>
         row.allocatableMib > 0 && (
           <div className={styles.memory}>
-            <Meter label={i18n.t('host.memory.allocated')} fraction={memoryFraction(row)} text={i18n.t('map.quantity', formatPartOfTotal(row.allocatedMib, row.allocatableMib, i18n.locale))} />
+            <Meter
+              label={i18n.t('host.memory.allocated')}
+              fraction={memoryFraction(row)}
+              text={i18n.t('map.quantity', formatPartOfTotal(row.allocatedMib, row.allocatableMib, i18n.locale))}
+            />
           </div>
         ),
     },
-    { id: 'instances', label: i18n.t('host.instances'), width: 88, optional: true, align: 'end', descendingFirst: true, sortKey: ({ instanceCount }) => instanceCount, cell: ({ host, instanceCount }) => host.host && instanceCount },
+    {
+      id: 'instances',
+      label: i18n.t('host.instances'),
+      width: 88,
+      optional: true,
+      align: 'end',
+      descendingFirst: true,
+      sortKey: ({ instanceCount }) => instanceCount,
+      cell: ({ host, instanceCount }) => host.host && instanceCount,
+    },
     {
       id: 'uptime',
       label: i18n.t('hosts.column.uptime'),
@@ -132,5 +167,7 @@ function HealthCell({ host, problems }: HostRow) {
 function RowMenu({ host, name }: HostRow) {
   const i18n = useI18n();
   const { shell, power } = useHostActions(host);
-  return <MenuButton compact label={i18n.t('hosts.actions', { name })} actions={[shell, ...power.map((action, index) => ({ ...action, separated: index === 0 }))]} />;
+  return (
+    <MenuButton compact label={i18n.t('hosts.actions', { name })} actions={[shell, ...power.map((action, index) => ({ ...action, separated: index === 0 }))]} />
+  );
 }

@@ -47,9 +47,11 @@ export function InstallForm({ proposal, loginPassword, isUpgrade, onCancel, onIn
       }}
     >
       <div>
-        <h3>{i18n.t(isUpgrade ? 'install.title.upgrade' : probe.agent === null ? 'install.title' : 'install.title.there', {
+        <h3>
+          {i18n.t(isUpgrade ? 'install.title.upgrade' : probe.agent === null ? 'install.title' : 'install.title.there', {
             login: shortLogin(proposal.login),
-          })}</h3>
+          })}
+        </h3>
         <p className={styles.quiet}>{i18n.t('install.line')}</p>
       </div>
       <ProbeSummary probe={probe} />
@@ -91,27 +93,28 @@ export function InstallForm({ proposal, loginPassword, isUpgrade, onCancel, onIn
 
 function ProbeSummary({ probe }: { probe: HostProbe }) {
   const i18n = useI18n();
-  const { os, threads, memory_mib: memoryMib, disk_free_mib: diskFreeMib, neighbours: otherRuntimes, others_memory_mib: othersMemoryMib, clock_ahead_s: clockAheadS, addresses } = probe;
+  const {
+    os,
+    threads,
+    memory_mib: memoryMib,
+    disk_free_mib: diskFreeMib,
+    neighbours: otherRuntimes,
+    others_memory_mib: othersMemoryMib,
+    clock_ahead_s: clockAheadS,
+    addresses,
+  } = probe;
   const runtimeNames = otherRuntimes.map((runtime) => i18n.t(`other_software.${runtime}`)).join(', ');
   return (
     <>
       <Facts>
         <Fact name={i18n.t('install.system')}>{os}</Fact>
-        <Fact name={i18n.t('install.size')}>
-          {i18n.t('install.size.line', { threads, memory: memoryMib, disk: diskFreeMib })}
-        </Fact>
-        <Fact name={i18n.t('install.guests')}>
-          {i18n.t(probe.hardware_virtualization ? 'install.guests.fast' : 'install.guests.slow')}
-        </Fact>
+        <Fact name={i18n.t('install.size')}>{i18n.t('install.size.line', { threads, memory: memoryMib, disk: diskFreeMib })}</Fact>
+        <Fact name={i18n.t('install.guests')}>{i18n.t(probe.hardware_virtualization ? 'install.guests.fast' : 'install.guests.slow')}</Fact>
         {addresses.length > 0 && <Fact name={i18n.t('install.networks')}>{addresses.join(', ')}</Fact>}
         {runtimeNames !== '' && (
           <Fact
             name={i18n.t('install.other_software')}
-            note={
-              othersMemoryMib > 0
-                ? i18n.t('install.other_software.memory', { memory: othersMemoryMib })
-                : i18n.t('install.other_software.line')
-            }
+            note={othersMemoryMib > 0 ? i18n.t('install.other_software.memory', { memory: othersMemoryMib }) : i18n.t('install.other_software.line')}
           >
             {runtimeNames}
           </Fact>

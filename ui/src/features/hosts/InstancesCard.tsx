@@ -47,7 +47,14 @@ function buildColumns(isConnected: boolean, i18n: I18n): readonly Gated<Column<I
         </Badge>
       ),
     },
-    { id: 'address', needs: 'networks', label: i18n.t('host.instances.address'), width: 130, sortKey: addressOf, cell: (instance) => <code>{addressOf(instance)}</code> },
+    {
+      id: 'address',
+      needs: 'networks',
+      label: i18n.t('host.instances.address'),
+      width: 130,
+      sortKey: addressOf,
+      cell: (instance) => <code>{addressOf(instance)}</code>,
+    },
     {
       id: 'cpu',
       label: i18n.t('host.cpu'),
@@ -57,7 +64,15 @@ function buildColumns(isConnected: boolean, i18n: I18n): readonly Gated<Column<I
       sortKey: cpuFractionOf,
       cell: (instance) => isConnected && instance.usage && formatPercent(cpuFractionOf(instance), i18n.locale),
     },
-    { id: 'memory', label: i18n.t('host.memory'), width: 96, align: 'end', descendingFirst: true, sortKey: ({ spec }) => spec.memory_mib, cell: ({ spec }) => formatMib(spec.memory_mib, i18n.locale) },
+    {
+      id: 'memory',
+      label: i18n.t('host.memory'),
+      width: 96,
+      align: 'end',
+      descendingFirst: true,
+      sortKey: ({ spec }) => spec.memory_mib,
+      cell: ({ spec }) => formatMib(spec.memory_mib, i18n.locale),
+    },
   ];
 }
 

@@ -39,7 +39,12 @@ export function ManualFailoverCard({ host }: { host: PoolHost }) {
       {manualCount > 0 && <p>{i18n.t('manual_failover.line', { count: manualCount })}</p>}
       <Actions>
         {/* De-emphasize the button if HA is about to fail over all of the instances. */}
-        <Button kind={manualCount > 0 ? 'primary' : 'quiet'} icon="play" disabledReason={restrictionOn('promote_replica')} onClick={() => session.view.getState().openDialog({ kind: 'manual_failover', host: host.id })}>
+        <Button
+          kind={manualCount > 0 ? 'primary' : 'quiet'}
+          icon="play"
+          disabledReason={restrictionOn('promote_replica')}
+          onClick={() => session.view.getState().openDialog({ kind: 'manual_failover', host: host.id })}
+        >
           {i18n.t('manual_failover.open')}
         </Button>
       </Actions>

@@ -45,7 +45,12 @@ export function PowerDialog({ id, action }: { id: string; action: PowerAction })
       subtitle={i18n.t(`power.${action}.line`)}
       closeLabel={i18n.t('dialog.close')}
       cancelLabel={i18n.t('dialog.cancel')}
-      submit={{ label: i18n.t(`power.${action}.yes`), icon: 'power', isDanger: true, disabledReason: isBusy ? i18n.t(`power.${action}.asked`, values) : undefined }}
+      submit={{
+        label: i18n.t(`power.${action}.yes`),
+        icon: 'power',
+        isDanger: true,
+        disabledReason: isBusy ? i18n.t(`power.${action}.asked`, values) : undefined,
+      }}
       onClose={close}
       onSubmit={() => {
         if (!isBusy) void submit();

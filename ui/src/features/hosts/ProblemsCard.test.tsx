@@ -9,7 +9,10 @@ it('hides the failure of an instance that is running again before the next healt
   await initI18n('en');
   const shop = { number: 1, host: 1, name: 'shop', mib: 512 };
   const instance = buildInstance(shop);
-  const snapshot = buildPool([{ number: 1, name: 'front', gib: 16, problems: [{ kind: 'instance_failed', id: instance.id, name: 'shop' }] }], [{ ...shop, state: 'failed' }]);
+  const snapshot = buildPool(
+    [{ number: 1, name: 'front', gib: 16, problems: [{ kind: 'instance_failed', id: instance.id, name: 'shop' }] }],
+    [{ ...shop, state: 'failed' }],
+  );
   const { session, platform } = openScene('one', { pool: snapshot });
   onTestFinished(() => session.dispose());
   act(() => session.view.getState().navigate({ page: 'host', id: fixtureId(1) }));

@@ -18,7 +18,9 @@ export function ProblemsCard({ host }: { host: PoolHost }) {
   const problems = listHostProblems(host, i18n.locale).filter(({ instance }) => instance === undefined || isFailed(instance));
   if (problems.length === 0) return null;
   const stop = (instance: string) =>
-    void session.platform.call('instance_act', { machine: host.id, instance, action: 'stop' }).catch((thrown: unknown) => showCommandError(session.toasts, thrown));
+    void session.platform
+      .call('instance_act', { machine: host.id, instance, action: 'stop' })
+      .catch((thrown: unknown) => showCommandError(session.toasts, thrown));
   return (
     <Card title={i18n.t('problem.title')}>
       <Items>

@@ -60,10 +60,20 @@ export function RemoveHostDialog({ id }: { id: string }) {
       }}
     >
       {instances.length > 0 && (
-        <p>{i18n.t('host.remove.instances', { names: formatNameList(instances.map(({ spec }) => spec.name), i18n), count: instances.length })}</p>
+        <p>
+          {i18n.t('host.remove.instances', {
+            names: formatNameList(
+              instances.map(({ spec }) => spec.name),
+              i18n,
+            ),
+            count: instances.length,
+          })}
+        </p>
       )}
       {/* After removal, failover to the replicas is no longer offered. */}
-      {host.link.state === 'unreachable' && recoverableCount > 0 && <Notice tone="warn">{i18n.t('host.remove.replicated', { count: recoverableCount })}</Notice>}
+      {host.link.state === 'unreachable' && recoverableCount > 0 && (
+        <Notice tone="warn">{i18n.t('host.remove.replicated', { count: recoverableCount })}</Notice>
+      )}
       {host.link.state === 'unreachable' && <Notice tone="warn">{hostReturnWarning}</Notice>}
       {endsFailover && <Notice tone="warn">{i18n.t('host.remove.needed', { count: HA_MIN_HOSTS - 1 })}</Notice>}
       {errorMessage !== undefined && (

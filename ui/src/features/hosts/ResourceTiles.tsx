@@ -15,7 +15,10 @@ export function ResourceTiles({ host }: { host: PoolHost }) {
   const { host: info, usage, link } = host;
   if (!info || !usage) return null;
   const overheadMib = hypervisorOverheadMib(host);
-  const memoryNote = i18n.t(overheadMib > 0 ? 'host.memory.overhead' : 'host.memory.more', { total: formatMib(info.memory_total_mib, i18n.locale), overhead: overheadMib });
+  const memoryNote = i18n.t(overheadMib > 0 ? 'host.memory.overhead' : 'host.memory.more', {
+    total: formatMib(info.memory_total_mib, i18n.locale),
+    overhead: overheadMib,
+  });
   const cpuFraction = usage.cpu_percent / 100;
   const cpuDetail = (
     <>

@@ -56,7 +56,8 @@ export function UninstallDialog({ id }: { id: string }) {
   };
   if (!host) return null;
   const { name } = host;
-  const incompleteReason = hasInstances && !leaveInstances ? i18n.t('uninstall.stay.first') : needsPassword && password === '' ? i18n.t('uninstall.sudo') : undefined;
+  const incompleteReason =
+    hasInstances && !leaveInstances ? i18n.t('uninstall.stay.first') : needsPassword && password === '' ? i18n.t('uninstall.sudo') : undefined;
   return (
     <FormDialog
       title={i18n.t('uninstall.title', { host: name })}
@@ -92,15 +93,7 @@ export function UninstallDialog({ id }: { id: string }) {
           onCheck={setDeleteData}
         />
       )}
-      {needsPassword && (
-        <Field
-          type="password"
-          label={i18n.t('uninstall.sudo')}
-          hint={i18n.t('install.sudo.line')}
-          value={password}
-          onValue={setPassword}
-        />
-      )}
+      {needsPassword && <Field type="password" label={i18n.t('uninstall.sudo')} hint={i18n.t('install.sudo.line')} value={password} onValue={setPassword} />}
       {errorMessage !== undefined && (
         <Notice tone="no">
           <b>{errorMessage}</b>

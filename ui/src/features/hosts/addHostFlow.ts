@@ -140,9 +140,16 @@ function stepForError({ code, details }: ApiError): AddHostStep {
  * fields. A plain host, including an IPv6 address, is left unchanged.
  */
 export function splitAddress(form: AddressForm): AddressForm {
-  const input = form.host.normalize('NFKC').trim().replace(/^ssh\s+/, '');
+  const input = form.host
+    .normalize('NFKC')
+    .trim()
+    .replace(/^ssh\s+/, '');
   const portOption = /(?:^|\s)-p\s*(\d+)(?=\s|$)/.exec(input);
-  const target = input.replace(portOption?.[0] ?? '', ' ').trim().replace(/^ssh:\/\//i, '').replace(/\/$/, '');
+  const target = input
+    .replace(portOption?.[0] ?? '', ' ')
+    .trim()
+    .replace(/^ssh:\/\//i, '')
+    .replace(/\/$/, '');
   const match = /^(?:([^@\s:]+)@)?(\[[^\]\s]+\]|[^@\s:]+)(?::(\d{1,5}))?$/.exec(target);
   if (!match) return form;
   const [, user, host = '', port = portOption?.[1]] = match;
@@ -156,7 +163,10 @@ const PLAIN_ADDRESS_PATTERN = /^[^\s,;]+$/;
 export function parseHostList(text: string): readonly string[] {
   const lines = text.split(/[\r\n]+/).map((line) => line.replace(/#.*$/, '').replace(/^\s*(?:[-*•]|\d+[.)])\s+/, ''));
   const entries = lines.flatMap((line) => {
-    const parts = line.split(/[,;、，；]/).map((part) => part.trim()).filter((part) => part !== '');
+    const parts = line
+      .split(/[,;、，；]/)
+      .map((part) => part.trim())
+      .filter((part) => part !== '');
     return parts.every((part) => PLAIN_ADDRESS_PATTERN.test(part)) ? parts : [line.replace(/[,;]+\s*$/, '').trim()];
   });
   return [...new Set(entries.filter((line) => line !== ''))];

@@ -50,7 +50,11 @@ export function useHostActions(host: PoolHost) {
   const isGatewayCandidate = session.pool(({ pool }) => canBecomeGateway(pool, host));
   const { navigate, openDialog } = session.view.getState();
   const { id } = host;
-  const action = (label: MessageKey, blocker: Blocker, run: () => void): MenuAction => ({ label: i18n.t(label), disabledReason: blocker && i18n.t(blocker), run });
+  const action = (label: MessageKey, blocker: Blocker, run: () => void): MenuAction => ({
+    label: i18n.t(label),
+    disabledReason: blocker && i18n.t(blocker),
+    run,
+  });
   const sendWakePacket = async () => {
     try {
       await session.platform.call('host_wake', { machine: id });
@@ -59,17 +63,30 @@ export function useHostActions(host: PoolHost) {
       showCommandError(session.toasts, thrown);
     }
   };
-  const shell = action('host.shell.open', host.address.kind === 'local' ? 'host.blocked.shell.local' : connectionBlocker(host), () => navigate({ page: 'host', id, tab: 'shell' }));
+  const shell = action('host.shell.open', host.address.kind === 'local' ? 'host.blocked.shell.local' : connectionBlocker(host), () =>
+    navigate({ page: 'host', id, tab: 'shell' }),
+  );
   const wake = action('power.wake', wakeBlocker(host), () => void sendWakePacket());
   const upgrade = action('host.upgrade', upgradeBlocker(host, session.version), () => openDialog({ kind: 'add_host', upgrade: id }));
-  const power = [...POWER_ACTIONS.map((kind) => action(`power.${kind}`, powerBlocker(host), () => openDialog({ kind: 'power', host: id, action: kind }))), wake];
+  const power = [
+    ...POWER_ACTIONS.map((kind) => action(`power.${kind}`, powerBlocker(host), () => openDialog({ kind: 'power', host: id, action: kind }))),
+    wake,
+  ];
   const gatewayBlocker = host.host?.door ? 'host.blocked.gateway' : undefined;
-  const failure = action(host.link.state === 'connected' ? 'plan.failure.ask' : 'plan.recover.ask', gatewayBlocker, () => void session.plans.generate({ ask: 'failure', machine: id }));
+  const failure = action(
+    host.link.state === 'connected' ? 'plan.failure.ask' : 'plan.recover.ask',
+    gatewayBlocker,
+    () => void session.plans.generate({ ask: 'failure', machine: id }),
+  );
   const agentActions: readonly MenuAction[] = [
     action('storages.add', gatewayBlocker ?? connectionBlocker(host), () => openDialog({ kind: 'add_storage', host: id })),
     action('host.backups.open', undefined, () => navigate({ page: 'backups' })),
-    action('audit.open', connectionBlocker(host) ?? (host.host?.pool ? undefined : 'host.blocked.old_agent'), () => navigate({ page: 'tasks', tab: 'audit', subject: id })),
-    action('ingress.enable', gatewayBlocker ?? (isGatewayCandidate ? undefined : 'ingress.requirements'), () => openDialog({ kind: 'enable_ingress', host: id })),
+    action('audit.open', connectionBlocker(host) ?? (host.host?.pool ? undefined : 'host.blocked.old_agent'), () =>
+      navigate({ page: 'tasks', tab: 'audit', subject: id }),
+    ),
+    action('ingress.enable', gatewayBlocker ?? (isGatewayCandidate ? undefined : 'ingress.requirements'), () =>
+      openDialog({ kind: 'enable_ingress', host: id }),
+    ),
     upgrade,
     { ...action('replace.open', gatewayBlocker, () => openDialog({ kind: 'replace_host', host: id })), separated: true },
     { ...action('host.remove', removalBlocker(host), () => openDialog({ kind: 'remove_host', host: id })), isDanger: true },

@@ -83,7 +83,10 @@ export function AddImageDialog({ source: initialSource }: { source: string }) {
           label={i18n.t('images.add.host')}
           value={selectedHost?.id ?? ALL_HOSTS}
           onValue={setTargetId}
-          options={[{ value: ALL_HOSTS, label: i18n.t('images.add.all') }, ...eligibleHosts.map((host) => ({ value: host.id, label: createHostNamer(i18n).title(host) }))]}
+          options={[
+            { value: ALL_HOSTS, label: i18n.t('images.add.all') },
+            ...eligibleHosts.map((host) => ({ value: host.id, label: createHostNamer(i18n).title(host) })),
+          ]}
         />
       )}
     </FormDialog>

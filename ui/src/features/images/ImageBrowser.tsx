@@ -57,9 +57,24 @@ export function ImageBrowser() {
       ),
     },
     { id: 'type', label: i18n.t('images.column.type'), width: 110, sortKey: typeOf, cell: typeOf },
-    { id: 'size', label: i18n.t('images.column.size'), width: 90, align: 'end', descendingFirst: true, sortKey: ({ image }) => image.size_mib, cell: ({ image }) => formatMib(image.size_mib, i18n.locale) },
+    {
+      id: 'size',
+      label: i18n.t('images.column.size'),
+      width: 90,
+      align: 'end',
+      descendingFirst: true,
+      sortKey: ({ image }) => image.size_mib,
+      cell: ({ image }) => formatMib(image.size_mib, i18n.locale),
+    },
     { id: 'hosts', label: i18n.t('images.column.hosts'), width: 80, align: 'end', cell: ({ copies }) => new Set(copies.map(({ host }) => host.id)).size },
-    { id: 'users', label: i18n.t('images.column.used'), optional: true, descendingFirst: true, sortKey: (row) => usersOf(row).length, cell: (row) => formatNameList(usersOf(row), i18n) || <small>{i18n.t('images.unused')}</small> },
+    {
+      id: 'users',
+      label: i18n.t('images.column.used'),
+      optional: true,
+      descendingFirst: true,
+      sortKey: (row) => usersOf(row).length,
+      cell: (row) => formatNameList(usersOf(row), i18n) || <small>{i18n.t('images.unused')}</small>,
+    },
     { id: 'actions', label: i18n.t('table.actions'), hideLabel: true, width: 150, align: 'end', cell: renderCreateButton },
   ];
   return (

@@ -36,14 +36,26 @@ export function ImageCopies({ poolImage: { image, copies }, hosts }: { poolImage
         </span>
       ),
     },
-    { id: 'added', label: i18n.t('images.column.added'), width: 156, sortKey: (copy) => copy.image.created_at, cell: (copy) => formatDateTime(new Date(copy.image.created_at), i18n.locale) },
+    {
+      id: 'added',
+      label: i18n.t('images.column.added'),
+      width: 156,
+      sortKey: (copy) => copy.image.created_at,
+      cell: (copy) => formatDateTime(new Date(copy.image.created_at), i18n.locale),
+    },
     { id: 'size', label: i18n.t('images.column.size'), width: 90, align: 'end', optional: true, cell: (copy) => formatMib(copy.image.size_mib, i18n.locale) },
     { id: 'users', label: i18n.t('images.column.used'), cell: ({ usedBy }) => formatNameList(usedBy, i18n) || <small>{i18n.t('images.unused')}</small> },
     { id: 'actions', label: i18n.t('table.actions'), hideLabel: true, width: 256, cell: (copy) => <CopyActions copy={copy} /> },
   ];
   return (
     <Card title={image.title} hint={image.summary}>
-      <DataTable label={i18n.t('images.copies', { image: image.title })} rows={copies} rowId={(copy) => `${copy.host.id}-${copy.image.name}`} columns={columns} empty={null} />
+      <DataTable
+        label={i18n.t('images.copies', { image: image.title })}
+        rows={copies}
+        rowId={(copy) => `${copy.host.id}-${copy.image.name}`}
+        columns={columns}
+        empty={null}
+      />
       <MissingImageNote image={image} hosts={hosts} />
     </Card>
   );
@@ -72,7 +84,9 @@ function CopyActions({ copy: { image, host, usedBy } }: { copy: StoredImage }) {
         label={i18n.t('images.delete')}
         confirmLabel={i18n.t('images.delete.sure')}
         description={i18n.t('images.delete.label', values)}
-        disabledReason={disconnectedReason ?? (usedBy.length > 0 ? i18n.t('error.image_in_use', { instances: usedBy.join(', '), image: image.title }) : undefined)}
+        disabledReason={
+          disconnectedReason ?? (usedBy.length > 0 ? i18n.t('error.image_in_use', { instances: usedBy.join(', '), image: image.title }) : undefined)
+        }
         onConfirm={() => void platform.call('remove_image', { host: host.id, name: image.name }).catch(showError)}
       />
     </div>

@@ -12,7 +12,9 @@ import { showCommandError } from '../../session/instances';
 export function ImageDownloads() {
   const i18n = useI18n();
   const hosts = useSession().pool((state) => state.pool.hosts);
-  const items = [...hosts.values()].flatMap((host) => listDownloads(host).map((download) => <DownloadItem key={`${host.id} ${download.image}`} host={host} download={download} />));
+  const items = [...hosts.values()].flatMap((host) =>
+    listDownloads(host).map((download) => <DownloadItem key={`${host.id} ${download.image}`} host={host} download={download} />),
+  );
   if (items.length === 0) return null;
   return (
     <Card title={i18n.t('images.downloads')}>
@@ -26,7 +28,8 @@ function DownloadItem({ host, download }: { host: PoolHost; download: ImageDownl
   const i18n = useI18n();
   const { image, title } = download;
   const hasFailed = download.step === 'failed';
-  const cancel = () => void session.platform.call('image_download_cancel', { machine: host.id, image }).catch((thrown: unknown) => showCommandError(session.toasts, thrown));
+  const cancel = () =>
+    void session.platform.call('image_download_cancel', { machine: host.id, image }).catch((thrown: unknown) => showCommandError(session.toasts, thrown));
   return (
     <Item
       icon={hasFailed ? 'error' : 'running'}

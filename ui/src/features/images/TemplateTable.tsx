@@ -32,11 +32,32 @@ export function TemplateTable() {
         </span>
       ),
     },
-    { id: 'image', label: i18n.t('images.column.image'), width: 150, optional: true, sortKey: ({ spec }) => spec.image, cell: ({ spec }) => <code>{spec.image}</code> },
+    {
+      id: 'image',
+      label: i18n.t('images.column.image'),
+      width: 150,
+      optional: true,
+      sortKey: ({ spec }) => spec.image,
+      cell: ({ spec }) => <code>{spec.image}</code>,
+    },
     { id: 'origin', label: i18n.t('images.column.type'), width: 84, sortKey: originOf, cell: originOf },
     { id: 'vcpus', label: i18n.t('images.column.vcpus'), width: 68, align: 'end', sortKey: ({ spec }) => spec.vcpus, cell: ({ spec }) => spec.vcpus },
-    { id: 'memory', label: i18n.t('images.column.memory'), width: 88, align: 'end', sortKey: ({ spec }) => spec.memory_mib, cell: ({ spec }) => formatMib(spec.memory_mib, i18n.locale) },
-    { id: 'disk', label: i18n.t('images.column.disk'), width: 84, align: 'end', sortKey: ({ spec }) => totalDiskMib(spec), cell: ({ spec }) => (spec.disks.length > 0 ? formatMib(totalDiskMib(spec), i18n.locale) : '–') },
+    {
+      id: 'memory',
+      label: i18n.t('images.column.memory'),
+      width: 88,
+      align: 'end',
+      sortKey: ({ spec }) => spec.memory_mib,
+      cell: ({ spec }) => formatMib(spec.memory_mib, i18n.locale),
+    },
+    {
+      id: 'disk',
+      label: i18n.t('images.column.disk'),
+      width: 84,
+      align: 'end',
+      sortKey: ({ spec }) => totalDiskMib(spec),
+      cell: ({ spec }) => (spec.disks.length > 0 ? formatMib(totalDiskMib(spec), i18n.locale) : '–'),
+    },
     { id: 'actions', label: i18n.t('table.actions'), hideLabel: true, width: 188, cell: (template) => <TemplateActions template={template} /> },
   ];
   return (
@@ -53,7 +74,11 @@ function TemplateActions({ template }: { template: Template }) {
   const disabledReason = template.title === undefined ? i18n.t('images.templates.read_only') : undefined;
   return (
     <div className={styles.rowActions}>
-      <Button small aria-label={i18n.t('images.create.template', { template: title })} onClick={() => session.view.getState().openDialog({ kind: 'new_instance', template })}>
+      <Button
+        small
+        aria-label={i18n.t('images.create.template', { template: title })}
+        onClick={() => session.view.getState().openDialog({ kind: 'new_instance', template })}
+      >
         {i18n.t('images.create')}
       </Button>
       <MenuButton

@@ -39,7 +39,9 @@ export function Notes({ notes }: { notes: readonly ImportNote[] }) {
     <ul className={styles.notes}>
       {notes.map(({ effect, topic, subject, message }, index) => (
         <li key={index}>
-          <Status tone={EFFECT_TONES[effect]}>{i18n.t(`import.effect.${effect}`, { part: [i18n.t(`import.topic.${topic}`), subject].filter(Boolean).join(' · ') })}</Status>
+          <Status tone={EFFECT_TONES[effect]}>
+            {i18n.t(`import.effect.${effect}`, { part: [i18n.t(`import.topic.${topic}`), subject].filter(Boolean).join(' · ') })}
+          </Status>
           <p lang="en">{message}</p>
         </li>
       ))}
@@ -56,7 +58,14 @@ function describeHardware({ vcpus, memory_mib: memory, disks, networks, hardware
   const nicLines = networks.map(({ lan }, index) => {
     const { model, mac, isolated_network: isolated } = hardware.nics?.[index] ?? {};
     const network = i18n.t(lan ? 'import.network.lan' : isolated === undefined ? 'import.network.pool' : 'import.network.isolated');
-    return line(i18n.t('import.nic', { number: index + 1 }), network, lan?.vlan !== undefined && `VLAN ${String(lan.vlan)}`, isolated, model && i18n.t(`hardware.nic_model.${model}`), mac);
+    return line(
+      i18n.t('import.nic', { number: index + 1 }),
+      network,
+      lan?.vlan !== undefined && `VLAN ${String(lan.vlan)}`,
+      isolated,
+      model && i18n.t(`hardware.nic_model.${model}`),
+      mac,
+    );
   });
   return [
     i18n.t('templates.spec', { vcpus, memory }),

@@ -27,11 +27,26 @@ export function DraftFields({ draft, problems, hosts, onChange }: DraftFieldsPro
         <Select
           label={i18n.t('import.host.target')}
           value={draft.host ?? ''}
-          options={[{ value: '', label: i18n.t('import.host.automatic') }, ...hosts.map((host) => ({ value: host.id, label: createHostNamer(i18n).title(host) }))]}
+          options={[
+            { value: '', label: i18n.t('import.host.automatic') },
+            ...hosts.map((host) => ({ value: host.id, label: createHostNamer(i18n).title(host) })),
+          ]}
           onValue={(host) => onChange({ ...draft, host: host === '' ? null : host })}
         />
-        <Field label={i18n.t('import.vcpus')} inputMode="numeric" value={draft.vcpus} problem={translate(problems.vcpus, SPEC_BOUNDS.vcpus)} onValue={(vcpus) => onChange({ ...draft, vcpus })} />
-        <Field label={i18n.t('import.memory')} inputMode="numeric" value={draft.memoryMib} problem={translate(problems.memory, SPEC_BOUNDS.memory_mib)} onValue={(memoryMib) => onChange({ ...draft, memoryMib })} />
+        <Field
+          label={i18n.t('import.vcpus')}
+          inputMode="numeric"
+          value={draft.vcpus}
+          problem={translate(problems.vcpus, SPEC_BOUNDS.vcpus)}
+          onValue={(vcpus) => onChange({ ...draft, vcpus })}
+        />
+        <Field
+          label={i18n.t('import.memory')}
+          inputMode="numeric"
+          value={draft.memoryMib}
+          problem={translate(problems.memory, SPEC_BOUNDS.memory_mib)}
+          onValue={(memoryMib) => onChange({ ...draft, memoryMib })}
+        />
       </div>
       {storages.length > 0 && (
         <Select
@@ -87,9 +102,18 @@ function NicFields({ index, nic, mac, problem, onChange }: NicFieldsProps) {
         onValue={(value) => onChange({ ...nic, network: networks.find((network) => network === value) ?? nic.network })}
       />
       {nic.network === 'lan' && (
-        <Field label={i18n.t('import.vlan', { number })} placeholder={i18n.t('import.vlan.none')} inputMode="numeric" value={nic.vlan} problem={problem} onValue={(vlan) => onChange({ ...nic, vlan })} />
+        <Field
+          label={i18n.t('import.vlan', { number })}
+          placeholder={i18n.t('import.vlan.none')}
+          inputMode="numeric"
+          value={nic.vlan}
+          problem={problem}
+          onValue={(vlan) => onChange({ ...nic, vlan })}
+        />
       )}
-      {nic.network === 'isolated' && <Field label={i18n.t('import.isolated', { number })} value={nic.isolated} problem={problem} onValue={(isolated) => onChange({ ...nic, isolated })} />}
+      {nic.network === 'isolated' && (
+        <Field label={i18n.t('import.isolated', { number })} value={nic.isolated} problem={problem} onValue={(isolated) => onChange({ ...nic, isolated })} />
+      )}
     </div>
   );
 }

@@ -27,9 +27,15 @@ export function Fit({ preview, chosen = null, isDecided = false }: { preview: Pl
   const host = fittingHost(preview, chosen);
   if (host !== undefined) {
     const others = results.filter(({ refusals }) => refusals.length === 0).length - 1;
-    return <Status tone="ok">{i18n.t(isDecided ? 'import.fit.target' : others > 0 ? 'import.fit.several' : 'import.fit', { host: nameOf(host), count: others })}</Status>;
+    return (
+      <Status tone="ok">
+        {i18n.t(isDecided ? 'import.fit.target' : others > 0 ? 'import.fit.several' : 'import.fit', { host: nameOf(host), count: others })}
+      </Status>
+    );
   }
-  const reasons = results.flatMap(({ machine, refusals }) => refusals.slice(0, chosen === null ? 1 : undefined).map((refusal) => i18n.format(describeRefusal(refusal, nameOf(machine)))));
+  const reasons = results.flatMap(({ machine, refusals }) =>
+    refusals.slice(0, chosen === null ? 1 : undefined).map((refusal) => i18n.format(describeRefusal(refusal, nameOf(machine)))),
+  );
   return (
     <div>
       <Status tone="warn">{chosen === null ? i18n.t('placement.title_none') : i18n.t('import.fit.not', { host: nameOf(chosen) })}</Status>

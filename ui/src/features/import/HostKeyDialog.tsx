@@ -24,7 +24,12 @@ export function HostKeyDialog({ question, onTrust, onReject }: { question: HostK
   const { address, isEsxi, keyType, fingerprint, previous } = question;
   const hasChanged = previous !== undefined;
   return (
-    <Dialog title={i18n.t(hasChanged ? 'import.key.changed' : 'add_host.key.title', { address })} danger={hasChanged} closeLabel={i18n.t('dialog.close')} onClose={onReject}>
+    <Dialog
+      title={i18n.t(hasChanged ? 'import.key.changed' : 'add_host.key.title', { address })}
+      danger={hasChanged}
+      closeLabel={i18n.t('dialog.close')}
+      onClose={onReject}
+    >
       <div className={styles.stack}>
         {hasChanged ? <Notice tone="no">{i18n.t('import.key.changed.line')}</Notice> : <p>{i18n.t('import.key.line')}</p>}
         <Fingerprint label={i18n.t('add_host.key.fingerprint')} type={keyType} fingerprint={fingerprint} />
@@ -35,7 +40,11 @@ export function HostKeyDialog({ question, onTrust, onReject }: { question: HostK
           <Button kind={hasChanged ? 'primary' : 'quiet'} onClick={onReject}>
             {i18n.t('add_host.key.reject')}
           </Button>
-          <Button kind={hasChanged ? 'danger' : 'primary'} disabledReason={hasChanged && !isVerified ? i18n.t('import.key.unverified') : undefined} onClick={onTrust}>
+          <Button
+            kind={hasChanged ? 'danger' : 'primary'}
+            disabledReason={hasChanged && !isVerified ? i18n.t('import.key.unverified') : undefined}
+            onClick={onTrust}
+          >
             {i18n.t(hasChanged ? 'import.key.replace' : 'add_host.key.accept')}
           </Button>
         </div>

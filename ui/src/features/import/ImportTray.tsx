@@ -34,7 +34,13 @@ export function ImportTray() {
   const { kind = 'upload', server, path } = listing?.source ?? {};
   const origin = [i18n.t(`import.kind.${kind}`, { host: server?.address ?? host }), path].filter(Boolean).join(' · ');
   return (
-    <Panel region={i18n.t('import.tray')} title={i18n.t('import.title')} subtitle={(listing ?? upload) && <span className={styles.origin}>{origin}</span>} closeLabel={i18n.t('import.close')} onClose={session.imports.close}>
+    <Panel
+      region={i18n.t('import.tray')}
+      title={i18n.t('import.title')}
+      subtitle={(listing ?? upload) && <span className={styles.origin}>{origin}</span>}
+      closeLabel={i18n.t('import.close')}
+      onClose={session.imports.close}
+    >
       <div className={styles.tray}>
         {upload ? <UploadProgress upload={upload} /> : listing ? <VmList key={origin} listing={listing} /> : <ChangeSourceButton />}
       </div>
@@ -59,7 +65,10 @@ function UploadProgress({ upload: { request, progress, isRunning, error } }: { u
   const phase = isComplete ? (isRunning ? 'reading' : 'done') : !isRunning ? 'paused' : progress ? 'running' : 'starting';
   return (
     <>
-      <Progress text={i18n.t(`import.upload.${phase}`, { sent, total })} percent={phase === 'reading' || phase === 'starting' ? null : isComplete ? 100 : (100 * sent) / Math.max(1, total)} />
+      <Progress
+        text={i18n.t(`import.upload.${phase}`, { sent, total })}
+        percent={phase === 'reading' || phase === 'starting' ? null : isComplete ? 100 : (100 * sent) / Math.max(1, total)}
+      />
       {error && <ImportError error={error} />}
       <div className={styles.buttons}>
         <Button small onClick={() => (isRunning ? imports.pauseUpload() : imports.upload(request))}>
@@ -87,7 +96,8 @@ function VmList({ listing }: { listing: SourceListing }) {
   const selectable = listAvailable(shown).map(({ id }) => id);
   // A single VM needs no selecting.
   const selected = available.map(({ id }) => id).filter((id) => entries.length === 1 || selection.has(id));
-  const select = (ids: readonly string[], isSelected: boolean) => setSelection(new Set(isSelected ? [...selection, ...ids] : [...selection].filter((id) => !ids.includes(id))));
+  const select = (ids: readonly string[], isSelected: boolean) =>
+    setSelection(new Set(isSelected ? [...selection, ...ids] : [...selection].filter((id) => !ids.includes(id))));
   const reload = () => {
     setRefresh({ isBusy: true });
     session.imports.refresh().then(
@@ -96,7 +106,12 @@ function VmList({ listing }: { listing: SourceListing }) {
     );
   };
   const error = refresh.error ?? fits.error;
-  const disabledReason = selected.length === 0 ? i18n.t('import.selected.none') : selected.length > BATCH_SIZE_MAX ? i18n.t('import.selected.too_many', { max: BATCH_SIZE_MAX }) : undefined;
+  const disabledReason =
+    selected.length === 0
+      ? i18n.t('import.selected.none')
+      : selected.length > BATCH_SIZE_MAX
+        ? i18n.t('import.selected.too_many', { max: BATCH_SIZE_MAX })
+        : undefined;
   return (
     <>
       <div className={styles.buttons}>
@@ -119,15 +134,32 @@ function VmList({ listing }: { listing: SourceListing }) {
         </p>
       )}
       {(entries.length > UNFILTERED_VMS_MAX || filter !== '') && <FilterField label={i18n.t('import.filter')} value={filter} onChange={setFilter} />}
-      {selectable.length > 1 && <Checkbox label={i18n.t('import.select.all')} checked={selectable.every((id) => selection.has(id))} onCheck={(isSelected) => select(selectable, isSelected)} />}
+      {selectable.length > 1 && (
+        <Checkbox
+          label={i18n.t('import.select.all')}
+          checked={selectable.every((id) => selection.has(id))}
+          onCheck={(isSelected) => select(selectable, isSelected)}
+        />
+      )}
       <ul className={styles.vms}>
         {shown.map((entry) => (
-          <VmRow key={entry.vm.id} entry={entry} preview={fits.previews.get(entry.vm.id)} isSelected={selected.includes(entry.vm.id)} onSelect={(isSelected) => select([entry.vm.id], isSelected)} />
+          <VmRow
+            key={entry.vm.id}
+            entry={entry}
+            preview={fits.previews.get(entry.vm.id)}
+            isSelected={selected.includes(entry.vm.id)}
+            onSelect={(isSelected) => select([entry.vm.id], isSelected)}
+          />
         ))}
       </ul>
       {available.length > 0 && (
         <div className={styles.footer}>
-          <Button kind="primary" wide disabledReason={disabledReason} onClick={() => session.view.getState().openDialog({ kind: 'import_review', vms: selected, host: null })}>
+          <Button
+            kind="primary"
+            wide
+            disabledReason={disabledReason}
+            onClick={() => session.view.getState().openDialog({ kind: 'import_review', vms: selected, host: null })}
+          >
             {selected.length === 0 ? i18n.t('import.selected') : i18n.t('import.selected.count', { count: selected.length })}
           </Button>
         </div>

@@ -59,7 +59,13 @@ export function LocalFilesFields({ files: { path, found, error, setPath, select 
         <fieldset className={styles.files}>
           <legend>{i18n.t('import.files', { count: selected.length, size: selected.reduce((sum, file) => sum + file.size_mib, 0) })}</legend>
           {found.map((file) => (
-            <Checkbox key={file.name} label={file.name} hint={formatMib(file.size_mib, i18n.locale)} checked={file.isSelected} onCheck={(isSelected) => select(file.name, isSelected)} />
+            <Checkbox
+              key={file.name}
+              label={file.name}
+              hint={formatMib(file.size_mib, i18n.locale)}
+              checked={file.isSelected}
+              onCheck={(isSelected) => select(file.name, isSelected)}
+            />
           ))}
         </fieldset>
       )}

@@ -23,7 +23,9 @@ export function ResumeDialog({ host, id, name }: { host: string; id: string; nam
   const resume = (saved: StartImport) => {
     setAttempt({ isBusy: true });
     const source = server && password !== '' ? { ...saved.source, server: { ...server, password } } : saved.source;
-    session.imports.start(host, id, { ...saved, source }).then(close, (thrown: unknown) => setAttempt({ isBusy: false, error: toCommandRefused(thrown, '').error }));
+    session.imports
+      .start(host, id, { ...saved, source })
+      .then(close, (thrown: unknown) => setAttempt({ isBusy: false, error: toCommandRefused(thrown, '').error }));
   };
   const error = attempt.error ?? loadError;
   // The dialog focuses its first field when it opens.
@@ -44,7 +46,13 @@ export function ResumeDialog({ host, id, name }: { host: string; id: string; nam
     >
       {request === null && <Notice tone="warn">{i18n.t('import.resume.unknown')}</Notice>}
       {server && (
-        <Field label={i18n.t('import.resume.password', { login: `${server.user}@${server.address}` })} type="password" hint={i18n.t('import.resume.password.hint')} value={password} onValue={setPassword} />
+        <Field
+          label={i18n.t('import.resume.password', { login: `${server.user}@${server.address}` })}
+          type="password"
+          hint={i18n.t('import.resume.password.hint')}
+          value={password}
+          onValue={setPassword}
+        />
       )}
     </FormDialog>
   );

@@ -42,14 +42,26 @@ function ReviewForm({ vms, host, listing }: ReviewProps & { listing: SourceListi
   const i18n = useI18n();
   const close = useCloseDialog();
   const pool = useSampledPool();
-  const takenNames = namesTakenForImport(pool, session.tasks.store((state) => state.tasks));
+  const takenNames = namesTakenForImport(
+    pool,
+    session.tasks.store((state) => state.tasks),
+  );
   const available = listAvailable(useSourceVms(listing));
-  const [drafts, setDrafts] = useState(() => createDrafts(available.filter(({ id }) => vms.includes(id)), host, takenNames));
+  const [drafts, setDrafts] = useState(() =>
+    createDrafts(
+      available.filter(({ id }) => vms.includes(id)),
+      host,
+      takenNames,
+    ),
+  );
   const [then, setThen] = useState<AfterImport>('test_boot');
   const [isBusy, setBusy] = useState(false);
   const [errors, setErrors] = useState<ReadonlyMap<string, ApiError>>(new Map());
 
-  const request = session.imports.placementRequest(drafts.map((draft) => ({ id: draft.id, spec: toSpec(draft), host: draft.host })), true);
+  const request = session.imports.placementRequest(
+    drafts.map((draft) => ({ id: draft.id, spec: toSpec(draft), host: draft.host })),
+    true,
+  );
   const placement = useQuery('import_place', { request }, PLACEMENT_REFRESH_MS);
   const hosts = request.hosts.flatMap((id) => pool.hosts.get(id) ?? []);
   const rows = drafts.map((draft, index) => {

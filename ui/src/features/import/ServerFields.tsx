@@ -39,7 +39,13 @@ export function ServerFields({ form, hosts, onChange }: ServerFieldsProps) {
         />
       </div>
       {form.login === 'password' ? (
-        <Field label={i18n.t('import.password')} type="password" hint={i18n.t('import.password.hint')} value={form.password} onValue={(password) => onChange({ ...form, password })} />
+        <Field
+          label={i18n.t('import.password')}
+          type="password"
+          hint={i18n.t('import.password.hint')}
+          value={form.password}
+          onValue={(password) => onChange({ ...form, password })}
+        />
       ) : (
         <ImportKeys hosts={hosts} file={form.choice === 'esxi' ? `/etc/ssh/keys-${form.user.trim()}/authorized_keys` : '~/.ssh/authorized_keys'} />
       )}
@@ -91,7 +97,9 @@ function ImportKeys({ hosts, file }: { hosts: readonly PoolHost[]; file: string 
   return (
     <>
       <p className={styles.quiet}>{i18n.t('import.keys.line', { file })}</p>
-      {result.keys.length > 0 && <CopyableCode label={i18n.t('import.keys')} text={result.keys.join('\n')} copyLabels={[i18n.t('commands.copy'), i18n.t('commands.copied')]} />}
+      {result.keys.length > 0 && (
+        <CopyableCode label={i18n.t('import.keys')} text={result.keys.join('\n')} copyLabels={[i18n.t('commands.copy'), i18n.t('commands.copied')]} />
+      )}
       {result.error && <ImportError error={result.error} />}
     </>
   );

@@ -69,7 +69,9 @@ export function SourceDialog({ file }: { file: string | undefined }) {
         onSelect={(choice) => change({ ...form, choice })}
       />
       {usesSsh(form.choice) && <ServerFields form={form} hosts={hosts} onChange={change} />}
-      {usesRemotePath(form.choice) && <Field label={i18n.t('import.path')} hint={i18n.t('import.path.hint')} value={form.path} onValue={(path) => change({ ...form, path })} />}
+      {usesRemotePath(form.choice) && (
+        <Field label={i18n.t('import.path')} hint={i18n.t('import.path.hint')} value={form.path} onValue={(path) => change({ ...form, path })} />
+      )}
       {isUpload && <LocalFilesFields files={localFiles} />}
       {host && pool.hosts.size > 1 && (
         <Select
@@ -119,7 +121,10 @@ function useSourceScan(onOpened: () => void) {
       const { error } = toCommandRefused(thrown, '');
       const { fingerprint: presented, key_type: keyType = '' } = error.details;
       if (server && typeof presented === 'string' && (error.code === 'host_key_unknown' || error.code === 'host_key_changed')) {
-        setState({ isBusy: false, question: { address: server.address, isEsxi: kind === 'esxi', keyType: String(keyType), fingerprint: presented, previous: fingerprint } });
+        setState({
+          isBusy: false,
+          question: { address: server.address, isEsxi: kind === 'esxi', keyType: String(keyType), fingerprint: presented, previous: fingerprint },
+        });
       } else setState({ isBusy: false, error });
     }
   };

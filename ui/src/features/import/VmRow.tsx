@@ -35,7 +35,13 @@ export function VmRow({ entry: { vm, phase, task }, preview, isSelected, onSelec
   const isAvailable = phase === 'available' && isImportable(vm);
   return (
     <li className={styles.vm} aria-label={vm.name}>
-      <input type="checkbox" aria-label={i18n.t('import.select', { name: vm.name })} disabled={!isAvailable} checked={isAvailable && isSelected} onChange={(event) => onSelect(event.target.checked)} />
+      <input
+        type="checkbox"
+        aria-label={i18n.t('import.select', { name: vm.name })}
+        disabled={!isAvailable}
+        checked={isAvailable && isSelected}
+        onChange={(event) => onSelect(event.target.checked)}
+      />
       {isAvailable ? (
         <DraggableVm vm={vm} />
       ) : (
@@ -106,7 +112,11 @@ function RunningImport({ placed }: { placed: PlacedTask }) {
   const { percent, steps, can_cancel: canCancel } = placed.task;
   if (host?.link.state !== 'connected') return <Status tone="warn">{i18n.t('task.stale', { host: hostName })}</Status>;
   const step = steps.find(({ state }) => state === 'running');
-  const parts = [i18n.t('import.running', { host: hostName }), step && i18n.t(`task.step.${step.kind}`), percent !== null && formatPercent(percent / 100, i18n.locale)];
+  const parts = [
+    i18n.t('import.running', { host: hostName }),
+    step && i18n.t(`task.step.${step.kind}`),
+    percent !== null && formatPercent(percent / 100, i18n.locale),
+  ];
   return (
     <Progress text={parts.filter(Boolean).join(' · ')} percent={percent}>
       <Button small disabledReason={canCancel ? undefined : i18n.t('task.cancel.blocked')} onClick={() => void session.tasks.control(placed, 'cancel')}>

@@ -87,13 +87,17 @@ export function hasProblems({ name, vcpus, memory, nics }: DraftProblems): boole
 export function toSpec(draft: ImportDraft): InstanceSpec {
   const { spec } = draft.vm;
   const vcpus = parseWithin(draft.vcpus, SPEC_BOUNDS.vcpus) ?? spec.vcpus;
-  const kept = draft.nics.flatMap((nic, index) => (nic.network === 'none' ? [] : [{ index, ...attachNic(nic, spec.networks[index], spec.hardware?.nics?.[index]) }]));
+  const kept = draft.nics.flatMap((nic, index) =>
+    nic.network === 'none' ? [] : [{ index, ...attachNic(nic, spec.networks[index], spec.hardware?.nics?.[index]) }],
+  );
   const hardware: Hardware = { ...spec.hardware, nics: kept.map(({ nic }) => nic) };
   if (draft.isUefi !== hasUefi(spec)) hardware.firmware = draft.isUefi ? 'uefi' : 'bios';
   // The source's sockets and threads need not divide another number of vCPUs.
   if (vcpus !== spec.vcpus) delete hardware.cpu_topology;
   if (hardware.boot_order) {
-    const renumbered = hardware.boot_order.map((device) => (device.kind === 'nic' ? { ...device, index: kept.findIndex(({ index }) => index === device.index) } : device));
+    const renumbered = hardware.boot_order.map((device) =>
+      device.kind === 'nic' ? { ...device, index: kept.findIndex(({ index }) => index === device.index) } : device,
+    );
     hardware.boot_order = renumbered.filter(({ index }) => index >= 0);
   }
   return {

@@ -19,7 +19,15 @@ export interface SourceForm {
   readonly path: string;
 }
 
-export const EMPTY_SOURCE_FORM: SourceForm = { choice: 'proxmox', address: '', port: String(DEFAULT_SSH_PORT), user: 'root', login: 'password', password: '', path: '' };
+export const EMPTY_SOURCE_FORM: SourceForm = {
+  choice: 'proxmox',
+  address: '',
+  port: String(DEFAULT_SSH_PORT),
+  user: 'root',
+  login: 'password',
+  password: '',
+  path: '',
+};
 
 const PORT_MAX = 65_535;
 

@@ -3,7 +3,16 @@ import { useEffect, useState } from 'react';
 import type { ApiError, PlacedTask, PlacementPreview, SourceVm } from '../../api/generated/contract';
 import { capacityFingerprint } from '../../domain/pool';
 import { uuidV7 } from '../../domain/uuid';
-import { findExcludedHosts, importPhaseOf, importTasksByInstance, isImportable, withAvailableNetwork, type ImportableVm, type ImportPhase, type SourceListing } from '../../domain/vmImport';
+import {
+  findExcludedHosts,
+  importPhaseOf,
+  importTasksByInstance,
+  isImportable,
+  withAvailableNetwork,
+  type ImportableVm,
+  type ImportPhase,
+  type SourceListing,
+} from '../../domain/vmImport';
 import { toCommandRefused } from '../../platform/platform';
 import { useSession } from '../../session';
 import { useSampledPool } from '../../session/useSampledPool';
@@ -55,13 +64,19 @@ export function useFits(vms: readonly ImportableVm[]): Fits {
       const previews = new Map<string, PlacementPreview>();
       while (pending.length > 0 && !abort.signal.aborted) {
         const batch = pending.splice(0, BATCH_SIZE_MAX);
-        const request = imports.placementRequest(batch.map(({ spec }) => ({ id: uuidV7(), spec, host: null })), false);
+        const request = imports.placementRequest(
+          batch.map(({ spec }) => ({ id: uuidV7(), spec, host: null })),
+          false,
+        );
         for (const [index, preview] of (await platform.call('import_place', { request })).entries()) previews.set(batch[index]?.id ?? '', preview);
       }
       return previews;
     };
     void load()
-      .then((previews): Fits => ({ previews, error: undefined }), (thrown: unknown): Fits => ({ previews: new Map(), error: toCommandRefused(thrown, '').error }))
+      .then(
+        (previews): Fits => ({ previews, error: undefined }),
+        (thrown: unknown): Fits => ({ previews: new Map(), error: toCommandRefused(thrown, '').error }),
+      )
       .then((result) => !abort.signal.aborted && setFits(result));
     return () => abort.abort();
   }, [platform, imports, vmsKey, capacity]);

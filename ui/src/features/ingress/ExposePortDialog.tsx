@@ -48,7 +48,10 @@ function ExposePortForm({ id, name, defaultPort, isService, gateways, defaultGat
   const isTaken = gateway.ports.some((forward) => forward.port === publicPort);
   const publicPortError = rangeError(publicPort) ?? (isTaken ? i18n.t('ingress.taken', { port: publicPort ?? 0 }) : undefined);
   const handleSubmit = async (port: number, guest: number) => {
-    await submit(session.platform.call('ingress_ports_set', { door: gateway.machine, ports: [...gateway.ports, { port, leads_to: id, guest }] }), { key: 'ingress.exposed', values: { name, place: publicEndpoint(gateway, port) } });
+    await submit(session.platform.call('ingress_ports_set', { door: gateway.machine, ports: [...gateway.ports, { port, leads_to: id, guest }] }), {
+      key: 'ingress.exposed',
+      values: { name, place: publicEndpoint(gateway, port) },
+    });
   };
   return (
     <FormDialog
@@ -79,7 +82,9 @@ function ExposePortForm({ id, name, defaultPort, isService, gateways, defaultGat
         hint={publicPort === undefined ? undefined : i18n.t('ingress.port.hint', { place: publicEndpoint(gateway, publicPort) })}
         problem={publicPortError}
       />
-      {!isService && <Field label={i18n.t('ingress.guest')} value={guestPortInput} onValue={setGuestPortInput} inputMode="numeric" problem={rangeError(guestPort)} />}
+      {!isService && (
+        <Field label={i18n.t('ingress.guest')} value={guestPortInput} onValue={setGuestPortInput} inputMode="numeric" problem={rangeError(guestPort)} />
+      )}
     </FormDialog>
   );
 }

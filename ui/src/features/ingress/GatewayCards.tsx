@@ -93,7 +93,13 @@ function GatewayItem({ agentId, name, host }: { agentId: string; name: string; h
     ) : (
       name
     ),
-    trailing: <MenuButton compact label={i18n.t('hosts.actions', { name })} actions={[{ label: i18n.t('ingress.disable'), isDanger: true, run: () => void disable() }]} />,
+    trailing: (
+      <MenuButton
+        compact
+        label={i18n.t('hosts.actions', { name })}
+        actions={[{ label: i18n.t('ingress.disable'), isDanger: true, run: () => void disable() }]}
+      />
+    ),
   };
   const status = host?.link.state === 'connected' ? host.host?.door : undefined;
   if (!status) {

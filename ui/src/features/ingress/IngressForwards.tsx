@@ -21,7 +21,12 @@ export function IngressForwards({ id }: { id: string }) {
     <>
       {ingressRoutesTo(gateways, id).map(({ gateway, port: forward }) => (
         <Actions key={`${gateway.machine}:${String(forward.port)}`}>
-          <CopyableCode inline label={i18n.t('ingress.address')} text={publicEndpoint(gateway, forward.port)} copyLabels={[i18n.t('login.copy'), i18n.t('login.copied')]} />
+          <CopyableCode
+            inline
+            label={i18n.t('ingress.address')}
+            text={publicEndpoint(gateway, forward.port)}
+            copyLabels={[i18n.t('login.copy'), i18n.t('login.copied')]}
+          />
           <Button small kind="quiet" onClick={() => void removeIngressForward(session, gateway.machine, forward.port)}>
             {i18n.t('ingress.remove_forward')}
           </Button>

@@ -77,10 +77,19 @@ export function ActionBar({ host, instance }: InstanceProps) {
           {i18n.t(powerAction === 'start' ? 'action.start' : 'instance.shut_down')}
         </Button>
         <IfSupported feature="guests">
-          <MenuButton compact icon="down" label={i18n.t('instance.power_menu')} actions={[actionItem('restart'), actionItem('force_stop'), ...(instance.state === 'unknown' ? [actionItem('start')] : [])]} />
+          <MenuButton
+            compact
+            icon="down"
+            label={i18n.t('instance.power_menu')}
+            actions={[actionItem('restart'), actionItem('force_stop'), ...(instance.state === 'unknown' ? [actionItem('start')] : [])]}
+          />
         </IfSupported>
       </span>
-      <Button icon="migrate" disabledReason={(isSimulating ? undefined : restrictionOn('migrate_instance')) ?? migrationBlocker} onClick={() => openDialog({ kind: 'migrate', id, to: undefined })}>
+      <Button
+        icon="migrate"
+        disabledReason={(isSimulating ? undefined : restrictionOn('migrate_instance')) ?? migrationBlocker}
+        onClick={() => openDialog({ kind: 'migrate', id, to: undefined })}
+      >
         {i18n.t('migration.open')}
       </Button>
       <IfSupported feature="snapshots">
@@ -95,7 +104,9 @@ export function ActionBar({ host, instance }: InstanceProps) {
           dialogItem(i18n.t('snapshots.clone'), { kind: 'clone', id, snapshot: undefined }, snapshotBlocker, 'snapshots'),
           dialogItem(i18n.t('save.open'), { kind: 'save_image', id, snapshot: undefined }, diskless ?? saveImageDisabledReason(instance, host.link), 'images'),
           dialogItem(i18n.t('export.open'), { kind: 'export', id, snapshot: undefined }, snapshotActionsDisabledReason(instance, host.link), 'images'),
-          ...(hasOtherPools ? [dialogItem(i18n.t('pools.move.open'), { kind: 'pool_move', id }, poolMoveDisabledReason(instance, host.link), 'host_agents')] : []),
+          ...(hasOtherPools
+            ? [dialogItem(i18n.t('pools.move.open'), { kind: 'pool_move', id }, poolMoveDisabledReason(instance, host.link), 'host_agents')]
+            : []),
           dialogItem(i18n.t('services.open'), { kind: 'create_service', id }, disconnected ?? createServiceDisabledReason(instance), 'images'),
           { ...actionItem('reset'), separated: true },
           { ...actionItem('delete'), isDanger: true },

@@ -26,8 +26,15 @@ export function AddressFacts({ host, instance }: InstanceProps) {
         </Fact>
       )}
       {accessModeOf(spec) === 'lan' && (
-        <Fact name={i18n.t('instance.lan')} note={address === undefined ? i18n.t('instance.lan.others') : i18n.t('instance.lan.who', { host: hostName, address })}>
-          {lanAddress === undefined ? i18n.t(instance.state === 'running' ? 'instance.lan.none' : 'instance.lan.off') : <Address label={i18n.t('instance.lan')} text={lanAddress} />}
+        <Fact
+          name={i18n.t('instance.lan')}
+          note={address === undefined ? i18n.t('instance.lan.others') : i18n.t('instance.lan.who', { host: hostName, address })}
+        >
+          {lanAddress === undefined ? (
+            i18n.t(instance.state === 'running' ? 'instance.lan.none' : 'instance.lan.off')
+          ) : (
+            <Address label={i18n.t('instance.lan')} text={lanAddress} />
+          )}
           {duplicateName !== undefined && <Notice tone="warn">{i18n.t('instance.lan.twice', { name: duplicateName })}</Notice>}
         </Fact>
       )}

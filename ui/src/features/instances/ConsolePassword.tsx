@@ -26,8 +26,6 @@ export function ConsolePassword({ host, instance, caveat }: { host: PoolHost; in
       {caveat}
     </div>
   ) : (
-    <Button onClick={() => void reveal()}>
-      {i18n.t(login === null ? 'login.console.none' : 'login.console.ask')}
-    </Button>
+    <Button onClick={() => void reveal()}>{i18n.t(login === null ? 'login.console.none' : 'login.console.ask')}</Button>
   );
 }

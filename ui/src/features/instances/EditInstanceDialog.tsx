@@ -48,7 +48,9 @@ function EditInstanceForm({ host, instance, subject }: InstanceProps & { subject
   const canOfferVirtualIp = session.pool(({ pool }) => isInClusterNetwork && needsVirtualIp(pool));
   const change = updateFromForm(form, original);
   // The form's NICs would replace those that were changed since it opened, or that are pending.
-  const wouldDropNics = change?.networks !== undefined && [instance.spec, nextHardware(instance)].some((other) => JSON.stringify(listNics(other)) !== JSON.stringify(listNics(original)));
+  const wouldDropNics =
+    change?.networks !== undefined &&
+    [instance.spec, nextHardware(instance)].some((other) => JSON.stringify(listNics(other)) !== JSON.stringify(listNics(original)));
   return (
     <ChangeDialog
       title={i18n.t(`change.title.${subject}`, { name: original.name })}
@@ -78,7 +80,12 @@ function EditInstanceForm({ host, instance, subject }: InstanceProps & { subject
         />
       )}
       {subject === 'group' && (
-        <Field label={i18n.t('instance.group')} {...bind('group')} hint={i18n.t('instance.group.hint')} suggestions={listGroups(session.pool.getState().pool)} />
+        <Field
+          label={i18n.t('instance.group')}
+          {...bind('group')}
+          hint={i18n.t('instance.group.hint')}
+          suggestions={listGroups(session.pool.getState().pool)}
+        />
       )}
       {subject === 'access' && (
         <>
@@ -89,7 +96,9 @@ function EditInstanceForm({ host, instance, subject }: InstanceProps & { subject
             hint={i18n.format(describeAccessMode(audience, virtualIp))}
           />
           {!hasStandardNics(original) && <p>{i18n.t('change.access.custom')}</p>}
-          {audience === 'lan' && hasStandardNics(original) && <Field inputMode="numeric" label={i18n.t('change.vlan')} {...bind('vlan')} hint={i18n.t('change.vlan.hint')} />}
+          {audience === 'lan' && hasStandardNics(original) && (
+            <Field inputMode="numeric" label={i18n.t('change.vlan')} {...bind('vlan')} hint={i18n.t('change.vlan.hint')} />
+          )}
           {canOfferVirtualIp && (audience === 'network' || audience === 'network_ssh') && (
             <Button onClick={() => saveAndOpen({ kind: 'virtual_ip' }, { original, form })}>{i18n.t('virtual_ip.port.keep')}</Button>
           )}

@@ -17,7 +17,9 @@ afterEach(() => session.dispose());
 async function openDialog(script: Partial<Script> = {}) {
   const scene = openScene('snapshots', { chosenFile: () => '/home/ada/vms', ...script });
   session = scene.session;
-  const { id, snapshots } = await vi.waitUntil(() => [...session.pool.getState().pool.instances.values()].flat().find((instance) => instance.state === 'running' && instance.snapshots?.length));
+  const { id, snapshots } = await vi.waitUntil(() =>
+    [...session.pool.getState().pool.instances.values()].flat().find((instance) => instance.state === 'running' && instance.snapshots?.length),
+  );
   act(() => session.view.getState().openDialog({ kind: 'export', id, snapshot: undefined }));
   await scene.user.click(await screen.findByRole('button', { name: 'Choose folder…' }));
   const snapshot = snapshots?.[0]?.id ?? '';
@@ -42,7 +44,9 @@ it('exports a running instance only from a snapshot, and lists the files and wha
 
 it('resumes after a lost connection, and reports the end in a toast once the dialog is closed', async () => {
   let isConnected = false;
-  const { user, start, chooseSnapshot, sent } = await openDialog({ refuse: ({ name }) => (name === 'export_step' && !isConnected ? { code: 'unreachable', message: 'lost', details: { why: 'broken' } } : undefined) });
+  const { user, start, chooseSnapshot, sent } = await openDialog({
+    refuse: ({ name }) => (name === 'export_step' && !isConnected ? { code: 'unreachable', message: 'lost', details: { why: 'broken' } } : undefined),
+  });
   await chooseSnapshot();
   await start();
   expect(await screen.findByText(/^The connection was interrupted/)).toBeVisible();

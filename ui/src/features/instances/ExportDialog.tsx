@@ -74,11 +74,21 @@ function ExportForm({ host, instance, snapshot }: InstanceProps & { snapshot: st
       <Select
         label={i18n.t('export.source')}
         value={source}
-        options={[{ value: CURRENT_DISKS, label: i18n.t('export.source.current') }, ...snapshots.map(({ id, name }) => ({ value: id, label: i18n.t('export.source.snapshot', { name }) }))]}
+        options={[
+          { value: CURRENT_DISKS, label: i18n.t('export.source.current') },
+          ...snapshots.map(({ id, name }) => ({ value: id, label: i18n.t('export.source.snapshot', { name }) })),
+        ]}
         onValue={setSource}
         problem={sourceProblem}
       />
-      <FileField label={i18n.t('export.folder')} value={folder} placeholder="~/exports" onValue={setFolder} choose={session.platform.chooseFolder} chooseLabel={i18n.t('export.folder.choose')} />
+      <FileField
+        label={i18n.t('export.folder')}
+        value={folder}
+        placeholder="~/exports"
+        onValue={setFolder}
+        choose={session.platform.chooseFolder}
+        chooseLabel={i18n.t('export.folder.choose')}
+      />
       <Notice tone="warn">{i18n.t('export.secrets')}</Notice>
     </FormDialog>
   );
@@ -96,7 +106,13 @@ function ExportStatus({ job: { name, target, progress, error } }: { job: ExportJ
     session.exports.discard(target.instance);
   };
   return (
-    <Dialog title={i18n.t('export.title', { name })} subtitle={i18n.t(isSaved ? 'export.line' : 'export.background')} closeLabel={i18n.t('dialog.close')} onClose={isSaved ? discard : close} sheet>
+    <Dialog
+      title={i18n.t('export.title', { name })}
+      subtitle={i18n.t(isSaved ? 'export.line' : 'export.background')}
+      closeLabel={i18n.t('dialog.close')}
+      onClose={isSaved ? discard : close}
+      sheet
+    >
       <Stack>
         <div role="status">
           <Progress

@@ -41,7 +41,9 @@ function HaCard({ host, instance }: InstanceProps) {
   const availabilityHint = i18n.t(HA_AVAILABILITY_HINTS[availability]);
   // HA starts the replica, so an instance without one gets the replication form, which preselects HA.
   const toggle = () =>
-    replicaHost ? act({ kind: 'copy', to: replicaHost.id, every_minutes: replication.every_minutes, failover: !isRequested }) : openDialog({ kind: 'replication', id: instance.id });
+    replicaHost
+      ? act({ kind: 'copy', to: replicaHost.id, every_minutes: replication.every_minutes, failover: !isRequested })
+      : openDialog({ kind: 'replication', id: instance.id });
   return (
     <Card title={i18n.t('protection.ha')} padded>
       {tone === 'warn' ? <Notice tone="warn">{text}</Notice> : <p>{text}</p>}
@@ -49,7 +51,11 @@ function HaCard({ host, instance }: InstanceProps) {
       <p>{availabilityHint}</p>
       <Actions>
         <IfSupported feature="optional_failover">
-          <Button icon="shield" disabledReason={blocker ? i18n.format(blocker) : isRequested || availability === 'ready' ? undefined : availabilityHint} onClick={toggle}>
+          <Button
+            icon="shield"
+            disabledReason={blocker ? i18n.format(blocker) : isRequested || availability === 'ready' ? undefined : availabilityHint}
+            onClick={toggle}
+          >
             {i18n.t(isRequested ? 'protection.ha.disable' : 'protection.ha.enable')}
           </Button>
         </IfSupported>

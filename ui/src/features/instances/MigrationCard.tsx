@@ -26,12 +26,16 @@ export function MigrationCard(props: InstanceProps) {
   return (
     <Card title={i18n.t('migration.title')} actions={cancelButton} padded>
       <Progress
-        text={i18n.t(step === 'carrying' && state === 'paused' ? 'migration.step.carrying.paused' : `migration.step.${step}`, { host: migration.leaves_pool ? i18n.t('pools.move.destination') : nameOf(migration.machine) })}
+        text={i18n.t(step === 'carrying' && state === 'paused' ? 'migration.step.carrying.paused' : `migration.step.${step}`, {
+          host: migration.leaves_pool ? i18n.t('pools.move.destination') : nameOf(migration.machine),
+        })}
         percent={isMigrating(migration) ? (percent ?? null) : undefined}
         error={errorText?.cause}
         details={errorText && { title: i18n.t('details.technical'), text: errorText.details ?? problem.message }}
       />
-      {migration.leaves_pool && step === 'handing_over' && problem && <Notice tone="warn">{i18n.t('pools.move.stuck', { name: props.instance.spec.name })}</Notice>}
+      {migration.leaves_pool && step === 'handing_over' && problem && (
+        <Notice tone="warn">{i18n.t('pools.move.stuck', { name: props.instance.spec.name })}</Notice>
+      )}
     </Card>
   );
 }

@@ -27,10 +27,15 @@ async function openDialog() {
   const pool = SCENES['snapshots']?.();
   if (!pool) throw new Error('no scene');
   const machines = pool.machines.map((host) => ({ ...host, usage: host.usage && { ...host.usage, storages: STORAGES } }));
-  const instances = pool.instances.map(({ machine, instance }) => ({ machine, instance: { ...instance, engine: instance.engine && { ...instance.engine, kind: 'qemu' as const } } }));
+  const instances = pool.instances.map(({ machine, instance }) => ({
+    machine,
+    instance: { ...instance, engine: instance.engine && { ...instance.engine, kind: 'qemu' as const } },
+  }));
   const scene = openScene('snapshots', { pool: { ...pool, machines, instances } });
   session = scene.session;
-  const { id } = await vi.waitUntil(() => [...session.pool.getState().pool.instances.values()].flat().find((instance) => instance.state === 'running' && instance.snapshots?.length));
+  const { id } = await vi.waitUntil(() =>
+    [...session.pool.getState().pool.instances.values()].flat().find((instance) => instance.state === 'running' && instance.snapshots?.length),
+  );
   act(() => session.view.getState().navigate({ page: 'instance', id, tab: 'hardware' }));
   await scene.user.click(await screen.findByRole('button', { name: /^Move disk…/ }));
   const dialog = within(await screen.findByRole('dialog'));

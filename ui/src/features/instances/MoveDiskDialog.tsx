@@ -55,11 +55,21 @@ function MoveDiskForm({ host, instance, disk, index }: InstanceProps & { disk: D
         label={i18n.t('disk_move.target')}
         value={target?.name ?? ''}
         onValue={setChosen}
-        options={targets.map(({ name, freeMib, isReady }) => ({ value: name, label: i18n.t(isReady ? 'disk_move.option' : 'disk_move.option.lost', { storage: describe(name), free: freeMib }) }))}
+        options={targets.map(({ name, freeMib, isReady }) => ({
+          value: name,
+          label: i18n.t(isReady ? 'disk_move.option' : 'disk_move.option.lost', { storage: describe(name), free: freeMib }),
+        }))}
         hint={snapshots > 0 && !losesSnapshots ? i18n.join(hint, i18n.t('disk_move.keeps_snapshots')) : hint}
         problem={problem && i18n.format(problem)}
       />
-      {losesSnapshots && <Checkbox label={i18n.t('disk_move.consent', { count: snapshots })} hint={i18n.t('disk_move.consent.hint')} checked={mayDeleteSnapshots} onCheck={setMayDeleteSnapshots} />}
+      {losesSnapshots && (
+        <Checkbox
+          label={i18n.t('disk_move.consent', { count: snapshots })}
+          hint={i18n.t('disk_move.consent.hint')}
+          checked={mayDeleteSnapshots}
+          onCheck={setMayDeleteSnapshots}
+        />
+      )}
     </FormDialog>
   );
 }

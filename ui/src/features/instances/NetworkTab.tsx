@@ -48,7 +48,11 @@ function AccessCard({ host, instance: { id, spec } }: InstanceProps) {
   return (
     <Card title={i18n.t('instance.access')}>
       <Items>
-        <Item icon="network" title={accessTitle} trailing={<EditButton host={host} subject={accessTitle} dialog={{ kind: 'edit_instance', id, subject: 'access' }} />}>
+        <Item
+          icon="network"
+          title={accessTitle}
+          trailing={<EditButton host={host} subject={accessTitle} dialog={{ kind: 'edit_instance', id, subject: 'access' }} />}
+        >
           <p>{i18n.t(`start.audience.${accessModeOf(spec)}`)}</p>
           {hasStandardNics(spec) ? (
             vlan !== undefined && <p>{i18n.t('instance.vlan', { vlan })}</p>

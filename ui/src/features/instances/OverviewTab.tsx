@@ -46,7 +46,9 @@ export function OverviewTab({ simulation, ...props }: InstanceProps & { simulati
         aside={
           <>
             <ProtectionCard {...props} />
-            {supports('networks') && ((accessModeOf(instance.spec) !== 'lan' && hasPoolNic(instance.spec)) || instance.spec.ports.length > 0) && <PortForwardSummary {...props} />}
+            {supports('networks') && ((accessModeOf(instance.spec) !== 'lan' && hasPoolNic(instance.spec)) || instance.spec.ports.length > 0) && (
+              <PortForwardSummary {...props} />
+            )}
           </>
         }
       />
@@ -66,7 +68,9 @@ function UsageTiles({ host, instance }: InstanceProps) {
   return (
     <Tiles>
       <Tile label={i18n.t('instance.cpu')} detail={cpuShare !== null && <Meter label={i18n.t('instance.cpu')} fraction={cpuShare} />}>
-        {cpuShare === null ? i18n.t('instance.vcpu_count', { count: spec.vcpus }) : i18n.t('instance.cpu.of', { share: formatPercent(cpuShare, i18n.locale), count: spec.vcpus })}
+        {cpuShare === null
+          ? i18n.t('instance.vcpu_count', { count: spec.vcpus })
+          : i18n.t('instance.cpu.of', { share: formatPercent(cpuShare, i18n.locale), count: spec.vcpus })}
       </Tile>
       {/* The usage is that of the entire process: guest memory plus hypervisor overhead. */}
       <Tile label={i18n.t('instance.memory')} detail={usage && supports('guests') && i18n.t('instance.memory.process', { used: usage.memory_mib })}>
@@ -109,7 +113,9 @@ function DetailsCard({ host, instance }: InstanceProps) {
           <Fact name={i18n.t('instance.service')}>{i18n.t(spec.placement.keeps_data === true ? 'stacks.stateful' : 'services.member')}</Fact>
         )}
         {firstBoot && (
-          <Fact name={i18n.t('first_boot.title')}>{i18n.t(`first_boot.is.${!firstBoot.has_ended ? 'under_way' : firstBoot.errors.length > 0 ? 'wrong' : 'complete'}`)}</Fact>
+          <Fact name={i18n.t('first_boot.title')}>
+            {i18n.t(`first_boot.is.${!firstBoot.has_ended ? 'under_way' : firstBoot.errors.length > 0 ? 'wrong' : 'complete'}`)}
+          </Fact>
         )}
         <Fact name={i18n.t('instance.created')}>{formatTimestamp(new Date(instance.created_at), new Date(now), i18n.locale)}</Fact>
       </Facts>

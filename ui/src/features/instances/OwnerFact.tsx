@@ -16,7 +16,11 @@ export function OwnerFact({ instance: { id, spec } }: { instance: Instance }) {
   const owner = users.find(({ group }) => group === spec.placement?.group);
   return (
     <Fact name={i18n.t('users.owner')}>
-      {owner ? <Link to={{ page: 'users', ...(owner.spec.class !== undefined && { id: owner.spec.class }) }}>{userLabel(owner)}</Link> : i18n.t('instance.none')}{' '}
+      {owner ? (
+        <Link to={{ page: 'users', ...(owner.spec.class !== undefined && { id: owner.spec.class }) }}>{userLabel(owner)}</Link>
+      ) : (
+        i18n.t('instance.none')
+      )}{' '}
       <Button small kind="quiet" onClick={() => view.getState().openDialog({ kind: 'change_owner', id, users })}>
         {i18n.t('users.owner.open')}
       </Button>

@@ -2,7 +2,17 @@ import { useState } from 'react';
 
 import { formatNameWithNote } from '../../domain/displayNames';
 import type { Pool } from '../../domain/pool';
-import { accessModeOf, describeAccessMode, editPortsDisabledReason, formatPortForward, forwardsOf, forwardsUpdate, SSH_PORT, TRANSPORTS, type Transport } from '../../domain/ports';
+import {
+  accessModeOf,
+  describeAccessMode,
+  editPortsDisabledReason,
+  formatPortForward,
+  forwardsOf,
+  forwardsUpdate,
+  SSH_PORT,
+  TRANSPORTS,
+  type Transport,
+} from '../../domain/ports';
 import { activeVirtualIp, needsVirtualIp } from '../../domain/virtualIp';
 import { useI18n } from '../../i18n/useI18n';
 import { Button } from '../../primitives/Button';
@@ -72,7 +82,12 @@ export function PortForwardDialog({ id, guest, transport: initialTransport }: { 
       disabledReason={blocker && i18n.format(blocker)}
     >
       {id === undefined && <Select label={i18n.t('instance.region')} value={selectedId} options={candidates} onValue={setSelectedId} />}
-      <Field inputMode="numeric" label={i18n.t('port_forward.guest')} {...bind('guest')} hint={i18n.t(hasLanAddress ? 'port_forward.guest.hint.lan' : 'port_forward.guest.hint')} />
+      <Field
+        inputMode="numeric"
+        label={i18n.t('port_forward.guest')}
+        {...bind('guest')}
+        hint={i18n.t(hasLanAddress ? 'port_forward.guest.hint.lan' : 'port_forward.guest.hint')}
+      />
       {guest === undefined && (
         <Select
           label={i18n.t('firewall.protocol')}
@@ -93,7 +108,9 @@ export function PortForwardDialog({ id, guest, transport: initialTransport }: { 
         ]}
         hint={i18n.format(accessHint)}
       />
-      {canOfferVirtualIp && isOpen && <Button onClick={() => saveAndOpen({ kind: 'virtual_ip' }, { selectedId, input })}>{i18n.t('virtual_ip.port.keep')}</Button>}
+      {canOfferVirtualIp && isOpen && (
+        <Button onClick={() => saveAndOpen({ kind: 'virtual_ip' }, { selectedId, input })}>{i18n.t('virtual_ip.port.keep')}</Button>
+      )}
     </ChangeDialog>
   );
 }

@@ -56,8 +56,17 @@ export function PortForwardTable({ host, instance }: InstanceProps) {
             compact
             label={i18n.t('instance.action_on', { action: i18n.t('action.menu'), subject: i18n.t('instance.port', { guest: portName(row) }) })}
             actions={[
-              { label: i18n.t('port_forward.edit'), disabledReason, run: () => openDialog({ kind: 'port_forward', id, guest: row.guest, transport: row.transport }) },
-              { label: i18n.t('port_forward.remove'), disabledReason, isDanger: true, run: () => openDialog({ kind: 'remove_port_forward', id, guest: row.guest, transport: row.transport }) },
+              {
+                label: i18n.t('port_forward.edit'),
+                disabledReason,
+                run: () => openDialog({ kind: 'port_forward', id, guest: row.guest, transport: row.transport }),
+              },
+              {
+                label: i18n.t('port_forward.remove'),
+                disabledReason,
+                isDanger: true,
+                run: () => openDialog({ kind: 'remove_port_forward', id, guest: row.guest, transport: row.transport }),
+              },
             ]}
           />
         </span>
@@ -94,7 +103,12 @@ export function PortForwardSummary({ host, instance }: InstanceProps) {
       ) : (
         <Items>
           {rows.map((row) => (
-            <Item key={portName(row)} icon="network" title={i18n.t('instance.port', { guest: portName(row) })} trailing={<OpenPortButton instanceId={instance.id} row={row} />}>
+            <Item
+              key={portName(row)}
+              icon="network"
+              title={i18n.t('instance.port', { guest: portName(row) })}
+              trailing={<OpenPortButton instanceId={instance.id} row={row} />}
+            >
               <PortAddress row={row} />
               <p>{describeReach(row, hostName, i18n)}</p>
               <ReassignedNotices rows={[row]} hostName={hostName} />
@@ -108,7 +122,15 @@ export function PortForwardSummary({ host, instance }: InstanceProps) {
 
 function AddPortButton({ host, instance }: InstanceProps) {
   const i18n = useI18n();
-  return <EditButton host={host} icon="plus" label={i18n.t('instance.ports.open')} dialog={{ kind: 'port_forward', id: instance.id }} disabledReason={addPortDisabledReason(host, instance)} />;
+  return (
+    <EditButton
+      host={host}
+      icon="plus"
+      label={i18n.t('instance.ports.open')}
+      dialog={{ kind: 'port_forward', id: instance.id }}
+      disabledReason={addPortDisabledReason(host, instance)}
+    />
+  );
 }
 
 function PortAddress({ row }: { row: PortRow }) {

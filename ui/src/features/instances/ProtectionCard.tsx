@@ -63,7 +63,14 @@ export function ProtectionCard({ host, instance }: InstanceProps) {
           </>
         )}
         <IfSupported feature="backups">
-          <Item {...itemProps('backup', i18n.t('instance.tab.backups'), 'backups', summarizeBackup(backupCoverageOf(host, instance, reports), isOnHostDisk, now, i18n))} />
+          <Item
+            {...itemProps(
+              'backup',
+              i18n.t('instance.tab.backups'),
+              'backups',
+              summarizeBackup(backupCoverageOf(host, instance, reports), isOnHostDisk, now, i18n),
+            )}
+          />
         </IfSupported>
         <IfSupported feature="snapshots">
           <Item {...itemProps('snapshot', i18n.t('instance.tab.snapshots'), 'snapshots', summarizeSnapshots(instance, i18n))} />

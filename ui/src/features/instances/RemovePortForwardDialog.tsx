@@ -8,7 +8,10 @@ export function RemovePortForwardDialog({ id, guest, transport }: { id: string; 
   const i18n = useI18n();
   const instance = useInstance(id)?.instance;
   if (!instance) return null;
-  const change = forwardsUpdate(transport, forwardsOf(instance.spec, transport).filter((port) => port.guest !== guest));
+  const change = forwardsUpdate(
+    transport,
+    forwardsOf(instance.spec, transport).filter((port) => port.guest !== guest),
+  );
   return (
     <ChangeDialog
       title={i18n.t('port_forward.remove.title', { guest: formatPort(guest, transport), name: instance.spec.name })}

@@ -36,7 +36,12 @@ export function ReplicationCard({ host, instance }: InstanceProps) {
         <ReplicaStatus replication={replication} syncState={syncStateOf(instance)} nameOf={nameOf} />
       ) : (
         instance.spec.disks.length > 0 && (
-          <p>{i18n.t(sharedStorage === undefined ? unreplicatedKey : 'replication.disabled.shared', { host: createHostNamer(i18n).within(host), storage: sharedStorage ?? '' })}</p>
+          <p>
+            {i18n.t(sharedStorage === undefined ? unreplicatedKey : 'replication.disabled.shared', {
+              host: createHostNamer(i18n).within(host),
+              storage: sharedStorage ?? '',
+            })}
+          </p>
         )
       )}
       {/* Show why the buttons are disabled without requiring a hover. */}
@@ -45,7 +50,11 @@ export function ReplicationCard({ host, instance }: InstanceProps) {
         {/* Both buttons share one slot, so that keyboard focus stays here after a press and never lands on "Disable replication". */}
         {replication ? (
           replicaHost && (
-            <Button icon="again" disabledReason={disabledReason} onClick={() => act({ kind: 'copy', to: replicaHost.id, every_minutes: replication.every_minutes, failover: replication.failover === true })}>
+            <Button
+              icon="again"
+              disabledReason={disabledReason}
+              onClick={() => act({ kind: 'copy', to: replicaHost.id, every_minutes: replication.every_minutes, failover: replication.failover === true })}
+            >
               {i18n.t('replication.now')}
             </Button>
           )
@@ -64,14 +73,24 @@ export function ReplicationCard({ host, instance }: InstanceProps) {
             </Button>
           </>
         )}
-        {blocker?.key === 'cluster_network.blocked.open' && <Button onClick={() => openDialog({ kind: 'join_cluster_network' })}>{i18n.t('cluster_network.join')}</Button>}
+        {blocker?.key === 'cluster_network.blocked.open' && (
+          <Button onClick={() => openDialog({ kind: 'join_cluster_network' })}>{i18n.t('cluster_network.join')}</Button>
+        )}
       </Actions>
     </Card>
   );
 }
 
 /** Shows the replica's age or sync state, and the outcome of the last replication. */
-function ReplicaStatus({ replication, syncState, nameOf }: { replication: InstanceReplication; syncState: KnownSyncState | undefined; nameOf: (agentId: string) => string }) {
+function ReplicaStatus({
+  replication,
+  syncState,
+  nameOf,
+}: {
+  replication: InstanceReplication;
+  syncState: KnownSyncState | undefined;
+  nameOf: (agentId: string) => string;
+}) {
   const i18n = useI18n();
   const now = useNow(10_000);
   const { taken_at: takenAt, percent, problem, previous } = replication;

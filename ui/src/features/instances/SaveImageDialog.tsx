@@ -41,7 +41,9 @@ export function SaveImageDialog({ id, snapshot: snapshotId }: { id: string; snap
     const startRoute = session.view.getState().route;
     try {
       const target = { host: host.id, instance };
-      const sourceSnapshot = snapshot ?? (isRunning ? await takeSnapshot(session, target, i18n.t('save.snapshot', { image: name }), canRemoveIdentity && removeIdentity) : undefined);
+      const sourceSnapshot =
+        snapshot ??
+        (isRunning ? await takeSnapshot(session, target, i18n.t('save.snapshot', { image: name }), canRemoveIdentity && removeIdentity) : undefined);
       if (isRunning && !sourceSnapshot) return;
       const request = { instance: id, title, ...(sourceSnapshot && { snapshot: sourceSnapshot.id }) };
       await session.platform.call('download_image', { host: host.id, image: name, request });
@@ -67,7 +69,9 @@ export function SaveImageDialog({ id, snapshot: snapshotId }: { id: string; snap
     >
       <Field label={i18n.t('save.name')} value={nameInput} placeholder={title} onValue={setNameInput} hint={i18n.t('images.add.name.hint')} />
       <Notice tone="warn">{i18n.t('save.secrets')}</Notice>
-      {canRemoveIdentity && <Checkbox label={i18n.t('save.leave_out')} hint={i18n.t('save.leave_out.hint')} checked={removeIdentity} onCheck={setRemoveIdentity} />}
+      {canRemoveIdentity && (
+        <Checkbox label={i18n.t('save.leave_out')} hint={i18n.t('save.leave_out.hint')} checked={removeIdentity} onCheck={setRemoveIdentity} />
+      )}
       {instance.spec.first_boot && !canRemoveIdentity && (
         <div>
           <p>{identityHint}</p>

@@ -31,7 +31,12 @@ export function SnapshotScheduleCard({ host, instance }: InstanceProps) {
           {i18n.t('snapshot_schedule.disable')}
         </Button>
       )}
-      <EditButton host={host} label={i18n.t(status ? 'snapshot_schedule.edit' : 'snapshot_schedule.open')} dialog={{ kind: 'snapshot_schedule', id }} disabledReason={blocker} />
+      <EditButton
+        host={host}
+        label={i18n.t(status ? 'snapshot_schedule.edit' : 'snapshot_schedule.open')}
+        dialog={{ kind: 'snapshot_schedule', id }}
+        disabledReason={blocker}
+      />
     </>
   );
   return (

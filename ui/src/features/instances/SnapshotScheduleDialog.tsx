@@ -49,7 +49,13 @@ function ScheduleForm({ host, instance }: InstanceProps) {
       onSubmit={save}
     >
       <ScheduleField value={schedule} onChange={setSchedule} />
-      <Select label={i18n.t('snapshot_schedule.keep')} value={String(keep)} options={KEEP_OPTIONS} hint={i18n.t('snapshot_schedule.keep.hint')} onValue={(count) => setKeep(Number(count))} />
+      <Select
+        label={i18n.t('snapshot_schedule.keep')}
+        value={String(keep)}
+        options={KEEP_OPTIONS}
+        hint={i18n.t('snapshot_schedule.keep.hint')}
+        onValue={(count) => setKeep(Number(count))}
+      />
       {scheduled > keep && <Notice tone="warn">{i18n.t('snapshot_schedule.prunes', { deleted: scheduled + 1 - keep })}</Notice>}
       {lacksRoom && <Notice tone="warn">{i18n.t('snapshot_schedule.no_room', { manual, max: MAX_SNAPSHOTS })}</Notice>}
     </FormDialog>

@@ -22,7 +22,11 @@ export function SnapshotsTab({ host, instance }: InstanceProps) {
   if (spec.disks.length === 0) {
     return (
       <Card>
-        <EmptyState icon="snapshot" title={i18n.t('instance.diskless')} actions={<EditButton host={host} icon="plus" label={i18n.t('disk.add')} dialog={{ kind: 'instance_disk', id }} />}>
+        <EmptyState
+          icon="snapshot"
+          title={i18n.t('instance.diskless')}
+          actions={<EditButton host={host} icon="plus" label={i18n.t('disk.add')} dialog={{ kind: 'instance_disk', id }} />}
+        >
           {i18n.t('protection.diskless')}
         </EmptyState>
       </Card>
@@ -33,16 +37,35 @@ export function SnapshotsTab({ host, instance }: InstanceProps) {
     { id: 'origin', label: i18n.t('snapshots.origin'), width: 96, cell: ({ scheduled }) => i18n.t(scheduled ? 'snapshots.scheduled' : 'snapshots.manual') },
     { id: 'taken', label: i18n.t('snapshots.taken_at'), width: 160, cell: ({ taken_at: takenAt }) => formatDateTime(new Date(takenAt), i18n.locale) },
     { id: 'state', label: i18n.t('instance.state'), cell: (snapshot) => <SnapshotState snapshot={snapshot} /> },
-    { id: 'actions', label: i18n.t('action.menu'), hideLabel: true, width: 146, align: 'end', cell: (snapshot) => <SnapshotActions host={host} instance={instance} snapshot={snapshot} /> },
+    {
+      id: 'actions',
+      label: i18n.t('action.menu'),
+      hideLabel: true,
+      width: 146,
+      align: 'end',
+      cell: (snapshot) => <SnapshotActions host={host} instance={instance} snapshot={snapshot} />,
+    },
   ];
   const takeButton = (
-    <EditButton host={host} icon="plus" label={i18n.t('snapshots.take.open')} dialog={{ kind: 'take_snapshot', id }} disabledReason={takeSnapshotDisabledReason(instance, host.link)} />
+    <EditButton
+      host={host}
+      icon="plus"
+      label={i18n.t('snapshots.take.open')}
+      dialog={{ kind: 'take_snapshot', id }}
+      disabledReason={takeSnapshotDisabledReason(instance, host.link)}
+    />
   );
   return (
     <>
       <SnapshotScheduleCard host={host} instance={instance} />
       <Card title={i18n.t('instance.tab.snapshots')} hint={i18n.t('snapshots.used', { used: snapshots.length, max: MAX_SNAPSHOTS })} actions={takeButton}>
-        <DataTable label={i18n.t('instance.tab.snapshots')} rows={[...snapshots].reverse()} rowId={(snapshot) => snapshot.id} columns={columns} empty={i18n.t('snapshots.none')} />
+        <DataTable
+          label={i18n.t('instance.tab.snapshots')}
+          rows={[...snapshots].reverse()}
+          rowId={(snapshot) => snapshot.id}
+          columns={columns}
+          empty={i18n.t('snapshots.none')}
+        />
         <div className={styles.footer}>
           {snapshots.map((snapshot) => (
             <SnapshotFailureNotice key={snapshot.id} snapshot={snapshot} />
@@ -58,7 +81,11 @@ function SnapshotState({ snapshot: { consistency, failure, memory_mib: memoryMib
   const i18n = useI18n();
   if (failure) return <Status tone="no">{i18n.t('snapshots.failed')}</Status>;
   if (!consistency) return <Status tone="accent">{i18n.t('snapshots.coming')}</Status>;
-  return <Status tone="ok">{memoryMib === undefined ? i18n.t(`snapshots.${consistency}`) : i18n.t('snapshots.has_memory', { size: formatMib(memoryMib, i18n.locale) })}</Status>;
+  return (
+    <Status tone="ok">
+      {memoryMib === undefined ? i18n.t(`snapshots.${consistency}`) : i18n.t('snapshots.has_memory', { size: formatMib(memoryMib, i18n.locale) })}
+    </Status>
+  );
 }
 
 function SnapshotActions({ host, instance, snapshot }: InstanceProps & { snapshot: DiskSnapshot }) {
@@ -71,7 +98,11 @@ function SnapshotActions({ host, instance, snapshot }: InstanceProps & { snapsho
   const target = { id: instance.id, snapshot: snapshot.id };
   return (
     <span className={styles.rowActions}>
-      <Button small disabledReason={disabledReason ?? (snapshot.without_identity ? i18n.t('snapshots.rollback.others') : undefined)} onClick={() => openDialog({ kind: 'rollback', ...target })}>
+      <Button
+        small
+        disabledReason={disabledReason ?? (snapshot.without_identity ? i18n.t('snapshots.rollback.others') : undefined)}
+        onClick={() => openDialog({ kind: 'rollback', ...target })}
+      >
         {i18n.t('snapshots.rollback')}
       </Button>
       <MenuButton
@@ -81,7 +112,13 @@ function SnapshotActions({ host, instance, snapshot }: InstanceProps & { snapsho
           { label: i18n.t('snapshots.clone'), disabledReason, run: () => openDialog({ kind: 'clone', ...target }) },
           { label: i18n.t('save.open'), disabledReason, run: () => openDialog({ kind: 'save_image', ...target }) },
           { label: i18n.t('export.open'), disabledReason, run: () => openDialog({ kind: 'export', ...target }) },
-          { label: i18n.t('snapshots.delete'), disabledReason: blockedReason, isDanger: true, separated: true, run: () => openDialog({ kind: 'delete_snapshot', ...target }) },
+          {
+            label: i18n.t('snapshots.delete'),
+            disabledReason: blockedReason,
+            isDanger: true,
+            separated: true,
+            run: () => openDialog({ kind: 'delete_snapshot', ...target }),
+          },
         ]}
       />
     </span>

@@ -36,8 +36,7 @@ export function StartupCard({ instance }: { instance: Instance }) {
       {/* An existing instance has no start time until it is powered on, and its creation time may be long ago. */}
       {isInProgress && (instance.started_at !== null || instance.state === 'creating') && (
         <p className={styles.time}>
-          {instance.copied_percent !== null &&
-            `${i18n.t('instance.copying', { share: formatPercent(instance.copied_percent / 100, i18n.locale) })} · `}
+          {instance.copied_percent !== null && `${i18n.t('instance.copying', { share: formatPercent(instance.copied_percent / 100, i18n.locale) })} · `}
           {i18n.t('instance.elapsed', { duration: formatDuration(now - startTime, i18n.locale) })}
         </p>
       )}

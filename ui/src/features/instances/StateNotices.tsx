@@ -20,7 +20,9 @@ export function StateNotices({ host, instance }: InstanceProps) {
     <>
       <OrphanCard host={host} instance={instance} />
       <FailureNotice instance={instance} />
-      {lostStorage.length > 0 && <Notice tone="warn">{i18n.t('instance.disk.lost', { storage: lostStorage.join(', '), host: createHostNamer(i18n).within(host) })}</Notice>}
+      {lostStorage.length > 0 && (
+        <Notice tone="warn">{i18n.t('instance.disk.lost', { storage: lostStorage.join(', '), host: createHostNamer(i18n).within(host) })}</Notice>
+      )}
       {instance.power_cut_after_ms !== undefined && (
         <Notice tone="warn">{i18n.t('instance.power_cut', { duration: formatDuration(instance.power_cut_after_ms, i18n.locale) })}</Notice>
       )}
@@ -43,7 +45,12 @@ function OrphanCard({ host, instance }: InstanceProps) {
     <Card title={i18n.t('ha.orphan.title', { name: instance.left_of })} padded>
       <p>{i18n.t('ha.orphan', { name: instance.left_of })}</p>
       <Actions>
-        <Button icon="bin" kind="danger" disabledReason={blocker && i18n.format(blocker)} onClick={() => void session.instances.runAction(host.id, instance, 'delete')}>
+        <Button
+          icon="bin"
+          kind="danger"
+          disabledReason={blocker && i18n.format(blocker)}
+          onClick={() => void session.instances.runAction(host.id, instance, 'delete')}
+        >
           {i18n.t('ha.orphan.delete')}
         </Button>
       </Actions>

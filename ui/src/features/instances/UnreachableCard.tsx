@@ -45,7 +45,14 @@ export function UnreachableCard({ host, instance }: { host: PoolHost; instance: 
             })
           : i18n.t('instance.stale', { host: title(host) })}
       </Notice>
-      {canFailOver && replicaHost && <p>{i18n.t(syncStateOf(instance) === 'in_sync' ? 'sync.failover.available' : 'instance.failover', { host: within(replicaHost), age: formatAge(new Date(replica.taken_at), new Date(now), i18n.locale) })}</p>}
+      {canFailOver && replicaHost && (
+        <p>
+          {i18n.t(syncStateOf(instance) === 'in_sync' ? 'sync.failover.available' : 'instance.failover', {
+            host: within(replicaHost),
+            age: formatAge(new Date(replica.taken_at), new Date(now), i18n.locale),
+          })}
+        </p>
+      )}
       {instance.spec.disks.length > 0 && (
         <Actions>
           {canFailOver && (

@@ -6,7 +6,12 @@ import { showCommandError } from '../../session/instances';
 import { needsRestart } from './changeEffects';
 
 function isRefusedWhileRunning(thrown: unknown): boolean {
-  return thrown instanceof CommandRefused && thrown.error.code === 'wrong_state' && thrown.error.details['state'] === 'running' && thrown.error.details['action'] === 'change';
+  return (
+    thrown instanceof CommandRefused &&
+    thrown.error.code === 'wrong_state' &&
+    thrown.error.details['state'] === 'running' &&
+    thrown.error.details['action'] === 'change'
+  );
 }
 
 /** Sends an update to the instance's current host, and reports a restart or a failure in a toast. */

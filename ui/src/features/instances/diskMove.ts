@@ -17,7 +17,12 @@ export interface DiskLocation {
 
 /** The host's local disk, followed by its storage pools. */
 export function listDiskLocations(host: PoolHost): readonly DiskLocation[] {
-  const pools = listStoragePools(host).map(({ name, free_mib: freeMib, state, kind }) => ({ name, freeMib, isReady: state === 'ready', isCeph: kind === 'ceph' }));
+  const pools = listStoragePools(host).map(({ name, free_mib: freeMib, state, kind }) => ({
+    name,
+    freeMib,
+    isReady: state === 'ready',
+    isCeph: kind === 'ceph',
+  }));
   return [{ name: '', freeMib: host.usage?.disk_free_mib ?? 0, isReady: true, isCeph: false }, ...pools];
 }
 

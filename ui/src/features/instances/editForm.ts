@@ -107,7 +107,8 @@ export function updateFromForm(form: EditForm, spec: InstanceSpec): InstanceUpda
     ...(parseSizeMib(form.memory) !== spec.memory_mib && { memory_mib: parseSizeMib(form.memory) ?? spec.memory_mib }),
     ...(hypervisor && hypervisor !== initial.engine && { engine: hypervisor }),
     ...(parsePublicKeys(form.sshKeys).join('\n') !== parsePublicKeys(initial.sshKeys).join('\n') && { ssh_keys: [...parsePublicKeys(form.sshKeys)] }),
-    ...(hasStandardNics(spec) && (hasLan !== (initial.audience === 'lan') || (hasLan && isNumberChanged('vlan'))) && { networks: networksFromForm(form, spec) }),
+    ...(hasStandardNics(spec) &&
+      (hasLan !== (initial.audience === 'lan') || (hasLan && isNumberChanged('vlan'))) && { networks: networksFromForm(form, spec) }),
     ...(form.audience !== initial.audience && { ports: portsForAccessMode(form.audience, spec.ports, spec) }),
     ...((isNumberChanged('priority') || isNumberChanged('delay')) && {
       autostart: { priority: parseInteger(form.priority) ?? 0, delay_s: parseInteger(form.delay) ?? 0 },

@@ -44,5 +44,7 @@ export function addPortDisabledReason(host: PoolHost, instance: Instance, transp
   if (transport === undefined) return addPortDisabledReason(host, instance, 'udp') && addPortDisabledReason(host, instance, 'tcp');
   if (transport === 'udp' && host.host?.supports_firewall !== true) return { key: 'port_forward.udp.old_agent' };
   const { max } = SPEC_BOUNDS.ports;
-  return editPortsDisabledReason(host, instance) ?? (forwardsOf(instance.spec, transport).length >= max ? { key: 'port_forward.full', values: { max } } : undefined);
+  return (
+    editPortsDisabledReason(host, instance) ?? (forwardsOf(instance.spec, transport).length >= max ? { key: 'port_forward.full', values: { max } } : undefined)
+  );
 }

@@ -32,13 +32,22 @@ export function summarizeReplication(instance: Instance, nameOf: (agentId: strin
   const host = nameOf(replication.machine);
   if (replication.taken_at === undefined) return { tone: 'accent', text: i18n.t('replication.first', { host }) };
   const values = { host, age: formatAge(new Date(replication.taken_at), now, i18n.locale) };
-  return syncState ? { tone: SYNC_STATE_TONES[syncState], text: i18n.t(`sync.status.${syncState}`, values) } : { tone: 'ok', text: i18n.t('replication.status', values) };
+  return syncState
+    ? { tone: SYNC_STATE_TONES[syncState], text: i18n.t(`sync.status.${syncState}`, values) }
+    : { tone: 'ok', text: i18n.t('replication.status', values) };
 }
 
-const BACKUP_TONES: Readonly<Partial<Record<BackupCoverage['state'], Tone>>> = { failed: 'no', overdue: 'warn', unprotected: 'warn', pending: 'accent', succeeded: 'ok' };
+const BACKUP_TONES: Readonly<Partial<Record<BackupCoverage['state'], Tone>>> = {
+  failed: 'no',
+  overdue: 'warn',
+  unprotected: 'warn',
+  pending: 'accent',
+  succeeded: 'ok',
+};
 
 export function summarizeBackup({ state, record }: BackupCoverage, isOnHostDisk: boolean, now: Date, i18n: I18n): ProtectionSummary {
-  const lastSuccess = record?.taken_at === undefined ? undefined : i18n.t('protection.backup.last', { age: formatAge(new Date(record.taken_at), now, i18n.locale) });
+  const lastSuccess =
+    record?.taken_at === undefined ? undefined : i18n.t('protection.backup.last', { age: formatAge(new Date(record.taken_at), now, i18n.locale) });
   if (state !== 'succeeded') return { tone: BACKUP_TONES[state] ?? 'plain', text: i18n.join(i18n.t(`protection.backup.${state}`), lastSuccess) };
   return { tone: isOnHostDisk ? 'warn' : 'ok', text: i18n.join(lastSuccess, isOnHostDisk ? i18n.t('protection.backup.host_disk') : undefined) };
 }

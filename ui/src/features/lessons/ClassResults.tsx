@@ -31,8 +31,22 @@ export function ClassResults() {
   const total = ({ grades }: StudentResult) => totalGrades(grades.values());
   const columns: Column<StudentResult>[] = [
     { id: 'name', label: i18n.t('lessons.column.name'), cell: ({ progress }) => <bdi>{progress.name}</bdi>, sortKey: ({ progress }) => progress.name },
-    { id: 'student_id', label: i18n.t('lessons.column.student_id'), width: 120, optional: true, cell: ({ progress }) => progress.student_id, sortKey: ({ progress }) => progress.student_id },
-    { id: 'completed', label: i18n.t('lessons.column.completed'), width: 104, align: 'end', cell: (row) => total(row).completed, sortKey: (row) => total(row).completed },
+    {
+      id: 'student_id',
+      label: i18n.t('lessons.column.student_id'),
+      width: 120,
+      optional: true,
+      cell: ({ progress }) => progress.student_id,
+      sortKey: ({ progress }) => progress.student_id,
+    },
+    {
+      id: 'completed',
+      label: i18n.t('lessons.column.completed'),
+      width: 104,
+      align: 'end',
+      cell: (row) => total(row).completed,
+      sortKey: (row) => total(row).completed,
+    },
     {
       id: 'predictions',
       label: i18n.t('lessons.column.predictions_correct'),
@@ -41,7 +55,14 @@ export function ClassResults() {
       cell: (row) => `${total(row).predictionsCorrect} / ${total(row).predictionsAnswered}`,
       sortKey: (row) => total(row).predictionsCorrect,
     },
-    { id: 'failed_tries', label: i18n.t('lessons.column.failed_tries'), width: 104, align: 'end', cell: (row) => total(row).failedTries, sortKey: (row) => total(row).failedTries },
+    {
+      id: 'failed_tries',
+      label: i18n.t('lessons.column.failed_tries'),
+      width: 104,
+      align: 'end',
+      cell: (row) => total(row).failedTries,
+      sortKey: (row) => total(row).failedTries,
+    },
     ...lessons.map((lesson) => ({
       id: `lesson ${lesson.id}`,
       label: String(course.indexOf(lesson) + 1),
@@ -54,7 +75,12 @@ export function ClassResults() {
   const actions = (
     <>
       <FileButton multiple primary={results.length === 0} label={i18n.t('lessons.results.add')} accept=".json" onFiles={gradebook.add} />
-      <Button kind="primary" icon="import" disabledReason={exportReason} onClick={() => downloadFile(toasts, CSV_FILE_NAME, 'text/csv', formatResultsCsv(results, lessons, i18n))}>
+      <Button
+        kind="primary"
+        icon="import"
+        disabledReason={exportReason}
+        onClick={() => downloadFile(toasts, CSV_FILE_NAME, 'text/csv', formatResultsCsv(results, lessons, i18n))}
+      >
         {i18n.t('lessons.results.export')}
       </Button>
       <Button kind="quiet" disabledReason={unused.length > 0 && pending === 0 ? undefined : exportReason} onClick={gradebook.clear}>
@@ -68,7 +94,10 @@ export function ClassResults() {
         <p className={styles.quiet} role="status">
           {pending > 0
             ? i18n.t('lessons.results.pending', { count: pending })
-            : i18n.join(results.length > 0 ? i18n.t('lessons.results.count', { count: results.length }) : undefined, unused.length > 0 ? i18n.t('lessons.results.unused', { count: unused.length }) : undefined)}
+            : i18n.join(
+                results.length > 0 ? i18n.t('lessons.results.count', { count: results.length }) : undefined,
+                unused.length > 0 ? i18n.t('lessons.results.unused', { count: unused.length }) : undefined,
+              )}
         </p>
       </Toolbar>
       <Card title={i18n.t('lessons.results.students')} hint={lessons.length > 0 ? i18n.t('lessons.results.key') : undefined}>

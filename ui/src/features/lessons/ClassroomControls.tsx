@@ -22,10 +22,20 @@ export function ClassroomControls() {
   const other = LANGUAGES.find(({ tag }) => tag !== i18n.locale) ?? LANGUAGES[0];
   return (
     <>
-      <Button kind={isProjecting ? 'primary' : 'quiet'} icon="screen" title={i18n.t('lessons.projector.help')} aria-pressed={isProjecting} onClick={() => setProjecting(!isProjecting)}>
+      <Button
+        kind={isProjecting ? 'primary' : 'quiet'}
+        icon="screen"
+        title={i18n.t('lessons.projector.help')}
+        aria-pressed={isProjecting}
+        onClick={() => setProjecting(!isProjecting)}
+      >
         <span className={styles.wideOnly}>{i18n.t('lessons.projector')}</span>
       </Button>
-      <Button kind="quiet" lang={other.tag} onClick={() => void settings.update({ language: other.tag }).catch((thrown: unknown) => showCommandError(toasts, thrown))}>
+      <Button
+        kind="quiet"
+        lang={other.tag}
+        onClick={() => void settings.update({ language: other.tag }).catch((thrown: unknown) => showCommandError(toasts, thrown))}
+      >
         {other.name}
       </Button>
     </>

@@ -18,7 +18,8 @@ export function GoalList({ lesson, evaluation }: { lesson: Lesson; evaluation: E
             <li key={index} data-status={result.status} data-outcome={evaluation.outcome}>
               <Icon name={ICONS[result.status]} />
               <span>
-                <span lang={lesson.language}>{goal.label}</span> <small>{i18n.t('lessons.goal.target', { target: i18n.format(describeTarget(goal, i18n.locale)) })}</small>
+                <span lang={lesson.language}>{goal.label}</span>{' '}
+                <small>{i18n.t('lessons.goal.target', { target: i18n.format(describeTarget(goal, i18n.locale)) })}</small>
               </span>{' '}
               <span>
                 <b>{formatMeasured(goal, result, i18n.locale)}</b> <small>{i18n.t(`lessons.goal.${result.status}`)}</small>

@@ -62,7 +62,9 @@ function LessonRow({ entry, number, grade, isSuggested }: { entry: CatalogueEntr
         <small>{[concept, minutes === null ? null : i18n.t('lessons.minutes', { minutes })].filter(Boolean).join(' · ')}</small>
       </div>
       {!entry.isBuiltIn && <Badge>{i18n.t('lessons.from_file')}</Badge>}
-      {status !== 'not_started' && <Badge tone={status === 'completed' ? 'ok' : 'accent'}>{i18n.t(status === 'completed' ? 'lessons.status.completed' : 'lessons.status.started')}</Badge>}
+      {status !== 'not_started' && (
+        <Badge tone={status === 'completed' ? 'ok' : 'accent'}>{i18n.t(status === 'completed' ? 'lessons.status.completed' : 'lessons.status.started')}</Badge>
+      )}
       <Button kind={isSuggested ? 'primary' : 'plain'} aria-label={`${action}: ${title}`} onClick={() => play(entry)}>
         {action}
       </Button>

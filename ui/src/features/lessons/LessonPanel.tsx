@@ -28,7 +28,10 @@ function OpenLesson({ active }: { active: ActiveLesson }) {
   const { entry, phase } = active;
   const { lesson } = editionFor(entry, i18n.locale);
   const entries = catalogue.store((state) => state.entries);
-  const record = recordOf(progress.store((state) => state.progress), entry.id);
+  const record = recordOf(
+    progress.store((state) => state.progress),
+    entry.id,
+  );
   const predictions = validPredictions(lesson, record);
   const question = questionsOf(lesson)[predictions.length];
   useRootAttribute('data-lesson');
@@ -64,7 +67,9 @@ function OpenLesson({ active }: { active: ActiveLesson }) {
       <div key={`${phase} ${predictions.length}`} ref={step} className={styles.step}>
         {phase === 'predict' && question && <PredictStep lesson={lesson} question={question} position={predictions.length} />}
         {phase === 'try' && <TryStep lesson={lesson} active={active} />}
-        {phase === 'explain' && <ExplainStep lesson={lesson} evaluation={active.evaluation} predictions={predictions} next={entries[entries.indexOf(entry) + 1]} onClose={close} />}
+        {phase === 'explain' && (
+          <ExplainStep lesson={lesson} evaluation={active.evaluation} predictions={predictions} next={entries[entries.indexOf(entry) + 1]} onClose={close} />
+        )}
       </div>
     </aside>
   );

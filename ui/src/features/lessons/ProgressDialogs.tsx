@@ -54,7 +54,13 @@ function SaveDialog({ onClose }: { onClose: () => void }) {
       onSubmit={save}
     >
       <Field label={i18n.t('lessons.save.name')} value={name} onValue={setName} maxLength={STUDENT_FIELD_MAX_LENGTH} />
-      <Field label={i18n.t('lessons.save.student_id')} hint={i18n.t('lessons.save.student_id.help')} value={studentId} onValue={setStudentId} maxLength={STUDENT_FIELD_MAX_LENGTH} />
+      <Field
+        label={i18n.t('lessons.save.student_id')}
+        hint={i18n.t('lessons.save.student_id.help')}
+        value={studentId}
+        onValue={setStudentId}
+        maxLength={STUDENT_FIELD_MAX_LENGTH}
+      />
     </FormDialog>
   );
 }

@@ -14,7 +14,10 @@ export function StartingPool({ lesson }: { lesson: Lesson }) {
     setup.instances
       .filter((instance) => instance.host === host)
       .map(({ name, running, replication }) => {
-        const notes = [...(running ? [] : [i18n.t('lessons.pool.stopped')]), ...(replication ? [i18n.t('lessons.pool.replica', { host: replication.host })] : [])];
+        const notes = [
+          ...(running ? [] : [i18n.t('lessons.pool.stopped')]),
+          ...(replication ? [i18n.t('lessons.pool.replica', { host: replication.host })] : []),
+        ];
         return notes.length === 0 ? name : `${name} (${notes.join(', ')})`;
       })
       .join(', ');
@@ -27,9 +30,17 @@ export function StartingPool({ lesson }: { lesson: Lesson }) {
       />
       <Table
         header={(['template', 'vcpus', 'memory', 'disk', 'boot'] as const).map((column) => i18n.t(`lessons.pool.${column}`))}
-        rows={setup.templates.map((template) => [template.name, template.vcpus, size(template.memory_mib), size(template.disk_mib), formatQuantity(template.boot_s, 'seconds', i18n.locale)])}
+        rows={setup.templates.map((template) => [
+          template.name,
+          template.vcpus,
+          size(template.memory_mib),
+          size(template.disk_mib),
+          formatQuantity(template.boot_s, 'seconds', i18n.locale),
+        ])}
       />
-      {facts.length > 0 && <LessonText blocks={[{ kind: 'list', ordered: false, items: facts.map((text) => [{ kind: 'paragraph', content: [{ kind: 'text', text }] }]) }]} />}
+      {facts.length > 0 && (
+        <LessonText blocks={[{ kind: 'list', ordered: false, items: facts.map((text) => [{ kind: 'paragraph', content: [{ kind: 'text', text }] }]) }]} />
+      )}
     </>
   );
 }
@@ -69,9 +80,15 @@ function listFacts({ setup, end_s: end, pauses_s: pauses }: Lesson, i18n: I18n):
   return [
     ...setup.services.map(({ name, members_min: min, members_max: max }) => i18n.t('lessons.pool.service', { name, min, max })),
     ...automation.map((name) => i18n.t(`lessons.pool.${name}`)),
-    ...setup.traffic.map(({ group, steps }) => i18n.t('lessons.pool.traffic', { group, steps: steps.map(({ from_s, threads }) => `${time(from_s)} → ${threads}`).join(', ') })),
+    ...setup.traffic.map(({ group, steps }) =>
+      i18n.t('lessons.pool.traffic', { group, steps: steps.map(({ from_s, threads }) => `${time(from_s)} → ${threads}`).join(', ') }),
+    ),
     ...setup.schedule.map(({ at_s, action }) => {
-      const values = { time: time(at_s), host: 'host' in action && typeof action.host === 'string' ? action.host : '', hosts: 'hosts' in action ? formatList(action.hosts, i18n.locale) : '' };
+      const values = {
+        time: time(at_s),
+        host: 'host' in action && typeof action.host === 'string' ? action.host : '',
+        hosts: 'hosts' in action ? formatList(action.hosts, i18n.locale) : '',
+      };
       const kind = action.kind === 'partition' && action.hosts.length === 0 ? 'heal' : action.kind;
       return i18n.find(`lessons.pool.event.${kind}`, values) ?? i18n.t('lessons.pool.event.other', values);
     }),

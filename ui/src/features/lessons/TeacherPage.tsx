@@ -19,7 +19,11 @@ export function TeacherPage({ edition: { lesson, source } }: { edition: Edition 
   return (
     <article className={styles.page}>
       <header>
-        <small>{[i18n.t('lessons.guide'), lesson.concept, lesson.minutes === null ? null : i18n.t('lessons.minutes', { minutes: lesson.minutes })].filter(Boolean).join(' · ')}</small>
+        <small>
+          {[i18n.t('lessons.guide'), lesson.concept, lesson.minutes === null ? null : i18n.t('lessons.minutes', { minutes: lesson.minutes })]
+            .filter(Boolean)
+            .join(' · ')}
+        </small>
         <h2>{lesson.title}</h2>
       </header>
       {lesson.misconception !== null && <Part title={i18n.t('lessons.guide.misconception')}>{lesson.misconception}</Part>}

@@ -72,7 +72,13 @@ function CheckButton({ active: { evaluation, failure }, isSettled }: { active: A
       </Button>
     );
   }
-  const reason = isLost ? 'lessons.failure.out_of_reach' : !isSettled ? 'lessons.check.unsettled' : failure || !hasActed ? 'lessons.check.unchanged' : undefined;
+  const reason = isLost
+    ? 'lessons.failure.out_of_reach'
+    : !isSettled
+      ? 'lessons.check.unsettled'
+      : failure || !hasActed
+        ? 'lessons.check.unchanged'
+        : undefined;
   return (
     <Button icon="check" disabledReason={reason && i18n.t(reason)} onClick={player.check}>
       {i18n.t('lessons.check')}
@@ -87,7 +93,12 @@ function SkipAheadButton({ lesson, isLost }: { lesson: Lesson; isLost: boolean }
   const stop = practice.store(({ snapshot }) => nextStop(lesson, snapshot.now_s) ?? 0);
   const isOver = practice.store(({ snapshot }) => snapshot.now_s >= stop);
   return (
-    <Button kind={isLost ? 'plain' : 'primary'} icon="clock" disabledReason={isOver ? i18n.t('lessons.time_up') : undefined} onClick={() => practice.advanceTo(stop)}>
+    <Button
+      kind={isLost ? 'plain' : 'primary'}
+      icon="clock"
+      disabledReason={isOver ? i18n.t('lessons.time_up') : undefined}
+      onClick={() => practice.advanceTo(stop)}
+    >
       {stop === lesson.end_s ? i18n.t('lessons.advance.end') : i18n.t('lessons.advance', { time: formatClock(stop, stop % 60 !== 0) })}
     </Button>
   );

@@ -72,7 +72,11 @@ export function InstanceTable({ hostId }: { hostId?: string }) {
               />
             )}
             <IfSupported feature="networks">
-              <Button icon="print" disabledReason={rows.length === 0 ? i18n.t('list.empty') : undefined} onClick={() => setRowsToPrint(inTableOrder(selectedRows.length > 0 ? selectedRows : rows))}>
+              <Button
+                icon="print"
+                disabledReason={rows.length === 0 ? i18n.t('list.empty') : undefined}
+                onClick={() => setRowsToPrint(inTableOrder(selectedRows.length > 0 ? selectedRows : rows))}
+              >
                 {i18n.t('list.print')}
               </Button>
             </IfSupported>

@@ -49,7 +49,13 @@ export function useInstanceColumns(rows: readonly InstanceRowData[], showsHost: 
     const columns: readonly (Column<InstanceRowData> | false)[] = [
       { id: 'name', label: t('list.column.name'), sortKey: ({ name }) => name, cell: (row) => <NameCell row={row} /> },
       // Users copy endpoints by eye. At the end of a narrow table, their port numbers could be clipped unnoticed.
-      hasEndpoints && { id: 'endpoints', label: t('list.column.addresses'), width: 216, sortKey: ({ ports }) => ports, cell: ({ ports }) => <code data-tip={ports}>{ports}</code> },
+      hasEndpoints && {
+        id: 'endpoints',
+        label: t('list.column.addresses'),
+        width: 216,
+        sortKey: ({ ports }) => ports,
+        cell: ({ ports }) => <code data-tip={ports}>{ports}</code>,
+      },
       { id: 'state', label: t('list.column.state'), width: 116, sortKey: ({ state }) => state, cell: (row) => <StateCell row={row} /> },
       showsHost && {
         id: 'host',
@@ -63,7 +69,13 @@ export function useInstanceColumns(rows: readonly InstanceRowData[], showsHost: 
         ),
       },
       hasIps && { id: 'ip', label: t('list.column.ip'), width: 130, sortKey: ({ ip }) => ip, cell: ({ ip }) => <code>{ip}</code> },
-      hasGroups && { id: 'group', label: t('list.column.group'), width: 88, sortKey: ({ group }) => group, cell: ({ group }) => <span data-tip={group}>{group}</span> },
+      hasGroups && {
+        id: 'group',
+        label: t('list.column.group'),
+        width: 88,
+        sortKey: ({ group }) => group,
+        cell: ({ group }) => <span data-tip={group}>{group}</span>,
+      },
       { id: 'cpu', label: t('list.column.cpu'), width: 110, sortKey: ({ cpuShare }) => cpuShare, descendingFirst: true, cell: (row) => <CpuCell row={row} /> },
       size('memory', ({ instance }) => instance.spec.memory_mib),
       // With all of these, the table would not fit a window of the default size.
@@ -74,7 +86,11 @@ export function useInstanceColumns(rows: readonly InstanceRowData[], showsHost: 
         width: 96,
         sortKey: ({ protection }) => PROTECTIONS.indexOf(protection),
         cell: ({ protection }) =>
-          protection === 'none' || protection === 'replica' ? <small>{t(`list.ha.${protection}`)}</small> : <Status tone={PROTECTION_TONES[protection]}>{t(`list.ha.${protection}`)}</Status>,
+          protection === 'none' || protection === 'replica' ? (
+            <small>{t(`list.ha.${protection}`)}</small>
+          ) : (
+            <Status tone={PROTECTION_TONES[protection]}>{t(`list.ha.${protection}`)}</Status>
+          ),
       },
       hasBackups && {
         id: 'backup',
@@ -132,7 +148,8 @@ function StateCell({ row }: { row: InstanceRowData }) {
 
 function BackupCell({ coverage: { state, record }, now }: { coverage: BackupCoverage; now: number }) {
   const i18n = useI18n();
-  if (state === 'succeeded' && record?.taken_at !== undefined) return <Status tone="ok">{formatAge(new Date(record.taken_at), new Date(now), i18n.locale)}</Status>;
+  if (state === 'succeeded' && record?.taken_at !== undefined)
+    return <Status tone="ok">{formatAge(new Date(record.taken_at), new Date(now), i18n.locale)}</Status>;
   const label = i18n.t(`backups.state.${state}`);
   return state === 'failed' || state === 'overdue' ? <Status tone="no">{label}</Status> : <small>{label}</small>;
 }

@@ -9,7 +9,16 @@ import { describeError } from '../../domain/errors';
 import { formatDuration, formatList } from '../../domain/format';
 import { migrationRestartReason } from '../../domain/migration';
 import { executeDisabledReason } from '../../domain/planExecution';
-import { describeFailoverCapacity, describeNoValidHost, describeStalePlan, isBlockedByLoad, planDurationMs, plannedMigrations, summarizePlan, type NameLookup } from '../../domain/plans';
+import {
+  describeFailoverCapacity,
+  describeNoValidHost,
+  describeStalePlan,
+  isBlockedByLoad,
+  planDurationMs,
+  plannedMigrations,
+  summarizePlan,
+  type NameLookup,
+} from '../../domain/plans';
 import { findInstance, listDuplicateNotes, NO_INSTANCES, type Pool } from '../../domain/pool';
 import { useI18n, type I18n } from '../../i18n/useI18n';
 import { Button } from '../../primitives/Button';
@@ -121,7 +130,10 @@ export function EnterMaintenanceDialog({ hostId }: { hostId: string }) {
             const migration = migrations.findLast((candidate) => candidate.instance === id);
             const describe = () => {
               if (isExcluded) return i18n.t('maintenance.stays');
-              if (refused) return i18n.t('maintenance.stranded', { reasons: formatList(describeNoValidHost(refused.nearest, refused.refusals, nameOf).map(i18n.format), i18n.locale) });
+              if (refused)
+                return i18n.t('maintenance.stranded', {
+                  reasons: formatList(describeNoValidHost(refused.nearest, refused.refusals, nameOf).map(i18n.format), i18n.locale),
+                });
               // A blocked plan has no migrations, not even for the instances that fit.
               return migration ? describeMigration(pool, migration, nameOf, i18n) : i18n.t(plan ? 'maintenance.undecided' : 'plan.asking');
             };
@@ -149,22 +161,38 @@ export function EnterMaintenanceDialog({ hostId }: { hostId: string }) {
 /** What the drain does beyond migrating the host's own instances. */
 function SideEffects({ plan: { report }, hostId, nameOf }: { plan: GeneratedPlan; hostId: string; nameOf: NameLookup }) {
   const i18n = useI18n();
-  const others = [...new Set(plannedMigrations(report).flatMap(({ instance, reason, from }) => (from !== hostId && reason.reason !== 'drain' ? [instance] : [])))];
+  const others = [
+    ...new Set(plannedMigrations(report).flatMap(({ instance, reason, from }) => (from !== hostId && reason.reason !== 'drain' ? [instance] : []))),
+  ];
   const { recovery } = report.after;
   return (
     <>
       {report.power.map(({ change, machine: host }) => (
         <p key={host}>{i18n.t(`plan.power.${change}`, { host: nameOf(host) })}</p>
       ))}
-      {others.length > 0 && <p>{i18n.t('maintenance.others', { names: formatNameList(others.map((id) => nameOf(id)), i18n) })}</p>}
-      {report.steps.length > 0 && recovery.verdict === 'stranding' && <Notice tone="warn">{i18n.t('plan.recovery.after', { recovery: i18n.format(describeFailoverCapacity(recovery, nameOf)) })}</Notice>}
+      {others.length > 0 && (
+        <p>
+          {i18n.t('maintenance.others', {
+            names: formatNameList(
+              others.map((id) => nameOf(id)),
+              i18n,
+            ),
+          })}
+        </p>
+      )}
+      {report.steps.length > 0 && recovery.verdict === 'stranding' && (
+        <Notice tone="warn">{i18n.t('plan.recovery.after', { recovery: i18n.format(describeFailoverCapacity(recovery, nameOf)) })}</Notice>
+      )}
     </>
   );
 }
 
 function describeDrain(request: Extract<PlanRequest, { ask: 'drain' }>, { report }: GeneratedPlan, nameOf: NameLookup, i18n: I18n): string {
   const summary = i18n.format(summarizePlan(request, report, nameOf));
-  return i18n.join(summary, report.steps.length > 0 ? i18n.t('maintenance.duration', { duration: formatDuration(planDurationMs(report), i18n.locale) }) : undefined);
+  return i18n.join(
+    summary,
+    report.steps.length > 0 ? i18n.t('maintenance.duration', { duration: formatDuration(planDurationMs(report), i18n.locale) }) : undefined,
+  );
 }
 
 /** Describes the destination and the method, why a restart is needed, and any change of address. */
@@ -173,7 +201,10 @@ function describeMigration(pool: Pool, { instance, to, how, duration_s: seconds 
   const target = pool.hosts.get(to);
   const restartCause = located && target && how === 'cold' ? migrationRestartReason(located.instance, located.host, target) : undefined;
   const addresses = located && target ? endpointsOnHost(pool, located.instance, target, i18n) : [];
-  const method = located?.instance.wanted_running === false ? i18n.t('maintenance.stopped') : i18n.t(`plan.how.${how}`, { duration: formatDuration(seconds * 1000, i18n.locale) });
+  const method =
+    located?.instance.wanted_running === false
+      ? i18n.t('maintenance.stopped')
+      : i18n.t(`plan.how.${how}`, { duration: formatDuration(seconds * 1000, i18n.locale) });
   return i18n.join(
     i18n.t('maintenance.migrates', { host: nameOf(to), method }),
     restartCause && i18n.format(restartCause),

@@ -16,7 +16,11 @@ export function MaintenanceButton({ host }: { host: PoolHost }) {
   const gatewayReason = host.host?.door && i18n.t('host.blocked.gateway');
   if (!host.draining || gatewayReason) {
     return (
-      <Button icon="migrate" disabledReason={gatewayReason ?? blocker} onClick={() => session.view.getState().openDialog({ kind: 'enter_maintenance', host: host.id })}>
+      <Button
+        icon="migrate"
+        disabledReason={gatewayReason ?? blocker}
+        onClick={() => session.view.getState().openDialog({ kind: 'enter_maintenance', host: host.id })}
+      >
         {i18n.t('maintenance.open')}
       </Button>
     );

@@ -22,7 +22,13 @@ export function MaintenanceCard({ host }: { host: PoolHost }) {
   const restartWarning = execution && migrated && describeRevertRestarts(pool, execution.plan, i18n);
   const disconnectedReason = host.link.state === 'connected' ? undefined : i18n.t('blocked.link');
   const describe = (key: 'maintenance.migrated' | 'maintenance.remaining', instances: typeof remaining) =>
-    i18n.t(key, { count: instances.length, names: formatNameList(instances.map(({ spec }) => spec.name), i18n) });
+    i18n.t(key, {
+      count: instances.length,
+      names: formatNameList(
+        instances.map(({ spec }) => spec.name),
+        i18n,
+      ),
+    });
   return (
     <Card padded title={i18n.t('maintenance.title')}>
       {host.draining && <p>{i18n.t(host.host?.draining == null ? 'maintenance.active.here' : 'maintenance.active')}</p>}
@@ -34,7 +40,11 @@ export function MaintenanceCard({ host }: { host: PoolHost }) {
       {(remaining.length > 0 || migrated) && (
         <Actions>
           {remaining.length > 0 && (
-            <Button icon="migrate" disabledReason={disconnectedReason} onClick={() => session.view.getState().openDialog({ kind: 'enter_maintenance', host: host.id })}>
+            <Button
+              icon="migrate"
+              disabledReason={disconnectedReason}
+              onClick={() => session.view.getState().openDialog({ kind: 'enter_maintenance', host: host.id })}
+            >
               {i18n.t('maintenance.drain_rest')}
             </Button>
           )}

@@ -102,9 +102,7 @@ function PendingAllocation({ host }: { host: PoolHost }) {
     const result = state.resultsByHost.get(host.id);
     return result?.refusals.length === 0 && !isSourceHost ? selectDraggedMemoryMib(state) : 0;
   });
-  const unconfirmedMib = session.drag((state) =>
-    state.landings.reduce((sum, drop) => sum + (drop.host === host.id ? drop.memoryMib : 0), 0),
-  );
+  const unconfirmedMib = session.drag((state) => state.landings.reduce((sum, drop) => sum + (drop.host === host.id ? drop.memoryMib : 0), 0));
   const extraMib = draggedMib + unconfirmedMib;
   if (extraMib === 0 || !host.host || !host.usage) return null;
   const allocatableMib = host.host.memory_offered_mib;
@@ -187,9 +185,7 @@ function DropHint({ host, scale, height }: { host: PoolHost; scale: MapScale; he
   return (
     <div className={styles.invitation} aria-hidden="true">
       <b>{i18n.t('map.here', { template: templateDisplayTitle(template, i18n) })}</b>
-      {scale.name === 'hero' && (
-        <small>{i18n.t('map.here.more', { free: host.usage?.memory_free_mib ?? 0 })}</small>
-      )}
+      {scale.name === 'hero' && <small>{i18n.t('map.here.more', { free: host.usage?.memory_free_mib ?? 0 })}</small>}
     </div>
   );
 }
@@ -239,7 +235,11 @@ function TankCaption({ host, name, allocatedMib, scale }: { host: PoolHost; name
         ) : exclusion ? (
           i18n.format(describeExclusion(exclusion))
         ) : resultText ? (
-          overheadMib > 0 ? i18n.t('placement_result.overhead', { verdict: resultText, overhead: overheadMib }) : resultText
+          overheadMib > 0 ? (
+            i18n.t('placement_result.overhead', { verdict: resultText, overhead: overheadMib })
+          ) : (
+            resultText
+          )
         ) : stackPreview.fit ? (
           describeStackPlacement(stackPreview, host, i18n)
         ) : (
@@ -308,7 +308,5 @@ function describeAllocation(host: PoolHost, allocatedMib: number, addedMib: numb
   const allocation = formatAllocation(host, allocatedMib, i18n.locale);
   if (addedMib === undefined) return i18n.t('map.quantity', allocation);
   const change = formatSizeChange(allocatedMib, Math.max(0, allocatedMib + addedMib), i18n.locale);
-  return scale.name === 'hero'
-    ? i18n.t('map.quantity.after', { ...change, whole: allocation.whole })
-    : i18n.t('map.quantity.change', change);
+  return scale.name === 'hero' ? i18n.t('map.quantity.after', { ...change, whole: allocation.whole }) : i18n.t('map.quantity.change', change);
 }

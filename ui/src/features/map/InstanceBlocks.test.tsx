@@ -17,7 +17,10 @@ afterEach(() => session.dispose());
  */
 async function renderBlocks(instances: Parameters<typeof buildPool>[1]) {
   const peers = [{ machine: fixtureId(70), name: 'other', state: 'up' as const }];
-  const baseSnapshot = buildPool(['atlas', 'borea'].map((name, index) => ({ number: 2 + index, name, gib: 8, clusterPeers: peers })), instances);
+  const baseSnapshot = buildPool(
+    ['atlas', 'borea'].map((name, index) => ({ number: 2 + index, name, gib: 8, clusterPeers: peers })),
+    instances,
+  );
   const instancesWithNotes = baseSnapshot.instances.map(({ machine: host, instance }) => ({
     machine: host,
     instance: instance.spec.name.startsWith('tiny') ? { ...instance, spec: { ...instance.spec, note: '张敏' } } : instance,

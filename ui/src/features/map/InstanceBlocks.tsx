@@ -46,7 +46,11 @@ export const InstanceBlocks = memo(function InstanceBlocks(props: InstanceBlocks
   const i18n = useI18n();
   const duplicateNotes = session.pool(useShallow((state) => listDuplicateNotes(state.pool)));
   const labelled = useMemo(
-    () => sortByLabel(instances.map((instance) => ({ instance, label: buildBlockLabel(instance, duplicateNotes, i18n) })), i18n.locale),
+    () =>
+      sortByLabel(
+        instances.map((instance) => ({ instance, label: buildBlockLabel(instance, duplicateNotes, i18n) })),
+        i18n.locale,
+      ),
     [instances, duplicateNotes, i18n],
   );
   const inset = INSET_PX[scale.name];
@@ -56,12 +60,17 @@ export const InstanceBlocks = memo(function InstanceBlocks(props: InstanceBlocks
     [scale, inset, height],
   );
   const maxInstancesPerHost = session.pool((state) => largestInstanceCount(state.pool));
-  const maxBlockWidth = useMemo(() => maxBlockWidthFor(maxInstancesPerHost, { ...area, height: scale.heightMax - 2 * inset }, scale.block), [maxInstancesPerHost, area, scale, inset]);
+  const maxBlockWidth = useMemo(
+    () => maxBlockWidthFor(maxInstancesPerHost, { ...area, height: scale.heightMax - 2 * inset }, scale.block),
+    [maxInstancesPerHost, area, scale, inset],
+  );
   const { arriving: plannedArrivals, departing, stranded, isSimulated } = usePlannedChanges(hostId);
   const { members: stackMembers } = useStackPreview(hostId);
   const arriving = useMemo(() => {
     // Omit stack members during a simulation: ghosts are buttons then, and a stack cannot be started.
-    const arrivals = isSimulated ? plannedArrivals : [...plannedArrivals, ...stackMembers.map(({ name, memory_mib: memoryMib }) => ({ id: name, name, memoryMib, holdsMemory: true }))];
+    const arrivals = isSimulated
+      ? plannedArrivals
+      : [...plannedArrivals, ...stackMembers.map(({ name, memory_mib: memoryMib }) => ({ id: name, name, memoryMib, holdsMemory: true }))];
     const labelledArrivals = arrivals.map((item) => {
       const found = findInstance(session.pool.getState().pool, item.id);
       return { ...item, label: found ? buildBlockLabel(found.instance, duplicateNotes, i18n) : { beginning: item.name, ending: '', isNamesake: false } };
@@ -114,11 +123,11 @@ export const InstanceBlocks = memo(function InstanceBlocks(props: InstanceBlocks
       })}
       {ghosts.map((rect) => {
         const item = arriving.find(({ id }) => id === rect.id);
-        return item && <GhostBlock key={rect.id} rect={rect} name={item.name} label={item.label} hostId={hostId} hostName={hostName} isSimulated={isSimulated} />;
+        return (
+          item && <GhostBlock key={rect.id} rect={rect} name={item.name} label={item.label} hostId={hostId} hostName={hostName} isSimulated={isSimulated} />
+        );
       })}
-      {menu && (
-        <InstanceContextMenu hostId={hostId} instance={menu.instance} at={menu.at} onClose={() => setMenu(undefined)} />
-      )}
+      {menu && <InstanceContextMenu hostId={hostId} instance={menu.instance} at={menu.at} onClose={() => setMenu(undefined)} />}
     </div>
   );
 });
@@ -196,8 +205,7 @@ const InstanceBlock = memo(function InstanceBlock(props: InstanceBlockProps) {
   const session = useSession();
   const { instance, beginning, ending, isNamesake, hostId, hostName, left, bottom, width, height, departing, stranded, i18n, onMenu } = props;
   const phase = phaseOf(instance);
-  const load =
-    phase === 'ready' && instance.usage ? cpuLoadLevel(instance.usage.cpu_percent, instance.spec.vcpus) : undefined;
+  const load = phase === 'ready' && instance.usage ? cpuLoadLevel(instance.usage.cpu_percent, instance.spec.vcpus) : undefined;
   const { name, memory_mib: memory } = instance.spec;
   const description = i18n.t('map.block', { name: formatNameWithNote(instance.spec), phase: i18n.t(`phase.${phase}`), memory, host: hostName });
   const ariaLabel = load ? i18n.t('map.block.load', { block: description, load: i18n.t(`load.${load}`) }) : description;
@@ -275,12 +283,7 @@ function LoadIndicator({ load }: { load: keyof typeof BARS_BY_LOAD }) {
   );
 }
 
-function InstanceContextMenu(props: {
-  hostId: string;
-  instance: Instance;
-  at: ContextMenuState['at'];
-  onClose: () => void;
-}) {
+function InstanceContextMenu(props: { hostId: string; instance: Instance; at: ContextMenuState['at']; onClose: () => void }) {
   const session = useSession();
   const i18n = useI18n();
   const { hostId, instance, at, onClose } = props;

@@ -73,7 +73,11 @@ function LayoutToggles() {
         label={i18n.t(isDockCollapsed ? 'layout.templates.show' : 'layout.templates.hide')}
         onClick={() => session.layout.setCollapsed({ shelf_folded: !isDockCollapsed })}
       />
-      <IconButton icon="right" label={i18n.t(isPanelVisible ? 'layout.panel.hide' : 'layout.panel.show')} onClick={() => setDetailsPanelCollapsed(session, isPanelVisible)} />
+      <IconButton
+        icon="right"
+        label={i18n.t(isPanelVisible ? 'layout.panel.hide' : 'layout.panel.show')}
+        onClick={() => setDetailsPanelCollapsed(session, isPanelVisible)}
+      />
     </div>
   );
 }

@@ -66,12 +66,7 @@ export function PoolMap() {
         {isLoaded && hostIds.length === 0 && <EmptyPool />}
         {/* The list is a single tab stop; the arrow keys navigate within it. */}
         {/* oxlint-disable-next-line jsx-a11y/no-noninteractive-element-interactions */}
-        <ul
-          className={styles.row}
-          aria-label={i18n.t('map.title')}
-          aria-describedby="map-help"
-          onKeyDown={handleMapKeyDown}
-        >
+        <ul className={styles.row} aria-label={i18n.t('map.title')} aria-describedby="map-help" onKeyDown={handleMapKeyDown}>
           {tanks}
         </ul>
       </div>

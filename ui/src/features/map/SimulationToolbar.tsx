@@ -22,7 +22,12 @@ export function SimulationToolbar() {
   const blocker = count === 0 ? { key: 'simulation.how' as const } : executeSimulationDisabledReason(pool, schedule);
   return (
     <section className={styles.tried} aria-label={i18n.t('simulation.region')}>
-      <button type="button" className={styles.count} {...tooltipProps(i18n.t('simulation.list'))} onClick={() => session.view.getState().navigate({ page: 'pool', panel: 'simulation' })}>
+      <button
+        type="button"
+        className={styles.count}
+        {...tooltipProps(i18n.t('simulation.list'))}
+        onClick={() => session.view.getState().navigate({ page: 'pool', panel: 'simulation' })}
+      >
         <span role="status">{count === 0 ? i18n.t('simulation.title') : i18n.t('simulation.migrations', { count })}</span>
       </button>
       {/* Placed before the metrics, which appear and disappear, so that "Execute plan" never shifts under the pointer. */}
@@ -36,7 +41,9 @@ export function SimulationToolbar() {
         >
           {i18n.t('plan.apply')}
         </Button>
-        <Button small onClick={session.simulation.discard}>{i18n.t(count === 0 ? 'simulation.end' : 'simulation.discard')}</Button>
+        <Button small onClick={session.simulation.discard}>
+          {i18n.t(count === 0 ? 'simulation.end' : 'simulation.discard')}
+        </Button>
       </div>
       <dl className={styles.figures}>
         {rows.map(({ name, before, after }) => (

@@ -47,7 +47,10 @@ export function ManualFailoverDialog({ hostId: failedHostId }: { hostId: string 
     const storage = replicaHost && findSharedStorage(instance, host, replicaHost);
     if (storage !== undefined) return i18n.t('manual_failover.from.shared', { ...values, storage, lost: namer.within(host) });
     if (syncStateOf(instance) === 'in_sync') return i18n.t('sync.failover.in_sync', { ...values, lost: namer.within(host) });
-    return i18n.t(isOutOfSync(instance) ? 'sync.failover.stale' : 'manual_failover.from', { ...values, age: formatAge(new Date(completeReplica(instance)?.taken_at ?? now), new Date(now), i18n.locale) });
+    return i18n.t(isOutOfSync(instance) ? 'sync.failover.stale' : 'manual_failover.from', {
+      ...values,
+      age: formatAge(new Date(completeReplica(instance)?.taken_at ?? now), new Date(now), i18n.locale),
+    });
   };
   const failOver = async () => {
     setBusy(true);
@@ -72,7 +75,11 @@ export function ManualFailoverDialog({ hostId: failedHostId }: { hostId: string 
       subtitle={i18n.t('manual_failover.ask.line')}
       closeLabel={i18n.t('dialog.close')}
       cancelLabel={i18n.t('dialog.cancel')}
-      submit={{ label: i18n.t('manual_failover.yes'), icon: 'play', disabledReason: isBusy || recoverable.length === 0 ? i18n.t('manual_failover.title') : undefined }}
+      submit={{
+        label: i18n.t('manual_failover.yes'),
+        icon: 'play',
+        disabledReason: isBusy || recoverable.length === 0 ? i18n.t('manual_failover.title') : undefined,
+      }}
       onClose={close}
       onSubmit={() => {
         if (!isBusy && recoverable.length > 0) void failOver();
@@ -81,14 +88,26 @@ export function ManualFailoverDialog({ hostId: failedHostId }: { hostId: string 
       <ul>
         {recoverable.map((instance) => (
           <li key={instance.id}>
-            {i18n.join(describeFailover(instance), addressesAfterFailover(instance) === '' ? undefined : i18n.t('migration.reached', { addresses: addressesAfterFailover(instance) }))}
+            {i18n.join(
+              describeFailover(instance),
+              addressesAfterFailover(instance) === '' ? undefined : i18n.t('migration.reached', { addresses: addressesAfterFailover(instance) }),
+            )}
           </li>
         ))}
       </ul>
       {unrecoverable.length > 0 && (
-        <p>{i18n.t('manual_failover.others', { names: formatList(unrecoverable.map(({ spec }) => spec.name), i18n.locale) })}</p>
+        <p>
+          {i18n.t('manual_failover.others', {
+            names: formatList(
+              unrecoverable.map(({ spec }) => spec.name),
+              i18n.locale,
+            ),
+          })}
+        </p>
       )}
-      {recoverable.some((instance) => syncStateOf(instance) !== undefined) && <Notice tone="warn">{i18n.t('sync.failover.warning', { host: namer.within(host) })}</Notice>}
+      {recoverable.some((instance) => syncStateOf(instance) !== undefined) && (
+        <Notice tone="warn">{i18n.t('sync.failover.warning', { host: namer.within(host) })}</Notice>
+      )}
       <Notice tone="warn">{i18n.t('manual_failover.back', { host: namer.within(host) })}</Notice>
       {errors.map((error) => (
         <Notice key={error} tone="no">

@@ -78,10 +78,7 @@ export function MigrationDialog({ id, to }: { id: string; to: string | undefined
         <Select
           label={i18n.t('migration.target')}
           value={target?.id ?? ''}
-          options={[
-            ...(target ? [] : [{ value: '', label: '–' }]),
-            ...candidates.map((candidate) => ({ value: candidate.id, label: namer.title(candidate) })),
-          ]}
+          options={[...(target ? [] : [{ value: '', label: '–' }]), ...candidates.map((candidate) => ({ value: candidate.id, label: namer.title(candidate) }))]}
           onValue={setSelectedId}
         />
       )}
@@ -90,11 +87,15 @@ export function MigrationDialog({ id, to }: { id: string; to: string | undefined
       )}
       {target && cephStorages.length > 0 && <p>{i18n.t('migration.storage.ceph', { storage: formatList(cephStorages, i18n.locale) })}</p>}
       {addressList !== '' && <p>{i18n.join(i18n.t('migration.reached', { addresses: addressList }), i18n.t('virtual_ip.tip'))}</p>}
-      {target && session.supports('backups') && <BackupWarning key={target.id} id={id} group={instance.spec.placement?.group ?? undefined} from={host.id} to={target} />}
+      {target && session.supports('backups') && (
+        <BackupWarning key={target.id} id={id} group={instance.spec.placement?.group ?? undefined} from={host.id} to={target} />
+      )}
       {restartCause && <Notice tone="warn">{i18n.format(restartCause)}</Notice>}
       {disabledReason !== undefined && <Notice tone="warn">{disabledReason}</Notice>}
       {blocker?.key === 'cluster_network.blocked.open' && (
-        <Button onClick={() => session.view.getState().openDialog({ kind: 'join_cluster_network', from: session.view.getState().dialog })}>{i18n.t('cluster_network.join')}</Button>
+        <Button onClick={() => session.view.getState().openDialog({ kind: 'join_cluster_network', from: session.view.getState().dialog })}>
+          {i18n.t('cluster_network.join')}
+        </Button>
       )}
     </FormDialog>
   );

@@ -73,7 +73,12 @@ export function Sidebar() {
         {renderLink('tasks')}
         {renderLink('settings')}
         {signOut && (
-          <button type="button" className={styles.link} aria-label={i18n.t('sign_in.sign_out')} onClick={() => void signOut().catch((thrown: unknown) => showCommandError(session.toasts, thrown))}>
+          <button
+            type="button"
+            className={styles.link}
+            aria-label={i18n.t('sign_in.sign_out')}
+            onClick={() => void signOut().catch((thrown: unknown) => showCommandError(session.toasts, thrown))}
+          >
             <span data-tip={i18n.t('sign_in.sign_out')}>
               <Icon name="key" />
             </span>

@@ -20,19 +20,32 @@ export function ExposureMenu({ exposure }: { exposure: Exposure }) {
   const listActions = (): readonly MenuAction[] => {
     if (exposure.kind === 'load_balancer') return [expose(exposure.service.id, true)];
     if (exposure.kind === 'ingress') {
-      return [{ label: i18n.t('ingress.remove_forward'), isDanger: true, run: () => void removeIngressForward(session, exposure.gateway.machine, exposure.publicPort) }];
+      return [
+        {
+          label: i18n.t('ingress.remove_forward'),
+          isDanger: true,
+          run: () => void removeIngressForward(session, exposure.gateway.machine, exposure.publicPort),
+        },
+      ];
     }
     const { host, instance } = exposure;
     const { id } = instance;
     const disabledReason = host.link.state === 'connected' ? undefined : i18n.t('blocked.link');
-    if (exposure.kind === 'bridged') return [{ label: i18n.t('exposure.edit.access'), disabledReason, run: () => openDialog({ kind: 'edit_instance', id, subject: 'access' }) }];
+    if (exposure.kind === 'bridged')
+      return [{ label: i18n.t('exposure.edit.access'), disabledReason, run: () => openDialog({ kind: 'edit_instance', id, subject: 'access' }) }];
     const { guestPort: guest, transport } = exposure;
     const portBlocker = editPortsDisabledReason(host, instance);
     const portReason = portBlocker && i18n.format(portBlocker);
     return [
       { label: i18n.t('port_forward.edit'), disabledReason: portReason, run: () => openDialog({ kind: 'port_forward', id, guest, transport }) },
       { ...expose(id, instance.address !== undefined, guest), ...(transport === 'udp' && { disabledReason: i18n.t('port_forward.udp.no_ingress') }) },
-      { label: i18n.t('port_forward.remove'), disabledReason: portReason, isDanger: true, separated: true, run: () => openDialog({ kind: 'remove_port_forward', id, guest, transport }) },
+      {
+        label: i18n.t('port_forward.remove'),
+        disabledReason: portReason,
+        isDanger: true,
+        separated: true,
+        run: () => openDialog({ kind: 'remove_port_forward', id, guest, transport }),
+      },
     ];
   };
   const name = [exposure.target?.name, exposure.endpoint].filter(Boolean).join(' ');

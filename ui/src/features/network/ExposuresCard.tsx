@@ -35,7 +35,9 @@ function statusText(exposure: Exposure, i18n: I18n): string {
 }
 
 function kindText(exposure: Exposure, i18n: I18n): string {
-  return i18n.t(exposure.kind === 'load_balancer' && exposure.service.has_certificate === true ? 'exposure.kind.load_balancer_tls' : `exposure.kind.${exposure.kind}`);
+  return i18n.t(
+    exposure.kind === 'load_balancer' && exposure.service.has_certificate === true ? 'exposure.kind.load_balancer_tls' : `exposure.kind.${exposure.kind}`,
+  );
 }
 
 function guestPortOf(exposure: Exposure): string | undefined {
@@ -51,7 +53,12 @@ function buildColumns(i18n: I18n): readonly Column<Exposure>[] {
       sortKey: ({ endpoint }) => endpoint ?? '',
       cell: (exposure) => <EndpointCell exposure={exposure} />,
     },
-    { id: 'target', label: i18n.t('exposure.column.target'), sortKey: ({ target }) => target?.name ?? '', cell: (exposure) => <TargetCell exposure={exposure} /> },
+    {
+      id: 'target',
+      label: i18n.t('exposure.column.target'),
+      sortKey: ({ target }) => target?.name ?? '',
+      cell: (exposure) => <TargetCell exposure={exposure} />,
+    },
     {
       id: 'audience',
       label: i18n.t('exposure.column.audience'),
@@ -74,7 +81,13 @@ function buildColumns(i18n: I18n): readonly Column<Exposure>[] {
         </span>
       ),
     },
-    { id: 'kind', label: i18n.t('storage.column.type'), optional: true, sortKey: (exposure) => kindText(exposure, i18n), cell: (exposure) => kindText(exposure, i18n) },
+    {
+      id: 'kind',
+      label: i18n.t('storage.column.type'),
+      optional: true,
+      sortKey: (exposure) => kindText(exposure, i18n),
+      cell: (exposure) => kindText(exposure, i18n),
+    },
     { id: 'actions', label: i18n.t('hosts.column.actions'), hideLabel: true, width: 54, cell: (exposure) => <ExposureMenu exposure={exposure} /> },
   ];
 }

@@ -18,7 +18,9 @@ export function PoolActions() {
   const restrictionOn = useRestrictions();
   const { openDialog } = session.view.getState();
   const hostIds = session.pool(({ pool }) => pool.order);
-  const menuHostNames = session.pool(useShallow(({ pool }) => (pool.hosts.size > MAX_HOSTS_IN_MENU ? [] : [...pool.hosts.values()].map(createHostNamer(i18n).within))));
+  const menuHostNames = session.pool(
+    useShallow(({ pool }) => (pool.hosts.size > MAX_HOSTS_IN_MENU ? [] : [...pool.hosts.values()].map(createHostNamer(i18n).within))),
+  );
   const simulations: MenuAction[] = [
     { label: i18n.t('overview.simulate.migrations'), run: () => session.simulation.setEnabled(true) },
     { label: i18n.t('plan.what_if.ask'), run: () => openDialog({ kind: 'what_if' }) },
@@ -38,7 +40,12 @@ export function PoolActions() {
       {hostIds.length > 1 && <MenuButton label={i18n.t('overview.simulate')} icon="shield" actions={simulations} />}
       {hostIds.length > 1 && <MenuButton label={i18n.t('overview.rebalance')} icon="migrate" actions={rebalancing} />}
       <ImportVmsButton />
-      <Button icon="plus" title={session.supports('host_agents') ? i18n.t('map.add.line') : undefined} disabledReason={restrictionOn('add_host')} onClick={() => openDialog({ kind: 'add_host' })}>
+      <Button
+        icon="plus"
+        title={session.supports('host_agents') ? i18n.t('map.add.line') : undefined}
+        disabledReason={restrictionOn('add_host')}
+        onClick={() => openDialog({ kind: 'add_host' })}
+      >
         {i18n.t('map.add')}
       </Button>
     </>

@@ -5,7 +5,9 @@ import { useSession } from '../../session';
 /** The number of hosts and running instances, for the page's heading. */
 export function PoolSummary() {
   const i18n = useI18n();
-  return useSession().pool(({ pool }) => (pool.order.length === 0 ? null : `${i18n.t('map.summary', { count: pool.order.length })} · ${describeInstances(pool, i18n)}`));
+  return useSession().pool(({ pool }) =>
+    pool.order.length === 0 ? null : `${i18n.t('map.summary', { count: pool.order.length })} · ${describeInstances(pool, i18n)}`,
+  );
 }
 
 function describeInstances(pool: Pool, i18n: I18n): string {

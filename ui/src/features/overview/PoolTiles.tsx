@@ -25,7 +25,14 @@ export function PoolTiles() {
   const excluded = storageAllocations.length > 0 ? i18n.t('overview.disk.without', { storages: formatList(storageAllocations, i18n.locale) }) : undefined;
   return (
     <Tiles compact>
-      <Tile label={<Link kind="name" to={{ page: 'hosts' }}>{i18n.t('overview.cpu')}</Link>} detail={<Meter label={i18n.t('overview.cpu')} fraction={totals.cpuShare} />}>
+      <Tile
+        label={
+          <Link kind="name" to={{ page: 'hosts' }}>
+            {i18n.t('overview.cpu')}
+          </Link>
+        }
+        detail={<Meter label={i18n.t('overview.cpu')} fraction={totals.cpuShare} />}
+      >
         {formatPercent(totals.cpuShare, i18n.locale)} <small>{i18n.t('overview.threads', { count: totals.threads })}</small>
       </Tile>
       <AllocationTile label={i18n.t('overview.memory')} page="instances" allocatedMib={totals.memoryAllocated} totalMib={totals.memoryAllocatable} />
@@ -56,7 +63,14 @@ function AllocationTile({ label, page, tip, allocatedMib, totalMib }: Allocation
   const i18n = useI18n();
   const { part, whole } = formatPartOfTotal(allocatedMib, totalMib, i18n.locale);
   return (
-    <Tile label={<Link kind="name" to={{ page }} {...(tip !== undefined && tooltipProps(tip))}>{label}</Link>} detail={<Meter label={label} fraction={allocatedMib / totalMib} />}>
+    <Tile
+      label={
+        <Link kind="name" to={{ page }} {...(tip !== undefined && tooltipProps(tip))}>
+          {label}
+        </Link>
+      }
+      detail={<Meter label={label} fraction={allocatedMib / totalMib} />}
+    >
       {part} <small>{i18n.t('map.offers', { whole })}</small>
     </Tile>
   );
@@ -64,12 +78,22 @@ function AllocationTile({ label, page, tip, allocatedMib, totalMib }: Allocation
 
 function HaTile({ pool }: { pool: Pool }) {
   const i18n = useI18n();
-  const verdict = trustedFailureReport(pool, useSession().recovery((state) => state.report))?.recovery.verdict;
+  const verdict = trustedFailureReport(
+    pool,
+    useSession().recovery((state) => state.report),
+  )?.recovery.verdict;
   const [tone, state] = classifyHa(pool);
   // The line is blank until the capacity check completes, and keeps its height so that the map does not move.
   const detail = verdict === undefined ? '\u00a0' : i18n.t(verdict === 'recoverable' ? 'overview.ha.capacity' : 'overview.ha.no_capacity');
   return (
-    <Tile label={<Link kind="name" to={{ page: 'ha' }}>{i18n.t('nav.ha')}</Link>} detail={detail}>
+    <Tile
+      label={
+        <Link kind="name" to={{ page: 'ha' }}>
+          {i18n.t('nav.ha')}
+        </Link>
+      }
+      detail={detail}
+    >
       <Status tone={tone}>{i18n.t(`overview.ha.${state}`)}</Status>
     </Tile>
   );
@@ -98,7 +122,14 @@ function BackupsTile({ pool }: { pool: Pool }) {
           : (['plain', i18n.t(unknown + loading > 0 ? 'overview.backups.unknown' : 'overview.backups.none')] as const);
   const detail = total === 0 ? i18n.t('overview.backups.no_disks') : i18n.t('overview.backups.scheduled', { scheduled, total });
   return (
-    <Tile label={<Link kind="name" to={{ page: 'backups' }}>{i18n.t('nav.backups')}</Link>} detail={detail}>
+    <Tile
+      label={
+        <Link kind="name" to={{ page: 'backups' }}>
+          {i18n.t('nav.backups')}
+        </Link>
+      }
+      detail={detail}
+    >
       <Status tone={tone}>{text}</Status>
     </Tile>
   );

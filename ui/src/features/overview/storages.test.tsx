@@ -34,7 +34,10 @@ function renderPool(allocatedMib: number) {
 
 it('names the storage that the disk tile excludes', async () => {
   renderPool(2048);
-  expect(await screen.findByRole('link', { name: 'Local disks allocated' })).toHaveAttribute('data-tip', expect.stringMatching(/Not included: 4\sGiB on nas\.$/));
+  expect(await screen.findByRole('link', { name: 'Local disks allocated' })).toHaveAttribute(
+    'data-tip',
+    expect.stringMatching(/Not included: 4\sGiB on nas\.$/),
+  );
 });
 
 it('does not mention a storage that holds no disks', async () => {

@@ -14,13 +14,22 @@ export function listAppActions(session: Session, i18n: I18n): Command[] {
   const mapOnlyKey = isMapOnly(settings, session.view.getState().route) ? 'layout.map_only.exit' : 'layout.map_only';
   return [
     { ...titled(i18n, mapOnlyKey, 'palette.also.map_only'), icon: 'pool', run: () => toggleMapOnly(session) },
-    { ...titled(i18n, settings.screen_reader ? 'palette.speak.off' : 'palette.speak.on'), icon: 'terminal', needs: 'consoles', run: () => update({ screen_reader: !settings.screen_reader }) },
+    {
+      ...titled(i18n, settings.screen_reader ? 'palette.speak.off' : 'palette.speak.on'),
+      icon: 'terminal',
+      needs: 'consoles',
+      run: () => update({ screen_reader: !settings.screen_reader }),
+    },
     ...zoomSteps.map((step): Command => ({ ...titled(i18n, `layout.${step}`, 'palette.also.zoom'), icon: 'search', run: () => session.layout.zoom(step) })),
     ...(['light', 'dark', 'system'] as const).map((theme): Command => ({
       ...titled(i18n, 'palette.theme', undefined, { theme: i18n.t(`top.theme.${theme}`) }),
       icon: 'sun',
       run: () => update({ theme }),
     })),
-    ...LANGUAGES.map(({ tag, name }): Command => ({ ...titled(i18n, 'palette.language', undefined, { language: name }), icon: 'network', run: () => update({ language: tag }) })),
+    ...LANGUAGES.map(({ tag, name }): Command => ({
+      ...titled(i18n, 'palette.language', undefined, { language: name }),
+      icon: 'network',
+      run: () => update({ language: tag }),
+    })),
   ];
 }

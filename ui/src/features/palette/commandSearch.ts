@@ -29,7 +29,10 @@ export function createCommandSearch(session: Session, i18n: I18n): (query: strin
     groups ??= [
       pages,
       { kind: 'objects', commands: listObjects(session, i18n) },
-      { kind: 'actions', commands: [listPoolActions, listInstanceActions, listHostActions, listAppActions].flatMap((list) => session.supported(list(session, i18n))) },
+      {
+        kind: 'actions',
+        commands: [listPoolActions, listInstanceActions, listHostActions, listAppActions].flatMap((list) => session.supported(list(session, i18n))),
+      },
     ];
     return groups
       .map(({ kind, commands }) => ({ kind, commands: searchItems(query, commands).slice(0, MAX_RESULTS_PER_GROUP) }))

@@ -14,15 +14,39 @@ function actionsOf({ view, plans }: Session, i18n: I18n, host: PoolHost): Comman
   const { navigate, openDialog } = view.getState();
   const { id } = host;
   const values = { host: createHostNamer(i18n).within(host) };
-  const failure: Command = { ...titled(i18n, 'palette.failure', undefined, values), icon: 'shield', run: () => void plans.generate({ ask: 'failure', machine: id }) };
-  const replace: Command = { ...titled(i18n, 'palette.replace', undefined, values), icon: 'migrate', needs: 'host_agents', run: () => openDialog({ kind: 'replace_host', host: id }) };
+  const failure: Command = {
+    ...titled(i18n, 'palette.failure', undefined, values),
+    icon: 'shield',
+    run: () => void plans.generate({ ask: 'failure', machine: id }),
+  };
+  const replace: Command = {
+    ...titled(i18n, 'palette.replace', undefined, values),
+    icon: 'migrate',
+    needs: 'host_agents',
+    run: () => openDialog({ kind: 'replace_host', host: id }),
+  };
   if (host.link.state !== 'connected') return [failure, replace];
   const powerActions = canControlPower(host) ? (['restart', 'sleep', 'off'] as const) : [];
   return [
     { ...titled(i18n, 'palette.drain', 'palette.also.drain', values), icon: 'migrate', run: () => openDialog({ kind: 'enter_maintenance', host: id }) },
-    { ...titled(i18n, 'palette.host.logs', 'palette.also.host.logs', values), icon: 'list', needs: 'host_agents', run: () => navigate({ page: 'host', id, tab: 'logs' }) },
-    { ...titled(i18n, 'palette.host.shell', 'palette.also.host.shell', values), icon: 'terminal', needs: 'host_agents', run: () => navigate({ page: 'host', id, tab: 'shell' }) },
-    { ...titled(i18n, 'palette.add_storage', 'palette.also.add_storage', values), icon: 'disk', needs: 'storage', run: () => openDialog({ kind: 'add_storage', host: id }) },
+    {
+      ...titled(i18n, 'palette.host.logs', 'palette.also.host.logs', values),
+      icon: 'list',
+      needs: 'host_agents',
+      run: () => navigate({ page: 'host', id, tab: 'logs' }),
+    },
+    {
+      ...titled(i18n, 'palette.host.shell', 'palette.also.host.shell', values),
+      icon: 'terminal',
+      needs: 'host_agents',
+      run: () => navigate({ page: 'host', id, tab: 'shell' }),
+    },
+    {
+      ...titled(i18n, 'palette.add_storage', 'palette.also.add_storage', values),
+      icon: 'disk',
+      needs: 'storage',
+      run: () => openDialog({ kind: 'add_storage', host: id }),
+    },
     failure,
     replace,
     ...powerActions.map((action): Command => ({

@@ -43,20 +43,43 @@ function actionsOf(session: Session, i18n: I18n, host: PoolHost, instance: Insta
     actions.push({ ...titled(i18n, 'palette.console', 'palette.also.console', values), icon: 'terminal', needs: 'consoles', run: () => openConsole(id) });
   }
   if (pool.order.length > 1 && (hasDisk || session.simulation.store.getState().on)) {
-    actions.push({ ...titled(i18n, 'palette.migrate', 'palette.also.migrate', values), icon: 'migrate', run: () => openDialog({ kind: 'migrate', id, to: undefined }) });
+    actions.push({
+      ...titled(i18n, 'palette.migrate', 'palette.also.migrate', values),
+      icon: 'migrate',
+      run: () => openDialog({ kind: 'migrate', id, to: undefined }),
+    });
   }
   if (hasDisk && isStandalone && !migrationDisabledReason(pool, host, instance)) {
-    actions.push({ ...titled(i18n, 'palette.replication', 'palette.also.replication', values), icon: 'copy', run: () => openDialog({ kind: 'replication', id }) });
+    actions.push({
+      ...titled(i18n, 'palette.replication', 'palette.also.replication', values),
+      icon: 'copy',
+      run: () => openDialog({ kind: 'replication', id }),
+    });
   }
   if (host.link.state === 'connected' && isStandalone && instance.left_of === undefined) {
-    actions.push({ ...titled(i18n, 'palette.service', 'palette.also.service', values), icon: 'service', needs: 'images', run: () => openDialog({ kind: 'create_service', id }) });
+    actions.push({
+      ...titled(i18n, 'palette.service', 'palette.also.service', values),
+      icon: 'service',
+      needs: 'images',
+      run: () => openDialog({ kind: 'create_service', id }),
+    });
   }
   for (const [tab, icon] of TABS) {
-    actions.push({ ...titled(i18n, `palette.instance.${tab}`, `palette.also.instance.${tab}`, values), icon, needs: INSTANCE_TAB_FEATURES[tab], run: () => navigate({ page: 'instance', id, tab }) });
+    actions.push({
+      ...titled(i18n, `palette.instance.${tab}`, `palette.also.instance.${tab}`, values),
+      icon,
+      needs: INSTANCE_TAB_FEATURES[tab],
+      run: () => navigate({ page: 'instance', id, tab }),
+    });
   }
   // After the tabs, so that a search for "snapshot" finds the Snapshots tab first.
   if (hasDisk && !snapshotActionsDisabledReason(instance, host.link)) {
-    actions.push({ ...titled(i18n, 'palette.snapshot_schedule', 'palette.also.snapshot_schedule', values), icon: 'snapshot', needs: 'snapshots', run: () => openDialog({ kind: 'snapshot_schedule', id }) });
+    actions.push({
+      ...titled(i18n, 'palette.snapshot_schedule', 'palette.also.snapshot_schedule', values),
+      icon: 'snapshot',
+      needs: 'snapshots',
+      run: () => openDialog({ kind: 'snapshot_schedule', id }),
+    });
   }
   for (const action of INSTANCE_ACTIONS.filter((candidate) => !actionDisabledReason(candidate, instance, host.link))) {
     actions.push({

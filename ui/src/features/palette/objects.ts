@@ -31,7 +31,13 @@ function listHosts({ pool, view }: Session, i18n: I18n): Command[] {
     icon: 'host',
     title: createHostNamer(i18n).title(host),
     detail: hostLanAddress(host),
-    keywords: [host.name, host.address.kind === 'ssh' ? host.address.host : '', ...(host.host?.addresses ?? []), host.host?.pool?.site, inEveryLanguage('palette.also.host')].join(' '),
+    keywords: [
+      host.name,
+      host.address.kind === 'ssh' ? host.address.host : '',
+      ...(host.host?.addresses ?? []),
+      host.host?.pool?.site,
+      inEveryLanguage('palette.also.host'),
+    ].join(' '),
     run: () => view.getState().navigate({ page: 'host', id: host.id }),
   }));
 }

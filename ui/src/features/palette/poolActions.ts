@@ -13,12 +13,22 @@ import { toInstanceRequest } from '../../session/view';
 import { titled, type Command } from './command';
 
 export function listPoolActions(session: Session, i18n: I18n): Command[] {
-  return [...startActions(session, i18n), ...setupActions(session, i18n), ...simulationActions(session, i18n), ...planActions(session, i18n), ...switchActions(session, i18n)];
+  return [
+    ...startActions(session, i18n),
+    ...setupActions(session, i18n),
+    ...simulationActions(session, i18n),
+    ...planActions(session, i18n),
+    ...switchActions(session, i18n),
+  ];
 }
 
 function switchActions({ platform, pools }: Session, i18n: I18n): Command[] {
   const others = pools.store.getState().pools.filter(({ id }) => id !== platform.pools?.current);
-  return others.map((pool) => ({ ...titled(i18n, 'pools.palette', undefined, { pool: poolName(pool, i18n) }), icon: 'pool', run: () => pools.switchTo(pool.id) }));
+  return others.map((pool) => ({
+    ...titled(i18n, 'pools.palette', undefined, { pool: poolName(pool, i18n) }),
+    icon: 'pool',
+    run: () => pools.switchTo(pool.id),
+  }));
 }
 
 function startActions({ templates, stacks, instances, imports, view }: Session, i18n: I18n): Command[] {
@@ -33,7 +43,13 @@ function startActions({ templates, stacks, instances, imports, view }: Session, 
     ...stacks.store.getState().templates.map((template): Command => {
       const { title, keywords } = titled(i18n, 'stacks.palette', 'palette.also.stack', { template: stackTitle(template) });
       const description = i18n.find(`stacks.template.${template.name}.line`);
-      return { title, keywords: [keywords, description].join(' '), detail: description, icon: 'play', run: () => openDialog({ kind: 'start_stack', template }) };
+      return {
+        title,
+        keywords: [keywords, description].join(' '),
+        detail: description,
+        icon: 'play',
+        run: () => openDialog({ kind: 'start_stack', template }),
+      };
     }),
     { ...titled(i18n, 'import.open.palette', 'palette.also.import'), icon: 'import', needs: 'import', run: imports.open },
     { ...titled(i18n, 'templates.import'), icon: 'down', needs: 'images', run: () => openDialog({ kind: 'template_file' }) },
@@ -46,7 +62,11 @@ function setupActions({ pool: poolStore, view }: Session, i18n: I18n): Command[]
   const { openDialog } = view.getState();
   const actions: Command[] = [{ ...titled(i18n, 'map.add', 'palette.also.add_host'), icon: 'plus', run: () => openDialog({ kind: 'add_host' }) }];
   if (canJoinHosts(pool.hosts.values())) {
-    actions.push({ ...titled(i18n, 'cluster_network.join', 'palette.also.cluster_network'), icon: 'network', run: () => openDialog({ kind: 'join_cluster_network' }) });
+    actions.push({
+      ...titled(i18n, 'cluster_network.join', 'palette.also.cluster_network'),
+      icon: 'network',
+      run: () => openDialog({ kind: 'join_cluster_network' }),
+    });
   }
   if (checkHaAvailability(pool) === 'begin') {
     actions.push({ ...titled(i18n, 'ha.enable', 'palette.also.ha'), icon: 'shield', run: () => openDialog({ kind: 'enable_ha' }) });
@@ -64,7 +84,11 @@ function simulationActions({ simulation, pool: poolStore }: Session, i18n: I18n)
   const { on: isSimulating, moves: migrations, past: history, schedule } = simulation.store.getState();
   const actions: Command[] = [];
   if (pool.order.length > 1) {
-    actions.push({ ...titled(i18n, isSimulating ? 'palette.simulation.off' : 'palette.simulation.on'), icon: 'arrow', run: () => simulation.setEnabled(!isSimulating) });
+    actions.push({
+      ...titled(i18n, isSimulating ? 'palette.simulation.off' : 'palette.simulation.on'),
+      icon: 'arrow',
+      run: () => simulation.setEnabled(!isSimulating),
+    });
   }
   if (migrations.length > 0 && !executeSimulationDisabledReason(pool, schedule)) {
     actions.push({ ...titled(i18n, 'palette.simulation.execute'), icon: 'play', run: () => void simulation.execute() });

@@ -68,9 +68,7 @@ function describeInstanceTarget(state: DragState, session: Session, i18n: I18n):
   };
   const bestHostId = state.preview?.best ?? null;
   if (state.target.kind !== 'machine') {
-    return bestHostId === null
-      ? i18n.t('drag.over_auto_place_none')
-      : i18n.t('drag.over_auto_place', { host: getHostName(bestHostId) });
+    return bestHostId === null ? i18n.t('drag.over_auto_place_none') : i18n.t('drag.over_auto_place', { host: getHostName(bestHostId) });
   }
   const { id } = state.target;
   const exclusion = state.excludedHosts.get(id);

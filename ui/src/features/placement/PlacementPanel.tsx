@@ -113,8 +113,11 @@ function ComparisonSummary({ preview, hostId, neededMib }: { preview: PlacementP
   const [winnerLoads = [], loserLoads = []] = [resultFor(winner), resultFor(loser)].map((result) => result && resourceLoads(result));
   /** Formats, for both hosts, the loads that are lower on the winner. */
   const compareLoads = (criterion: TermName) => {
-    const lowerLoads = loadsForTerm(criterion, winnerLoads).filter((load) => loserLoads.some(({ resource, share }) => resource === load.resource && share > load.share));
-    if (lowerLoads.length > 0) return [lowerLoads, loserLoads.filter(({ resource }) => lowerLoads.some((load) => load.resource === resource))].map((loads) => formatLoads(loads, i18n));
+    const lowerLoads = loadsForTerm(criterion, winnerLoads).filter((load) =>
+      loserLoads.some(({ resource, share }) => resource === load.resource && share > load.share),
+    );
+    if (lowerLoads.length > 0)
+      return [lowerLoads, loserLoads.filter(({ resource }) => lowerLoads.some((load) => load.resource === resource))].map((loads) => formatLoads(loads, i18n));
     // If no load is lower, for example because both hosts are saturated, expect more load on the host with more
     // instances.
     return runningCount(winner) < runningCount(loser) ? [winner, loser].map((id) => i18n.t('map.running', { count: runningCount(id) })) : [];
@@ -276,7 +279,12 @@ function TermDetail({ term, result, host, neededMib }: { term: ScoreTerm; result
       const { part, whole } = formatPartOfTotal(remainingMemoryMib(host, neededMib), host.host?.memory_offered_mib ?? 0, i18n.locale);
       const overheadMib = hypervisorOverheadMib(host);
       const instancesMib = (host.usage?.memory_promised_mib ?? 0) + neededMib;
-      return i18n.t(overheadMib > 0 ? 'placement.term.memory_left.overhead' : 'placement.term.memory_left.detail', { left: part, whole, overhead: overheadMib, instances: instancesMib });
+      return i18n.t(overheadMib > 0 ? 'placement.term.memory_left.overhead' : 'placement.term.memory_left.detail', {
+        left: part,
+        whole,
+        overhead: overheadMib,
+        instances: instancesMib,
+      });
     }
     case 'evenness': {
       const relativeToMean = compareLoadToMean(term.value);
@@ -293,9 +301,7 @@ function OtherHostsSection({ excludedHostId, results }: { excludedHostId: string
   const session = useSession();
   const i18n = useI18n();
   const { hosts } = session.pool.getState().pool;
-  const others = results
-    .filter((result) => result.machine !== excludedHostId)
-    .sort((a, b) => b.score - a.score);
+  const others = results.filter((result) => result.machine !== excludedHostId).sort((a, b) => b.score - a.score);
   if (others.length === 0) return null;
   const hiddenCount = others.length - MAX_OTHER_HOSTS;
   return (
@@ -313,7 +319,10 @@ function OtherHostsSection({ excludedHostId, results }: { excludedHostId: string
               <span>
                 {result.refusals.length > 0
                   ? i18n.format(describePlacementResult(result, null, namer.within(host), 0))
-                  : i18n.t(overheadMib > 0 ? 'placement.other_score.overhead' : 'placement.other_score', { score: formatScore(roundScore(result.score), i18n.locale), overhead: overheadMib })}
+                  : i18n.t(overheadMib > 0 ? 'placement.other_score.overhead' : 'placement.other_score', {
+                      score: formatScore(roundScore(result.score), i18n.locale),
+                      overhead: overheadMib,
+                    })}
               </span>
             </li>
           );

@@ -52,13 +52,7 @@ export function CapacitySimulationDialog() {
           <Select label={i18n.t('what_if.without')} value={form.without} onValue={setField('without')} options={hostOptions} />
           <div className={styles.more}>
             <Select label={i18n.t('what_if.like')} value={form.like} onValue={setField('like')} options={hostOptions} />
-            <Field
-              inputMode="numeric"
-              label={i18n.t('what_if.count')}
-              value={form.count}
-              onValue={setField('count')}
-              problem={fieldError('count')}
-            />
+            <Field inputMode="numeric" label={i18n.t('what_if.count')} value={form.count} onValue={setField('count')} problem={fieldError('count')} />
           </div>
           <Field
             inputMode="numeric"

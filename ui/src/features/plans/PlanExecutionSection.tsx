@@ -1,6 +1,16 @@
 import type { PlannedMigration, PlanExecution, PlanAction } from '../../api/generated/contract';
 import { describeError } from '../../domain/errors';
-import { findDrainedInstances, describePlanProgress, isPlanActive, planMigrations, remainingMigrations, planProgressPercent, describeRevertRestarts, findReplacementInstance, type HostPlanExecution } from '../../domain/planExecution';
+import {
+  findDrainedInstances,
+  describePlanProgress,
+  isPlanActive,
+  planMigrations,
+  remainingMigrations,
+  planProgressPercent,
+  describeRevertRestarts,
+  findReplacementInstance,
+  type HostPlanExecution,
+} from '../../domain/planExecution';
 import { formatDuration } from '../../domain/format';
 import { canControlPower } from '../../domain/health';
 import { findHostByAgentId } from '../../domain/migration';
@@ -27,9 +37,7 @@ export function PlanExecutionSection({ execution }: { execution: HostPlanExecuti
   const restartWarning = session.pool((state) => describeRevertRestarts(state.pool, plan, i18n));
   const { migrations, done } = planMigrations(plan);
   const control = (action: PlanAction) =>
-    void session.platform
-      .call('plan_control', { machine: host, plan: plan.id, action })
-      .catch((thrown: unknown) => showCommandError(session.toasts, thrown));
+    void session.platform.call('plan_control', { machine: host, plan: plan.id, action }).catch((thrown: unknown) => showCommandError(session.toasts, thrown));
   const remainingCount = session.pool((state) => remainingMigrations(state.pool, plan).length);
   const simulateRemaining = () => {
     session.simulation.setEnabled(true);
@@ -38,7 +46,8 @@ export function PlanExecutionSection({ execution }: { execution: HostPlanExecuti
   const isActive = isPlanActive(plan);
   const canInterrupt = session.supports('migration_control');
   const canRevert = !isActive && done > 0 && plan.purpose !== 'undo';
-  const revertDisabledReason = drainedHost && drainedHost.link.state !== 'connected' ? i18n.t('execution.back.not_yet', { host: createHostNamer(i18n).within(drainedHost) }) : undefined;
+  const revertDisabledReason =
+    drainedHost && drainedHost.link.state !== 'connected' ? i18n.t('execution.back.not_yet', { host: createHostNamer(i18n).within(drainedHost) }) : undefined;
   return (
     <Section title={i18n.find(`plan.title.${plan.purpose}`) ?? i18n.t('plan.region')}>
       <Stack>
@@ -50,7 +59,12 @@ export function PlanExecutionSection({ execution }: { execution: HostPlanExecuti
           ))}
         </ul>
         {drainedHost?.link.state === 'connected' && drainedHost.usage && (
-          <p>{i18n.t('execution.up', { host: createHostNamer(i18n).title(drainedHost), duration: formatDuration(drainedHost.usage.uptime_s * 1000, i18n.locale) })}</p>
+          <p>
+            {i18n.t('execution.up', {
+              host: createHostNamer(i18n).title(drainedHost),
+              duration: formatDuration(drainedHost.usage.uptime_s * 1000, i18n.locale),
+            })}
+          </p>
         )}
         {canRevert && restartWarning !== undefined && <p>{restartWarning}</p>}
         <Actions>

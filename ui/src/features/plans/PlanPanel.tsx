@@ -57,8 +57,22 @@ export function PlanPanel() {
   return (
     <Panel
       region={i18n.t('plan.region')}
-      title={'machine' in request ? i18n.t(isHostUnreachable ? 'plan.title.lost.of' : `plan.title.${titleOverride ?? request.ask}.of`, { host: nameOf(request.machine) }) : i18n.t(`plan.title.${titleOverride ?? request.ask}`)}
-      subtitle={i18n.t(isLoading ? 'plan.asking' : execution ? 'plan.line.begun' : isHostUnreachable ? 'plan.line.lost' : request.ask === 'failure' ? 'plan.line.failure' : 'plan.line')}
+      title={
+        'machine' in request
+          ? i18n.t(isHostUnreachable ? 'plan.title.lost.of' : `plan.title.${titleOverride ?? request.ask}.of`, { host: nameOf(request.machine) })
+          : i18n.t(`plan.title.${titleOverride ?? request.ask}`)
+      }
+      subtitle={i18n.t(
+        isLoading
+          ? 'plan.asking'
+          : execution
+            ? 'plan.line.begun'
+            : isHostUnreachable
+              ? 'plan.line.lost'
+              : request.ask === 'failure'
+                ? 'plan.line.failure'
+                : 'plan.line',
+      )}
       closeLabel={i18n.t('instance.close')}
       onClose={close}
     >
@@ -127,16 +141,18 @@ function PlanDetails({ request, generated: { id, report, added: hypotheticalHost
         </Actions>
       )}
       {!isUnrecoverable && <StrandedInstanceList plan={report} nameOf={nameOf} />}
-      {request.ask === 'failure' ? <FailoverOutcomeSection hostId={request.machine} nameOf={nameOf} /> : <DataLossSection hosts={report.disks_lost} nameOf={nameOf} />}
+      {request.ask === 'failure' ? (
+        <FailoverOutcomeSection hostId={request.machine} nameOf={nameOf} />
+      ) : (
+        <DataLossSection hosts={report.disks_lost} nameOf={nameOf} />
+      )}
       {/* The metrics of a partial drain count the host twice: once drained, and once with its excluded instances. */}
       {!isUnrecoverable && !(request.ask === 'drain' && request.excluded?.length) && <MetricsSection plan={report} nameOf={nameOf} />}
       <PowerChangesSection changes={report.power} nameOf={nameOf} />
       {request.ask !== 'failure' && <MigrationsSection plan={report} nameOf={nameOf} />}
       <UnchangedSection plan={report} nameOf={nameOf} />
       {/* A capacity simulation describes a hypothetical pool, so it cannot be executed. */}
-      {report.kind !== 'what_if' && migrationCount + report.power.length > 0 && (
-        <ExecutePlanButton request={request} planId={id} />
-      )}
+      {report.kind !== 'what_if' && migrationCount + report.power.length > 0 && <ExecutePlanButton request={request} planId={id} />}
       {request.ask !== 'failure' && (
         <p className={styles.found}>
           {i18n.t(report.found_by.proven_optimal ? 'plan.found.best' : 'plan.found.search', {
@@ -261,7 +277,11 @@ function FailoverOutcomeSection({ hostId, nameOf }: { hostId: string; nameOf: Na
               <li key={id}>
                 {replicaHostId === undefined || replicatedAt === undefined
                   ? name
-                  : i18n.t(syncStateOf(instance) === 'in_sync' ? 'sync.plan.from' : 'plan.fate.from', { name, host: nameOf(replicaHostId), age: formatAge(new Date(replicatedAt), new Date(now), i18n.locale) })}
+                  : i18n.t(syncStateOf(instance) === 'in_sync' ? 'sync.plan.from' : 'plan.fate.from', {
+                      name,
+                      host: nameOf(replicaHostId),
+                      age: formatAge(new Date(replicatedAt), new Date(now), i18n.locale),
+                    })}
               </li>
             );
           })}
@@ -277,7 +297,13 @@ function FailoverOutcomeSection({ hostId, nameOf }: { hostId: string; nameOf: Na
           </Stack>
         )}
         {kind === 'awaited' && <p className={styles.quiet}>{i18n.t('plan.fate.awaited.line', { host: nameOf(hostId) })}</p>}
-        {kind === 'not' && <p className={styles.quiet}>{i18n.t(isHostDisconnected(pool, hostId) ? 'plan.fate.not.lost' : supports('backups') ? 'plan.fate.not.line' : 'practice.unreplicated.several', { host: nameOf(hostId) })}</p>}
+        {kind === 'not' && (
+          <p className={styles.quiet}>
+            {i18n.t(isHostDisconnected(pool, hostId) ? 'plan.fate.not.lost' : supports('backups') ? 'plan.fate.not.line' : 'practice.unreplicated.several', {
+              host: nameOf(hostId),
+            })}
+          </p>
+        )}
       </Section>
     );
   });
@@ -325,7 +351,9 @@ function MetricsSection({ plan, nameOf }: { plan: PlanReport; nameOf: NameLookup
     before: formatMetric(metric, metric.before, i18n),
     after: formatMetric(metric, metric.after, i18n),
   }));
-  const [recoveryBefore, recoveryAfter] = [plan.before.recovery, plan.after.recovery].map((recovery) => i18n.format(describeFailoverCapacity(recovery, nameOf)));
+  const [recoveryBefore, recoveryAfter] = [plan.before.recovery, plan.after.recovery].map((recovery) =>
+    i18n.format(describeFailoverCapacity(recovery, nameOf)),
+  );
   const hasChanges = recoveryBefore !== recoveryAfter || rows.some(({ before, after }) => before !== after);
   return (
     <Section title={i18n.t(hasChanges ? 'plan.figures' : 'plan.figures.now')}>
@@ -402,7 +430,8 @@ function PlannedMigrationItem({ migration, nameOf }: { migration: Move; nameOf: 
   const located = findInstance(pool, migration.instance);
   const target = pool.hosts.get(migration.to);
   const addresses = located && target ? endpointsOnHost(pool, located.instance, target, i18n) : [];
-  const restartCause = isTransferred && located && target && migration.how === 'cold' ? migrationRestartReason(located.instance, located.host, target) : undefined;
+  const restartCause =
+    isTransferred && located && target && migration.how === 'cold' ? migrationRestartReason(located.instance, located.host, target) : undefined;
   return (
     <li className={styles.move}>
       <p>

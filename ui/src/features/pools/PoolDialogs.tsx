@@ -22,7 +22,8 @@ export function PoolNameDialog({ pool }: { pool: PoolSummary | undefined }) {
   const isTaken = pools.store((state) => state.pools.some((other) => other.id !== pool?.id && poolName(other, i18n).toLowerCase() === name.toLowerCase()));
   const problem = isTaken ? i18n.t('pools.name.taken') : undefined;
   const disabledReason = name === '' ? i18n.t('pools.name.missing') : problem;
-  const save = () => (pool ? platform.call('pool_rename', { pool: pool.id, name }).then(pools.reload) : platform.call('pool_create', { name }).then((id) => pools.switchTo(id)));
+  const save = () =>
+    pool ? platform.call('pool_rename', { pool: pool.id, name }).then(pools.reload) : platform.call('pool_create', { name }).then((id) => pools.switchTo(id));
   return (
     <FormDialog
       title={i18n.t(pool ? 'pools.rename' : 'pools.create')}

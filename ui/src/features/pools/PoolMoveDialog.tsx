@@ -30,7 +30,11 @@ export function PoolMoveDialog({ id }: { id: string }) {
   const { isBusy, close, submit } = useDialogSubmit();
   const host = session.pool(({ pool }) => findInstance(pool, id)?.host);
   const instance = session.pool(({ pool }) => findInstance(pool, id)?.instance);
-  const { data: placements, error } = useQuery('pools_place', instance && { request: { name_prefix: instance.spec.name, spec: instance.spec }, is_move: true }, REFRESH_MS);
+  const { data: placements, error } = useQuery(
+    'pools_place',
+    instance && { request: { name_prefix: instance.spec.name, spec: instance.spec }, is_move: true },
+    REFRESH_MS,
+  );
   const [choice, setChoice] = useState<{ readonly pool?: string; readonly host?: string }>({});
   const [address, setAddress] = useState('');
   if (!host || !instance) return null;
@@ -38,7 +42,11 @@ export function PoolMoveDialog({ id }: { id: string }) {
   const pool = placements?.find((candidate) => candidate.pool === choice.pool) ?? findPoolWithRoom(placements ?? []) ?? placements?.[0];
   const destinations = pool ? listDestinations(pool, i18n) : [];
   const usable = destinations.filter(({ obstacle }) => obstacle === undefined);
-  const destination = destinations.find((candidate) => candidate.id === choice.host) ?? usable.find((candidate) => candidate.id === pool?.preview.best) ?? usable[0] ?? destinations[0];
+  const destination =
+    destinations.find((candidate) => candidate.id === choice.host) ??
+    usable.find((candidate) => candidate.id === pool?.preview.best) ??
+    usable[0] ??
+    destinations[0];
   const blocker = poolMoveDisabledReason(instance, host.link);
   const destinationProblem = destination ? destination.obstacle : i18n.t(pool ? 'pools.empty' : 'pools.move.loading');
   const disabledReason = blocker ? i18n.format(blocker) : destinationProblem;
@@ -46,7 +54,10 @@ export function PoolMoveDialog({ id }: { id: string }) {
   const start = () => {
     if (!pool || !destination || disabledReason !== undefined || isBusy) return;
     const target = { pool: pool.pool, host: destination.id, address: address.trim() || null };
-    void submit(session.platform.call('pool_move_start', { machine: host.id, instance: id, target }), { key: 'pools.move.started', values: { name, pool: poolName(pool, i18n) } });
+    void submit(session.platform.call('pool_move_start', { machine: host.id, instance: id, target }), {
+      key: 'pools.move.started',
+      values: { name, pool: poolName(pool, i18n) },
+    });
   };
   return (
     <FormDialog

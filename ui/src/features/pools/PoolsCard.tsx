@@ -42,11 +42,19 @@ export function PoolsCard() {
   }
 
   const isCurrent = ({ id }: PoolSummary) => id === session.platform.pools?.current;
-  const meter = (label: string, allocated: number, free: number) => <Meter label={label} fraction={allocated / (allocated + free)} text={i18n.t('pools.free', { free })} />;
+  const meter = (label: string, allocated: number, free: number) => (
+    <Meter label={label} fraction={allocated / (allocated + free)} text={i18n.t('pools.free', { free })} />
+  );
   const actions = (pool: PoolSummary) => [
     { label: i18n.t('pools.open'), disabledReason: isCurrent(pool) ? i18n.t('pools.open.current') : undefined, run: () => session.pools.switchTo(pool.id) },
     { label: i18n.t('pools.rename.open'), run: () => openDialog({ kind: 'pool_name', pool }) },
-    { label: i18n.t('pools.forget.open'), isDanger: true, separated: true, disabledReason: pool.id === FIRST_POOL ? i18n.t('pools.forget.first') : undefined, run: () => openDialog({ kind: 'forget_pool', pool }) },
+    {
+      label: i18n.t('pools.forget.open'),
+      isDanger: true,
+      separated: true,
+      disabledReason: pool.id === FIRST_POOL ? i18n.t('pools.forget.first') : undefined,
+      run: () => openDialog({ kind: 'forget_pool', pool }),
+    },
   ];
   const columns: Column<PoolSummary>[] = [
     {
@@ -58,10 +66,26 @@ export function PoolsCard() {
         </>
       ),
     },
-    { id: 'hosts', label: i18n.t('pools.column.hosts'), width: 130, cell: (pool) => i18n.t('pools.hosts', { connected: pool.connected_hosts, hosts: pool.hosts }) },
+    {
+      id: 'hosts',
+      label: i18n.t('pools.column.hosts'),
+      width: 130,
+      cell: (pool) => i18n.t('pools.hosts', { connected: pool.connected_hosts, hosts: pool.hosts }),
+    },
     { id: 'instances', label: i18n.t('nav.instances'), width: 90, align: 'end', optional: true, cell: (pool) => pool.instances.toLocaleString(i18n.locale) },
-    { id: 'threads', label: i18n.t('pools.column.threads'), width: 110, align: 'end', optional: true, cell: (pool) => pool.threads.toLocaleString(i18n.locale) },
-    { id: 'memory', label: i18n.t('pools.column.memory'), cell: (pool) => meter(i18n.t('pools.column.memory'), pool.memory_allocated_mib, pool.memory_free_mib) },
+    {
+      id: 'threads',
+      label: i18n.t('pools.column.threads'),
+      width: 110,
+      align: 'end',
+      optional: true,
+      cell: (pool) => pool.threads.toLocaleString(i18n.locale),
+    },
+    {
+      id: 'memory',
+      label: i18n.t('pools.column.memory'),
+      cell: (pool) => meter(i18n.t('pools.column.memory'), pool.memory_allocated_mib, pool.memory_free_mib),
+    },
     { id: 'disk', label: i18n.t('pools.column.disk'), cell: (pool) => meter(i18n.t('pools.column.disk'), pool.disk_allocated_mib, pool.disk_free_mib) },
     {
       id: 'actions',

@@ -18,7 +18,12 @@ export function ActionButton({ controls: { instance, role, blocker, request }, a
   const i18n = useI18n();
   const reason = disabledReason(action, instance, role);
   return (
-    <Button icon={icon} kind={isPrimary && !reason ? 'primary' : 'plain'} disabledReason={reason ? i18n.format(reason) : blocker} onClick={() => request(action)}>
+    <Button
+      icon={icon}
+      kind={isPrimary && !reason ? 'primary' : 'plain'}
+      disabledReason={reason ? i18n.format(reason) : blocker}
+      onClick={() => request(action)}
+    >
       {i18n.t(`portal.action.${action.kind}`)}
     </Button>
   );

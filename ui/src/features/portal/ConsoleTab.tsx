@@ -30,7 +30,11 @@ export function ConsoleTab({ services: { client, settings, views }, controls: { 
       <div className={styles.tools}>
         {instance.spec.first_boot !== undefined && <Password read={() => client.consoleLogin(instance.id)} />}
         {kind === 'console' && (
-          <Checkbox label={i18n.t('settings.screen_reader')} checked={usesScreenReader} onCheck={(checked) => void settings.update({ screen_reader: checked })} />
+          <Checkbox
+            label={i18n.t('settings.screen_reader')}
+            checked={usesScreenReader}
+            onCheck={(checked) => void settings.update({ screen_reader: checked })}
+          />
         )}
       </div>
       <div className={styles.guest}>
@@ -58,7 +62,12 @@ function Password({ read }: { read: () => Promise<ConsoleLogin | null> }) {
         {result.login && (
           <>
             {i18n.t('login.console.is', { user: result.login.user })}{' '}
-            <CopyableCode inline label={i18n.t('login.console.password')} text={result.login.password} copyLabels={[i18n.t('login.copy'), i18n.t('login.copied')]} />
+            <CopyableCode
+              inline
+              label={i18n.t('login.console.password')}
+              text={result.login.password}
+              copyLabels={[i18n.t('login.copy'), i18n.t('login.copied')]}
+            />
           </>
         )}
         {result.login === null && i18n.t('portal.password.none')}

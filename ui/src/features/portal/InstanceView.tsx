@@ -76,7 +76,11 @@ export function InstanceView({ services, placed: { machine, instance }, role, is
         {(phase === 'failed' || phase === 'crashed') && <Notice tone="no">{i18n.t(`portal.${phase}`)}</Notice>}
       </div>
       <Tabs label={instance.spec.name} tabs={tabs.map((id) => ({ id, label: i18n.t(`portal.tab.${id}`) }))} selected={chosenTab} onSelect={setTab}>
-        {chosenTab === 'snapshots' ? <SnapshotsTab controls={controls} /> : <ConsoleTab services={services} controls={controls} hostId={machine} kind={chosenTab} />}
+        {chosenTab === 'snapshots' ? (
+          <SnapshotsTab controls={controls} />
+        ) : (
+          <ConsoleTab services={services} controls={controls} hostId={machine} kind={chosenTab} />
+        )}
       </Tabs>
       {unconfirmed && loss && (
         <FormDialog

@@ -16,7 +16,13 @@ const DB = buildInstance({ number: 2, host: 1, name: 'mei-db', mib: 512, snapsho
 
 function overviewOf(role: UserRole, instances: readonly Instance[]): PortalOverview {
   return {
-    user: { id: 'mei', group: 'mei-1', created_at: AT, changed_at: AT, spec: { name: 'mei', display_name: '李梅', role, quota: { memory_mib: 2048 }, ends_at: AT } },
+    user: {
+      id: 'mei',
+      group: 'mei-1',
+      created_at: AT,
+      changed_at: AT,
+      spec: { name: 'mei', display_name: '李梅', role, quota: { memory_mib: 2048 }, ends_at: AT },
+    },
     usage: { instances: 2, vcpus: 2, memory_mib: 1024, disk_mib: 0, snapshots: 1 },
     instances: instances.map((instance) => ({ machine: 'atlas', instance })),
     is_partial: false,

@@ -78,7 +78,14 @@ function Instances({ services, overview, isUnreachable, onChanged }: InstancesPr
   return (
     <div className={styles.instances}>
       {instances.length > 1 && <InstanceList instances={instances.map(({ instance }) => instance)} currentId={current.instance.id} onOpen={setChosenId} />}
-      <InstanceView key={current.instance.id} services={services} placed={current} role={overview.user.spec.role} isUnreachable={isUnreachable} onChanged={onChanged} />
+      <InstanceView
+        key={current.instance.id}
+        services={services}
+        placed={current}
+        role={overview.user.spec.role}
+        isUnreachable={isUnreachable}
+        onChanged={onChanged}
+      />
     </div>
   );
 }

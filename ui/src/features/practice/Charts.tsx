@@ -34,7 +34,12 @@ export function Charts() {
         maximum={100}
         format={(value) => formatShare(value, i18n)}
       />
-      <Chart title={i18n.t('practice.chart.latency')} samples={samples} series={[{ metric: 'latency_ms', label: i18n.t('practice.chart.response') }]} format={(value) => formatMs(value, i18n)} />
+      <Chart
+        title={i18n.t('practice.chart.latency')}
+        samples={samples}
+        series={[{ metric: 'latency_ms', label: i18n.t('practice.chart.response') }]}
+        format={(value) => formatMs(value, i18n)}
+      />
       <Chart
         title={i18n.t('practice.chart.energy')}
         total={i18n.t('practice.chart.total', { energy: formatKwh(totals.energy_kwh, i18n) })}

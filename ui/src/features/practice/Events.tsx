@@ -62,7 +62,12 @@ export function EventList() {
   return (
     <>
       <ol className={styles.events}>
-        {events.slice(-limit).reverse().map((event, index) => <EventRow key={eventCount - index} event={event} />)}
+        {events
+          .slice(-limit)
+          .reverse()
+          .map((event, index) => (
+            <EventRow key={eventCount - index} event={event} />
+          ))}
       </ol>
       {events.length > limit && (
         <Button small kind="quiet" onClick={() => setLimit(limit + PAGE_SIZE)}>

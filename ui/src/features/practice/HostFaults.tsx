@@ -30,7 +30,12 @@ export function ActionButton({ labelKey, subject, action }: { labelKey: MessageK
   const restrictionOn = useRestrictions();
   const { apply } = usePracticeActions();
   return (
-    <Button small aria-label={i18n.t('instance.action_on', { action: i18n.t(labelKey), subject })} disabledReason={restrictionOn(action.kind)} onClick={() => apply(action)}>
+    <Button
+      small
+      aria-label={i18n.t('instance.action_on', { action: i18n.t(labelKey), subject })}
+      disabledReason={restrictionOn(action.kind)}
+      onClick={() => apply(action)}
+    >
       {i18n.t(labelKey)}
     </Button>
   );
@@ -43,9 +48,21 @@ export function FaultButtons({ host: { config, power, isolated, disk_full: isDis
   const isOff = power === 'off' || power === 'suspended';
   return (
     <>
-      <ActionButton subject={host} labelKey={isOff ? 'practice.host.power_on' : 'practice.host.power_off'} action={{ kind: isOff ? 'power_on_host' : 'power_off_host', host }} />
-      <ActionButton subject={host} labelKey={isolated ? 'practice.host.reconnect' : 'practice.host.isolate'} action={{ kind: 'partition', hosts: isolated ? otherIsolated : [...otherIsolated, host] }} />
-      <ActionButton subject={host} labelKey={isDiskFull ? 'practice.host.free_disk' : 'practice.host.fill_disk'} action={{ kind: 'set_disk_full', host, full: !isDiskFull }} />
+      <ActionButton
+        subject={host}
+        labelKey={isOff ? 'practice.host.power_on' : 'practice.host.power_off'}
+        action={{ kind: isOff ? 'power_on_host' : 'power_off_host', host }}
+      />
+      <ActionButton
+        subject={host}
+        labelKey={isolated ? 'practice.host.reconnect' : 'practice.host.isolate'}
+        action={{ kind: 'partition', hosts: isolated ? otherIsolated : [...otherIsolated, host] }}
+      />
+      <ActionButton
+        subject={host}
+        labelKey={isDiskFull ? 'practice.host.free_disk' : 'practice.host.fill_disk'}
+        action={{ kind: 'set_disk_full', host, full: !isDiskFull }}
+      />
     </>
   );
 }

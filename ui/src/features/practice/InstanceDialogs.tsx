@@ -19,7 +19,11 @@ export function LoadDialog({ id }: { id: string | undefined }) {
   const instance = instances.find((candidate) => candidate.id === chosenId) ?? instances[0];
   if (!instance) return null;
   const options = instances.map((candidate) => ({ value: candidate.id, label: candidate.name }));
-  return <LoadForm instance={instance}>{id === undefined && <Select label={i18n.t('instance.region')} value={instance.id} onValue={choose} options={options} />}</LoadForm>;
+  return (
+    <LoadForm instance={instance}>
+      {id === undefined && <Select label={i18n.t('instance.region')} value={instance.id} onValue={choose} options={options} />}
+    </LoadForm>
+  );
 }
 
 function LoadForm({ instance, children }: { instance: InstanceStatus; children: ReactNode }) {
@@ -31,7 +35,8 @@ function LoadForm({ instance, children }: { instance: InstanceStatus; children: 
   const high = useNumberField(i18n.t('practice.field.high_percent'), current.kind === 'constant' ? 90 : current.high_percent, { isDecimal: true });
   const peak = useNumberField(i18n.t('practice.field.peak_hour'), current.kind === 'daily' ? current.peak_hour : 14, { isDecimal: true });
   const range = { low_percent: low.value, high_percent: high.value };
-  const load: LoadPattern = kind === 'constant' ? { kind, percent: percent.value } : kind === 'daily' ? { kind, ...range, peak_hour: peak.value } : { kind, ...range };
+  const load: LoadPattern =
+    kind === 'constant' ? { kind, percent: percent.value } : kind === 'daily' ? { kind, ...range, peak_hour: peak.value } : { kind, ...range };
   const fields = { constant: [percent], daily: [low, high, peak], bursts: [low, high] }[kind];
   return (
     <ActionForm

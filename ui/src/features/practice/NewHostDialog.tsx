@@ -15,7 +15,13 @@ export function NewHostDialog() {
   const i18n = useI18n();
   const { hosts } = usePractice().store.getState().snapshot;
   const model = hosts.at(-1)?.config ?? FIRST_HOST;
-  const [name, setName] = useState(unusedName('host', hosts.map(({ config }) => config.name), hosts.length + 1));
+  const [name, setName] = useState(
+    unusedName(
+      'host',
+      hosts.map(({ config }) => config.name),
+      hosts.length + 1,
+    ),
+  );
   const threads = useNumberField(i18n.t('practice.field.threads'), model.threads);
   const memory = useNumberField(i18n.t('practice.form.memory'), model.memory_mib, IN_GIB);
   const disk = useNumberField(i18n.t('practice.form.disk'), model.disk_mib, IN_GIB);

@@ -33,7 +33,12 @@ export function NewServiceDialog() {
       submitLabel={i18n.t('practice.service.create')}
       action={service !== undefined && !isNameTaken && areValid(min, max, ...(isScaled ? [cpu] : [])) && { kind: 'set_service', service }}
     >
-      <Field label={i18n.t('practice.form.name')} value={nameInput} onValue={setNameInput} problem={isNameTaken ? i18n.t('practice.error.name_in_use', { name }) : undefined} />
+      <Field
+        label={i18n.t('practice.form.name')}
+        value={nameInput}
+        onValue={setNameInput}
+        problem={isNameTaken ? i18n.t('practice.error.name_in_use', { name }) : undefined}
+      />
       <TemplateSelect value={templateName} onValue={setTemplateName} />
       {min.element}
       {max.element}

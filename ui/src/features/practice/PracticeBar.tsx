@@ -34,7 +34,13 @@ export function PracticeBar() {
       </div>
       <div className={styles.summary}>
         {DRAWERS.map((name) => (
-          <button key={name} type="button" aria-expanded={drawer === name} aria-controls={drawer === name ? drawerId : undefined} onClick={() => setDrawer(drawer === name ? undefined : name)}>
+          <button
+            key={name}
+            type="button"
+            aria-expanded={drawer === name}
+            aria-controls={drawer === name ? drawerId : undefined}
+            onClick={() => setDrawer(drawer === name ? undefined : name)}
+          >
             {i18n.t(`practice.${name}`)}
             <Icon name={drawer === name ? 'down' : 'up'} size={12} />
           </button>

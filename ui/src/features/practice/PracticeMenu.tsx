@@ -48,9 +48,24 @@ export function PracticeMenu() {
     },
     { label: i18n.t('practice.automation.open'), disabledReason: restrictionOn('set_automation'), run: () => openDialog({ kind: 'automation' }) },
     // Not last: the menu opens upwards, and its last entry lies under a double click.
-    { label: i18n.t('practice.reset'), note: i18n.t('practice.reset.line'), disabledReason: lockedReason, isDanger: true, separated: true, run: practice.reset },
-    { label: i18n.t('practice.recording.save'), separated: true, run: () => downloadFile(session.toasts, RECORDING_FILE_NAME, 'application/json', JSON.stringify(practice.recording(), null, 2)) },
-    { label: i18n.t('practice.recording.open'), disabledReason: lockedReason ?? (allowedActions && i18n.t('practice.forbidden')), run: () => fileInput.current?.click() },
+    {
+      label: i18n.t('practice.reset'),
+      note: i18n.t('practice.reset.line'),
+      disabledReason: lockedReason,
+      isDanger: true,
+      separated: true,
+      run: practice.reset,
+    },
+    {
+      label: i18n.t('practice.recording.save'),
+      separated: true,
+      run: () => downloadFile(session.toasts, RECORDING_FILE_NAME, 'application/json', JSON.stringify(practice.recording(), null, 2)),
+    },
+    {
+      label: i18n.t('practice.recording.open'),
+      disabledReason: lockedReason ?? (allowedActions && i18n.t('practice.forbidden')),
+      run: () => fileInput.current?.click(),
+    },
   ];
   return (
     <>

@@ -43,5 +43,7 @@ export function SimulatedInstanceCard({ id }: { id: string }) {
 function describeLoad(load: LoadPattern, i18n: I18n): string {
   if (load.kind === 'constant') return i18n.t('practice.load.constant.is', { share: formatShare(load.percent, i18n) });
   const range = { low: formatShare(load.low_percent, i18n), high: formatShare(load.high_percent, i18n) };
-  return load.kind === 'daily' ? i18n.t('practice.load.daily.is', { ...range, time: formatClock(load.peak_hour * 3600) }) : i18n.t('practice.load.bursts.is', range);
+  return load.kind === 'daily'
+    ? i18n.t('practice.load.daily.is', { ...range, time: formatClock(load.peak_hour * 3600) })
+    : i18n.t('practice.load.bursts.is', range);
 }

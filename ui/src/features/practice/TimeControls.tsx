@@ -32,18 +32,36 @@ export function TimeControls() {
   return (
     <>
       <span className={styles.run}>
-        <Button small wide kind="primary" icon={isRunning ? 'pause' : 'play'} disabledReason={isRunning ? undefined : blocker} onClick={isRunning ? practice.pause : practice.run}>
+        <Button
+          small
+          wide
+          kind="primary"
+          icon={isRunning ? 'pause' : 'play'}
+          disabledReason={isRunning ? undefined : blocker}
+          onClick={isRunning ? practice.pause : practice.run}
+        >
           {i18n.t(isRunning ? 'practice.time.pause' : 'practice.time.run')}
         </Button>
       </span>
-      <select className={styles.speed} aria-label={i18n.t('practice.time.speed')} value={speed} onChange={(event) => practice.setSpeed(Number(event.target.value))}>
+      <select
+        className={styles.speed}
+        aria-label={i18n.t('practice.time.speed')}
+        value={speed}
+        onChange={(event) => practice.setSpeed(Number(event.target.value))}
+      >
         {[...new Set([...SPEEDS, speed])].map((factor) => (
           <option key={factor} value={factor}>{`${factor}×`}</option>
         ))}
       </select>
       <MenuButton compact icon="skip" label={i18n.t('practice.time.skip')} actions={skips} />
       <Scrubber isLocked={lockedReason !== undefined} />
-      <Button small icon="undo" title={i18n.t('practice.undo.line')} disabledReason={lockedReason ?? (canUndo ? undefined : i18n.t('practice.undo.none'))} onClick={practice.undo}>
+      <Button
+        small
+        icon="undo"
+        title={i18n.t('practice.undo.line')}
+        disabledReason={lockedReason ?? (canUndo ? undefined : i18n.t('practice.undo.none'))}
+        onClick={practice.undo}
+      >
         {i18n.t('practice.undo')}
       </Button>
     </>

@@ -20,9 +20,16 @@ export function TrafficCard() {
       id: 'served',
       label: i18n.t('practice.traffic.served'),
       align: 'end',
-      cell: (group) => i18n.t('practice.traffic.served.of', { served: formatThreads(group.served_threads, i18n), demanded: formatThreads(group.demanded_threads, i18n) }),
+      cell: (group) =>
+        i18n.t('practice.traffic.served.of', { served: formatThreads(group.served_threads, i18n), demanded: formatThreads(group.demanded_threads, i18n) }),
     },
-    { id: 'latency', label: i18n.t('practice.chart.latency'), width: 96, align: 'end', cell: ({ latency_ms: latency }) => (latency === null ? '–' : formatMs(latency, i18n)) },
+    {
+      id: 'latency',
+      label: i18n.t('practice.chart.latency'),
+      width: 96,
+      align: 'end',
+      cell: ({ latency_ms: latency }) => (latency === null ? '–' : formatMs(latency, i18n)),
+    },
     { id: 'dropped', label: i18n.t('practice.traffic.dropped'), width: 124, align: 'end', cell: (group) => formatShare(group.dropped_percent, i18n) },
     {
       id: 'actions',

@@ -13,7 +13,10 @@ export function TrafficDialog({ initialGroup }: { initialGroup: string | undefin
   const { groups } = usePractice().store.getState().snapshot;
   const initial = groups.find(({ name }) => name === initialGroup) ?? groups[0];
   const [group, setGroup] = useState(initial?.name ?? '');
-  const threads = useNumberField(i18n.t('practice.traffic.threads'), initial?.demanded_threads ?? 0, { isDecimal: true, hint: i18n.t('practice.traffic.threads.hint') });
+  const threads = useNumberField(i18n.t('practice.traffic.threads'), initial?.demanded_threads ?? 0, {
+    isDecimal: true,
+    hint: i18n.t('practice.traffic.threads.hint'),
+  });
   return (
     <ActionForm
       title={i18n.t('practice.traffic.set')}

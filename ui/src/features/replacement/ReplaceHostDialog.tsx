@@ -55,7 +55,8 @@ export function ReplaceHostDialog({ id }: { id: string | undefined }) {
     session.view.getState().navigate({ page: 'ha' });
   };
   const namer = createHostNamer(i18n);
-  const describe = ({ name, left, machine }: (typeof candidates)[number]) => (left ? i18n.t('replace.old.removed', { name }) : isDown(machine) ? i18n.t('replace.old.down', { name }) : name);
+  const describe = ({ name, left, machine }: (typeof candidates)[number]) =>
+    left ? i18n.t('replace.old.removed', { name }) : isDown(machine) ? i18n.t('replace.old.down', { name }) : name;
   return (
     <FormDialog
       title={i18n.t('replace.title')}
@@ -73,7 +74,10 @@ export function ReplaceHostDialog({ id }: { id: string | undefined }) {
       <Select
         label={i18n.t('replace.old')}
         value={old?.machine ?? ''}
-        options={[...(old ? [] : [{ value: '', label: i18n.t('replace.choose'), disabled: true }]), ...candidates.map((member) => ({ value: member.machine, label: describe(member) }))]}
+        options={[
+          ...(old ? [] : [{ value: '', label: i18n.t('replace.choose'), disabled: true }]),
+          ...candidates.map((member) => ({ value: member.machine, label: describe(member) })),
+        ]}
         onValue={(machine) => setChoice({ ...choice, old: machine })}
       />
       <Select
@@ -90,7 +94,12 @@ export function ReplaceHostDialog({ id }: { id: string | undefined }) {
       </Actions>
       {old && successor && preview && <Effects preview={preview} old={old.name} successor={namer.within(successor)} />}
       {old && preview?.is_reachable === false && (
-        <Checkbox label={i18n.t('replace.confirm', { host: old.name })} hint={i18n.t('replace.confirm.hint')} checked={isConfirmed} onCheck={(isOff) => setConfirmedOff(isOff ? old.machine : undefined)} />
+        <Checkbox
+          label={i18n.t('replace.confirm', { host: old.name })}
+          hint={i18n.t('replace.confirm.hint')}
+          checked={isConfirmed}
+          onCheck={(isOff) => setConfirmedOff(isOff ? old.machine : undefined)}
+        />
       )}
     </FormDialog>
   );

@@ -79,7 +79,13 @@ export function ReplicationDialog({ id }: { id: string }) {
           onValue={setSelectedId}
         />
       )}
-      <ReplicationSettingsFields settings={settings} onChange={setSettings} haLabel={i18n.t('ha.protect')} synchronousDisabledReason={synchronousBlocker} diskMib={totalDiskMib(instance.spec)} />
+      <ReplicationSettingsFields
+        settings={settings}
+        onChange={setSettings}
+        haLabel={i18n.t('ha.protect')}
+        synchronousDisabledReason={synchronousBlocker}
+        diskMib={totalDiskMib(instance.spec)}
+      />
       {addresses.length > 0 && <p>{i18n.join(i18n.t('replication.reached', { addresses: formatList(addresses, i18n.locale) }), i18n.t('virtual_ip.tip'))}</p>}
       {disabledReason !== undefined && <Notice tone="warn">{disabledReason}</Notice>}
     </FormDialog>

@@ -5,7 +5,14 @@ import { useState, type ReactNode } from 'react';
 import type { InstanceSpec, PoolHost, Template } from '../../api/generated/contract';
 import { isInstanceName, createHostNamer, templateDisplayTitle } from '../../domain/displayNames';
 import { findInstance } from '../../domain/pool';
-import { chooseServiceHost, SERVICE_TARGET_CPU_PERCENT, SERVICE_MEMBER_LIMITS, SERVICE_REQUEST_RATE_LIMITS, listSites, parseBoundedInteger } from '../../domain/services';
+import {
+  chooseServiceHost,
+  SERVICE_TARGET_CPU_PERCENT,
+  SERVICE_MEMBER_LIMITS,
+  SERVICE_REQUEST_RATE_LIMITS,
+  listSites,
+  parseBoundedInteger,
+} from '../../domain/services';
 import { useI18n } from '../../i18n/useI18n';
 import { Dialog } from '../../primitives/Dialog';
 import { Checkbox, Field, Select } from '../../primitives/Field';
@@ -72,7 +79,9 @@ export function NewServiceDialog() {
       </Dialog>
     );
   }
-  const sourceField = <Select label={i18n.t('services.source')} hint={i18n.t('services.source.hint')} value={source.value} options={sources} onValue={setSelectedId} />;
+  const sourceField = (
+    <Select label={i18n.t('services.source')} hint={i18n.t('services.source.hint')} value={source.value} options={sources} onValue={setSelectedId} />
+  );
   // The form's defaults come from the source, so it starts over when the source changes.
   return <CreateServiceForm key={source.value} host={source.host} spec={source.spec} isInstance={source.isInstance} sourceField={sourceField} />;
 }
@@ -107,8 +116,7 @@ function CreateServiceForm({ host: preferredHost, spec, isInstance, sourceField 
   const requestsPerMember = parseBoundedInteger(requests, SERVICE_REQUEST_RATE_LIMITS.min, SERVICE_REQUEST_RATE_LIMITS.max);
   const isRequestRateValid = !isAutoscaled || requests.trim() === '' || requestsPerMember !== undefined;
   const ports = [parseBoundedInteger(port, 1, MAX_PORT), parseBoundedInteger(memberPort, 1, MAX_PORT)] as const;
-  const rangeError = (value: number | undefined, max: number) =>
-    value === undefined ? i18n.t('services.number', { min: 1, max }) : undefined;
+  const rangeError = (value: number | undefined, max: number) => (value === undefined ? i18n.t('services.number', { min: 1, max }) : undefined);
   const submit = async (memberCount: number, frontendPort: number, backendPort: number) => {
     setBusy(true);
     const id = crypto.randomUUID();
@@ -173,12 +181,23 @@ function CreateServiceForm({ host: preferredHost, spec, isInstance, sourceField 
         problem={rangeError(count, SERVICE_MEMBER_LIMITS.max)}
       />
       <Field label={i18n.t('services.port')} value={port} onValue={setPort} inputMode="numeric" problem={rangeError(frontendPort, MAX_PORT)} />
-      <Field label={i18n.t('services.member_port')} value={memberPort} onValue={setMemberPort} inputMode="numeric" problem={rangeError(backendPort, MAX_PORT)} />
+      <Field
+        label={i18n.t('services.member_port')}
+        value={memberPort}
+        onValue={setMemberPort}
+        inputMode="numeric"
+        problem={rangeError(backendPort, MAX_PORT)}
+      />
       <Checkbox label={i18n.t('services.web')} checked={isHttp} onCheck={setHttp} hint={i18n.t('services.web.hint')} />
       {isHttp && <Field label={i18n.t('services.check')} value={checkPath} onValue={setCheckPath} problem={checkPathError} />}
       <Checkbox label={i18n.t('services.sticky')} checked={isSticky} onCheck={setSticky} hint={i18n.t('services.sticky.hint')} />
       {hasMultipleSites && (
-        <Checkbox label={i18n.t('services.sites')} checked={spreadsAcrossSites} onCheck={setSpreadsAcrossSites} hint={scalesToZero ? undefined : i18n.t('services.sites.hint')} />
+        <Checkbox
+          label={i18n.t('services.sites')}
+          checked={spreadsAcrossSites}
+          onCheck={setSpreadsAcrossSites}
+          hint={scalesToZero ? undefined : i18n.t('services.sites.hint')}
+        />
       )}
       <Checkbox label={i18n.t('services.autoscaling')} checked={isAutoscaled} onCheck={setAutoscaled} hint={i18n.t('services.autoscaling.hint')} />
       {isAutoscaled && (

@@ -23,7 +23,8 @@ function RemoveMemberForm({ reported: { service, host } }: { reported: ReportedS
   const { isBusy, close, submit } = useDialogSubmit();
   const count = scale.members_max - 1;
   const memberToRemove = highestOrdinalMember({ ...service, scale });
-  const handleSubmit = () => submit(session.platform.call('service_scale', { machine: host.id, service: service.id, scale: { members_min: count, members_max: count } }));
+  const handleSubmit = () =>
+    submit(session.platform.call('service_scale', { machine: host.id, service: service.id, scale: { members_min: count, members_max: count } }));
   return (
     <FormDialog
       title={i18n.t('stacks.fewer.ask', { name: memberToRemove?.name ?? `${service.name}-${String(scale.members_max)}` })}

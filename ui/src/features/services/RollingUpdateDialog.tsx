@@ -40,7 +40,10 @@ function RollingUpdateForm({ reported: { service, host }, spec }: { reported: Re
   };
   const isUnchanged = image === spec.image && vcpuCount === spec.vcpus && memoryMib === spec.memory_mib;
   const handleSubmit = async (member: { image: string; vcpus: number; memory_mib: number }) => {
-    await submit(session.platform.call('service_roll_out', { machine: host.id, service: service.id, member }), { key: 'services.rolled', values: { name: service.name } });
+    await submit(session.platform.call('service_roll_out', { machine: host.id, service: service.id, member }), {
+      key: 'services.rolled',
+      values: { name: service.name },
+    });
   };
   return (
     <FormDialog

@@ -85,13 +85,28 @@ function ScalingForm({ reported: { service, host } }: { reported: ReportedServic
         label={i18n.t('services.scale.by')}
         value={mode}
         onValue={setMode}
-        options={SCALING_MODES.filter((option) => option !== 'requests' || session.supports('load_balancers')).map((option) => ({ value: option, label: i18n.t(`services.scale.by.${option}`) }))}
+        options={SCALING_MODES.filter((option) => option !== 'requests' || session.supports('load_balancers')).map((option) => ({
+          value: option,
+          label: i18n.t(`services.scale.by.${option}`),
+        }))}
       />
       {mode === 'requests' && (
-        <Field label={i18n.t('services.requests')} value={requestsInput} onValue={setRequestsInput} inputMode="numeric" problem={rangeError(requestsPerMember, SERVICE_REQUEST_RATE_LIMITS)} />
+        <Field
+          label={i18n.t('services.requests')}
+          value={requestsInput}
+          onValue={setRequestsInput}
+          inputMode="numeric"
+          problem={rangeError(requestsPerMember, SERVICE_REQUEST_RATE_LIMITS)}
+        />
       )}
       {mode === 'cpu' && (
-        <Field label={i18n.t('services.scale.cpu')} value={cpuInput} onValue={setCpuInput} inputMode="numeric" problem={rangeError(cpuPercent, CPU_PERCENT_BOUNDS)} />
+        <Field
+          label={i18n.t('services.scale.cpu')}
+          value={cpuInput}
+          onValue={setCpuInput}
+          inputMode="numeric"
+          problem={rangeError(cpuPercent, CPU_PERCENT_BOUNDS)}
+        />
       )}
       {!isFixed && !scalesToZero && (
         <Field

@@ -16,9 +16,17 @@ export function ServiceActionBar() {
   return (
     <>
       {stackTemplates.length > 0 && (
-        <MenuButton label={i18n.t('stacks.start.yes')} actions={stackTemplates.map((template) => ({ label: `${stackTitle(template)}…`, run: () => openDialog({ kind: 'start_stack', template }) }))} />
+        <MenuButton
+          label={i18n.t('stacks.start.yes')}
+          actions={stackTemplates.map((template) => ({ label: `${stackTitle(template)}…`, run: () => openDialog({ kind: 'start_stack', template }) }))}
+        />
       )}
-      <Button kind="primary" icon="plus" disabledReason={hasHost ? restrictionOn('set_service') : i18n.t('stacks.start.no_host')} onClick={() => openDialog({ kind: 'new_service' })}>
+      <Button
+        kind="primary"
+        icon="plus"
+        disabledReason={hasHost ? restrictionOn('set_service') : i18n.t('stacks.start.no_host')}
+        onClick={() => openDialog({ kind: 'new_service' })}
+      >
         {i18n.t('services.open')}
       </Button>
     </>

@@ -29,7 +29,10 @@ export function ServiceBrowser({ selectedId, renderIngress }: ServiceBrowserProp
   const i18n = useI18n();
   const pool = session.pool((state) => state.pool);
   const now = useNow(1000, hasUnhealthyMember(pool));
-  const rows = listServiceRows(pool, session.services.store((state) => state.pending));
+  const rows = listServiceRows(
+    pool,
+    session.services.store((state) => state.pending),
+  );
   if (rows.length === 0) {
     return (
       <Card>
@@ -67,16 +70,38 @@ export function ServiceBrowser({ selectedId, renderIngress }: ServiceBrowserProp
         return <Status tone={HEALTH_TONES[health]}>{i18n.t(`services.health.${health}`)}</Status>;
       },
     },
-    { id: 'members', label: i18n.t('services.column.healthy'), width: 132, cell: ({ services }) => (countMembers(services).count > 0 ? i18n.t('services.ratio', countMembers(services)) : '–') },
+    {
+      id: 'members',
+      label: i18n.t('services.column.healthy'),
+      width: 132,
+      cell: ({ services }) => (countMembers(services).count > 0 ? i18n.t('services.ratio', countMembers(services)) : '–'),
+    },
     { id: 'ports', needs: 'load_balancers', label: i18n.t('services.balancing'), cell: (row) => describeListeners(row) || '–' },
     { id: 'scaling', label: i18n.t('services.scaling'), optional: true, cell: (row) => describeScalingBriefly(row, i18n) },
-    { id: 'rate', needs: 'load_balancers', label: i18n.t('services.column.rate'), width: 110, align: 'end', descendingFirst: true, sortKey: rateOf, cell: (row) => (rateOf(row) > 0 ? formatRate(rateOf(row), i18n.locale) : '–') },
+    {
+      id: 'rate',
+      needs: 'load_balancers',
+      label: i18n.t('services.column.rate'),
+      width: 110,
+      align: 'end',
+      descendingFirst: true,
+      sortKey: rateOf,
+      cell: (row) => (rateOf(row) > 0 ? formatRate(rateOf(row), i18n.locale) : '–'),
+    },
   ];
   return (
     <>
       <Card>
         <div className={styles.list}>
-          <DataTable label={i18n.t('services.title')} rows={rows} rowId={({ id }) => id} columns={session.supported(columns)} currentId={selected?.id} onOpen={select} empty={null} />
+          <DataTable
+            label={i18n.t('services.title')}
+            rows={rows}
+            rowId={({ id }) => id}
+            columns={session.supported(columns)}
+            currentId={selected?.id}
+            onOpen={select}
+            empty={null}
+          />
         </div>
       </Card>
       {selected?.kind === 'service' && <ServiceDetails key={selected.id} reported={selected.reported} ingress={renderIngress(selected.id)} />}
@@ -93,7 +118,9 @@ export function ServiceBrowser({ selectedId, renderIngress }: ServiceBrowserProp
 /** Lists the protocols and ports on which the load balancer listens, such as "HTTPS 443". */
 function describeListeners({ services }: ServiceRow): string {
   return services
-    .flatMap(({ port, is_http: isHttp, has_certificate: hasTls }) => (port === undefined ? [] : `${isHttp ? (hasTls ? 'HTTPS' : 'HTTP') : hasTls ? 'TLS' : 'TCP'} ${String(port)}`))
+    .flatMap(({ port, is_http: isHttp, has_certificate: hasTls }) =>
+      port === undefined ? [] : `${isHttp ? (hasTls ? 'HTTPS' : 'HTTP') : hasTls ? 'TLS' : 'TCP'} ${String(port)}`,
+    )
     .join(' · ');
 }
 
@@ -101,5 +128,7 @@ function describeScalingBriefly(row: ServiceRow, i18n: I18n): string {
   if (row.kind === 'pending') return '–';
   if (row.kind === 'stack') return i18n.t('stacks.roles', { count: row.services.length });
   const { scale } = row.reported.service;
-  return isAutoscaled(scale) ? i18n.t('services.scaling.auto', { min: scale.members_min, max: scale.members_max }) : i18n.t('services.scaling.fixed', { count: configuredMemberCount(scale) });
+  return isAutoscaled(scale)
+    ? i18n.t('services.scaling.auto', { min: scale.members_min, max: scale.members_max })
+    : i18n.t('services.scaling.fixed', { count: configuredMemberCount(scale) });
 }

@@ -10,7 +10,15 @@ import { describeErrorCause, lacksPrimary, type MemberStatus, memberStatusOf, de
 import { findHostByAgentId } from '../../domain/migration';
 import { hostLanAddress, createHostNamer, formatNameList } from '../../domain/displayNames';
 import { formatAmount, canBurst, monthlyCost } from '../../domain/cloudBursting';
-import { memberRequestsPerMinute, isScaledToZero, hostsServing, configuredMemberCount, SERVICE_MEMBER_LIMITS, type ReportedService, listSites } from '../../domain/services';
+import {
+  memberRequestsPerMinute,
+  isScaledToZero,
+  hostsServing,
+  configuredMemberCount,
+  SERVICE_MEMBER_LIMITS,
+  type ReportedService,
+  listSites,
+} from '../../domain/services';
 import { roleLogin, shortMemberName } from '../../domain/stacks';
 import { useI18n } from '../../i18n/useI18n';
 import { Button } from '../../primitives/Button';
@@ -39,7 +47,10 @@ export function MemberList({ reported: { service } }: { reported: ReportedServic
   const session = useSession();
   const i18n = useI18n();
   const pool = session.pool((state) => state.pool);
-  const now = useNow(1000, service.members.some(({ answers }) => !answers));
+  const now = useNow(
+    1000,
+    service.members.some(({ answers }) => !answers),
+  );
   const describeStatus = (member: ServiceMember, status: MemberStatus) => {
     if (status === 'silent') return i18n.t('services.member.unhealthy');
     const requestsPerMinute = status === 'answers' && !service.role ? memberRequestsPerMinute(pool, service.id, member.instance) : undefined;
@@ -81,7 +92,9 @@ export function ServiceEndpoints({ reported: { service }, ingress }: { reported:
   const withPort = (address: string) => `${address}:${String(port)}`;
   const describeEndpoints = () => {
     if (!role) return i18n.t('services.at', { port, addresses: formatList(addresses.map(withPort), i18n.locale) });
-    return virtualIp === undefined ? i18n.t('stacks.at.each', { port, addresses: formatNameList(addresses, i18n) }) : i18n.t('stacks.at', { address: withPort(virtualIp) });
+    return virtualIp === undefined
+      ? i18n.t('stacks.at.each', { port, addresses: formatNameList(addresses, i18n) })
+      : i18n.t('stacks.at', { address: withPort(virtualIp) });
   };
   const openInBrowser = (address: string) =>
     void session.platform
@@ -92,7 +105,11 @@ export function ServiceEndpoints({ reported: { service }, ingress }: { reported:
       <p>{describeEndpoints()}</p>
       {service.has_certificate === true && <p>{i18n.t('services.secure')}</p>}
       {login && primaryAddress !== undefined && (
-        <CopyableCode label={i18n.t('stacks.connect')} text={login.command(primaryAddress, port)} copyLabels={[i18n.t('commands.copy'), i18n.t('commands.copied')]} />
+        <CopyableCode
+          label={i18n.t('stacks.connect')}
+          text={login.command(primaryAddress, port)}
+          copyLabels={[i18n.t('commands.copy'), i18n.t('commands.copied')]}
+        />
       )}
       {service.is_http && (members.some(({ answers }) => answers) || isScaledToZero(service)) && primaryAddress !== undefined && (
         <Actions>
@@ -132,7 +149,11 @@ export function MemberCountButtons({ reported }: { reported: ReportedService }) 
   const count = configuredMemberCount(scale);
   return (
     <>
-      <Button small disabledReason={count >= SERVICE_MEMBER_LIMITS.max ? i18n.t('services.most') : undefined} onClick={() => setMemberCount(session, reported, count + 1)}>
+      <Button
+        small
+        disabledReason={count >= SERVICE_MEMBER_LIMITS.max ? i18n.t('services.most') : undefined}
+        onClick={() => setMemberCount(session, reported, count + 1)}
+      >
         {i18n.t('services.more')}
       </Button>
       <Button

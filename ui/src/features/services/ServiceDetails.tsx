@@ -4,7 +4,15 @@ import type { ServiceState } from '../../api/generated/contract';
 import { IfSupported } from '../../components/IfSupported';
 import { formatDuration, formatRate, formatTime } from '../../domain/format';
 import { canScaleToZero } from '../../domain/serviceMembers';
-import { describeScalingEvent, idleTimeoutSeconds, isAutoscaled, isScaledToZero, recentScalingEvents, serviceLoad, type ReportedService } from '../../domain/services';
+import {
+  describeScalingEvent,
+  idleTimeoutSeconds,
+  isAutoscaled,
+  isScaledToZero,
+  recentScalingEvents,
+  serviceLoad,
+  type ReportedService,
+} from '../../domain/services';
 import { useI18n, type I18n } from '../../i18n/useI18n';
 import { Button } from '../../primitives/Button';
 import { MenuButton, type MenuAction } from '../../primitives/MenuButton';
@@ -14,7 +22,15 @@ import { useSession } from '../../session';
 import { showCommandError } from '../../session/instances';
 import { useRestrictions } from '../../session/usePractice';
 import { MemberCountSlider } from './MemberCountSlider';
-import { CloudBurstingSummary, MemberCountButtons, MemberList, ServiceEndpoints, ServiceWarnings, updateScaling, useCloudBurstingAction } from './ServiceCardParts';
+import {
+  CloudBurstingSummary,
+  MemberCountButtons,
+  MemberList,
+  ServiceEndpoints,
+  ServiceWarnings,
+  updateScaling,
+  useCloudBurstingAction,
+} from './ServiceCardParts';
 import { countMembers } from './serviceRows';
 import styles from './Services.module.css';
 
@@ -85,9 +101,13 @@ function describeMembers(service: ServiceState, i18n: I18n): string {
 function describeScaling({ scale, hours = [] }: ServiceState, i18n: I18n): readonly string[] {
   const { members_min: min, members_max: max, requests_per_s: requests } = scale;
   return [
-    isAutoscaled(scale) ? i18n.t(`services.scales${min === 0 ? '.from_none' : ''}${requests === undefined ? '' : '.requests'}`, { min, max, each: requests ?? 0 }) : i18n.t('services.scale.by.count'),
+    isAutoscaled(scale)
+      ? i18n.t(`services.scales${min === 0 ? '.from_none' : ''}${requests === undefined ? '' : '.requests'}`, { min, max, each: requests ?? 0 })
+      : i18n.t('services.scale.by.count'),
     ...(min === 0 ? [i18n.t('services.scale_to_zero.now', { time: formatDuration(idleTimeoutSeconds(scale) * 1000, i18n.locale) })] : []),
-    ...hours.map(({ days, from, until, members_min: count }) => i18n.t(days.length === 5 ? 'services.schedule.workdays' : 'services.schedule.daily', { from, until, count })),
+    ...hours.map(({ days, from, until, members_min: count }) =>
+      i18n.t(days.length === 5 ? 'services.schedule.workdays' : 'services.schedule.daily', { from, until, count }),
+    ),
   ];
 }
 
@@ -114,12 +134,19 @@ function ServiceActions({ reported }: { reported: ReportedService }) {
     {
       label: i18n.t('services.rollback'),
       disabledReason: statefulReason ?? (service.has_before ? undefined : i18n.t('services.rollback.none')),
-      run: () => void session.platform.call('service_roll_back', { machine: host.id, service: id }).catch((thrown: unknown) => showCommandError(session.toasts, thrown)),
+      run: () =>
+        void session.platform.call('service_roll_back', { machine: host.id, service: id }).catch((thrown: unknown) => showCommandError(session.toasts, thrown)),
     },
   ];
   const moreActions: readonly MenuAction[] = [
     ...(session.supports('load_balancers') ? loadBalancerActions : []),
-    { label: i18n.t('services.delete'), disabledReason: restrictionOn('delete_service'), isDanger: true, separated: true, run: () => openDialog({ kind: 'delete_service', id }) },
+    {
+      label: i18n.t('services.delete'),
+      disabledReason: restrictionOn('delete_service'),
+      isDanger: true,
+      separated: true,
+      run: () => openDialog({ kind: 'delete_service', id }),
+    },
   ];
   return (
     <>
@@ -127,7 +154,10 @@ function ServiceActions({ reported }: { reported: ReportedService }) {
         {i18n.t('services.scale.open')}
       </Button>
       <IfSupported feature="load_balancers">
-        <Button disabledReason={statefulReason ?? (members.length === 0 ? i18n.t('services.none') : undefined)} onClick={() => openDialog({ kind: 'rolling_update', id })}>
+        <Button
+          disabledReason={statefulReason ?? (members.length === 0 ? i18n.t('services.none') : undefined)}
+          onClick={() => openDialog({ kind: 'rolling_update', id })}
+        >
           {i18n.t('services.roll')}
         </Button>
       </IfSupported>

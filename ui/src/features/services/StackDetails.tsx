@@ -32,7 +32,12 @@ export function StackDetails({ stack, renderIngress }: { stack: Stack; renderIng
     <Card title={stack.name} hint={i18n.t('stacks.plan.roles')} actions={actions}>
       <ol className={styles.roles}>
         {stack.roles.map((roleService) => (
-          <Role key={roleService.service.id} roleService={roleService} canResize={canResizeRole(stack, roleService)} ingress={renderIngress(roleService.service.id)} />
+          <Role
+            key={roleService.service.id}
+            roleService={roleService}
+            canResize={canResizeRole(stack, roleService)}
+            ingress={renderIngress(roleService.service.id)}
+          />
         ))}
       </ol>
     </Card>

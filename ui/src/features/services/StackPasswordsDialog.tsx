@@ -53,7 +53,8 @@ function PasswordsDialog({ hostId, stack }: { hostId: string; stack: string }) {
         {response.roles?.flatMap((role) =>
           Object.entries(role.secrets).map(([name, secret]) => {
             const login = roleLogin(role);
-            const label = login?.secret === name ? i18n.t('stacks.passwords.user', { user: login.user }) : i18n.t('stacks.passwords.named', { name, role: role.name });
+            const label =
+              login?.secret === name ? i18n.t('stacks.passwords.user', { user: login.user }) : i18n.t('stacks.passwords.named', { name, role: role.name });
             return (
               <li key={`${role.name} ${name}`}>
                 <b>{label}</b>

@@ -17,7 +17,13 @@ export const SERVICE_HEALTH = ['degraded', 'starting', 'healthy', 'idle'] as con
 export type ServiceHealth = (typeof SERVICE_HEALTH)[number];
 
 export function listServiceRows(pool: Pick<Pool, 'hosts'>, pending: readonly PendingService[]): readonly ServiceRow[] {
-  const stacks = listStacks(pool).map((stack): ServiceRow => ({ kind: 'stack', id: stack.roles[0].service.id, name: stack.name, services: stack.roles.map(({ service }) => service), stack }));
+  const stacks = listStacks(pool).map((stack): ServiceRow => ({
+    kind: 'stack',
+    id: stack.roles[0].service.id,
+    name: stack.name,
+    services: stack.roles.map(({ service }) => service),
+    stack,
+  }));
   const services = listServices(pool)
     .filter(({ service }) => service.role === undefined)
     .map((reported): ServiceRow => ({ kind: 'service', id: reported.service.id, name: reported.service.name, services: [reported.service], reported }));

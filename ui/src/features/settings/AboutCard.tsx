@@ -72,8 +72,7 @@ function UpdateStatus() {
   if (!release) return null;
   const { newest } = release;
   if (newest === null || !isOlderVersion(session.version, newest)) return <p>{i18n.t(newest === null ? 'about.none' : 'about.newest')}</p>;
-  const openReleasePage = () =>
-    void session.platform.openInBrowser(release.page).catch((thrown: unknown) => showCommandError(session.toasts, thrown));
+  const openReleasePage = () => void session.platform.openInBrowser(release.page).catch((thrown: unknown) => showCommandError(session.toasts, thrown));
   return (
     <p className={styles.row}>
       <b>{i18n.t('about.newer', { version: newest })}</b>

@@ -58,12 +58,20 @@ export function CreateTokenDialog({ onCreated, onClose }: { onCreated: (created:
       }}
     >
       <Field label={i18n.t('tokens.name')} hint={i18n.t('tokens.name.hint')} value={name} onValue={setName} />
-      <Select label={i18n.t('tokens.rights')} value={level} options={LEVELS.map((value) => ({ value, label: i18n.t(`tokens.rights.${value}`) }))} onValue={setLevel} />
+      <Select
+        label={i18n.t('tokens.rights')}
+        value={level}
+        options={LEVELS.map((value) => ({ value, label: i18n.t(`tokens.rights.${value}`) }))}
+        onValue={setLevel}
+      />
       <Field label={i18n.t('tokens.group')} hint={i18n.t('tokens.group.hint')} value={group} onValue={setGroup} />
       <Select
         label={i18n.t('tokens.ends')}
         value={expiryDays}
-        options={EXPIRY_DAYS.map((value) => ({ value, label: value === NEVER ? i18n.t('tokens.ends.never') : i18n.t('tokens.ends.days', { count: Number(value) }) }))}
+        options={EXPIRY_DAYS.map((value) => ({
+          value,
+          label: value === NEVER ? i18n.t('tokens.ends.never') : i18n.t('tokens.ends.days', { count: Number(value) }),
+        }))}
         onValue={setExpiryDays}
       />
     </FormDialog>

@@ -33,7 +33,12 @@ export function AppearanceCard() {
     <Card padded title={i18n.t('settings.appearance')}>
       <div className={styles.row}>
         <span>{i18n.t('top.theme')}</span>
-        <SegmentedControl label={i18n.t('top.theme')} options={THEMES.map((id) => ({ id, label: i18n.t(`top.theme.${id}`) }))} selected={theme} onSelect={(id) => update({ theme: id })} />
+        <SegmentedControl
+          label={i18n.t('top.theme')}
+          options={THEMES.map((id) => ({ id, label: i18n.t(`top.theme.${id}`) }))}
+          selected={theme}
+          onSelect={(id) => update({ theme: id })}
+        />
       </div>
       <Select
         label={i18n.t('top.language')}
@@ -53,7 +58,12 @@ export function AccessibilityCard() {
   return (
     <Card padded title={i18n.t('settings.accessibility')}>
       <IfSupported feature="consoles">
-        <Checkbox label={i18n.t('settings.screen_reader')} hint={i18n.t('settings.screen_reader.hint')} checked={screenReader} onCheck={(checked) => update({ screen_reader: checked })} />
+        <Checkbox
+          label={i18n.t('settings.screen_reader')}
+          hint={i18n.t('settings.screen_reader.hint')}
+          checked={screenReader}
+          onCheck={(checked) => update({ screen_reader: checked })}
+        />
       </IfSupported>
       {/* A web browser has its own zoom. */}
       {platform.zoom && (

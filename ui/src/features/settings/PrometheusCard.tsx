@@ -108,7 +108,9 @@ function ListenerRow({ entry: { host: id, listener, error }, changeError }: { en
     <li className={styles.row}>
       <span>{host ? createHostNamer(i18n).title(host) : id}</span>
       {renderState()}
-      {changeError && !error && <Status tone="no">{changeError.code === 'port_taken' ? i18n.t('prometheus.port.taken') : formatError(changeError, i18n)}</Status>}
+      {changeError && !error && (
+        <Status tone="no">{changeError.code === 'port_taken' ? i18n.t('prometheus.port.taken') : formatError(changeError, i18n)}</Status>
+      )}
     </li>
   );
 }

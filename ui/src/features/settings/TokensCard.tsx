@@ -41,9 +41,25 @@ export function TokensCard() {
   };
   const columns: readonly Column<PoolToken>[] = [
     { id: 'name', label: i18n.t('tokens.name'), sortKey: ({ name }) => name, cell: ({ name }) => <b>{name}</b> },
-    { id: 'rights', label: i18n.t('tokens.rights'), width: 110, cell: ({ rights }) => i18n.t(`tokens.level.${rights.includes('change') ? 'change' : rights.includes('switch') ? 'switch' : 'look'}`) },
-    { id: 'groups', label: i18n.t('tokens.scope'), cell: ({ groups = [] }) => (groups.length > 0 ? i18n.t('tokens.groups', { groups: formatList(groups, i18n.locale) }) : i18n.t('tokens.scope.all')) },
-    { id: 'created', label: i18n.t('tokens.created'), width: 130, optional: true, sortKey: ({ created_at: createdAt }) => createdAt, cell: ({ created_at: createdAt }) => formatDate(createdAt) },
+    {
+      id: 'rights',
+      label: i18n.t('tokens.rights'),
+      width: 110,
+      cell: ({ rights }) => i18n.t(`tokens.level.${rights.includes('change') ? 'change' : rights.includes('switch') ? 'switch' : 'look'}`),
+    },
+    {
+      id: 'groups',
+      label: i18n.t('tokens.scope'),
+      cell: ({ groups = [] }) => (groups.length > 0 ? i18n.t('tokens.groups', { groups: formatList(groups, i18n.locale) }) : i18n.t('tokens.scope.all')),
+    },
+    {
+      id: 'created',
+      label: i18n.t('tokens.created'),
+      width: 130,
+      optional: true,
+      sortKey: ({ created_at: createdAt }) => createdAt,
+      cell: ({ created_at: createdAt }) => formatDate(createdAt),
+    },
     { id: 'expiry', label: i18n.t('tokens.ends'), width: 160, cell: renderExpiry },
     {
       id: 'actions',
@@ -51,7 +67,14 @@ export function TokensCard() {
       hideLabel: true,
       width: 136,
       align: 'end',
-      cell: ({ id, name }) => <ConfirmButton label={i18n.t('tokens.revoke')} confirmLabel={i18n.t('tokens.revoke.sure')} description={i18n.t('tokens.revoke.label', { name })} onConfirm={() => void revoke(id)} />,
+      cell: ({ id, name }) => (
+        <ConfirmButton
+          label={i18n.t('tokens.revoke')}
+          confirmLabel={i18n.t('tokens.revoke.sure')}
+          description={i18n.t('tokens.revoke.label', { name })}
+          onConfirm={() => void revoke(id)}
+        />
+      ),
     },
   ];
   const createButton = (
@@ -69,7 +92,15 @@ export function TokensCard() {
           </Notice>
         )}
       </div>
-      {(tokens ?? !error) && <DataTable label={i18n.t('tokens.there')} rows={tokens ?? []} rowId={({ id }) => id} columns={columns} empty={i18n.t(tokens ? 'tokens.none' : 'tokens.loading')} />}
+      {(tokens ?? !error) && (
+        <DataTable
+          label={i18n.t('tokens.there')}
+          rows={tokens ?? []}
+          rowId={({ id }) => id}
+          columns={columns}
+          empty={i18n.t(tokens ? 'tokens.none' : 'tokens.loading')}
+        />
+      )}
       {isCreating && (
         <CreateTokenDialog
           onClose={() => setCreating(false)}

@@ -29,7 +29,12 @@ export function StackPlacementPanel() {
     if (hostName !== undefined && isUnreachable) return [i18n.t('placement.title_not', { host: hostName }), i18n.t('refusal.unreachable', { host: hostName })];
     if (hostName !== undefined && preview) return [i18n.t('placement.title_not', { host: hostName }), i18n.t('stacks.held.for', { template: templateTitle })];
     if (!hasNoValidHost) return [templateTitle, i18n.t('drag.asking')];
-    return [i18n.t('placement.title_none'), firstCandidate ? i18n.t('stacks.held.none', { template: templateTitle, host: createHostNamer(i18n).within(firstCandidate) }) : i18n.t('stacks.start.no_host')];
+    return [
+      i18n.t('placement.title_none'),
+      firstCandidate
+        ? i18n.t('stacks.held.none', { template: templateTitle, host: createHostNamer(i18n).within(firstCandidate) })
+        : i18n.t('stacks.start.no_host'),
+    ];
   };
   const [title, subtitle] = getHeading();
   return (

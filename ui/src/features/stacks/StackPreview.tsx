@@ -47,7 +47,11 @@ function StackPlanSummary({ template, plan }: { template: StackTemplate; plan: S
         {template.roles.map(({ name, after = [], members, members_if_room: maxMembers = 0, vcpus, memory_mib: memory, disk_mib: disk }) => (
           <li key={name}>
             <b>{name}</b>
-            <span>{i18n.t(maxMembers > members ? 'stacks.plan.members.room' : 'stacks.plan.members', { count: plan.members.filter(({ role }) => role === name).length })}</span>
+            <span>
+              {i18n.t(maxMembers > members ? 'stacks.plan.members.room' : 'stacks.plan.members', {
+                count: plan.members.filter(({ role }) => role === name).length,
+              })}
+            </span>
             <small>{i18n.t('templates.spec_disk', { vcpus, memory, disk })}</small>
             {after.length > 0 && <small>{i18n.t('stacks.plan.after', { roles: formatList(after, i18n.locale) })}</small>}
           </li>

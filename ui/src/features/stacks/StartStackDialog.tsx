@@ -26,7 +26,13 @@ export function StartStackDialog({ template }: { template: StackTemplate }) {
   const hostId = hostGroups.find((group) => group.some(({ id }) => id === selectedId))?.[0].id ?? (placement && previewHostFor(placement, AUTO_PLACE_TARGET));
   const preview = hostId === undefined ? undefined : placement?.previews.get(hostId);
   const pendingText = i18n.t(hostGroups.length === 0 ? 'stacks.start.no_host' : 'drag.asking');
-  const disabledReason = isSimulating ? i18n.t('stacks.no_start') : !preview ? pendingText : preview.kind === 'refused' ? i18n.t('stacks.start.refused') : undefined;
+  const disabledReason = isSimulating
+    ? i18n.t('stacks.no_start')
+    : !preview
+      ? pendingText
+      : preview.kind === 'refused'
+        ? i18n.t('stacks.start.refused')
+        : undefined;
   const close = useCloseDialog();
   const submit = async () => {
     if (isBusy || disabledReason !== undefined || hostId === undefined) return;
@@ -35,7 +41,9 @@ export function StartStackDialog({ template }: { template: StackTemplate }) {
     else setBusy(false);
   };
   const groupLabel = (group: HostGroup) =>
-    group.length === 1 ? createHostNamer(i18n).title(group[0]) : i18n.t('stacks.start.linked', { hosts: formatNameList(group.map(createHostNamer(i18n).within), i18n) });
+    group.length === 1
+      ? createHostNamer(i18n).title(group[0])
+      : i18n.t('stacks.start.linked', { hosts: formatNameList(group.map(createHostNamer(i18n).within), i18n) });
   return (
     <FormDialog
       title={i18n.t('stacks.start.ask', { template: stackTitle(template) })}

@@ -49,7 +49,8 @@ export function AddStorageDialog({ hostId }: { hostId: string | undefined }) {
     const targets = [host, ...others.filter((other) => !existing.includes(other))];
     const { name, accepted } = await perform(targets, () => toAction(draft));
     if (accepted.length === targets.length) close();
-    if (accepted.length > 0) session.toasts.getState().show({ kind: 'said', message: { key: 'storages.added', values: { name, host: formatHosts([...accepted, ...existing]) } } });
+    if (accepted.length > 0)
+      session.toasts.getState().show({ kind: 'said', message: { key: 'storages.added', values: { name, host: formatHosts([...accepted, ...existing]) } } });
   };
   return (
     <FormDialog
@@ -59,7 +60,13 @@ export function AddStorageDialog({ hostId }: { hostId: string | undefined }) {
       cancelLabel={i18n.t('dialog.cancel')}
       submit={{ label: i18n.t('storage.add'), icon: 'plus', disabledReason: blocker && i18n.t(blocker) }}
       busyLabel={isBusy ? i18n.t('storage.form.checking') : undefined}
-      note={isBusy && type !== 'directory' ? <small role="status">{i18n.t('storage.form.checking.line')}</small> : rejections.length > 0 && <RejectionNotices rejections={rejections} />}
+      note={
+        isBusy && type !== 'directory' ? (
+          <small role="status">{i18n.t('storage.form.checking.line')}</small>
+        ) : (
+          rejections.length > 0 && <RejectionNotices rejections={rejections} />
+        )
+      }
       onClose={close}
       onSubmit={() => {
         if (blocker === undefined && !isBusy) void add();
@@ -76,13 +83,23 @@ export function AddStorageDialog({ hostId }: { hostId: string | undefined }) {
         hint={i18n.t(`storage.form.${type}.line`)}
       />
       {hostId === undefined && (
-        <Select label={i18n.t('host.title')} value={selectedId} options={candidates.map((option) => ({ value: option.id, label: createHostNamer(i18n).title(option) }))} onValue={setSelectedId} />
+        <Select
+          label={i18n.t('host.title')}
+          value={selectedId}
+          options={candidates.map((option) => ({ value: option.id, label: createHostNamer(i18n).title(option) }))}
+          onValue={setSelectedId}
+        />
       )}
       {isShare && !canMount(host) && <Notice tone="warn">{i18n.t('storage.form.needs_root')}</Notice>}
       {type === 'directory' && <FolderFields draft={draft} onChange={change} suggestions={[...new Set(otherHosts.flatMap(folderPaths))]} />}
       {isShare && <ShareFields draft={draft} onChange={change} protocol={type} />}
       {type === 'ceph' && <CephFields draft={draft} onChange={change} />}
-      <Field label={i18n.t('storages.add.name')} value={draft.name} onValue={(name) => change({ name })} hint={i18n.t(type === 'ceph' ? 'storage.form.ceph.name.hint' : 'storages.add.name.hint')} />
+      <Field
+        label={i18n.t('storages.add.name')}
+        value={draft.name}
+        onValue={(name) => change({ name })}
+        hint={i18n.t(type === 'ceph' ? 'storage.form.ceph.name.hint' : 'storages.add.name.hint')}
+      />
       {otherHosts.length > 0 && (
         <Checkbox
           label={i18n.t('storages.add.everywhere')}

@@ -27,7 +27,8 @@ function volumeLink(volume: Volume) {
 }
 
 function buildColumns(i18n: I18n, isShared: boolean): readonly Column<Volume>[] {
-  const kindOf = (volume: Volume) => (volume.kind === 'disk' ? i18n.t('storage.volume.disk', { number: volume.diskNumber }) : i18n.t(`storage.volume.${volume.kind}`));
+  const kindOf = (volume: Volume) =>
+    volume.kind === 'disk' ? i18n.t('storage.volume.disk', { number: volume.diskNumber }) : i18n.t(`storage.volume.${volume.kind}`);
   const hostOf = ({ host }: Volume) => createHostNamer(i18n).title(host);
   const snapshotsOf = (volume: Volume) => (volume.kind === 'disk' ? (volume.instance.snapshots?.length ?? 0) : 0);
   return [
@@ -43,8 +44,24 @@ function buildColumns(i18n: I18n, isShared: boolean): readonly Column<Volume>[] 
     },
     { id: 'kind', label: i18n.t('storage.column.type'), sortKey: kindOf, cell: kindOf },
     ...(isShared ? [{ id: 'host', label: i18n.t('host.title'), sortKey: hostOf, cell: hostOf }] : []),
-    { id: 'snapshots', label: i18n.t('storage.column.snapshots'), width: 104, align: 'end', descendingFirst: true, sortKey: snapshotsOf, cell: (volume) => snapshotsOf(volume) || '–' },
-    { id: 'size', label: i18n.t('storage.column.size'), width: 150, align: 'end', descendingFirst: true, sortKey: ({ sizeMib }) => sizeMib, cell: ({ sizeMib }) => formatMib(sizeMib, i18n.locale) },
+    {
+      id: 'snapshots',
+      label: i18n.t('storage.column.snapshots'),
+      width: 104,
+      align: 'end',
+      descendingFirst: true,
+      sortKey: snapshotsOf,
+      cell: (volume) => snapshotsOf(volume) || '–',
+    },
+    {
+      id: 'size',
+      label: i18n.t('storage.column.size'),
+      width: 150,
+      align: 'end',
+      descendingFirst: true,
+      sortKey: ({ sizeMib }) => sizeMib,
+      cell: ({ sizeMib }) => formatMib(sizeMib, i18n.locale),
+    },
   ];
 }
 

@@ -29,7 +29,8 @@ export function ReplaceCephKeyDialog({ storageId, user }: { storageId: string; u
   const replace = async () => {
     const { name, accepted } = await perform(connected, (host) => ({ kind: 'replace_ceph_key', name: nameOn(host) ?? '', request: { key } }));
     if (accepted.length === connected.length) close();
-    if (accepted.length > 0) session.toasts.getState().show({ kind: 'said', message: { key: 'storage.key.replaced', values: { name, hosts: formatHosts(accepted) } } });
+    if (accepted.length > 0)
+      session.toasts.getState().show({ kind: 'said', message: { key: 'storage.key.replaced', values: { name, hosts: formatHosts(accepted) } } });
   };
   return (
     <FormDialog

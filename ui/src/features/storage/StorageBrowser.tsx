@@ -72,7 +72,8 @@ function buildColumns(i18n: I18n, select: (id: string) => void): readonly Column
       width: 150,
       descendingFirst: true,
       sortKey: ({ space }) => (space ? usedFraction(space) : -1),
-      cell: ({ space }) => space && <Meter label={i18n.t('storage.column.usage')} fraction={usedFraction(space)} text={formatPercent(usedFraction(space), i18n.locale)} />,
+      cell: ({ space }) =>
+        space && <Meter label={i18n.t('storage.column.usage')} fraction={usedFraction(space)} text={formatPercent(usedFraction(space), i18n.locale)} />,
     },
     sizeColumn('used', ({ space }) => space?.usedMib),
     sizeColumn('free', ({ space }) => space && space.totalMib - space.usedMib),
@@ -93,7 +94,15 @@ export function StorageBrowser({ pool, locations }: { pool: Pool; locations: rea
     <>
       <div className={styles.locations}>
         <Card>
-          <DataTable label={i18n.t('nav.storage')} rows={locations} rowId={({ id }) => id} columns={columns} empty={i18n.t('storage.none')} currentId={selected?.id} onOpen={({ id }) => setSelectedId(id)} />
+          <DataTable
+            label={i18n.t('nav.storage')}
+            rows={locations}
+            rowId={({ id }) => id}
+            columns={columns}
+            empty={i18n.t('storage.none')}
+            currentId={selected?.id}
+            onOpen={({ id }) => setSelectedId(id)}
+          />
         </Card>
       </div>
       {selected && <LocationDetails key={selected.id} pool={pool} location={selected} />}
@@ -113,9 +122,10 @@ function RowMenu({ location }: { location: StorageLocation }) {
     }
   };
   const cephUsers = new Set(location.mounts.flatMap(({ storage }) => storage?.ceph?.user ?? []));
-  const keyActions = [...cephUsers].map(
-    (user): MenuAction => ({ label: i18n.t('storage.key.replace', { user }), run: () => session.view.getState().openDialog({ kind: 'replace_ceph_key', storage: location.id, user }) }),
-  );
+  const keyActions = [...cephUsers].map((user): MenuAction => ({
+    label: i18n.t('storage.key.replace', { user }),
+    run: () => session.view.getState().openDialog({ kind: 'replace_ceph_key', storage: location.id, user }),
+  }));
   const removals = location.mounts.flatMap(({ host, storage }): MenuAction[] => {
     if (!storage) return [];
     const hostName = createHostNamer(i18n).within(host);

@@ -12,7 +12,16 @@ interface FieldsProps {
 
 export function FolderFields({ draft, onChange, suggestions }: FieldsProps & { suggestions: readonly string[] }) {
   const i18n = useI18n();
-  return <Field label={i18n.t('storages.add.path')} value={draft.path} suggestions={suggestions} placeholder="/mnt/disk" onValue={(path) => onChange({ path })} hint={i18n.t('storages.add.path.hint')} />;
+  return (
+    <Field
+      label={i18n.t('storages.add.path')}
+      value={draft.path}
+      suggestions={suggestions}
+      placeholder="/mnt/disk"
+      onValue={(path) => onChange({ path })}
+      hint={i18n.t('storages.add.path.hint')}
+    />
+  );
 }
 
 export function ShareFields({ draft, onChange, protocol }: FieldsProps & { protocol: 'nfs' | 'smb' }) {
@@ -30,11 +39,21 @@ export function ShareFields({ draft, onChange, protocol }: FieldsProps & { proto
       />
       {protocol === 'smb' && (
         <>
-          <Field label={i18n.t('storage.form.user')} value={draft.smbUser} onValue={(smbUser) => onChange({ smbUser })} hint={i18n.t('storage.form.smb.user.hint')} />
+          <Field
+            label={i18n.t('storage.form.user')}
+            value={draft.smbUser}
+            onValue={(smbUser) => onChange({ smbUser })}
+            hint={i18n.t('storage.form.smb.user.hint')}
+          />
           <Field label={i18n.t('storage.form.password')} type="password" value={draft.password} onValue={(password) => onChange({ password })} />
         </>
       )}
-      <Select label={i18n.t('storage.form.version')} value={draft[`${protocol}Version`]} options={versions} onValue={(version) => onChange({ [`${protocol}Version`]: version })} />
+      <Select
+        label={i18n.t('storage.form.version')}
+        value={draft[`${protocol}Version`]}
+        options={versions}
+        onValue={(version) => onChange({ [`${protocol}Version`]: version })}
+      />
     </>
   );
 }
@@ -45,14 +64,37 @@ export function CephFields({ draft, onChange }: FieldsProps) {
   const isPasted = draft.cephInput === 'paste';
   return (
     <>
-      <Field label={i18n.t('storage.ceph.pool')} value={draft.pool} placeholder="vms" onValue={(pool) => onChange({ pool })} hint={i18n.t('storage.form.pool.hint')} />
+      <Field
+        label={i18n.t('storage.ceph.pool')}
+        value={draft.pool}
+        placeholder="vms"
+        onValue={(pool) => onChange({ pool })}
+        hint={i18n.t('storage.form.pool.hint')}
+      />
       <div>
-        <SegmentedControl label={i18n.t('storage.form.connection')} options={inputs} selected={draft.cephInput} onSelect={(cephInput) => onChange({ cephInput })} />
+        <SegmentedControl
+          label={i18n.t('storage.form.connection')}
+          options={inputs}
+          selected={draft.cephInput}
+          onSelect={(cephInput) => onChange({ cephInput })}
+        />
       </div>
       {isPasted ? (
-        <TextArea isCode label={i18n.t('storage.form.pasted')} value={draft.pasted} onValue={(pasted) => onChange({ pasted })} hint={i18n.t('storage.form.pasted.hint')} />
+        <TextArea
+          isCode
+          label={i18n.t('storage.form.pasted')}
+          value={draft.pasted}
+          onValue={(pasted) => onChange({ pasted })}
+          hint={i18n.t('storage.form.pasted.hint')}
+        />
       ) : (
-        <Field label={i18n.t('storage.ceph.monitors')} value={draft.monitors} placeholder="10.0.0.1, 10.0.0.2, 10.0.0.3" onValue={(monitors) => onChange({ monitors })} hint={i18n.t('storage.form.monitors.hint')} />
+        <Field
+          label={i18n.t('storage.ceph.monitors')}
+          value={draft.monitors}
+          placeholder="10.0.0.1, 10.0.0.2, 10.0.0.3"
+          onValue={(monitors) => onChange({ monitors })}
+          hint={i18n.t('storage.form.monitors.hint')}
+        />
       )}
       <Field
         label={i18n.t('storage.form.user')}
@@ -61,7 +103,15 @@ export function CephFields({ draft, onChange }: FieldsProps) {
         onValue={(cephUser) => onChange({ cephUser })}
         hint={i18n.t(`storage.form.${draft.cephInput}.user.hint`)}
       />
-      {!isPasted && <Field label={i18n.t('storage.form.key')} type="password" value={draft.key} onValue={(key) => onChange({ key })} hint={i18n.t('storage.form.key.hint')} />}
+      {!isPasted && (
+        <Field
+          label={i18n.t('storage.form.key')}
+          type="password"
+          value={draft.key}
+          onValue={(key) => onChange({ key })}
+          hint={i18n.t('storage.form.key.hint')}
+        />
+      )}
     </>
   );
 }

@@ -16,7 +16,11 @@ export function StorageTiles({ locations }: { locations: readonly StorageLocatio
   const local = locations.filter(({ kind }) => kind !== 'shared');
   const spaceTile = (label: string, subset: readonly StorageLocation[]) => {
     const space = sumStorageSpace(subset);
-    return space && <CapacityTile label={label} partMib={space.usedMib} totalMib={space.totalMib} note={i18n.t('storage.free', { size: space.totalMib - space.usedMib })} />;
+    return (
+      space && (
+        <CapacityTile label={label} partMib={space.usedMib} totalMib={space.totalMib} note={i18n.t('storage.free', { size: space.totalMib - space.usedMib })} />
+      )
+    );
   };
   return (
     <Tiles>
@@ -24,7 +28,11 @@ export function StorageTiles({ locations }: { locations: readonly StorageLocatio
       {shared.length > 0 && spaceTile(i18n.t('storage.tile.local'), local)}
       {spaceTile(i18n.t('storage.kind.shared'), shared)}
       <Tile label={i18n.t(isHealthy ? 'storage.tile.fullest' : 'problem.title')} detail={locationTitle(urgent, i18n)}>
-        {isHealthy && urgent.space ? formatPercent(usedFraction(urgent.space), i18n.locale) : <Status tone={STATUS_TONES[urgent.status]}>{i18n.t(`storage.status.${urgent.status}`)}</Status>}
+        {isHealthy && urgent.space ? (
+          formatPercent(usedFraction(urgent.space), i18n.locale)
+        ) : (
+          <Status tone={STATUS_TONES[urgent.status]}>{i18n.t(`storage.status.${urgent.status}`)}</Status>
+        )}
       </Tile>
     </Tiles>
   );

@@ -65,11 +65,17 @@ export function toAction(draft: StorageDraft): StorageAction {
     case 'smb': {
       const version = draft[`${draft.type}Version`];
       const login = draft.type === 'smb' && !(isBlank(draft.smbUser) && draft.password === '') && { user: draft.smbUser.trim(), password: draft.password };
-      return { kind: 'mount_share', request: { protocol: draft.type, server: draft.server.trim(), share: draft.share.trim(), ...(version !== '' && { version }), ...login, ...name } };
+      return {
+        kind: 'mount_share',
+        request: { protocol: draft.type, server: draft.server.trim(), share: draft.share.trim(), ...(version !== '' && { version }), ...login, ...name },
+      };
     }
     case 'ceph': {
       const source = draft.cephInput === 'paste' ? { monitors: [], config: draft.pasted } : { monitors: [draft.monitors], key: draft.key };
-      return { kind: 'attach_ceph', request: { pool: draft.pool.trim(), ...source, ...(!isBlank(draft.cephUser) && { user: draft.cephUser.trim() }), ...name } };
+      return {
+        kind: 'attach_ceph',
+        request: { pool: draft.pool.trim(), ...source, ...(!isBlank(draft.cephUser) && { user: draft.cephUser.trim() }), ...name },
+      };
     }
   }
 }

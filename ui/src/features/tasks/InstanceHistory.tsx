@@ -21,7 +21,12 @@ export function InstanceHistory({ host, instance }: { host: PoolHost; instance: 
     () => [
       { id: 'event', label: i18n.t('history.column.event'), cell: (event) => i18n.t(`history.event.${event.kind}`, { error: event.error ?? '' }) },
       { id: 'host', label: i18n.t('task.column.host'), width: 112, cell: (event) => event.host.name },
-      { id: 'time', label: i18n.t('history.column.time'), width: 180, cell: ({ at }) => <time dateTime={at}>{formatDateTime(new Date(at), i18n.locale)}</time> },
+      {
+        id: 'time',
+        label: i18n.t('history.column.time'),
+        width: 180,
+        cell: ({ at }) => <time dateTime={at}>{formatDateTime(new Date(at), i18n.locale)}</time>,
+      },
     ],
     [i18n],
   );
@@ -29,7 +34,13 @@ export function InstanceHistory({ host, instance }: { host: PoolHost; instance: 
     <>
       <TaskTable instanceId={instance.id} recorded={data?.tasks} />
       <Card title={i18n.t('task.tab.events')}>
-        <DataTable label={i18n.t('task.tab.events')} rows={data?.events ?? []} rowId={eventId} columns={columns} empty={error ? formatError(error, i18n) : i18n.t('history.empty')} />
+        <DataTable
+          label={i18n.t('task.tab.events')}
+          rows={data?.events ?? []}
+          rowId={eventId}
+          columns={columns}
+          empty={error ? formatError(error, i18n) : i18n.t('history.empty')}
+        />
       </Card>
     </>
   );

@@ -34,7 +34,13 @@ export function TaskActions({ row }: { row: TaskRow }) {
       {actions.map((action) => {
         const blocker = blockerOf(row, action);
         return (
-          <Button key={action} small aria-label={i18n.t(`task.${action}.named`, { title })} disabledReason={blocker && i18n.t(blocker)} onClick={() => run(action)}>
+          <Button
+            key={action}
+            small
+            aria-label={i18n.t(`task.${action}.named`, { title })}
+            disabledReason={blocker && i18n.t(blocker)}
+            onClick={() => run(action)}
+          >
             {i18n.t(`task.${action}`)}
           </Button>
         );

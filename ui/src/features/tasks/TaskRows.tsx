@@ -63,7 +63,8 @@ export function TaskRows({ label, rows, empty, onOpen, currentId, withActions = 
             descendingFirst: true,
             sortKey: ({ task }) => durationMs(task, now),
             // The end of an interrupted task is only when the next agent noticed it.
-            cell: (row) => (row.task.state === 'interrupted' || (row.task.finished_at === null && !row.isLive) ? '' : formatElapsed(durationMs(row.task, now), i18n.locale)),
+            cell: (row) =>
+              row.task.state === 'interrupted' || (row.task.finished_at === null && !row.isLive) ? '' : formatElapsed(durationMs(row.task, now), i18n.locale),
           },
     ],
     [i18n, now, onOpen, withActions],

@@ -21,14 +21,21 @@ type FilterId = (typeof FILTER_IDS)[number];
 const FILTERS: Readonly<Record<FilterId, (row: TaskRow) => boolean>> = { all: () => true, running: isInProgress, failed: ({ task }) => hasFailed(task) };
 
 /** The tasks of the pool, of one instance or of one host, with the details of the selected one. */
-export function TaskTable({ initialTaskId, recorded, ...scope }: TaskScope & { initialTaskId?: string | undefined; recorded?: readonly InstanceTask[] | undefined }) {
+export function TaskTable({
+  initialTaskId,
+  recorded,
+  ...scope
+}: TaskScope & { initialTaskId?: string | undefined; recorded?: readonly InstanceTask[] | undefined }) {
   const i18n = useI18n();
   const isLoaded = useSession().tasks.store((state) => state.isLoaded);
   const all = useTaskRows(scope, recorded);
   const [query, setQuery] = useState('');
   const [filter, setFilter] = useState<FilterId>('all');
   const [selectedId, setSelectedId] = useState(initialTaskId);
-  const rows = useMemo(() => filterRows(all.filter(FILTERS[filter]), query, ({ title, hostName, task }) => `${title} ${hostName} ${task.started_by ?? ''}`), [all, filter, query]);
+  const rows = useMemo(
+    () => filterRows(all.filter(FILTERS[filter]), query, ({ title, hostName, task }) => `${title} ${hostName} ${task.started_by ?? ''}`),
+    [all, filter, query],
+  );
   const selected = rows.find(({ task }) => task.id === selectedId) ?? rows[0];
   // Pin the default selection, so that the buttons never switch to another task under the pointer.
   if (selected && selected.task.id !== selectedId) setSelectedId(selected.task.id);
@@ -98,7 +105,10 @@ function ListingProblems({ hostId }: { hostId: string | undefined }) {
   if (!error && missingHosts === '') return null;
   return (
     <Notice tone="warn">
-      {i18n.join(missingHosts === '' ? i18n.t('task.list_failed') : i18n.t('task.incomplete', { hosts: missingHosts }), error ? formatError(error, i18n) : i18n.t('task.incomplete.remedy'))}{' '}
+      {i18n.join(
+        missingHosts === '' ? i18n.t('task.list_failed') : i18n.t('task.incomplete', { hosts: missingHosts }),
+        error ? formatError(error, i18n) : i18n.t('task.incomplete.remedy'),
+      )}{' '}
       {error && (
         <Button small onClick={session.tasks.reload}>
           {i18n.t('task.reload')}

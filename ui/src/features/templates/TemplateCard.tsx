@@ -25,7 +25,11 @@ export function InstanceTemplateCard({ template, isDetailed, onMenu }: { templat
     <TemplateCard
       id={template.id}
       title={templateDisplayTitle(template, i18n)}
-      resources={i18n.t(isDetailed && disk > 0 ? 'templates.spec_disk' : 'templates.spec', { vcpus: template.spec.vcpus, memory: template.spec.memory_mib, disk })}
+      resources={i18n.t(isDetailed && disk > 0 ? 'templates.spec_disk' : 'templates.spec', {
+        vcpus: template.spec.vcpus,
+        memory: template.spec.memory_mib,
+        disk,
+      })}
       description={isDetailed ? i18n.find(`template.${template.id}.line`) : undefined}
       matchesDrag={(lifted) => lifted.kind === 'instance' && lifted.importedVm === undefined && lifted.template.id === template.id}
       onDragStart={(inputMethod) => session.dragController.lift(template, inputMethod)}
@@ -90,8 +94,14 @@ function TemplateCard({ id, title, resources, description, isStack = false, matc
       <TemplateTile id={id} title={title} isStack={isStack} />
       <span className={styles.words}>
         <b data-tip={title}>{title}</b>
-        <small id={resourcesId} data-tip={resources}>{resources}</small>
-        {description !== undefined && <small className={styles.line} data-tip={description}>{description}</small>}
+        <small id={resourcesId} data-tip={resources}>
+          {resources}
+        </small>
+        {description !== undefined && (
+          <small className={styles.line} data-tip={description}>
+            {description}
+          </small>
+        )}
       </span>
     </button>
   );

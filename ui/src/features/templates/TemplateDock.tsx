@@ -84,8 +84,5 @@ export function TemplateDock() {
 function useDockedTemplates(templates: readonly Template[]): readonly Template[] {
   const { pool } = useSession();
   const isLoaded = pool((state) => state.read);
-  return useMemo(
-    () => (isLoaded ? mostUsedTemplates(templates, pool.getState().pool, DOCKED_TEMPLATE_COUNT) : []),
-    [templates, pool, isLoaded],
-  );
+  return useMemo(() => (isLoaded ? mostUsedTemplates(templates, pool.getState().pool, DOCKED_TEMPLATE_COUNT) : []), [templates, pool, isLoaded]);
 }

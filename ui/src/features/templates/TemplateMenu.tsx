@@ -57,7 +57,8 @@ export function TemplateMenu({ menu, onClose }: { menu: TemplateMenuState; onClo
       onClose={onClose}
       onSelect={(id) => {
         if (id === newInstanceItem.id) session.view.getState().openDialog({ kind: 'new_instance', template });
-        else if (id === 'service' && preview.best !== null) session.view.getState().openDialog({ kind: 'create_service_from_template', template, host: preview.best });
+        else if (id === 'service' && preview.best !== null)
+          session.view.getState().openDialog({ kind: 'create_service_from_template', template, host: preview.best });
         else if (id === 'export') void exportTemplate(session, template);
         else if (id === 'remove') void removeTemplate(session, template);
         else void session.instances.create(toInstanceRequest(template), id);

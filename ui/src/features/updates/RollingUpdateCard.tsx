@@ -55,7 +55,9 @@ function UpdateProgress({ placed }: { placed: PlacedTask }) {
     <Card title={i18n.t('updates.card')} hint={i18n.t(isCancelling ? 'updates.cancelling' : `task.state.${task.state}`)} actions={actions}>
       <Items>
         {!isConnected && isRunning(task) && <Item icon="info" title={i18n.t('updates.coordinator_offline', { host: coordinator.name })} />}
-        {update?.hosts.map((host) => <HostProgress key={host.host} host={host} update={update} />)}
+        {update?.hosts.map((host) => (
+          <HostProgress key={host.host} host={host} update={update} />
+        ))}
       </Items>
     </Card>
   );

@@ -9,7 +9,11 @@ export function UpdateHostsButton() {
   const i18n = useI18n();
   const isUpdating = session.tasks.store(({ tasks }) => [...tasks.values()].some(({ task }) => task.kind === 'rolling_update' && isRunning(task)));
   return (
-    <Button icon="again" disabledReason={isUpdating ? i18n.t('updates.blocked.running') : undefined} onClick={() => session.view.getState().openDialog({ kind: 'update_hosts' })}>
+    <Button
+      icon="again"
+      disabledReason={isUpdating ? i18n.t('updates.blocked.running') : undefined}
+      onClick={() => session.view.getState().openDialog({ kind: 'update_hosts' })}
+    >
       {i18n.t('updates.open')}
     </Button>
   );

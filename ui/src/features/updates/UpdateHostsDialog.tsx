@@ -81,8 +81,18 @@ export function UpdateHostsDialog() {
       <fieldset className={styles.group}>
         <legend>{i18n.t('updates.work')}</legend>
         <p>{i18n.t('updates.agent.line')}</p>
-        <Checkbox label={i18n.t('updates.packages')} hint={i18n.t('updates.packages.line')} checked={work.packages} onCheck={(packages) => setWork({ ...work, packages })} />
-        <Checkbox label={i18n.t('updates.reboot')} hint={i18n.t('updates.reboot.line')} checked={work.reboot} onCheck={(reboot) => setWork({ ...work, reboot })} />
+        <Checkbox
+          label={i18n.t('updates.packages')}
+          hint={i18n.t('updates.packages.line')}
+          checked={work.packages}
+          onCheck={(packages) => setWork({ ...work, packages })}
+        />
+        <Checkbox
+          label={i18n.t('updates.reboot')}
+          hint={i18n.t('updates.reboot.line')}
+          checked={work.reboot}
+          onCheck={(reboot) => setWork({ ...work, reboot })}
+        />
         <Checkbox
           label={i18n.t('updates.downtime')}
           hint={i18n.t('updates.downtime.line')}

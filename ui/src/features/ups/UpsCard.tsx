@@ -52,11 +52,15 @@ function UpsFacts({ status: { state, charge_percent: charge, runtime_s: runtime,
   return (
     <>
       <Facts>
-        <Fact name={i18n.t('ups.state')}>{state === null ? i18n.t('ups.loading') : <Status tone={STATE_TONES[state]}>{i18n.t(`ups.state.${state}`)}</Status>}</Fact>
+        <Fact name={i18n.t('ups.state')}>
+          {state === null ? i18n.t('ups.loading') : <Status tone={STATE_TONES[state]}>{i18n.t(`ups.state.${state}`)}</Status>}
+        </Fact>
         {charge !== null && <Fact name={i18n.t('ups.charge')}>{formatPercent(charge / 100, i18n.locale)}</Fact>}
         {runtime !== null && <Fact name={i18n.t('ups.runtime')}>{formatDuration(runtime * 1000, i18n.locale)}</Fact>}
         <Fact name={i18n.t('ups.source')}>{`${settings.name}@${settings.server}`}</Fact>
-        <Fact name={i18n.t('ups.shutdown')}>{threshold === null ? i18n.t('ups.shutdown.low') : i18n.t('ups.shutdown.below', { charge: formatPercent(threshold / 100, i18n.locale) })}</Fact>
+        <Fact name={i18n.t('ups.shutdown')}>
+          {threshold === null ? i18n.t('ups.shutdown.low') : i18n.t('ups.shutdown.below', { charge: formatPercent(threshold / 100, i18n.locale) })}
+        </Fact>
       </Facts>
       {error && <Notice tone="no">{formatError(error, i18n)}</Notice>}
     </>

@@ -69,9 +69,24 @@ export function UpsDialog({ hostId, settings }: { hostId: string; settings: UpsS
       <Field label={i18n.t('ups.name')} hint={i18n.t('ups.name.line')} value={name} onValue={setName} />
       <Field label={i18n.t('ups.server')} hint={i18n.t('ups.server.line')} value={server} onValue={setServer} />
       <Field label={i18n.t('ups.port')} inputMode="numeric" value={port} problem={portProblem} onValue={setPort} />
-      <Field label={i18n.t('ups.threshold')} hint={i18n.t('ups.threshold.line')} inputMode="numeric" value={threshold} problem={thresholdProblem} onValue={setThreshold} />
+      <Field
+        label={i18n.t('ups.threshold')}
+        hint={i18n.t('ups.threshold.line')}
+        inputMode="numeric"
+        value={threshold}
+        problem={thresholdProblem}
+        onValue={setThreshold}
+      />
       <Field label={i18n.t('ups.user')} hint={i18n.t('ups.user.line')} value={user} onValue={setUser} />
-      {user.trim() !== '' && <Field label={i18n.t('ups.password')} hint={settings?.user ? i18n.t('ups.password.keep') : undefined} type="password" value={password} onValue={setPassword} />}
+      {user.trim() !== '' && (
+        <Field
+          label={i18n.t('ups.password')}
+          hint={settings?.user ? i18n.t('ups.password.keep') : undefined}
+          type="password"
+          value={password}
+          onValue={setPassword}
+        />
+      )}
     </FormDialog>
   );
 }

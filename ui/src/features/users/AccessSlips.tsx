@@ -31,10 +31,17 @@ export function AccessSlips({ address, slips, codes }: AccessSlipsProps) {
             <dt>{i18n.t('slips.key')}</dt>
             <dd>{secret}</dd>
           </dl>
-          <footer>{i18n.join(end && i18n.t('slips.until', { date: new Date(end).toLocaleDateString(i18n.locale, { dateStyle: 'long' }) }), i18n.t('slips.private'))}</footer>
+          <footer>
+            {i18n.join(end && i18n.t('slips.until', { date: new Date(end).toLocaleDateString(i18n.locale, { dateStyle: 'long' }) }), i18n.t('slips.private'))}
+          </footer>
         </div>
         {code && (
-          <svg role="img" aria-label={i18n.t('slips.code')} viewBox={[-QUIET_ZONE, -QUIET_ZONE, code.size + 2 * QUIET_ZONE, code.size + 2 * QUIET_ZONE].join(' ')} shapeRendering="crispEdges">
+          <svg
+            role="img"
+            aria-label={i18n.t('slips.code')}
+            viewBox={[-QUIET_ZONE, -QUIET_ZONE, code.size + 2 * QUIET_ZONE, code.size + 2 * QUIET_ZONE].join(' ')}
+            shapeRendering="crispEdges"
+          >
             <path d={code.path} />
           </svg>
         )}

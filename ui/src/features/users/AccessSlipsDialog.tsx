@@ -29,12 +29,21 @@ export function AccessSlipsDialog({ issued }: { issued: readonly SavedUser[] }) 
   const addressText = typedAddress ?? directory?.server_url ?? (platform.signOut ? location.origin : '');
   const address = parseSignInAddress(addressText);
   const { compare } = new Intl.Collator(i18n.locale, { numeric: true });
-  const slips = issued.flatMap(({ user, secret }) => (secret === undefined ? [] : [{ user, secret }])).sort((a, b) => compare(userLabel(a.user), userLabel(b.user)));
+  const slips = issued
+    .flatMap(({ user, secret }) => (secret === undefined ? [] : [{ user, secret }]))
+    .sort((a, b) => compare(userLabel(a.user), userLabel(b.user)));
   const codes = useQuery('qr_encode', address && { texts: slips.map(({ secret }) => personalLink(address, secret)) });
   const warning = address && (isLocalAddress(address) ? 'slips.address.local' : address.protocol === 'http:' ? 'slips.address.plain' : undefined);
   const count = slips.length;
   return (
-    <Dialog title={i18n.t('slips.title', { count })} subtitle={i18n.t('slips.line')} closeLabel={i18n.t('dialog.close')} onClose={close} ignoreBackdropClick wide>
+    <Dialog
+      title={i18n.t('slips.title', { count })}
+      subtitle={i18n.t('slips.line')}
+      closeLabel={i18n.t('dialog.close')}
+      onClose={close}
+      ignoreBackdropClick
+      wide
+    >
       <form
         className={styles.form}
         onSubmit={(event) => {
@@ -62,7 +71,13 @@ export function AccessSlipsDialog({ issued }: { issued: readonly SavedUser[] }) 
             {slips.map(({ user, secret }) => (
               <li key={user.id}>
                 <bdi>{userLabel(user)}</bdi>
-                <CopyableCode key={address?.origin} inline label={userLabel(user)} text={address ? personalLink(address, secret) : secret} copyLabels={[i18n.t('login.copy'), i18n.t('login.copied')]} />
+                <CopyableCode
+                  key={address?.origin}
+                  inline
+                  label={userLabel(user)}
+                  text={address ? personalLink(address, secret) : secret}
+                  copyLabels={[i18n.t('login.copy'), i18n.t('login.copied')]}
+                />
               </li>
             ))}
           </ul>

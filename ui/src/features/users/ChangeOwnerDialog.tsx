@@ -32,7 +32,8 @@ export function ChangeOwnerDialog({ id, users }: { id: string; users: readonly U
       busyLabel={isBusy ? i18n.t('users.saving') : undefined}
       onClose={close}
       onSubmit={() => {
-        if (disabledReason === undefined && !isBusy) void submit(session.platform.call('instance_update', { machine: found.host.id, instance: id, change: { group } }));
+        if (disabledReason === undefined && !isBusy)
+          void submit(session.platform.call('instance_update', { machine: found.host.id, instance: id, change: { group } }));
       }}
     >
       <Select label={i18n.t('users.owner')} value={group} options={[{ value: '', label: i18n.t('instance.none') }, ...options]} onValue={setGroup} />

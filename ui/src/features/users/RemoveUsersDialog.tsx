@@ -18,10 +18,15 @@ export function RemoveUsersDialog({ accounts, className }: { accounts: readonly 
   const bulk = useBulkRun<Account>();
   // A class's instances end with it, whereas a colleague's may be in use by others.
   const [deletesInstances, setDeletesInstances] = useState(className !== undefined);
-  const names = formatNameList(accounts.map(({ user }) => userLabel(user)), i18n);
+  const names = formatNameList(
+    accounts.map(({ user }) => userLabel(user)),
+    i18n,
+  );
   const instanceNames = accounts.flatMap(({ owned }) => owned.map(({ instance }) => instance.spec.name));
   const remove = async () => {
-    const isComplete = await bulk.run(bulk.remaining ?? accounts, ({ user }) => session.platform.call('user_remove', { id: user.id, delete_instances: deletesInstances }));
+    const isComplete = await bulk.run(bulk.remaining ?? accounts, ({ user }) =>
+      session.platform.call('user_remove', { id: user.id, delete_instances: deletesInstances }),
+    );
     if (!isComplete) return;
     close();
     if (className !== undefined) session.view.getState().navigate({ page: 'users' }, { replace: true });
@@ -33,7 +38,11 @@ export function RemoveUsersDialog({ accounts, className }: { accounts: readonly 
       subtitle={className === undefined ? i18n.t('users.remove.line') : i18n.t('classes.end.line', { count: accounts.length })}
       closeLabel={i18n.t('dialog.close')}
       cancelLabel={i18n.t('dialog.cancel')}
-      submit={{ label: i18n.t(bulk.remaining ? 'add_host.failed.retry' : className === undefined ? 'users.remove.submit' : 'classes.end.submit'), disabledReason: undefined, isDanger: true }}
+      submit={{
+        label: i18n.t(bulk.remaining ? 'add_host.failed.retry' : className === undefined ? 'users.remove.submit' : 'classes.end.submit'),
+        disabledReason: undefined,
+        isDanger: true,
+      }}
       busyLabel={bulk.progress && i18n.t('users.remove.busy')}
       note={(bulk.progress ?? bulk.remaining) && <BulkRunStatus run={bulk} nameOf={({ user }) => userLabel(user)} />}
       onClose={bulk.progress ? bulk.stop : close}
@@ -43,7 +52,13 @@ export function RemoveUsersDialog({ accounts, className }: { accounts: readonly 
     >
       {instanceNames.length > 0 && (
         <>
-          <Checkbox label={i18n.t('users.remove.delete', { count: instanceNames.length })} hint={formatNameList(instanceNames, i18n)} checked={deletesInstances} disabled={bulk.progress !== undefined} onCheck={setDeletesInstances} />
+          <Checkbox
+            label={i18n.t('users.remove.delete', { count: instanceNames.length })}
+            hint={formatNameList(instanceNames, i18n)}
+            checked={deletesInstances}
+            disabled={bulk.progress !== undefined}
+            onCheck={setDeletesInstances}
+          />
           <p aria-live="polite">{i18n.t(deletesInstances ? 'bulk.delete.line' : 'users.remove.kept', { count: instanceNames.length })}</p>
         </>
       )}

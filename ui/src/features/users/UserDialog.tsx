@@ -63,7 +63,15 @@ export function UserDialog({ user }: { user: User | undefined }) {
         if (disabledReason === undefined && !isBusy) void save();
       }}
     >
-      {!user && <Field label={i18n.t('users.name')} hint={i18n.t('users.name.hint')} problem={form.name === '' ? undefined : nameProblem} value={form.name} onValue={(name) => change({ name: name.toLowerCase().trim() })} />}
+      {!user && (
+        <Field
+          label={i18n.t('users.name')}
+          hint={i18n.t('users.name.hint')}
+          problem={form.name === '' ? undefined : nameProblem}
+          value={form.name}
+          onValue={(name) => change({ name: name.toLowerCase().trim() })}
+        />
+      )}
       <Field label={i18n.t('users.display_name')} maxLength={TEXT_CHARS_MAX} value={form.displayName} onValue={(displayName) => change({ displayName })} />
       <Select
         label={i18n.t('users.role')}
@@ -72,7 +80,14 @@ export function UserDialog({ user }: { user: User | undefined }) {
         options={(role ? ROLES : [form.role, ...ROLES]).map((value) => ({ value, label: i18n.t(`users.role.${value}`) }))}
         onValue={(value) => change({ role: ROLES.find((candidate) => candidate === value) ?? form.role })}
       />
-      <Field label={i18n.t('users.class')} hint={i18n.t('users.class.hint')} maxLength={TEXT_CHARS_MAX} suggestions={[...new Set(users.flatMap(({ spec }) => spec.class ?? []))]} value={form.className} onValue={(className) => change({ className })} />
+      <Field
+        label={i18n.t('users.class')}
+        hint={i18n.t('users.class.hint')}
+        maxLength={TEXT_CHARS_MAX}
+        suggestions={[...new Set(users.flatMap(({ spec }) => spec.class ?? []))]}
+        value={form.className}
+        onValue={(className) => change({ className })}
+      />
       <EndDateField day={form.endDay} isInvalid={isEndInvalid} onDay={(endDay) => change({ endDay })} />
       <fieldset className={styles.quota}>
         <legend>{i18n.t('users.quota')}</legend>

@@ -37,14 +37,26 @@ export function UserTable({ label, accounts, isClass = false, empty }: UserTable
     },
   });
   const poolColumns: readonly Column<Account>[] = [
-    { id: 'class', label: i18n.t('users.class'), width: 120, optional: true, sortKey: ({ user }) => user.spec.class ?? '', cell: ({ user: { spec } }) => spec.class !== undefined && <Link to={{ page: 'users', id: spec.class }}>{spec.class}</Link> },
+    {
+      id: 'class',
+      label: i18n.t('users.class'),
+      width: 120,
+      optional: true,
+      sortKey: ({ user }) => user.spec.class ?? '',
+      cell: ({ user: { spec } }) => spec.class !== undefined && <Link to={{ page: 'users', id: spec.class }}>{spec.class}</Link>,
+    },
     usageColumn('instances', 88, false),
     usageColumn('vcpus', 76, true),
     usageColumn('memory_mib', 124, true),
     usageColumn('disk_mib', 124, true),
   ];
   const classColumns: readonly Column<Account>[] = [
-    { id: 'instance', label: i18n.t('classes.instance'), sortKey: ({ owned }) => owned[0]?.instance.spec.name ?? '', cell: (account) => <FirstInstance account={account} /> },
+    {
+      id: 'instance',
+      label: i18n.t('classes.instance'),
+      sortKey: ({ owned }) => owned[0]?.instance.spec.name ?? '',
+      cell: (account) => <FirstInstance account={account} />,
+    },
     { id: 'state', label: i18n.t('classes.state'), width: 130, cell: (account) => <FirstInstanceState account={account} /> },
   ];
   const columns: readonly Column<Account>[] = [
@@ -58,9 +70,22 @@ export function UserTable({ label, accounts, isClass = false, empty }: UserTable
         </span>
       ),
     },
-    { id: 'role', label: i18n.t('users.role'), width: 116, optional: isClass, sortKey: ({ user }) => user.spec.role, cell: ({ user }) => i18n.t(`users.role.${user.spec.role}`) },
+    {
+      id: 'role',
+      label: i18n.t('users.role'),
+      width: 116,
+      optional: isClass,
+      sortKey: ({ user }) => user.spec.role,
+      cell: ({ user }) => i18n.t(`users.role.${user.spec.role}`),
+    },
     ...(isClass ? classColumns : poolColumns),
-    { id: 'end', label: i18n.t('users.end'), width: 170, sortKey: ({ user }) => user.spec.ends_at ?? '~', cell: ({ user }) => <EndDate end={user.spec.ends_at} /> },
+    {
+      id: 'end',
+      label: i18n.t('users.end'),
+      width: 170,
+      sortKey: ({ user }) => user.spec.ends_at ?? '~',
+      cell: ({ user }) => <EndDate end={user.spec.ends_at} />,
+    },
     { id: 'actions', label: i18n.t('table.actions'), hideLabel: true, width: 60, align: 'end', cell: (account) => <UserMenu account={account} /> },
   ];
   return <DataTable label={label} rows={accounts} rowId={({ user }) => user.id} columns={columns} empty={empty} />;

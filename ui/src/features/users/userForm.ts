@@ -47,6 +47,12 @@ export function parseLimit(form: UserForm, limit: keyof Quota): number | undefin
 export function toUserSpec(form: UserForm, previous: UserSpec | undefined): UserSpec {
   const limits = QUOTA_LIMITS.map((limit) => [limit, parseLimit(form, limit)] as const).filter(([, amount]) => typeof amount === 'number');
   const className = form.className.trim();
-  const spec = { name: form.name, display_name: form.displayName.trim(), role: form.role, quota: Object.fromEntries(limits), ...(className !== '' && { class: className }) };
+  const spec = {
+    name: form.name,
+    display_name: form.displayName.trim(),
+    role: form.role,
+    quota: Object.fromEntries(limits),
+    ...(className !== '' && { class: className }),
+  };
   return withEnd(spec, form.endDay === toDayInput(previous?.ends_at) ? previous?.ends_at : endOfDay(form.endDay));
 }

@@ -3,7 +3,6 @@ export const app = {
   'app.name': 'Millpond',
   'app.lost': 'The UI is disconnected from the app’s backend. Reconnecting…',
 
-
   'nav.label': 'Main navigation',
   'nav.pool': 'Pool',
   'nav.instances': 'Instances',

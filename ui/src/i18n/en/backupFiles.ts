@@ -7,7 +7,8 @@ export const backupFiles = {
   'backup_files.opening.wait': 'Preparing to unpack the backup…',
   'backup_files.opening.copy_disks': 'Unpacking the disks…',
   'backup_files.opening.start_appliance': 'Reading the file systems…',
-  'backup_files.opening.line': 'The host reads the backup in a temporary VM without a network. The first time, it also installs libguestfs, which can take a few minutes.',
+  'backup_files.opening.line':
+    'The host reads the backup in a temporary VM without a network. The first time, it also installs libguestfs, which can take a few minutes.',
   'backup_files.reopen': 'Open backup again',
   'backup_files.retry': 'Try again',
   'backup_files.location': 'Location',
@@ -21,7 +22,8 @@ export const backupFiles = {
   'backup_files.obstacle.encrypted': '{{name}} is encrypted. To read it, restore the backup as a new instance and unlock it there.',
   'backup_files.obstacle.swap': '{{name}} is swap space, which has no files.',
   'backup_files.obstacle.no_file_system': '{{name}} has no known file system.',
-  'backup_files.obstacle.mount_failed': '{{name}} is damaged, or the host does not support its file system. Try another backup, or restore this one as a new instance.',
+  'backup_files.obstacle.mount_failed':
+    '{{name}} is damaged, or the host does not support its file system. Try another backup, or restore this one as a new instance.',
   'backup_files.obstacle.unknown': '{{name}} cannot be opened.',
   'backup_files.entries': 'Files and folders',
   'backup_files.filter': 'Filter by name',

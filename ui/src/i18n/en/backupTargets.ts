@@ -69,9 +69,11 @@ export const backupTargets = {
   'backup_targets.fault.read_only': 'The account has read-only access.',
   'backup_targets.fault.read_only.remedy': 'That is enough to restore. To back up, allow it to write and delete.',
   'backup_targets.fault.host_key_unconfirmed': 'Confirm the server’s host key.',
-  'backup_targets.fault.host_key_unconfirmed.remedy': 'Compare this fingerprint with the output of ssh-keygen -lf for that key in the server’s /etc/ssh. The hosts then accept no other key.',
+  'backup_targets.fault.host_key_unconfirmed.remedy':
+    'Compare this fingerprint with the output of ssh-keygen -lf for that key in the server’s /etc/ssh. The hosts then accept no other key.',
   'backup_targets.fault.host_key_changed': 'The server’s host key has changed.',
-  'backup_targets.fault.host_key_changed.remedy': 'Another machine may be posing as the server. Trust the new key only if the server was reinstalled and has this fingerprint.',
+  'backup_targets.fault.host_key_changed.remedy':
+    'Another machine may be posing as the server. Trust the new key only if the server was reinstalled and has this fingerprint.',
   'backup_targets.fault.unknown': 'The test failed.',
   'backup_targets.fault.unknown.remedy': 'Check the settings and the server’s log.',
   'offsite.title': 'Off-site copy',

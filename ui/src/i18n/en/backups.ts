@@ -7,7 +7,8 @@ export const backups = {
   'backups.target': 'Backup target',
   'backups.target.folder': 'Folder or network share',
   'backups.target.host': 'Host {{host}}',
-  'backups.target.host.hint': 'The target host needs free disk space and should be in a separate location, in case of fire. Instances on {{host}} itself need a different target, set in a job of their own.',
+  'backups.target.host.hint':
+    'The target host needs free disk space and should be in a separate location, in case of fire. Instances on {{host}} itself need a different target, set in a job of their own.',
   'backups.target.unlinked': 'To back up to another host, join both hosts to the cluster network.',
   'backups.folder': 'Folder',
   'backups.folder.storage': 'Use storage {{name}}',
@@ -38,8 +39,10 @@ export const backups = {
   'backups.save': 'Save settings',
   'backups.where': 'Backups are stored in {{folder}}. Each includes the instance’s disks, settings and addresses.',
   'backups.where.host': 'Backups are stored on {{host}}. Each includes the instance’s disks, settings and addresses.',
-  'backups.own_disk': 'Backups on a host’s local disk will not survive its failure. Choose another disk, a network share or another host in the cluster network.',
-  'backups.unflushed': 'A backup of a running instance is crash-consistent and may miss writes from the last minute. Wait a minute, or install qemu-guest-agent in the instance.',
+  'backups.own_disk':
+    'Backups on a host’s local disk will not survive its failure. Choose another disk, a network share or another host in the cluster network.',
+  'backups.unflushed':
+    'A backup of a running instance is crash-consistent and may miss writes from the last minute. Wait a minute, or install qemu-guest-agent in the instance.',
   'backups.disabled': 'The job of {{host}} was deleted. Its backups expire by the expiry rule.',
   'backups.unreachable': '{{host}} is unreachable, so its backup status is unknown. If backups were enabled, you can restore this instance on another host.',
   'backups.unreachable.open': 'Restore from backup on {{host}}…',
@@ -103,7 +106,8 @@ export const backups = {
   'backups.restore.same.lost': 'Use this only if the instance is not running on another host: duplicate addresses conflict.',
   'backups.restore.same.unreachable': 'Use this only if {{host}} is powered off.',
   'backups.restore.return.linked': 'If that host returns, the restored instance takes precedence, because both hosts are in the cluster network.',
-  'backups.restore.return.apart': 'If that host returns, the instance runs twice, because the hosts do not share a cluster network. You can then stop one from the host’s page.',
+  'backups.restore.return.apart':
+    'If that host returns, the instance runs twice, because the hosts do not share a cluster network. You can then stop one from the host’s page.',
   'backups.restore.name': 'Name',
   'backups.restore.storage': 'Target storage',
   'backups.restore.storage.automatic': 'Automatic: original storage, if space allows',
@@ -121,7 +125,8 @@ export const backups = {
   'backups.key.copied': 'Copied',
   'backups.key.print': 'Print',
   'backups.key.printed': 'Printed on {{date}}',
-  'backups.key.use': 'If a host fails, only this key can decrypt its backups. In Millpond, open the Backups page, choose “Restore from backup…” and enter the key.',
+  'backups.key.use':
+    'If a host fails, only this key can decrypt its backups. In Millpond, open the Backups page, choose “Restore from backup…” and enter the key.',
   'backups.key.secret': 'Keep this sheet secret and away from the hosts: anyone with the key can read the backups.',
   'backups.key.show': 'Show',
   'backups.key.hide': 'Hide',

@@ -61,7 +61,8 @@ export const classes = {
   'classes.submit.empty': 'Create instances',
   'classes.creating': 'Creating…',
   'classes.incomplete_one': '1 student has no instance yet. Retrying creates only what is missing. You can also continue, and use “Add students” later.',
-  'classes.incomplete_other': '{{count}} students have no instance yet. Retrying creates only what is missing. You can also continue, and use “Add students” later.',
+  'classes.incomplete_other':
+    '{{count}} students have no instance yet. Retrying creates only what is missing. You can also continue, and use “Add students” later.',
   'classes.all.start': 'Start all',
   'classes.all.stop': 'Stop all',
   'classes.all.reset': 'Reset all…',

@@ -1,7 +1,8 @@
 /** Messages for the cluster network and the virtual IP. */
 export const clusterNetwork = {
   'cluster_network.title': 'Cluster network',
-  'cluster_network.not_joined': 'Join hosts to the cluster network to enable migration, replication and backups between hosts. Their instances can then also reach each other.',
+  'cluster_network.not_joined':
+    'Join hosts to the cluster network to enable migration, replication and backups between hosts. Their instances can then also reach each other.',
   'cluster_network.some': 'Instances on hosts in the cluster network can reach each other. Not joined yet: {{hosts}}',
   'cluster_network.all': 'The hosts are joined to the cluster network. Their instances can reach each other, subject to the firewall between groups.',
   'cluster_network.broken': 'The cluster network is down on {{hosts}}. See the host’s Network tab for the cause.',
@@ -10,18 +11,22 @@ export const clusterNetwork = {
   'cluster_network.unadded.open': 'Add missing hosts…',
   'cluster_network.join': 'Join cluster network…',
   'cluster_network.ask.title': 'Join these hosts to the cluster network?',
-  'cluster_network.ask.line': 'This enables migration, replication and backups between the hosts. Their instances can also reach each other, subject to the firewall between groups.',
+  'cluster_network.ask.line':
+    'This enables migration, replication and backups between the hosts. Their instances can also reach each other, subject to the firewall between groups.',
   'cluster_network.state.linked': 'already joined',
   'cluster_network.state.ready': 'will join',
   'cluster_network.state.failed': 'failed to join',
   'cluster_network.state.no_addresses': 'cannot join',
   'cluster_network.state.away': 'not connected: join it later',
-  'cluster_network.why.user': 'host-runner runs unprivileged on this host and cannot assign the instance IP addresses that the cluster network needs. Install the millpond-agent package on it.',
-  'cluster_network.why.chosen': 'host-runner on this host is not set to assign the instance IP addresses that the cluster network needs. Start it with --network pool.',
-  'cluster_network.why.hindered': 'Instances on this host get no IP addresses, which the cluster network needs. See “Instance network” in the host’s System tab for the fix.',
-  'cluster_network.port': 'Each host opens one UDP port for WireGuard: 7766 or the next free one. If the kernel lacks WireGuard, wireguard-go is installed from the distribution. No router configuration is needed if one host of each pair can reach the other.',
-  'cluster_network.root':
-    'Anyone with root access to one of these hosts can then reach the instances on all of them and change cluster membership.',
+  'cluster_network.why.user':
+    'host-runner runs unprivileged on this host and cannot assign the instance IP addresses that the cluster network needs. Install the millpond-agent package on it.',
+  'cluster_network.why.chosen':
+    'host-runner on this host is not set to assign the instance IP addresses that the cluster network needs. Start it with --network pool.',
+  'cluster_network.why.hindered':
+    'Instances on this host get no IP addresses, which the cluster network needs. See “Instance network” in the host’s System tab for the fix.',
+  'cluster_network.port':
+    'Each host opens one UDP port for WireGuard: 7766 or the next free one. If the kernel lacks WireGuard, wireguard-go is installed from the distribution. No router configuration is needed if one host of each pair can reach the other.',
+  'cluster_network.root': 'Anyone with root access to one of these hosts can then reach the instances on all of them and change cluster membership.',
   'cluster_network.yes': 'Join hosts',
   'cluster_network.busy': 'Joining the hosts to the cluster network.',
   'cluster_network.none': 'No other host can join now.',
@@ -33,7 +38,8 @@ export const clusterNetwork = {
   'cluster_network.command': 'Run on {{host}}',
   'cluster_network.blocked.open': 'The instance’s host is not in a cluster network yet. Choose “Join cluster network…” on the Network page.',
   'cluster_network.blocked.away': 'This needs a second host in the cluster network, and none is reachable.',
-  'cluster_network.blocked.no_addresses': 'This needs the cluster network, which the instance’s host cannot join because its instances have no IP addresses of their own. See the host’s Network tab for the cause.',
+  'cluster_network.blocked.no_addresses':
+    'This needs the cluster network, which the instance’s host cannot join because its instances have no IP addresses of their own. See the host’s Network tab for the cause.',
   'cluster_network.blocked.no_host':
     'This needs a second host in the cluster network. No other host can join now: each is unreachable or gives its instances no IP addresses of their own.',
   'cluster_network.peers': 'Cluster peers',
@@ -50,22 +56,26 @@ export const clusterNetwork = {
   'cluster_network.unreachable': 'Check that the peer is powered on. If so, allow inbound UDP port {{port}} in the firewall or router of one of the two hosts.',
   'cluster_network.leave': 'Leave cluster network…',
   'cluster_network.leave.title': 'Disconnect {{host}} from the cluster network?',
-  'cluster_network.leave.line': 'Migration, replication and backups between this host and the others stop, and its instances can no longer reach those on other hosts. You can join it again later.',
+  'cluster_network.leave.line':
+    'Migration, replication and backups between this host and the others stop, and its instances can no longer reach those on other hosts. You can join it again later.',
   'cluster_network.leave.yes': 'Leave cluster network',
   'cluster_network.left': '{{host}} left the cluster network.',
   'virtual_ip.title': 'Virtual IP',
   'virtual_ip.unset': 'Not set',
   'virtual_ip.purpose': 'One address for the pool',
   'virtual_ip.requirements': 'Requires two hosts in the cluster network.',
-  'virtual_ip.none': 'Clients reach an instance at its host’s address, which changes after a migration or failover. A virtual IP gives the pool one stable address.',
+  'virtual_ip.none':
+    'Clients reach an instance at its host’s address, which changes after a migration or failover. A virtual IP gives the pool one stable address.',
   'virtual_ip.held': 'Services and port forwards are reachable at {{address}}, on whichever host in the cluster network they run. Currently held by {{hosts}}.',
   'virtual_ip.unheld': 'No host currently holds {{address}}. Setup takes a minute; only cluster network hosts in the same subnet can hold it.',
-  'virtual_ip.twice': '{{hosts}} each last reported holding {{address}}. This is normal for a few seconds after a host fails. If it persists, allow VRRP (IP protocol 112) through their firewalls.',
+  'virtual_ip.twice':
+    '{{hosts}} each last reported holding {{address}}. This is normal for a few seconds after a host fails. If it persists, allow VRRP (IP protocol 112) through their firewalls.',
   'virtual_ip.trouble': '{{host}} cannot hold the virtual IP: {{why}}',
   'virtual_ip.open': 'Set virtual IP…',
   'virtual_ip.change': 'Change virtual IP…',
   'virtual_ip.ask': 'Set a virtual IP for the pool?',
-  'virtual_ip.line': 'Services and instances shared on the LAN are reachable at this address on any host, each on its own port. One host holds the address; if it fails, another takes over within a second.',
+  'virtual_ip.line':
+    'Services and instances shared on the LAN are reachable at this address on any host, each on its own port. One host holds the address; if it fails, another takes over within a second.',
   'virtual_ip.label': 'IP address',
   'virtual_ip.hint': 'An unused address on your network, outside the DHCP range, such as {{example}}. Leave empty for none.',
   'virtual_ip.more': 'keepalived is installed on the hosts from their distribution. Any firewall between them must allow VRRP (IP protocol 112).',

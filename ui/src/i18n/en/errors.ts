@@ -79,8 +79,7 @@ export const errors = {
   'error.unreachable.unknown_name.remedy': 'Check the spelling, or use the host’s IP address.',
   'error.unreachable.wake.remedy': 'Check that this computer is connected to the host’s network.',
   'error.unreachable.file.remedy': 'Check that the instance is ready and that the ssh command on its page works with your key.',
-  'error.unreachable.identity.remedy':
-    'Check that the ssh command on the instance’s page works with your key. Otherwise, clear “Remove instance identity”.',
+  'error.unreachable.identity.remedy': 'Check that the ssh command on the instance’s page works with your key. Otherwise, clear “Remove instance identity”.',
   'error.unreachable.slow_snapshot': 'The snapshot took too long to leave out the instance’s identity.',
   'error.unreachable.slow_snapshot.remedy': 'Try again when the instance is less busy.',
   'error.unreachable.remedy': 'Check that the host is powered on and the address is correct.',
@@ -106,14 +105,17 @@ export const errors = {
   'error.protocol_violation.remedy': 'Check that the host runs host-runner, and upgrade it.',
   'error.machine_not_found': 'This host is no longer in the pool.',
   'error.machine_known': 'That host is already in the pool as {{name}}.',
-  'error.machine_known.remedy': 'If these are two hosts, one is a clone with the same host ID. On the new host, run: sudo rm /var/lib/millpond/host-id && sudo systemctl restart host-runner',
+  'error.machine_known.remedy':
+    'If these are two hosts, one is a clone with the same host ID. On the new host, run: sudo rm /var/lib/millpond/host-id && sudo systemctl restart host-runner',
   'error.another_agent': 'A different host-runner now responds at this address.',
-  'error.another_agent.remedy': 'Instances of the previous agent keep running but are not shown. Check whether two agents are installed (host-runner doctor lists both) or the host was reinstalled.',
+  'error.another_agent.remedy':
+    'Instances of the previous agent keep running but are not shown. Check whether two agents are installed (host-runner doctor lists both) or the host was reinstalled.',
   'error.storage_lost': 'The storage {{storage}} is unavailable. This does not delete its data.',
   'error.storage_lost.remedy': 'Remount the storage, or power on the system that exports it.',
   'error.storage_unfit': '{{path}} cannot be used as storage for disks.',
   'error.storage_unfit.anothers': 'The disks in {{path}} are accessible only to the user {{owner}}, but host-runner runs as a different user on this host.',
-  'error.storage_unfit.anothers.remedy': 'Give this host its own folder, such as a new one in {{path}}. Shared storage requires host-runner to run as the same user on every host (root, with the millpond-agent package).',
+  'error.storage_unfit.anothers.remedy':
+    'Give this host its own folder, such as a new one in {{path}}. Shared storage requires host-runner to run as the same user on every host (root, with the millpond-agent package).',
   'error.storage_unfit.smb_in_use': 'A disk on an SMB share cannot be snapshotted, backed up, replicated or moved while its instance runs.',
   'error.storage_unfit.smb_in_use.remedy': 'Stop the instance first, or keep its disks on another type of storage, such as NFS.',
   'error.storage_in_use': 'The storage {{storage}} holds disks of {{instances}}.',

@@ -1,7 +1,8 @@
 /** Messages for the firewall rules of instances and groups, and for UDP port forwards. */
 export const firewall = {
   'firewall.tab': 'Firewall',
-  'firewall.line': 'The first rule that matches a new connection decides, and replies always pass. Other groups and the hosts stay isolated, whatever the instance’s own rules accept. DHCP, the pool’s DNS and health checks always work.',
+  'firewall.line':
+    'The first rule that matches a new connection decides, and replies always pass. Other groups and the hosts stay isolated, whatever the instance’s own rules accept. DHCP, the pool’s DNS and health checks always work.',
   'firewall.loading': 'Loading the firewall rules…',
   'firewall.load_failed': 'The firewall rules cannot be read.',
   'firewall.state.inactive': 'No rules: only the built-in isolation applies',
@@ -10,7 +11,8 @@ export const firewall = {
   'firewall.state.not_enforced': 'The rules are not in effect',
   'firewall.state.unknown': 'The state of the rules is unknown',
   'firewall.obstacle.old_agent': 'The agent on {{host}} does not support firewall rules. Update it.',
-  'firewall.obstacle.user_mode': '{{host}} uses user-mode networking, which has no firewall. Instances with rules cannot start there. Its System tab shows what pool networking needs.',
+  'firewall.obstacle.user_mode':
+    '{{host}} uses user-mode networking, which has no firewall. Instances with rules cannot start there. Its System tab shows what pool networking needs.',
   'firewall.isolated': 'Rules do not apply to this instance’s interfaces on isolated networks.',
   'firewall.member': 'A service replaces its members. Use the rules of their group.',
   'firewall.rules.instance': 'Rules of {{name}}',

@@ -33,8 +33,10 @@ export const ha = {
   'ha.protection.on': 'On',
   'ha.protection.pending': 'Not in effect',
   'ha.protection.off': 'Off',
-  'ha.off': 'HA is disabled: if a host fails, you restart its instances manually from their replicas. With HA, the pool does this automatically, even while this app is closed.',
-  'ha.few': 'If a host fails, you restart its instances manually from their replicas. Automatic failover needs three hosts in the cluster network, so that two remain for quorum.',
+  'ha.off':
+    'HA is disabled: if a host fails, you restart its instances manually from their replicas. With HA, the pool does this automatically, even while this app is closed.',
+  'ha.few':
+    'If a host fails, you restart its instances manually from their replicas. Automatic failover needs three hosts in the cluster network, so that two remain for quorum.',
   'ha.enable': 'Enable HA…',
   'ha.ready': 'HA is enabled. If a host fails, its HA-protected instances restart from their replicas on other hosts within 30 seconds.',
   'ha.preparing': 'Setting up HA. This takes a few minutes on hosts that need to install etcd.',
@@ -43,7 +45,8 @@ export const ha = {
   'ha.lost.back': 'Power on one of these hosts or repair its network. HA then resumes automatically.',
   'ha.lost.gone': 'If these hosts have failed permanently, choose “Recover quorum…”.',
   'ha.unknown': 'The HA state is unknown to this app version.',
-  'ha.two': 'Automatic failover is unavailable: with {{count}} voting hosts, a host failure would break quorum. Join another host to the cluster network; it becomes a voting host automatically.',
+  'ha.two':
+    'Automatic failover is unavailable: with {{count}} voting hosts, a host failure would break quorum. Join another host to the cluster network; it becomes a voting host automatically.',
   'ha.disable': 'Disable HA…',
   'ha.disable.ask': 'Disable high availability?',
   'ha.disable.line': 'If a host fails, its instances stay down until you start them from their replicas. Replication continues.',
@@ -51,14 +54,16 @@ export const ha = {
   'ha.disable.yes': 'Disable HA',
   'ha.disabled': 'HA disabled. All instances keep running.',
   'ha.ask.title': 'Enable high availability (HA)?',
-  'ha.ask.line': 'If a host becomes unreachable, its instances restart automatically on another host from their replicas. They lose any writes since the last replication, unless that is synchronous.',
+  'ha.ask.line':
+    'If a host becomes unreachable, its instances restart automatically on another host from their replicas. They lose any writes since the last replication, unless that is synchronous.',
   'ha.ask.never_twice': 'Fencing prevents an instance from running twice: a host that loses quorum stops its HA-protected instances after 12 seconds.',
   'ha.ask.etcd': 'Three hosts in the cluster network form a quorum using etcd. If etcd is missing, it is installed from the distribution’s packages.',
   'ha.ask.shut_down': 'Shutting down or rebooting a host does not trigger a failover.',
   'ha.yes': 'Enable HA',
   'ha.busy': 'Updating the hosts.',
   'ha.begun': 'The hosts are setting up HA. Now select the instances to protect.',
-  'ha.quorum_at_risk': 'One more host failure would break quorum and prevent automatic failover. Power on the missing hosts, or join another host to the cluster network.',
+  'ha.quorum_at_risk':
+    'One more host failure would break quorum and prevent automatic failover. Power on the missing hosts, or join another host to the cluster network.',
   'ha.protected.quorum_at_risk': 'HA is configured, but a failure of {{host}} would currently break quorum and prevent failover.',
   'ha.shared': 'Both hosts share {{storage}}, so a failover loses no writes.',
   'ha.protect.bulk': 'HA: fail over automatically if their host fails',
@@ -77,10 +82,13 @@ export const ha = {
   'ha.port_reassigned': 'Port {{taken}} was in use on {{host}}, so {{name}} now uses port {{port}}.',
   'ha.recovered.several': '{{count}} instances failed over because their host was unreachable: {{names}}. Each instance’s page shows its current address.',
   'ha.ports_reassigned': '{{count}} ports were in use on the new host and were reassigned. See the page of {{names}}.',
-  'ha.orphan': 'This orphaned instance holds the disks that {{name}} had on this host before a failover or restore. Delete it when you no longer need the data; {{name}} is not affected.',
+  'ha.orphan':
+    'This orphaned instance holds the disks that {{name}} had on this host before a failover or restore. Delete it when you no longer need the data; {{name}} is not affected.',
   'ha.failback.title': '{{host}} is back online',
-  'ha.failback.orphans_one': 'This host still has the old disk of 1 instance that was failed over or restored. The orphaned instance does not start automatically.',
-  'ha.failback.orphans_other': 'This host still has the old disks of {{count}} instances that were failed over or restored. The orphaned instances do not start automatically.',
+  'ha.failback.orphans_one':
+    'This host still has the old disk of 1 instance that was failed over or restored. The orphaned instance does not start automatically.',
+  'ha.failback.orphans_other':
+    'This host still has the old disks of {{count}} instances that were failed over or restored. The orphaned instances do not start automatically.',
   'ha.failback.delete_one': 'Delete orphaned instance…',
   'ha.failback.delete_other': 'Delete {{count}} orphaned instances…',
   'ha.failback.displaced_one': '1 instance failed over to another host and remains there.',

@@ -219,7 +219,8 @@ export const hardware = {
   'devices.obstacle.host_network': 'The host uses it for networking.',
   'devices.obstacle.unknown': 'Cannot be passed through.',
   'devices.remedy.not_privileged': 'Passthrough needs an agent that runs as root. Reinstall host-runner on this host as a system package.',
-  'devices.remedy.no_iommu': 'PCI passthrough needs an IOMMU. Enable VT-d or AMD-Vi in the host’s firmware and, on Intel, add intel_iommu=on to the kernel command line.',
+  'devices.remedy.no_iommu':
+    'PCI passthrough needs an IOMMU. Enable VT-d or AMD-Vi in the host’s firmware and, on Intel, add intel_iommu=on to the kernel command line.',
   'devices.folders': 'Shared folders',
   'devices.folders.path': 'Path on the host',
   'devices.folders.none': 'The host shares no folder.',

@@ -13,20 +13,25 @@ export const health = {
   'problem.filesystem_damaged': 'File system on {{device}} damaged',
   'problem.filesystem_damaged.line': 'Copy important data to another disk, then check this one with fsck.',
   'problem.duplicate_address': 'Address {{address}} is used twice',
-  'problem.duplicate_address.line': '{{keeper}} has the same IP address as {{names}}, so traffic may reach the wrong instance. Stop and start {{names}} to assign a new address.',
+  'problem.duplicate_address.line':
+    '{{keeper}} has the same IP address as {{names}}, so traffic may reach the wrong instance. Stop and start {{names}} to assign a new address.',
   'problem.storage_lost': '{{storage}} is unavailable',
-  'problem.storage_lost.line': 'Instances with disks on this storage are waiting for it. Check that it is mounted or reachable, and that the system providing it is powered on.',
+  'problem.storage_lost.line':
+    'Instances with disks on this storage are waiting for it. Check that it is mounted or reachable, and that the system providing it is powered on.',
   'problem.memory_pressure': 'High memory pressure',
   'problem.memory_pressure.line':
     'Processes stalled on memory for {{percent}}% of the last 5 minutes. Stop an instance on this host, and start new instances on other hosts.',
   'problem.clock_unset': 'Clock not synchronized',
   'problem.clock_unset.line': 'Certificates and logs need the correct time. On that host, run: sudo timedatectl set-ntp true',
-  'problem.clock_skew.line': 'Compared with the other hosts. Schedules run at the wrong time. On the host with the wrong time, run: sudo timedatectl set-ntp true',
+  'problem.clock_skew.line':
+    'Compared with the other hosts. Schedules run at the wrong time. On the host with the wrong time, run: sudo timedatectl set-ntp true',
   'problem.clock_jumped': 'Clock jumped {{time}} forward',
-  'problem.clock_jumped.line': 'Or the host was off for that long. Tokens and end dates follow the new time after 24 hours, or once other hosts confirm it. To check it, run: timedatectl',
+  'problem.clock_jumped.line':
+    'Or the host was off for that long. Tokens and end dates follow the new time after 24 hours, or once other hosts confirm it. To check it, run: timedatectl',
   'problem.clock_ahead': 'Clock {{time}} ahead',
   'problem.clock_behind': 'Clock {{time}} behind',
-  'problem.clock.line': 'Compared with this computer’s clock. Certificates and logs need the correct time. On the system with the wrong time, run: sudo timedatectl set-ntp true',
+  'problem.clock.line':
+    'Compared with this computer’s clock. Certificates and logs need the correct time. On the system with the wrong time, run: sudo timedatectl set-ntp true',
   'problem.restart_pending': 'Reboot required',
   'problem.restart_pending.line': 'An update takes effect after a reboot. Instances are shut down first and restart automatically.',
   'problem.instance_failed': '{{name}} has failed',
@@ -41,9 +46,11 @@ export const health = {
   'problem.backup_settings_unreadable': 'Backup settings unreadable',
   'problem.backup_settings_unreadable.line': 'No backups are made until {{file}} can be read. The Backups page shows how to recover it.',
   'problem.state_file_damaged': 'State file damaged',
-  'problem.state_file_damaged.line': 'host-runner is running without the file and kept it as {{file}}. Reconfigure the settings it held, then delete that file.',
+  'problem.state_file_damaged.line':
+    'host-runner is running without the file and kept it as {{file}}. Reconfigure the settings it held, then delete that file.',
   'problem.ledger_damaged': 'Instance records unreadable',
-  'problem.ledger_damaged.line': 'host-runner cannot read {{count}} of its instance records and leaves those instances and their disks untouched. The log lists them.',
+  'problem.ledger_damaged.line':
+    'host-runner cannot read {{count}} of its instance records and leaves those instances and their disks untouched. The log lists them.',
   'problem.agent_errors_one': 'host-runner logged 1 error today',
   'problem.agent_errors_other': 'host-runner logged {{count}} errors today',
   'problem.agent_errors.line': 'See the log for details.',
@@ -52,7 +59,8 @@ export const health = {
   'problem.replication_late': 'Replication to {{host}} is late',
   'problem.replication_late.line': 'Affected: {{names}}. A failover would lose more than the interval. Check the network, or choose a longer interval.',
   'problem.ha_unavailable': 'High availability is not working',
-  'problem.ha_unavailable.not_enabled': 'If this host fails, {{names}} will not fail over. Enable HA on the High availability page; it needs three hosts in the cluster network.',
+  'problem.ha_unavailable.not_enabled':
+    'If this host fails, {{names}} will not fail over. Enable HA on the High availability page; it needs three hosts in the cluster network.',
   'problem.ha_unavailable.no_quorum': 'The pool has no quorum, so {{names}} cannot run. Bring a majority of the hosts online.',
   'problem.ha_unavailable.replica_cannot_start': 'The replica’s host could not start {{names}} now. Free memory there, or choose another host for the replica.',
   'problem.ha_unavailable.unknown': 'If this host fails, {{names}} will not fail over.',
@@ -72,7 +80,8 @@ export const health = {
   'notify.now': 'Current target: {{target}}',
   'notify.submit': 'Save and send test',
   'notify.busy': 'Sending a test notification from each host.',
-  'notify.limits': 'Each host reports its own problems. A host failure is reported only if HA is enabled. Any administrator of a host can read the target stored on it.',
+  'notify.limits':
+    'Each host reports its own problems. A host failure is reported only if HA is enabled. Any administrator of a host can read the target stored on it.',
   'notify.arrived': 'sent',
   'notify.none': 'Notifications disabled.',
   'notify.test': 'Send test',
@@ -80,9 +89,11 @@ export const health = {
   'problem.notifications': 'Notification delivery failed',
   'problem.notifications.line': 'The last notification was not delivered: {{why}}',
   'problem.cluster_network': 'Cluster network down',
-  'problem.cluster_network.line': 'Migration and replication to and from this host are unavailable, and its instances cannot reach those on other hosts. Cause: {{why}}',
+  'problem.cluster_network.line':
+    'Migration and replication to and from this host are unavailable, and its instances cannot reach those on other hosts. Cause: {{why}}',
   'problem.duplicate': '{{name}} exists on two hosts',
-  'problem.duplicate.line': 'The instance is still running on this host, but the map shows the copy restored on another host. Only one should run. Hosts in the cluster network resolve this automatically.',
+  'problem.duplicate.line':
+    'The instance is still running on this host, but the map shows the copy restored on another host. Only one should run. Hosts in the cluster network resolve this automatically.',
   'problem.duplicate.stop': 'Stop on this host',
   'notify.unsupported': 'No connected host supports notifications. Upgrade host-runner on the hosts.',
 

@@ -12,7 +12,8 @@ export const hosts = {
   'host.up': 'up {{duration}}',
   'host.memory': 'Memory',
   'host.memory.more': '{{total}} total; the remainder is reserved for the host',
-  'host.memory.overhead': '{{total}} total; the remainder is reserved for the host. Hypervisor overhead uses another {{overhead, mib}} of the allocatable memory',
+  'host.memory.overhead':
+    '{{total}} total; the remainder is reserved for the host. Hypervisor overhead uses another {{overhead, mib}} of the allocatable memory',
   'host.address': 'Connection',
   'host.address.local': 'local, no password',
   'host.address.ssh': 'over SSH: {{target}}',
@@ -29,7 +30,8 @@ export const hosts = {
   'host.password.again': 'The host requires its password again.',
   'host.password.again.line': 'The app does not store passwords after it closes, and the host accepted no SSH key.',
   'host.key.use': 'Use my SSH key for future logins',
-  'host.key.use.hint': 'Adds your key to ~/.ssh/authorized_keys on the host, generating one if needed. Otherwise, you enter the password each time the app starts.',
+  'host.key.use.hint':
+    'Adds your key to ~/.ssh/authorized_keys on the host, generating one if needed. Otherwise, you enter the password each time the app starts.',
   'host.passphrase': 'Key file passphrase',
   'host.site': 'Site',
   'host.site.hint': 'office, basement, cloud…',
@@ -37,15 +39,15 @@ export const hosts = {
   'host.remove.title': 'Remove {{host}} from the pool?',
   'host.remove.line': 'Nothing on the host is stopped or deleted, and its backups are kept.',
   'host.remove.cluster_network': 'The host leaves the cluster network.',
-  'host.remove.returns': 'Keep the host off the network. If it is powered on, its instances may start without appearing here, and an instance restored on another host could run twice.',
+  'host.remove.returns':
+    'Keep the host off the network. If it is powered on, its instances may start without appearing here, and an instance restored on another host could run twice.',
   'host.remove.returns.cluster_network': 'The host would also reconnect to its former cluster peers.',
   'host.remove.returns.address': 'It could also claim the virtual IP.',
   'host.remove.returns.remedy': 'If that happens, add the host again and stop the duplicate instances.',
   'host.remove.instances_one': '{{names}} remains on the host unchanged but is no longer shown. Add the host again to see it.',
   'host.remove.instances_other': '{{names}} remain on the host unchanged but are no longer shown. Add the host again to see them.',
   'host.remove.replicated_one': '1 instance can fail over to its replica on another host. Do that first: failover is not offered after removal.',
-  'host.remove.replicated_other':
-    '{{count}} instances can fail over to their replicas on other hosts. Do that first: failover is not offered after removal.',
+  'host.remove.replicated_other': '{{count}} instances can fail over to their replicas on other hosts. Do that first: failover is not offered after removal.',
   'host.remove.needed': 'Automatic failover stops until another host replaces this one: {{count}} hosts cannot keep quorum through a failure.',
   'host.remove.yes': 'Remove host',
   'host.remove.busy': 'Removing the host.',
@@ -60,7 +62,8 @@ export const hosts = {
   'host.gone': 'This host is no longer in the pool.',
 
   'storages.none': 'Instance disks are stored on the host’s local disk. You can add storage on another disk or a NAS.',
-  'storages.lost.remedy': 'Instances with disks on this storage are waiting for it. Check that {{path}} is mounted and that the system exporting it is powered on.',
+  'storages.lost.remedy':
+    'Instances with disks on this storage are waiting for it. Check that {{path}} is mounted and that the system exporting it is powered on.',
   'storages.own_disk': 'This folder appears to be on the host’s local disk. A failure of that disk affects both.',
   'storages.add': 'Add storage…',
   'storages.add.title': 'Add storage on {{host}}',
@@ -185,7 +188,8 @@ export const hosts = {
   'add_host.changed.remedy': 'If the change is expected, remove the old key and add the host again:',
   'add_host.changed.now': 'Current host key',
   'add_host.make_key': 'Commands to generate an SSH key',
-  'add_host.make_key.line': 'If the host accepts only keys, these commands generate one and print the public key. Ask a user with access to the host to add that line to ~/.ssh/authorized_keys.',
+  'add_host.make_key.line':
+    'If the host accepts only keys, these commands generate one and print the public key. Ask a user with access to the host to add that line to ~/.ssh/authorized_keys.',
   'commands.copy': 'Copy',
   'commands.copied': 'Copied',
   'add_host.failed.title': 'The host was not added',

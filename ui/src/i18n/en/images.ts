@@ -13,7 +13,8 @@ export const images = {
   'images.newest.title': 'Applies to new instances. Existing instances keep their disks.',
   'images.add': 'Add image',
   'images.add.source': 'URL or file',
-  'images.add.source.hint': 'https://… or a disk image on this computer, such as /home/ada/shop.qcow2. Common disk formats and installer ISOs (.iso) are supported. BIOS or UEFI is detected automatically.',
+  'images.add.source.hint':
+    'https://… or a disk image on this computer, such as /home/ada/shop.qcow2. Common disk formats and installer ISOs (.iso) are supported. BIOS or UEFI is detected automatically.',
   'images.add.source.bad': 'Enter a URL starting with https:// or a file path starting with /.',
   'images.add.name': 'Name',
   'images.add.name.hint': 'a–z, 0–9 and -. Replaces any image with the same name.',

@@ -120,11 +120,7 @@ export const en = {
   ...errors,
 } as const;
 
-type Form<Key> = Key extends `${infer Base}_other`
-  ? Base
-  : Key extends `${string}_one`
-    ? never
-    : Key;
+type Form<Key> = Key extends `${infer Base}_other` ? Base : Key extends `${string}_one` ? never : Key;
 
 /** The key of a message. Plural forms share one key, without the suffix. */
 export type MessageKey = Form<keyof typeof en>;

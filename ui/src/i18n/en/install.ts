@@ -16,8 +16,7 @@ export const install = {
   'install.networks': 'Addresses',
   'install.other_software': 'Other software',
   'install.other_software.line': 'Not modified.',
-  'install.other_software.memory':
-    'Not modified. The {{memory, mib}} of memory used by its VMs is excluded from allocation.',
+  'install.other_software.memory': 'Not modified. The {{memory, mib}} of memory used by its VMs is excluded from allocation.',
   'install.clock.ahead': 'The host’s clock is {{time}} ahead of this computer’s',
   'install.clock.behind': 'The host’s clock is {{time}} behind this computer’s',
   'install.clock.line': 'Correct the clock before relying on the host’s logs and certificates. Nothing else is affected.',
@@ -99,7 +98,8 @@ export const install = {
   'error.agent_missing.start': 'host-runner was installed but failed to start.',
   'error.agent_missing.start.remedy': 'See the output below.',
   'error.agent_missing.none_here': 'host-runner is not installed on this computer, so instances cannot run here.',
-  'error.agent_missing.none_here.remedy': 'Install Millpond from its package, or put the host-runner and microvm binaries next to the app. Other hosts are not affected.',
+  'error.agent_missing.none_here.remedy':
+    'Install Millpond from its package, or put the host-runner and microvm binaries next to the app. Other hosts are not affected.',
   'error.agent_missing.not_allowed': 'host-runner is running on this computer, but you have no permission to use it yet.',
   'error.agent_missing.not_allowed.remedy': 'Run “sudo usermod -aG millpond $USER”, then log out and back in.',
   'error.agent_missing.broken_here': 'host-runner failed to start on this computer.',

@@ -37,12 +37,15 @@ export const instances = {
   'instance.ipv6': 'IPv6 address',
   'instance.lan': 'LAN address',
   'instance.lan.off': 'Assigned when the instance is running.',
-  'instance.lan.twice': '{{name}} has the same address. Clones of one disk can look identical to the DHCP service: empty /etc/machine-id in one of them and restart it.',
+  'instance.lan.twice':
+    '{{name}} has the same address. Clones of one disk can look identical to the DHCP service: empty /etc/machine-id in one of them and restart it.',
   'instance.lan.none': 'no address detected yet; check your router’s DHCP leases',
   'instance.lan.who': 'Reachable from the LAN; {{host}} itself uses {{address}}',
   'instance.lan.others': 'Reachable from the LAN, except from its own host',
-  'instance.audience.host': 'Clients connect to the host’s address, which changes after a migration. Port 22 (SSH) stays private. For Internet access, forward the port from your router to the host.',
-  'instance.audience.pool': 'Clients connect to the host’s address or to the virtual IP {{address}}, which survives migration. Port 22 (SSH) stays private. For Internet access, forward the port from your router to the host.',
+  'instance.audience.host':
+    'Clients connect to the host’s address, which changes after a migration. Port 22 (SSH) stays private. For Internet access, forward the port from your router to the host.',
+  'instance.audience.pool':
+    'Clients connect to the host’s address or to the virtual IP {{address}}, which survives migration. Port 22 (SSH) stays private. For Internet access, forward the port from your router to the host.',
   'instance.ports.off': 'active while running',
   'instance.memory.process': 'Uses {{used, mib}} on the host',
   'instance.cpu.of_one': '{{share}} of 1 vCPU',
@@ -82,7 +85,8 @@ export const instances = {
   'startup.waits': 'The instance is marked ready when its console shows a login prompt or one of its ports responds.',
   'startup.screen': 'Some guests show the login prompt only under “Display”.',
   'first_boot.title': 'First boot',
-  'first_boot.in_progress': 'The guest has not reported that first boot is complete and may still be installing software. Guests without cloud-init never report this.',
+  'first_boot.in_progress':
+    'The guest has not reported that first boot is complete and may still be installing software. Guests without cloud-init never report this.',
   'first_boot.silent': 'The guest has not reported that first boot is complete.',
   'first_boot.silent.line': 'Some guests never report this. Check the console for progress.',
   'first_boot.failed': 'First boot completed with errors.',
@@ -94,7 +98,8 @@ export const instances = {
   'first_boot.is.wrong': 'complete, with errors',
   'instance.power_cut': 'The guest did not shut down within {{duration}} and was powered off. Unsaved data may be missing.',
   'instance.group': 'Group',
-  'instance.group.hint': 'The firewall lets instances in one group reach each other, on one host and across the cluster network. Backups and API tokens can be limited to a group. Use a–z, 0–9 and -; leave empty for none.',
+  'instance.group.hint':
+    'The firewall lets instances in one group reach each other, on one host and across the cluster network. Backups and API tokens can be limited to a group. Use a–z, 0–9 and -; leave empty for none.',
   'instance.group.bad': 'Use a–z, 0–9 and -.',
   'instance.port.reassigned': 'Port {{taken}} was in use on {{host}}, so port {{port}} is used instead.',
   'instance.port.others': 'Clients connect to {{address}}.',
@@ -131,7 +136,6 @@ export const instances = {
   'blocked.unknown': 'The instance’s state is unknown to this app version. Update the app.',
   'blocked.console.creating': 'The console is available once the instance is created.',
   'blocked.console.off': 'The instance is not running. Start it to use the console.',
-
 
   'console.label': 'Console of {{name}}',
   'console.connecting': 'Opening the console…',
@@ -189,7 +193,8 @@ export const instances = {
   'autostart.delay': 'Startup delay, seconds',
   'autostart.delay.hint': 'Time to wait before starting the next instances, for example after a slow database.',
   'login.title': 'Log in',
-  'login.unproven': 'The user {{user}} exists only if the image has cloud-init, which could not be confirmed. Otherwise, log in as one of the image’s built-in users.',
+  'login.unproven':
+    'The user {{user}} exists only if the image has cloud-init, which could not be confirmed. Otherwise, log in as one of the image’s built-in users.',
   'login.ssh': 'SSH command',
   'login.ssh.lan': 'SSH command from the LAN',
   'login.outside': 'From outside the LAN',
@@ -198,7 +203,8 @@ export const instances = {
   'login.through': 'SSH uses {{host}} as a jump host and may ask for its password first.',
   'login.by_name': 'By name, unless your SSH configuration already defines it',
   'login.by_name.on': 'Enable SSH login by name',
-  'login.by_name.on.hint': 'The app maintains ~/.ssh/millpond.conf and adds one Include line to ~/.ssh/config. Names in your own configuration take precedence.',
+  'login.by_name.on.hint':
+    'The app maintains ~/.ssh/millpond.conf and adds one Include line to ~/.ssh/config. Names in your own configuration take precedence.',
   'login.off': 'SSH is available when the instance is running.',
   'login.no_port': 'The SSH port is not forwarded. Add a port forward for port 22 to log in from here.',
   'login.console.ask': 'Show console password',

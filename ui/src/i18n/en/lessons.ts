@@ -29,7 +29,8 @@ export const lessons = {
   'lessons.progress.summary': '{{completed}} of {{total}} lessons completed',
   'lessons.progress.help': 'School computers may forget your progress. Save it as a file to hand it in, or to continue elsewhere.',
   'lessons.progress.none': 'Start a lesson first.',
-  'lessons.storage.unavailable': 'This browser cannot store your progress: its storage is turned off or full. Save your progress as a file before you close the page.',
+  'lessons.storage.unavailable':
+    'This browser cannot store your progress: its storage is turned off or full. Save your progress as a file before you close the page.',
   'lessons.storage.damaged': 'The progress stored in this browser is unreadable. Open your progress file, or start again.',
   'lessons.save': 'Save progress…',
   'lessons.save.title': 'Save progress as a file',
@@ -86,7 +87,8 @@ export const lessons = {
   'lessons.skip': 'Show explanation',
   'lessons.skip.help': 'The lesson is completed only when its goals are met.',
   'lessons.keyboard': 'Without a mouse',
-  'lessons.keyboard.help': 'To start an instance, press Enter on its template, choose a host with the arrow keys and press Enter again. For anything else, go to a host on the map, choose an instance with the arrow keys and press Enter to open its page.',
+  'lessons.keyboard.help':
+    'To start an instance, press Enter on its template, choose a host with the arrow keys and press Enter again. For anything else, go to a host on the map, choose an instance with the arrow keys and press Enter to open its page.',
   'lessons.feedback': 'Feedback and hints',
   'lessons.failure.not_met': 'Not every goal is met yet.',
   'lessons.failure.out_of_reach': 'This try can no longer meet every goal. Restart it, or rewind the clock.',
@@ -148,7 +150,8 @@ export const lessons = {
   'lessons.results.export': 'Export CSV',
   'lessons.results.clear': 'Clear table',
   'lessons.results.empty': 'No progress files yet',
-  'lessons.results.help': 'Drop your students’ files here, all at once. Each result is verified by replaying the student’s recording. The files stay on this computer.',
+  'lessons.results.help':
+    'Drop your students’ files here, all at once. Each result is verified by replaying the student’s recording. The files stay on this computer.',
   'lessons.results.pending_one': 'Replaying {{count}} file…',
   'lessons.results.pending_other': 'Replaying {{count}} files…',
   'lessons.results.count_one': '{{count}} student.',

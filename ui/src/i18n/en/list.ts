@@ -62,7 +62,8 @@ export const list = {
   'bulk.reset.title_one': 'Reinstall 1 instance?',
   'bulk.reset.title_other': 'Reinstall {{count}} instances?',
   'bulk.reset.title_named': 'Reinstall {{name}} on {{host}}?',
-  'bulk.reset.line': 'The disk is replaced with a new one; the name, addresses and ports are kept. The current disk and its snapshots stay in the recycle bin for 7 days.',
+  'bulk.reset.line':
+    'The disk is replaced with a new one; the name, addresses and ports are kept. The current disk and its snapshots stay in the recycle bin for 7 days.',
   'bulk.reset.yes': 'Reinstall {{count}}',
   'bulk.reset.done_one': 'Reinstalling 1 instance.',
   'bulk.reset.done_other': 'Reinstalling {{count}} instances.',

@@ -5,7 +5,8 @@ export const migration = {
   'migration.open': 'Migrate…',
   'migration.ask': 'Migrate {{name}} to another host?',
   'migration.line.live': 'Live migration. Expected downtime: under one second. Other instances reach it as before.',
-  'migration.line.live.emulated': 'Live migration. The instance pauses briefly at the end, or for several seconds if it is busy. Other instances reach it as before.',
+  'migration.line.live.emulated':
+    'Live migration. The instance pauses briefly at the end, or for several seconds if it is busy. Other instances reach it as before.',
   'migration.line.pauses':
     'The instance is paused while its memory is transferred (about {{time}} at 1 Gbit/s), then resumes. Other instances reach it as before.',
   'migration.line.restarts':

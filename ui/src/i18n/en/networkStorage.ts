@@ -6,8 +6,10 @@ export const networkStorage = {
   'storage.kind.unknown': 'Other',
   'storage.status.ceph_warning': 'Ceph warning',
   'storage.status.ceph_error': 'Ceph error',
-  'storage.lost.share': 'Instances with disks on this storage are waiting for it. Check that the file server of {{source}} is running; the host mounts it again automatically. If the password has changed, add the share again.',
-  'storage.lost.ceph': 'Instances with disks on this storage are waiting for it. Check that the host can reach the Ceph monitors and that its key is still valid.',
+  'storage.lost.share':
+    'Instances with disks on this storage are waiting for it. Check that the file server of {{source}} is running; the host mounts it again automatically. If the password has changed, add the share again.',
+  'storage.lost.ceph':
+    'Instances with disks on this storage are waiting for it. Check that the host can reach the Ceph monitors and that its key is still valid.',
 
   'storage.ceph.health': 'Ceph health',
   'storage.ceph.health.ok': 'Healthy',
@@ -48,7 +50,8 @@ export const networkStorage = {
   'storage.form.key.hint': 'The output of “ceph auth get-key”.',
   'storage.form.ceph.name.hint': 'Defaults to the name of the RBD pool.',
   'storage.form.everywhere.hint': 'Also adds it on {{hosts}}, so that instances migrate without copying their disks.',
-  'storage.form.needs_root': 'Mounting requires an agent that runs as root. Install the package millpond-agent on this host, or mount the share yourself and add it as a folder.',
+  'storage.form.needs_root':
+    'Mounting requires an agent that runs as root. Install the package millpond-agent on this host, or mount the share yourself and add it as a folder.',
   'storage.form.nfs.incomplete': 'Enter the file server and the export.',
   'storage.form.smb.incomplete': 'Enter the file server and the share.',
   'storage.form.paste.incomplete': 'Enter the RBD pool, and paste ceph.conf and the keyring.',
@@ -82,9 +85,11 @@ export const networkStorage = {
   'error.ceph_failed.no_pool': 'The Ceph cluster has no pool named {{pool}}.',
   'error.ceph_failed.no_pool.remedy': 'Check the name with “ceph df”, or create the pool and run “rbd pool init”.',
   'error.ceph_failed.cannot_write': 'The user may not create images in {{pool}}.',
-  'error.ceph_failed.cannot_write.remedy': 'On a Ceph node, run: ceph auth caps client.USER mon \'profile rbd\' osd \'profile rbd pool={{pool}}\' mgr \'profile rbd pool={{pool}}\'',
+  'error.ceph_failed.cannot_write.remedy':
+    "On a Ceph node, run: ceph auth caps client.USER mon 'profile rbd' osd 'profile rbd pool={{pool}}' mgr 'profile rbd pool={{pool}}'",
   'error.ceph_failed.cannot_blocklist': 'The user may not blocklist clients, which failover needs.',
-  'error.ceph_failed.cannot_blocklist.remedy': 'On a Ceph node, run: ceph auth caps client.USER mon \'profile rbd\' osd \'profile rbd pool={{pool}}\' mgr \'profile rbd pool={{pool}}\'',
+  'error.ceph_failed.cannot_blocklist.remedy':
+    "On a Ceph node, run: ceph auth caps client.USER mon 'profile rbd' osd 'profile rbd pool={{pool}}' mgr 'profile rbd pool={{pool}}'",
   'error.ceph_failed.write_timed_out': 'The monitors respond, but writing to {{pool}} timed out.',
   'error.ceph_failed.write_timed_out.remedy': 'Check “ceph health”, and that the host can reach TCP ports 6800 to 7568 on the OSDs.',
   'error.mount_failed.not_root': 'The agent does not run as root, so it cannot mount shares.',

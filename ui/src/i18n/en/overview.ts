@@ -38,7 +38,8 @@ export const overview = {
   'attention.missing_hosts_one': '1 host is missing from this app',
   'attention.missing_hosts_other': '{{count}} hosts are missing from this app',
   'attention.capacity.line': 'Add a host, or stop or shrink instances. The simulation shows which ones would stay down.',
-  'attention.unreplicated.shared': 'The disks of {{names}} are on shared storage and survive a host failure. Failover still requires replication, which uses no extra space if the target host shares that storage.',
+  'attention.unreplicated.shared':
+    'The disks of {{names}} are on shared storage and survive a host failure. Failover still requires replication, which uses no extra space if the target host shares that storage.',
   'attention.open.host': 'Open host',
   'attention.open.instance': 'Open instance',
   'attention.open.service': 'Open service',

@@ -89,7 +89,8 @@ export const palette = {
   'palette.also.page.backups': 'restore recovery key schedule nightly retention jobs restic vzdump',
   'palette.also.page.ha': 'HA replication replicas failover quorum fencing cluster disaster recovery',
   'palette.also.page.tasks': 'logs events audit activity history failed progress',
-  'palette.also.page.settings': 'preferences API tokens permissions notifications webhook email Prometheus Grafana placement policy appearance about version updates',
+  'palette.also.page.settings':
+    'preferences API tokens permissions notifications webhook email Prometheus Grafana placement policy appearance about version updates',
   'palette.also.instance.snapshots': 'take rollback roll back clone',
   'palette.also.instance.backups': 'restore',
   'palette.also.instance.hardware': 'edit change resize memory cpu add disk',

@@ -75,7 +75,8 @@ export const placement = {
   'placement.term.cpu_left.detail': '{{share}} expected to be free',
   'placement.term.memory_left': 'Memory remaining',
   'placement.term.memory_left.detail': '{{left}} of {{whole}}',
-  'placement.term.memory_left.overhead': '{{left}} of {{whole}}, after {{overhead, mib}} of hypervisor overhead and {{instances, mib}} for instances, including this one',
+  'placement.term.memory_left.overhead':
+    '{{left}} of {{whole}}, after {{overhead, mib}} of hypervisor overhead and {{instances, mib}} for instances, including this one',
   'placement.term.disk_left': 'Disk space remaining',
   'placement.term.disk_left.detail': '{{share}} of the disk, counting all its contents',
   'placement.term.evenness': 'Load balance',

@@ -44,7 +44,8 @@ export const plans = {
   'plan.fate.not_one': '1 instance cannot fail over',
   'plan.fate.not_other': '{{count}} instances cannot fail over',
   'plan.fate.from': '{{name}}, on {{host}}, from a replica taken {{age}}',
-  'plan.fate.not.line': 'These instances have no replica and are unavailable until {{host}} returns or you restore a backup. To protect them, join the cluster network and choose “Enable replication…” on the High availability page.',
+  'plan.fate.not.line':
+    'These instances have no replica and are unavailable until {{host}} returns or you restore a backup. To protect them, join the cluster network and choose “Enable replication…” on the High availability page.',
   'plan.fate.not.lost': 'These instances have no replica. Wait for {{host}} to return, or restore them on another host from the Backups page.',
   'plan.balance.ask': 'Rebalance load',
   'plan.balance.no_help': 'No migration would help. The busiest host is expected to reach {{percent}}% CPU.',
@@ -134,7 +135,8 @@ export const plans = {
   'plan.changed.instance_elsewhere': '{{instance}} is now on {{host}}.',
   'plan.changed.instance_needs': '{{instance}} was reconfigured, started or stopped.',
   'plan.apply': 'Execute plan',
-  'plan.apply.line.drain': 'The hosts execute the plan automatically, step by step. The drained host stays in maintenance mode until you exit it on the host’s page.',
+  'plan.apply.line.drain':
+    'The hosts execute the plan automatically, step by step. The drained host stays in maintenance mode until you exit it on the host’s page.',
   'plan.apply.line': 'The hosts execute the plan automatically, step by step. You can close this app in the meantime.',
   'plan.apply.no_cluster_network': 'Migration needs the cluster network. Choose “Join cluster network…” on the Network page.',
   'plan.apply.simulation_only': 'The host has not failed, so this is only a simulation.',
@@ -187,7 +189,8 @@ export const plans = {
   'plan.auto_suspend.hint': 'Running instances are live-migrated onto fewer hosts. The empty hosts are suspended, and woken when the load rises.',
   'plan.auto_balance.on': 'Automatic mode enabled. The Pool page lists each migration with its reason.',
   'plan.auto_balance.off': 'Automatic mode disabled.',
-  'plan.auto_balance.hint': 'After 15 minutes of uneven load, up to three running instances are live-migrated, even while this app is closed. Laptops are never targets.',
+  'plan.auto_balance.hint':
+    'After 15 minutes of uneven load, up to three running instances are live-migrated, even while this app is closed. Laptops are never targets.',
   'plan.found.search': 'Found in {{ms, number}} ms; a better plan may exist.',
   'plan.found.best': 'Optimal plan, found in {{ms, number}} ms.',
 

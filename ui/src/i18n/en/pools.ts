@@ -48,7 +48,8 @@ export const pools = {
   'pools.move.pool': 'Destination pool',
   'pools.move.host': 'Destination host',
   'pools.move.address': 'Address of the destination (optional)',
-  'pools.move.address.hint': 'The instance’s host connects to the destination over SSH. Fill this in if it must use another name or IP address than this computer does.',
+  'pools.move.address.hint':
+    'The instance’s host connects to the destination over SSH. Fill this in if it must use another name or IP address than this computer does.',
   'pools.move.keeps': 'Moves along',
   'pools.move.keeps.list': 'Disks, image, snapshots, hardware, MAC addresses, UEFI variables, TPM state and the instance’s own firewall rules.',
   'pools.move.loses': 'Stays behind',

@@ -25,7 +25,8 @@ export const practice = {
   'practice.time.ended': 'The lesson stops the clock here.',
   'practice.time.waiting': 'Paused: click Run to continue',
   'practice.unreplicated': 'Replication is disabled. If {{host}} fails, the instance is down until that host returns.',
-  'practice.unreplicated.several': 'These instances have no replica and are unavailable until {{host}} returns. To protect them, choose “Enable replication…” on the High availability page.',
+  'practice.unreplicated.several':
+    'These instances have no replica and are unavailable until {{host}} returns. To protect them, choose “Enable replication…” on the High availability page.',
   'practice.delete': 'This deletes {{names}} and frees the memory and disk space. “Undo” in the time bar takes it back.',
   'practice.undo': 'Undo',
   'practice.undo.line': 'Discards your last action and returns to its time.',

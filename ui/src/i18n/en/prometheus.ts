@@ -1,7 +1,8 @@
 /** The settings card for Prometheus. */
 export const prometheus = {
   'prometheus.title': 'Prometheus',
-  'prometheus.line': 'Each host can serve its metrics on a TCP port, to clients with a read-only API token. The connection is not encrypted. For TLS, listen on 127.0.0.1 behind a reverse proxy.',
+  'prometheus.line':
+    'Each host can serve its metrics on a TCP port, to clients with a read-only API token. The connection is not encrypted. For TLS, listen on 127.0.0.1 behind a reverse proxy.',
   'prometheus.address': 'Listen on',
   'prometheus.address.all': 'All IPv4 addresses',
   'prometheus.address.loopback': '127.0.0.1 only',
@@ -19,5 +20,6 @@ export const prometheus = {
   'prometheus.state.unreachable': 'Unreachable; left out here',
   'prometheus.state.down': 'Not listening: {{reason}}',
   'prometheus.config': 'Prometheus configuration',
-  'prometheus.config.line': 'Add this to prometheus.yml. Then create an API token with read permission for all instances, and save its secret in the credentials file.',
+  'prometheus.config.line':
+    'Add this to prometheus.yml. Then create an API token with read permission for all instances, and save its secret in the credentials file.',
 } as const;

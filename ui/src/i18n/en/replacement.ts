@@ -54,7 +54,8 @@ export const replacement = {
   'audit.host_replace': 'started to replace another host with this one',
   'audit.quorum_recover': 'recovered the quorum of HA',
   'problem.ha_voters_missing': 'HA has too few voting hosts',
-  'problem.ha_voters_missing.line': 'It has {{voters}} of 3, so the failure of one ends the quorum. Add hosts to the cluster network; they become voting hosts automatically.',
+  'problem.ha_voters_missing.line':
+    'It has {{voters}} of 3, so the failure of one ends the quorum. Add hosts to the cluster network; they become voting hosts automatically.',
   'problem.ha_voter_failing': 'This voting host does not vote',
   'problem.ha_voter_failing.line': 'The pool may not survive a host failure. Cause: {{reason}}',
   'error.replacement_failed': 'The host cannot be replaced.',

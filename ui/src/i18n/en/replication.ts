@@ -1,7 +1,8 @@
 /** Messages for replication and manual failover. */
 export const replication = {
   'replication.disabled': 'Replication is disabled. If {{host}} fails, the instance can only be restored from a backup.',
-  'replication.disabled.shared': 'The disk is on {{storage}} and survives a failure of {{host}}. Enable replication, which uses no extra space there, so another host can start the instance from that disk.',
+  'replication.disabled.shared':
+    'The disk is on {{storage}} and survives a failure of {{host}}. Enable replication, which uses no extra space there, so another host can start the instance from that disk.',
   'replication.status': 'Replica on {{host}}, last synced {{age}}.',
   'replication.first': 'Initial replication to {{host}} is in progress.',
   'replication.next': 'Replication is in progress.',
@@ -16,9 +17,12 @@ export const replication = {
   'replication.disable': 'Disable replication',
   'replication.enable': 'Enable replication…',
   'replication.ask': 'Enable replication for {{name}}?',
-  'replication.line': 'If its host fails, the instance can restart from the replica on the target host. It loses any data not written to disk by the last replication.',
-  'replication.line.ceph': 'If its host fails, the instance can restart on the target host from its disks in Ceph, and loses no writes on any schedule. The replica holds only its settings.',
-  'replication.line.ceph.mixed': 'If its host fails, the instance can restart on the target host. Its disks in Ceph lose no writes; its other disks lose the writes since the last replication.',
+  'replication.line':
+    'If its host fails, the instance can restart from the replica on the target host. It loses any data not written to disk by the last replication.',
+  'replication.line.ceph':
+    'If its host fails, the instance can restart on the target host from its disks in Ceph, and loses no writes on any schedule. The replica holds only its settings.',
+  'replication.line.ceph.mixed':
+    'If its host fails, the instance can restart on the target host. Its disks in Ceph lose no writes; its other disks lose the writes since the last replication.',
   'replication.bulk.reached': 'After a failover, LAN clients reach an instance at the target host’s address.',
   'replication.reached': 'After a failover, LAN clients reach the instance at {{addresses}}.',
   'replication.yes': 'Enable replication',
@@ -41,8 +45,10 @@ export const replication = {
   'replication.missing.backed_other': '{{count}} instances have only backups',
   'replication.missing.bare_one': '1 instance has no replica or backup',
   'replication.missing.bare_other': '{{count}} instances have no replica or backup',
-  'replication.missing.note.backed_one': '{{names}} has backups but no replica: if its host fails, it must be restored and loses all writes since the last backup.',
-  'replication.missing.note.backed_other': '{{names}} have backups but no replica: if their host fails, they must be restored and lose all writes since the last backup.',
+  'replication.missing.note.backed_one':
+    '{{names}} has backups but no replica: if its host fails, it must be restored and loses all writes since the last backup.',
+  'replication.missing.note.backed_other':
+    '{{names}} have backups but no replica: if their host fails, they must be restored and lose all writes since the last backup.',
   'replication.missing.note.bare': 'There are also no backups from {{hosts}}.',
   'replication.missing.note.own_disk_one': 'The backups of {{names}} are on its host’s local disk and would not survive a failure of that disk.',
   'replication.missing.note.own_disk_other': 'The backups of {{names}} are on their host’s local disk and would not survive a failure of that disk.',

@@ -2,7 +2,8 @@
 export const restoreTests = {
   'restore_tests.title': 'Restore tests',
   'restore_tests.line': 'A restore test boots an instance’s newest backup without a network, and then discards it. The instance keeps running.',
-  'restore_tests.cost': 'Each host tests one instance at a time. A test reads the whole backup, and needs the instance’s memory and the backup’s size on the host’s own disk. It waits if the host has no room.',
+  'restore_tests.cost':
+    'Each host tests one instance at a time. A test reads the whole backup, and needs the instance’s memory and the backup’s size on the host’s own disk. It waits if the host has no room.',
   'restore_tests.run': 'Test restore',
   'restore_tests.started': 'Restore test of {{name}} started.',
   'restore_tests.open': 'Show restore tests',
@@ -50,8 +51,10 @@ export const restoreTests = {
   'restore_tests.overdue': 'Two scheduled tests in a row were skipped or cancelled.',
   'restore_tests.overdue.of': 'Restore test of {{name}} is overdue',
   'restore_tests.restore_failed.remedy': 'Check the repository on the Backups page, back the instance up again, and repeat the test.',
-  'restore_tests.boot_failed.remedy': 'The instance itself may not survive its next restart. Fix the cause in the guest, back it up again, and repeat the test.',
-  'restore_tests.inconclusive.remedy': 'The backup was restored and ran until the time limit, but gave no sign that it had come up. Install the QEMU guest agent in the guest, or enable a login on its serial console.',
+  'restore_tests.boot_failed.remedy':
+    'The instance itself may not survive its next restart. Fix the cause in the guest, back it up again, and repeat the test.',
+  'restore_tests.inconclusive.remedy':
+    'The backup was restored and ran until the time limit, but gave no sign that it had come up. Install the QEMU guest agent in the guest, or enable a login on its serial console.',
   'restore_tests.console': 'End of the console output',
   'restore_tests.gap.test_failed': 'The backup failed its restore test',
   'restore_tests.gap.test_failed.fix': 'Resolve the cause, back up again, and repeat the test.',

@@ -74,7 +74,8 @@ export const services = {
   'services.schedule.daily': 'From {{from}} to {{until}}: at least {{count}} members',
   'services.roll': 'Rolling update…',
   'services.roll.ask': 'Rolling update of {{name}}',
-  'services.roll.line': 'Members are replaced one at a time, each after the previous one is healthy. If a new member fails or never becomes healthy, the update is rolled back automatically.',
+  'services.roll.line':
+    'Members are replaced one at a time, each after the previous one is healthy. If a new member fails or never becomes healthy, the update is rolled back automatically.',
   'services.roll.image.hint': 'To change the installed software, save an instance’s disk as an image and select it here.',
   'services.roll.memory': 'At least {{min}}',
   'services.roll.same': 'The members already have this configuration. To update an image, save the new one under a different name.',
@@ -87,7 +88,8 @@ export const services = {
   'services.delete.ask': 'Delete the service {{name}}?',
   'services.delete.line_one': 'Its member is deleted and cannot be restored.',
   'services.delete.line_other': 'Its {{count}} members are deleted and cannot be restored.',
-  'services.delete.more': 'The load balancer stops listening on the service’s port. Members are stateless, so you can recreate the service from an instance or image.',
+  'services.delete.more':
+    'The load balancer stops listening on the service’s port. Members are stateless, so you can recreate the service from an instance or image.',
   'services.delete.yes': 'Delete service',
   'services.visit': 'Open in browser',
   'services.check.failed': '{{member}} fails its health check ({{check}} on port {{port}}). {{cause}}',
@@ -138,7 +140,8 @@ export const services = {
   'services.bursting.most.missing': 'Enter a monthly budget.',
   'services.bursting.yes': 'Save budget',
   'services.bursting.now': 'Monthly cost on rented hosts: {{cost}} of a {{most}} budget',
-  'services.bursting.spent': 'Only rented hosts have capacity for another member, and it would exceed the budget. Raise the budget under “Cloud bursting…”, or free capacity.',
+  'services.bursting.spent':
+    'Only rented hosts have capacity for another member, and it would exceed the budget. Raise the budget under “Cloud bursting…”, or free capacity.',
   'services.sites': 'Spread members across sites',
   'services.sites.hint': 'Each host’s load balancer prefers members at its own site.',
   'services.sticky': 'Sticky sessions',
@@ -151,7 +154,8 @@ export const services = {
   'services.member': 'This instance is a service member and may be replaced at any time.',
   'services.line': 'Load balancing and autoscaling',
   'services.empty': 'No services yet',
-  'services.empty.line': 'A service runs identical instances behind a load balancer, and replaces those that fail. A stack combines services, such as PostgreSQL with failover.',
+  'services.empty.line':
+    'A service runs identical instances behind a load balancer, and replaces those that fail. A stack combines services, such as PostgreSQL with failover.',
   'services.column.status': 'Status',
   'services.column.healthy': 'Healthy members',
   'services.column.rate': 'Requests/s',

@@ -50,13 +50,15 @@ export const snapshots = {
   'snapshot_schedule.keep': 'Snapshots to keep',
   'snapshot_schedule.keep.hint': 'Older scheduled snapshots are deleted. Manual snapshots are never deleted.',
   'snapshot_schedule.prunes': 'The next run deletes the {{deleted}} oldest scheduled snapshots.',
-  'snapshot_schedule.no_room': 'An instance can have {{max}} snapshots, and this one has {{manual}} manual ones. Runs fail when the limit is reached. Delete manual snapshots, or keep fewer.',
+  'snapshot_schedule.no_room':
+    'An instance can have {{max}} snapshots, and this one has {{manual}} manual ones. Runs fail when the limit is reached. Delete manual snapshots, or keep fewer.',
   'snapshot_schedule.save': 'Save schedule',
   'rollback.title': 'Roll back {{name}} to “{{snapshot}}”?',
   'rollback.line': 'All changes since {{at}} are reverted, including files, settings and databases.',
   'rollback.runs': 'The running instance is powered off immediately, without a shutdown, and then restarted.',
   'rollback.has_memory': 'The current running state is discarded immediately. Programs resume from the snapshot’s RAM.',
-  'rollback.incompatible': 'The vCPUs, memory or network interfaces have changed since the snapshot, so its RAM cannot be restored. The instance boots from the snapshot’s disks.',
+  'rollback.incompatible':
+    'The vCPUs, memory or network interfaces have changed since the snapshot, so its RAM cannot be restored. The instance boots from the snapshot’s disks.',
   'rollback.keep': 'Take a snapshot of the current state first',
   'rollback.lost': 'All changes since {{at}} are permanently discarded.',
   'rollback.kept': 'Before rollback',
@@ -65,7 +67,8 @@ export const snapshots = {
   'rollback.undo': 'Undo',
   'clone.title': 'Clone snapshot “{{snapshot}}”',
   'clone.title.current': 'Clone {{name}}',
-  'clone.line.current': 'The new instance starts with the current files of {{name}}, and gets its own ports and addresses. A snapshot is taken and kept until you delete it.',
+  'clone.line.current':
+    'The new instance starts with the current files of {{name}}, and gets its own ports and addresses. A snapshot is taken and kept until you delete it.',
   'clone.snapshot': 'For clone {{name}}',
   'clone.submit': 'Clone and start',
   'clone.line': 'The new instance starts with the files of {{name}} from this snapshot, and gets its own ports and addresses.',

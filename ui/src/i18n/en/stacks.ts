@@ -82,7 +82,8 @@ export const stacks = {
   'stacks.delete.line': 'All roles are deleted, and the stack stops serving requests.',
   'stacks.delete.none': 'The stack currently has no members.',
   'stacks.delete.kept_one': '1 stateful member is deleted. For 7 days you can restore it with its disk from the recycle bin, as a standalone instance.',
-  'stacks.delete.kept_other': '{{count}} stateful members are deleted. For 7 days you can restore them with their disks from the recycle bin, as standalone instances.',
+  'stacks.delete.kept_other':
+    '{{count}} stateful members are deleted. For 7 days you can restore them with their disks from the recycle bin, as standalone instances.',
   'stacks.delete.lost_one': '1 other member cannot be restored.',
   'stacks.delete.lost_other': '{{count}} other members cannot be restored.',
   'stacks.delete.passwords': 'The passwords are no longer shown after deletion. Copy them first if you might restore members.',
@@ -93,7 +94,8 @@ export const stacks = {
 
   'stacks.stateful': 'This instance is a stateful service member. It is not replaced until you delete it.',
   'stacks.stateful.replaced_one': '{{names}} is a service member and will be replaced by a new one with an empty disk.',
-  'stacks.stateful.replaced_other': '{{names}} are service members and will be replaced by new ones with empty disks. The new members will lack any data that no other member holds.',
+  'stacks.stateful.replaced_other':
+    '{{names}} are service members and will be replaced by new ones with empty disks. The new members will lack any data that no other member holds.',
   'stacks.stateful.no_replica': 'Service members are not replicated. Add another member for redundancy.',
   'plan.fate.awaited_one': '1 stateful member is unavailable',
   'plan.fate.awaited_other': '{{count}} stateful members are unavailable',

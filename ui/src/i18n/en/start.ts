@@ -54,9 +54,11 @@ export const start = {
   'start.audience.me.hint': 'By default, instances in the same group can reach all ports.',
   'start.audience.network': 'LAN: forwarded ports, except SSH',
   'start.audience.network_ssh': 'LAN: forwarded ports, including SSH',
-  'start.audience.network_ssh.hint': 'Clients connect to the host’s address, with SSH on a separate port. Do not expose SSH to the Internet if passwords are weak.',
+  'start.audience.network_ssh.hint':
+    'Clients connect to the host’s address, with SSH on a separate port. Do not expose SSH to the Internet if passwords are weak.',
   'start.audience.lan': 'LAN: all ports, at its own LAN address',
-  'start.audience.lan.hint': 'The LAN’s router assigns the address; the host needs a wired connection. Migration then requires a restart. If no address appears, enable DHCP on the guest’s second network interface.',
+  'start.audience.lan.hint':
+    'The LAN’s router assigns the address; the host needs a wired connection. Migration then requires a restart. If no address appears, enable DHCP on the guest’s second network interface.',
   'start.ports.bad': 'Enter up to {{max}} unique ports, such as 80 or 8080:80.',
   'start.host': 'Host',
   'start.best': 'Best host',
@@ -81,7 +83,8 @@ export const start = {
   'start.bulk.none': 'Not enough capacity for all {{count}}.',
   'start.bulk.placed': 'There is capacity for {{placed}} of {{count}}. For the next instance:',
   'start.bulk.anti_affinity': 'Anti-affinity for {{count}} instances needs {{count}} hosts, but only {{placed}} have capacity.',
-  'start.bulk.anti_affinity.group': 'Only {{placed}} of {{count}} fit on a host with no member of the group {{group}}. Clear the anti-affinity option to let them share hosts.',
+  'start.bulk.anti_affinity.group':
+    'Only {{placed}} of {{count}} fit on a host with no member of the group {{group}}. Clear the anti-affinity option to let them share hosts.',
   'start.bulk.contradiction': '{{one}} and {{other}} have conflicting placement rules.',
   'start.bulk.submit': 'Start {{count}}',
   'start.bulk.under_way': '{{done}} of {{count}} started',

@@ -28,7 +28,8 @@ export const storage = {
   'storage.status.unavailable': 'Unavailable',
   'storage.status.unknown': 'Unknown',
   'storage.lost': '{{name}} is unavailable on {{host}}.',
-  'storage.almost_full.remedy': 'Instances are paused if this storage fills up. Delete snapshots, unused images or instances, or migrate instances to another host.',
+  'storage.almost_full.remedy':
+    'Instances are paused if this storage fills up. Delete snapshots, unused images or instances, or migrate instances to another host.',
 
   'storage.contents': 'Contents',
   'storage.contents.none': 'Nothing of this kind is stored here.',

@@ -30,9 +30,11 @@ export const synchronousReplication = {
   'sync.attention.resynchronizing.line': 'HA does not start a replica until it is in sync.',
   'sync.recovery': 'Disks are replicated synchronously: a failover would lose no writes.',
   'sync.failover.available': 'The instance can fail over to its synchronous replica on {{host}}, which was last reported in sync.',
-  'sync.failover.in_sync': '{{name}} starts on {{host}} from its synchronous replica. That was in sync when {{lost}} last reported, and lacks no writes unless it has become stale since.',
+  'sync.failover.in_sync':
+    '{{name}} starts on {{host}} from its synchronous replica. That was in sync when {{lost}} last reported, and lacks no writes unless it has become stale since.',
   'sync.failover.stale': '{{name}} starts on {{host}} from a replica that is not in sync. It may lose all writes since the last checkpoint, {{age}}.',
-  'sync.failover.warning': 'HA starts in-sync replicas by itself. One that it has not started may lack writes that only {{host}} has. If you can, bring that host back instead.',
+  'sync.failover.warning':
+    'HA starts in-sync replicas by itself. One that it has not started may lack writes that only {{host}} has. If you can, bring that host back instead.',
   'sync.plan.from': '{{name}}, on {{host}}, from a replica that is in sync',
   'sync.plan.lost': 'Nothing of {{instance}}: its replica is in sync',
 } as const;

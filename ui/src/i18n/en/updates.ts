@@ -2,7 +2,8 @@
 export const updates = {
   'updates.open': 'Update hosts…',
   'updates.title': 'Update hosts',
-  'updates.line': 'One host at a time: its instances migrate away, it is updated, and they return. The update stops at the first failure, and continues if you close the app.',
+  'updates.line':
+    'One host at a time: its instances migrate away, it is updated, and they return. The update stops at the first failure, and continues if you close the app.',
   'updates.work': 'On each host',
   'updates.agent.line': 'A host with an older agent gets the newest one in the pool.',
   'updates.packages': 'Upgrade the distribution’s packages',
@@ -57,7 +58,8 @@ export const updates = {
   'error.update_failed.unreachable': '{{host}} does not respond. Check its power and network connection.',
   'error.update_failed.suspended': '{{host}} is suspended. Wake it, or update only the other hosts.',
   'error.update_failed.off_network': '{{host}} is not connected to the other hosts by the cluster network. Join it, or update it separately.',
-  'error.update_failed.outdated_agent': 'The agent on {{host}} predates rolling updates. Choose More > Upgrade agent… on its page once, or update only the other hosts.',
+  'error.update_failed.outdated_agent':
+    'The agent on {{host}} predates rolling updates. Choose More > Upgrade agent… on its page once, or update only the other hosts.',
   'error.update_failed.disconnected': '{{host}} cannot reach all other hosts on the cluster network.',
   'error.update_failed.no_quorum': 'HA is not ready on {{host}}, so a reboot could cost the pool its quorum.',
   'error.update_failed.unhealthy': '{{host}} has a storage or power problem. Resolve its alerts first.',
@@ -67,8 +69,10 @@ export const updates = {
   'error.update_failed.stranded': '{{instances}} cannot be migrated off {{host}}. Stop them, make room on another host, or allow downtime.',
   'error.update_failed.not_restarted': '{{instances}} did not start again on {{host}}.',
   'error.update_failed.no_package_manager': 'The agent on {{host}} cannot upgrade packages. It must run as root and have apt, dnf or zypper.',
-  'error.update_failed.unmanaged_agent': '{{host}} keeps its older agent, which root did not install from a package or an archive. Update it the way it was installed.',
-  'error.update_failed.untrusted': '{{host}} trusts no host with a newer agent. Run “sudo host-runner update trust” on it once, or choose More > Upgrade agent… on its page.',
+  'error.update_failed.unmanaged_agent':
+    '{{host}} keeps its older agent, which root did not install from a package or an archive. Update it the way it was installed.',
+  'error.update_failed.untrusted':
+    '{{host}} trusts no host with a newer agent. Run “sudo host-runner update trust” on it once, or choose More > Upgrade agent… on its page.',
   'error.update_failed.nothing_to_do': 'No selected host can get a newer agent. Choose to upgrade the packages or to reboot.',
   'error.update_failed.rebooting': '{{host}} is rebooting.',
   'error.update_failed.not_rebooted': '{{host}} has not returned from its reboot. Check its screen, then retry the update.',

@@ -20,7 +20,8 @@ export const ups = {
   'ups.shutdown.low': 'When the UPS reports a low battery',
   'ups.shutdown.below': 'On battery below {{charge}}, or when the UPS reports a low battery',
   'ups.dialog.title': 'Monitor the UPS of {{host}}',
-  'ups.dialog.line': 'The host reads its UPS through Network UPS Tools (NUT). When the battery is low, it shuts down its instances in reverse start order, and then itself.',
+  'ups.dialog.line':
+    'The host reads its UPS through Network UPS Tools (NUT). When the battery is low, it shuts down its instances in reverse start order, and then itself.',
   'ups.name': 'UPS name',
   'ups.name.line': 'As listed by “upsc -l”.',
   'ups.server': 'NUT address',

@@ -57,8 +57,10 @@ export const users = {
   'users.link.open': 'Issue new link…',
   'users.link.title_one': 'Issue a new link?',
   'users.link.title_other': 'Issue {{count}} new links?',
-  'users.link.line_one': 'Links are not stored, so the current one cannot be shown again. The new link replaces it: the old link and its slip stop working, and the user is signed out.',
-  'users.link.line_other': 'Links are not stored, so the current ones cannot be printed again. New links replace them: all slips that you have handed out stop working, and everyone is signed out.',
+  'users.link.line_one':
+    'Links are not stored, so the current one cannot be shown again. The new link replaces it: the old link and its slip stop working, and the user is signed out.',
+  'users.link.line_other':
+    'Links are not stored, so the current ones cannot be printed again. New links replace them: all slips that you have handed out stop working, and everyone is signed out.',
   'users.link.submit_one': 'Issue new link',
   'users.link.submit_other': 'Issue new links',
   'users.remove.open': 'Remove user…',
@@ -77,7 +79,8 @@ export const users = {
   'users.owner.title': 'Change the owner of {{name}}',
   'users.owner.line': 'The instance moves into the owner’s group and counts towards their quota.',
   'users.owner.unchanged': 'Choose another owner.',
-  'users.owner.exposed': 'The owner can read everything in the instance, including its user data and console password. It can no longer reach the instances of its current group.',
+  'users.owner.exposed':
+    'The owner can read everything in the instance, including its user data and console password. It can no longer reach the instances of its current group.',
   'users.owner.ungrouped': 'Without an owner, the instance can reach all other instances that have no group.',
   'users.owner.submit': 'Change owner',
   'slips.title_one': 'Access slip',

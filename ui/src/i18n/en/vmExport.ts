@@ -5,7 +5,8 @@ export const vmExport = {
   'export.line': 'Saves the instance on this computer, as files for another hypervisor.',
   'export.format': 'Format',
   'export.format.ova': 'OVA archive',
-  'export.format.ova.line': 'One file for VMware, VirtualBox and Proxmox VE. It has no UEFI variables or TPM state, and VirtIO devices become SATA and Intel e1000.',
+  'export.format.ova.line':
+    'One file for VMware, VirtualBox and Proxmox VE. It has no UEFI variables or TPM state, and VirtIO devices become SATA and Intel e1000.',
   'export.format.libvirt': 'libvirt XML and qcow2 disks',
   'export.format.libvirt.line': 'Keeps the virtual hardware, UEFI variables and TPM state. The XML expects the files in /var/lib/libvirt/images.',
   'export.source': 'Disks to export',

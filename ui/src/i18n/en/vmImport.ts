@@ -41,7 +41,8 @@ export const vmImport = {
   'import.key.line': 'This is the first connection to this source. No password is sent until you trust its key.',
   'import.key.esxi': 'On the ESXi console, compare it with the fingerprint under “View Support Information”.',
   'import.key.changed': 'The host key of {{address}} has changed',
-  'import.key.changed.line': 'Someone may be intercepting the connection to steal your password and your VMs. No password was sent. Continue only if the source was reinstalled and you have checked the new fingerprint on its own console.',
+  'import.key.changed.line':
+    'Someone may be intercepting the connection to steal your password and your VMs. No password was sent. Continue only if the source was reinstalled and you have checked the new fingerprint on its own console.',
   'import.key.previous': 'Trusted before: {{fingerprint}}',
   'import.key.verified': 'I have checked this fingerprint on the source itself',
   'import.key.unverified': 'Check the fingerprint first.',

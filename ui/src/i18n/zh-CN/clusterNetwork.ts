@@ -22,7 +22,8 @@ export const clusterNetwork: InWords<typeof english> = {
   'cluster_network.why.user': '此主机上的 host-runner 以非特权用户运行，无法为实例分配集群网络所需的 IP 地址。请在此主机上安装 millpond-agent 软件包。',
   'cluster_network.why.chosen': '此主机上的 host-runner 未配置为向实例分配集群网络所需的 IP 地址。请使用 --network pool 参数启动。',
   'cluster_network.why.hindered': '此主机上的实例无法获得集群网络所需的 IP 地址。解决方法详见主机“系统”标签页中的“实例网络”。',
-  'cluster_network.port': '每台主机将为 WireGuard 开放一个 UDP 端口：7766 或其后第一个空闲端口。如果内核不支持 WireGuard，将从发行版软件源安装 wireguard-go。每两台主机中只要有一台能访问另一台，就无需配置路由器。',
+  'cluster_network.port':
+    '每台主机将为 WireGuard 开放一个 UDP 端口：7766 或其后第一个空闲端口。如果内核不支持 WireGuard，将从发行版软件源安装 wireguard-go。每两台主机中只要有一台能访问另一台，就无需配置路由器。',
   'cluster_network.root': '加入后，拥有其中任一主机 root 权限的人均可访问所有这些主机上的实例，并更改集群成员。',
   'cluster_network.yes': '加入',
   'cluster_network.busy': '正在将主机加入集群网络。',
@@ -61,7 +62,8 @@ export const clusterNetwork: InWords<typeof english> = {
   'virtual_ip.none': '客户端通过所在主机的地址访问实例，迁移或故障转移后该地址会改变。虚拟 IP 可为资源池提供固定的访问地址。',
   'virtual_ip.held': '服务和端口转发无论位于集群网络中的哪台主机，均可通过 {{address}} 访问。该地址当前由 {{hosts}} 持有。',
   'virtual_ip.unheld': '当前没有主机持有 {{address}}。配置约需 1 分钟；只有已加入集群网络且位于同一子网的主机才能持有该地址。',
-  'virtual_ip.twice': '{{hosts}} 最近均报告持有 {{address}}。主机故障后的数秒内出现此情况属正常现象；如果持续存在，请在这些主机的防火墙中放行 VRRP（IP 协议号 112）。',
+  'virtual_ip.twice':
+    '{{hosts}} 最近均报告持有 {{address}}。主机故障后的数秒内出现此情况属正常现象；如果持续存在，请在这些主机的防火墙中放行 VRRP（IP 协议号 112）。',
   'virtual_ip.trouble': '{{host}} 无法持有虚拟 IP：{{why}}',
   'virtual_ip.open': '设置虚拟 IP…',
   'virtual_ip.change': '更改虚拟 IP…',

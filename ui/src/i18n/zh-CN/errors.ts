@@ -108,14 +108,16 @@ export const errors: InWords<typeof english> = {
   'error.protocol_violation.remedy': '请确认主机上运行的是 host-runner，并将其升级。',
   'error.machine_not_found': '此主机已不在资源池中。',
   'error.machine_known': '该主机已在资源池中，名称为 {{name}}。',
-  'error.machine_known.remedy': '如果确为两台主机，则其中一台由克隆而来，主机 ID 相同。请在新主机上运行：sudo rm /var/lib/millpond/host-id && sudo systemctl restart host-runner',
+  'error.machine_known.remedy':
+    '如果确为两台主机，则其中一台由克隆而来，主机 ID 相同。请在新主机上运行：sudo rm /var/lib/millpond/host-id && sudo systemctl restart host-runner',
   'error.another_agent': '此地址当前由另一个 host-runner 响应。',
   'error.another_agent.remedy': '原代理的实例仍在运行，但不会显示。请检查是否安装了两个代理（可通过 host-runner doctor 列出），或主机是否已重装。',
   'error.storage_lost': '存储 {{storage}} 不可用，其中的数据不会因此被删除。',
   'error.storage_lost.remedy': '请重新挂载该存储，或开启提供该存储的设备。',
   'error.storage_unfit': '{{path}} 无法用作磁盘存储。',
   'error.storage_unfit.anothers': '{{path}} 中的磁盘仅限用户 {{owner}} 访问，但此主机上的 host-runner 以其他用户身份运行。',
-  'error.storage_unfit.anothers.remedy': '请为此主机指定单独的文件夹，例如在 {{path}} 中新建一个。共享存储要求各主机上的 host-runner 以同一用户身份运行（使用 millpond-agent 软件包时为 root）。',
+  'error.storage_unfit.anothers.remedy':
+    '请为此主机指定单独的文件夹，例如在 {{path}} 中新建一个。共享存储要求各主机上的 host-runner 以同一用户身份运行（使用 millpond-agent 软件包时为 root）。',
   'error.storage_unfit.smb_in_use': '实例运行时，无法对 SMB 共享上的磁盘进行快照、备份、复制或移动。',
   'error.storage_unfit.smb_in_use.remedy': '请先停止实例，或将磁盘放在 NFS 等其他类型的存储上。',
   'error.storage_in_use': '存储 {{storage}} 中存有 {{instances}} 的磁盘。',

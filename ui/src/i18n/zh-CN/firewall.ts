@@ -4,7 +4,8 @@ import type { firewall as english } from '../en/firewall';
 /** Messages for the firewall rules of instances and groups, and for UDP port forwards. */
 export const firewall: InWords<typeof english> = {
   'firewall.tab': '防火墙',
-  'firewall.line': '新连接由第一条匹配的规则决定，回复流量始终放行。无论实例自身的规则如何放行，其他分组和主机仍保持隔离。DHCP、资源池的 DNS 和健康检查始终可用。',
+  'firewall.line':
+    '新连接由第一条匹配的规则决定，回复流量始终放行。无论实例自身的规则如何放行，其他分组和主机仍保持隔离。DHCP、资源池的 DNS 和健康检查始终可用。',
   'firewall.loading': '正在加载防火墙规则…',
   'firewall.load_failed': '无法读取防火墙规则。',
   'firewall.state.inactive': '没有规则：仅内置隔离生效',

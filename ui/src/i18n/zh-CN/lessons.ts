@@ -89,7 +89,8 @@ export const lessons: InWords<typeof english> = {
   'lessons.skip': '查看解释',
   'lessons.skip.help': '只有达成目标，本课才算完成。',
   'lessons.keyboard': '不使用鼠标',
-  'lessons.keyboard.help': '启动实例：在模板上按 Enter，用方向键选择主机，再按 Enter。其他操作：将焦点移到图中的主机上，用方向键选择实例，按 Enter 打开其页面。',
+  'lessons.keyboard.help':
+    '启动实例：在模板上按 Enter，用方向键选择主机，再按 Enter。其他操作：将焦点移到图中的主机上，用方向键选择实例，按 Enter 打开其页面。',
   'lessons.feedback': '反馈与提示',
   'lessons.failure.not_met': '还有目标未达成。',
   'lessons.failure.out_of_reach': '这次尝试已无法达成全部目标。请重新尝试，或将时间回退。',

@@ -85,9 +85,11 @@ export const networkStorage: InWords<typeof english> = {
   'error.ceph_failed.no_pool': 'Ceph 集群中没有名为 {{pool}} 的存储池。',
   'error.ceph_failed.no_pool.remedy': '请用“ceph df”核对名称，或创建存储池后运行“rbd pool init”。',
   'error.ceph_failed.cannot_write': '该用户无权在 {{pool}} 中创建映像。',
-  'error.ceph_failed.cannot_write.remedy': '请在 Ceph 节点上运行：ceph auth caps client.USER mon \'profile rbd\' osd \'profile rbd pool={{pool}}\' mgr \'profile rbd pool={{pool}}\'',
+  'error.ceph_failed.cannot_write.remedy':
+    "请在 Ceph 节点上运行：ceph auth caps client.USER mon 'profile rbd' osd 'profile rbd pool={{pool}}' mgr 'profile rbd pool={{pool}}'",
   'error.ceph_failed.cannot_blocklist': '该用户无权将客户端加入阻止列表，而故障转移需要此权限。',
-  'error.ceph_failed.cannot_blocklist.remedy': '请在 Ceph 节点上运行：ceph auth caps client.USER mon \'profile rbd\' osd \'profile rbd pool={{pool}}\' mgr \'profile rbd pool={{pool}}\'',
+  'error.ceph_failed.cannot_blocklist.remedy':
+    "请在 Ceph 节点上运行：ceph auth caps client.USER mon 'profile rbd' osd 'profile rbd pool={{pool}}' mgr 'profile rbd pool={{pool}}'",
   'error.ceph_failed.write_timed_out': '监视器有响应，但写入 {{pool}} 超时。',
   'error.ceph_failed.write_timed_out.remedy': '请检查“ceph health”，并确认主机能够访问 OSD 的 TCP 端口 6800 至 7568。',
   'error.mount_failed.not_root': '代理未以 root 身份运行，无法挂载共享。',

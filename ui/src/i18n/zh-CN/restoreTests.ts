@@ -5,7 +5,8 @@ import type { restoreTests as english } from '../en/restoreTests';
 export const restoreTests: InWords<typeof english> = {
   'restore_tests.title': '还原测试',
   'restore_tests.line': '还原测试会在无网络的环境中引导实例的最新备份，随后将其丢弃。实例本身照常运行。',
-  'restore_tests.cost': '每台主机一次测试一个实例。测试会读取整个备份，需要与实例相同的内存，并在主机本地磁盘上占用与备份等量的空间。主机资源不足时，测试会等待。',
+  'restore_tests.cost':
+    '每台主机一次测试一个实例。测试会读取整个备份，需要与实例相同的内存，并在主机本地磁盘上占用与备份等量的空间。主机资源不足时，测试会等待。',
   'restore_tests.run': '测试还原',
   'restore_tests.started': '已开始 {{name}} 的还原测试。',
   'restore_tests.open': '查看还原测试',

@@ -71,7 +71,8 @@ export const updates: InWords<typeof english> = {
   'error.update_failed.not_restarted': '{{instances}} 未在 {{host}} 上重新启动。',
   'error.update_failed.no_package_manager': '{{host}} 上的代理无法升级软件包：它必须以 root 运行，且主机须有 apt、dnf 或 zypper。',
   'error.update_failed.unmanaged_agent': '{{host}} 的代理并非由 root 通过软件包或归档安装，因此保持旧版本。请按其安装方式更新。',
-  'error.update_failed.untrusted': '{{host}} 未信任任何拥有较新代理的主机。请在该主机上运行一次“sudo host-runner update trust”，或在其页面的“更多”菜单中升级代理。',
+  'error.update_failed.untrusted':
+    '{{host}} 未信任任何拥有较新代理的主机。请在该主机上运行一次“sudo host-runner update trust”，或在其页面的“更多”菜单中升级代理。',
   'error.update_failed.nothing_to_do': '所选主机均无可用的较新代理。请选择升级软件包或重启。',
   'error.update_failed.rebooting': '{{host}} 正在重启。',
   'error.update_failed.not_rebooted': '{{host}} 重启后未恢复。请查看其屏幕，然后重试更新。',

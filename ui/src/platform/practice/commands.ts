@@ -38,7 +38,11 @@ export function createCommandHandlers(practice: PracticeController, plans: PlanT
   const setAutomation = (change: Partial<Automation>) => apply({ kind: 'set_automation', automation: { ...state().snapshot.automation, ...change } });
 
   let latestPlan: GeneratedPlan | undefined;
-  const executeSteps = (plan: { id?: string; purpose: string; steps: PlanSteps }, power: GeneratedPlan['report']['power'] = [], preparation: readonly Action[] = []) => {
+  const executeSteps = (
+    plan: { id?: string; purpose: string; steps: PlanSteps },
+    power: GeneratedPlan['report']['power'] = [],
+    preparation: readonly Action[] = [],
+  ) => {
     const hostsTo = (kind: 'wake' | 'sleep') => power.filter(({ change }) => change === kind).map(({ machine }) => hostName(machine));
     const steps = plan.steps.map((step) => step.map(({ name, to }) => ({ instance: name, host: hostName(to) })));
     const before = state();
@@ -54,9 +58,14 @@ export function createCommandHandlers(practice: PracticeController, plans: PlanT
   };
   const undoPlan = (id: string) => {
     const { steps } = required(plans.list(state()).find((execution) => execution.id === id));
-    const reversed = steps.map(({ moves }) => moves.filter((migration) => migration.state === 'done').map(({ instance, name, from, to }) => ({ instance, name, from: to, to: from })));
+    const reversed = steps.map(({ moves }) =>
+      moves.filter((migration) => migration.state === 'done').map(({ instance, name, from, to }) => ({ instance, name, from: to, to: from })),
+    );
     const suspended = state().snapshot.hosts.filter(({ id: host, power }) => power === 'suspended' && reversed.flat().some(({ to }) => to === host));
-    executeSteps({ purpose: 'undo', steps: reversed.reverse() }, suspended.map((host) => ({ change: 'wake', machine: host.id })));
+    executeSteps(
+      { purpose: 'undo', steps: reversed.reverse() },
+      suspended.map((host) => ({ change: 'wake', machine: host.id })),
+    );
   };
 
   return {
@@ -76,13 +85,21 @@ export function createCommandHandlers(practice: PracticeController, plans: PlanT
       const instance = instanceOf(id).name;
       if (action.kind === 'stay') return undefined;
       if (action.kind === 'move') apply({ kind: 'migrate_instance', instance, host: hostName(action.to) });
-      else apply({ kind: 'set_replication', instance, replication: action.kind === 'copy' ? { host: hostName(action.to), every_minutes: action.every_minutes } : null });
+      else
+        apply({
+          kind: 'set_replication',
+          instance,
+          replication: action.kind === 'copy' ? { host: hostName(action.to), every_minutes: action.every_minutes } : null,
+        });
       return viewOf(id);
     },
     replica_promote: ({ instance }) => apply({ kind: 'promote_replica', instance: instanceOf(instance).name }),
 
     service_scale: ({ service, scale }) =>
-      apply({ kind: 'set_service', service: { ...serviceOf(service), members_min: scale.members_min, members_max: scale.members_max, cpu_percent: scale.cpu_percent ?? null } }),
+      apply({
+        kind: 'set_service',
+        service: { ...serviceOf(service), members_min: scale.members_min, members_max: scale.members_max, cpu_percent: scale.cpu_percent ?? null },
+      }),
     delete_service: ({ id: service }) => apply({ kind: 'delete_service', service: serviceOf(service).name }),
 
     ha_enable: () => setAutomation({ high_availability: true }),
@@ -99,7 +116,9 @@ export function createCommandHandlers(practice: PracticeController, plans: PlanT
     plan_check: (args) => request('plan_check', args),
     plan_apply: ({ plan }) => executePlan(plan),
     migrations_apply: ({ steps }) => {
-      const migrations = steps.map((step) => step.map(({ instance, to }) => ({ instance, name: instanceOf(instance).name, from: hostId(instanceOf(instance).host), to })));
+      const migrations = steps.map((step) =>
+        step.map(({ instance, to }) => ({ instance, name: instanceOf(instance).name, from: hostId(instanceOf(instance).host), to })),
+      );
       return executeSteps({ purpose: 'chosen', steps: migrations });
     },
     plan_control: ({ plan, action }) => {

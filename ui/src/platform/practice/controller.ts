@@ -95,7 +95,8 @@ export function createPracticeController(request: Requester): PracticeController
       snapshot: observed.snapshot,
       eventCount: observed.event_count,
       events: observed.events.length === 0 ? events : [...events, ...observed.events].slice(-EVENTS_MAX),
-      samples: observed.samples_kept === samples.length && observed.samples.length === 0 ? samples : [...samples.slice(0, observed.samples_kept), ...observed.samples],
+      samples:
+        observed.samples_kept === samples.length && observed.samples.length === 0 ? samples : [...samples.slice(0, observed.samples_kept), ...observed.samples],
     };
   };
 
@@ -170,9 +171,11 @@ export function createPracticeController(request: Requester): PracticeController
       store.setState({ ...readChanges(), actions: request('recording', {}).actions });
     },
     noteRefusedDrop: (instance, verdicts) => {
-      const refusals = store.getState().snapshot.hosts.flatMap(({ id, config }) =>
-        (verdicts.find(({ machine }) => machine === id)?.refusals ?? []).map((refusal) => ({ host: config.name, refusal })),
-      );
+      const refusals = store
+        .getState()
+        .snapshot.hosts.flatMap(({ id, config }) =>
+          (verdicts.find(({ machine }) => machine === id)?.refusals ?? []).map((refusal) => ({ host: config.name, refusal })),
+        );
       store.setState({ lastRefusal: { code: 'does_not_fit', instance, refusals } });
     },
     run,

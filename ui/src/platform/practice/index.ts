@@ -27,7 +27,11 @@ export type PracticePlatform = Platform & { readonly practice: PracticeControlle
 const PLAN_COMMANDS: readonly CommandName[] = ['plan_apply', 'migrations_apply', 'plan_control', 'maintenance_enter'];
 
 function notModelled(what: string): CommandRefused {
-  return new CommandRefused({ error: { code: 'no_such_endpoint', message: `the practice pool does not model ${what}`, details: {} }, machine: null, request_id: '' });
+  return new CommandRefused({
+    error: { code: 'no_such_endpoint', message: `the practice pool does not model ${what}`, details: {} },
+    machine: null,
+    request_id: '',
+  });
 }
 
 export function createPracticePlatform(engine: Engine, options: PracticeOptions = {}): PracticePlatform {

@@ -63,7 +63,9 @@ function applyEvent(execution: PlanExecution, kind: EventKind): PlanExecution {
   if (before === 'waiting' && execution.progress !== 'running') return execution;
   const affected = execution.steps.flatMap(({ moves }) => moves).find(({ name, state }) => name === kind.instance && state === before);
   if (!affected) return execution;
-  const steps = execution.steps.map(({ moves }) => ({ moves: moves.map((migration) => (migration === affected ? { ...migration, state: after } : migration)) }));
+  const steps = execution.steps.map(({ moves }) => ({
+    moves: moves.map((migration) => (migration === affected ? { ...migration, state: after } : migration)),
+  }));
   const states = steps.flatMap(({ moves }) => moves.map(({ state }) => state));
   return { ...execution, steps, progress: states.includes('failed') ? 'stopped' : states.every((state) => state === 'done') ? 'done' : 'running' };
 }

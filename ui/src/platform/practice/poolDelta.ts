@@ -4,7 +4,14 @@ import type { PoolDelta, PoolSnapshot } from '../../api/generated/contract';
 export function diffPools(before: PoolSnapshot, after: PoolSnapshot): PoolDelta {
   const hosts = diff(before.machines, after.machines, ({ id }) => id);
   const instances = diff(before.instances, after.instances, ({ instance }) => instance.id);
-  return { from: before.version, to: after.version, machines: hosts.changed, removed_machines: hosts.removed, instances: instances.changed, removed_instances: instances.removed };
+  return {
+    from: before.version,
+    to: after.version,
+    machines: hosts.changed,
+    removed_machines: hosts.removed,
+    instances: instances.changed,
+    removed_instances: instances.removed,
+  };
 }
 
 function diff<Item>(before: readonly Item[], after: readonly Item[], idOf: (item: Item) => string): { changed: Item[]; removed: string[] } {

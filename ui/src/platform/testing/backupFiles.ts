@@ -19,7 +19,15 @@ const VOLUMES: BackupVolume[] = [
 ];
 
 function buildEntry(folder: string, name: string, rest: Partial<BackupEntry> = {}): BackupEntry {
-  return { name, path: `${folder}/${name.replaceAll('%', '%25')}`, kind: 'directory', size_bytes: null, modified_at: '2026-11-03T09:41:00Z', link_target: null, ...rest };
+  return {
+    name,
+    path: `${folder}/${name.replaceAll('%', '%25')}`,
+    kind: 'directory',
+    size_bytes: null,
+    modified_at: '2026-11-03T09:41:00Z',
+    link_target: null,
+    ...rest,
+  };
 }
 
 const ENTRIES = [
@@ -51,11 +59,17 @@ export function handleBackupFilesCommand(command: BackupFilesCommand): BackupSes
     case 'backup_download_start': {
       const { volume, path } = command.args.request;
       const entry = ENTRIES.find((candidate) => candidate.path === path);
-      return { id: command.args.session.id, name: entry?.kind === 'file' ? entry.name : `${entry?.name ?? volume.replace('/', '-')}.tar`, size_bytes: entry?.size_bytes ?? null };
+      return {
+        id: command.args.session.id,
+        name: entry?.kind === 'file' ? entry.name : `${entry?.name ?? volume.replace('/', '-')}.tar`,
+        size_bytes: entry?.size_bytes ?? null,
+      };
     }
     case 'backup_download_step': {
       const { name, size_bytes: size } = command.args.download;
-      return new Promise((resolve) => setTimeout(() => resolve({ received_bytes: size ?? GIB, path: size === null ? null : `/home/ada/Downloads/${name}` }), STEP_MS));
+      return new Promise((resolve) =>
+        setTimeout(() => resolve({ received_bytes: size ?? GIB, path: size === null ? null : `/home/ada/Downloads/${name}` }), STEP_MS),
+      );
     }
     case 'backup_session_close':
     case 'backup_download_discard':

@@ -17,12 +17,19 @@ export class ScriptedBackupJobs {
   /** Applies an action that changes a job, and ignores all others. */
   apply(pool: PoolSnapshot, action: BackupAction): void {
     const now = new Date().toISOString();
-    if (action.kind === 'save_job') this.jobs.set(action.id, { id: action.id, spec: action.spec, recovery_key: 'age1qqqq', changed_at: now, scheduled_since: now });
+    if (action.kind === 'save_job')
+      this.jobs.set(action.id, { id: action.id, spec: action.spec, recovery_key: 'age1qqqq', changed_at: now, scheduled_since: now });
     if (action.kind === 'delete_job') this.jobs.delete(action.id);
     if (action.kind !== 'run_job') return;
     for (const { id: host } of pool.machines) {
       const records = listBackupRecords(pool, host).filter(({ instance }) => listCoveredIds(pool, host, this.jobs.get(action.id)).includes(instance));
-      const results = records.map(({ instance, name, added_mib: added, problem }) => ({ instance, name, added_mib: problem ? 0 : added, finished_at: now, ...(problem && { problem }) }));
+      const results = records.map(({ instance, name, added_mib: added, problem }) => ({
+        instance,
+        name,
+        added_mib: problem ? 0 : added,
+        finished_at: now,
+        ...(problem && { problem }),
+      }));
       if (results.length > 0) this.runs.unshift({ host, run: { job: action.id, scheduled_at: now, is_manual: true, results } });
     }
   }
@@ -41,7 +48,10 @@ export class ScriptedBackupJobs {
     const job = all.find((candidate) => listCoveredIds(pool, host, candidate).length > 0);
     if (!job) return { ...status, jobs };
     const covered = all.filter(({ spec }) => !spec.is_paused).flatMap((active) => listCoveredIds(pool, host, active));
-    const instances = listBackupRecords(pool, host).map((record) => ({ ...record, is_left_out: !covered.includes(record.instance) && (!status.keep || record.is_left_out) }));
+    const instances = listBackupRecords(pool, host).map((record) => ({
+      ...record,
+      is_left_out: !covered.includes(record.instance) && (!status.keep || record.is_left_out),
+    }));
     return { ...(BACKUP_STATUS.check && { check: BACKUP_STATUS.check }), ...status, jobs, instances, target: job.spec.target };
   }
 }

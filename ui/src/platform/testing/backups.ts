@@ -35,7 +35,14 @@ export function listStoredBackups(pool: PoolSnapshot, host: string): BackupInfo[
   return RETAINED_AGES_HOURS.flatMap((hours) =>
     listBackupRecords(pool, host)
       .filter(({ taken_at: takenAt }) => takenAt !== undefined && hoursAgo(hours) <= takenAt)
-      .map(({ instance, name }) => ({ backup: `${name}-${String(hours)}h`, machine: owner?.host?.id ?? '', machine_name: owner?.name ?? '', instance, name, taken_at: hoursAgo(hours) })),
+      .map(({ instance, name }) => ({
+        backup: `${name}-${String(hours)}h`,
+        machine: owner?.host?.id ?? '',
+        machine_name: owner?.name ?? '',
+        instance,
+        name,
+        taken_at: hoursAgo(hours),
+      })),
   );
 }
 

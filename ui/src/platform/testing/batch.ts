@@ -6,9 +6,7 @@ import type { InstanceBatch, BatchPreview, PoolSnapshot, Refusal } from '../../a
  */
 export function previewBatch({ ids, request, apart: antiAffinity }: InstanceBatch, pool: PoolSnapshot): BatchPreview {
   const freeMemory = new Map(
-    pool.machines
-      .filter(({ link, draining }) => link.state === 'connected' && !draining)
-      .map(({ id, usage }) => [id, usage?.memory_free_mib ?? 0]),
+    pool.machines.filter(({ link, draining }) => link.state === 'connected' && !draining).map(({ id, usage }) => [id, usage?.memory_free_mib ?? 0]),
   );
   const chosenHosts: string[] = [];
   while (chosenHosts.length < ids.length) {
@@ -27,9 +25,7 @@ export function previewBatch({ ids, request, apart: antiAffinity }: InstanceBatc
         nearest_name: null,
         refusals: [refusal],
       };
-      const unplaced = ids
-        .map((instance, index) => ({ instance, name: nameAt(index), why: explanation }))
-        .slice(chosenHosts.length);
+      const unplaced = ids.map((instance, index) => ({ instance, name: nameAt(index), why: explanation })).slice(chosenHosts.length);
       return { outcome: 'refused', failure: { failure: 'no_place', asked: ids.length, unplaced, proven: true } };
     }
     freeMemory.set(hostId, freeMib - request.spec.memory_mib);

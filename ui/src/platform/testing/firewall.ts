@@ -3,7 +3,11 @@
 import type { ApiError, Firewall, FirewallStatus, GroupFirewall, Instance, PoolSnapshot, SavedGroupFirewall, SetFirewall } from '../../api/generated/contract';
 import { isFirewallActive, NO_FIREWALL } from '../../domain/firewall';
 
-const CONFLICT: ApiError = { code: 'conflicting_spec', message: 'cannot change the firewall rules: someone else has changed them; read them again', details: { field: 'firewall' } };
+const CONFLICT: ApiError = {
+  code: 'conflicting_spec',
+  message: 'cannot change the firewall rules: someone else has changed them; read them again',
+  details: { field: 'firewall' },
+};
 
 export const SAMPLE_GROUP_FIREWALL: Firewall = {
   ...NO_FIREWALL,
@@ -18,7 +22,16 @@ const SAMPLE_FIREWALL: Firewall = {
   outbound_policy: 'accept',
   rules: [
     { direction: 'in', action: 'accept', protocol: 'tcp', ports: '80,443', comment: 'Website', enabled: true },
-    { direction: 'in', action: 'accept', protocol: 'tcp', ports: '22', cidr: '192.168.1.0/24', interface: 'lan', comment: 'SSH from the office', enabled: true },
+    {
+      direction: 'in',
+      action: 'accept',
+      protocol: 'tcp',
+      ports: '22',
+      cidr: '192.168.1.0/24',
+      interface: 'lan',
+      comment: 'SSH from the office',
+      enabled: true,
+    },
     { direction: 'in', action: 'accept', protocol: 'icmp', enabled: false },
     { direction: 'out', action: 'drop', cidr: '2001:db8::/32', enabled: true },
   ],
@@ -33,7 +46,10 @@ export function firewallScene(base: PoolSnapshot): PoolSnapshot {
     instances: base.instances.map((placed, index) => {
       const { instance } = placed;
       if (index > 0) return placed;
-      return { ...placed, instance: { ...instance, spec: { ...instance.spec, name: 'web', placement: { ...placement, affinities: [] }, firewall: SAMPLE_FIREWALL } } };
+      return {
+        ...placed,
+        instance: { ...instance, spec: { ...instance.spec, name: 'web', placement: { ...placement, affinities: [] }, firewall: SAMPLE_FIREWALL } },
+      };
     }),
   };
 }
@@ -55,7 +71,11 @@ export class ScriptedFirewalls {
     if (!isFirewallActive(firewall) && !isFirewallActive(group?.firewall ?? NO_FIREWALL)) return { ...rules, state: 'inactive' };
     if (state !== 'running') return { ...rules, state: 'stopped' };
     const count = ({ rules: list }: Firewall) => list.map(({ enabled }, index) => (enabled ? Math.round(1_284 / (index * 7 + 1)) : 0));
-    return { ...rules, state: 'enforced', hits: { group_rules: count(group?.firewall ?? NO_FIREWALL), rules: count(firewall), inbound_policy: 37, outbound_policy: 5_120 } };
+    return {
+      ...rules,
+      state: 'enforced',
+      hits: { group_rules: count(group?.firewall ?? NO_FIREWALL), rules: count(firewall), inbound_policy: 37, outbound_policy: 5_120 },
+    };
   }
 
   set(pool: PoolSnapshot, id: string, request: SetFirewall): FirewallStatus {

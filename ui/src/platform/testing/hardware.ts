@@ -25,7 +25,10 @@ export function applyPendingHardware(instance: Instance): Instance {
 
 /** Serializes hardware without regard to the order of members or to those that hold a default. */
 function canonical(config: HardwareConfig): string {
-  const sorted = (_: string, value: unknown) => (typeof value !== 'object' || value === null || Array.isArray(value) ? value : Object.fromEntries(Object.entries(value).sort(([a], [b]) => a.localeCompare(b))));
+  const sorted = (_: string, value: unknown) =>
+    typeof value !== 'object' || value === null || Array.isArray(value)
+      ? value
+      : Object.fromEntries(Object.entries(value).sort(([a], [b]) => a.localeCompare(b)));
   const nics = config.networks.map((_, index) => ({ disconnected: false, ...config.hardware.nics?.[index] }));
   return JSON.stringify({ ...config, hardware: { ...config.hardware, nics } }, sorted);
 }
@@ -35,14 +38,19 @@ export function applyHardware(instance: Instance, requested: HardwareConfig): In
   if (!instance.wanted_running) return applyPendingHardware({ ...instance, pending_hardware: requested });
   const current = currentHardware(instance);
   const { cd_drives: drives } = requested.hardware;
-  const nics = current.networks.map((_, index) => ({ ...current.hardware.nics?.[index], disconnected: requested.hardware.nics?.[index]?.disconnected ?? false }));
+  const nics = current.networks.map((_, index) => ({
+    ...current.hardware.nics?.[index],
+    disconnected: requested.hardware.nics?.[index]?.disconnected ?? false,
+  }));
   const hardware: Hardware = {
     ...current.hardware,
     ...(drives && drives.length === current.hardware.cd_drives?.length && { cd_drives: drives }),
     ...(current.hardware.nics && requested.networks.length >= nics.length && { nics }),
   };
   const isComplete = canonical({ ...current, hardware: { ...hardware, nics } }) === canonical(requested);
-  return isComplete ? applyPendingHardware({ ...instance, pending_hardware: requested }) : { ...instance, spec: { ...instance.spec, hardware }, pending_hardware: requested };
+  return isComplete
+    ? applyPendingHardware({ ...instance, pending_hardware: requested })
+    : { ...instance, spec: { ...instance.spec, hardware }, pending_hardware: requested };
 }
 
 const MACS = ['bc:24:11:a3:da:b1', 'bc:24:11:5e:07:42', 'bc:24:11:c8:19:f0'] as const;
@@ -83,7 +91,13 @@ const SPECS: Readonly<Record<string, Partial<Instance['spec']>>> = {
 
 function withCustomHardware(instance: Instance): Instance {
   const spec = { ...instance.spec, ...SPECS[instance.spec.name] };
-  const started = { ...instance, spec, macs: MACS.slice(0, spec.networks.length), machine_type: `pc-${spec.hardware?.machine_type ?? 'q35'}-7.2`, cpu_model: 'x86-64-v3' };
+  const started = {
+    ...instance,
+    spec,
+    macs: MACS.slice(0, spec.networks.length),
+    machine_type: `pc-${spec.hardware?.machine_type ?? 'q35'}-7.2`,
+    cpu_model: 'x86-64-v3',
+  };
   if (spec.name !== 'desktop') return started;
   const current = currentHardware(started);
   const devices = [...(current.hardware.devices ?? []), { bus: 'usb' as const, model: '1050:0407', address: '1-2' }];
@@ -97,7 +111,15 @@ function listDevices(gpuUser: string | null): HostDevice[] {
     { ...free, bus: 'pci', address: '0000:00:17.0', model: '8086:a352', name: 'Intel Cannon Lake SATA AHCI Controller', iommu_group: 4, obstacle: 'host_disk' },
     { ...gpu, address: '0000:01:00.0', iommu_group: 14, functions: ['0000:01:00.1'], used_by: gpuUser },
     { ...gpu, address: '0000:02:00.0', iommu_group: 15, functions: ['0000:02:00.1'] },
-    { ...free, bus: 'pci', address: '0000:03:00.0', model: '8086:1533', name: 'Intel I210 Gigabit Network Connection', iommu_group: 16, obstacle: 'host_network' },
+    {
+      ...free,
+      bus: 'pci',
+      address: '0000:03:00.0',
+      model: '8086:1533',
+      name: 'Intel I210 Gigabit Network Connection',
+      iommu_group: 16,
+      obstacle: 'host_network',
+    },
     { ...free, bus: 'usb', address: '1-2', model: '1050:0407', name: 'Yubico YubiKey OTP+FIDO+CCID' },
     { ...free, bus: 'usb', address: '1-4.1', model: '10c4:ea60', name: 'Silicon Labs CP210x UART Bridge' },
   ];
@@ -125,5 +147,9 @@ export function withVariedHardware(pool: PoolSnapshot): PoolSnapshot {
     if (!support[index]) delete info.hardware;
     return { ...host, host: info, images: [...host.images, ...cds] };
   });
-  return { ...pool, machines, instances: pool.instances.map((placed) => (placed.machine === machines[0]?.id ? { ...placed, instance: withCustomHardware(placed.instance) } : placed)) };
+  return {
+    ...pool,
+    machines,
+    instances: pool.instances.map((placed) => (placed.machine === machines[0]?.id ? { ...placed, instance: withCustomHardware(placed.instance) } : placed)),
+  };
 }

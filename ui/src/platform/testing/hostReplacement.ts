@@ -11,7 +11,10 @@ export function listMembers({ machines }: PoolSnapshot): PoolMember[] {
   );
 }
 
-export function previewReplacement({ machines, instances }: PoolSnapshot, { host: machine, request }: CommandArgs<'preview_host_replacement'>): ReplacementPreview {
+export function previewReplacement(
+  { machines, instances }: PoolSnapshot,
+  { host: machine, request }: CommandArgs<'preview_host_replacement'>,
+): ReplacementPreview {
   const old = machines.find(({ host }) => host?.id === request.host);
   const successor = machines.find(({ id }) => id === machine)?.host;
   const isReachable = old?.link.state === 'connected';
@@ -31,7 +34,8 @@ export function previewReplacement({ machines, instances }: PoolSnapshot, { host
 /** A task that has reached its second step. */
 export function startReplacement(pool: PoolSnapshot, machine: string, kind: 'host_replacement' | 'quorum_recovery', hosts: readonly string[]): PlacedTask {
   const name = listMembers(pool).flatMap((member) => (hosts.includes(member.machine) ? member.name : []));
-  const kinds: TaskStepKind[] = kind === 'quorum_recovery' ? ['move_vote', 'evacuate'] : ['evacuate', 'move_vote', 'move_replicas', 'move_backups', 'verify_protection', 'remove_host'];
+  const kinds: TaskStepKind[] =
+    kind === 'quorum_recovery' ? ['move_vote', 'evacuate'] : ['evacuate', 'move_vote', 'move_replicas', 'move_backups', 'verify_protection', 'remove_host'];
   const steps = kinds.map((step, index) => ({ kind: step, subject: null, state: (['succeeded', 'running'] as const)[index] ?? ('pending' as const) }));
   return { machine, task: buildTask(2100, { kind, steps, target: { name: name.join(', '), instance: null, destination: null } }, 0) };
 }

@@ -1,6 +1,16 @@
 // Scripted rolling updates and UPS monitoring.
 
-import type { ApiError, PlacedTask, PoolSnapshot, RollingUpdate, RollingUpdateOptions, SetUps, UpdatePreview, UpdateStep, UpsStatus } from '../../api/generated/contract';
+import type {
+  ApiError,
+  PlacedTask,
+  PoolSnapshot,
+  RollingUpdate,
+  RollingUpdateOptions,
+  SetUps,
+  UpdatePreview,
+  UpdateStep,
+  UpsStatus,
+} from '../../api/generated/contract';
 import type { CommandArgs } from '../platform';
 import { buildTask } from './tasks';
 
@@ -18,9 +28,22 @@ export class ScriptedHostUpdates {
     const steps = stepsOf(options);
     const hosts = machines.flatMap(({ id, name, host }) => {
       if (!host || !options.hosts.includes(host.id)) return [];
-      const running = steps.length > 0 ? instances.filter(({ machine, instance }) => machine === id && instance.state === 'running').map(({ instance }) => instance.spec.name) : [];
+      const running =
+        steps.length > 0
+          ? instances.filter(({ machine, instance }) => machine === id && instance.state === 'running').map(({ instance }) => instance.spec.name)
+          : [];
       const [live_migrated, stranded] = machines.length > 1 ? [running, []] : [[], running];
-      return { host: host.id, name, steps, agent_version: host.agent_version, new_agent_version: null, agent_obstacle: null, live_migrated, interrupted: [], stranded };
+      return {
+        host: host.id,
+        name,
+        steps,
+        agent_version: host.agent_version,
+        new_agent_version: null,
+        agent_obstacle: null,
+        live_migrated,
+        interrupted: [],
+        stranded,
+      };
     });
     const obstacle = (details: ApiError['details']): ApiError => ({ code: 'update_failed', message: 'the update cannot start', details });
     const blocked = options.reboot && !options.allow_downtime ? hosts.filter(({ stranded }) => stranded.length > 0) : [];
@@ -32,12 +55,25 @@ export class ScriptedHostUpdates {
   start(pool: PoolSnapshot, args: CommandArgs<'start_rolling_update'>): { update: RollingUpdate; placed: PlacedTask } {
     const planned = this.preview(pool, args).hosts;
     const current = Math.max(0, planned.length - 2);
-    const task = buildTask(2000, { kind: 'rolling_update', target: { name: planned.map(({ name }) => name).join(', '), instance: null, destination: null } }, 0);
+    const task = buildTask(
+      2000,
+      { kind: 'rolling_update', target: { name: planned.map(({ name }) => name).join(', '), instance: null, destination: null } },
+      0,
+    );
     const hosts = planned.map(({ host, name, steps }, index) => {
       const state = index < current ? 'succeeded' : index === current ? 'running' : 'pending';
       return { host, name, steps, state, step: index === current ? 'drain' : null } as const;
     });
-    this.update = { id: args.id, task: task.id, options: args.request, state: 'running', is_cancelling: false, started_at: task.started_at, hosts, error: null };
+    this.update = {
+      id: args.id,
+      task: task.id,
+      options: args.request,
+      state: 'running',
+      is_cancelling: false,
+      started_at: task.started_at,
+      hosts,
+      error: null,
+    };
     return { update: this.update, placed: { machine: args.host, task } };
   }
 
@@ -46,7 +82,9 @@ export class ScriptedHostUpdates {
     const { update } = this;
     const task = tasks.find((placed) => placed.task.id === update?.task)?.task;
     if (!update || !task) return [];
-    const hosts = update.hosts.map((host) => (host.state === 'running' ? { ...host, state: task.state, step: task.state === 'cancelled' ? null : host.step } : host));
+    const hosts = update.hosts.map((host) =>
+      host.state === 'running' ? { ...host, state: task.state, step: task.state === 'cancelled' ? null : host.step } : host,
+    );
     return [{ ...update, state: task.state, error: task.error, hosts }];
   }
 

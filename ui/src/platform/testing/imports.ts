@@ -1,6 +1,18 @@
 // A scripted import source, and a host's responses to the import commands.
 
-import type { ApiError, Command, ImportNote, ImportPlacementRequest, ImportSource, InstanceSpec, PlacementPreview, PlannedImport, PoolSnapshot, SourceVm, StartImport } from '../../api/generated/contract';
+import type {
+  ApiError,
+  Command,
+  ImportNote,
+  ImportPlacementRequest,
+  ImportSource,
+  InstanceSpec,
+  PlacementPreview,
+  PlannedImport,
+  PoolSnapshot,
+  SourceVm,
+  StartImport,
+} from '../../api/generated/contract';
 
 export const SOURCE_FINGERPRINT = 'SHA256:3Jx0q8mPq1vYkT7cN2bLw9RZsE4uHdA6fGiK5oXtVyM';
 export const SOURCE_PASSWORD = 'correct horse';
@@ -19,7 +31,11 @@ interface VmOptions {
   readonly notes?: ImportNote[];
 }
 
-export function buildSourceVm(id: number, name: string, { vcpus, gib, disksGib, vlans = [0], hardware, notes = [] }: VmOptions): SourceVm & { spec: InstanceSpec } {
+export function buildSourceVm(
+  id: number,
+  name: string,
+  { vcpus, gib, disksGib, vlans = [0], hardware, notes = [] }: VmOptions,
+): SourceVm & { spec: InstanceSpec } {
   const spec: InstanceSpec = {
     name: name.toLowerCase(),
     image: '',
@@ -63,7 +79,12 @@ const PROXMOX_VMS: readonly SourceVm[] = [
       { effect: 'dropped', topic: 'device', subject: 'usb0', message: 'The device 0529:0001 belongs to the source. Add it again on the Hardware tab.' },
     ],
   }),
-  buildSourceVm(102, 'home-assistant', { vcpus: 2, gib: 4, disksGib: [32], notes: [{ effect: 'blocked', topic: 'power_state', subject: '', message: 'The VM is running. Shut it down on the source, then refresh the list.' }] }),
+  buildSourceVm(102, 'home-assistant', {
+    vcpus: 2,
+    gib: 4,
+    disksGib: [32],
+    notes: [{ effect: 'blocked', topic: 'power_state', subject: '', message: 'The VM is running. Shut it down on the source, then refresh the list.' }],
+  }),
   buildSourceVm(103, 'opnsense', { vcpus: 2, gib: 2, disksGib: [16], vlans: [0, 30], hardware: { os: 'other', firmware: 'bios' } }),
   buildSourceVm(104, 'wiki', { vcpus: 1, gib: 2, disksGib: [20] }),
   buildSourceVm(105, 'warehouse-db', { vcpus: 16, gib: 96, disksGib: [64] }),
@@ -102,7 +123,13 @@ export class ScriptedImports {
       case 'import_key_get':
         return { public_key: `ssh-ed25519 AAAAC3NzaC1lZDI1NTE5AAAAIH${command.args.host.replaceAll('-', '')} millpond-import` };
       case 'import_files_list':
-        return { folder: '/home/admin/vms', files: [{ name: 'fileserver.vhdx', size_mib: UPLOAD_MIB, is_needed: true }, { name: 'old-data.vmdk', size_mib: 2048, is_needed: false }] };
+        return {
+          folder: '/home/admin/vms',
+          files: [
+            { name: 'fileserver.vhdx', size_mib: UPLOAD_MIB, is_needed: true },
+            { name: 'old-data.vmdk', size_mib: 2048, is_needed: false },
+          ],
+        };
       case 'import_upload':
         return this.uploadStep();
       case 'import_upload_discard':
@@ -121,7 +148,11 @@ export class ScriptedImports {
     if (!server) return;
     if (server.fingerprint !== SOURCE_FINGERPRINT) {
       const details = { address: server.address, key_type: 'ssh-ed25519', fingerprint: SOURCE_FINGERPRINT };
-      throw this.backend.toError({ code: server.fingerprint === undefined ? 'host_key_unknown' : 'host_key_changed', message: 'the host key is not trusted', details });
+      throw this.backend.toError({
+        code: server.fingerprint === undefined ? 'host_key_unknown' : 'host_key_changed',
+        message: 'the host key is not trusted',
+        details,
+      });
     }
     if (server.password !== undefined && server.password !== SOURCE_PASSWORD) {
       throw this.backend.toError({ code: 'authentication_failed', message: 'the password was refused', details: { user: server.user } });
@@ -147,7 +178,11 @@ export class ScriptedImports {
     const pool = this.backend.pool();
     let machines = pool.machines.filter(({ id }) => hosts.includes(id));
     const allocate = ({ host, spec }: PlannedImport) => {
-      machines = machines.map((machine) => (machine.id === host && machine.usage ? { ...machine, usage: { ...machine.usage, memory_free_mib: machine.usage.memory_free_mib - spec.memory_mib } } : machine));
+      machines = machines.map((machine) =>
+        machine.id === host && machine.usage
+          ? { ...machine, usage: { ...machine.usage, memory_free_mib: machine.usage.memory_free_mib - spec.memory_mib } }
+          : machine,
+      );
     };
     running.forEach(allocate);
     return vms.map((vm) => {

@@ -14,7 +14,12 @@ export function buildMetricsCharts(pool: PoolSnapshot, { machine, instance: id, 
   const cpu = instance ? (instance.usage?.cpu_percent ?? 0) / instance.spec.vcpus : (hostUsage?.cpu_percent ?? 0);
   const memory = (instance ? instance.usage?.memory_mib : hostUsage?.memory_used_mib) ?? 0;
   const rangeIndex = METRICS_RANGES.indexOf(range);
-  const summarize = (metric: Metric, current: number): MetricSummary => ({ metric, current, average: current * 0.75, maximum: current * (1 + rangeIndex / 50) });
+  const summarize = (metric: Metric, current: number): MetricSummary => ({
+    metric,
+    current,
+    average: current * 0.75,
+    maximum: current * (1 + rangeIndex / 50),
+  });
   const chart = (kind: ChartKind, ...series: MetricSummary[]): MetricsChart => ({ kind, series, svg: draw(style, series.length, kind.length + rangeIndex) });
   const hasUncountedNetwork = instance?.engine?.kind === 'qemu' && instance.address === undefined;
   return [
@@ -28,7 +33,10 @@ export function buildMetricsCharts(pool: PoolSnapshot, { machine, instance: id, 
 function draw({ width, grid, series }: ChartStyle, seriesCount: number, period: number): string {
   const gridLines = [8, 77, 146].map((y) => `<path d="M0 ${String(y)}H${String(width)}" stroke="${grid}"/>`);
   const lines = series.slice(0, seriesCount).map((colour, index) => {
-    const points = Array.from({ length: 121 }, (_, step) => [(step * width) / 120, 140 - (70 * Math.abs(Math.sin(step / period / 3)) + (step % 5) * 3) / (index + 1)]);
+    const points = Array.from({ length: 121 }, (_, step) => [
+      (step * width) / 120,
+      140 - (70 * Math.abs(Math.sin(step / period / 3)) + (step % 5) * 3) / (index + 1),
+    ]);
     return `<polyline fill="none" stroke="${colour}" stroke-width="2" points="${points.join(' ')}"/>`;
   });
   return `<svg xmlns="http://www.w3.org/2000/svg" viewBox="0 0 ${String(width)} ${String(HEIGHT)}">${[...gridLines, ...lines].join('')}</svg>`;

@@ -40,11 +40,17 @@ export function generatePlan(request: PlanRequest, pool: PoolSnapshot): Generate
     depends_on: { machines: [], instances: [] },
     power: [],
     steps: isBlocked || migrations.length === 0 ? [] : [{ moves: migrations.slice(0, 2) }, ...migrations.slice(2).map((migration) => ({ moves: [migration] }))],
-    left_out: migrations.length === 0 && request.ask === 'balance' ? [{ instance: null, name: null, reason: { reason: 'balanced_enough', imbalance: 0.031, threshold: 0.05 } }] : [],
+    left_out:
+      migrations.length === 0 && request.ask === 'balance'
+        ? [{ instance: null, name: null, reason: { reason: 'balanced_enough', imbalance: 0.031, threshold: 0.05 } }]
+        : [],
     stranded,
     disks_lost: request.ask === 'failure' ? listDisksAtStake(pool).machines.filter(({ machine: host }) => host === evacuatedHost) : [],
     before,
-    after: migrations.length === 0 || isBlocked ? before : { ...before, imbalance: before.imbalance * 0.4, machines_awake: before.machines_awake - (evacuatedHost === undefined ? 0 : 1) },
+    after:
+      migrations.length === 0 || isBlocked
+        ? before
+        : { ...before, imbalance: before.imbalance * 0.4, machines_awake: before.machines_awake - (evacuatedHost === undefined ? 0 : 1) },
     found_by: { solver: 'heuristic', proven_optimal: false, stopped_by_limit: false },
     took_ms: 3.4,
   };
@@ -57,7 +63,9 @@ function evacuateHost(hostId: string, request: PlanRequest, pool: PoolSnapshot):
   const migrations: Move[] = [];
   const stranded: StrandedInstance[] = [];
   const excluded = request.ask === 'drain' ? (request.excluded ?? []) : [];
-  for (const placement of pool.instances.filter((candidate) => candidate.machine === hostId && usesMemory(candidate) && !excluded.includes(candidate.instance.id))) {
+  for (const placement of pool.instances.filter(
+    (candidate) => candidate.machine === hostId && usesMemory(candidate) && !excluded.includes(candidate.instance.id),
+  )) {
     const { id, spec } = placement.instance;
     const [to, freeMib] = [...freeMemory].sort((a, b) => b[1] - a[1])[0] ?? ['', 0];
     if (spec.memory_mib > freeMib) {
@@ -75,7 +83,9 @@ function evacuateHost(hostId: string, request: PlanRequest, pool: PoolSnapshot):
 function rebalance(request: PlanRequest, pool: PoolSnapshot): { migrations: Move[]; stranded: StrandedInstance[] } {
   const freeMemory = [...freeMemoryByHost(pool)].sort((a, b) => b[1] - a[1]);
   const [emptiest, fullest] = [freeMemory[0]?.[0], freeMemory.at(-1)?.[0]];
-  const placement = pool.instances.filter((candidate) => candidate.machine === fullest && usesMemory(candidate)).sort((a, b) => a.instance.spec.memory_mib - b.instance.spec.memory_mib)[0];
+  const placement = pool.instances
+    .filter((candidate) => candidate.machine === fullest && usesMemory(candidate))
+    .sort((a, b) => a.instance.spec.memory_mib - b.instance.spec.memory_mib)[0];
   if (request.ask !== 'balance' || !placement || emptiest === undefined || emptiest === fullest) return { migrations: [], stranded: [] };
   return { migrations: [buildMigration(placement, emptiest, { reason: 'balance', gain: 0.042 }, 'live')], stranded: [] };
 }
@@ -87,9 +97,7 @@ function buildMigration({ machine: host, instance }: Placement, to: string, reas
 
 function freeMemoryByHost(pool: PoolSnapshot): Map<string, number> {
   return new Map(
-    pool.machines
-      .filter(({ link, draining }) => link.state === 'connected' && !draining)
-      .map(({ id, usage }) => [id, usage?.memory_free_mib ?? 0]),
+    pool.machines.filter(({ link, draining }) => link.state === 'connected' && !draining).map(({ id, usage }) => [id, usage?.memory_free_mib ?? 0]),
   );
 }
 
@@ -109,9 +117,7 @@ export function findReserveViolations(request: InstanceRequest, pool: PoolSnapsh
   if (checkRecovery(pool).verdict !== 'recoverable') return [];
   return pool.machines.flatMap(({ id }) => {
     const hosts = pool.machines.map((host) =>
-      host.id === id && host.usage
-        ? { ...host, usage: { ...host.usage, memory_free_mib: host.usage.memory_free_mib - request.spec.memory_mib } }
-        : host,
+      host.id === id && host.usage ? { ...host, usage: { ...host.usage, memory_free_mib: host.usage.memory_free_mib - request.spec.memory_mib } } : host,
     );
     const after = checkRecovery({ ...pool, machines: hosts });
     return after.verdict === 'stranding' ? [{ machine: id, failure: after.failure, stranded: after.stranded.length }] : [];

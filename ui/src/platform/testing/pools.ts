@@ -29,7 +29,11 @@ export class ScriptedPools<P extends Platform> {
   /** Adds a pool and returns its platform. The first to be added is the first pool. */
   add(name: string | null, pool: PoolSnapshot): P {
     const id = this.entries.size === 0 ? FIRST_POOL : uuidV7();
-    const platform = this.dependencies.createPlatform(pool, { current: id, open: (other) => this.entry(other).platform, handle: (command) => this.handle(id, command) });
+    const platform = this.dependencies.createPlatform(pool, {
+      current: id,
+      open: (other) => this.entry(other).platform,
+      handle: (command) => this.handle(id, command),
+    });
     this.entries.set(id, { name, pool, platform });
     return platform;
   }

@@ -23,12 +23,16 @@ export class ScriptedMetricsListeners {
       const enabled = address === null ? {} : { address, target: address.replace('0.0.0.0', `192.168.1.${String(index + 10)}`) };
       return { host: host.id, error, listener: error ? null : { host_name: host.name, ...enabled } };
     });
-    const targets = hosts.flatMap(({ listener }) => (listener?.target === undefined ? [] : `      - targets: ["${listener.target}"]\n        labels: {host: "${listener.host_name}"}\n`));
+    const targets = hosts.flatMap(({ listener }) =>
+      listener?.target === undefined ? [] : `      - targets: ["${listener.target}"]\n        labels: {host: "${listener.host_name}"}\n`,
+    );
     return { hosts, scrape_config: targets.length > 0 ? JOB + targets.join('') : null };
   }
 
   set(pool: PoolSnapshot, address: string | null): HostOutcome[] {
-    const refusal: ApiError | null = address?.endsWith(`:${String(TAKEN_PORT)}`) ? { code: 'port_taken', message: 'the port is in use', details: { port: TAKEN_PORT } } : null;
+    const refusal: ApiError | null = address?.endsWith(`:${String(TAKEN_PORT)}`)
+      ? { code: 'port_taken', message: 'the port is in use', details: { port: TAKEN_PORT } }
+      : null;
     if (!refusal) this.address = address;
     return pool.machines.map((host) => ({ machine: host.id, error: connectionError(host) ?? refusal }));
   }

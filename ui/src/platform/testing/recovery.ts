@@ -8,11 +8,19 @@ export function predictRecovery(pool: PoolSnapshot): HostRecovery[] {
   return connected.map((failed) => {
     const peers = connected.filter((host) => host !== failed && host.host?.links && failed.host?.links);
     const instances = pool.instances.filter(({ machine: host, instance }) => host === failed.id && instance.left_of === undefined);
-    return { host: failed.id, fenced: [], instances: instances.map(({ instance }) => ({ instance: instance.id, ...predictInstance(instance, failed, peers) })) };
+    return {
+      host: failed.id,
+      fenced: [],
+      instances: instances.map(({ instance }) => ({ instance: instance.id, ...predictInstance(instance, failed, peers) })),
+    };
   });
 }
 
-function predictInstance({ spec, copy, wanted_running: shouldRun }: Instance, failed: PoolHost, peers: readonly PoolHost[]): Omit<InstanceRecovery, 'instance'> {
+function predictInstance(
+  { spec, copy, wanted_running: shouldRun }: Instance,
+  failed: PoolHost,
+  peers: readonly PoolHost[],
+): Omit<InstanceRecovery, 'instance'> {
   const unharmed = { data_loss: { kind: 'nothing' }, gap: null, fix: null } as const;
   if (spec.placement?.service !== undefined) return { ...unharmed, outcome: { kind: 'replaced', back_after_s: 26 } };
   if (spec.disks.length === 0) return { ...unharmed, outcome: { kind: shouldRun ? 'recreate' : 'stopped' } };

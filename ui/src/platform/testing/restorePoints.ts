@@ -19,7 +19,15 @@ export class ScriptedRestorePoints {
       const isNewest = backups.find(({ instance }) => instance === backup.instance) === backup;
       const isUnconfirmed = !this.expiry && backup.backup.endsWith('-293h');
       const retention = this.pinned.has(backup.backup) ? 'pinned' : isNewest ? 'newest' : isUnconfirmed ? 'unconfirmed' : 'retained';
-      return { ...backup, taken_by: backup.machine, target: { folder: '/mnt/nas' }, epoch: 0, sequence: Date.parse(backup.taken_at), needs_key: false, retention };
+      return {
+        ...backup,
+        taken_by: backup.machine,
+        target: { folder: '/mnt/nas' },
+        epoch: 0,
+        sequence: Date.parse(backup.taken_at),
+        needs_key: false,
+        retention,
+      };
     });
     const hosts = pool.machines.flatMap(({ host, link }) => (host && link.state === 'connected' ? host.id : []));
     return { restore_points: { points, expiry: this.expiry ?? { manual_days: 90, deleted_days: 30 }, hosts } };

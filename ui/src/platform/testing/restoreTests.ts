@@ -19,7 +19,12 @@ export class ScriptedRestoreTests {
     const restored = { started_at: new Date().toISOString(), backup_taken_at: new Date(Date.now() - 5 * 3_600_000).toISOString(), restore_ms: 94_000 };
     const result: RestoreTest =
       pool.instances.find(({ instance }) => instance.id === action.instance)?.instance.spec.name === 'mail'
-        ? { ...restored, outcome: 'boot_failed', problem: { code: 'guest_panicked', message: 'the guest kernel panicked', details: {} }, console_tail: CONSOLE_TAIL }
+        ? {
+            ...restored,
+            outcome: 'boot_failed',
+            problem: { code: 'guest_panicked', message: 'the guest kernel panicked', details: {} },
+            console_tail: CONSOLE_TAIL,
+          }
         : { ...restored, outcome: 'passed', boot_ms: 12_000 };
     this.results.set(action.instance, [result, ...(this.results.get(action.instance) ?? [])]);
     return {};

@@ -173,7 +173,14 @@ function buildHostInfo(options: HostOptions): HostInfo {
     health: { problems: [...(options.problems ?? [])], notifications: { generation: 0 } },
     wakes_on: ['52:54:00:12:34:56'],
     agent_version: '0.1.0',
-    pool: { id: fixtureId(4000), name: 'pond', revision: '0', number: 1, site: options.site ?? 'office', ...(options.gateways && { doors: [...options.gateways] }) },
+    pool: {
+      id: fixtureId(4000),
+      name: 'pond',
+      revision: '0',
+      number: 1,
+      site: options.site ?? 'office',
+      ...(options.gateways && { doors: [...options.gateways] }),
+    },
     api_version: '1.0',
     supports_firewall: true,
   };
@@ -391,10 +398,7 @@ export const SCENES: Readonly<Record<string, () => PoolSnapshot>> = {
   two: () => buildPool([LOCAL_HOST, { number: 2, name: 'atlas', gib: 62, threads: 16, cpu: 41 }], []),
   /** The instance on atlas does not fit on the other host. */
   tight_capacity: () =>
-    buildPool(
-      [LOCAL_HOST, { number: 2, name: 'atlas', gib: 62, threads: 16, cpu: 41 }],
-      [{ number: 1, host: 2, name: 'files', mib: 48 * GIB, vcpus: 4 }],
-    ),
+    buildPool([LOCAL_HOST, { number: 2, name: 'atlas', gib: 62, threads: 16, cpu: 41 }], [{ number: 1, host: 2, name: 'files', mib: 48 * GIB, vcpus: 4 }]),
   /** Like `tight_capacity`, plus an unreachable host. */
   host_unreachable: () =>
     buildPool(
@@ -518,8 +522,14 @@ export const SCENES: Readonly<Record<string, () => PoolSnapshot>> = {
   /** A host has just failed, and HA is about to restart one of its two instances. */
   failing_over: () => {
     const [atlas, borea, cygnus] = [fixtureId(900_002), fixtureId(900_003), fixtureId(900_005)];
-    const member = { clusterPeers: [{ machine: atlas, name: 'atlas', state: 'up' as const }], failover: { state: 'ready' as const, machines: [atlas, borea, cygnus], decides: borea, silent: [atlas] } };
-    const problems: Problem[] = [{ kind: 'machine_silent', machine: 'atlas' }, { kind: 'replication_late', host: 'atlas', instances: ['wiki'] }];
+    const member = {
+      clusterPeers: [{ machine: atlas, name: 'atlas', state: 'up' as const }],
+      failover: { state: 'ready' as const, machines: [atlas, borea, cygnus], decides: borea, silent: [atlas] },
+    };
+    const problems: Problem[] = [
+      { kind: 'machine_silent', machine: 'atlas' },
+      { kind: 'replication_late', host: 'atlas', instances: ['wiki'] },
+    ];
     const copy = { machine: borea, every_minutes: 15, taken_at: new Date(Date.now() - 95_000).toISOString(), failover: true, is_guarded: true };
     return buildPool(
       [
@@ -552,7 +562,12 @@ export const SCENES: Readonly<Record<string, () => PoolSnapshot>> = {
     const [atlas, borea] = [fixtureId(900_002), fixtureId(900_003)];
     const peers = [{ machine: atlas, name: 'atlas', state: 'up' }] as const;
     const minutesAgo = (minutes: number) => new Date(Date.now() - minutes * 60_000).toISOString();
-    const member = (number: number, name: string, host: string, isHealthy: boolean) => ({ instance: fixtureId(100_000 + number), name, machine: host, answers: isHealthy });
+    const member = (number: number, name: string, host: string, isHealthy: boolean) => ({
+      instance: fixtureId(100_000 + number),
+      name,
+      machine: host,
+      answers: isHealthy,
+    });
     const services: ServiceState[] = [
       {
         id: fixtureId(7001),
@@ -586,7 +601,11 @@ export const SCENES: Readonly<Record<string, () => PoolSnapshot>> = {
           message: 'queue-2 fails its health check (TCP on port 5672): the connection was refused or closed',
           details: { address: 'queue-2:5672', why: 'silent', member: 'queue-2', port: 5672, check: 'TCP', cause: 'connection_failed' },
         },
-        problem: { code: 'insufficient_memory', message: 'cannot place another member; closest match is borea: needs 1 GiB of memory, 512 MiB free', details: {} },
+        problem: {
+          code: 'insufficient_memory',
+          message: 'cannot place another member; closest match is borea: needs 1 GiB of memory, 512 MiB free',
+          details: {},
+        },
       },
     ];
     return buildPool(
@@ -696,7 +715,10 @@ function importingScene(): PoolSnapshot {
   const office = officeScene();
   const machines = office.machines.map((machine, index) => {
     if (!machine.host) return machine;
-    const host: HostInfo = { ...machine.host, hardware: { firmware: ['bios', 'uefi', 'secure_boot'], tpm: true, cpu_models: [], devices: [], shared_folders: [] } };
+    const host: HostInfo = {
+      ...machine.host,
+      hardware: { firmware: ['bios', 'uefi', 'secure_boot'], tpm: true, cpu_models: [], devices: [], shared_folders: [] },
+    };
     if (index === office.machines.length - 1) delete host.hardware;
     return { ...machine, host };
   });
@@ -721,9 +743,17 @@ function synchronousScene(): PoolSnapshot {
 /** A small business: four linked hosts with HA, where the important instances are replicated. */
 function officeScene(): PoolSnapshot {
   const agentId = (host: number) => fixtureId(900_000 + host);
-  const hosts = ([[64, 41], [64, 58], [48, 17], [32, 6]] as const).map(([gib, cpu], index) => ({ number: index + 1, name: `kvm-0${String(index + 1)}`, gib, cpu, threads: 16 }));
+  const hosts = (
+    [
+      [64, 41],
+      [64, 58],
+      [48, 17],
+      [32, 6],
+    ] as const
+  ).map(([gib, cpu], index) => ({ number: index + 1, name: `kvm-0${String(index + 1)}`, gib, cpu, threads: 16 }));
   const failover: HaStatus = { state: 'ready', machines: [1, 2, 3].map(agentId), decides: agentId(1), silent: [] };
-  const peersOf = (number: number) => hosts.filter((peer) => peer.number !== number).map((peer) => ({ machine: agentId(peer.number), name: peer.name, state: 'up' as const }));
+  const peersOf = (number: number) =>
+    hosts.filter((peer) => peer.number !== number).map((peer) => ({ machine: agentId(peer.number), name: peer.name, state: 'up' as const }));
   const instances: readonly (readonly [name: string, host: number, vcpus: number, gib: number, cpuShare: number, replicaHost?: number])[] = [
     ['db-01', 1, 8, 16, 46, 2],
     ['erp', 1, 4, 12, 22, 2],
@@ -753,7 +783,9 @@ function officeScene(): PoolSnapshot {
       state: cpuShare === 0 ? 'stopped' : 'running',
       user: 'admin',
       snapshots: [],
-      ...(replicaHost !== undefined && { copy: { machine: agentId(replicaHost), every_minutes: 15, taken_at: replicatedAt, failover: true, is_guarded: true } }),
+      ...(replicaHost !== undefined && {
+        copy: { machine: agentId(replicaHost), every_minutes: 15, taken_at: replicatedAt, failover: true, is_guarded: true },
+      }),
     })),
   );
   return {
@@ -763,7 +795,10 @@ function officeScene(): PoolSnapshot {
       host: host.host && { ...host.host, addresses: [`192.168.1.${String(11 + index)}`] },
       usage: host.usage && { ...host.usage, disk_available_mib: (180 + 70 * index) * GIB },
     })),
-    instances: pool.instances.map(({ machine, instance }) => ({ machine, instance: { ...instance, spec: { ...instance.spec, ports: [{ guest: 22, host: null }] } } })),
+    instances: pool.instances.map(({ machine, instance }) => ({
+      machine,
+      instance: { ...instance, spec: { ...instance.spec, ports: [{ guest: 22, host: null }] } },
+    })),
   };
 }
 
@@ -862,9 +897,18 @@ function runningStacksScene(): PoolSnapshot {
       const members = hostNumbers.map((host, index) => {
         const name = `${service.name}-${String(index + 1)}`;
         const isHealthy = role.name !== 'worker' || index === 0;
-        const instance = asServiceMember(service, buildInstance({ number: placed.length + 1, host, name, mib: role.memory_mib, progress: isHealthy || index === 1 ? 'ready' : 'booting' }));
+        const instance = asServiceMember(
+          service,
+          buildInstance({ number: placed.length + 1, host, name, mib: role.memory_mib, progress: isHealthy || index === 1 ? 'ready' : 'booting' }),
+        );
         placed.push({ machine: fixtureId(host), instance: isHealthy || index > 1 ? instance : { ...instance, first_boot: { has_ended: false, errors: [] } } });
-        return { instance: instance.id, name, machine: fixtureId(900_000 + host), answers: isHealthy, ...(role.primary_path !== undefined && { is_primary: index === 0 }) };
+        return {
+          instance: instance.id,
+          name,
+          machine: fixtureId(900_000 + host),
+          answers: isHealthy,
+          ...(role.primary_path !== undefined && { is_primary: index === 0 }),
+        };
       });
       return { ...service, members, ...(service.role && { role: { ...service.role, waits_for: [] } }) };
     }),
@@ -880,10 +924,16 @@ function networkStorageScene(): PoolSnapshot {
     { code: 'OSD_DOWN', summary: '1 osds down' },
     { code: 'PG_DEGRADED', summary: 'Degraded data redundancy: 5120/46080 objects degraded (11.111%), 43 pgs degraded' },
   ];
-  const storages: Storage[] = [buildCephStorage('vms', { status: 'warning', checks }), { ...buildStorage('nas', '/mnt/millpond/nas'), kind: 'nfs', source: 'nas.lan:/srv/vms', promised_mib: 0 }];
+  const storages: Storage[] = [
+    buildCephStorage('vms', { status: 'warning', checks }),
+    { ...buildStorage('nas', '/mnt/millpond/nas'), kind: 'nfs', source: 'nas.lan:/srv/vms', promised_mib: 0 },
+  ];
   const problem = { kind: 'ceph_unhealthy' as const, storage: 'vms', is_error: false, checks: checks.map(({ summary }) => summary) };
   const health = { problems: [problem], notifications: { generation: 0 } };
-  return { ...pool, machines: pool.machines.map((host) => ({ ...host, host: host.host && { ...host.host, health }, usage: host.usage && { ...host.usage, storages } })) };
+  return {
+    ...pool,
+    machines: pool.machines.map((host) => ({ ...host, host: host.host && { ...host.host, health }, usage: host.usage && { ...host.usage, storages } })),
+  };
 }
 
 /**
@@ -906,7 +956,14 @@ function storageScene(): PoolSnapshot {
     instances: pool.instances.map(({ machine: host, instance }) => {
       const { spec } = instance;
       return spec.name === 'files'
-        ? { machine: host, instance: { ...instance, first_boot: { has_ended: false, errors: [] }, spec: { ...spec, disks: [...spec.disks, { size_mib: 2_097_152, storage: 'nas' }] } } }
+        ? {
+            machine: host,
+            instance: {
+              ...instance,
+              first_boot: { has_ended: false, errors: [] },
+              spec: { ...spec, disks: [...spec.disks, { size_mib: 2_097_152, storage: 'nas' }] },
+            },
+          }
         : { machine: host, instance: { ...instance, first_boot: { has_ended: true, errors } } };
     }),
   };
@@ -938,7 +995,11 @@ function classroomScene(): PoolSnapshot {
     ...(index === 12 && { progress: 'booting' as const }),
   }));
   return buildPool(
-    [LOCAL_HOST, { number: 2, name: 'teacher-room-left', gib: 15.2, threads: 8, cpu: 34 }, { number: 3, name: 'teacher-room-right', gib: 15.2, threads: 8, cpu: 17 }],
+    [
+      LOCAL_HOST,
+      { number: 2, name: 'teacher-room-left', gib: 15.2, threads: 8, cpu: 34 },
+      { number: 3, name: 'teacher-room-right', gib: 15.2, threads: 8, cpu: 17 },
+    ],
     students,
   );
 }

@@ -32,15 +32,7 @@ import type {
   PlacementResult,
   UiEvent,
 } from '../../api/generated/contract';
-import {
-  CommandRefused,
-  type CommandArgs,
-  type CommandName,
-  type UiEventListener,
-  type Platform,
-  type StreamTarget,
-  type StreamListener,
-} from '../platform';
+import { CommandRefused, type CommandArgs, type CommandName, type UiEventListener, type Platform, type StreamTarget, type StreamListener } from '../platform';
 import { DEFAULT_SETTINGS } from '../../session/settings';
 import { ScriptedBackupJobs } from './backupJobs';
 import { ScriptedBackupTargets } from './backupTargets';
@@ -490,7 +482,11 @@ export class ScriptedPlatform implements Platform {
         this.setDraining({ machine: command.args.host, draining: command.name === 'maintenance_enter' });
         return null;
       case 'host_backups':
-        return this.restoreTests.handle(this.pool, command.args.action) ?? this.backupTargets.handle(command.args.action) ?? this.backupTargets.extend(this.restoreTests.extend(this.handleBackupAction(command.args)));
+        return (
+          this.restoreTests.handle(this.pool, command.args.action) ??
+          this.backupTargets.handle(command.args.action) ??
+          this.backupTargets.extend(this.restoreTests.extend(this.handleBackupAction(command.args)))
+        );
       case 'backups_find':
         return this.findBackups(command.args);
       case 'host_storage':
@@ -546,7 +542,14 @@ export class ScriptedPlatform implements Platform {
   }
 
   private createToken({ token }: CommandArgs<'token_create'>): CreatedToken {
-    const created: PoolToken = { ...token, id: `token-${String(this.tokens.length + 1)}`, generation: 1, digest: '', created_at: new Date().toISOString(), revoked: false };
+    const created: PoolToken = {
+      ...token,
+      id: `token-${String(this.tokens.length + 1)}`,
+      generation: 1,
+      digest: '',
+      created_at: new Date().toISOString(),
+      revoked: false,
+    };
     this.tokens = [...this.tokens, created];
     return { token: created, secret: `millpond_${'7'.repeat(64)}` };
   }
@@ -699,7 +702,15 @@ export class ScriptedPlatform implements Platform {
     const instance: Instance = {
       ...rest,
       ...(action.kind === 'copy'
-        ? { copy: { machine: to, every_minutes: action.every_minutes, percent: 0, ...(action.every_minutes === 0 && { sync: 'resynchronizing' }), ...(action.failover && { failover: true }) } }
+        ? {
+            copy: {
+              machine: to,
+              every_minutes: action.every_minutes,
+              percent: 0,
+              ...(action.every_minutes === 0 && { sync: 'resynchronizing' }),
+              ...(action.failover && { failover: true }),
+            },
+          }
         : replication && action.kind !== 'end_copy' && { copy: replication }),
       ...(action.kind === 'move' ? { moving: { machine: to, step: 'copying' } } : migration && action.kind !== 'stay' && { moving: migration }),
     };

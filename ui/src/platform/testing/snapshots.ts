@@ -30,7 +30,13 @@ export function applySnapshotPolicy({ snapshot_schedule: current, ...instance }:
 
 /** Adds a schedule that has taken three snapshots and then failed. */
 export function withFailedSchedule(instance: Instance): Instance {
-  const scheduled = [27, 28, 29].map(String).map((day): DiskSnapshot => ({ id: uuidV7(), name: `auto-2026-01-${day}-0200`, taken_at: `2026-01-${day}T01:00:00Z`, consistency: 'frozen', scheduled: true }));
+  const scheduled = [27, 28, 29].map(String).map((day): DiskSnapshot => ({
+    id: uuidV7(),
+    name: `auto-2026-01-${day}-0200`,
+    taken_at: `2026-01-${day}T01:00:00Z`,
+    consistency: 'frozen',
+    scheduled: true,
+  }));
   const policy = { schedule: { start: '02:00', time_zone: 'Europe/Berlin', days: [1, 2, 3, 4, 5], every_hours: 24 }, keep: 3 };
   const error = { code: 'disk_full', message: 'the disk has less than 512 MiB free', details: { path: '/var/lib/millpond' } } as const;
   return { ...instance, snapshots: [...(instance.snapshots ?? []), ...scheduled], snapshot_schedule: { policy, next_run_at: '2026-01-31T14:10:00Z', error } };

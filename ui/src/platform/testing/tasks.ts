@@ -30,7 +30,11 @@ function steps(kinds: readonly TaskStepKind[], last: TaskStep['state']): TaskSte
 
 /** Builds the task of an import that is copying its disks. */
 export function buildImportTask(number: number, instance: string, name: string): Task {
-  return buildTask(1000 + number, { kind: 'vm_import', target: { name, instance, destination: null }, percent: 37, steps: steps(['copy_disks'], 'running') }, 0);
+  return buildTask(
+    1000 + number,
+    { kind: 'vm_import', target: { name, instance, destination: null }, percent: 37, steps: steps(['copy_disks'], 'running') },
+    0,
+  );
 }
 
 /** Returns a day's tasks for the `office` scene. Other scenes have none. */
@@ -40,7 +44,9 @@ export function sceneTasks({ machines, instances }: PoolSnapshot): readonly Plac
   const onInstance = (number: number, name: string, minutesAgo: number, fields: Partial<Task> & Pick<Task, 'kind'>): PlacedTask[] => {
     const placed = instances.find(({ instance }) => instance.spec.name === name);
     const destination = fields.kind === 'backup' ? null : (third.host?.id ?? null);
-    return placed ? [{ machine: placed.machine, task: buildTask(number, { target: { name, instance: placed.instance.id, destination }, ...fields }, minutesAgo) }] : [];
+    return placed
+      ? [{ machine: placed.machine, task: buildTask(number, { target: { name, instance: placed.instance.id, destination }, ...fields }, minutesAgo) }]
+      : [];
   };
   const onImage = (number: number, name: string, minutesAgo: number, fields: Partial<Task> & Pick<Task, 'kind'>): PlacedTask => ({
     machine: third.id,
@@ -53,7 +59,9 @@ export function sceneTasks({ machines, instances }: PoolSnapshot): readonly Plac
     ...onInstance(3, 'nvr', 690, { kind: 'backup', state: 'failed', error, steps: steps(['snapshot', 'copy_disks'], 'failed') }),
     ...onInstance(4, 'files', 95, { kind: 'replication', state: 'succeeded', started_by: 'ada', steps: steps(['copy_disks'], 'succeeded') }),
     onImage(5, 'windows-server', 300, { kind: 'image_upload', state: 'interrupted', dismissed: true, steps: steps(['receive'], 'interrupted') }),
-    ...['db-01', 'erp', 'git'].flatMap((name, index) => onInstance(6 + index, name, 700 + index * 4, { kind: 'backup', state: 'succeeded', steps: steps(['snapshot', 'copy_disks'], 'succeeded') })),
+    ...['db-01', 'erp', 'git'].flatMap((name, index) =>
+      onInstance(6 + index, name, 700 + index * 4, { kind: 'backup', state: 'succeeded', steps: steps(['snapshot', 'copy_disks'], 'succeeded') }),
+    ),
   ];
 }
 

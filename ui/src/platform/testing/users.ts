@@ -1,10 +1,31 @@
 // The user and class commands of the scripted platform.
 
-import type { ClassPreview, ClassSettings, Command, Enrollment, PlacedInstance, PoolSnapshot, QrSymbol, SavedUser, Student, User, UserSpec } from '../../api/generated/contract';
+import type {
+  ClassPreview,
+  ClassSettings,
+  Command,
+  Enrollment,
+  PlacedInstance,
+  PoolSnapshot,
+  QrSymbol,
+  SavedUser,
+  Student,
+  User,
+  UserSpec,
+} from '../../api/generated/contract';
 import { previewBatch } from './batch';
 import { buildInstance, fixtureId } from './scenes';
 
-const USER_COMMANDS = ['users_list', 'users_save', 'user_secret_issue', 'user_remove', 'roster_decode', 'class_preview', 'student_enroll', 'qr_encode'] as const;
+const USER_COMMANDS = [
+  'users_list',
+  'users_save',
+  'user_secret_issue',
+  'user_remove',
+  'roster_decode',
+  'class_preview',
+  'student_enroll',
+  'qr_encode',
+] as const;
 
 type UserCommand = Extract<Command, { name: (typeof USER_COMMANDS)[number] }>;
 
@@ -74,7 +95,10 @@ export class ScriptedUsers {
   }
 
   private preview(settings: ClassSettings, roster: string): ClassPreview {
-    const lines = roster.split('\n').map((line) => line.trim()).filter((line) => line !== '' && line !== 'Name');
+    const lines = roster
+      .split('\n')
+      .map((line) => line.trim())
+      .filter((line) => line !== '' && line !== 'Name');
     const names = lines.filter((line) => /\p{Letter}/u.test(line));
     if (names.length === 0) return { outcome: 'unreadable', problem: { kind: 'no_names' } };
     const ids = names.map(() => fixtureId(810_000 + (this.serial += 1)));
@@ -83,7 +107,13 @@ export class ScriptedUsers {
       const member = this.findMember(settings.name, name);
       const userName = member?.spec.name ?? (name.toLowerCase().replace(/[^a-z0-9]/g, '') || `student${String(index + 1)}`);
       const instance = { id: ids[index] ?? '', name: `${userName}-lab`, host: placement.outcome === 'places' ? (placement.machines[index] ?? null) : null };
-      return { user_name: userName, display_name: name, is_namesake: false, is_member: member !== undefined, instance: member && this.instancesOf(member).length > 0 ? null : instance };
+      return {
+        user_name: userName,
+        display_name: name,
+        is_namesake: false,
+        is_member: member !== undefined,
+        instance: member && this.instancesOf(member).length > 0 ? null : instance,
+      };
     });
     return {
       outcome: 'read',
@@ -98,11 +128,14 @@ export class ScriptedUsers {
     const member = this.findMember(className, display_name);
     const quota = { instances: 1, vcpus: template.vcpus, memory_mib: template.memory_mib };
     const saved = member ? { user: member } : this.save({ name, display_name, role: 'owner', quota, class: className, ...(end !== null && { ends_at: end }) });
-    if (this.failingStudents.has(display_name)) return { saved, error: { code: 'insufficient_memory', message: 'not enough memory', details: { needed_mib: template.memory_mib, free_mib: 64 } } };
+    if (this.failingStudents.has(display_name))
+      return { saved, error: { code: 'insufficient_memory', message: 'not enough memory', details: { needed_mib: template.memory_mib, free_mib: 64 } } };
     if (planned?.host) {
       const built = buildInstance({ number: 0, host: 0, name: planned.name, mib: template.memory_mib });
       const placement = { affinities: [], priority: 0, mobility: 'live' as const, hint: null, pin: null, group: saved.user.group };
-      this.host.update({ instances: [{ machine: planned.host, instance: { ...built, id: planned.id, spec: { ...built.spec, note: display_name, placement } } }] });
+      this.host.update({
+        instances: [{ machine: planned.host, instance: { ...built, id: planned.id, spec: { ...built.spec, note: display_name, placement } } }],
+      });
     }
     return { saved, error: null };
   }
@@ -111,6 +144,8 @@ export class ScriptedUsers {
 /** A pattern of a typical QR code's size that encodes nothing. */
 function checkerboard(): QrSymbol {
   const size = 33;
-  const modules = Array.from({ length: size * size }, (_, index) => (index % 2 === 0 ? `M${String(index % size)} ${String(Math.floor(index / size))}h1v1h-1z` : ''));
+  const modules = Array.from({ length: size * size }, (_, index) =>
+    index % 2 === 0 ? `M${String(index % size)} ${String(Math.floor(index / size))}h1v1h-1z` : '',
+  );
   return { size, path: modules.join('') };
 }

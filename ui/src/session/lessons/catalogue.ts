@@ -91,6 +91,8 @@ export function createLessonCatalogue(practice: Pick<PracticeController, 'reques
     },
     remove: (id) => setOpened(opened.filter((entry) => entry.id !== id)),
     grade: (progress, entries = store.getState().entries) =>
-      new Map(entries.map(({ id, original }) => [id, gradeLesson(original.lesson, recordOf(progress, id), (recording) => meetsGoals(original.source, recording))])),
+      new Map(
+        entries.map(({ id, original }) => [id, gradeLesson(original.lesson, recordOf(progress, id), (recording) => meetsGoals(original.source, recording))]),
+      ),
   };
 }

@@ -72,7 +72,9 @@ function createLessons(practice: PracticeController, { view, toasts }: Pick<Sess
     player.close();
     progress.replace(replacement);
     navigate({ page: 'lessons' });
-    toasts.getState().show({ kind: 'said', message: replacement ? { key: 'lessons.restored', values: { name: replacement.name } } : { key: 'lessons.cleared' } });
+    toasts
+      .getState()
+      .show({ kind: 'said', message: replacement ? { key: 'lessons.restored', values: { name: replacement.name } } : { key: 'lessons.cleared' } });
   };
 
   const openProgress = async (file: File) => {

@@ -27,7 +27,10 @@ export interface ProgressKeeper {
 
 export function createProgressKeeper(): ProgressKeeper {
   const createEmpty = () => emptyProgress(uuidV7(), new Date());
-  const save = (progress: Progress): ProgressState => ({ progress, storageProblem: writeStored(STORAGE_KEY, JSON.stringify(progress)) ? undefined : 'unavailable' });
+  const save = (progress: Progress): ProgressState => ({
+    progress,
+    storageProblem: writeStored(STORAGE_KEY, JSON.stringify(progress)) ? undefined : 'unavailable',
+  });
   const load = (): ProgressState => {
     const stored = readStored(STORAGE_KEY);
     // Saving at once reveals a browser that stores nothing before the student has anything to lose.

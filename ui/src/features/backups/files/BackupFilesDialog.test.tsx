@@ -64,7 +64,9 @@ it('leaves the transfer to a browser', async () => {
 });
 
 it('opens a new session after the old one has expired', async () => {
-  const { click, sent } = await browse({ refuse: ({ name }) => (name === 'backup_session_list' ? { code: 'backup_session_not_found', message: 'expired', details: {} } : undefined) });
+  const { click, sent } = await browse({
+    refuse: ({ name }) => (name === 'backup_session_list' ? { code: 'backup_session_not_found', message: 'expired', details: {} } : undefined),
+  });
   await click('vg0/root');
   await click('Open backup again');
   await waitFor(() => expect(sent('backup_session_open')).toHaveLength(2));

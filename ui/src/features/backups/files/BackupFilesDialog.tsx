@@ -47,7 +47,11 @@ function OpenedBackup({ host, request, onReopen }: { host: string; request: Open
   const { opened, error } = useBackupSession(host, request);
   if (opened?.task.state === 'succeeded') return <Browser session={opened.ref} volumes={opened.volumes} onReopen={onReopen} />;
   const failure = error ?? (opened && opened.task.state !== 'running' ? (opened.task.error ?? CANCELLED) : undefined);
-  return failure ? <SessionError title={i18n.t('backup_files.open.failed')} error={failure} onReopen={onReopen} onRetry={onReopen} /> : <Opening task={opened?.task} />;
+  return failure ? (
+    <SessionError title={i18n.t('backup_files.open.failed')} error={failure} onReopen={onReopen} onRetry={onReopen} />
+  ) : (
+    <Opening task={opened?.task} />
+  );
 }
 
 function Opening({ task }: { task: Task | undefined }) {

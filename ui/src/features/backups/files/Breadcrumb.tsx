@@ -12,7 +12,15 @@ export interface Crumb {
 }
 
 /** The way from the list of volumes to the current folder. */
-export function Breadcrumb({ trail, disabledReason, onChange }: { trail: readonly Crumb[]; disabledReason: string | undefined; onChange: (trail: readonly Crumb[]) => void }) {
+export function Breadcrumb({
+  trail,
+  disabledReason,
+  onChange,
+}: {
+  trail: readonly Crumb[];
+  disabledReason: string | undefined;
+  onChange: (trail: readonly Crumb[]) => void;
+}) {
   const i18n = useI18n();
   const current = useRef<HTMLSpanElement>(null);
   // The control that opened the folder is gone, and would take the keyboard focus with it.

@@ -17,7 +17,12 @@ export function EntryName({ icon, name, note, onOpen, disabledReason }: EntryNam
     <span className={styles.name}>
       <Icon name={icon} />
       {onOpen ? (
-        <button type="button" {...(disabledReason === undefined ? { 'data-tip': name } : tooltipProps(disabledReason))} aria-disabled={disabledReason !== undefined} onClick={onOpen}>
+        <button
+          type="button"
+          {...(disabledReason === undefined ? { 'data-tip': name } : tooltipProps(disabledReason))}
+          aria-disabled={disabledReason !== undefined}
+          onClick={onOpen}
+        >
           {name}
         </button>
       ) : (

@@ -37,7 +37,11 @@ export function FolderTable({ session, volume, path, openDisabledReason, downloa
     entry.kind === 'directory' ? (
       <EntryName icon="folder" name={entry.name} onOpen={() => onOpen(entry)} disabledReason={openDisabledReason} />
     ) : (
-      <EntryName icon={entry.kind === 'unknown' ? 'warning' : 'file'} name={entry.name} note={entry.link_target === null ? undefined : `→ ${entry.link_target}`} />
+      <EntryName
+        icon={entry.kind === 'unknown' ? 'warning' : 'file'}
+        name={entry.name}
+        note={entry.link_target === null ? undefined : `→ ${entry.link_target}`}
+      />
     );
   const downloadCell = ({ kind, name, path: entryPath }: BackupEntry) => (
     <Button
@@ -85,7 +89,14 @@ export function FolderTable({ session, volume, path, openDisabledReason, downloa
       {error && <SessionError title={i18n.t('backup_files.list.failed')} error={error} onReopen={onReopen} onRetry={reload} />}
       {!(error && entries.length === 0) && (
         <Card fill>
-          <DataTable label={i18n.t('backup_files.entries')} rows={rows} rowId={(entry) => entry.path} columns={columns} empty={i18n.t(emptyKey)} onOpen={open} />
+          <DataTable
+            label={i18n.t('backup_files.entries')}
+            rows={rows}
+            rowId={(entry) => entry.path}
+            columns={columns}
+            empty={i18n.t(emptyKey)}
+            onOpen={open}
+          />
         </Card>
       )}
       {total !== undefined && entries.length < total && <p className={styles.note}>{i18n.t('backup_files.reading.more', { done: entries.length, total })}</p>}

@@ -13,7 +13,14 @@ export function VolumeTable({ volumes, onOpen }: { volumes: readonly BackupVolum
     {
       id: 'name',
       label: i18n.t('backup_files.column.volume'),
-      cell: (volume) => <EntryName icon={volume.obstacle ? 'dash' : 'disk'} name={volume.name} note={volume.label || undefined} onOpen={volume.obstacle ? undefined : () => onOpen(volume)} />,
+      cell: (volume) => (
+        <EntryName
+          icon={volume.obstacle ? 'dash' : 'disk'}
+          name={volume.name}
+          note={volume.label || undefined}
+          onOpen={volume.obstacle ? undefined : () => onOpen(volume)}
+        />
+      ),
     },
     { id: 'type', label: i18n.t('backup_files.column.type'), width: 140, cell: (volume) => volume.file_system || '–' },
     { id: 'size', label: i18n.t('backup_files.column.size'), width: 110, align: 'end', cell: (volume) => formatBytes(volume.size_bytes, i18n.locale) },
@@ -24,7 +31,14 @@ export function VolumeTable({ volumes, onOpen }: { volumes: readonly BackupVolum
   return (
     <>
       <Card>
-        <DataTable label={i18n.t('backup_files.volumes')} rows={volumes} rowId={({ name }) => name} columns={columns} empty={i18n.t('backup_files.volumes.none')} onOpen={open} />
+        <DataTable
+          label={i18n.t('backup_files.volumes')}
+          rows={volumes}
+          rowId={({ name }) => name}
+          columns={columns}
+          empty={i18n.t('backup_files.volumes.none')}
+          onOpen={open}
+        />
       </Card>
       {volumes.map(
         ({ name, obstacle }) =>

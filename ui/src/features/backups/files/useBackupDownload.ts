@@ -32,7 +32,7 @@ export function useBackupDownload(session: BackupSessionRef): BackupDownloader {
       await platform.downloadInBrowser(session, download);
       return { stage: 'in_browser', name: download.name };
     }
-    for (let receivedBytes = 0; !signal.aborted; ) {
+    for (let receivedBytes = 0; !signal.aborted;) {
       setState({ stage: 'saving', download, receivedBytes });
       const progress = await platform.call('backup_download_step', { session, download });
       if (progress.path !== null) return { stage: 'saved', path: progress.path };

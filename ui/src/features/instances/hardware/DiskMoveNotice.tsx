@@ -11,7 +11,9 @@ import styles from './Hardware.module.css';
 export function DiskMoveNotice({ host, instance: { id, disk_move: move } }: InstanceProps) {
   const session = useSession();
   const i18n = useI18n();
-  const placed = session.tasks.store(({ tasks }) => move && [...tasks.values()].find(({ task }) => task.kind === 'disk_move' && task.target.instance === id && isRunning(task)));
+  const placed = session.tasks.store(
+    ({ tasks }) => move && [...tasks.values()].find(({ task }) => task.kind === 'disk_move' && task.target.instance === id && isRunning(task)),
+  );
   if (!move) return null;
   const storage = move.storage ?? i18n.t('hardware.local_disk', { host: createHostNamer(i18n).within(host) });
   const title = i18n.t('disk_move.notice', { number: move.disk + 1, storage });

@@ -25,7 +25,12 @@ export function PendingNotice({ host, instance }: InstanceProps) {
           <b>{i18n.t('hardware.pending')}</b> {i18n.t('hardware.pending.line')}
         </p>
         <Actions>
-          <Button small icon="again" disabledReason={restartReason && i18n.format(restartReason)} onClick={() => void session.instances.runAction(host.id, instance, 'restart')}>
+          <Button
+            small
+            icon="again"
+            disabledReason={restartReason && i18n.format(restartReason)}
+            onClick={() => void session.instances.runAction(host.id, instance, 'restart')}
+          >
             {i18n.t('hardware.pending.restart')}
           </Button>
           <Button small disabledReason={discardReason && i18n.format(discardReason)} onClick={commands.discard}>

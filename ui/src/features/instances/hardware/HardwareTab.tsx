@@ -99,7 +99,9 @@ function InstanceOptionRows({ host, instance }: InstanceProps) {
   return (
     <>
       <SettingRow icon="instance" {...rowProps(i18n.t('instance.engine'), 'hypervisor', canChooseHypervisor ? undefined : { key: 'hardware.only_qemu' })}>
-        {hypervisor ? `${i18n.t(`instance.engine.${hypervisor.kind}`)} · ${i18n.t(hypervisor.accelerated ? 'instance.engine.accelerated' : 'instance.engine.emulated')}` : i18n.t('instance.engine.none')}
+        {hypervisor
+          ? `${i18n.t(`instance.engine.${hypervisor.kind}`)} · ${i18n.t(hypervisor.accelerated ? 'instance.engine.accelerated' : 'instance.engine.emulated')}`
+          : i18n.t('instance.engine.none')}
         <Disclosure title={i18n.t('details.technical')}>{hypervisor?.reason}</Disclosure>
       </SettingRow>
       <SettingRow icon="power" {...rowProps(i18n.t('autostart.title'), 'start_order')}>

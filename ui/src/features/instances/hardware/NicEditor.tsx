@@ -39,7 +39,12 @@ export function NicEditor(props: PartFormProps) {
         </>
       )}
       {attachment === 'isolated' && (
-        <Field label={i18n.t('hardware.isolated')} {...bind('isolatedNetwork')} hint={i18n.t('hardware.isolated.hint')} suggestions={listIsolatedNetworkNames(session.pool.getState().pool)} />
+        <Field
+          label={i18n.t('hardware.isolated')}
+          {...bind('isolatedNetwork')}
+          hint={i18n.t('hardware.isolated.hint')}
+          suggestions={listIsolatedNetworkNames(session.pool.getState().pool)}
+        />
       )}
       <Select
         label={i18n.t('hardware.nic_model')}

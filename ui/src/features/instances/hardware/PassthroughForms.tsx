@@ -28,7 +28,13 @@ export function DeviceForm({ bus, ...props }: PartFormProps & { bus: 'usb' | 'pc
         <div>
           {options.map(({ device, disabledReason }) => (
             <label key={device.address} className={styles.device}>
-              <input type="radio" name={group} checked={device === selected} disabled={disabledReason !== undefined} onChange={() => setAddress(device.address)} />
+              <input
+                type="radio"
+                name={group}
+                checked={device === selected}
+                disabled={disabledReason !== undefined}
+                onChange={() => setAddress(device.address)}
+              />
               <span>
                 {device.name}
                 <small>{[device.address, ...device.functions, device.model].join(' · ')}</small>
@@ -69,10 +75,19 @@ export function FolderForm(props: PartFormProps) {
   const changed = withHardware(config, { shared_folders: withEntry(mounts, index, { name, ...(isReadOnly && { read_only: true }) }) });
   return (
     <HardwareForm {...props} changed={changed}>
-      <Select label={i18n.t('hardware.folder')} value={name} onValue={setSelected} options={folders.map((folder) => ({ value: folder.name, label: `${folder.name} (${folder.path})` }))} />
+      <Select
+        label={i18n.t('hardware.folder')}
+        value={name}
+        onValue={setSelected}
+        options={folders.map((folder) => ({ value: folder.name, label: `${folder.name} (${folder.path})` }))}
+      />
       <Checkbox label={i18n.t('hardware.folder.read_only')} checked={isReadOnly} onCheck={setReadOnly} />
       <p>{i18n.t('hardware.folder.mount')}</p>
-      <CopyableCode label={i18n.t('hardware.folder.mount')} text={`mount -t virtiofs ${name} /mnt`} copyLabels={[i18n.t('login.copy'), i18n.t('login.copied')]} />
+      <CopyableCode
+        label={i18n.t('hardware.folder.mount')}
+        text={`mount -t virtiofs ${name} /mnt`}
+        copyLabels={[i18n.t('login.copy'), i18n.t('login.copied')]}
+      />
     </HardwareForm>
   );
 }

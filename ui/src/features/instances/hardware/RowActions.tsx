@@ -19,7 +19,8 @@ export function RowActions({ context, row: { target, name, next } }: { context: 
   // A part whose removal is pending has nothing left to edit.
   if (next === undefined) return null;
   // An older agent changes the processor and memory too, but only with an immediate restart.
-  if (!host.host?.hardware && (part === 'processor' || part === 'memory')) return <EditButton host={host} subject={name} dialog={{ kind: 'edit_instance', id, subject: 'compute' }} />;
+  if (!host.host?.hardware && (part === 'processor' || part === 'memory'))
+    return <EditButton host={host} subject={name} dialog={{ kind: 'edit_instance', id, subject: 'compute' }} />;
   const reason = hardwareDisabledReason(host);
   const isLastNic = part === 'nic' && config.networks.length <= SPEC_BOUNDS.networks.min;
   const hasCd = part === 'cd' && listCdDrives(config.hardware, image)[index]?.image !== undefined;
@@ -29,8 +30,20 @@ export function RowActions({ context, row: { target, name, next } }: { context: 
     <>
       {part === 'disk' && (
         <>
-          <EditButton host={host} subject={name} label={i18n.t('disk_move.open')} dialog={{ kind: 'move_disk', id, index }} disabledReason={diskMoveDisabledReason(host, instance)} />
-          <EditButton host={host} subject={name} label={i18n.t('disk.resize')} dialog={{ kind: 'instance_disk', id, index }} disabledReason={instance.disk_move && { key: 'disk_move.in_progress' }} />
+          <EditButton
+            host={host}
+            subject={name}
+            label={i18n.t('disk_move.open')}
+            dialog={{ kind: 'move_disk', id, index }}
+            disabledReason={diskMoveDisabledReason(host, instance)}
+          />
+          <EditButton
+            host={host}
+            subject={name}
+            label={i18n.t('disk.resize')}
+            dialog={{ kind: 'instance_disk', id, index }}
+            disabledReason={instance.disk_move && { key: 'disk_move.in_progress' }}
+          />
         </>
       )}
       {part === 'cd' && (
@@ -52,10 +65,22 @@ export function RowActions({ context, row: { target, name, next } }: { context: 
         />
       )}
       {withoutPart(context, target) && (
-        <EditButton host={host} subject={name} label={i18n.t('hardware.remove')} dialog={{ kind: 'remove_hardware', id, target }} disabledReason={reason ?? (isLastNic ? { key: 'hardware.nic.last' } : undefined)} />
+        <EditButton
+          host={host}
+          subject={name}
+          label={i18n.t('hardware.remove')}
+          dialog={{ kind: 'remove_hardware', id, target }}
+          disabledReason={reason ?? (isLastNic ? { key: 'hardware.nic.last' } : undefined)}
+        />
       )}
       {part !== 'tpm' && part !== 'windows_setup' && (
-        <EditButton host={host} subject={name} label={i18n.t(part === 'cd' && !hasCd ? 'hardware.cd.insert' : 'change.open')} dialog={{ kind: 'edit_hardware', id, target }} disabledReason={reason} />
+        <EditButton
+          host={host}
+          subject={name}
+          label={i18n.t(part === 'cd' && !hasCd ? 'hardware.cd.insert' : 'change.open')}
+          dialog={{ kind: 'edit_hardware', id, target }}
+          disabledReason={reason}
+        />
       )}
     </>
   );

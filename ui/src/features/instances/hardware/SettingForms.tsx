@@ -19,7 +19,13 @@ export function ChoiceForm({ part, ...props }: PartFormProps & { part: ChoicePar
   const [value, setValue] = useState(choice.value);
   return (
     <HardwareForm {...props} changed={choice.apply(value)}>
-      <Select label={i18n.t(part === 'disk' ? 'hardware.bus' : `hardware.part.${part}`)} value={value} onValue={setValue} options={choice.options} hint={i18n.t(`hardware.hint.${part}`)} />
+      <Select
+        label={i18n.t(part === 'disk' ? 'hardware.bus' : `hardware.part.${part}`)}
+        value={value}
+        onValue={setValue}
+        options={choice.options}
+        hint={i18n.t(`hardware.hint.${part}`)}
+      />
     </HardwareForm>
   );
 }
@@ -51,7 +57,14 @@ export function SmbiosForm(props: PartFormProps) {
   const isValid = uuid !== undefined || text.trim() === '';
   return (
     <HardwareForm {...props} changed={isValid ? withHardware(config, { smbios_uuid: uuid }) : undefined}>
-      <Field label={i18n.t('hardware.part.smbios')} value={text} placeholder={instance.id} onValue={setText} hint={i18n.t('hardware.hint.smbios')} problem={isValid ? undefined : i18n.t('hardware.smbios.bad')} />
+      <Field
+        label={i18n.t('hardware.part.smbios')}
+        value={text}
+        placeholder={instance.id}
+        onValue={setText}
+        hint={i18n.t('hardware.hint.smbios')}
+        problem={isValid ? undefined : i18n.t('hardware.smbios.bad')}
+      />
     </HardwareForm>
   );
 }

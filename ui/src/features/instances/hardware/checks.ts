@@ -68,7 +68,8 @@ export function listRisks(context: HardwareContext, changed: HardwareConfig): re
   const [before, after] = [resolve(context, config), resolve(context, changed)];
   const differs = (setting: keyof typeof before) => before[setting] !== after[setting];
   // Positions identify NICs only while none is added or removed.
-  const nicDiffers = (setting: 'model' | 'mac') => before.nics.length === after.nics.length && before.nics.some((nic, index) => nic[setting] !== after.nics[index]?.[setting]);
+  const nicDiffers = (setting: 'model' | 'mac') =>
+    before.nics.length === after.nics.length && before.nics.some((nic, index) => nic[setting] !== after.nics[index]?.[setting]);
   const tapCount = ({ nics }: typeof before) => nics.filter(({ needsTap }) => needsTap).length;
   const hasTpm = config.hardware.tpm === true;
   const losesTpm = hasTpm && changed.hardware.tpm !== true;

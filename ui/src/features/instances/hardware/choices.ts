@@ -45,18 +45,43 @@ export function choiceFor(context: HardwareContext, part: ChoicePart, index: num
   };
   switch (part) {
     case 'firmware':
-      return choice(FIRMWARE, [hardware.firmware, defaultFirmware(context)], (value) => i18n.t(`hardware.firmware.${value}`), (firmware) => withHardware(config, { firmware }));
+      return choice(
+        FIRMWARE,
+        [hardware.firmware, defaultFirmware(context)],
+        (value) => i18n.t(`hardware.firmware.${value}`),
+        (firmware) => withHardware(config, { firmware }),
+      );
     case 'machine': {
       const types = ['q35', 'i440fx', ...(instance.machine_type === undefined ? [] : [instance.machine_type])];
       return choice<string>(types, [hardware.machine_type, 'q35'], String, (type) => withHardware(config, { machine_type: type }));
     }
     case 'scsi':
-      return choice(SCSI_CONTROLLERS, [hardware.scsi_controller, 'virtio'], (value) => i18n.t(`hardware.scsi.${value}`), (controller) => withHardware(config, { scsi_controller: controller }));
+      return choice(
+        SCSI_CONTROLLERS,
+        [hardware.scsi_controller, 'virtio'],
+        (value) => i18n.t(`hardware.scsi.${value}`),
+        (controller) => withHardware(config, { scsi_controller: controller }),
+      );
     case 'os':
-      return choice(GUEST_SYSTEMS, [hardware.os, undefined], (value) => i18n.t(`hardware.os.${value}`), (os) => withHardware(config, { os }));
+      return choice(
+        GUEST_SYSTEMS,
+        [hardware.os, undefined],
+        (value) => i18n.t(`hardware.os.${value}`),
+        (os) => withHardware(config, { os }),
+      );
     case 'clock':
-      return choice(CLOCKS, [hardware.clock, defaultClock(hardware)], (value) => i18n.t(`hardware.clock.${value}`), (clock) => withHardware(config, { clock }));
+      return choice(
+        CLOCKS,
+        [hardware.clock, defaultClock(hardware)],
+        (value) => i18n.t(`hardware.clock.${value}`),
+        (clock) => withHardware(config, { clock }),
+      );
     case 'disk':
-      return choice(DISK_BUSES, [hardware.disks?.[index]?.bus, defaultDiskBus(context, hardware)], (value) => i18n.t(`hardware.bus.${value}`), (bus) => withDisk(config, index, { bus }));
+      return choice(
+        DISK_BUSES,
+        [hardware.disks?.[index]?.bus, defaultDiskBus(context, hardware)],
+        (value) => i18n.t(`hardware.bus.${value}`),
+        (bus) => withDisk(config, index, { bus }),
+      );
   }
 }

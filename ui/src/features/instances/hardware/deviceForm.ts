@@ -18,9 +18,14 @@ export function matchOf(request: DeviceRequest | undefined): DeviceMatch {
 export function resolveDevices({ host, instance, config }: HardwareContext): readonly (HostDevice | undefined)[] {
   const requests = config.hardware.devices ?? [];
   const devices = host.host?.hardware?.devices ?? [];
-  const unclaimed = new Set([...devices.filter(({ used_by: user }) => user === instance.id), ...devices.filter(({ used_by: user, obstacle }) => user === null && obstacle === null)]);
+  const unclaimed = new Set([
+    ...devices.filter(({ used_by: user }) => user === instance.id),
+    ...devices.filter(({ used_by: user, obstacle }) => user === null && obstacle === null),
+  ]);
   const claim = ({ bus, model, address }: DeviceRequest) => {
-    const found = [...unclaimed].find((device) => device.bus === bus && (model ?? device.model) === device.model && (address ?? device.address) === device.address);
+    const found = [...unclaimed].find(
+      (device) => device.bus === bus && (model ?? device.model) === device.model && (address ?? device.address) === device.address,
+    );
     if (found) unclaimed.delete(found);
     return found;
   };
@@ -41,9 +46,13 @@ export function listDeviceOptions(context: HardwareContext, bus: DeviceBus, inde
   const disabledReason = (device: HostDevice): Message | undefined => {
     if (device.obstacle !== null) return { key: `devices.obstacle.${device.obstacle}` };
     if (attached.includes(device)) return { key: 'hardware.device.attached' };
-    return device.used_by === null || device.used_by === context.instance.id ? undefined : { key: 'hardware.device.used', values: { name: instanceName(device.used_by) } };
+    return device.used_by === null || device.used_by === context.instance.id
+      ? undefined
+      : { key: 'hardware.device.used', values: { name: instanceName(device.used_by) } };
   };
-  const options = (context.host.host?.hardware?.devices ?? []).filter((device) => device.bus === bus).map((device) => ({ device, disabledReason: disabledReason(device) }));
+  const options = (context.host.host?.hardware?.devices ?? [])
+    .filter((device) => device.bus === bus)
+    .map((device) => ({ device, disabledReason: disabledReason(device) }));
   return options.sort((a, b) => Number(a.disabledReason !== undefined) - Number(b.disabledReason !== undefined));
 }
 

@@ -55,7 +55,10 @@ export function withNics(config: HardwareConfig, nics: readonly Nic[]): Hardware
 /** Connects or disconnects the NIC at `index`, or all NICs. */
 export function withLink(config: HardwareConfig, isConnected: boolean, index?: number): HardwareConfig {
   const setLink = (nic: Nic): Nic => ({ ...nic, settings: patch(nic.settings, { disconnected: isConnected ? undefined : true }) });
-  return withNics(config, listNics(config).map((nic, position) => (index === undefined || position === index ? setLink(nic) : nic)));
+  return withNics(
+    config,
+    listNics(config).map((nic, position) => (index === undefined || position === index ? setLink(nic) : nic)),
+  );
 }
 
 function withCdDrives({ config, image }: HardwareContext, drives: readonly CdDrive[]): HardwareConfig {

@@ -56,7 +56,10 @@ describe('processor form', () => {
   it('stores a topology only if it was chosen and divides the vCPUs', () => {
     const apply = (input: object) => applyProcessor(web, { ...processorInput(web.config), ...input });
     expect(apply({ vcpus: '4' })).toStrictEqual({ ...web.config, vcpus: 4 });
-    expect(apply({ vcpus: '8', sockets: '2', threads: '2', model: 'host' })?.hardware).toEqual({ cpu_topology: { sockets: 2, threads_per_core: 2 }, cpu_model: 'host' });
+    expect(apply({ vcpus: '8', sockets: '2', threads: '2', model: 'host' })?.hardware).toEqual({
+      cpu_topology: { sockets: 2, threads_per_core: 2 },
+      cpu_model: 'host',
+    });
     for (const invalid of [{ vcpus: '3', sockets: '2' }, { sockets: '0' }, { sockets: '' }, { vcpus: '17' }]) expect(apply(invalid)).toBeUndefined();
   });
 });
@@ -96,16 +99,25 @@ describe('NIC form', () => {
 describe('boot order form', () => {
   it('stores an order only if it differs from the default and is not empty', () => {
     const entries = listBootEntries(desktop);
-    expect(entries.map(({ device, isEnabled }) => [bootDeviceId(device), isEnabled]).slice(-2)).toEqual([['cd/1', true], ['nic/0', false]]);
+    expect(entries.map(({ device, isEnabled }) => [bootDeviceId(device), isEnabled]).slice(-2)).toEqual([
+      ['cd/1', true],
+      ['nic/0', false],
+    ]);
     expect(applyBootOrder(desktop, moveBootEntry(entries, 0, -1))).toStrictEqual(desktop.config);
     expect(applyBootOrder(desktop, moveBootEntry(entries, 2, -1))?.hardware.boot_order?.map(bootDeviceId)).toEqual(['disk/0', 'cd/0', 'disk/1', 'cd/1']);
-    expect(applyBootOrder(desktop, entries.map((entry) => ({ ...entry, isEnabled: false })))).toBeUndefined();
+    expect(
+      applyBootOrder(
+        desktop,
+        entries.map((entry) => ({ ...entry, isEnabled: false })),
+      ),
+    ).toBeUndefined();
   });
 });
 
 describe('device form', () => {
   it('offers the free devices first and says why the others are not', () => {
-    const reasons = (context: HardwareContext, index: number) => listDeviceOptions(context, 'pci', index, () => 'desktop').map(({ disabledReason }) => disabledReason?.key);
+    const reasons = (context: HardwareContext, index: number) =>
+      listDeviceOptions(context, 'pci', index, () => 'desktop').map(({ disabledReason }) => disabledReason?.key);
     expect(reasons(router, 0)).toEqual([undefined, 'devices.obstacle.host_disk', 'hardware.device.used', 'devices.obstacle.host_network']);
     expect(reasons(desktop, 1)).toContain('hardware.device.attached');
     expect(reasons(desktop, 0).slice(0, 2)).toEqual([undefined, undefined]);
@@ -120,14 +132,20 @@ describe('device form', () => {
   it('identifies a device by model, by both, or by port', () => {
     const key = listDeviceOptions(router, 'usb', 0, String)[0]?.device;
     const requests = (['model', 'device', 'port'] as const).map((match) => key && applyDevice(router.config, 0, key, match).hardware.devices?.[0]);
-    expect(requests).toEqual([{ bus: 'usb', model: '1050:0407' }, { bus: 'usb', model: '1050:0407', address: '1-2' }, { bus: 'usb', address: '1-2' }]);
+    expect(requests).toEqual([
+      { bus: 'usb', model: '1050:0407' },
+      { bus: 'usb', model: '1050:0407', address: '1-2' },
+      { bus: 'usb', address: '1-2' },
+    ]);
   });
 });
 
 describe('checks', () => {
   const conflict = (context: HardwareContext, changes: Hardware) => findConflict(context, withHardware(context.config, changes))?.key;
-  const risks = (context: HardwareContext, changes: Hardware) => listRisks(context, withHardware(context.config, changes)).map(({ key }) => key.replace('hardware.risk.', ''));
-  const removalRisks = (context: HardwareContext, target: HardwareTarget) => listRisks(context, withoutPart(context, target) ?? context.config).map(({ key }) => key);
+  const risks = (context: HardwareContext, changes: Hardware) =>
+    listRisks(context, withHardware(context.config, changes)).map(({ key }) => key.replace('hardware.risk.', ''));
+  const removalRisks = (context: HardwareContext, target: HardwareTarget) =>
+    listRisks(context, withoutPart(context, target) ?? context.config).map(({ key }) => key);
 
   it('refuse what the host would refuse', () => {
     expect(conflict(router, { firmware: 'secure_boot' })).toBe('hardware.conflict.secure_boot');
@@ -160,5 +178,9 @@ describe('checks', () => {
 
 it('reads an SMBIOS UUID as Windows and VMware write it', () => {
   const expected = '564d1234-abcd-ef01-2345-6789abcdef01';
-  expect(['{564D1234-ABCD-EF01-2345-6789ABCDEF01}', '56 4d 12 34 ab cd ef 01-23 45 67 89 ab cd ef 01', expected.slice(1)].map(parseUuid)).toEqual([expected, expected, undefined]);
+  expect(['{564D1234-ABCD-EF01-2345-6789ABCDEF01}', '56 4d 12 34 ab cd ef 01-23 45 67 89 ab cd ef 01', expected.slice(1)].map(parseUuid)).toEqual([
+    expected,
+    expected,
+    undefined,
+  ]);
 });

@@ -44,7 +44,11 @@ export function formatVlans(vlans: readonly number[]): string {
 /** Parses VLAN IDs and ranges, such as `10, 20-25`. Returns undefined if one is invalid or there are too many. */
 export function parseVlans(text: string): number[] | undefined {
   const vlans = new Set<number>();
-  for (const token of text.normalize('NFKC').replace(/\s*-\s*/g, '-').split(/[\s,;、]+/).filter(Boolean)) {
+  for (const token of text
+    .normalize('NFKC')
+    .replace(/\s*-\s*/g, '-')
+    .split(/[\s,;、]+/)
+    .filter(Boolean)) {
     const [, from = '', to = from] = /^(\d+)(?:-(\d+))?$/.exec(token) ?? [];
     const [first, last] = [parseInteger(from), parseInteger(to)];
     if (!isWithin(first, VLAN_BOUNDS) || !isWithin(last, { ...VLAN_BOUNDS, min: first })) return undefined;

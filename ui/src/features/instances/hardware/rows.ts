@@ -29,7 +29,20 @@ export interface HardwareRow extends Omit<Part, 'value'> {
   readonly next: string | undefined;
 }
 
-export const DEVICE_PARTS: readonly HardwareTarget['part'][] = ['processor', 'memory', 'firmware', 'machine', 'tpm', 'scsi', 'disk', 'cd', 'nic', 'usb', 'pci', 'folder'];
+export const DEVICE_PARTS: readonly HardwareTarget['part'][] = [
+  'processor',
+  'memory',
+  'firmware',
+  'machine',
+  'tpm',
+  'scsi',
+  'disk',
+  'cd',
+  'nic',
+  'usb',
+  'pci',
+  'folder',
+];
 export const OPTION_PARTS: readonly HardwareTarget['part'][] = ['os', 'clock', 'boot_order', 'smbios', 'windows_setup'];
 
 const joinDetails = (...details: readonly (string | false | undefined)[]) => details.filter(Boolean).join(' · ');
@@ -47,10 +60,16 @@ function listSingleParts(context: HardwareContext, i18n: I18n): readonly Part[] 
     const { value, options } = choiceFor(context, part, 0, i18n);
     return single(part, options.find((option) => option.value === value)?.label ?? value, note);
   };
-  const startedWith = (actual: string | undefined, requested: string | undefined) => (actual === undefined || actual === requested ? undefined : i18n.t('hardware.started_with', { value: actual }));
+  const startedWith = (actual: string | undefined, requested: string | undefined) =>
+    actual === undefined || actual === requested ? undefined : i18n.t('hardware.started_with', { value: actual });
   const processor = joinDetails(
     i18n.t('instance.vcpu_count', { count: config.vcpus }),
-    topology && i18n.t('hardware.topology', { sockets: topology.sockets, cores: config.vcpus / topology.sockets / topology.threads_per_core, threads: topology.threads_per_core }),
+    topology &&
+      i18n.t('hardware.topology', {
+        sockets: topology.sockets,
+        cores: config.vcpus / topology.sockets / topology.threads_per_core,
+        threads: topology.threads_per_core,
+      }),
     hardware.cpu_model,
   );
   const bootOrder = (hardware.boot_order ?? defaultBootOrder(context, hardware)).map((device) => bootDeviceName(device, i18n)).join(' → ');
@@ -86,12 +105,22 @@ function describeDevice(request: DeviceRequest, device: HostDevice | undefined, 
 function listEntries(context: HardwareContext, i18n: I18n): readonly Part[] {
   const { host, instance, image, config } = context;
   const { hardware } = config;
-  const entry = (part: ListPart, index: number, value: string, note?: string, number = index + 1): Part => ({ target: { part, index }, name: i18n.t(`hardware.part.${part}`, { number }), value, note });
+  const entry = (part: ListPart, index: number, value: string, note?: string, number = index + 1): Part => ({
+    target: { part, index },
+    name: i18n.t(`hardware.part.${part}`, { number }),
+    value,
+    note,
+  });
   const disks = instance.spec.disks.map(({ size_mib: size, storage, limit }, index) => {
     const bus = hardware.disks?.[index]?.bus ?? defaultDiskBus(context, hardware);
     const limitText = describeDiskLimit(limit);
     const location = storage ?? i18n.t('hardware.local_disk', { host: createHostNamer(i18n).within(host) });
-    return entry('disk', index, joinDetails(formatMib(size, i18n.locale), bus && i18n.t(`hardware.bus.${bus}`)), joinDetails(location, limitText && i18n.format(limitText)));
+    return entry(
+      'disk',
+      index,
+      joinDetails(formatMib(size, i18n.locale), bus && i18n.t(`hardware.bus.${bus}`)),
+      joinDetails(location, limitText && i18n.format(limitText)),
+    );
   });
   const drives = listCdDrives(hardware, image).map(({ image: name }, index) => {
     if (name === undefined) return entry('cd', index, i18n.t('hardware.cd.empty'));
@@ -104,7 +133,12 @@ function listEntries(context: HardwareContext, i18n: I18n): readonly Part[] {
     // The host reports one address for each kind of network.
     const isFirstOfKind = all.findIndex((other) => attachmentOf(other) === attachmentOf(nic)) === index;
     const address = { pool: instance.address, lan: instance.lan_address, isolated: undefined }[attachmentOf(nic)];
-    const value = joinDetails(describeNetwork(nic, i18n), model && i18n.t(`hardware.nic_model.${model}`), macOf(instance, config, index), nic.settings.disconnected && i18n.t('hardware.link.down'));
+    const value = joinDetails(
+      describeNetwork(nic, i18n),
+      model && i18n.t(`hardware.nic_model.${model}`),
+      macOf(instance, config, index),
+      nic.settings.disconnected && i18n.t('hardware.link.down'),
+    );
     return entry('nic', index, value, joinDetails(isFirstOfKind && address, limitText && i18n.format(limitText)));
   });
   const resolved = resolveDevices(context);
