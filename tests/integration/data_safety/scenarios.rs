@@ -101,6 +101,19 @@ async fn freshly_booted_host_does_not_promote_a_running_instances_replica() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn replica_is_not_promoted_right_after_its_owner_has_rebooted() {
+    let mut cluster = Cluster::with_replica(false).await;
+    for _ in 0..3 {
+        // Each refusal leaves an idle connection to the owner, which the next reboot breaks.
+        assert_eq!(refusal_reason(&cluster, 1).await, Some("owner_alive".into()));
+        cluster.power_off(0);
+        cluster.power_on(0);
+        cluster.wait_until_running(0).await;
+    }
+    assert_eq!(refusal_reason(&cluster, 1).await, Some("owner_alive".into()));
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn replication_that_was_pending_at_a_reboot_runs_afterwards() {
     let mut cluster = Cluster::with_replica(false).await;
     cluster.power_off(1);

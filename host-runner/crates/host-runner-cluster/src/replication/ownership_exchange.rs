@@ -4,7 +4,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use api::client::{Client, ClientError, RequestContext};
+use api::client::{Client, ClientError, RequestContext, Retry};
 use api::{ErrorCode, InstanceReport, Lineage, OwnershipClaim, OwnershipReport, ReplicaReport};
 use futures::future::join_all;
 use rand::seq::IndexedRandom as _;
@@ -22,6 +22,8 @@ pub const PEER_TIMEOUT: Duration = Duration::from_secs(5);
 /// How long after the agent's start the cluster network may still be connecting. WireGuard repeats a lost
 /// handshake every 5 seconds.
 const NETWORK_WARMUP: Duration = Duration::from_secs(15);
+/// One more than the idle connections that a client keeps.
+const CONNECTION_ATTEMPTS: u32 = 3;
 const WARMUP_POLL_INTERVAL: Duration = Duration::from_millis(250);
 /// How often to fetch the claims of one random peer, which repairs missed announcements.
 const SYNC_INTERVAL: Duration = Duration::from_secs(5);
@@ -59,7 +61,13 @@ impl ReplicationManager {
     ) -> Result<PeerReport, ReplicationError> {
         let (client, context) = (self.client(host)?, RequestContext::generate());
         let request = async {
-            let (report, is_legacy) = match client.ownership_report(&context, subject.instance).await {
+            // A connection from before the host's reboot breaks at its first use, although the host is up.
+            let is_broken = |error: &ClientError| matches!(error, ClientError::Broken { .. });
+            let query = || client.ownership_report(&context, subject.instance);
+            let response = Retry::attempts(CONNECTION_ATTEMPTS, Duration::ZERO)
+                .run(query, is_broken)
+                .await;
+            let (report, is_legacy) = match response {
                 Err(ClientError::Refused { error, .. }) if error.code == ErrorCode::NoSuchEndpoint => {
                     (fetch_legacy_report(&client, host, subject).await?, true)
                 }
