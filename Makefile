@@ -10,8 +10,9 @@ export PATH := $(PATH):$(HOME)/.cargo/bin:/usr/sbin:/sbin
 
 CARGO ?= cargo
 BUILT := $(or $(CARGO_TARGET_DIR),target)
-# Builds the desktop app without the optimal solver, which alone adds minutes to a first build.
-APP := -p host-runner -p microvm -p millpond --bin host-runner --bin microvm --bin millpond --no-default-features --features millpond/window
+# Builds the desktop app without the optimal solver, and without optimizing the CLI's simulator. Each adds minutes to a first build.
+APP := -p host-runner -p microvm -p millpond --bin host-runner --bin microvm --bin millpond --no-default-features --features millpond/window \
+	--config profile.dev.package.practice.opt-level=0
 # What `make test` builds: everything except the optimal solver, which alone takes 15 minutes. `make test-long` tests it.
 TESTED := --locked --workspace --no-default-features --features millpond/window,millpond/dev-server
 # Builds the practice pool's WebAssembly module, which the UI embeds.
