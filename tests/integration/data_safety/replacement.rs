@@ -127,6 +127,11 @@ mod long {
             cluster.wait_for_address(0, cluster.id).await,
             cluster.restore_points(0).await,
         );
+        // The other hosts learn of a backup with their next round of gossip.
+        let is_known = async || (cluster.restore_points(1).await == backups).then_some(());
+        cluster
+            .wait("another host lists the restore point", is_known)
+            .await;
         let mut written = "0".to_owned();
 
         for host in HOSTS {
