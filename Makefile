@@ -7,12 +7,14 @@ SHELL := bash
 .DEFAULT_GOAL := help
 # rustup's tools and Debian's daemons are not on every user's PATH.
 export PATH := $(PATH):$(HOME)/.cargo/bin:/usr/sbin:/sbin
+# Lets rustc's allocator use huge pages, which spares it most page faults.
+export MALLOC_CONF ?= thp:always,metadata_thp:always
 
 CARGO ?= cargo
 BUILT := $(or $(CARGO_TARGET_DIR),target)
-# Builds the desktop app without the optimal solver, and without optimizing the CLI's simulator. Each adds minutes to a first build.
+# Builds the desktop app without the optimal solver, and without optimizing the planner and the simulators. Each adds minutes to a first build.
 APP := -p host-runner -p microvm -p millpond --bin host-runner --bin microvm --bin millpond --no-default-features --features millpond/window \
-	--config profile.dev.package.practice.opt-level=0
+	--config profile.dev.package.planner.opt-level=0 --config profile.dev.package.practice.opt-level=0
 # What `make test` builds: everything except the optimal solver, which alone takes 15 minutes. `make test-long` tests it.
 TESTED := --locked --workspace --no-default-features --features millpond/window,millpond/dev-server
 # Builds the practice pool's WebAssembly module, which the UI embeds.

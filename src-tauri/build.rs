@@ -46,8 +46,13 @@ fn main() {
 fn watch_practice_module() {
     let dir = Path::new("../target/practice");
     let module = dir.join("practice.wasm");
-    // Cargo treats a missing file as changed, so an empty file stands for a module that is not built yet.
-    if module.exists() || (std::fs::create_dir_all(dir).and_then(|()| std::fs::write(&module, []))).is_ok() {
+    // Cargo treats a file as changed if it is missing or younger than this script's run. An old, empty file
+    // therefore stands for a module that is not built yet.
+    let create_placeholder = || {
+        std::fs::create_dir_all(dir)?;
+        std::fs::File::create(&module)?.set_modified(SystemTime::UNIX_EPOCH)
+    };
+    if module.exists() || create_placeholder().is_ok() {
         println!("cargo:rerun-if-changed={}", module.display());
     }
 }
