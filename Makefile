@@ -103,6 +103,7 @@ run: ## Start the desktop app; runs `make demo` if there is no display
 	fi
 	[ -s target/practice/practice.wasm ] || echo 'Building without the practice pool; `make practice` adds it.'
 	$(CARGO) build --locked $(APP)
+	ln -sfn host-runner $(BUILT)/debug/millpondctl
 	$(BUILT)/debug/host-runner image build-tiny
 	exec $(BUILT)/debug/millpond
 

@@ -393,6 +393,7 @@ fn build_api_state(
         incidents: Arc::new(IncidentLog::open(state_dir)),
         history: HistoryKeeper::new(&replication),
         services: Arc::new(services),
+        name_claims: Arc::default(),
         stream_permits: Arc::new(Semaphore::new(usize::from(server::EVENT_STREAMS_MAX))),
         tasks: tasks.clone(),
         cancel: stop.clone(),
@@ -470,13 +471,15 @@ fn spawn_background_tasks(
     tasks.spawn(Arc::clone(&api.users).run_expiry(stop.clone()));
     tasks.spawn(Arc::clone(&api.vm_imports).run());
     tasks.spawn(Arc::clone(&api.auto_balancer).run(stop.clone()));
-    if config.manages_pool_network() {
+    if config.manages_pool_network() || rustix::process::geteuid().is_root() {
         let path = config.paths.runtime_dir.join(POOL_SOCKET);
         tasks.spawn(serve_pool_api(
             path,
             server::pool_api_router(api.clone()),
             stop.clone(),
         ));
+    }
+    if config.manages_pool_network() {
         let mesh = Arc::clone(&api.cluster_network);
         tasks.spawn(Arc::clone(&mesh).run_firewall_gossip(stop.clone()));
         tasks.spawn(Arc::clone(&mesh).run_tombstone_gossip(stop.clone()));

@@ -146,7 +146,7 @@ impl Bench {
         Ok(times_ms[LIST_ROUNDS / 2])
     }
 
-    /// Returns the median run time of `host-runner instance list` on the local host, from starting the process
+    /// Returns the median run time of `millpondctl instance list` on the local host, from starting the process
     /// until it has exited.
     fn cli_list_ms(&self) -> BenchResult<f64> {
         let mut command = Command::new(support::host_runner()?);

@@ -348,6 +348,49 @@ mod long {
     use super::*;
 
     #[tokio::test(flavor = "multi_thread")]
+    async fn command_line_installs_the_agent_and_saves_it_as_a_remote() {
+        use std::os::unix::fs::{PermissionsExt as _, symlink};
+
+        let fixture = setup(
+            DEBIAN_13,
+            DISK_MIB,
+            &SUDO_AND_STUBS.replace(") ALL", ") NOPASSWD: ALL"),
+        )
+        .await;
+        let ssh_dir = fixture.desktop.ssh_path("");
+        // `ssh` takes the home directory from the user database, so it has to be told where the test's files are.
+        let wrapper = format!(
+            "#!/bin/sh\nexec /usr/bin/ssh -F none -i {0}id_ed25519 -o UserKnownHostsFile={0}known_hosts \"$@\"\n",
+            ssh_dir.display()
+        );
+        std::fs::write(ssh_dir.join("ssh"), wrapper).unwrap();
+        std::fs::set_permissions(ssh_dir.join("ssh"), std::fs::Permissions::from_mode(0o755)).unwrap();
+        symlink(support::host_runner().unwrap(), ssh_dir.join("millpondctl")).unwrap();
+        let millpondctl = |line: &str| {
+            let mut command = Program::new(ssh_dir.join("millpondctl"));
+            command
+                .env_clear()
+                .env("HOME", ssh_dir.parent().unwrap())
+                .env("PATH", &ssh_dir);
+            run(command.args(line.split(' '))).unwrap_or_else(|err| panic!("{err}"))
+        };
+        let address = format!("{USER}@{}", fixture.host.address());
+        for _repeated in 0..2 {
+            millpondctl(&format!("host install {address}"));
+        }
+        millpondctl(&format!("remote add office {address}"));
+        millpondctl("remote switch office");
+        assert_eq!(millpondctl("ls --json").trim(), "[]");
+        assert_eq!(
+            fixture
+                .exec("millpondctl ls --json; ls /tmp | grep millpond-join; true")
+                .trim(),
+            "[]"
+        );
+        fixture.user.app.shut_down().await;
+    }
+
+    #[tokio::test(flavor = "multi_thread")]
     async fn agent_installs_on_clean_debian_with_a_sudo_password() {
         let Some(record) = PassRecord::unless_passed(inputs()) else {
             return;

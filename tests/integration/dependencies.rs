@@ -18,10 +18,10 @@ const ALLOWED_DEPENDENCIES: [(&str, &[&str]); 19] = [
     ("api", &["input", "planner"]),
     ("vm-formats", &["api", "input"]),
     ("catalogue", &["api", "http-client", "input"]),
-    ("pool-ops", &["api", "planner"]),
+    ("pool-ops", &["api", "input", "planner"]),
     (
         "host-runner-base",
-        &["api", "catalogue", "database", "microvm-api", "packages"],
+        &["api", "catalogue", "database", "input", "microvm-api", "packages"],
     ),
     (
         "host-runner-compute",
@@ -60,6 +60,7 @@ const ALLOWED_DEPENDENCIES: [(&str, &[&str]); 19] = [
             "host-runner-cluster",
             "host-runner-compute",
             "input",
+            "packages",
             "planner",
             "pool-ops",
             "practice",

@@ -20,7 +20,7 @@ fn cli_command(host: &AgentHost) -> Command {
     command
 }
 
-/// Returns the inventory that `host-runner pool dump` prints for one host.
+/// Returns the inventory that `millpondctl pool dump` prints for one host.
 fn dump_inventory(host: &AgentHost) -> Inventory {
     let output = cli_command(host)
         .args(["pool", "dump"])

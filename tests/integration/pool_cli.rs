@@ -196,11 +196,27 @@ mod long {
         assert_eq!(desktop.column("pool plans list", "/progress"), ["done"]);
         desktop.succeed("host undrain borea");
 
-        for host in [atlas_id, borea_id] {
-            desktop.succeed(&format!(
-                "instance create twin --image tiny-linux --stopped --on {host}"
-            ));
-        }
+        let create_twin = "instance create twin --image tiny-linux --stopped";
+        desktop.succeed(&format!("{create_twin} --on borea"));
+        desktop.fail(create_twin, 5, "already exists on borea");
+        assert!(desktop.run("instance list").2.contains("showing only"));
+        let spec = borea
+            .client
+            .instances(&borea.context)
+            .await
+            .unwrap()
+            .remove(0)
+            .spec;
+        let twin = api::CreateInstance {
+            generation: 1,
+            spec,
+            start: false,
+        };
+        atlas
+            .client
+            .create(&atlas.context, uuid::Uuid::now_v7(), &twin)
+            .await
+            .unwrap();
         desktop.fail("instance reinstall twin --yes", 2, "(on borea)");
         desktop.hosts[1].agent.kill();
         desktop.fail("instance reinstall twin --yes", 6, "another host may also have");

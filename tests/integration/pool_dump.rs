@@ -1,4 +1,4 @@
-//! `host-runner pool dump` against real SSH servers: several hosts merged into one inventory.
+//! `millpondctl pool dump` against real SSH servers: several hosts merged into one inventory.
 
 use std::process::{Command, Output};
 
@@ -40,7 +40,7 @@ impl RemoteHost {
     }
 }
 
-/// Runs `host-runner pool dump` with the desktop's home directory and SSH configuration.
+/// Runs `millpondctl pool dump` with the desktop's home directory and SSH configuration.
 fn run_pool_dump(desktop: &SshClientHome, hosts: &[&RemoteHost]) -> Output {
     let ssh_dir = desktop.ssh_path("");
     let mut command = Command::new(support::host_runner().expect("agent binary is built"));

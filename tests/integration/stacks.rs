@@ -50,7 +50,7 @@ secrets = ["password", "unshared-kubernetes-ca"]
 script = "true"
 "#;
 
-/// Runs `host-runner stack` on the host with `template` on stdin. Returns stdout and stderr, even if the
+/// Runs `millpondctl stack` on the host with `template` on stdin. Returns stdout and stderr, even if the
 /// command fails.
 fn run_stack_command(host: &AgentHost, arguments: &str, template: &str) -> String {
     let mut command = host.netns.command("sh");

@@ -141,6 +141,11 @@ impl TestHost {
         // Use a bind mount, not a symlink: the host's users may not be allowed to traverse the program's
         // path.
         run(self.command("touch").arg(&mount_point))?;
+        if name == "host-runner" {
+            run(self
+                .command("ln")
+                .args(["-sf", "host-runner", "/usr/local/bin/millpondctl"]))?;
+        }
         run(self.command("mount").arg("--bind").arg(program).arg(&mount_point)).map(drop)
     }
 

@@ -23,23 +23,23 @@ first=$1 second=$2 third=$3
 # Every command connects to this host, which reaches the others over the cluster network.
 export MILLPOND_HOST="$SSH_USER@$first"
 
-host-runner host add "$SSH_USER@$second" --name "$second" --timeout "$TIMEOUT"
-host-runner host add "$SSH_USER@$third" --name "$third" --timeout "$TIMEOUT"
-host-runner ha enable --timeout "$TIMEOUT"
+millpondctl host add "$SSH_USER@$second" --name "$second" --timeout "$TIMEOUT"
+millpondctl host add "$SSH_USER@$third" --name "$third" --timeout "$TIMEOUT"
+millpondctl ha enable --timeout "$TIMEOUT"
 
 # Only status 4 means that the instance does not exist. An unreachable host gives another one.
 status=0
-host-runner instance show "$INSTANCE" --detailed-exit-status > /dev/null 2>&1 || status=$?
+millpondctl instance show "$INSTANCE" > /dev/null 2>&1 || status=$?
 if [ "$status" -eq 4 ]; then
-  host-runner instance create "$INSTANCE" --image "$IMAGE" --on "$first" --timeout "$TIMEOUT"
+  millpondctl instance create "$INSTANCE" --image "$IMAGE" --on "$first" --timeout "$TIMEOUT"
 fi
-host-runner instance wait "$INSTANCE" --timeout "$TIMEOUT"
-host-runner replication enable "$INSTANCE" --to "$second" --every-minutes 5 --failover --timeout "$TIMEOUT"
+millpondctl instance wait "$INSTANCE" --timeout "$TIMEOUT"
+millpondctl replication enable "$INSTANCE" --to "$second" --every-minutes 5 --failover --timeout "$TIMEOUT"
 
-host-runner backup job set nightly --at 02:00 --to "host:$third" --key-file "$KEY_FILE"
-host-runner backup job run nightly --timeout "$TIMEOUT"
+millpondctl backup job set nightly --at 02:00 --to "host:$third" --key-file "$KEY_FILE"
+millpondctl backup job run nightly --timeout "$TIMEOUT"
 
-host-runner ha status
-host-runner replication status
-host-runner backup job list
+millpondctl ha status
+millpondctl replication status
+millpondctl backup job list
 echo "Store $KEY_FILE outside the pool: only it decrypts the backups of a failed host."

@@ -1,5 +1,5 @@
 # Alert rules for Millpond. They expect the job `millpond` and a `host` label on each target, as
-# `host-runner prometheus config` prints them. Test changes with `promtool test rules alerts_test.yml`.
+# `millpondctl prometheus config` prints them. Test changes with `promtool test rules alerts_test.yml`.
 groups:
   - name: millpond-hosts
     rules:

@@ -2,22 +2,26 @@
 //! to a guest are recorded with their caller and outcome.
 
 use api::operations::Operation;
-use api::{ApiError, AuditAction, AuditEntry, AuditPage, AuditQuery, ErrorCode, TaskKind};
+use api::{ApiError, AuditAction, AuditEntry, AuditPage, AuditQuery, ErrorCode, ON_BEHALF_HEADER, TaskKind};
+use axum::body::Body;
 use axum::extract::{Request, State};
 use axum::middleware::Next;
-use axum::response::Response;
+use axum::response::{IntoResponse as _, Response};
+use serde_json::Value;
 use uuid::Uuid;
 
 use super::ApiState;
-use super::caller::Caller;
+use super::caller::{Caller, OnBehalfOf};
 use super::contract::JsonResponse;
 use super::error::ErrorResponse;
-use super::extract::QueryParams;
-use super::pool_api::OnBehalfOf;
+use super::extract::{QueryParams, read_body};
 use super::request_id::RequestId;
 use crate::server::audit_log::AuditLog;
 use crate::state::tasks::{TaskKey, requester};
 use crate::sys::clock::now;
+
+/// Longer names of a caller or a subject are cut.
+const NAME_CHARS_MAX: usize = 200;
 
 pub async fn page(
     State(api): State<ApiState>,
@@ -42,10 +46,77 @@ pub async fn page(
     })
 }
 
+/// Middleware of the agent's socket for a client that acts for someone else, as `millpond serve` does for a signed-in user.
+/// The log names both, because only the client's own account is proven.
+pub async fn identify_delegate(mut request: Request, next: Next) -> Response {
+    let named = request
+        .headers()
+        .get(ON_BEHALF_HEADER)
+        .and_then(|name| name.to_str().ok());
+    if let (Some(named), Some(caller)) = (named.map(shorten), request.extensions().get::<Caller>().copied()) {
+        let login = format!("{named} (via {})", caller.login().await);
+        request.extensions_mut().insert(OnBehalfOf(login));
+    }
+    next.run(request).await
+}
+
+fn shorten(name: &str) -> String {
+    name.chars()
+        .filter(|c| !c.is_control())
+        .take(NAME_CHARS_MAX)
+        .collect()
+}
+
+/// Records a request that the pool API has refused before it reached a host.
+pub async fn record_refusal(
+    api: &ApiState,
+    login: String,
+    action: AuditAction,
+    path: &str,
+    request_id: String,
+) {
+    let segment = shorten(path.split('/').nth(subject_segment(action)).unwrap_or_default());
+    let subject = subject_name(api, &segment).await;
+    let entry = AuditEntry {
+        at: now(),
+        login,
+        action,
+        subject: subject.or(Some(segment)).filter(|subject| !subject.is_empty()),
+        accepted: false,
+        request_id,
+    };
+    write(&api.audit, entry).await;
+}
+
+/// Returns the names in the body of a request whose path has no subject. Users are named with their roles.
+fn names_in_body(body: &[u8]) -> Option<String> {
+    let body: Value = serde_json::from_slice(body).ok()?;
+    let describe = |item: &Value| {
+        let name = item.get("name").or(item.pointer("/spec/name"))?.as_str()?;
+        Some(match item.get("role").and_then(Value::as_str) {
+            Some(role) => format!("{name} ({role})"),
+            None => name.to_owned(),
+        })
+    };
+    let items = body
+        .get("users")
+        .and_then(Value::as_array)
+        .map_or(std::slice::from_ref(&body), Vec::as_slice);
+    let names: Vec<String> = items.iter().filter_map(describe).collect();
+    let count = if names.len() > 1 {
+        format!("{} users: ", names.len())
+    } else {
+        String::new()
+    };
+    (!names.is_empty()).then(|| shorten(&format!("{count}{}", names.join(", "))))
+}
+
 /// Middleware that records audited requests after they complete.
 pub async fn record_request(State(api): State<ApiState>, request: Request, next: Next) -> Response {
     let operation = request.extensions().get::<&Operation>();
-    let Some(action) = operation.and_then(|operation| operation.audit) else {
+    let Some((action, body_bytes_max)) =
+        operation.and_then(|operation| Some((operation.audit?, operation.body_bytes_max)))
+    else {
         return next.run(request).await;
     };
     let caller = request.extensions().get::<Caller>().copied();
@@ -78,11 +149,27 @@ pub async fn record_request(State(api): State<ApiState>, request: Request, next:
         (None, None) => String::new(),
     };
     let started_by = Some(login.clone()).filter(|login| !login.is_empty());
-    let response = requester::scope(started_by, next.run(request)).await;
+    let names_its_subject = matches!(
+        action,
+        AuditAction::UsersSet | AuditAction::TokenCreate | AuditAction::StorageAdd | AuditAction::InstanceSet
+    );
+    let mut name_in_body = None;
+    let response = if name_before.is_none() && names_its_subject {
+        let (parts, body) = request.into_parts();
+        match read_body(Request::from_parts(parts.clone(), body), body_bytes_max).await {
+            Ok(body) => {
+                name_in_body = names_in_body(&body);
+                requester::scope(started_by, next.run(Request::from_parts(parts, Body::from(body)))).await
+            }
+            Err(refusal) => refusal.into_response(),
+        }
+    } else {
+        requester::scope(started_by, next.run(request)).await
+    };
     let subject = match name_before {
         Some(name) => Some(name),
         // A newly created object has a name only after the request.
-        None => subject_name(&api, &name_or_id).await,
+        None => subject_name(&api, &name_or_id).await.or(name_in_body),
     };
     let entry = AuditEntry {
         at: now(),

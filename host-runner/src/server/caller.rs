@@ -16,6 +16,10 @@ const USER_LOOKUP_TIMEOUT: Duration = Duration::from_secs(2);
 /// The user `nobody`.
 const NOBODY_UID: u32 = 65_534;
 
+/// Request extension that names the original caller of a forwarded request, for the audit log.
+#[derive(Debug, Clone)]
+pub struct OnBehalfOf(pub String);
+
 /// The user who opened a connection, according to the kernel.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Caller {

@@ -8,11 +8,10 @@ use axum::extract::State;
 use axum::http::StatusCode;
 
 use super::ApiState;
-use super::caller::Caller;
+use super::caller::{Caller, OnBehalfOf};
 use super::contract::JsonResponse;
 use super::error::ErrorResponse;
 use super::extract::{JsonBody, PathText, QueryParams, RawBody};
-use super::pool_api::OnBehalfOf;
 use crate::images::ImageError;
 use crate::images::downloads::InstanceDisk;
 use crate::state::tasks::requester;

@@ -23,10 +23,9 @@ use tokio::time::timeout;
 use tower::ServiceExt as _;
 use uuid::Uuid;
 
-use super::caller::Caller;
+use super::caller::{Caller, OnBehalfOf};
 use super::error::ErrorResponse;
 use super::extract::parse_canonical_uuid;
-use super::pool_api::OnBehalfOf;
 use super::{ApiState, SLOW_REQUEST_TIMEOUT, upgrade};
 use crate::cluster::mesh::PeerIdentity;
 
@@ -80,9 +79,13 @@ async fn relay(api: &ApiState, host: Uuid, request: Request) -> Result<Response,
     *upstream.uri_mut() = parts.uri.clone();
     *upstream.headers_mut() = parts.headers.clone();
     // The kernel names the caller, not the client.
-    let login = match parts.extensions.get::<Caller>().copied() {
-        Some(caller) => caller.login().await,
-        None => String::new(),
+    let login = match (
+        parts.extensions.get::<OnBehalfOf>(),
+        parts.extensions.get::<Caller>().copied(),
+    ) {
+        (Some(OnBehalfOf(both)), _) => both.clone(),
+        (None, Some(caller)) => caller.login().await,
+        (None, None) => String::new(),
     };
     let login = HeaderValue::from_str(&login).unwrap_or(HeaderValue::from_static("unknown"));
     upstream.headers_mut().insert(ON_BEHALF_HEADER, login);

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use api::{HardwareConfig, Instance, MoveDisk};
+use api::{DeleteDisk, HardwareConfig, Instance, MoveDisk};
 use axum::extract::State;
 use axum::http::StatusCode;
 
@@ -40,4 +40,13 @@ pub async fn move_disk(
         Box::pin(replication.move_disk(id, request)).await
     });
     Ok((StatusCode::ACCEPTED, JsonResponse(moving.await?)))
+}
+
+pub async fn delete_disk(
+    State(api): State<ApiState>,
+    PathId(id): PathId,
+    JsonBody(request): JsonBody<DeleteDisk>,
+) -> InstanceResult {
+    let work = |instances: Arc<InstanceManager>| async move { instances.delete_disk(id, request.disk).await };
+    Ok((StatusCode::ACCEPTED, JsonResponse(run_write(&api, work).await?)))
 }

@@ -50,6 +50,17 @@ impl InstanceChange {
         }
     }
 
+    /// Returns the name that the request gives to a new instance, or to `current` in place of its own.
+    pub fn new_name(&self, current: Option<&api::Instance>) -> Option<&str> {
+        match (self, current) {
+            (Self::Put(spec), current) if current.is_none_or(|current| current.spec.name != spec.name) => {
+                Some(&spec.name)
+            }
+            (Self::Clone(clone), Some(_)) => Some(&clone.name),
+            _ => None,
+        }
+    }
+
     /// Returns the spec that the request asks for, given the `current` one, or `None` if it asks for none.
     pub fn requested_spec(&self, current: Option<&InstanceSpec>) -> Option<InstanceSpec> {
         match self {

@@ -40,6 +40,7 @@ mod log;
 mod membership;
 mod metrics;
 mod mirrors;
+mod name_claims;
 mod negotiation;
 mod notifications;
 mod openapi;
@@ -116,12 +117,13 @@ use crate::vm_import::VmImporter;
 pub use self::prometheus::metrics_router;
 pub use crate::sys::socket::{AgentSocket, SocketAccess, SocketError};
 pub use listener::serve;
+pub use name_claims::NameClaims;
 pub use openapi::document;
 
 /// Time limit from the start of a request to its response headers. It covers reading the request body, but
 /// not event streams or console sessions.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(30);
-/// The same for requests that wait for the management tools of another hypervisor, or for the VM that reads a backup.
+/// The same for requests that wait for other programs, such as restic or the management tools of another hypervisor.
 const SLOW_REQUEST_TIMEOUT: Duration = Duration::from_secs(170);
 
 /// Limit on concurrent event streams. It is far below the connection limit, so that open streams cannot
@@ -158,6 +160,7 @@ pub struct ApiState {
     /// The latest readings of the metrics recorder.
     pub usage_counters: watch::Sender<Arc<UsageCounters>>,
     pub metrics_listener: MetricsListener,
+    pub name_claims: Arc<NameClaims>,
     /// One permit per open event stream, [`EVENT_STREAMS_MAX`] in total.
     pub stream_permits: Arc<Semaphore>,
     /// Tasks that outlive their request: console sessions, and writes whose clients have disconnected.
@@ -182,6 +185,7 @@ pub fn router(api: ApiState) -> Router {
     let pool_router = pool_api_router(api.clone());
     admin_router(api.clone())
         .layer(from_fn_with_state(api, forwarding::forward))
+        .layer(from_fn(audit::identify_delegate))
         .layer(from_fn_with_state(pool_router, pool_api::serve_below_prefix))
 }
 
@@ -232,10 +236,10 @@ fn with_middleware(routes: Vec<Route>, enforces_quotas: bool, api: ApiState) -> 
     let router = router
         .route_layer(from_fn_with_state(api.clone(), audit::record_request))
         .route_layer(from_fn(preconditions::reject_unsupported))
+        .route_layer(from_fn(enforce_timeout))
         .route_layer(from_fn_with_state(operations, query::identify_operation))
         .fallback(path_not_found)
         .method_not_allowed_fallback(method_not_allowed)
-        .layer(from_fn(enforce_timeout))
         .layer(from_fn(negotiation::negotiate))
         .layer(from_fn(request_id::trace))
         .with_state(api);
@@ -276,8 +280,10 @@ async fn method_not_allowed(request: Request) -> ErrorResponse {
 }
 
 async fn enforce_timeout(request: Request, next: Next) -> Response {
-    let path = request.uri().path();
-    let timeout = if path.starts_with("/v1/imports/") || path.starts_with("/v1/backup-sessions/") {
+    let operation = request.extensions().get::<&api::operations::Operation>();
+    // A chunk of an upload can take long on a slow link.
+    let is_import = request.uri().path().starts_with("/v1/imports/");
+    let timeout = if is_import || operation.is_some_and(|operation| operation.is_slow()) {
         SLOW_REQUEST_TIMEOUT
     } else {
         REQUEST_TIMEOUT

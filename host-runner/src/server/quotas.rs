@@ -11,10 +11,10 @@ use uuid::Uuid;
 
 use super::ApiState;
 use super::error::ErrorResponse;
-use super::extract::{parse_canonical_uuid, read_body};
+use super::extract::{parse_canonical_uuid, parse_json, read_body};
 use super::instance_change::InstanceChange;
 use crate::users::Reservation;
-use crate::users::quota::{charge_for_instance, charge_for_spec};
+use crate::users::quota::{charge_for_instance, charge_for_manifest, charge_for_spec};
 
 /// Checks a change to the instance `id` against the quota of its owner, and reserves what it needs.
 pub async fn admit(
@@ -39,14 +39,21 @@ pub async fn admit(
                 ..charge
             })
         }
-        _ => change
-            .requested_spec(current.map(|instance| &instance.spec))
-            .and_then(|spec| charge_for_spec(change.derived_id().unwrap_or(id), &spec)),
+        _ => match (
+            change.requested_spec(current.map(|instance| &instance.spec)),
+            current,
+        ) {
+            // A new owner also gets the instance's snapshots and its pending hardware.
+            (Some(spec), Some(current)) if spec.placement.group != current.spec.placement.group => {
+                charge_for_instance(&Instance {
+                    spec,
+                    ..current.clone()
+                })
+            }
+            (spec, _) => spec.and_then(|spec| charge_for_spec(change.derived_id().unwrap_or(id), &spec)),
+        },
     };
-    match charge {
-        Some(charge) => api.users.admit(charge).await,
-        None => Ok(None),
-    }
+    api.users.admit(charge).await
 }
 
 /// Middleware that applies quotas to administrators, who create instances for users and restore them.
@@ -71,10 +78,20 @@ pub async fn enforce(
         (&Method::POST, ["v1", "deleted-instances", id, "restore"]) => {
             let id = parse_canonical_uuid(id)?;
             let deleted = api.instances.recycle_bin.get(id);
-            let change = deleted.map_or(InstanceChange::Other, |deleted| {
-                InstanceChange::Put(Box::new(deleted.spec))
-            });
-            (admit(&api, id, &change, None).await?, request)
+            let charge = deleted.and_then(|deleted| charge_for_manifest(id, &deleted));
+            (api.users.admit(charge).await?, request)
+        }
+        (&Method::PUT, ["v1", "imports", id]) => {
+            let id = parse_canonical_uuid(id)?;
+            let (parts, body) = request.into_parts();
+            let body = read_body(Request::from_parts(parts.clone(), body), api::BODY_BYTES_MAX).await?;
+            let charge = parse_json::<api::StartImport>(&body)?
+                .spec
+                .and_then(|spec| charge_for_spec(id, &spec));
+            (
+                api.users.admit(charge).await?,
+                Request::from_parts(parts, Body::from(body)),
+            )
         }
         _ => (None, request),
     };

@@ -7,9 +7,9 @@ use axum::routing::{MethodFilter, MethodRouter, on};
 use super::{
     ApiState, audit, backup_files, backup_jobs, backup_targets, backups, cluster_network, console, downloads,
     events, exports, firewall, ha, handlers, hardware, history, host_replacement, hosted_backups,
-    live_migration, log, membership, metrics, mirrors, notifications, openapi, ownership, plans, pool_moves,
-    power, prometheus, replication, restore_points, restore_tests, screen, services, snapshots, stacks,
-    storage_pools, tasks, tokens, updates, ups, users, vm_imports,
+    live_migration, log, membership, metrics, mirrors, name_claims, notifications, openapi, ownership, plans,
+    pool_moves, power, prometheus, replication, restore_points, restore_tests, screen, services, snapshots,
+    stacks, storage_pools, tasks, tokens, updates, ups, users, vm_imports,
 };
 
 pub type Route = (&'static Operation, MethodRouter<ApiState>);
@@ -72,6 +72,7 @@ pub fn for_administrators() -> Vec<Route> {
         OPEN_SCREEN => screen::open,
         SET_HARDWARE => hardware::set,
         DISCARD_PENDING_HARDWARE => hardware::discard_pending,
+        DELETE_DISK => hardware::delete_disk,
         MOVE_DISK => hardware::move_disk,
         TAKE_SNAPSHOT => snapshots::take,
         DELETE_SNAPSHOT => snapshots::delete,
@@ -220,6 +221,7 @@ pub fn for_members() -> Vec<Route> {
         GET_TOMBSTONES => cluster_network::tombstones,
         LIST_CHANGED_INCIDENTS => history::changed_incidents,
         SEND_HISTORY => history::receive_history,
+        CLAIM_NAME => name_claims::receive,
         GET_QUOTA_CHARGES => users::quota_charges,
         RELEASE_REPLICA => replication::release,
         OFFER_REPLICA => replication::handle_offer,

@@ -21,7 +21,10 @@ pub async fn take(
 ) -> InstanceResult {
     let work =
         |instances: Arc<InstanceManager>| async move { instances.take_snapshot(id, snapshot, body).await };
-    Ok((StatusCode::ACCEPTED, JsonResponse(run_write(&api, work).await?)))
+    Ok((
+        StatusCode::ACCEPTED,
+        JsonResponse(Box::pin(run_write(&api, work)).await?),
+    ))
 }
 
 pub async fn delete(

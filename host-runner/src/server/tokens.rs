@@ -28,7 +28,7 @@ fn hash_secret(secret: &str) -> String {
 /// Why a request has no valid token.
 #[derive(Debug, Clone, Copy, thiserror::Error)]
 pub enum TokenError {
-    #[error("missing token: send `Authorization: Bearer TOKEN`; create one with `host-runner token create`")]
+    #[error("missing token: send `Authorization: Bearer TOKEN`; create one with `millpondctl token create`")]
     Missing,
     #[error("the token is unknown or has been revoked")]
     Unknown,

@@ -35,14 +35,14 @@ mod long {
 
     use super::*;
     use crate::console::Console;
-    use crate::support::{AGENT_BINARY, AgentOptions, TestAgent, manual_example};
+    use crate::support::{AgentOptions, TestAgent, manual_example, millpondctl};
 
     fn example(marker: &str) -> &'static str {
         manual_example(include_str!("../../docs/ansible.md"), marker)
     }
 
     fn binary_dir() -> String {
-        Path::new(AGENT_BINARY).parent().unwrap().display().to_string()
+        Path::new(&millpondctl()).parent().unwrap().display().to_string()
     }
 
     /// A user's home directory with the collection installed, and their environment.

@@ -1,4 +1,4 @@
-//! Tests `host-runner image build-tiny` against a fake distribution.
+//! Tests `millpondctl image build-tiny` against a fake distribution.
 //!
 //! `dpkg` and the apt tools are shell scripts, so that a test can make any one of them fail.
 

@@ -40,7 +40,7 @@ pub async fn fail(agent: &TestAgent, line: &str, expected_status: i32, expected_
 }
 
 /// Starts an agent with a stopped instance `web`, whose image is a disk with only a boot sector.
-async fn agent_with_instance() -> TestAgent {
+pub async fn agent_with_instance() -> TestAgent {
     let agent = TestAgent::start(AgentOptions::default()).await;
     let disk = crate::boot_loader::create_disk();
     // Three chunks, of which the last is short.

@@ -23,6 +23,7 @@ mod cli_creation;
 mod cli_verbs;
 mod console;
 mod contract;
+mod disk_deletion;
 mod disk_full_pause;
 mod disk_moves;
 mod disk_provisioning;
@@ -50,6 +51,7 @@ mod lifecycle;
 mod limits;
 mod management_cli;
 mod metrics;
+mod millpondctl;
 mod plan;
 #[cfg(feature = "optimal")]
 mod plan_solver;

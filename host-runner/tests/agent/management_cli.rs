@@ -1,4 +1,4 @@
-//! The `host-runner instance` and `host-runner service` commands.
+//! The `millpondctl instance` and `millpondctl service` commands.
 
 use std::process::Output;
 

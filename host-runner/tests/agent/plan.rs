@@ -1,4 +1,4 @@
-//! `host-runner plan`: offline placement, drain, balancing, consolidation and recovery plans.
+//! `millpondctl plan`: offline placement, drain, balancing, consolidation and recovery plans.
 //!
 //! The tests use the example inventory from the documentation, `docs/examples/office.json`.
 

@@ -1,4 +1,4 @@
-//! `host-runner plan --solver optimal`: exact planning for small pools.
+//! `millpondctl plan --solver optimal`: exact planning for small pools.
 
 use planner::Mib;
 use planner::inventory::{Activity, Host, Instance, Inventory, Requirements};

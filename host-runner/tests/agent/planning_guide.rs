@@ -8,10 +8,10 @@ use std::process::Command;
 
 use clap::CommandFactory as _;
 
-use crate::support::AGENT_BINARY;
+use crate::support::millpondctl;
 
 /// Start of a code block that shows a command and its output.
-const EXAMPLE_PREFIX: &str = "```console\n$ host-runner ";
+const EXAMPLE_PREFIX: &str = "```console\n$ ";
 
 fn guide_path() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("docs/planning.md")
@@ -37,8 +37,9 @@ fn run_example(command: &str) -> (Option<i32>, String) {
         let entry = entry.unwrap();
         std::fs::copy(entry.path(), dir.path().join(entry.file_name())).unwrap();
     }
-    let output = Command::new(AGENT_BINARY)
-        .args(command.split_whitespace())
+    let (program, arguments) = command.split_once(' ').unwrap();
+    let output = Command::new(Path::new(&millpondctl()).with_file_name(program))
+        .args(arguments.split_whitespace())
         .current_dir(dir.path())
         .output()
         .unwrap();
@@ -126,7 +127,7 @@ fn guide_names_only_real_options_and_covers_every_subcommand() {
     }
     let plan = program.find_subcommand("plan").unwrap();
     for subcommand in plan.get_subcommands() {
-        let example = format!("$ host-runner plan {} ", subcommand.get_name());
+        let example = format!("$ millpondctl plan {} ", subcommand.get_name());
         assert!(guide.contains(&example), "the guide has no example of {example}");
     }
 }

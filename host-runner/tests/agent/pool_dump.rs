@@ -1,4 +1,4 @@
-//! `host-runner pool dump`, which exports a running pool as an inventory file.
+//! `millpondctl pool dump`, which exports a running pool as an inventory file.
 
 use std::process::{Command, Output};
 

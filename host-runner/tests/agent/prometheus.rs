@@ -46,7 +46,7 @@ fn fetch(address: SocketAddr, path: &str, secret: Option<&str>) -> (u16, String)
     (response.split(' ').nth(1).unwrap().parse().unwrap(), response)
 }
 
-/// Runs `host-runner prometheus ARGUMENTS`, and returns its exit status and standard output.
+/// Runs `millpondctl prometheus ARGUMENTS`, and returns its exit status and standard output.
 fn cli(agent: &TestAgent, arguments: &[&str]) -> (i32, String) {
     let output = agent
         .command(&[&["prometheus"], arguments].concat())
@@ -192,7 +192,7 @@ mod long {
     use ::support::{Process, SshServer, run};
 
     use super::*;
-    use crate::support::{AGENT_BINARY, BOOT_TIMEOUT, manual_example};
+    use crate::support::{BOOT_TIMEOUT, manual_example};
 
     const MANUAL: &str = include_str!("../../docs/prometheus.md");
 
@@ -210,7 +210,7 @@ mod long {
     fn configure_prometheus(agent: &TestAgent, dir: &Path) {
         let relocate = |text: &str| text.replace("/etc/prometheus", dir.to_str().unwrap());
         let script = relocate(example("token create"))
-            .replace("host-runner", AGENT_BINARY)
+            .replace("millpondctl", &crate::support::millpondctl())
             .replace(
                 "prometheus enable",
                 "prometheus enable --address 127.0.0.1 --port 0",
@@ -323,7 +323,7 @@ mod long {
             r#"rate(millpond_instance_cpu_seconds_total{name="web"}[1m]) > 0"#,
         )
         .await;
-        let lint = example("promtool check metrics").replace("host-runner", AGENT_BINARY);
+        let lint = example("promtool check metrics").replace("millpondctl", &crate::support::millpondctl());
         let mut shell = Command::new("bash");
         run(shell
             .args(["-eo", "pipefail", "-c", &lint])

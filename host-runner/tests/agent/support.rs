@@ -29,6 +29,13 @@ use uuid::Uuid;
 
 /// Path of the binary under test.
 pub const AGENT_BINARY: &str = env!("CARGO_BIN_EXE_host-runner");
+
+/// Returns the path of `millpondctl`, which is a link beside the agent's binary.
+pub fn millpondctl() -> String {
+    let link = std::path::Path::new(AGENT_BINARY).with_file_name("millpondctl");
+    let _exists_already = std::os::unix::fs::symlink("host-runner", &link);
+    link.display().to_string()
+}
 /// Timeout for anything that does not involve booting a guest.
 pub const DEFAULT_TIMEOUT: Duration = Duration::from_secs(20);
 /// Timeout for a guest to boot under emulation on a busy host.

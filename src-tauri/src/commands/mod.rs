@@ -23,9 +23,18 @@ const REQUEST_ID_BYTES_MAX: usize = 64;
 /// [`CommandResults`](crate::contract::CommandResults). If a command that modifies state fails, the failure
 /// is recorded in the activity log.
 pub async fn dispatch(app: &Arc<App>, request: CommandRequest) -> Result<Value, CommandError> {
+    dispatch_for(app, request, None).await
+}
+
+/// Like [`dispatch`], for a signed-in user whom the hosts' audit logs are to name.
+pub(crate) async fn dispatch_for(
+    app: &Arc<App>,
+    request: CommandRequest,
+    user: Option<&str>,
+) -> Result<Value, CommandError> {
     let CommandRequest { request_id, command } = request;
     check_request_id(&request_id)?;
-    let context = RequestContext::new(request_id);
+    let context = RequestContext::new(request_id).for_user(user);
     let span = tracing::info_span!(
         "command",
         name = command.name(),

@@ -45,7 +45,7 @@ use crate::pools::across;
 use crate::services::{self, stacks};
 use crate::ssh::{default_login, uploads};
 use crate::storage::{backup_files, backups, images, pools, template_files, templates};
-use crate::users::{self, classes, qr, roster};
+use crate::users::{self, classes, qr};
 use crate::{metrics, recovery, vm_import};
 
 macro_rules! commands {
@@ -461,7 +461,7 @@ commands! { |app, context|
 
     /// Decodes the contents of a roster file. `language` is the UI's, as a hint for legacy encodings.
     RosterDecode { base64: String, language: String } -> RosterFile, read()
-        => roster::decode_upload(&base64, &language)?;
+        => classes::decode_upload(&base64, &language)?;
 
     /// Reads a roster and places its students' instances, without creating anything.
     ClassPreview { class: ClassSettings, roster: String } -> ClassPreview, read()
@@ -752,7 +752,7 @@ commands! { |app, context|
     PoolMoveStart { #[serde(rename = "machine")] host: Uuid, instance: Uuid, target: PoolMoveTarget }
         -> api::Task, across_pools() => across::start_move(app, context, (host, instance), &target).await?;
 
-    /// Writes the pool's inventory to a file that `host-runner plan` can read.
+    /// Writes the pool's inventory to a file that `millpondctl plan` can read.
     InventorySave {} -> SavedFile, write() => scheduling::save_inventory(app).await?;
 
     /// Replaces the UI settings, which [`WindowOpen`](Self::WindowOpen) returns.

@@ -351,6 +351,9 @@ pub struct InstanceUpdate {
     pub autostart: Option<Autostart>,
     /// A short note; an empty string clears it.
     pub note: Option<String>,
+    /// A longer text; an empty string clears it.
+    pub description: Option<String>,
+    pub tags: Option<Vec<String>>,
     /// Name of the instance's group; an empty string clears it.
     pub group: Option<String>,
     /// Restarts a running instance even if the change does not require it. Older agents apply port forwards

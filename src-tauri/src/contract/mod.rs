@@ -14,7 +14,6 @@ mod pools;
 mod portal;
 mod prometheus;
 mod provisioning;
-mod recovery;
 mod tasks;
 mod users;
 mod vm_import;
@@ -33,6 +32,13 @@ pub use plan::{
     GeneratedPlan, HostFailureReport, HypotheticalHost, ManualMigration, PlanRequest, PlanValidity, PoolEdit,
     ReserveViolation,
 };
+pub use pool_ops::classes::{
+    ClassSettings, RosterFile, RosterProblem, Student, StudentInstance, WithheldSetting,
+};
+pub use pool_ops::recovery::{
+    BackupGap, BackupProof, DataLoss, HostRecovery, InstanceRecovery, RecoveryFix, RecoveryGap,
+    RecoveryOutcome,
+};
 pub use pool_view::{
     ActivityEntry, ActivityKind, ConnectionState, FileUpload, HostAddress, PlacedInstance, PoolDelta,
     PoolHost, PoolSnapshot, ReleaseInfo, Settings, Template, ThemeChoice, UiEvent, UploadOutcome, ViewMode,
@@ -44,15 +50,8 @@ pub use provisioning::{
     HostProbe, HostSuggestion, InstallConfirmation, InstallMethod, InstallPlan, InstallPrivileges,
     InstallProposal, InstallStatus, InstallStep, OtherRuntime, SuggestionSource,
 };
-pub use recovery::{
-    BackupGap, BackupProof, DataLoss, HostRecovery, InstanceRecovery, RecoveryFix, RecoveryGap,
-    RecoveryOutcome,
-};
 pub use tasks::{PlacedTask, TaskAction, TaskList};
-pub use users::{
-    ClassPlan, ClassPreview, ClassSettings, Enrollment, QrSymbol, RosterFile, RosterProblem, Student,
-    StudentInstance, UserDirectory, WithheldSetting,
-};
+pub use users::{ClassPlan, ClassPreview, Enrollment, QrSymbol, UserDirectory};
 pub use vm_import::{
     ImportPlacementRequest, ImportUpload, LocalVmFile, LocalVmFiles, PlannedImport, SavedImportServer,
 };

@@ -1,10 +1,10 @@
 //! Contract types for managing users, and for giving each student of a class a user and an instance.
 
-use api::{ApiError, InstanceSpec, SavedUser, Timestamp, User};
+use api::{ApiError, SavedUser, User};
 use planner::placement::BatchFailure;
+use pool_ops::classes::{RosterProblem, Student, WithheldSetting};
 use serde::{Deserialize, Serialize};
 use ts_rs::TS;
-use uuid::Uuid;
 
 /// The pool's users, and where they sign in.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, TS)]
@@ -13,64 +13,6 @@ pub struct UserDirectory {
     pub users: Vec<User>,
     /// The origin that `millpond serve` last had on this computer, if it ever ran here.
     pub server_url: Option<String>,
-}
-
-/// The contents of a roster file.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, TS)]
-#[serde(tag = "outcome", rename_all = "snake_case")]
-pub enum RosterFile {
-    Text {
-        text: String,
-        /// The legacy encoding that the file was assumed to have, such as `GBK`. Absent for Unicode.
-        guessed_encoding: Option<String>,
-    },
-    /// A workbook or another binary file.
-    NotText,
-}
-
-/// Why a roster cannot be used.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, TS)]
-#[serde(tag = "kind", rename_all = "snake_case")]
-pub enum RosterProblem {
-    NoNames,
-    /// The table has no known header, and its cells do not show which columns hold the names.
-    AmbiguousColumns,
-    NameTooLong {
-        /// The first characters of the name.
-        start: String,
-    },
-    TooManyStudents {
-        max: u32,
-    },
-}
-
-/// What all students of a class get.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, TS)]
-#[serde(deny_unknown_fields)]
-pub struct ClassSettings {
-    /// Name of the class. A class exists as long as a user belongs to it.
-    pub name: String,
-    /// The spec that the instances are derived from.
-    pub template: InstanceSpec,
-    /// Whether to keep the template's cloud-init user data, which every student can then read.
-    pub keep_user_data: bool,
-    /// When the access of new students ends.
-    pub ends_at: Option<Timestamp>,
-}
-
-/// A setting of a template that students' instances do not get.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, TS)]
-#[serde(rename_all = "snake_case")]
-pub enum WithheldSetting {
-    UserData,
-    /// User data that was to be kept, but contains a private key.
-    PrivateKey,
-    PortForwards,
-    /// LAN interfaces, and all interfaces after the first.
-    Networks,
-    SharedFolders,
-    /// Devices passed through from a host.
-    Devices,
 }
 
 /// What adding a roster to a class would do.
@@ -91,30 +33,6 @@ pub struct ClassPlan {
     pub withheld: Vec<WithheldSetting>,
     /// Why the pool has no room for the instances. Absent if it has.
     pub refusal: Option<BatchFailure>,
-}
-
-/// A student on a roster.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, TS)]
-#[serde(deny_unknown_fields)]
-pub struct Student {
-    pub user_name: String,
-    pub display_name: String,
-    /// Whether an earlier student on the roster has the same name.
-    pub is_namesake: bool,
-    /// Whether the class already has this user.
-    pub is_member: bool,
-    /// The instance to create. Absent if the student has one.
-    pub instance: Option<StudentInstance>,
-}
-
-/// An instance that a student is to get.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, TS)]
-#[serde(deny_unknown_fields)]
-pub struct StudentInstance {
-    pub id: Uuid,
-    pub name: String,
-    /// Absent if the pool has no room for the class.
-    pub host: Option<Uuid>,
 }
 
 /// A student who has a user.

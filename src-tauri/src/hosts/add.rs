@@ -40,7 +40,7 @@ const NAME_BYTES_MAX: usize = 255;
 const TEXT_BYTES_MAX: usize = 4096;
 
 /// How long to wait for a newly installed agent to respond, and how often to retry.
-const NEW_AGENT_TIMEOUT: Duration = Duration::from_secs(20);
+const NEW_AGENT_TIMEOUT: Duration = Duration::from_secs(60);
 const NEW_AGENT_RETRY_INTERVAL: Duration = Duration::from_millis(300);
 
 /// How long to wait for a new session to publish the snapshot that was already fetched.

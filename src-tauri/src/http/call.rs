@@ -12,7 +12,7 @@ use axum::{Extension, Json};
 
 use super::sessions::Session;
 use crate::app::App;
-use crate::commands::{command_error, dispatch, malformed_request, spans_pools};
+use crate::commands::{command_error, dispatch_for, malformed_request, spans_pools};
 use crate::contract::{CommandError, CommandRequest};
 use crate::error::AppError;
 
@@ -49,7 +49,7 @@ pub(super) async fn call(
             &RequestContext::generate(),
         ));
     }
-    match dispatch(&app, request).await {
+    match dispatch_for(&app, request, session.user_name.as_deref()).await {
         Ok(result) => Json(result).into_response(),
         Err(error) => error_response(error),
     }

@@ -17,12 +17,13 @@ use tokio::time::Instant;
 use crate::app::App;
 use crate::cluster::membership::connected_memberships;
 
-/// How long the digests are reused, and thus how long a new key can be refused at a throttled address.
-const DIGESTS_LIFETIME: Duration = Duration::from_secs(5);
+/// The least time between two requests for the digests, and thus the longest that a key waits at a throttled address.
+const REFRESH_INTERVAL: Duration = Duration::from_millis(500);
 
 type DigestsRequest = Shared<BoxFuture<'static, Arc<HashSet<String>>>>;
 
-/// The digests of the users' keys. Concurrent lookups share one request to the agents.
+/// The digests of the users' keys, and when they are requested. A lookup uses only a request that starts after it, so that
+/// a new key is known. Concurrent lookups share that request.
 #[derive(Default)]
 pub(super) struct KeyFilter(Mutex<Option<(Instant, DigestsRequest)>>);
 
@@ -34,10 +35,14 @@ impl KeyFilter {
 
     fn digests(&self, app: &Arc<App>, now: Instant) -> DigestsRequest {
         let mut cached = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        cached.take_if(|(at, _)| now.duration_since(*at) >= DIGESTS_LIFETIME);
-        let (_, request) =
-            cached.get_or_insert_with(|| (now, fetch_digests(Arc::clone(app)).boxed().shared()));
-        request.clone()
+        let start = match &*cached {
+            Some((at, request)) if *at > now => return request.clone(),
+            Some((at, _)) => now.max(*at + REFRESH_INTERVAL),
+            None => now,
+        };
+        let app = Arc::clone(app);
+        let request = tokio::time::sleep_until(start).then(|()| fetch_digests(app));
+        cached.insert((start, request.boxed().shared())).1.clone()
     }
 }
 

@@ -29,6 +29,8 @@ pub(super) struct Session {
     signed_out: CancellationToken,
     /// The pool's user who has signed in. `None` after a login link.
     user: Option<Uuid>,
+    /// That user's name, for the hosts' audit logs.
+    pub(super) user_name: Option<String>,
 }
 
 impl Session {
@@ -98,6 +100,7 @@ impl<S: AsRef<Session> + Clone> Sessions<S> {
             }),
             signed_out: CancellationToken::new(),
             user,
+            user_name: None,
         };
         let mut entries = self.lock();
         entries.retain(|_, entry| entry.session.as_ref().check_active(now));

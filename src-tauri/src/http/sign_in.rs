@@ -109,10 +109,14 @@ impl SignIn {
             crate::clock::uptime(),
         );
         let (token, scope) = if AdminVerdict::from_answers(&answers) == AdminVerdict::Confirmed {
-            let token = self.access.sessions.start(owner, lifetime, now, |session, _| {
-                admin_watch::spawn(&self.app, pool, &groups, session.clone());
-                session
-            });
+            let token = self
+                .access
+                .sessions
+                .start(owner, lifetime, now, |mut session, _| {
+                    session.user_name = Some(user.spec.name.clone());
+                    admin_watch::spawn(&self.app, pool, &groups, session.clone());
+                    session
+                });
             (token, SessionScope::Console)
         } else {
             let token =

@@ -94,7 +94,8 @@ fn serve_stream(
 ) -> Response {
     let context = query
         .request_id
-        .map_or_else(RequestContext::generate, RequestContext::new);
+        .map_or_else(RequestContext::generate, RequestContext::new)
+        .for_user(session.user_name.as_deref());
     let open = async move {
         let opened = streams::open(&app, &context, host, target).await;
         opened.map_err(|error| command_error(&error, None, &context))

@@ -21,7 +21,7 @@ pub(crate) fn planner_pool(inventory: &Inventory) -> Result<planner::Pool, AppEr
     Ok(planner::Pool::new(inventory, inventory.taken_at_s)?)
 }
 
-/// Exports the inventory to a timestamped file in the export directory, for use with `host-runner plan`.
+/// Exports the inventory to a timestamped file in the export directory, for use with `millpondctl plan`.
 pub(crate) async fn save_inventory(app: &App) -> Result<SavedFile, AppError> {
     let inventory = current_inventory(app, HistoryDepth::Full);
     let text = serde_json::to_string_pretty(&inventory)?;

@@ -68,6 +68,8 @@ fn updated_spec(current: &InstanceSpec, change: InstanceUpdate) -> InstanceSpec 
         networks,
         autostart,
         note,
+        description,
+        tags,
         group,
         restart: _,
     } = change;
@@ -94,6 +96,12 @@ fn updated_spec(current: &InstanceSpec, change: InstanceUpdate) -> InstanceSpec 
     if let Some(note) = note {
         spec.note = Some(note.trim().to_owned()).filter(|note| !note.is_empty());
     }
+    if let Some(text) = description {
+        spec.set_description(&text);
+    }
+    if let Some(tags) = tags {
+        spec.set_tags(tags);
+    }
     if let Some(group) = group {
         spec.placement.group = Some(group.trim().to_owned()).filter(|group| !group.is_empty());
     }
@@ -108,7 +116,8 @@ fn requires_restart(current: &InstanceSpec, spec: &InstanceSpec, supports_disk_h
         autostart: current.autostart,
         disks: current.disks.clone(),
         note: current.note.clone(),
-
+        description: current.description.clone(),
+        tags: current.tags.clone(),
         placement: current.placement.clone(),
         ports: current.ports.clone(),
         udp_ports: current.udp_ports.clone(),

@@ -37,10 +37,4 @@ impl Directory {
             sync_quietly::<UserSet>(app, context, &self.hosts).await;
         }
     }
-
-    pub(super) fn members<'a>(&'a self, class: &'a str) -> impl Iterator<Item = &'a User> {
-        self.users
-            .iter()
-            .filter(move |user| user.spec.class.as_deref() == Some(class))
-    }
 }

@@ -4,8 +4,6 @@
 pub(crate) mod classes;
 pub(crate) mod directory;
 pub(crate) mod qr;
-pub(crate) mod roster;
-mod student_spec;
 
 use api::client::RequestContext;
 use api::{ErrorCode, SavedUser, SetUsers, User, UserSpec};

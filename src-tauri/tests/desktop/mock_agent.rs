@@ -765,6 +765,8 @@ pub fn new_instance(id: Uuid, request: CreateInstance) -> Instance {
         macs: Vec::new(),
         machine_type: None,
         cpu_model: None,
+        cpu_features: Vec::new(),
+        has_outdated_cpu: false,
         lan_address: None,
         usage: None,
         copied_percent: None,

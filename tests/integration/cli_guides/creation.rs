@@ -19,7 +19,7 @@ mod long {
 
     /// Returns the arguments of the example in `page` that contains `marker`.
     fn example(page: &'static str, marker: &str) -> &'static str {
-        let mut examples = page.lines().filter_map(|line| line.strip_prefix("host-runner "));
+        let mut examples = page.lines().filter_map(|line| line.strip_prefix("millpondctl "));
         examples
             .find(|line| line.contains(marker))
             .expect("the example exists")
@@ -88,7 +88,7 @@ mod long {
         run(import.arg("--state-dir").arg(borea.agent.state_dir())).expect("image is imported");
         succeed(
             &lan,
-            "instance create web-1 --image cloud --memory 768 --user ada --on borea",
+            "instance create web-1 --image cloud --memory 768MiB --user ada --on borea",
         );
         let ssh = |script: &str| {
             let options = "-o StrictHostKeyChecking=accept-new -o ConnectTimeout=30";

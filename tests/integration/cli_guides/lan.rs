@@ -82,11 +82,11 @@ impl Lan {
         }
     }
 
-    /// Runs one command line of `host-runner` on the desktop, connected to `atlas`.
+    /// Runs one command line of `millpondctl` on the desktop, connected to `atlas`.
     pub fn cli(&self, line: &str) -> Result<String, support::TestError> {
         let mut command = self.desktop.command();
         run(command
-            .args(["MILLPOND_HOST=root@atlas", "host-runner"])
+            .args(["MILLPOND_HOST=root@atlas", "millpondctl"])
             .args(line.split(' ')))
     }
 }

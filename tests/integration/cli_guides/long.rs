@@ -197,10 +197,10 @@ async fn instances_are_placed_reached_over_ssh_and_promoted() {
             .await
             .expect("host is closed");
     }
-    cli("instance create web --image tiny-linux --disk 32 --place spread");
+    cli("instance create web --image tiny-linux --disk 32MiB --place spread");
     assert_eq!(names(borea).await, ["web"]);
-    assert_contains(&cli("instance list"), "no instances");
-    assert_contains(&cli("instance list --all-hosts"), "borea");
+    assert_contains(&cli("instance list --on atlas"), "no instances");
+    assert_contains(&cli("instance list"), "borea");
     assert_contains(
         &refusal("instance create big --image tiny-linux --memory 64TiB --place spread"),
         "no valid host",
@@ -252,7 +252,7 @@ async fn instances_are_placed_reached_over_ssh_and_promoted() {
         .set_draining(&atlas.context, false)
         .await
         .expect("host is opened");
-    cli("instance create own --image tiny-linux --stopped");
+    cli("instance create own --image tiny-linux --stopped --on atlas");
     assert_eq!(names(atlas).await, ["own"]);
     cli("instance delete own");
     cli("recycle-bin purge web --yes --on cygnus");

@@ -218,6 +218,35 @@ async fn change_disks(pool: &LedgerPool, ledger: Ledger, disks: &[DiskSpec]) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn detached_disk_follows_a_snapshot_and_a_live_migration() {
+    let (pool, ledger) = start_in_sync().await;
+    change_disks(&pool, ledger, &[DISK_SIZE, Mib(8)].map(DiskSpec::new)).await;
+    let crate::agent_host::AgentHost { client, context, .. } = &pool.hosts[OWNER];
+    let before = pool.wait_until_protected(OWNER, ledger).await;
+    let mut config = before.spec.hardware_config();
+    config.hardware.disks.resize(2, api::DiskHardware::default());
+    config.hardware.disks[1].detached = true;
+    client
+        .set_hardware(context, ledger.id, &config)
+        .await
+        .expect("the disk is detached");
+    client
+        .restart(context, ledger.id, &api::StopInstance::force())
+        .await
+        .expect("the instance restarts");
+    let is_back = |instance: &Instance| {
+        instance.started_at > before.started_at
+            && instance.spec.hardware().disk(1).detached
+            && super::is_in_sync(instance)
+    };
+    pool.wait_for(OWNER, ledger.id, "the replica is in sync again", is_back)
+        .await;
+    assert_stays_in_sync(&pool, ledger, Box::pin(take_snapshot(&pool, ledger, false))).await;
+    migrate(&pool, ledger, REPLICA).await;
+    pool.wait_for_writes(REPLICA, ledger).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn replica_follows_a_resized_and_an_added_disk() {
     let (mut pool, ledger) = start_in_sync().await;
     let disks = [Mib(2 * DISK_SIZE.0), Mib(8)].map(DiskSpec::new);

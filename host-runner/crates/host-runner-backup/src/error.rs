@@ -168,7 +168,7 @@ pub enum BackupError {
     RestoreHasPriority,
     /// The backup's group had firewall rules, and this pool uses a group of that name without any.
     #[error(
-        "cannot restore the instance: its group {group} had firewall rules, but in this pool that group has other instances and no rules; set the group's rules first, or confirm that it has none with `host-runner firewall clear group:{group}`"
+        "cannot restore the instance: its group {group} had firewall rules, but in this pool that group has other instances and no rules; set the group's rules first, or confirm that it has none with `millpondctl firewall clear group:{group}`"
     )]
     GroupWithoutFirewall { group: String },
     #[error("cannot restore the firewall rules of the instance's group: {}", .0.message)]

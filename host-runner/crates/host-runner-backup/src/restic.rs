@@ -13,7 +13,7 @@ use uuid::Uuid;
 use super::BackupError;
 use super::diagnostics::{RepositoryFileKind, ResticDiagnostics, indicates_damage};
 use super::proxy::RemoteRepository;
-use super::remote::RemoteFolder;
+use super::remote::{GatewayMode, RemoteFolder};
 use super::restic_process::{RepositoryAccess, ResticProcess};
 use super::sequence;
 use super::target::RepositoryOwner;
@@ -229,6 +229,9 @@ impl ResticRepository {
         Ok(match &self.location {
             RepositoryLocation::Directory(dir) => RepositoryAccess::Directory(dir.clone()),
             RepositoryLocation::Host(remote) => RepositoryAccess::Proxy(remote.start_proxy().await?),
+            RepositoryLocation::Remote(folder) if folder.needs_gateway() => {
+                RepositoryAccess::Proxy(folder.start_gateway(GatewayMode::ReadWrite).await?)
+            }
             RepositoryLocation::Remote(folder) => RepositoryAccess::Remote(folder.restic_settings()?),
         })
     }
@@ -263,7 +266,9 @@ impl ResticRepository {
     ) -> Result<(), BackupError> {
         let is_legacy = self.is_older_than(FROM_REPOSITORY_SINCE).await?;
         let from = match &source.location {
-            RepositoryLocation::Remote(folder) => RepositoryAccess::Proxy(folder.start_gateway().await?),
+            RepositoryLocation::Remote(folder) => {
+                RepositoryAccess::Proxy(folder.start_gateway(GatewayMode::ReadOnly).await?)
+            }
             RepositoryLocation::Directory(_) | RepositoryLocation::Host(_) => source.access().await?,
         };
         let to = self.access().await?;

@@ -25,7 +25,7 @@ use crate::state::manifest::InstanceManifest;
 use crate::sys::blocking::spawn_blocking_thread;
 use crate::sys::clock::now;
 use crate::sys::fs::{FileError, create_private_dir, remove_dir_if_exists};
-use crate::users::quota::charge_for_spec;
+use crate::users::quota::charge_for_manifest;
 
 /// Contains an empty marker directory for each instance being unpacked, so that the next agent can clean up
 /// after a crash.
@@ -266,12 +266,15 @@ impl BackupManager {
     /// Checks the quota of the instance's owner. Unpacking can take hours, so nothing stays reserved. The recovery of
     /// a whole pool is exempt, because it must bring back whatever existed.
     async fn check_quota(&self, restore: &PendingRestore, offer: &ReplicaOffer) -> Result<(), BackupError> {
-        let charge = charge_for_spec(restore.id, &parse_manifest(offer)?.spec);
-        if let Some(charge) = charge.filter(|_| !restore.preserve_run_state) {
-            let admitted = self.users.admit(charge).await;
-            let reservation = admitted.map_err(|error| BackupError::Quota(Box::new(error)))?;
-            self.users.settle(reservation, None);
-        }
+        let charge = charge_for_manifest(restore.id, &parse_manifest(offer)?);
+        let admitted = self
+            .users
+            .admit(charge.filter(|_| !restore.preserve_run_state))
+            .await;
+        self.users.settle(
+            admitted.map_err(|error| BackupError::Quota(Box::new(error)))?,
+            None,
+        );
         Ok(())
     }
 

@@ -2,6 +2,7 @@
 
 pub mod args;
 pub mod commands;
+mod remotes;
 pub mod schedule;
 
 use host_runner_base::{images, state, sys};

@@ -53,6 +53,48 @@ pub fn decode(mut bytes: Vec<u8>) -> Result<String, DecodeError> {
     text.map(Into::into).ok_or(DecodeError::InvalidUtf16)
 }
 
+/// Like [`decode`], for a file that can declare a legacy encoding with `encoding="NAME"`, as XML and VMware's files do.
+///
+/// The declaration wins, since legacy text is sometimes valid UTF-8 by chance. Editors convert a file without updating its
+/// declaration, though, so it loses where such a chance is negligible.
+///
+/// # Errors
+/// Fails if the text is neither Unicode nor in the declared encoding.
+pub fn decode_declared(bytes: &[u8]) -> Result<String, DecodeError> {
+    let unicode = decode(bytes.to_vec());
+    let declared = declared_encoding(bytes).filter(|encoding| match &unicode {
+        // The pairs of a double-byte encoding can resemble UTF-8's pairs, but hardly its longer sequences.
+        Ok(text) => {
+            text.len() == bytes.len() && !encoding.is_single_byte() && text.chars().all(|c| c.len_utf8() < 3)
+        }
+        Err(error) => matches!(error, DecodeError::NotUtf8 { .. }),
+    });
+    let legacy =
+        declared.and_then(|encoding| encoding.decode_without_bom_handling_and_without_replacement(bytes));
+    legacy.map_or(unicode, |text| Ok(text.into_owned()))
+}
+
+fn declared_encoding(bytes: &[u8]) -> Option<&'static Encoding> {
+    let text = String::from_utf8_lossy(bytes);
+    let declared = |(at, word): (usize, &str)| {
+        let value = text.get(at + word.len()..)?.trim_start().strip_prefix('=')?;
+        let mut label = value
+            .trim_start_matches([' ', '"', '\''])
+            .split(['"', '\'', '\n']);
+        // The names of Windows code pages, which the Encoding Standard lacks.
+        let label = match label.next()?.to_ascii_lowercase().as_str() {
+            "windows-936" | "windows-936-2000" | "cp936" => "gbk".to_owned(),
+            "windows-949-2000" | "cp949" => "euc-kr".to_owned(),
+            "windows-950" | "cp950" => "big5".to_owned(),
+            "windows-932" | "cp932" => "shift_jis".to_owned(),
+            other => other.to_owned(),
+        };
+        // A declaration that can be read as ASCII is not in UTF-16, whatever it says.
+        Encoding::for_label(label.as_bytes()).map(Encoding::output_encoding)
+    };
+    text.match_indices("encoding").take(8).find_map(declared)
+}
+
 fn detect_unsupported_format(bytes: &[u8]) -> Option<(&'static str, &'static str)> {
     const SIGNATURES: [(&[u8], &str, &str); 4] = [
         (
@@ -151,6 +193,22 @@ mod tests {
                 decode([signature, b"\0\0\0\0"].concat()),
                 Err(DecodeError::Binary { .. })
             ));
+        }
+    }
+
+    #[test]
+    fn declared_encoding_wins_unless_the_file_was_converted() {
+        for (label, name) in [
+            ("GBK", "Ubuntu 64 位"),
+            ("GBK", "测试服务器"),
+            ("Shift_JIS", "Ubuntu 64 ビット"),
+            ("Big5", "伺服器"),
+            ("windows-1252", "Büro"),
+        ] {
+            let text = format!("# The encoding follows.\nencoding = \"{label}\"\nname = \"{name}\"\n");
+            let legacy = Encoding::for_label(label.as_bytes()).unwrap().encode(&text).0;
+            assert_eq!(decode_declared(&legacy).unwrap(), text);
+            assert_eq!(decode_declared(text.as_bytes()).unwrap(), text);
         }
     }
 }

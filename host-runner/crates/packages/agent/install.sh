@@ -220,6 +220,7 @@ case $way in
     getent passwd millpond-guest >/dev/null ||
       try useradd --system --no-create-home --home-dir /nonexistent --shell /sbin/nologin millpond-guest || fail group
     [ -e /usr/local/bin/host-runner ] || try ln -s /opt/millpond/current/bin/host-runner /usr/local/bin/host-runner
+    [ -e /usr/local/bin/millpondctl ] || try ln -s /opt/millpond/current/bin/host-runner /usr/local/bin/millpondctl
     [ ! -d /run/systemd/system ] ||
       try cp /opt/millpond/current/host-runner.service /opt/millpond/current/host-runner-guests.service /etc/systemd/system/ || fail write
     ;;
@@ -227,6 +228,7 @@ case $way in
     put "$HOME/.local/share/host-runner"
     try mkdir -p "$HOME/.local/bin" "$HOME/.config/systemd/user" || fail write
     try ln -sfn "$HOME/.local/share/host-runner/current/bin/host-runner" "$HOME/.local/bin/host-runner" || fail write
+    try ln -sfn host-runner "$HOME/.local/bin/millpondctl" || fail write
     printf '%s\n' '[Unit]' 'Description=Millpond agent of this user' '[Service]' 'ExecStart=%h/.local/bin/host-runner serve' 'Restart=always' \
       'RestartSec=1' 'KillMode=process' '[Install]' 'WantedBy=default.target' >"$HOME/.config/systemd/user/host-runner.service" || fail write
     ;;

@@ -116,6 +116,7 @@ impl AgentBinaries {
     pub(crate) fn add_binaries<'a>(&'a self, files: FileTree<'a>, dir: &str) -> FileTree<'a> {
         files
             .file(&format!("{dir}/host-runner"), 0o755, &self.host_runner)
+            .link(&format!("{dir}/millpondctl"), "host-runner")
             .file(&format!("{dir}/microvm"), 0o755, &self.microvm)
     }
 

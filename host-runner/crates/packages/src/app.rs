@@ -25,10 +25,21 @@ Categories=System;
 StartupWMClass=millpond
 ";
 
+const PREINST: &str = "#!/bin/sh
+set -e
+dpkg-divert --quiet --package millpond --add --rename --divert /usr/bin/millpondctl.agent /usr/bin/millpondctl
+";
+const POSTRM: &str = "#!/bin/sh
+set -e
+case $1 in remove | abort-install | disappear)
+  dpkg-divert --quiet --package millpond --remove --rename --divert /usr/bin/millpondctl.agent /usr/bin/millpondctl ;;
+esac
+";
+
 /// Builds the Debian package `millpond`: the desktop app with the agent and VMM binaries, and the practice pool.
 ///
 /// The app runs these binaries as the current user and installs them on hosts that join the pool. The package
-/// shares no files with `millpond-agent`, so both can be installed.
+/// shares only `/usr/bin/millpondctl` with `millpond-agent`, and diverts that, so both can be installed.
 ///
 /// # Errors
 /// Fails if a file is missing from `dir`, or the app is not an x86-64 Linux executable.
@@ -39,6 +50,7 @@ pub fn app_package(dir: &Path, agent: &AgentBinaries, version: &str) -> Result<V
         .add_binaries(FileTree::default(), "usr/lib/millpond")
         .file("usr/lib/millpond/millpond", 0o755, app)
         .link("usr/bin/millpond", "../lib/millpond/millpond")
+        .link("usr/bin/millpondctl", "../lib/millpond/host-runner")
         .file(
             "usr/share/applications/millpond.desktop",
             0o644,
@@ -70,7 +82,7 @@ pub fn app_package(dir: &Path, agent: &AgentBinaries, version: &str) -> Result<V
         name: "millpond",
         version,
         control,
-        scripts: &[],
+        scripts: &[("preinst", PREINST), ("postrm", POSTRM)],
         files,
     };
     Ok(package.to_bytes()?)

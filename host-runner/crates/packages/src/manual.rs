@@ -1,4 +1,4 @@
-//! The manual pages and shell completions of `host-runner`.
+//! The manual pages and shell completions of `millpondctl` and `host-runner`.
 
 use std::io::{self, Write as _};
 use std::path::Path;
@@ -60,7 +60,10 @@ impl Manual {
     /// Installs the pages and the completions below `share`, such as `usr/share`.
     pub(crate) fn install<'a>(&self, mut files: FileTree<'a>, share: &str) -> io::Result<FileTree<'a>> {
         for (path, script) in COMPLETIONS {
-            files = files.file(&format!("{share}/{path}"), 0o644, script.as_bytes());
+            for program in ["host-runner", "millpondctl"] {
+                let [path, script] = [path, script].map(|text| text.replace("host-runner", program));
+                files = files.file(&format!("{share}/{path}"), 0o644, script.into_bytes());
+            }
         }
         for (name, page) in &self.0 {
             let mut compressed = GzEncoder::new(Vec::new(), Compression::best());
@@ -90,6 +93,7 @@ mod tests {
                 .md5_sums()
         };
         assert!(installed().contains("usr/share/bash-completion/completions/host-runner\n"));
+        assert!(installed().contains("usr/share/zsh/vendor-completions/_millpondctl\n"));
         std::fs::create_dir(dir.path().join(PAGES_DIR)).unwrap();
         std::fs::write(dir.path().join("man/host-runner.1"), ".TH host-runner 1").unwrap();
         assert!(installed().contains("usr/share/man/man1/host-runner.1.gz\n"));

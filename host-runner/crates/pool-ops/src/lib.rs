@@ -4,8 +4,12 @@
 //! network. The caller brings the connections, and words the errors.
 
 pub mod batch;
+#[cfg(feature = "classes")]
+pub mod classes;
 pub mod gateway;
 pub mod ha;
 pub mod host;
 pub mod inventory;
 pub mod membership;
+pub mod recovery;
+pub mod template_file;

@@ -20,7 +20,7 @@ use crate::vm::ForeignVm;
 const BOOT_ENTRIES_MAX: usize = 256;
 
 /// A VM in terms common to all formats. Its values need not be valid for an instance.
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 pub(crate) struct Draft {
     pub format: VmFormat,
     pub name: String,
@@ -59,6 +59,8 @@ pub(crate) enum Chipset {
 pub(crate) enum BootEntry {
     /// The disk, CD drive or NIC with this name.
     Device(String),
+    /// The device at this position among those of its kind.
+    Position(BootDevice),
     /// All devices of a kind.
     Kind(BootDeviceKind),
 }
@@ -156,7 +158,14 @@ impl Draft {
                 "{cause}, so boot entries and enrolled keys are reset. If the guest stops in the UEFI shell, add \
                  its boot loader in the firmware's boot menu."
             );
-            self.notes.dropped(ImportTopic::UefiVariables, subject, &message);
+            let certificates = if self.firmware == Firmware::SecureBoot && self.is_windows() {
+                " If it stops with Access Denied, the host lacks Microsoft's certificates of 2023: add them as \
+                 `millpondctl doctor` says, or choose UEFI without Secure Boot."
+            } else {
+                ""
+            };
+            self.notes
+                .dropped(ImportTopic::UefiVariables, subject, &(message + certificates));
         }
     }
 
@@ -182,6 +191,7 @@ impl Draft {
         let mut spec = InstanceSpec::new(name, "", vcpus, Mib(memory_mib));
         spec.autostart = self.autostart;
         spec.note = self.propose_note(&spec.name);
+        spec.description = self.propose_description();
         *spec.hardware_mut() = Hardware {
             firmware: Some(self.firmware),
             machine_type: Some(if chipset == Chipset::Q35 { "q35" } else { "i440fx" }.to_owned()),
@@ -204,6 +214,7 @@ impl Draft {
             uefi_variables: self.uefi_variables.filter(|_| self.firmware != Firmware::Bios),
             tpm_state: self.tpm_state,
             notes: self.notes.finish(),
+            with_other_firmware: None,
         }
     }
 
@@ -219,16 +230,9 @@ impl Draft {
     }
 
     /// Returns the description or else, if it had to change, the original name.
-    fn propose_note(&mut self, name: &str) -> Option<String> {
+    fn propose_note(&self, name: &str) -> Option<String> {
         let words: Vec<&str> = self.description.split_whitespace().collect();
         let description = words.join(" ");
-        if description.chars().count() > NOTE_CHARS_MAX {
-            let message = format!(
-                "An instance's note has at most {NOTE_CHARS_MAX} characters. Copy the rest of the description if \
-                 you need it."
-            );
-            self.notes.changed(ImportTopic::Setting, "description", &message);
-        }
         let is_renamed = !name.eq_ignore_ascii_case(&self.name);
         let text = if description.is_empty() && is_renamed {
             &self.name
@@ -236,6 +240,18 @@ impl Draft {
             &description
         };
         Some(one_line(text, NOTE_CHARS_MAX)).filter(|note| !note.is_empty())
+    }
+
+    /// Returns the description if the note cannot hold it.
+    fn propose_description(&mut self) -> Option<String> {
+        let is_text = |c: &char| !c.is_control() || matches!(c, '\n' | '\t');
+        let text: Vec<char> = self.description.trim().chars().filter(is_text).collect();
+        if text.len() > api::DESCRIPTION_CHARS_MAX {
+            let message =
+                "An instance's description has at most 4,000 characters. Copy the rest if you need it.";
+            self.notes.changed(ImportTopic::Setting, "description", message);
+        }
+        (text.len() > NOTE_CHARS_MAX).then(|| text.into_iter().take(api::DESCRIPTION_CHARS_MAX).collect())
     }
 
     fn propose_chipset(&mut self) -> Chipset {
@@ -300,6 +316,7 @@ impl Draft {
             for (device, subject) in &devices {
                 let is_match = match entry {
                     BootEntry::Device(name) => name == *subject,
+                    BootEntry::Position(position) => position == device,
                     BootEntry::Kind(kind) => *kind == device.kind,
                 };
                 if is_match && !order.contains(device) {

@@ -31,7 +31,7 @@ mod xml;
 use api::VmFormat;
 
 pub use error::FormatError;
-pub use location::{Compression, DiskFormat, ForeignFile, Location};
+pub use location::{Compression, DiskFormat, ForeignFile, Location, is_same_file_name};
 pub use name::instance_name;
 pub use vm::{BackingChain, ForeignDisk, ForeignVm};
 
@@ -51,6 +51,9 @@ pub fn detect(file_name: &str, head: &[u8]) -> Option<VmFormat> {
         (_, "vma") => Some(VmFormat::Vma),
         (stem, "zst" | "gz" | "lzo") if matches!(stem.rsplit_once('.'), Some((_, "vma"))) => {
             Some(VmFormat::Vma)
+        }
+        (stem, "gz" | "xz" | "zst" | "bz2" | "zip") if matches!(stem.rsplit_once('.'), Some((_, "ova"))) => {
+            Some(VmFormat::Ovf)
         }
         (_, "xml") if text().contains("<domain") => Some(VmFormat::Libvirt),
         (_, "conf") if proxmox::resembles_config(&text()) => Some(VmFormat::Proxmox),

@@ -128,6 +128,12 @@ impl Location {
         })
     }
 
+    /// Like [`path`](Self::path), but a path with a drive letter or `..` means the file of that name beside the definition.
+    pub(crate) fn foreign_path(path: &str) -> Option<Self> {
+        let exact = Self::path(&path.replace('\\', "/")).filter(|_| path.get(1..2) != Some(":"));
+        exact.or_else(|| Some(Self::Relative(last_component(path)?.to_owned())))
+    }
+
     pub(crate) fn proxmox_volume(id: &str) -> Option<Self> {
         let is_allowed = |byte: u8| byte.is_ascii_alphanumeric() || b"._:/+@=-".contains(&byte);
         let is_valid = id.len() <= PATH_BYTES_MAX
@@ -152,4 +158,18 @@ pub(crate) fn is_file_name(name: &str) -> bool {
     !["", ".", ".."].contains(&name)
         && name.len() <= PATH_BYTES_MAX
         && !name.contains(|c: char| c == '/' || c == '\\' || c.is_control())
+}
+
+/// Returns the file name in a Unix or Windows path.
+pub(crate) fn last_component(path: &str) -> Option<&str> {
+    path.rsplit(['/', '\\']).next().filter(|name| is_file_name(name))
+}
+
+/// Returns whether a definition that refers to the file name `reference` can mean the file `name`. Windows ignores case,
+/// macOS decomposes accents, and OVF percent-encodes.
+pub fn is_same_file_name(reference: &str, name: &str) -> bool {
+    let name = input::words::normalize(name);
+    [reference, &crate::text::unescape(reference, b'%')]
+        .iter()
+        .any(|spelling| input::words::normalize(spelling) == name)
 }

@@ -12,7 +12,7 @@ const LISTED_NAMES_MAX: usize = 12;
 
 /// The notes about one VM. Minor devices and settings share one note each, so that the important ones stand
 /// out.
-#[derive(Debug, Default)]
+#[derive(Debug, Clone, Default)]
 pub(crate) struct Notes {
     list: Vec<ImportNote>,
     omitted_devices: BTreeSet<String>,

@@ -6,7 +6,7 @@ mod package;
 pub(crate) mod resource;
 mod virtualbox;
 
-use api::{ImportTopic, VmFormat};
+use api::{Firmware, ImportTopic, VmFormat};
 
 pub use self::manifest::{DigestAlgorithm, FileDigest, read_manifest};
 use self::package::Package;
@@ -19,6 +19,7 @@ use crate::vmware;
 use crate::xml::{self, Element};
 
 const VMS_MAX: usize = 64;
+const NO_UEFI_VARIABLES: &str = "OVF has no standard form for UEFI variables";
 
 /// Reads a descriptor, and returns its VMs: at least one. `fallback_name` is used for a VM without a name.
 pub fn read(bytes: &[u8], fallback_name: &str) -> Result<Vec<ForeignVm>, FormatError> {
@@ -56,7 +57,16 @@ pub fn read(bytes: &[u8], fallback_name: &str) -> Result<Vec<ForeignVm>, FormatE
         for parent in collections().chain([envelope, system]) {
             note_sections(parent, &mut draft);
         }
-        vms.push(draft.finish());
+        let with_uefi = (!hardware::states_firmware(system)).then(|| {
+            let mut draft = draft.clone();
+            draft.firmware = Firmware::Uefi;
+            draft.omit_uefi_variables("nvram", NO_UEFI_VARIABLES);
+            Box::new(draft.finish())
+        });
+        vms.push(ForeignVm {
+            with_other_firmware: with_uefi,
+            ..draft.finish()
+        });
     }
     Ok(vms)
 }
@@ -87,11 +97,11 @@ fn read_system(
     let section = system
         .find("VirtualHardwareSection")
         .ok_or(FormatError::Missing("<VirtualHardwareSection>"))?;
-    hardware::read(section, package, &mut draft)?;
+    hardware::read(system, section, package, &mut draft)?;
     if let Some(machine) = system.find("Machine") {
         virtualbox::read(machine, &mut draft)?;
     }
-    draft.omit_uefi_variables("nvram", "OVF has no standard form for UEFI variables");
+    draft.omit_uefi_variables("nvram", NO_UEFI_VARIABLES);
     if draft.has_tpm {
         draft
             .notes
@@ -119,7 +129,7 @@ fn read_system(
 fn note_sections(parent: Element<'_>, draft: &mut Draft) {
     const KNOWN: &str = "Info Name References DiskSection NetworkSection DeploymentOptionSection Strings VirtualSystem \
         VirtualSystemCollection AnnotationSection OperatingSystemSection VirtualHardwareSection ProductSection \
-        EulaSection Machine StorageGroupSection StorageSection";
+        EulaSection BootOrderSection Machine StorageGroupSection StorageSection";
     for section in parent
         .children()
         .filter(|section| !is_listed(KNOWN, section.name()))

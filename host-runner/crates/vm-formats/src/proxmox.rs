@@ -65,7 +65,12 @@ fn read_state(config: &mut Config, draft: &mut Draft) {
                 "The VM is locked ({}), so its disks may be changing. Wait for that task, or run qm unlock.",
                 excerpt(&lock)
             );
-            draft.notes.blocked(ImportTopic::PowerState, "lock", &message);
+            let subject = if lock == "backup" {
+                crate::vm::BACKUP_LOCK
+            } else {
+                "lock"
+            };
+            draft.notes.blocked(ImportTopic::PowerState, subject, &message);
         }
     }
     if !config.snapshots.is_empty() {

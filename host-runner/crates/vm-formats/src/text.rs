@@ -1,40 +1,20 @@
 //! Decodes definition files and the values in them.
 
-use encoding_rs::Encoding;
-use input::text::DecodeError;
 use uuid::Uuid;
 
 use crate::DEFINITION_BYTES_MAX;
 use crate::error::FormatError;
 
-/// Decodes a definition, with `\n` as its line ending. A declared legacy encoding counts only if the file is
-/// not Unicode, since editors convert a file without updating its declaration.
+/// Decodes a definition, with `\n` as its line ending.
 pub(crate) fn decode(bytes: &[u8]) -> Result<String, FormatError> {
     if bytes.len() > DEFINITION_BYTES_MAX {
         return Err(FormatError::TooLarge);
     }
-    let text = match input::text::decode(bytes.to_vec()) {
-        Err(error @ DecodeError::NotUtf8 { .. }) => declared_encoding(bytes)
-            .and_then(|encoding| encoding.decode_without_bom_handling_and_without_replacement(bytes))
-            .ok_or(error)?
-            .into_owned(),
-        decoded => decoded?,
-    };
+    let text = input::text::decode_declared(bytes)?;
     let content = text
         .trim_start_matches('\u{feff}')
         .trim_end_matches(['\0', '\u{1a}']);
     Ok(content.replace("\r\n", "\n").replace('\r', "\n"))
-}
-
-/// Finds `encoding = "NAME"`, which is the syntax of both XML and `.vmx`.
-fn declared_encoding(bytes: &[u8]) -> Option<&'static Encoding> {
-    let text = String::from_utf8_lossy(bytes);
-    let (_, rest) = text.split_once("encoding")?;
-    let label = rest
-        .trim_start_matches([' ', '=', '"', '\''])
-        .split(['"', '\'', '\n'])
-        .next()?;
-    Encoding::for_label(label.as_bytes())
 }
 
 /// Replaces each `marker` and two hex digits by that byte.

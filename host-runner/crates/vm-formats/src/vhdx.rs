@@ -22,6 +22,17 @@ pub enum Generation {
 
 /// Proposes a VM that boots from the disk `file_name`.
 pub fn propose(file_name: &str, generation: Generation) -> Result<ForeignVm, FormatError> {
+    let other = match generation {
+        Generation::One => Generation::Two,
+        Generation::Two => Generation::One,
+    };
+    Ok(ForeignVm {
+        with_other_firmware: Some(Box::new(propose_generation(file_name, other)?)),
+        ..propose_generation(file_name, generation)?
+    })
+}
+
+fn propose_generation(file_name: &str, generation: Generation) -> Result<ForeignVm, FormatError> {
     let (stem, extension) = file_name
         .rsplit_once('.')
         .filter(|_| is_file_name(file_name))

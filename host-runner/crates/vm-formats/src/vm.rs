@@ -1,8 +1,11 @@
 //! What the readers return.
 
-use api::{ImportEffect, ImportNote, InstanceSpec, Mib, SourceVm, VmFormat};
+use api::{Firmware, ImportEffect, ImportNote, InstanceSpec, Mib, SourceVm, VmFormat};
 
 use crate::location::ForeignFile;
+
+/// Subject of the note about a running backup.
+pub(crate) const BACKUP_LOCK: &str = "lock: backup";
 
 /// A VM of another hypervisor, and the instance that it would become.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -21,6 +24,8 @@ pub struct ForeignVm {
     pub tpm_state: Option<ForeignFile>,
     /// What changes, what is left behind, and what prevents the import.
     pub notes: Vec<ImportNote>,
+    /// If the definition does not state the firmware: the same VM with UEFI instead of BIOS, or the reverse.
+    pub with_other_firmware: Option<Box<ForeignVm>>,
 }
 
 /// A disk of a [`ForeignVm`].
@@ -52,6 +57,31 @@ impl ForeignVm {
             disk.size_bytes = Some(bytes);
             spec.size_mib = Mib::ceil_from_bytes(bytes);
         }
+    }
+
+    /// Returns the position of the disk that the guest boots from.
+    pub fn boot_disk(&self) -> usize {
+        let order = &self.spec.hardware().boot_order;
+        let first = order
+            .iter()
+            .find(|device| device.kind == api::BootDeviceKind::Disk);
+        first.map_or(0, |device| device.index.into())
+    }
+
+    /// Switches to the hardware and notes for `firmware`, unless the definition states the firmware. Returns whether it did.
+    pub fn adopt_firmware(&mut self, firmware: Firmware) -> bool {
+        let other =
+            (self.with_other_firmware).take_if(|other| other.spec.hardware().firmware == Some(firmware));
+        let Some(other) = other else {
+            return false;
+        };
+        (self.spec.hardware, self.notes) = (other.spec.hardware, other.notes);
+        true
+    }
+
+    /// Returns whether the hypervisor is backing the VM up, which locks it without changing its disks.
+    pub fn is_being_backed_up(&self) -> bool {
+        self.notes.iter().any(|note| note.subject == BACKUP_LOCK)
     }
 
     /// Returns whether a note prevents the import.

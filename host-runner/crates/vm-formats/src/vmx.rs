@@ -12,6 +12,8 @@ use crate::vm::ForeignVm;
 use crate::vmware;
 
 const DEFAULT_MEMORY_MIB: u64 = 32;
+/// The first hardware version with which ESXi chooses the number of sockets itself.
+const AUTOMATIC_TOPOLOGY_VERSION: u64 = 20;
 /// The buses in the order in which their disks are listed. The system disk is usually on the first one in use.
 const BUSES: [&str; 4] = ["scsi", "nvme", "sata", "ide"];
 
@@ -201,13 +203,24 @@ fn read_system(settings: &mut Settings, draft: &mut Draft) -> Result<(), FormatE
         draft.os = Some(vmware::guest_os(&os));
     }
     draft.vcpus = settings.take_number("numvcpus")?.unwrap_or(1);
-    let cores_per_socket = settings.take_number("cpuid.corespersocket")?.unwrap_or(1);
-    draft.sockets = draft.vcpus.checked_div(cores_per_socket).unwrap_or(1).max(1);
+    let version = settings.take_number("virtualhw.version")?.unwrap_or_default();
+    let stated = settings.take_number("cpuid.corespersocket")?;
+    // ESXi records here the topology that it assigned at power-on.
+    let assigned = settings
+        .take("cpuid.corespersocket.cookie")
+        .and_then(|cores| cores.parse().ok());
+    let default = if version >= AUTOMATIC_TOPOLOGY_VERSION {
+        draft.vcpus
+    } else {
+        1
+    };
+    let cores_per_socket = [stated, assigned].into_iter().flatten().find(|cores| *cores > 0);
+    draft.sockets =
+        (draft.vcpus.checked_div(cores_per_socket.unwrap_or(default))).map_or(1, |sockets| sockets.max(1));
     draft.memory_bytes = settings
         .take_number("memsize")?
         .unwrap_or(DEFAULT_MEMORY_MIB)
         .saturating_mul(1 << 20);
-    let version = settings.take_number("virtualhw.version")?.unwrap_or_default();
     if let Some(uuid) = settings.take("uuid.bios") {
         vmware::set_bios_uuid(draft, text::uuid("uuid.bios", &uuid)?, version);
     }
@@ -356,10 +369,17 @@ fn read_drive(drive: &Device, controller: Controller, draft: &mut Draft) {
         draft.notes.passthrough(name);
         return;
     }
-    let Some(location) = Location::path(&path.replace('\\', "/")).filter(|_| !path.contains(":\\")) else {
+    let Some(location) = Location::foreign_path(path) else {
         draft.notes.unsafe_location(name, path);
         return;
     };
+    if path.contains(['/', '\\']) && matches!(&location, Location::Relative(file) if !file.contains('/')) {
+        let message = format!(
+            "The disk was at {}. The file of that name beside the definition is used; check that it is the same disk.",
+            crate::notes::excerpt(path)
+        );
+        draft.notes.changed(ImportTopic::Disk, name, &message);
+    }
     if is_snapshot_delta(path) {
         draft.notes.blocked(
             ImportTopic::Snapshots,

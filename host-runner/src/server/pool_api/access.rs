@@ -8,10 +8,7 @@ use axum::http::Method;
 
 /// Checks that a role may use a route. `path` has the segments of the request's path.
 pub fn check_role(role: UserRole, method: &Method, path: &[&str]) -> Result<(), ApiError> {
-    let is_allowed = (operations::POOL.iter().chain(operations::ADMINISTRATOR)).any(|operation| {
-        operation.roles.contains(&role) && operation.method == method && is_match(operation.path, path)
-    });
-    if is_allowed {
+    if matching_operations(method, path).any(|operation| operation.roles.contains(&role)) {
         return Ok(());
     }
     let message = format!(
@@ -19,6 +16,15 @@ pub fn check_role(role: UserRole, method: &Method, path: &[&str]) -> Result<(), 
         path.join("/")
     );
     Err(ApiError::new(ErrorCode::NotAllowed, message))
+}
+
+/// Returns the operations of the pool API and of a host that have this route.
+pub fn matching_operations(
+    method: &Method,
+    path: &[&str],
+) -> impl Iterator<Item = &'static operations::Operation> {
+    let all = operations::POOL.iter().chain(operations::ADMINISTRATOR).copied();
+    all.filter(move |operation| operation.method == method && is_match(operation.path, path))
 }
 
 fn is_match(route: &str, path: &[&str]) -> bool {

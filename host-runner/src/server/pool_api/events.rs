@@ -21,6 +21,7 @@ use tokio_util::sync::CancellationToken;
 use tokio_util::task::AbortOnDropHandle;
 use uuid::Uuid;
 
+use super::fair_share::Resource;
 use super::principal::Principal;
 use super::{PoolApi, redaction};
 use crate::server::error::ErrorResponse;
@@ -42,7 +43,8 @@ impl PoolApi {
         principal: Principal,
         headers: HeaderMap,
     ) -> Result<Response, ErrorResponse> {
-        let permit = acquire_stream_permit(&self.api)?;
+        let own = self.fair_share.open(principal.id(), Resource::EventStreams)?;
+        let permit = (own, acquire_stream_permit(&self.api)?);
         let (sender, mut receiver) = mpsc::channel(QUEUE_CAPACITY);
         let (pool_api, reader) = (self.clone(), principal.clone());
         self.api.tasks.spawn(async move {

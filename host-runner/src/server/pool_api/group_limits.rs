@@ -13,7 +13,6 @@ use api::{
 };
 use uuid::Uuid;
 
-use super::find_instance;
 use super::principal::Principal;
 use crate::network::{DNS_PORT, ETCD_PEER_PORT};
 use crate::server::instance_change::InstanceChange;
@@ -23,7 +22,12 @@ const FIRST_UNPRIVILEGED_PORT: u16 = 1024;
 /// The ports of the cluster network and the cluster store.
 const CLUSTER_PORTS: RangeInclusive<u16> = 7766..=ETCD_PEER_PORT;
 
-/// Checks the `spec` that is requested for the instance `id`. `reserved` are ports in use that `snapshots` do not
+/// Returns whether `spec` asks for a port on the host or the virtual IP, which [`check`] compares with those of all hosts.
+pub fn claims_ports(spec: &InstanceSpec) -> bool {
+    (spec.ports.iter().chain(spec.udp_ports())).any(|port| port.open || port.host.is_some())
+}
+
+/// Checks the `spec` that is requested for the instance `id`, which has the spec `granted` if it exists. `reserved` are ports in use that `snapshots` do not
 /// show.
 ///
 /// # Errors
@@ -32,6 +36,7 @@ pub fn check(
     principal: &Principal,
     id: Uuid,
     spec: &InstanceSpec,
+    granted: Option<&InstanceSpec>,
     snapshots: &[HostSnapshot],
     reserved: &BTreeSet<u16>,
 ) -> Result<(), ApiError> {
@@ -43,7 +48,6 @@ pub fn check(
     for other in instances.filter(|other| other.id != id && !principal.covers(other)) {
         ports.add(other);
     }
-    let granted = find_instance(snapshots, id).map(|(_, instance)| &instance.spec);
     check_spec(spec, granted, &ports).map_err(|denial| denial.to_api(principal))
 }
 

@@ -5,21 +5,23 @@
 
 mod access;
 mod events;
+mod fair_share;
 mod group_limits;
+mod instances;
 mod openapi;
 mod owner_limits;
 mod principal;
 mod redaction;
 mod tasks;
 
-use std::collections::BTreeSet;
-use std::time::Duration;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
 
 use api::client::{Client, ForwardedRequest, RequestContext};
 use api::operations::InstanceFilter;
 use api::{
-    ApiError, CONSOLE_PROTOCOL, CONTRACT, CONTRACT_HEADER, ErrorCode, HostSnapshot, Instance, InstanceSpec,
-    ON_BEHALF_HEADER, POOL_API_PREFIX, PooledHost, PooledInstance, SCREEN_PROTOCOL,
+    ApiError, CONSOLE_PROTOCOL, CONTRACT, CONTRACT_HEADER, ErrorCode, ON_BEHALF_HEADER, POOL_API_PREFIX,
+    PooledHost, PooledInstance, SCREEN_PROTOCOL,
 };
 use axum::Json;
 use axum::body::{Body, Bytes};
@@ -34,17 +36,16 @@ use pool_ops::inventory::deduplicate_instances;
 use tower::ServiceExt as _;
 use uuid::Uuid;
 
+use self::fair_share::{FairShare, Resource};
 use self::principal::Principal;
-use super::caller::Caller;
+use super::caller::{Caller, OnBehalfOf};
 use super::error::ErrorResponse;
-use super::extract::{Filter, parse_json};
-use super::instance_change::InstanceChange;
+use super::extract::Filter;
 use super::query::check_parameters;
+use super::request_id::RequestId;
 use super::tokens::{bearer_secret, find_token};
 use super::upgrade::{self, AccessEnd};
-use super::{ApiState, quotas};
-use crate::cluster::view::place_instance;
-use crate::cluster::wake_on_lan;
+use super::{ApiState, audit};
 use crate::compute::error::InstanceError;
 use crate::sys::steady_clock::trusted_now;
 
@@ -53,10 +54,6 @@ const UPGRADE_ENDPOINTS: [(&str, &str); 2] = [("console", CONSOLE_PROTOCOL), ("s
 /// How soon an open console or event stream notices that its caller's access has ended.
 const ACCESS_POLL_INTERVAL: Duration = Duration::from_secs(1);
 const FORWARDED_HEADERS: [header::HeaderName; 2] = [header::IF_MATCH, header::IF_NONE_MATCH];
-
-/// Request extension that names the original caller of a forwarded request, for the audit log.
-#[derive(Debug, Clone)]
-pub struct OnBehalfOf(pub String);
 
 /// Middleware that takes the original caller from the on-behalf-of header. Use it only for callers that are
 /// trusted to set that header.
@@ -79,6 +76,7 @@ struct PoolApi {
     api: ApiState,
     /// This host's router for pool members, which handles the requests that stay local.
     local_router: Router,
+    fair_share: Arc<FairShare>,
 }
 
 /// Returns the pool API's router.
@@ -88,7 +86,11 @@ pub fn router(api: ApiState, local_router: Router) -> Router {
         .layer(extract::DefaultBodyLimit::disable())
         .layer(from_fn(super::enforce_timeout))
         .layer(from_fn(super::request_id::trace))
-        .with_state(PoolApi { api, local_router })
+        .with_state(PoolApi {
+            api,
+            local_router,
+            fair_share: Arc::default(),
+        })
 }
 
 /// Middleware of the agent's socket that hands requests below [`POOL_API_PREFIX`] to the pool API's router. There
@@ -115,8 +117,26 @@ async fn handle_request(State(pool_api): State<PoolApi>, request: Request) -> Re
         Ok(principal) => principal,
         Err(failure) => return failure.into_response(),
     };
+    let _turn = pool_api.fair_share.begin_request(principal.id()).await;
+    let (method, path) = (request.method().clone(), request.uri().path().to_owned());
+    let request_id = request.extensions().get::<RequestId>().map(|id| id.0.clone());
     // No contract conversion is needed: this API was introduced with the newest contract.
     let response = Box::pin(pool_api.dispatch(&principal, request)).await;
+    // A request that reaches a host is recorded there.
+    let segments: Vec<&str> = path.trim_matches('/').split('/').collect();
+    let action = access::matching_operations(&method, &segments).find_map(|operation| operation.audit);
+    if let (Err(_), Some(action)) = (&response, action)
+        && pool_api.fair_share.count_refusal(principal.id(), Instant::now())
+    {
+        audit::record_refusal(
+            &pool_api.api,
+            principal.audit_name(),
+            action,
+            &path,
+            request_id.unwrap_or_default(),
+        )
+        .await;
+    }
     redaction::redact_response(&principal, response.into_response()).await
 }
 
@@ -252,15 +272,20 @@ impl PoolApi {
     ) -> Result<Response, ErrorResponse> {
         upgrade::require(request.headers(), protocol, "a console or screen")?;
         let id = parse_id(id)?;
-        let snapshots = self.api.pool_view.snapshots().await;
         let (host, _) = self
-            .locate(principal, id, &snapshots)?
+            .locate(principal, id)
+            .await?
             .ok_or(InstanceError::NotFound { id })?;
+        let is_owner = principal.owner().is_some();
+        let permit = self
+            .fair_share
+            .open(principal.id(), Resource::Sessions { is_owner })?;
         let (pool_api, caller, credential) = (self.clone(), principal.clone(), request.headers().clone());
         let access_end = AccessEnd::new(async move {
+            let _permit = permit;
             tokio::select! {
                 () = pool_api.wait_for_access_end(&caller, &credential) => {}
-                () = pool_api.wait_for_reassignment(&caller, host, id), if caller.owner().is_some() => {}
+                () = pool_api.wait_for_reassignment(&caller, host, id), if caller.is_restricted() => {}
             }
         });
         request.extensions_mut().insert(access_end);
@@ -290,11 +315,11 @@ impl PoolApi {
         }))
     }
 
-    /// Resolves once the credential in `headers` is no longer valid, or its user has another role.
+    /// Resolves once the credential in `headers` is no longer valid, or grants other access.
     async fn wait_for_access_end(&self, principal: &Principal, headers: &HeaderMap) {
         while self
             .authenticate(headers)
-            .is_ok_and(|current| current.role() == principal.role())
+            .is_ok_and(|current| current.has_same_access(principal))
         {
             tokio::time::sleep(ACCESS_POLL_INTERVAL).await;
         }
@@ -314,198 +339,10 @@ impl PoolApi {
         }
     }
 
-    /// Returns an instance that the caller covers and the ID of its host, or `None` if no host has it.
-    fn locate<'a>(
-        &self,
-        principal: &Principal,
-        id: Uuid,
-        snapshots: &'a [HostSnapshot],
-    ) -> Result<Option<(Uuid, &'a Instance)>, ErrorResponse> {
-        let found = find_instance(snapshots, id);
-        match found {
-            Some((_, instance)) => principal.check_instance(id, instance.spec.placement.group.as_deref())?,
-            None => self.check_host_reachable(principal, id, snapshots)?,
-        }
-        Ok(found)
-    }
-
-    /// Fails if the instance is on an unreachable host. Such an instance still exists, and its ID must not be
-    /// reused.
-    fn check_host_reachable(
-        &self,
-        principal: &Principal,
-        id: Uuid,
-        snapshots: &[HostSnapshot],
-    ) -> Result<(), ErrorResponse> {
-        let is_unreachable = |host| snapshots.iter().all(|snapshot| snapshot.host.id != host);
-        let mut remote_instances = self.api.cluster_network.remote_instances().into_iter();
-        let Some((host, remote)) =
-            remote_instances.find(|(host, remote)| remote.id == id && is_unreachable(*host))
-        else {
-            return Ok(());
-        };
-        principal.check_instance(id, remote.group.as_deref())?;
-        let message = format!(
-            "instance {} is on an unreachable host; try again when the host is back",
-            remote.name
-        );
-        Err(ApiError::new(ErrorCode::Unreachable, message)
-            .with("machine", host.to_string())
-            .into())
-    }
-
-    /// Returns the ports of services, and the virtual IP's ports of all instances but the caller's own. These
-    /// include stopped instances and unreachable hosts.
-    fn reserved_ports(&self, principal: &Principal, snapshots: &[HostSnapshot]) -> BTreeSet<u16> {
-        let instances = || snapshots.iter().flat_map(|snapshot| &snapshot.instances);
-        let mut virtual_ip = self.api.cluster_network.virtual_ip_ports();
-        virtual_ip.retain(|_, name| {
-            !instances().any(|instance| instance.spec.name == *name && principal.covers(instance))
-        });
-        let services = self
-            .api
-            .services
-            .list()
-            .into_iter()
-            .filter_map(|service| service.spec.port);
-        services.chain(virtual_ip.into_keys()).collect()
-    }
-
     fn client(&self, host: Uuid) -> Result<Client, ErrorResponse> {
         let client = self.api.cluster_network.client(host);
         client
             .ok_or_else(|| ApiError::new(ErrorCode::Unreachable, "the instance's host is unreachable").into())
-    }
-
-    /// Chooses a host for a new instance. Waking a suspended host takes longer than clients wait, so in that
-    /// case the error asks them to retry.
-    async fn choose_host(&self, spec: &InstanceSpec, snapshots: &[HostSnapshot]) -> Result<Uuid, ApiError> {
-        // Each host enforces unique names only among its own instances.
-        if (snapshots.iter().flat_map(|snapshot| &snapshot.instances))
-            .any(|other| other.spec.name == spec.name)
-        {
-            let name = spec.name.clone();
-            return Err(InstanceError::NameTaken { name }.to_api());
-        }
-        match place_instance(spec, snapshots, |_| true, &spec.name) {
-            Err(mut refusal)
-                if wake_on_lan::wake_host_for(&self.api.instances.admission.facts, &refusal).await =>
-            {
-                refusal
-                    .message
-                    .push_str("; a suspended host is waking up, try again in a minute");
-                Err(refusal.with("why", "waking"))
-            }
-            placed => placed,
-        }
-    }
-
-    /// Checks the ID and the spec that a change asks for. `found` is the instance `id` and its host.
-    fn check_change(
-        &self,
-        principal: &Principal,
-        id: Uuid,
-        change: &InstanceChange,
-        found: Option<(Uuid, &Instance)>,
-        snapshots: &[HostSnapshot],
-    ) -> Result<(), ErrorResponse> {
-        // The source's host cannot check the new ID against instances on other hosts.
-        if let Some(new_id) = change.derived_id()
-            && let Some((host, _)) = self.locate(principal, new_id, snapshots)?
-            && found.is_some_and(|(source_host, _)| source_host != host)
-        {
-            let message =
-                format!("an instance with the ID {new_id} exists on another host; choose another ID");
-            return Err(ApiError::new(ErrorCode::ConflictingSpec, message)
-                .with("field", "id")
-                .into());
-        }
-        if let Some((_, instance)) = found.filter(|_| principal.is_restricted()) {
-            group_limits::check_pending_kept(principal, instance, change)?;
-        }
-        let current = found.map(|(_, instance)| &instance.spec);
-        let Some(spec) = change
-            .requested_spec(current)
-            .filter(|_| principal.is_restricted())
-        else {
-            return Ok(());
-        };
-        if matches!(change, InstanceChange::Put(_)) {
-            principal.check_group(spec.placement.group.as_deref())?;
-            if spec.placement.service.is_some() {
-                check_service_access(principal)?;
-            }
-        }
-        if let Some(owner) = principal.owner() {
-            let is_clone = matches!(change, InstanceChange::Clone(_));
-            owner_limits::check(&owner.spec.name, &spec, current, is_clone)
-                .map_err(|denial| principal.denial(&denial).with("field", denial.field()))?;
-        }
-        let reserved = self.reserved_ports(principal, snapshots);
-        let id = change.derived_id().unwrap_or(id);
-        Ok(group_limits::check(principal, id, &spec, snapshots, &reserved)?)
-    }
-
-    /// Forwards a request to the instance's host. A new instance goes to the host that the planner chooses. `below`
-    /// has the path segments after the ID.
-    async fn forward_instance_request(
-        &self,
-        principal: &Principal,
-        id: &str,
-        below: &[&str],
-        parts: Parts,
-        body: Bytes,
-    ) -> Result<Response, ErrorResponse> {
-        let id = parse_id(id)?;
-        if matches!(principal, Principal::Token(_)) {
-            if principal.is_restricted() {
-                access::check_group_token(&parts.method, below, parts.uri.path())?;
-            } else if matches!(below, ["reset"]) {
-                // No token was issued with the permission to reinstall.
-                return Err(no_endpoint(&parts.uri));
-            }
-        }
-        let change = InstanceChange::parse(&parts.method, below, &body)?;
-        let snapshots = self.api.pool_view.snapshots().await;
-        let found = self.locate(principal, id, &snapshots)?;
-        if principal.owner().is_some() && matches!(change, InstanceChange::Put(_)) {
-            let requested = parse_json::<api::CreateInstance>(&body)?.generation;
-            owner_limits::check_generation(requested, found.map(|(_, instance)| instance.generation))
-                .map_err(|denial| principal.denial(&denial).with("field", denial.field()))?;
-        }
-        let host = if let Some((host, _)) = found {
-            self.check_change(principal, id, &change, found, &snapshots)?;
-            host
-        } else if let InstanceChange::Put(spec) = &change {
-            self.check_change(principal, id, &change, None, &snapshots)?;
-            self.choose_host(spec, &snapshots).await?
-        } else {
-            // A reinstall that is repeated finds only its replacement.
-            let replacement = change
-                .derived_id()
-                .and_then(|new_id| find_instance(&snapshots, new_id));
-            let replacement =
-                replacement.filter(|(_, new)| new.reset_of == Some(id) && principal.covers(new));
-            replacement.ok_or(InstanceError::NotFound { id })?.0
-        };
-        let is_local = host == self.api.instances.admission.facts.current().id;
-        let remote = (!is_local).then(|| self.client(host)).transpose()?;
-        let reservation = quotas::admit(&self.api, id, &change, found.map(|(_, instance)| instance)).await?;
-        // If no response arrives, the change may still happen, so its reservation is left to time out.
-        let response = match remote {
-            None => self.forward_local(principal, parts, body).await?,
-            Some(client) => forward_remote(&client, principal, parts, body).await?,
-        };
-        let changed_peer = (!is_local && response.status().is_success()).then_some(host);
-        self.api.users.settle(reservation, changed_peer);
-        let pool = self.api.instances.admission.facts.cluster_config().ok();
-        let hostname = |snapshots: &api::HostSnapshot| {
-            (snapshots.host.id == host).then(|| snapshots.host.hostname.clone())
-        };
-        let name = pool
-            .and_then(|pool| Some(pool.member(host)?.name.clone()))
-            .or_else(|| snapshots.iter().find_map(hostname));
-        Ok(add_host_fields(response, host, &name.unwrap_or_default()).await)
     }
 
     async fn forward_local(
@@ -611,17 +448,6 @@ fn parse_id(id: &str) -> Result<Uuid, ErrorResponse> {
             .with("field", "id")
             .into()
     })
-}
-
-/// Finds an instance and the ID of its host.
-fn find_instance(snapshots: &[HostSnapshot], id: Uuid) -> Option<(Uuid, &Instance)> {
-    let all = snapshots.iter().flat_map(|snapshot| {
-        snapshot
-            .instances
-            .iter()
-            .map(move |instance| (snapshot.host.id, instance))
-    });
-    deduplicate_instances(all.filter(|(_, instance)| instance.id == id)).next()
 }
 
 fn check_service_access(principal: &Principal) -> Result<(), ErrorResponse> {

@@ -13,12 +13,22 @@ pub enum Principal {
 }
 
 impl Principal {
-    /// Returns the user's role, or `None` for a token.
-    pub fn role(&self) -> Option<UserRole> {
+    /// Returns the ID of the user or token.
+    pub fn id(&self) -> Uuid {
         match self {
-            Self::Token(_) => None,
-            Self::User(user) => Some(user.spec.role),
+            Self::Token(token) => token.id,
+            Self::User(user) => user.id,
         }
+    }
+
+    /// Returns whether `other` is the same caller with the same access.
+    pub fn has_same_access(&self, other: &Self) -> bool {
+        let has_same_rights = match (self, other) {
+            (Self::Token(own), Self::Token(other)) => own.rights == other.rights,
+            (Self::User(own), Self::User(other)) => own.spec.role == other.spec.role,
+            _ => false,
+        };
+        has_same_rights && self.id() == other.id() && self.groups() == other.groups()
     }
 
     /// Returns the user if they are confined to their own instances.

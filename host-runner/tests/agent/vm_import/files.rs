@@ -441,3 +441,58 @@ async fn command_imports_a_vhdx_onto_a_storage_pool() {
     let (succeeded, _, log) = run_cli(&importer.agent, &arguments).await;
     assert!(!succeeded && log.contains("dc"), "{log}");
 }
+
+#[tokio::test]
+async fn packed_and_chunked_appliances_are_imported_with_the_firmware_of_their_disk() {
+    let importer = Importer::start().await;
+    importer.write_disk("a.raw", 8, 1, &[3]);
+    importer.write("ova/vm.ovf", ovf("vm", &["ovf:href='disks/My%20Disk.VMDK'"]));
+    importer.shell(
+        r"printf '\356' | dd of=a.raw bs=1 seek=450 conv=notrunc; printf '\125\252' | dd of=a.raw bs=1 seek=510 conv=notrunc
+        qemu-img convert -O vmdk -o subformat=streamOptimized a.raw 'ova/my disk.vmdk'
+        mkdir vms chunks; cp ova/vm.ovf chunks; split -b 300k -d -a 9 'ova/my disk.vmdk' 'chunks/my disk.vmdk.'
+        tar -C ova -czf vms/gzip.ova .; tar -C chunks -cf vms/chunks.ova .; python3 -m zipfile -c vms/zip.ova ova; mv chunks vms",
+    );
+    let source = importer.files("vms");
+    let vms = importer.scan(&source).await;
+    assert_eq!(vms.len(), 4, "{vms:?}");
+    for (index, vm) in vms.iter().enumerate() {
+        let spec = vm.spec.clone().map(|spec| InstanceSpec {
+            name: format!("vm-{index}"),
+            ..spec
+        });
+        let request = StartImport {
+            spec,
+            ..request(&source, &vm.id)
+        };
+        let id = importer
+            .succeeds(&importer.try_start(&request).await.unwrap())
+            .await;
+        importer.assert_copied("a.raw", &importer.instance_file(id, "disk.raw"));
+        let instance = importer
+            .agent
+            .call(Method::GET, &format!("/v1/instances/{id}"), String::new())
+            .await;
+        let firmware = instance
+            .expect::<api::Instance>(StatusCode::OK)
+            .spec
+            .hardware()
+            .firmware;
+        assert_eq!(firmware, Some(Firmware::Uefi), "{}", vm.id);
+    }
+}
+
+#[tokio::test]
+async fn raw_file_that_is_shorter_than_declared_is_refused() {
+    let importer = Importer::start().await;
+    importer.write_disk("vm-100-disk-0.raw", 5, 1, &[0]);
+    importer.write(
+        "100.conf",
+        proxmox_config("web", "virtio0: local:100/vm-100-disk-0.raw,size=8M"),
+    );
+    let vms = importer.scan(&importer.files("100.conf")).await;
+    assert!(
+        obstacle(&vms[0]).contains("8 MiB, but it has only 5 MiB"),
+        "{vms:?}"
+    );
+}

@@ -17,7 +17,7 @@ use tokio::time::Instant;
 use super::{BINARY_ENV_VAR, LocalAgentError, SOCKET_ENV_VAR};
 
 /// How long a newly started agent has to accept connections.
-const START_TIMEOUT: Duration = Duration::from_secs(10);
+const START_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Polling interval while waiting for the agent to start or exit.
 const POLL_INTERVAL: Duration = Duration::from_millis(50);

@@ -70,7 +70,8 @@ if [ "$(id -u)" -ne 0 ]; then
   ! has systemctl || try systemctl --user disable --now host-runner.service
   end_agents
   end_helpers "$XDG_RUNTIME_DIR/host-runner" "${XDG_STATE_HOME:-$HOME/.local/state}/millpond"
-  try rm -rf "$HOME/.local/share/host-runner" "$HOME/.local/bin/host-runner" "$HOME/.config/systemd/user/host-runner.service" || fail write
+  try rm -rf "$HOME/.local/share/host-runner" "$HOME/.local/bin/host-runner" "$HOME/.local/bin/millpondctl" \
+    "$HOME/.config/systemd/user/host-runner.service" || fail write
   clean_state "${XDG_STATE_HOME:-$HOME/.local/state}/millpond"
   tell done
   rm -rf "$folder"
@@ -84,7 +85,9 @@ if has dpkg-query && dpkg-query -W millpond-agent >/dev/null 2>&1; then
 fi
 end_agents
 end_links
-case $(readlink /usr/local/bin/host-runner) in /opt/millpond/*) try rm -f /usr/local/bin/host-runner ;; esac
+for link in /usr/local/bin/host-runner /usr/local/bin/millpondctl; do
+  case $(readlink "$link") in /opt/millpond/*) try rm -f "$link" ;; esac
+done
 try rm -rf /opt/millpond /etc/systemd/system/host-runner.service /etc/systemd/system/host-runner-guests.service \
   /etc/systemd/system/host-runner.service.d /usr/bin/host-runner /usr/bin/microvm /var/log/host-runner.log || fail write
 [ ! -d /run/systemd/system ] || try systemctl daemon-reload

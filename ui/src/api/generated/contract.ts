@@ -1136,12 +1136,12 @@ finding: string,
 remedy: string | null, };
 
 /**
- * A host capability that `host-runner doctor` checks.
+ * A host capability that `millpondctl doctor` checks.
  */
 export type CapabilityName = "qemu" | "hardware_virtualization" | "microvm" | "state_folder" | "runtime_folder" | "tiny_linux" | "network" | "limits" | "ssh" | "group" | "guest_user" | "linger" | "other_agent" | "unknown";
 
 /**
- * Result of a `host-runner doctor` check.
+ * Result of a `millpondctl doctor` check.
  */
 export type CapabilityState = "ok" | "limited" | "missing" | "unknown";
 
@@ -1506,6 +1506,15 @@ user: string,
 ssh_keys: Array<string>, };
 
 /**
+ * Body of `POST /v1/instances/{id}/disk-deletion`.
+ */
+export type DeleteDisk = { 
+/**
+ * Position of the disk in the spec, from 0.
+ */
+disk: number, };
+
+/**
  * A deleted instance in the recycle bin, from which it can be restored.
  */
 export type DeletedInstance = { 
@@ -1584,7 +1593,17 @@ bus?: DiskBus,
  * Name of the image whose disk is the initial content. Used only when the instance is created. Defaults
  * to the spec's `image` for the first disk; other disks are blank.
  */
-image?: string, };
+image?: string, 
+/**
+ * The number N in a SCSI disk's ID, `drive-scsiN`, from which Linux derives its links in `/dev/disk/by-id`. Defaults
+ * to the disk's position.
+ */
+scsi_number?: number, 
+/**
+ * Whether the guest does not see the disk. It keeps its data and its position, and is part of snapshots, backups
+ * and migrations.
+ */
+detached?: boolean, };
 
 /**
  * Rate limits of a disk. An absent limit means unlimited. Bursts may use up to 100 ms worth of the limit.
@@ -2127,6 +2146,11 @@ tpm?: boolean,
  */
 cpu_model?: string, 
 /**
+ * Raise this number to update the virtual hardware: at its next start, the guest gets the default CPU model and the
+ * tuning that a new instance would get. Its machine type and PCI addresses stay.
+ */
+revision?: number, 
+/**
  * How the vCPUs are divided into sockets, cores and threads.
  */
 cpu_topology?: CpuTopology, 
@@ -2212,6 +2236,10 @@ tpm: boolean,
  * CPU models that guests can use on this host.
  */
 cpu_models: Array<string>, 
+/**
+ * Features that this host can add to the default CPU model, such as `+md-clear`.
+ */
+cpu_features?: Array<string>, 
 /**
  * Devices that can be passed through, and those that cannot, with the reason.
  */
@@ -2494,7 +2522,7 @@ hardware?: HardwareSupport,
  */
 supports_firewall?: boolean, 
 /**
- * Results of all `host-runner doctor` checks.
+ * Results of all `millpondctl doctor` checks.
  */
 capabilities: Array<Capability>, 
 /**
@@ -3471,7 +3499,15 @@ machine_type?: string,
 /**
  * The QEMU CPU model that the guest was last started with.
  */
-cpu_model?: string, };
+cpu_model?: string, 
+/**
+ * The features that were added to that model, such as `+md-clear`.
+ */
+cpu_features?: Array<string>, 
+/**
+ * Whether the guest has a default CPU model without added features, which raising `hardware.revision` can improve.
+ */
+has_outdated_cpu?: boolean, };
 
 /**
  * A lifecycle operation on an instance.
@@ -3794,7 +3830,17 @@ udp_ports?: Array<PortForwardSpec>,
 /**
  * Firewall rules. An update without this field keeps the current ones; `{}` removes them.
  */
-firewall?: Firewall, };
+firewall?: Firewall, 
+/**
+ * Labels to filter by: at most 16, each 1 to 40 characters in any script, without spaces or commas. An update
+ * without this field keeps the current ones; `[]` removes them.
+ */
+tags?: Array<string>, 
+/**
+ * Plain text of at most 4,000 characters, on any number of lines. An update without this field keeps the
+ * current text; `""` removes it.
+ */
+description?: string, };
 
 /**
  * A finished task and the host that ran it.
@@ -3849,6 +3895,10 @@ autostart?: Autostart,
  * A short note; an empty string clears it.
  */
 note?: string, 
+/**
+ * A longer text; an empty string clears it.
+ */
+description?: string, tags?: Array<string>, 
 /**
  * Name of the instance's group; an empty string clears it.
  */
@@ -8125,6 +8175,7 @@ export type Command = AppCommand
   | { name: "purge_deleted_instance", args: { host: string, id: string } }
   | { name: "discard_pending_hardware", args: { host: string, id: string } }
   | { name: "move_disk", args: { host: string, id: string, request: MoveDisk } }
+  | { name: "delete_disk", args: { host: string, id: string, request: DeleteDisk } }
   | { name: "set_snapshot_schedule", args: { host: string, id: string, request: SnapshotPolicy } }
   | { name: "disable_snapshot_schedule", args: { host: string, id: string } }
   | { name: "get_firewall", args: { host: string, id: string } }
@@ -8147,6 +8198,7 @@ export type CommandResults = AppCommandResults & {
   purge_deleted_instance: null,
   discard_pending_hardware: Instance,
   move_disk: Instance,
+  delete_disk: Instance,
   set_snapshot_schedule: Instance,
   disable_snapshot_schedule: Instance,
   get_firewall: FirewallStatus,

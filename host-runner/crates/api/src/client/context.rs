@@ -6,6 +6,7 @@ use uuid::Uuid;
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct RequestContext {
     request_id: String,
+    on_behalf_of: Option<String>,
 }
 
 impl RequestContext {
@@ -18,7 +19,10 @@ impl RequestContext {
                 .bytes()
                 .all(|byte| byte.is_ascii_alphanumeric() || byte == b'-');
         if is_valid {
-            Self { request_id }
+            Self {
+                request_id,
+                on_behalf_of: None,
+            }
         } else {
             Self::generate()
         }
@@ -28,7 +32,22 @@ impl RequestContext {
     pub fn generate() -> Self {
         Self {
             request_id: Uuid::now_v7().to_string(),
+            on_behalf_of: None,
         }
+    }
+
+    /// Names the pool's user for whom the client acts, if any, for the audit log.
+    #[must_use]
+    pub fn for_user(self, name: Option<&str>) -> Self {
+        let name = name.filter(|name| name.bytes().all(|byte| byte.is_ascii_alphanumeric()));
+        Self {
+            on_behalf_of: name.map(|name| format!("pool user {name}")),
+            ..self
+        }
+    }
+
+    pub(crate) fn on_behalf_of(&self) -> Option<&str> {
+        self.on_behalf_of.as_deref()
     }
 
     /// Returns the request id.

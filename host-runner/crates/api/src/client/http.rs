@@ -351,6 +351,9 @@ fn build_request(
         .header(HOST, "host-runner")
         .header(REQUEST_ID_HEADER, context.request_id())
         .header(CONTRACT_HEADER, CONTRACT);
+    if let Some(user) = context.on_behalf_of() {
+        builder = builder.header(crate::ON_BEHALF_HEADER, user);
+    }
     if let Some(credential) = pool_credential {
         builder = builder.header(AUTHORIZATION, credential);
     }

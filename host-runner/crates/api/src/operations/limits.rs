@@ -16,6 +16,8 @@ pub const BACKUP_SESSION_TIMEOUT: Duration = Duration::from_secs(120);
 pub const TARGET_TEST_TIMEOUT: Duration = Duration::from_secs(40);
 /// Allows for reading a backup directory on a slow network share.
 pub const BACKUP_TARGET_TIMEOUT: Duration = Duration::from_secs(30);
+/// The agent may install restic, and restic's key derivation is slow by design.
+pub const REPOSITORY_TIMEOUT: Duration = Duration::from_secs(180);
 /// Covers restic's largest pack file on a slow link.
 pub const BACKUP_FILE_TIMEOUT: Duration = Duration::from_secs(900);
 /// The agent waits on an external service. Longer than the agent's own limit for a request.

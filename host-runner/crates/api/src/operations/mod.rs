@@ -75,6 +75,11 @@ impl Operation {
         in_query.map(|parameter| parameter.name).collect()
     }
 
+    /// Returns whether clients wait minutes for its result.
+    pub fn is_slow(&self) -> bool {
+        self.timeout >= BACKUP_SESSION_TIMEOUT
+    }
+
     const fn audit(mut self, action: AuditAction) -> Self {
         self.audit = Some(action);
         self

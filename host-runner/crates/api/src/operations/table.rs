@@ -102,7 +102,7 @@ macro_rules! tables { ($expand:ident) => {
         ///
         /// The history includes the time during which the instance ran on other hosts.
         GET_INSTANCE_METRICS: GET "/v1/instances/{id}/metrics" (id: Uuid = "Instance ID") -> MetricsHistory {
-            with: id("instance_metrics"), parameters::<MetricsQuery>();
+            with: peers(), roles(EVERYONE), id("instance_metrics"), parameters::<MetricsQuery>();
             responses: 200, 404;
         }
 
@@ -350,6 +350,17 @@ macro_rules! tables { ($expand:ident) => {
             with: audit(AuditAction::InstanceSet), peers(), roles(ADMIN);
             responses: 202, 400 "The disk or the storage pool does not exist", 404,
                 409 "The target lacks space, snapshots would be lost, or another operation uses the disks";
+        }
+
+        /// Deletes a detached disk of a stopped instance, with its data.
+        ///
+        /// Unless it is the last disk, a blank, detached disk of 1 MiB takes its place, so that the others keep their
+        /// positions.
+        DELETE_DISK: POST "/v1/instances/{id}/disk-deletion" (id: Uuid = "Instance ID") body(&DeleteDisk) -> Instance {
+            client: delete_disk "delete a disk" desktop;
+            with: audit(AuditAction::InstanceSet), peers(), roles(ADMIN);
+            responses: 202, 400 "The disk does not exist", 404,
+                409 "The disk is attached or the only one, or the instance runs, has snapshots or is replicated";
         }
 
         /// Takes a snapshot of an instance's disks, whether or not it is running.
@@ -1054,7 +1065,7 @@ macro_rules! tables { ($expand:ident) => {
         /// Moves an instance to a host of another pool, over SSH.
         ///
         /// The disks are copied while the instance runs. It is then shut down, started on the destination, and kept in this
-        /// host's recycle bin. The destination needs an open arrival and the key's public half: `host-runner pool-move
+        /// host's recycle bin. The destination needs an open arrival and the key's public half: `millpondctl pool-move
         /// start` does all three. Idempotent for the same arrival.
         START_POOL_MOVE: PUT "/v1/instances/{id}/pool-move" (id: Uuid = "Instance ID") body(&StartPoolMove) -> Task {
             client: start_pool_move "move an instance to another pool";
@@ -1183,7 +1194,7 @@ macro_rules! tables { ($expand:ident) => {
         /// Idempotent.
         ENABLE_BACKUPS: PUT "/v1/backups" () body(&BackupConfig) -> BackupStatus {
             client: enable_backups "enable backups";
-            with: audit(AuditAction::BackupsKeep), id("enable"), timeout(BACKUP_TARGET_TIMEOUT);
+            with: audit(AuditAction::BackupsKeep), id("enable"), timeout(REPOSITORY_TIMEOUT);
             responses: 200, 409 "The backup target is unusable", 422 "A number or the directory is invalid";
         }
 
@@ -1242,7 +1253,7 @@ macro_rules! tables { ($expand:ident) => {
         /// a recovery key opens.
         FIND_BACKUPS: POST "/v1/backups/find" () body(&BackupLocation) -> [BackupInfo] {
             client: find_backups "find backups";
-            with: audit(AuditAction::BackupsFind), id("find"), timeout(BACKUP_TARGET_TIMEOUT);
+            with: audit(AuditAction::BackupsFind), id("find"), timeout(REPOSITORY_TIMEOUT);
             responses: 200, 409 "No backups were found, or the key does not open them";
         }
 
@@ -1252,7 +1263,7 @@ macro_rules! tables { ($expand:ident) => {
         /// name.
         RESTORE_BACKUP: POST "/v1/backups/restore" () body(&RestoreRequest) -> BackupStatus {
             client: restore_backup_to "restore a backup";
-            with: audit(AuditAction::BackupsRestore), id("restore"), timeout(BACKUP_TARGET_TIMEOUT);
+            with: audit(AuditAction::BackupsRestore), id("restore"), timeout(REPOSITORY_TIMEOUT);
             responses: 202, 409 "Another restore is running, or the storage cannot be used";
         }
 
@@ -1270,7 +1281,7 @@ macro_rules! tables { ($expand:ident) => {
         /// hosts run the same instance, both use its address.
         RESTORE_ALL_BACKUPS: POST "/v1/backups/restore/all" () body(&BackupLocation) -> RestoreAllResponse {
             client: restore_all "restore all backups";
-            with: audit(AuditAction::BackupsRestore), id("restore_all"), timeout(BACKUP_TARGET_TIMEOUT), large();
+            with: audit(AuditAction::BackupsRestore), id("restore_all"), timeout(REPOSITORY_TIMEOUT), large();
             responses: 202, 409 "No backups were found, the key does not open them, or another restore is running";
         }
 
@@ -1308,7 +1319,7 @@ macro_rules! tables { ($expand:ident) => {
         SET_BACKUP_JOB: PUT "/v1/backup-jobs/{id}"
             (id: Uuid = "Job ID, chosen by the client") body(&SetBackupJob) -> BackupStatus {
             client: set_backup_job "save a backup job";
-            with: audit(AuditAction::BackupJobSet), timeout(BACKUP_TARGET_TIMEOUT), large();
+            with: audit(AuditAction::BackupJobSet), timeout(REPOSITORY_TIMEOUT), large();
             responses: 200, 409 "This host cannot set up the target, or the job was deleted", 422 "A field is invalid";
         }
 
@@ -1602,6 +1613,12 @@ macro_rules! tables { ($expand:ident) => {
         /// Adds to a peer's copy of an instance's history. Idempotent.
         SEND_HISTORY: PUT "/v1/histories/{id}" (id: Uuid) body(&HistoryTransfer) -> () {
             client: send_history "send an instance's history";
+        }
+
+        /// Reserves an instance name for a request to the pool API, or releases it.
+        CLAIM_NAME: POST "/v1/name-claims" () body(&NameClaim) -> () {
+            client: claim_name "claim a name";
+            with: timeout(Duration::from_secs(3));
         }
 
         /// Returns what this host contributes to the users' usage.

@@ -79,7 +79,7 @@ pub struct PeerAnnouncement {
     /// The host's copy of the pool's services.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub services: Vec<Service>,
-    /// The CPU models that the host can run with hardware virtualization.
+    /// The CPU models that the host can run with hardware virtualization, and its `cpu_features`.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schema(required = false)]
     pub cpu_models: Vec<String>,

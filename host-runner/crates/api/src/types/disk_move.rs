@@ -31,3 +31,10 @@ pub struct DiskMoveStatus {
     #[ts(optional)]
     pub storage: Option<String>,
 }
+
+/// Body of `POST /v1/instances/{id}/disk-deletion`.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, ToSchema, TS)]
+pub struct DeleteDisk {
+    /// Position of the disk in the spec, from 0.
+    pub disk: u32,
+}

@@ -30,6 +30,11 @@ pub struct Hardware {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[ts(optional)]
     pub cpu_model: Option<String>,
+    /// Raise this number to update the virtual hardware: at its next start, the guest gets the default CPU model and the
+    /// tuning that a new instance would get. Its machine type and PCI addresses stay.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[ts(optional)]
+    pub revision: Option<u32>,
     /// How the vCPUs are divided into sockets, cores and threads.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[ts(optional)]
@@ -136,6 +141,22 @@ impl Hardware {
         self.disks.get(index).cloned().unwrap_or_default()
     }
 
+    /// Returns the number in the SCSI ID of the disk at `index`. A disk without one of its own gets the first number from
+    /// its position on that no other disk has.
+    pub fn scsi_number(&self, index: usize) -> usize {
+        let own = |index: usize| self.disks.get(index)?.scsi_number.map(usize::from);
+        let mut taken: Vec<usize> = (0..self.disks.len()).filter_map(own).collect();
+        let mut number = index;
+        for position in (0..=index)
+            .filter(|position| *position == index || self.disk(*position).bus == Some(DiskBus::Scsi))
+        {
+            let free = (position..=position + taken.len()).find(|number| !taken.contains(number));
+            number = own(position).or(free).unwrap_or(position);
+            taken.push(number);
+        }
+        number
+    }
+
     /// Returns the settings of the NIC at `index`.
     pub fn nic(&self, index: usize) -> NicHardware {
         self.nics.get(index).cloned().unwrap_or_default()
@@ -231,6 +252,16 @@ pub struct DiskHardware {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[ts(optional)]
     pub image: Option<String>,
+    /// The number N in a SCSI disk's ID, `drive-scsiN`, from which Linux derives its links in `/dev/disk/by-id`. Defaults
+    /// to the disk's position.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[ts(optional)]
+    pub scsi_number: Option<u8>,
+    /// Whether the guest does not see the disk. It keeps its data and its position, and is part of snapshots, backups
+    /// and migrations.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    #[ts(as = "Option<bool>", optional)]
+    pub detached: bool,
 }
 
 /// Bus of a disk.
@@ -382,10 +413,21 @@ pub struct HardwareSupport {
     pub tpm: bool,
     /// CPU models that guests can use on this host.
     pub cpu_models: Vec<String>,
+    /// Features that this host can add to the default CPU model, such as `+md-clear`.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    #[ts(as = "Option<Vec<String>>", optional)]
+    pub cpu_features: Vec<String>,
     /// Devices that can be passed through, and those that cannot, with the reason.
     pub devices: Vec<super::HostDevice>,
     /// Folders that guests may mount.
     pub shared_folders: Vec<super::SharedFolder>,
+}
+
+impl HardwareSupport {
+    /// Returns the CPU models followed by the features.
+    pub fn cpu_models_and_features(&self) -> Vec<String> {
+        [self.cpu_models.as_slice(), &self.cpu_features].concat()
+    }
 }
 
 impl InstanceSpec {

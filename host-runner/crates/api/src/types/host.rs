@@ -39,7 +39,7 @@ pub struct HardwareVirtualization {
     pub reason: String,
 }
 
-/// Result of a `host-runner doctor` check.
+/// Result of a `millpondctl doctor` check.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, ToSchema, TS)]
 #[serde(rename_all = "snake_case")]
 pub enum CapabilityState {
@@ -54,7 +54,7 @@ pub enum CapabilityState {
     Unknown,
 }
 
-/// A host capability that `host-runner doctor` checks.
+/// A host capability that `millpondctl doctor` checks.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize, ToSchema, TS)]
 #[serde(rename_all = "snake_case")]
 pub enum CapabilityName {
@@ -198,7 +198,7 @@ pub struct HostInfo {
     #[ts(as = "Option<bool>", optional)]
     #[schema(required = false)]
     pub supports_firewall: bool,
-    /// Results of all `host-runner doctor` checks.
+    /// Results of all `millpondctl doctor` checks.
     pub capabilities: Vec<Capability>,
     /// Agent version, such as `0.1.0`.
     pub agent_version: String,

@@ -211,7 +211,24 @@ pub struct InstanceSpec {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[ts(optional)]
     pub firewall: Option<Box<Firewall>>,
+    /// Labels to filter by: at most 16, each 1 to 40 characters in any script, without spaces or commas. An update
+    /// without this field keeps the current ones; `[]` removes them.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[ts(optional)]
+    pub tags: Option<Vec<String>>,
+    /// Plain text of at most 4,000 characters, on any number of lines. An update without this field keeps the
+    /// current text; `""` removes it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[ts(optional)]
+    pub description: Option<String>,
 }
+
+/// Maximum number of an instance's tags.
+pub const TAGS_MAX: usize = 16;
+/// Maximum length of a tag, in characters.
+pub const TAG_CHARS_MAX: usize = 40;
+/// Maximum length of an instance's description, in characters.
+pub const DESCRIPTION_CHARS_MAX: usize = 4_000;
 
 /// Maximum length of an instance's note, in characters.
 pub const NOTE_CHARS_MAX: usize = 100;
@@ -299,6 +316,8 @@ struct RawInstanceSpec {
     hardware: Option<Box<Hardware>>,
     udp_ports: Option<Vec<PortForwardSpec>>,
     firewall: Option<Box<Firewall>>,
+    tags: Option<Vec<String>>,
+    description: Option<String>,
     disk_mib: Option<Mib>,
     disk_limit: Option<DiskLimit>,
     network_limit: Option<NetworkLimit>,
@@ -348,6 +367,8 @@ impl TryFrom<RawInstanceSpec> for InstanceSpec {
             hardware: raw.hardware,
             udp_ports: raw.udp_ports,
             firewall: raw.firewall,
+            tags: raw.tags,
+            description: raw.description,
         })
     }
 }
@@ -391,6 +412,35 @@ impl InstanceSpec {
             hardware: None,
             udp_ports: None,
             firewall: None,
+            tags: None,
+            description: None,
+        }
+    }
+
+    /// Returns the tags.
+    pub fn tags(&self) -> &[String] {
+        self.tags.as_deref().unwrap_or_default()
+    }
+
+    /// Returns whether the instance has a tag, in any case.
+    pub fn has_tag(&self, tag: &str) -> bool {
+        self.tags()
+            .iter()
+            .any(|own| own.to_lowercase() == tag.to_lowercase())
+    }
+
+    /// Sets the tags of an update. If that changes nothing, the field stays absent, as older agents require.
+    pub fn set_tags(&mut self, tags: Vec<String>) {
+        if tags != self.tags() {
+            self.tags = Some(tags);
+        }
+    }
+
+    /// Sets the description of an update, like [`set_tags`](Self::set_tags).
+    pub fn set_description(&mut self, text: &str) {
+        let text = text.trim().replace("\r\n", "\n");
+        if text != self.description.as_deref().unwrap_or_default() {
+            self.description = Some(text);
         }
     }
 
@@ -637,6 +687,7 @@ pub(super) fn is_zero(number: &u32) -> bool {
 
 /// An instance (VM), as reported by its host.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema, TS)]
+#[expect(clippy::struct_excessive_bools, reason = "independent members of the API")]
 pub struct Instance {
     /// Instance ID, chosen by the client that created the instance.
     pub id: Uuid,
@@ -783,6 +834,14 @@ pub struct Instance {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[ts(optional)]
     pub cpu_model: Option<String>,
+    /// The features that were added to that model, such as `+md-clear`.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[ts(as = "Option<Vec<String>>", optional)]
+    pub cpu_features: Vec<String>,
+    /// Whether the guest has a default CPU model without added features, which raising `hardware.revision` can improve.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    #[ts(as = "Option<bool>", optional)]
+    pub has_outdated_cpu: bool,
 }
 
 /// Body of `POST /v1/instances/{id}/reset`.

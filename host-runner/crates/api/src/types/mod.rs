@@ -81,7 +81,7 @@ pub use cluster_network::{
     PeerAnnouncement, PeerAnnouncementQuery, PeerState, RemoteInstance, TombstoneSet, VirtualIpPort,
 };
 pub use device::{DeviceBus, DeviceObstacle, DeviceRequest, HostDevice, SharedFolder, SharedFolderMount};
-pub use disk_move::{DiskMoveStatus, MoveDisk};
+pub use disk_move::{DeleteDisk, DiskMoveStatus, MoveDisk};
 pub use disk_snapshot::{
     CloneInstance, Consistency, DISK_SNAPSHOT_NAME_CHARS_MAX, DISK_SNAPSHOTS_MAX, DiskSnapshot,
     SCHEDULED_SNAPSHOTS_MAX, SnapshotPolicy, SnapshotScheduleStatus, TakeSnapshot,
@@ -119,10 +119,11 @@ pub use ingress::{
     IngressGateway, IngressPort, IngressPortStatus, IngressStatus,
 };
 pub use instance::{
-    Autostart, BootProgress, CloudInitSettings, ConsoleLogin, CreateInstance, DeletedInstance, DiskLimit,
-    DiskSpec, Failure, FirstBootProgress, GUEST_STATUS_CHARS_MAX, HypervisorChoice, HypervisorRequest,
-    Instance, InstanceSpec, InstanceUsage, LanNetwork, NOTE_CHARS_MAX, NetworkLimit, NetworkSpec,
-    PortForward, PortForwardSpec, ReinstallInstance, RestoreInstance, RunState, StopInstance, StopMode,
+    Autostart, BootProgress, CloudInitSettings, ConsoleLogin, CreateInstance, DESCRIPTION_CHARS_MAX,
+    DeletedInstance, DiskLimit, DiskSpec, Failure, FirstBootProgress, GUEST_STATUS_CHARS_MAX,
+    HypervisorChoice, HypervisorRequest, Instance, InstanceSpec, InstanceUsage, LanNetwork, NOTE_CHARS_MAX,
+    NetworkLimit, NetworkSpec, PortForward, PortForwardSpec, ReinstallInstance, RestoreInstance, RunState,
+    StopInstance, StopMode, TAG_CHARS_MAX, TAGS_MAX,
 };
 pub use log::{LogLevel, LogLine, LogQuery};
 pub use membership::{EnterPool, NewMember, RemoveMemberQuery};
@@ -186,7 +187,7 @@ pub use task::{
 };
 pub use timestamp::Timestamp;
 pub use token::{
-    CreateToken, CreatedToken, ON_BEHALF_HEADER, PoolEvent, PoolEventBody, PoolToken, PooledHost,
+    CreateToken, CreatedToken, NameClaim, ON_BEHALF_HEADER, PoolEvent, PoolEventBody, PoolToken, PooledHost,
     PooledInstance, TOKEN_GROUPS_MAX, TOKENS_MAX, TokenRight,
 };
 pub use update::{

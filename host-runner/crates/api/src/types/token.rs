@@ -150,3 +150,14 @@ pub enum PoolEventBody {
     #[serde(other)]
     Unknown,
 }
+
+/// A host's request to reserve a name for an instance that is being created or renamed.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct NameClaim {
+    /// The name.
+    pub name: String,
+    /// ID of the instance.
+    pub instance: Uuid,
+    /// Whether the reservation ends.
+    pub is_released: bool,
+}

@@ -1,7 +1,8 @@
-//! Serves a repository on a remote target to restic over its REST protocol, for reading only.
+//! Serves a repository on a remote target to restic over its REST protocol.
 //!
 //! One restic process has one set of S3 credentials and one SSH command, so it cannot copy between two targets of
-//! the same kind. It reads the source through this gateway instead.
+//! the same kind. It reads the source through this gateway instead. restic also cannot address an S3 service below a
+//! path, so it reads and writes such a target through the gateway.
 
 use std::convert::Infallible;
 use std::sync::Arc;
@@ -21,15 +22,31 @@ use crate::BackupError;
 use crate::proxy::{ResticProxy, http_server};
 use crate::rest_protocol::{LIST_MEDIA_TYPE, ResticResource, parse_range};
 
+/// What restic may do through a gateway.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum GatewayMode {
+    ReadOnly,
+    ReadWrite,
+}
+
 struct Gateway {
+    mode: GatewayMode,
     store: RemoteStore,
     /// The path of the repository in `store`.
     repository: String,
 }
 
 /// Starts a gateway for one restic process.
-pub async fn start(store: RemoteStore, repository: String) -> Result<ResticProxy, BackupError> {
-    let gateway = Arc::new(Gateway { store, repository });
+pub async fn start(
+    store: RemoteStore,
+    repository: String,
+    mode: GatewayMode,
+) -> Result<ResticProxy, BackupError> {
+    let gateway = Arc::new(Gateway {
+        mode,
+        store,
+        repository,
+    });
     ResticProxy::start(move |stream, secret| serve_connection(stream, Arc::clone(&gateway), secret)).await
 }
 
@@ -38,7 +55,7 @@ async fn serve_connection(stream: TcpStream, gateway: Arc<Gateway>, secret: Stri
         let (gateway, secret) = (Arc::clone(&gateway), secret.clone());
         async move {
             let response = gateway.respond(request, &secret).await.unwrap_or_else(|error| {
-                tracing::warn!(%error, "cannot read the source of an off-site copy");
+                tracing::warn!(%error, "cannot serve restic from a remote target");
                 StatusCode::BAD_GATEWAY.into_response()
             });
             Ok::<_, Infallible>(response)
@@ -54,25 +71,48 @@ async fn serve_connection(stream: TcpStream, gateway: Arc<Gateway>, secret: Stri
 
 impl Gateway {
     async fn respond(&self, request: Request<Incoming>, secret: &str) -> Result<Response<Body>, BackupError> {
-        let (request, _) = request.into_parts();
+        let (request, body) = request.into_parts();
         let path = request.uri.path().strip_prefix(&format!("/{secret}/"));
         let Some(resource) = path.and_then(ResticResource::parse) else {
             return Ok(StatusCode::NOT_FOUND.into_response());
         };
         let is_read = matches!(request.method, Method::GET | Method::HEAD);
+        let is_writable = self.mode == GatewayMode::ReadWrite;
+        let ok = StatusCode::OK.into_response();
         match resource {
             // restic 0.12 ignores `--no-lock` when it copies. Its lock is discarded.
-            ResticResource::List("locks") => Ok(listing(&[])),
-            ResticResource::File(file) if !is_read && file.path.starts_with("locks/") => {
-                Ok(StatusCode::OK.into_response())
+            ResticResource::List("locks") if !is_writable => Ok(listing(&[])),
+            ResticResource::File(file) if !is_writable && !is_read && file.path.starts_with("locks/") => {
+                Ok(ok)
             }
             // A copy finds the packs through the index.
-            ResticResource::List(kind) if is_read && kind != "data" => {
-                let entries = self.store.list(&format!("{}/{kind}", self.repository)).await?;
+            ResticResource::List(kind) if is_read && (is_writable || kind != "data") => {
+                let entries = self
+                    .store
+                    .list_recursively(&format!("{}/{kind}", self.repository))
+                    .await?;
                 let files = entries
                     .iter()
                     .map(|entry| json!({"name": entry.name, "size": entry.size}));
                 Ok(listing(&files.collect::<Vec<_>>()))
+            }
+            // S3 has no folders to create.
+            ResticResource::Repository if is_writable && request.method == Method::POST => Ok(ok),
+            ResticResource::File(file) if is_writable && request.method == Method::POST => {
+                let limit = usize::try_from(file.bytes_max).unwrap_or(usize::MAX);
+                let Ok(content) = axum::body::to_bytes(Body::new(body), limit).await else {
+                    return Ok(StatusCode::BAD_REQUEST.into_response());
+                };
+                self.store
+                    .write(&format!("{}/{}", self.repository, file.path), content.into())
+                    .await?;
+                Ok(ok)
+            }
+            ResticResource::File(file) if is_writable && request.method == Method::DELETE => {
+                self.store
+                    .delete(&format!("{}/{}", self.repository, file.path))
+                    .await?;
+                Ok(ok)
             }
             ResticResource::File(file) if is_read => {
                 let range = parse_range(&request.headers).filter(|range| *range != (0, None));

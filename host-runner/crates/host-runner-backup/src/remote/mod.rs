@@ -30,6 +30,7 @@ use uuid::Uuid;
 
 pub use self::access::ResticSettings;
 pub use self::error::RemoteError;
+pub use self::gateway::GatewayMode;
 pub use self::registry::TargetRegistry;
 
 use self::s3::S3Client;
@@ -80,10 +81,25 @@ impl RemoteStore {
     /// Lists a folder. One that does not exist is empty, as long as the target itself exists.
     pub async fn list(&self, dir: &str) -> Result<Vec<RemoteEntry>, BackupError> {
         let result = match &self.protocol {
-            Protocol::S3(client) => client.list(dir).await,
+            Protocol::S3(client) => client.list(dir, false).await,
             Protocol::Sftp(client) => client.list(dir).await,
         };
         result.map_err(|error| error.at(&self.name))
+    }
+
+    /// Lists the files of a folder on S3 with those in its subfolders, by their file names.
+    async fn list_recursively(&self, dir: &str) -> Result<Vec<RemoteEntry>, BackupError> {
+        let Protocol::S3(client) = &self.protocol else {
+            return self.list(dir).await;
+        };
+        let mut entries = client
+            .list(dir, true)
+            .await
+            .map_err(|error| error.at(&self.name))?;
+        for entry in &mut entries {
+            entry.name = entry.name.rsplit('/').next().unwrap_or_default().to_owned();
+        }
+        Ok(entries)
     }
 
     /// Reads a file or a part of it. Returns `None` if it does not exist.
@@ -168,8 +184,14 @@ impl RemoteFolder {
             .map_err(|error| error.at(&record.target.spec.name))
     }
 
-    /// Serves the repository to one restic process, for reading only.
-    pub async fn start_gateway(&self) -> Result<ResticProxy, BackupError> {
-        gateway::start(self.store()?, self.path("repository")).await
+    /// Returns whether restic can reach the repository only through a gateway.
+    pub fn needs_gateway(&self) -> bool {
+        let record = self.registry.record(self.target);
+        record.is_ok_and(|record| record.target.spec.s3.as_ref().is_some_and(s3::has_path))
+    }
+
+    /// Serves the repository to one restic process.
+    pub async fn start_gateway(&self, mode: GatewayMode) -> Result<ResticProxy, BackupError> {
+        gateway::start(self.store()?, self.path("repository"), mode).await
     }
 }

@@ -56,15 +56,20 @@ pub fn validate(spec: &RemoteTargetSpec, secret: &str) -> Result<(), BackupError
 }
 
 fn validate_bucket(bucket: &S3Bucket, secret: &str) -> Result<(), BackupError> {
-    let is_origin = |url: &Url| {
+    let is_segment = |text: &str| is_word(text, "._-") && text != "." && text != "..";
+    let is_plain = |url: &Url| {
+        let mut segments = url.path().split('/').filter(|segment| !segment.is_empty());
         matches!(url.scheme(), "https" | "http")
-            && url.as_str() == format!("{}/", url.origin().ascii_serialization())
+            && url.as_str() == format!("{}{}", url.origin().ascii_serialization(), url.path())
+            && segments.clone().all(is_segment)
+            // A common mistake, which would otherwise be reported as a missing bucket.
+            && segments.next_back() != Some(bucket.bucket.as_str())
     };
-    let endpoint = Url::parse(&bucket.endpoint).ok().filter(is_origin);
+    let endpoint = Url::parse(&bucket.endpoint).ok().filter(is_plain);
     require(
         endpoint.is_some() && is_line(&bucket.endpoint, 300),
         "endpoint",
-        "must be a URL without a bucket or a path, such as https://s3.example.com",
+        "must be a URL without the bucket, such as https://s3.example.com",
     )?;
     let has_domain = endpoint.is_some_and(|url| matches!(url.host(), Some(Host::Domain(_))));
     require(
@@ -72,7 +77,6 @@ fn validate_bucket(bucket: &S3Bucket, secret: &str) -> Result<(), BackupError> {
         "is_dns_style",
         "needs an endpoint with a host name, not an IP address",
     )?;
-    let is_segment = |text: &str| is_word(text, "._-") && text != "." && text != "..";
     require(
         is_segment(&bucket.bucket),
         "bucket",
@@ -110,6 +114,15 @@ fn validate_bucket(bucket: &S3Bucket, secret: &str) -> Result<(), BackupError> {
     )
 }
 
+/// Returns whether every version of OpenSSH reads a user name literally, between double quotes in its configuration. Newer ones
+/// expand `%` and `${`, and treat a backslash before a quote or another backslash as an escape.
+fn is_ssh_user(user: &str) -> bool {
+    let is_special = ["\"", "%", "${", "\\\\", "\\'"]
+        .iter()
+        .any(|special| user.contains(special));
+    is_line(user, 255) && !is_special && !user.starts_with('-') && !user.ends_with('\\')
+}
+
 fn validate_folder(folder: &SftpFolder, key: &str) -> Result<(), BackupError> {
     require(
         is_word(&folder.host, "._-") || folder.host.parse::<IpAddr>().is_ok(),
@@ -118,9 +131,9 @@ fn validate_folder(folder: &SftpFolder, key: &str) -> Result<(), BackupError> {
     )?;
     require(folder.port != 0, "port", "must be between 1 and 65535")?;
     require(
-        is_word(&folder.user, "._-@"),
+        is_ssh_user(&folder.user),
         "user",
-        "must be a name of letters, digits, dots, hyphens, underscores and @",
+        "must be a name such as backup, backup@example.org or DOMAIN\\backup, without quotation marks or %",
     )?;
     let path = &folder.path;
     require(
@@ -288,6 +301,12 @@ pub(super) mod tests {
         assert_eq!(rejected(|sftp| sftp.host = "-v".into()), "host");
         assert_eq!(rejected(|sftp| sftp.host = "nas\nPort 1".into()), "host");
         assert_eq!(rejected(|sftp| sftp.user = "%u".into()), "user");
+        assert_eq!(rejected(|sftp| sftp.user = "a\" b".into()), "user");
+        assert!(
+            ["OFFICE\\saver", "Jörg O'Neil", "nas$"]
+                .into_iter()
+                .all(is_ssh_user)
+        );
         assert_eq!(rejected(|sftp| sftp.path = "~/backups".into()), "path");
         assert_eq!(
             rejected(|sftp| sftp.host_key = Some("* ssh-rsa".into())),

@@ -85,17 +85,15 @@ impl S3Client {
         })
     }
 
-    pub async fn list(&self, dir: &str) -> Result<Vec<RemoteEntry>, RemoteError> {
+    /// Lists a folder. If `is_recursive`, the names include the subfolders.
+    pub async fn list(&self, dir: &str, is_recursive: bool) -> Result<Vec<RemoteEntry>, RemoteError> {
         let prefix = format!("{}/", object_key(&self.prefix, dir));
         let (mut entries, mut token) = (Vec::new(), None::<String>);
         // Counts empty pages too.
         let mut listed = 0;
         while listed < LISTING_ENTRIES_MAX {
-            let mut query = vec![
-                ("list-type", "2"),
-                ("delimiter", "/"),
-                ("prefix", prefix.as_str()),
-            ];
+            let mut query = vec![("list-type", "2"), ("prefix", prefix.as_str())];
+            query.extend((!is_recursive).then_some(("delimiter", "/")));
             query.extend(token.as_deref().map(|token| ("continuation-token", token)));
             let request = self.request(Method::GET, "", &encode_query(query), Vec::new());
             let body = send(request, SILENCE_TIMEOUT).await?.into_success()?;
@@ -157,13 +155,20 @@ impl S3Client {
     }
 }
 
+/// Returns whether the service is below a path, which restic cannot address.
+pub fn has_path(bucket: &S3Bucket) -> bool {
+    Url::parse(&bucket.endpoint).is_ok_and(|url| url.path() != "/")
+}
+
 fn bucket_url(bucket: &S3Bucket) -> Option<Url> {
     let mut url = Url::parse(&bucket.endpoint).ok()?;
+    let base = url.path().trim_end_matches('/').to_owned();
     if bucket.is_dns_style {
+        url.set_path(&format!("{base}/"));
         let host = format!("{}.{}", bucket.bucket, url.host_str()?);
         url.set_host(Some(&host)).ok()?;
     } else {
-        url.set_path(&format!("/{}/", bucket.bucket));
+        url.set_path(&format!("{base}/{}/", bucket.bucket));
     }
     Some(url)
 }

@@ -52,7 +52,7 @@ pub fn parse_host_key(text: &str) -> Option<PresentedHostKey> {
 fn config(folder: &SftpFolder, authentication: &str) -> String {
     let SftpFolder { host, port, user, .. } = folder;
     format!(
-        "HostName {host}\nPort {port}\nUser {user}\n{authentication}\n\
+        "HostName {host}\nPort {port}\nUser \"{user}\"\n{authentication}\n\
          BatchMode yes\nIdentityAgent none\nHostKeyAlias {HOST_ALIAS}\nUserKnownHostsFile known_hosts\n\
          GlobalKnownHostsFile /dev/null\nUpdateHostKeys no\nCheckHostIP no\nHashKnownHosts no\n\
          ConnectTimeout 10\nServerAliveInterval 15\nServerAliveCountMax 8\nLogLevel ERROR\n"

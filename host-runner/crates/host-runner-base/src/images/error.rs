@@ -57,7 +57,7 @@ impl ImageError {
     /// Creates a [`Self::Corrupt`] error with the remedy that fits the image.
     pub(super) fn corrupt(name: &str, file: PathBuf, problem: String) -> Self {
         let remedy = match name {
-            super::tiny::NAME => "rebuild it with `host-runner image build-tiny`".to_owned(),
+            super::tiny::NAME => "rebuild it with `millpondctl image build-tiny`".to_owned(),
             _ => "import the image again".to_owned(),
         };
         Self::Corrupt {

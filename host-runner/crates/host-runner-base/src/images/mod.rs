@@ -26,8 +26,8 @@ pub use error::ImageError;
 pub use import::{
     DeclaredBacking, DeclaredFormat, DiskCopier, DiskFormat, DiskImport, DiskSource, FileSlice,
     ImportCallback, ImportError, ImportProgress, ImportRequest, ImportStep, RangeCallback, RemoteFile,
-    StagingFile, VirtualDisk, check_free_space, decompress_to, decompressed, find_writer, import,
-    tar_members,
+    StagingFile, VirtualDisk, check_free_space, chunk_name, decompress_to, decompressed, find_writer, import,
+    join_chunks, members_in_place, parse_chunk_name, read_member, unpack_members,
 };
 pub use manifest::check_name;
 pub use store::{BaseDisk, BootFiles, BootMethod, ImageStore, KernelFiles};

@@ -80,7 +80,7 @@ async fn corruption_is_detected_after_successful_verification() {
         assert_eq!(images[0].state, ImageState::Corrupt);
         let reported = images[0].problem.clone().unwrap();
         assert!(
-            reported.contains(problem) && reported.contains("host-runner image build-tiny"),
+            reported.contains(problem) && reported.contains("millpondctl image build-tiny"),
             "{reported}"
         );
     }

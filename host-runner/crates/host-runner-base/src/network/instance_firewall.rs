@@ -81,12 +81,12 @@ impl PoolNetwork {
     pub fn firewall_problem(&self, record: &InstanceRecord) -> Option<ApiError> {
         let (code, message) = if self.needs_filtering(&record.spec) && guest_tap_names(record).is_none() {
             let message = "the firewall rules are not in effect, because the instance runs in user-mode networking; \
-             enable pool networking on its host (`host-runner doctor` checks it), then restart the instance";
+             enable pool networking on its host (`millpondctl doctor` checks it), then restart the instance";
             (ErrorCode::NoNetwork, message.to_owned())
         } else {
             let error = self.filter.failure(record.id)?;
             let message = format!(
-                "{error}; the previous rules, if any, stay in effect. Check the host with `host-runner doctor`"
+                "{error}; the previous rules, if any, stay in effect. Check the host with `millpondctl doctor`"
             );
             (ErrorCode::Internal, message)
         };

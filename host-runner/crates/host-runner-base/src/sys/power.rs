@@ -26,6 +26,9 @@ pub enum PowerError {
     /// systemd rejected the request or did not respond.
     #[error("systemd did not perform the power action: {reason}")]
     Refused { reason: String },
+    /// A program holds an inhibitor lock, which binds root too since systemd 257.
+    #[error("a program blocks the power action ({reason}); `systemd-inhibit --list` shows all that do")]
+    Inhibited { reason: String },
 }
 
 impl PowerError {
@@ -45,15 +48,43 @@ pub async fn request_action(action: PowerAction) -> Result<(), PowerError> {
     if action != PowerAction::Restart {
         enable_wake_on_lan(&wake_capable_nics(Path::new(SYSFS_NET_DIR))).await;
     }
-    let output = run("systemctl", &["--no-ask-password", verb]).await?;
+    systemctl(&["--no-ask-password", verb]).await
+}
+
+/// Powers the host off even if a program inhibits that, because the power is about to fail.
+pub async fn force_power_off() -> Result<(), PowerError> {
+    match request_action(PowerAction::Off).await {
+        // `--check-inhibitors=no` would need polkit.
+        Err(PowerError::Refused { .. } | PowerError::Inhibited { .. }) => {
+            systemctl(&[
+                "--no-block",
+                "--job-mode=replace-irreversibly",
+                "start",
+                "poweroff.target",
+            ])
+            .await
+        }
+        outcome => outcome,
+    }
+}
+
+async fn systemctl(arguments: &[&str]) -> Result<(), PowerError> {
+    let output = run("systemctl", arguments).await?;
     if output.status.success() {
         return Ok(());
     }
-    let reason = String::from_utf8_lossy(&output.stderr);
-    let reason = reason.lines().next().unwrap_or("no reason was given");
-    Err(PowerError::Refused {
-        reason: reason.chars().filter(|c| !c.is_control()).take(300).collect(),
-    })
+    Err(refusal(&String::from_utf8_lossy(&output.stderr)))
+}
+
+fn refusal(stderr: &str) -> PowerError {
+    let reason = stderr.lines().next().unwrap_or("no reason was given");
+    let reason = reason.chars().filter(|c| !c.is_control()).take(300).collect();
+    // systemctl's own check and logind's refusal are worded differently.
+    if stderr.contains("inhibit") {
+        PowerError::Inhibited { reason }
+    } else {
+        PowerError::Refused { reason }
+    }
 }
 
 async fn run(program: &str, arguments: &[&str]) -> Result<Output, PowerError> {
@@ -155,5 +186,22 @@ mod tests {
             .map(|nic| (nic.name.as_str(), nic.is_wake_enabled))
             .collect();
         assert_eq!(summary, [("eth0", true), ("eth1", false)]);
+    }
+
+    #[test]
+    fn inhibitor_is_told_from_other_refusals() {
+        for stderr in [
+            "Operation inhibited by \"APT\" (PID 7 \"apt-get\", user root), reason is \"APT is installing\".\n",
+            "Call to Reboot failed: Operation denied due to active block inhibitor\n",
+        ] {
+            assert!(
+                matches!(refusal(stderr), PowerError::Inhibited { .. }),
+                "{stderr}"
+            );
+        }
+        assert!(matches!(
+            refusal("Failed to connect to bus\n"),
+            PowerError::Refused { .. }
+        ));
     }
 }

@@ -1,4 +1,4 @@
-//! Arguments of `host-runner backup`.
+//! Arguments of `millpondctl backup`.
 
 use std::path::PathBuf;
 

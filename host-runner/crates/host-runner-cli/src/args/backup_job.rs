@@ -1,4 +1,4 @@
-//! Arguments of `host-runner backup job`, and those that a host's own backup settings share with it.
+//! Arguments of `millpondctl backup job`, and those that a host's own backup settings share with it.
 
 use std::path::PathBuf;
 use std::str::FromStr;

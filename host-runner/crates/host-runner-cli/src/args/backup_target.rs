@@ -1,4 +1,4 @@
-//! Arguments of `host-runner backup target` and `host-runner backup offsite`.
+//! Arguments of `millpondctl backup target` and `millpondctl backup offsite`.
 
 use std::path::PathBuf;
 

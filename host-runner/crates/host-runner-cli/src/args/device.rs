@@ -1,4 +1,4 @@
-//! Arguments of `host-runner device` and `host-runner folder`.
+//! Arguments of `millpondctl device` and `millpondctl folder`.
 
 use std::path::PathBuf;
 

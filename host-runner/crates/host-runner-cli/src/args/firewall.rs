@@ -1,4 +1,4 @@
-//! Arguments of `host-runner firewall`.
+//! Arguments of `millpondctl firewall`.
 
 use std::num::NonZeroUsize;
 use std::path::PathBuf;

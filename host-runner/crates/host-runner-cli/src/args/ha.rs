@@ -1,4 +1,4 @@
-//! Arguments of `host-runner ha`.
+//! Arguments of `millpondctl ha`.
 
 use clap::Subcommand;
 
@@ -7,6 +7,13 @@ use super::{ConfirmArgs, JsonArgs, TargetArgs, WaitArgs};
 /// Subcommands of `ha`.
 #[derive(Debug, Subcommand)]
 pub enum HaCommand {
+    /// Show for each host which instances would come back if it failed now, and what they would lose
+    Report {
+        #[command(flatten)]
+        target: TargetArgs,
+        #[command(flatten)]
+        output: JsonArgs,
+    },
     /// Enable HA, which restarts the replicated instances of a failed host
     ///
     /// Needs three hosts on the cluster network. They install etcd from their distribution's packages.

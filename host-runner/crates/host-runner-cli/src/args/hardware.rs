@@ -1,10 +1,10 @@
-//! Arguments of `host-runner hardware`.
+//! Arguments of `millpondctl hardware`.
 
 use std::str::FromStr;
 
 use clap::{ArgGroup, Args, Subcommand};
 
-use super::{JsonArgs, TargetArgs};
+use super::{ConfirmArgs, JsonArgs, TargetArgs, WaitArgs};
 
 /// Subcommands of `hardware`.
 #[derive(Debug, Subcommand)]
@@ -25,8 +25,21 @@ pub enum HardwareCommand {
     Discard(HardwareInstanceArgs),
     /// Move a disk to another storage of the same host
     ///
-    /// The instance keeps running. Follow or cancel the move with `host-runner task`.
+    /// The instance keeps running. Follow or cancel the move with `millpondctl task`.
     MoveDisk(MoveDiskArgs),
+    /// Delete a disk with its data
+    ///
+    /// Detach the disk first, as in `hardware set NAME disks.1.detached=true`. The instance must be stopped, and have
+    /// no snapshots and no replica.
+    DeleteDisk {
+        #[command(flatten)]
+        instance: HardwareInstanceArgs,
+        /// Index of the disk, starting at 0
+        #[arg(long, value_name = "INDEX")]
+        disk: u32,
+        #[command(flatten)]
+        confirmation: ConfirmArgs,
+    },
 }
 
 /// Options of `hardware move-disk`.
@@ -51,6 +64,9 @@ pub struct MoveDiskArgs {
     /// Delete the instance's snapshots if the disk moves to or from Ceph
     #[arg(long)]
     pub delete_snapshots: bool,
+
+    #[command(flatten)]
+    pub wait: WaitArgs,
 }
 
 /// Options of `hardware show` and `hardware discard`.

@@ -1,4 +1,4 @@
-//! Arguments of `host-runner host`.
+//! Arguments of `millpondctl host`.
 
 use clap::{Args, Subcommand};
 
@@ -21,9 +21,17 @@ pub enum HostCommand {
         #[command(flatten)]
         output: JsonArgs,
     },
+    /// Install this version of the agent on an x86-64 Linux host, over SSH
+    ///
+    /// The login must be root or may use sudo, which asks for its password if it needs one. On Debian and Ubuntu, QEMU
+    /// and the other programs that the agent uses are installed too. Continue with `host add`.
+    Install {
+        /// [ssh://][USER@]HOST[:PORT], or an alias from your SSH configuration
+        address: SshAddress,
+    },
     /// Add a host to the pool and its cluster network
     ///
-    /// The agent must be installed on the new host, which keeps its instances. Repeating the command is harmless,
+    /// The new host needs the agent (see `host install`), and keeps its instances. Repeating the command is harmless,
     /// and completes an attempt that was interrupted.
     Add(HostAddArgs),
     /// Remove a host from the pool; nothing on it is deleted

@@ -1,4 +1,4 @@
-//! Arguments of `host-runner image`.
+//! Arguments of `millpondctl image`.
 
 use std::path::PathBuf;
 

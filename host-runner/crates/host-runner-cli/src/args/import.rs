@@ -1,4 +1,4 @@
-//! Arguments of `host-runner import`.
+//! Arguments of `millpondctl import`.
 
 use std::path::PathBuf;
 use std::str::FromStr;

@@ -1,4 +1,4 @@
-//! Arguments of `host-runner incident`.
+//! Arguments of `millpondctl incident`.
 
 use clap::Subcommand;
 

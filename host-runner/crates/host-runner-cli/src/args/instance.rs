@@ -1,4 +1,4 @@
-//! Arguments of `host-runner instance`.
+//! Arguments of `millpondctl instance`.
 
 use std::ffi::OsString;
 use std::fmt;
@@ -10,14 +10,14 @@ use clap::{Args, Subcommand, ValueEnum};
 
 use super::size::parse_size;
 use super::{
-    ConfirmArgs, InstanceEditArgs, InstanceRenameArgs, JsonArgs, PolicyChoice, PortCommand, TargetArgs,
-    TimeoutArgs, WaitArgs,
+    ConfirmArgs, InstanceEditArgs, InstanceFilter, InstanceRenameArgs, InstanceSelection, JsonArgs,
+    PolicyChoice, PortCommand, TargetArgs, TimeoutArgs, WaitArgs,
 };
 
 /// Subcommands of `instance`.
 #[derive(Debug, Subcommand)]
 pub enum InstanceCommand {
-    /// List the instances of a host, or of the pool
+    /// List instances
     List(InstanceListArgs),
     /// Show an instance's settings and state
     Show {
@@ -35,15 +35,15 @@ pub enum InstanceCommand {
     },
     /// Create instances and wait until they are running
     ///
-    /// The instance is created on the host that the command connects to, unless --on or --place is given. A
-    /// catalogue image is downloaded first if the host does not have it. Your SSH keys are authorized to log in.
+    /// Unless --on or --place is given, `millpondctl` spreads the instances over the pool, and `host-runner` creates
+    /// them on the host that it connects to. A catalogue image is downloaded first if the host does not have it. Your SSH keys are authorized to log in.
     ///
     /// With several names or --count, either all instances are created or none, and --json prints a list.
     Create(Box<InstanceCreateArgs>),
     /// Start instances
     Start {
         #[command(flatten)]
-        instances: InstanceNamesArgs,
+        instances: InstanceSelection,
         #[command(flatten)]
         limit: TimeoutArgs,
     },
@@ -81,7 +81,7 @@ pub enum InstanceCommand {
     ///
     /// Existing files are overwritten. The exit status is that of `scp`.
     Scp(InstanceScpArgs),
-    /// Change an instance's size, disks, group, note, SSH keys or start order
+    /// Change an instance's size, disks, owner, tags, note, SSH keys or start order
     Edit(Box<InstanceEditArgs>),
     /// Rename an instance
     Rename(InstanceRenameArgs),
@@ -106,9 +106,13 @@ pub enum InstanceCommand {
         limit: TimeoutArgs,
     },
     /// Delete instances; `recycle-bin restore` brings them back within seven days
+    ///
+    /// Asks for confirmation only with --all.
     Delete {
         #[command(flatten)]
-        instances: InstanceNamesArgs,
+        instances: InstanceSelection,
+        #[command(flatten)]
+        confirmation: ConfirmArgs,
         #[command(flatten)]
         wait: WaitArgs,
     },
@@ -124,6 +128,13 @@ pub enum InstanceCommand {
 pub struct InstanceListArgs {
     #[command(flatten)]
     pub target: TargetArgs,
+
+    /// Only instances with this text in their name, note, description or tags
+    #[arg(value_name = "TEXT")]
+    pub search: Option<String>,
+
+    #[command(flatten)]
+    pub filter: InstanceFilter,
 
     /// List the instances of every host of the pool
     #[arg(long, short = 'A', conflicts_with = "on")]
@@ -160,7 +171,7 @@ pub struct InstanceNamesArgs {
 #[derive(Debug, Args)]
 pub struct InstanceStopArgs {
     #[command(flatten)]
-    pub target: TargetArgs,
+    pub instances: InstanceSelection,
 
     /// Force the instances off immediately
     #[arg(long)]
@@ -168,10 +179,6 @@ pub struct InstanceStopArgs {
 
     #[command(flatten)]
     pub limit: TimeoutArgs,
-
-    /// Instance names or IDs
-    #[arg(value_name = "NAME", required = true)]
-    pub names: Vec<String>,
 }
 
 /// Values of `instance wait --until`.
@@ -358,12 +365,16 @@ pub struct InstanceCreateArgs {
     pub count: Option<u32>,
 
     /// Image on the host or in the catalogue, such as debian-13
-    #[arg(long, value_name = "NAME")]
-    pub image: String,
+    #[arg(long, value_name = "NAME", required_unless_present = "template")]
+    pub image: Option<String>,
 
-    /// Number of virtual CPUs
-    #[arg(long, value_name = "N", default_value_t = 1, value_parser = clap::value_parser!(u32).range(1..=1_024))]
-    pub vcpus: u32,
+    /// Template file exported from the console; the other options override its settings
+    #[arg(long, value_name = "FILE", conflicts_with_all = ["image", "windows"])]
+    pub template: Option<PathBuf>,
+
+    /// Number of virtual CPUs [default: 1]
+    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..=1_024))]
+    pub vcpus: Option<u32>,
 
     /// Memory size, such as 512MiB or 4GiB [default: recommended for the image]
     #[arg(long, value_name = "SIZE", value_parser = parse_size)]
@@ -388,6 +399,14 @@ pub struct InstanceCreateArgs {
     /// Group to join; instances in the same group can reach each other
     #[arg(long, value_name = "NAME")]
     pub group: Option<String>,
+
+    /// User who owns the instance; puts it in their group
+    #[arg(long, value_name = "USER", conflicts_with = "group")]
+    pub owner: Option<String>,
+
+    /// Tag to filter by; repeat for more
+    #[arg(long = "tag", value_name = "TAG", value_delimiter = ',')]
+    pub tags: Vec<String>,
 
     /// Hypervisor to run the instance on
     #[arg(long, alias = "engine", value_enum, default_value_t = HypervisorArg::Auto)]

@@ -42,6 +42,14 @@ pub struct InstanceSettings {
     #[arg(long, value_name = "INDEX=SIZE")]
     pub grow_disk: Vec<DiskSizeArg>,
 
+    /// Limit a disk's throughput in MiB/s, as in 0=100; a rate of 0 removes the limit
+    #[arg(long, value_name = "INDEX=RATE", value_parser = parse_disk_rate)]
+    pub disk_throughput: Vec<(usize, Option<u32>)>,
+
+    /// Limit a disk's requests per second, as in 0=500; a rate of 0 removes the limit
+    #[arg(long, value_name = "INDEX=RATE", value_parser = parse_disk_rate)]
+    pub disk_iops: Vec<(usize, Option<u32>)>,
+
     /// Add a disk of this size
     #[arg(long, value_name = "SIZE", value_parser = parse_size)]
     pub add_disk: Vec<Mib>,
@@ -57,6 +65,22 @@ pub struct InstanceSettings {
     /// Group to join; empty to leave the group
     #[arg(long, value_name = "NAME")]
     pub group: Option<String>,
+
+    /// User who owns the instance; puts it in their group
+    #[arg(long, value_name = "USER", conflicts_with = "group")]
+    pub owner: Option<String>,
+
+    /// Add a tag; repeat for more
+    #[arg(long = "tag", value_name = "TAG", value_delimiter = ',')]
+    pub tags: Vec<String>,
+
+    /// Remove a tag; repeat for more
+    #[arg(long, value_name = "TAG", value_delimiter = ',')]
+    pub untag: Vec<String>,
+
+    /// Text of up to 4,000 characters; empty to remove it
+    #[arg(long, value_name = "TEXT")]
+    pub description: Option<String>,
 
     /// Note of one line; empty to remove it
     #[arg(long, value_name = "TEXT")]
@@ -149,4 +173,12 @@ impl FromStr for DiskSizeArg {
             size: parse_size(size)?,
         })
     }
+}
+
+fn parse_disk_rate(text: &str) -> Result<(usize, Option<u32>), &'static str> {
+    let parsed = text
+        .split_once('=')
+        .and_then(|(index, rate)| index.parse().ok().zip(rate.parse().ok()));
+    let (index, rate) = parsed.ok_or("expected INDEX=RATE, such as 0=100")?;
+    Ok((index, Some(rate).filter(|rate| *rate > 0)))
 }

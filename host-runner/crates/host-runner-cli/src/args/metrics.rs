@@ -1,4 +1,4 @@
-//! Arguments of `host-runner metrics`.
+//! Arguments of `millpondctl metrics`.
 
 use api::MetricsRange;
 use clap::{Args, ValueEnum};

@@ -1,10 +1,11 @@
-//! Command-line arguments of `host-runner`. Doc comments on the clap items are the `--help` text
+//! Command-line arguments of `millpondctl` and `host-runner`. Doc comments on the clap items are the `--help` text
 //! and the source of `docs/cli.md`. A renamed command, option or value keeps its released spelling as a hidden
 //! alias.
 
 mod backup;
 mod backup_job;
 mod backup_target;
+mod class;
 #[cfg(test)]
 mod coverage;
 mod device;
@@ -24,12 +25,15 @@ mod pool;
 mod pool_move;
 mod pool_settings;
 mod precedence;
+mod program;
 mod prometheus;
 mod recycle_bin;
 #[cfg(test)]
 mod reference;
+mod remote;
 mod replication;
 mod restore_test;
+mod selection;
 mod service;
 mod shared;
 mod simulate;
@@ -67,6 +71,7 @@ pub use backup_job::{
 pub use backup_target::{
     BackupTargetCommand, OffsiteCommand, SetOffsiteArgs, SetS3TargetArgs, SetSftpTargetArgs,
 };
+pub use class::{ClassAddArgs, ClassCommand};
 pub use device::{DeviceCommand, FolderCommand};
 pub use firewall::{FirewallCommand, FirewallEdit, FirewallSubjectArgs};
 pub use ha::HaCommand;
@@ -101,10 +106,13 @@ pub use pool_settings::{
     GatewayArgs, GatewayCommand, NetworkCommand, NotificationsCommand, PlanIdArgs, PlansCommand,
     PoolQueryArgs, PoolSetArgs,
 };
+pub use program::Program;
 pub use prometheus::{PrometheusCommand, PrometheusEnableArgs, PrometheusStatusArgs};
 pub use recycle_bin::RecycleBinCommand;
+pub use remote::RemoteCommand;
 pub use replication::{ReplicaCommand, ReplicaPromoteArgs, ReplicationCommand, ReplicationEnableArgs};
 pub use restore_test::{RestoreTestCommand, RestoreTestJobArgs};
+pub use selection::{InstanceFilter, InstanceSelection};
 pub use service::{
     ScaleArgs, ServiceApplyArgs, ServiceCommand, ServiceCreateArgs, ServiceListArgs, ServiceNameArgs,
 };
@@ -203,6 +211,10 @@ pub struct CommonArgs {
         help_heading = GLOBAL_HEADING
     )]
     pub detailed_exit_status: bool,
+
+    /// Whether a command without a result of its own was given `--json`.
+    #[arg(skip)]
+    pub prints_outcome: bool,
 }
 
 impl CommonArgs {
@@ -342,6 +354,17 @@ pub enum Command {
     User {
         #[command(subcommand)]
         command: UserCommand,
+    },
+    /// Give each student on a roster a user and an instance
+    Class {
+        #[command(subcommand)]
+        command: ClassCommand,
+    },
+    /// Save the addresses of pools, and choose the default one
+    #[command(hide = true)]
+    Remote {
+        #[command(subcommand)]
+        command: RemoteCommand,
     },
     /// List, cancel and retry downloads, migrations, backups and other long-running operations
     Task {

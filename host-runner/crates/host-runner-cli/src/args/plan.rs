@@ -1,4 +1,4 @@
-//! Command-line arguments of `host-runner plan`.
+//! Command-line arguments of `millpondctl plan`.
 
 use std::fmt;
 use std::path::PathBuf;
@@ -53,7 +53,7 @@ impl PlanCommand {
 /// Options common to all kinds of plan.
 #[derive(Debug, Clone, Args)]
 pub struct CommonPlanArgs {
-    /// Inventory file written by `host-runner pool dump`; `-` for stdin
+    /// Inventory file written by `millpondctl pool dump`; `-` for stdin
     #[arg(long, value_name = "FILE")]
     pub inventory: PathBuf,
 
@@ -129,7 +129,7 @@ pub struct PlaceArgs {
     #[command(flatten)]
     pub common: CommonPlanArgs,
 
-    /// JSON file with an instance's requirements (`Needs` in `host-runner pool schema`); `-` for stdin
+    /// JSON file with an instance's requirements (`Needs` in `millpondctl pool schema`); `-` for stdin
     #[arg(long, value_name = "FILE")]
     pub request: Option<PathBuf>,
 
@@ -192,7 +192,7 @@ pub struct DrainArgs {
     #[command(flatten)]
     pub common: CommonPlanArgs,
 
-    /// Execute the plan; requires a fresh inventory from `host-runner pool dump`
+    /// Execute the plan; requires a fresh inventory from `millpondctl pool dump`
     #[arg(long)]
     pub apply: bool,
 
@@ -211,7 +211,7 @@ pub struct BalanceArgs {
     #[command(flatten)]
     pub common: CommonPlanArgs,
 
-    /// Execute the plan; requires a fresh inventory from `host-runner pool dump`
+    /// Execute the plan; requires a fresh inventory from `millpondctl pool dump`
     #[arg(long)]
     pub apply: bool,
 
@@ -242,7 +242,7 @@ pub struct ConsolidateArgs {
     #[command(flatten)]
     pub common: CommonPlanArgs,
 
-    /// Execute the plan; requires a fresh inventory from `host-runner pool dump`
+    /// Execute the plan; requires a fresh inventory from `millpondctl pool dump`
     #[arg(long)]
     pub apply: bool,
 

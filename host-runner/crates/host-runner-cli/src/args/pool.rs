@@ -1,4 +1,4 @@
-//! Arguments of `host-runner pool`.
+//! Arguments of `millpondctl pool`.
 
 use std::path::PathBuf;
 
@@ -39,7 +39,7 @@ pub enum PoolCommand {
     /// Export the current hosts and instances as a JSON inventory
     ///
     /// Queries the local agent, or the hosts given with --host over SSH. The inventory is the input of
-    /// `host-runner plan`; `host-runner pool schema` prints its format.
+    /// `millpondctl plan`; `millpondctl pool schema` prints its format.
     Dump(PoolDumpArgs),
     /// Print the JSON Schema of the inventory
     Schema,

@@ -1,4 +1,4 @@
-//! Arguments of `host-runner prometheus`.
+//! Arguments of `millpondctl prometheus`.
 
 use std::net::{IpAddr, Ipv4Addr};
 

@@ -1,4 +1,4 @@
-//! Arguments of `host-runner recycle-bin`.
+//! Arguments of `millpondctl recycle-bin`.
 
 use clap::Subcommand;
 

@@ -6,15 +6,16 @@
 use std::path::Path;
 
 use clap::builder::StyledStr;
-use clap::{Arg, Command, CommandFactory as _};
+use clap::{Arg, Command};
 
-use super::Cli;
+use super::Program;
 
 const REGENERATE_COMMAND: &str = "UPDATE_GENERATED=1 cargo test -p host-runner-cli args::reference";
 
 fn render_reference() -> String {
-    let mut program = Cli::command();
+    let [mut program, mut agent] = [Program::Millpondctl, Program::HostRunner].map(Program::command);
     program.build();
+    agent.build();
 
     let mut blocks = vec![
         "# Command-line reference".to_owned(),
@@ -25,18 +26,27 @@ fn render_reference() -> String {
     push_synopsis(&mut blocks, &program);
     blocks.push("## Global options".to_owned());
     blocks.push(
-        "Every command accepts these options and `--help`. `host-runner --version` prints the version."
+        "Every command accepts these options and `--help`. `millpondctl --version` prints the version."
             .to_owned(),
     );
     blocks.extend(table(
         "Option",
         program
             .get_arguments()
-            .filter(|arg| arg.is_global_set())
+            .filter(|arg| arg.is_global_set() && !arg.is_hide_set())
             .map(argument_row),
     ));
     for command in visible_subcommands(&program) {
         push_command(&mut blocks, command, 2);
+    }
+    blocks.push("## host-runner".to_owned());
+    blocks.extend(paragraphs(agent.get_long_about()));
+    blocks.push(
+        "It also has the commands above, with [other defaults](automation.md#host-runner). These are its own:".to_owned(),
+    );
+    for command in visible_subcommands(&agent).filter(|own| program.find_subcommand(own.get_name()).is_none())
+    {
+        push_command(&mut blocks, command, 3);
     }
     blocks.join("\n\n") + "\n"
 }
@@ -76,7 +86,7 @@ fn visible_subcommands(command: &Command) -> impl Iterator<Item = &Command> {
         .filter(|subcommand| !subcommand.is_hide_set() && subcommand.get_name() != "help")
 }
 
-/// Returns a name such as `host-runner plan drain`.
+/// Returns a name such as `millpondctl plan drain`.
 fn full_name(command: &Command) -> &str {
     command.get_bin_name().expect("the command is not built")
 }

@@ -1,4 +1,4 @@
-//! Arguments of `host-runner replication` and `host-runner replica`.
+//! Arguments of `millpondctl replication` and `millpondctl replica`.
 
 use clap::{Args, Subcommand};
 

@@ -1,4 +1,4 @@
-//! Arguments of `host-runner backup test`.
+//! Arguments of `millpondctl backup test`.
 
 use clap::{Args, Subcommand};
 

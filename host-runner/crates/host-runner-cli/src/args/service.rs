@@ -1,4 +1,4 @@
-//! Arguments of `host-runner service`.
+//! Arguments of `millpondctl service`.
 
 use std::path::PathBuf;
 

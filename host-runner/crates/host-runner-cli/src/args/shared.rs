@@ -13,7 +13,7 @@ pub(super) const HOST_VARIABLE: &str = "MILLPOND_HOST";
 pub struct TargetArgs {
     /// Host to connect to over SSH [default: the local host]
     ///
-    /// Either [ssh://][USER@]HOST[:PORT] or an alias from your SSH configuration. Uses the same keys and
+    /// Either [ssh://][USER@]HOST[:PORT], an alias from your SSH configuration, or a remote of `millpondctl`. Uses the same keys and
     /// known hosts as `ssh` but never prompts, so connect with `ssh` once first.
     #[arg(long, env = HOST_VARIABLE, value_name = "ADDRESS")]
     pub host: Option<SshAddress>,

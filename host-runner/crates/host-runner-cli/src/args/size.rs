@@ -2,18 +2,23 @@
 
 use api::Mib;
 
-/// Parses "512 MiB", "4GiB", "1.5G" or a plain number of MiB.
+use super::Program;
+
+/// Parses "512 MiB", "4GiB", "1.5G" or, for `host-runner`, a plain number of MiB.
 ///
 /// # Errors
 /// Fails if the text is not a size, or not a whole number of MiB.
 pub(super) fn parse_size(text: &str) -> Result<Mib, String> {
-    const EXPECTED: &str = "expected a size such as 512MiB, 4GiB or 1.5TiB; the default unit is MiB";
+    const EXPECTED: &str = "expected a size such as 512MiB, 4GiB or 1.5TiB";
     let text = text.trim();
     let split = text
         .find(|c: char| !c.is_ascii_digit() && c != '.')
         .unwrap_or(text.len());
     let (number, unit) = text.split_at(split);
     let mib_per_unit = match unit.trim().to_ascii_lowercase().as_str() {
+        "" if Program::current() == Program::Millpondctl && number != "0" => {
+            return Err(format!("add a unit, such as {number}MiB or {number}GiB"));
+        }
         "" | "m" | "mib" => 1.0,
         "g" | "gib" => 1_024.0,
         "t" | "tib" => 1_024.0 * 1_024.0,

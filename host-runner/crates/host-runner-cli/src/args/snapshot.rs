@@ -1,4 +1,4 @@
-//! Arguments of `host-runner snapshot`.
+//! Arguments of `millpondctl snapshot`.
 
 use clap::{Args, Subcommand};
 

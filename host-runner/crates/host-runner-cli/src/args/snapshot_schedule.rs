@@ -1,4 +1,4 @@
-//! Arguments of `host-runner snapshot-schedule`.
+//! Arguments of `millpondctl snapshot-schedule`.
 
 use clap::{Args, Subcommand};
 

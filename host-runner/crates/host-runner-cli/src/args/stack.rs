@@ -1,4 +1,4 @@
-//! Arguments of `host-runner stack`.
+//! Arguments of `millpondctl stack`.
 
 use std::path::PathBuf;
 

@@ -1,4 +1,4 @@
-//! Arguments of `host-runner storage`. Secrets are read from files, so that they stay out of process lists.
+//! Arguments of `millpondctl storage`. Secrets are read from files, so that they stay out of process lists.
 
 use std::path::PathBuf;
 

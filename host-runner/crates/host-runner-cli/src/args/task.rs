@@ -1,4 +1,4 @@
-//! Arguments of `host-runner task`.
+//! Arguments of `millpondctl task`.
 
 use clap::{Args, Subcommand};
 use uuid::Uuid;

@@ -1,4 +1,4 @@
-//! Arguments of `host-runner token`.
+//! Arguments of `millpondctl token`.
 
 use clap::{Args, Subcommand, ValueEnum};
 
@@ -67,6 +67,10 @@ pub struct TokenCreateArgs {
     /// Days until the token expires; 0 for no expiry
     #[arg(long, value_name = "DAYS", default_value_t = 90, value_parser = clap::value_parser!(u32).range(..=3650))]
     pub days: u32,
+
+    /// Print the token with its secret as JSON
+    #[arg(long)]
+    pub json: bool,
 }
 
 /// Options of `token revoke`.

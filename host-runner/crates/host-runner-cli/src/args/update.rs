@@ -1,4 +1,4 @@
-//! Arguments of `host-runner update`.
+//! Arguments of `millpondctl update`.
 
 use clap::{Args, Subcommand};
 

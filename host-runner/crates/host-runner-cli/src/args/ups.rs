@@ -1,4 +1,4 @@
-//! Arguments of `host-runner ups`.
+//! Arguments of `millpondctl ups`.
 
 use std::path::PathBuf;
 

@@ -1,12 +1,12 @@
-//! Arguments of `host-runner user`.
+//! Arguments of `millpondctl user`.
 
 use api::{Mib, Timestamp};
 use clap::{Args, Subcommand, ValueEnum};
 use jiff::civil::Date;
 use jiff::tz::TimeZone;
 
-use super::TargetArgs;
 use super::size::parse_size;
+use super::{JsonArgs, TargetArgs};
 
 /// Subcommands of `user`.
 #[derive(Debug, Subcommand)]
@@ -45,6 +45,10 @@ pub struct Clearable<T>(pub Option<T>);
 pub struct UserListArgs {
     #[command(flatten)]
     pub target: TargetArgs,
+
+    /// Only the users of this class
+    #[arg(long, value_name = "TEXT")]
+    pub class: Option<String>,
 
     /// Print JSON (the response of `GET /v1/users`)
     #[arg(long)]
@@ -96,6 +100,9 @@ pub struct UserSettingsArgs {
     /// Quota of snapshots, or `none`
     #[arg(long, value_name = "COUNT", value_parser = parse_count_limit)]
     pub snapshots: Option<Clearable<u32>>,
+
+    #[command(flatten)]
+    pub output: JsonArgs,
 }
 
 /// Options of `user remove` and `user secret`.
@@ -107,6 +114,9 @@ pub struct UserNameArgs {
     /// User name or ID
     #[arg(value_name = "NAME")]
     pub name: String,
+
+    #[command(flatten)]
+    pub output: JsonArgs,
 }
 
 fn parse_clearable<T>(
@@ -127,7 +137,7 @@ fn parse_size_limit(text: &str) -> Result<Clearable<Mib>, String> {
     parse_clearable(text, parse_size)
 }
 
-fn parse_end(text: &str) -> Result<Clearable<Timestamp>, String> {
+pub(super) fn parse_end(text: &str) -> Result<Clearable<Timestamp>, String> {
     parse_clearable(text, |text| {
         end_of_access(text, TimeZone::system()).ok_or_else(|| {
             "expected a date such as 2027-01-31, a time such as 2027-01-31T16:00:00Z, or none".to_owned()

@@ -116,7 +116,7 @@ async fn hosts_with_repository(
     let mut hosts = statuses(agent).await?;
     hosts.retain(|(_, status)| status.destination().is_some());
     if hosts.is_empty() {
-        let message = "no host has a backup repository; see `host-runner backup job list`";
+        let message = "no host has a backup repository; see `millpondctl backup job list`";
         return Err(refusal(ErrorCode::WrongState, message));
     }
     Ok(hosts)

@@ -58,7 +58,7 @@ pub async fn run(common: &CommonArgs, command: BackupJobCommand) -> Result<(), C
             deleted.map_err(|err| agent.wrap_error(err))?;
             publish_jobs(&agent, &fetch_jobs(&agent).await?).await?;
             print_notice(&format!(
-                "deleted backup job {}; `host-runner backup list` shows when its backups expire",
+                "deleted backup job {}; `millpondctl backup list` shows when its backups expire",
                 job.spec.name
             ));
         }
@@ -282,7 +282,7 @@ async fn run_now(
 fn format_jobs(agent: &AgentClient, status: &BackupStatus) -> String {
     let jobs = status.jobs.as_deref().unwrap_or_default();
     if jobs.is_empty() {
-        return "no backup jobs; create one with `host-runner backup job set`".to_owned();
+        return "no backup jobs; create one with `millpondctl backup job set`".to_owned();
     }
     let mut table = Table::new(0, &[Align::Left; 6]);
     table.row(["NAME", "SCHEDULE", "TARGET", "INSTANCES", "KEEP", "NEXT RUN"]);

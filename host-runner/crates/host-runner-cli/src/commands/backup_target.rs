@@ -119,7 +119,7 @@ async fn set_sftp(common: &CommonArgs, args: SetSftpTargetArgs) -> Result<ExitCo
 async fn save(agent: &AgentClient, id: Uuid, request: &SetRemoteTarget) -> Result<(), RequestError> {
     let saved = agent.client.set_remote_target(&agent.context, id, request).await;
     saved.map_err(|err| agent.wrap_error(err))?;
-    print_notice("saved; check the connection with `host-runner backup target test`");
+    print_notice("saved; check the connection with `millpondctl backup target test`");
     Ok(())
 }
 

@@ -11,7 +11,7 @@ use super::connect::{self, ConnectError};
 use super::lookup::{LookupError, find_by_name_or_id};
 use super::text_file::TextFileError;
 use super::{CommandError, error_chain};
-use crate::args::{CommonArgs, SshAddress, TargetArgs};
+use crate::args::{CommonArgs, Program, SshAddress, TargetArgs};
 
 /// Errors of the commands that send requests to an agent.
 #[derive(Debug, thiserror::Error)]
@@ -51,7 +51,7 @@ pub enum RequestError {
     #[error("invalid stack template")]
     InvalidTemplate(#[source] catalogue::stacks::TemplateParseError),
     #[error(
-        "stack {name:?} not found in this pool; `host-runner service list` shows the roles of all stacks"
+        "stack {name:?} not found in this pool; `millpondctl service list` shows the roles of all stacks"
     )]
     StackNotFound { name: String },
     #[error("cannot {action} the task: its state is {state}")]
@@ -112,14 +112,17 @@ impl AgentClient {
         })
     }
 
-    /// `--on` was released as the spelling of `--host`. Without `--host`, its value is therefore still an SSH
+    /// `--on` was released as `host-runner`'s spelling of `--host`. Without `--host`, its value is therefore still an SSH
     /// address unless the local agent can forward to a host of that name.
     async fn connect_on(
         common: &CommonArgs,
         host: Option<&SshAddress>,
         name: &str,
     ) -> Result<Self, CommandError> {
-        let address = name.parse::<SshAddress>().ok().filter(|_| host.is_none());
+        let address = name
+            .parse::<SshAddress>()
+            .ok()
+            .filter(|_| host.is_none() && Program::current() == Program::HostRunner);
         let in_pool = async { Ok::<_, CommandError>(Self::open(common, host).await?.find_host(name)?) };
         let Some(address) = address else {
             return in_pool.await;

@@ -175,6 +175,6 @@ async fn find(common: &CommonArgs, args: &PlanIdArgs) -> Result<(AgentClient, Pl
         (None, _, Some(_)) => (ErrorCode::TaskNotFound, "no plan has this ID"),
         (None, _, None) => (ErrorCode::TaskNotFound, "no plan is unfinished"),
     };
-    let message = format!("{problem}; see `host-runner pool plans list`");
+    let message = format!("{problem}; see `millpondctl pool plans list`");
     Err(RequestError::Failed(ApiError::new(code, message)).into())
 }

@@ -35,7 +35,7 @@ impl ExitStatus {
     pub(super) fn from_error(error: &CommandError) -> Self {
         match error {
             CommandError::Request(error) => Self::from_request_error(error),
-            CommandError::NoSuchStorage { .. } => Self::NotFound,
+            CommandError::NoSuchStorage { .. } | CommandError::NoSuchRemote { .. } => Self::NotFound,
             CommandError::FoldersNeedRoot => Self::NotPermitted,
             _ => Self::Failed,
         }

@@ -152,7 +152,7 @@ fn build_request(current: &Firewall, edit: &FirewallEdit) -> Result<SetFirewall,
 fn index_of(number: NonZeroUsize, count: usize) -> Result<usize, RequestError> {
     if number.get() > count {
         return Err(invalid(format!(
-            "there is no rule {number}; `host-runner firewall show` lists the rules"
+            "there is no rule {number}; `millpondctl firewall show` lists the rules"
         )));
     }
     Ok(number.get() - 1)
@@ -181,7 +181,7 @@ fn describe_state(status: &FirewallStatus) -> &str {
 
 fn format_groups(groups: &[GroupFirewall]) -> String {
     if groups.is_empty() {
-        return "no group has rules; add one with `host-runner firewall add group:NAME`".to_owned();
+        return "no group has rules; add one with `millpondctl firewall add group:NAME`".to_owned();
     }
     let mut table = Table::new(0, &[Align::Left, Align::Right, Align::Left, Align::Left]);
     table.row(["GROUP", "RULES", "INBOUND", "OUTBOUND"]);

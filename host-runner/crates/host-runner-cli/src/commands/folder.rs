@@ -42,7 +42,7 @@ pub fn run(common: &CommonArgs, command: FolderCommand) -> Result<ExitCode, Comm
 
 fn format_table(folders: Vec<SharedFolder>) -> String {
     if folders.is_empty() {
-        return "no shared folders; add one with `host-runner folder add NAME PATH`".to_owned();
+        return "no shared folders; add one with `millpondctl folder add NAME PATH`".to_owned();
     }
     let mut table = Table::new(0, &[Align::Left; 2]);
     table.row(["NAME", "PATH"]);

@@ -19,6 +19,13 @@ use crate::args::{CommonArgs, ConfirmArgs, HaCommand, JsonArgs, WaitArgs};
 /// Runs an `ha` subcommand.
 pub async fn run(common: &CommonArgs, command: HaCommand) -> Result<ExitCode, CommandError> {
     match command {
+        HaCommand::Report { target, output } => {
+            Box::pin(super::recovery_report::print_report(
+                &AgentClient::connect(common, &target).await?,
+                output,
+            ))
+            .await?;
+        }
         HaCommand::Enable { target, voters, wait } => {
             let agent = AgentClient::connect(common, &target).await?;
             let voters = choose_voters(&agent, &voters).await?;
@@ -102,7 +109,7 @@ async fn choose_voters(agent: &AgentClient, names: &[String]) -> Result<Vec<Uuid
     });
     pool_ops::ha::choose_voters(candidates.collect()).map_err(|found| {
         let message = format!(
-            "cannot enable HA: it needs {STORE_HOSTS_MIN} reachable hosts on the cluster network, and the pool has {found}; add hosts with `host-runner host add`"
+            "cannot enable HA: it needs {STORE_HOSTS_MIN} reachable hosts on the cluster network, and the pool has {found}; add hosts with `millpondctl host add`"
         );
         RequestError::Failed(ApiError::new(ErrorCode::WrongState, message))
     })
@@ -128,7 +135,7 @@ async fn recover(
         waiter.task(agent, task.id).await?;
     }
     print_notice(
-        "started a new cluster store; for each failed host, add a new one with `host-runner host add`, then run `host-runner host replace`",
+        "started a new cluster store; for each failed host, add a new one with `millpondctl host add`, then run `millpondctl host replace`",
     );
     Ok(())
 }
@@ -181,7 +188,7 @@ async fn status(agent: &AgentClient, output: JsonArgs) -> Result<(), CommandErro
         return print_json(&items.collect::<Vec<_>>());
     }
     if hosts.iter().all(|(_, info)| info.failover.is_none()) {
-        return Ok(print("HA is disabled; enable it with `host-runner ha enable`")?);
+        return Ok(print("HA is disabled; enable it with `millpondctl ha enable`")?);
     }
     let mut table = Table::new(0, &[Align::Left; 5]);
     table.row(["HOST", "STATE", "ROLE", "CANNOT REACH", "PROBLEM"]);

@@ -10,6 +10,7 @@ use serde_json::{Value, json};
 use super::client::{AgentClient, RequestError};
 use super::instances::Located;
 use super::table::{Align, Table};
+use super::wait::{KnownTasks, Waiter};
 use super::{CommandError, print_notice};
 use crate::args::{CommonArgs, HardwareCommand, HardwareInstanceArgs, HardwareSetting};
 
@@ -45,7 +46,7 @@ pub async fn run(common: &CommonArgs, command: HardwareCommand) -> Result<ExitCo
             let name = updated.spec.name;
             print_notice(&match updated.pending_hardware {
                 Some(_) => format!(
-                    "{name} has pending changes; apply them with `host-runner instance restart {name}`"
+                    "{name} has pending changes; apply them with `millpondctl instance restart {name}`"
                 ),
                 None => format!("changed the hardware of {name}"),
             });
@@ -62,6 +63,25 @@ pub async fn run(common: &CommonArgs, command: HardwareCommand) -> Result<ExitCo
                 instance.spec.name
             ));
         }
+        HardwareCommand::DeleteDisk {
+            instance,
+            disk,
+            confirmation,
+        } => {
+            let Located { agent, instance } =
+                super::instance::locate_strict(common, &instance.target, &instance.name).await?;
+            let name = &instance.spec.name;
+            super::output::confirm(
+                confirmation,
+                &format!("delete disk {disk} of {name} with its data"),
+            )?;
+            let deleted = agent
+                .client
+                .delete_disk(&agent.context, instance.id, &api::DeleteDisk { disk })
+                .await;
+            deleted.map_err(|err| agent.wrap_error(err))?;
+            print_notice(&format!("deleted disk {disk} of {name}"));
+        }
         HardwareCommand::MoveDisk(args) => {
             let agent = AgentClient::connect(common, &args.instance.target).await?;
             let Located { agent, instance } = agent.find_instance_strict(&args.instance.name).await?;
@@ -70,15 +90,23 @@ pub async fn run(common: &CommonArgs, command: HardwareCommand) -> Result<ExitCo
                 storage: args.storage,
                 delete_snapshots: args.delete_snapshots,
             };
+            let known = KnownTasks::fetch(&agent).await?;
             let moving = agent
                 .client
                 .move_disk(&agent.context, instance.id, &request)
                 .await;
             let moving = moving.map_err(|err| agent.wrap_error(err))?;
             let (disk, name) = (args.disk, moving.spec.name);
+            let waiter = Waiter::if_requested(args.wait).filter(|_| moving.disk_move.is_some());
+            if let Some(waiter) = waiter {
+                let is_move =
+                    |task: &api::Task| task.kind == api::TaskKind::DiskMove && task.target.name == name;
+                Box::pin(waiter.new_task(&agent, &known, is_move)).await?;
+            }
             print_notice(&match moving.disk_move {
+                Some(_) if waiter.is_some() => format!("moved disk {disk} of {name}"),
                 Some(_) => {
-                    format!("moving disk {disk} of {name}; `host-runner task list` shows the progress")
+                    format!("moving disk {disk} of {name}; `millpondctl task list` shows the progress")
                 }
                 None => format!("disk {disk} of {name} is already on that storage"),
             });

@@ -136,7 +136,7 @@ async fn find(agent: &AgentClient, name: &str) -> Result<Image, CommandError> {
     let mut images = images.map_err(|err| agent.wrap_error(err))?.into_iter();
     images.find(|image| image.name == name).ok_or_else(|| {
         let host = agent.host_name();
-        let message = format!("{host} has no image {name}; see `host-runner image list --all`");
+        let message = format!("{host} has no image {name}; see `millpondctl image list --all`");
         refusal(ErrorCode::ImageNotFound, message).into()
     })
 }
@@ -161,7 +161,7 @@ async fn check_not_in_progress(
         return Ok(());
     }
     let message = format!(
-        "{} is already creating image {name}; wait for it, or run `host-runner image cancel {name}`",
+        "{} is already creating image {name}; wait for it, or run `millpondctl image cancel {name}`",
         agent.host_name()
     );
     Err(refusal(ErrorCode::NameTaken, message))
@@ -307,7 +307,7 @@ async fn finish(
     let (name, host) = (&args.image.name, agent.host_name());
     let Some(waiter) = waiter else {
         print_notice(&format!(
-            "creating image {name} on {host}; `host-runner task list` shows the progress"
+            "creating image {name} on {host}; `millpondctl task list` shows the progress"
         ));
         return if args.output.json {
             print_json(&OnHost::new(agent, state))

@@ -177,7 +177,7 @@ fn warn_if_user_store(common: &CommonArgs) -> Result<(), CommandError> {
     if common.state_dir.is_none() && !rustix::process::geteuid().is_root() {
         let dir = common.paths()?.state_dir;
         eprintln!(
-            "host-runner: the image is in {}, which only your own agent uses; for the system-wide agent, import it as root: `sudo host-runner image …`",
+            "host-runner: the image is in {}, which only your own agent uses; for the system-wide agent, import it as root: `sudo millpondctl image …`",
             dir.display()
         );
     }
@@ -194,7 +194,7 @@ pub async fn list(common: &CommonArgs, is_json: bool) -> Result<ExitCode, Comman
         return Ok(ExitCode::SUCCESS);
     }
     if images.is_empty() {
-        super::print("no images; build one with `host-runner image build-tiny`")?;
+        super::print("no images; build one with `millpondctl image build-tiny`")?;
         return Ok(ExitCode::SUCCESS);
     }
     let mut text = String::new();

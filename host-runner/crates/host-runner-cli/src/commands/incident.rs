@@ -37,7 +37,7 @@ pub async fn run(common: &CommonArgs, command: IncidentCommand) -> Result<ExitCo
             let missing = || {
                 refusal(
                     ErrorCode::TaskNotFound,
-                    "no such incident; see `host-runner incident list`",
+                    "no such incident; see `millpondctl incident list`",
                 )
             };
             let incident = incidents.iter().find(is_named).ok_or_else(missing)?;

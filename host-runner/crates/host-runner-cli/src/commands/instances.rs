@@ -26,6 +26,18 @@ impl AgentClient {
         Ok(instances)
     }
 
+    /// Lists the instances of all hosts, and fails if one does not respond.
+    pub(super) async fn all_instances_strict(&self) -> Result<Vec<Located>, RequestError> {
+        let (instances, failures) = self.gather_instances().await?;
+        match failures.first() {
+            Some(failure) => Err(incomplete(
+                "not all instances are known; name them, or add --on",
+                failure,
+            )),
+            None => Ok(instances),
+        }
+    }
+
     /// Resolves a name or ID.
     pub(super) async fn find_instance(&self, name: &str) -> Result<Located, RequestError> {
         let (instances, failures) = self.gather_instances().await?;

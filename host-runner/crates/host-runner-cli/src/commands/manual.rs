@@ -5,32 +5,33 @@ use std::os::unix::fs::PermissionsExt as _;
 use std::path::Path;
 use std::process::ExitCode;
 
-use clap::{Command, CommandFactory as _};
+use clap::Command;
 use clap_complete::Shell;
 use clap_mangen::Man;
 
 use super::{CommandError, print};
-use crate::args::Cli;
+use crate::args::Program;
 use crate::sys::fs::{FileError, file_error};
-
-const PROGRAM: &str = "host-runner";
 
 /// Prints the completion script for a shell.
 pub fn completions(shell: Shell) -> Result<ExitCode, CommandError> {
     // The generator panics if it cannot write, so it gets a buffer instead of stdout.
     let mut script = Vec::new();
-    clap_complete::generate(shell, &mut Cli::command(), PROGRAM, &mut script);
+    let program = Program::current();
+    clap_complete::generate(shell, &mut program.command(), program.name(), &mut script);
     // For Bash, the generator spells the hyphen in the program's name in two ways, so no subcommand would match.
     print(&String::from_utf8_lossy(&script).replace("host__subcmd__runner", "host__runner"))?;
     Ok(ExitCode::SUCCESS)
 }
 
-/// Writes one manual page per command to `dir`.
+/// Writes one manual page per command of both programs to `dir`.
 pub fn man(dir: &Path) -> Result<ExitCode, CommandError> {
     fs::create_dir_all(dir).map_err(file_error("create", dir))?;
-    let mut program = Cli::command().disable_help_subcommand(true);
-    program.build();
-    write_pages(&program, dir)?;
+    for program in [Program::HostRunner, Program::Millpondctl] {
+        let mut command = program.command().disable_help_subcommand(true);
+        command.build();
+        write_pages(&command, dir)?;
+    }
     Ok(ExitCode::SUCCESS)
 }
 

@@ -6,6 +6,7 @@ mod backup_job;
 mod backup_restore;
 mod backup_retention;
 mod backup_target;
+mod class;
 mod client;
 mod connect;
 mod device;
@@ -41,7 +42,9 @@ mod progress;
 mod prometheus;
 mod receive;
 mod recovery_key;
+mod recovery_report;
 mod recycle_bin;
+mod remote;
 mod replica;
 mod replication;
 mod restore_test;
@@ -65,13 +68,14 @@ mod wait;
 use std::error::Error;
 use std::fmt::Write as _;
 use std::process::ExitCode;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use futures::future::LocalBoxFuture;
 use tracing_subscriber::EnvFilter;
 use tracing_subscriber::layer::SubscriberExt as _;
 use tracing_subscriber::util::SubscriberInitExt as _;
 
-use crate::args::{Cli, Command, CommonArgs, GuestsCommand, LogFormat, ServeArgs};
+use crate::args::{Cli, Command, CommonArgs, GuestsCommand, LogFormat, Program, ServeArgs};
 use crate::compute::fencing::guard::{self, GuardArgs};
 use crate::compute::fencing::watchdog::{self, WatchdogArgs};
 use crate::compute::startup::{AgentConfig, AgentError};
@@ -112,8 +116,14 @@ pub enum CommandError {
     Simulate(#[from] SimulateError),
     #[error(transparent)]
     TextFile(#[from] TextFileError),
-    #[error("the host has no storage named {name}; see `host-runner storage list`")]
+    #[error("the host has no storage named {name}; see `millpondctl storage list`")]
     NoSuchStorage { name: String },
+    #[error("there is no remote named {name}; see `millpondctl remote list`")]
+    NoSuchRemote { name: String },
+    #[error(transparent)]
+    Remotes(#[from] crate::remotes::RemotesError),
+    #[error(transparent)]
+    Package(#[from] packages::PackageError),
     #[error(transparent)]
     Image(#[from] ImageError),
     #[error(transparent)]
@@ -129,6 +139,9 @@ pub enum CommandError {
     #[error("cannot write to stdout")]
     Output(#[from] std::io::Error),
 }
+
+/// Whether stdout is reserved for the outcome as JSON, so that text goes to stderr.
+static PRINTS_OUTCOME: AtomicBool = AtomicBool::new(false);
 
 /// The agent's entry points. The caller passes them in, so that a change to the agent does not rebuild this crate.
 #[derive(Debug, Clone, Copy)]
@@ -146,7 +159,10 @@ pub fn run_with(cli: Cli, agent: Agent) -> LocalBoxFuture<'static, ExitCode> {
 async fn dispatch(cli: Cli, agent: Agent) -> ExitCode {
     let manages_guests = matches!(cli.command, Command::Serve(_) | Command::Guests { .. });
     init_logging(cli.common.log_format, manages_guests);
+    PRINTS_OUTCOME.store(cli.common.prints_outcome, Ordering::Relaxed);
     let result = match cli.command {
+        Command::Class { command } => Box::pin(class::run(&cli.common, command)).await,
+        Command::Remote { command } => Box::pin(remote::run(command)).await,
         Command::Serve(options) => serve(&cli.common, options, agent).await,
         Command::Connect => connect::run(&cli.common).await,
         Command::Receive(args) => Box::pin(receive::run(&cli.common, args)).await,
@@ -192,6 +208,9 @@ async fn dispatch(cli: Cli, agent: Agent) -> ExitCode {
         Command::Lesson { command } => lesson::run(&command),
     };
     match result {
+        Ok(code) if code == ExitCode::SUCCESS && cli.common.prints_outcome => {
+            write_stdout(r#"{"succeeded": true}"#).map_or(ExitCode::FAILURE, |()| ExitCode::SUCCESS)
+        }
         Ok(code) => code,
         Err(error) => {
             print_notice(&error_chain(&error));
@@ -216,7 +235,7 @@ async fn run_watchdog(common: &CommonArgs, args: &WatchdogArgs) -> Result<ExitCo
 
 /// Prints a status message to stderr, leaving stdout for the command's output.
 fn print_notice(message: &str) {
-    eprintln!("host-runner: {}", formatting::sanitize(message));
+    eprintln!("{}: {}", Program::current().name(), formatting::sanitize(message));
 }
 
 /// Returns the error of a command that refuses a request itself. The code selects the exit status.
@@ -279,6 +298,10 @@ fn openapi(agent: Agent) -> Result<ExitCode, CommandError> {
 
 /// Writes `text` to stdout with a trailing newline. A broken pipe is not an error.
 fn print(text: &str) -> std::io::Result<()> {
+    if PRINTS_OUTCOME.load(Ordering::Relaxed) {
+        eprintln!("{}", text.trim_end());
+        return Ok(());
+    }
     match write_stdout(text) {
         Err(err) if err.kind() == std::io::ErrorKind::BrokenPipe => Ok(()),
         result => result,

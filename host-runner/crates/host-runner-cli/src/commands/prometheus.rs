@@ -62,7 +62,7 @@ async fn print_config(common: &CommonArgs, target: &TargetArgs) -> Result<(), Co
     let listeners = agent.on_each_host(fetch_listener).await?;
     let config =
         prometheus_scrape_config(listeners.iter().map(|(_, listener)| listener)).ok_or_else(|| {
-            let message = "no host serves its metrics; run `host-runner prometheus enable` first";
+            let message = "no host serves its metrics; run `millpondctl prometheus enable` first";
             RequestError::Failed(ApiError::new(ErrorCode::WrongState, message))
         })?;
     Ok(print(config.trim_end())?)

@@ -75,13 +75,13 @@ pub(super) async fn public_key(
     match (in_use, public_key_in(file)?) {
         (Some(in_use), Some(in_file)) if in_use != in_file => {
             let message = "the pool uses another recovery key than the one in --key-file; leave the option \
-                           out, or run `host-runner backup replace-key`";
+                           out, or run `millpondctl backup replace-key`";
             Err(refusal(ErrorCode::ConflictingSpec, message).into())
         }
         (Some(in_use), None) if file.is_some() => {
             let message = format!(
                 "cannot save the recovery key: the pool already uses {in_use}, whose private half no host \
-                 has; leave --key-file out, or run `host-runner backup replace-key`"
+                 has; leave --key-file out, or run `millpondctl backup replace-key`"
             );
             Err(refusal(ErrorCode::ConflictingSpec, message).into())
         }
@@ -127,7 +127,7 @@ pub(super) async fn replace(
     let of_hosts = settings.iter().map(|(_, config)| config.recovery_key.clone());
     let in_use: Vec<String> = of_jobs.chain(of_hosts).collect();
     if in_use.is_empty() {
-        let message = "the pool has no recovery key; `host-runner backup job set` creates one";
+        let message = "the pool has no recovery key; `millpondctl backup job set` creates one";
         return Err(refusal(ErrorCode::WrongState, message).into());
     }
     let in_file = public_key_in(file)?;

@@ -131,7 +131,7 @@ fn is_protected(replication: &InstanceReplication, is_running: bool) -> bool {
 
 fn format_table(instances: &[Located]) -> String {
     if instances.is_empty() {
-        return "no replicated instances; add one with `host-runner replication enable`".to_owned();
+        return "no replicated instances; add one with `millpondctl replication enable`".to_owned();
     }
     let mut table = Table::new(0, &[Align::Left; 7]);
     table.row([

@@ -115,7 +115,7 @@ async fn list(common: &CommonArgs, args: ServiceListArgs) -> Result<ExitCode, Co
     if args.json {
         super::print(&serde_json::to_string_pretty(&services)?)?;
     } else if services.is_empty() {
-        super::print("no services; create one with `host-runner service create`")?;
+        super::print("no services; create one with `millpondctl service create`")?;
     } else {
         super::print(&format_table(&services))?;
     }

@@ -28,7 +28,7 @@ pub(super) async fn create(common: &CommonArgs, args: ServiceCreateArgs) -> Resu
     // What identifies the model or ties it to its host cannot be shared by the members.
     member.name.clone_from(&args.name);
     member.ports.clear();
-    (member.udp_ports, member.note) = (None, None);
+    (member.udp_ports, member.note, member.description) = (None, None, None);
     member.placement = Placement::default();
     if let Some(hardware) = &mut member.hardware {
         hardware.clear_identity();

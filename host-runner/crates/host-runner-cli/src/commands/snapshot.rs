@@ -176,7 +176,7 @@ async fn roll_back(
 
 fn format_table(snapshots: Vec<DiskSnapshot>) -> String {
     if snapshots.is_empty() {
-        return "no snapshots; take one with `host-runner snapshot create`".to_owned();
+        return "no snapshots; take one with `millpondctl snapshot create`".to_owned();
     }
     let mut table = Table::new(0, &[Align::Left, Align::Left, Align::Right, Align::Left]);
     table.row(["NAME", "TAKEN", "MEMORY", "CONSISTENCY"]);

@@ -62,7 +62,7 @@ pub async fn run(common: &CommonArgs, command: SnapshotScheduleCommand) -> Resul
 
 fn format_table(instances: &[Located]) -> String {
     if instances.is_empty() {
-        return "no snapshot schedules; create one with `host-runner snapshot-schedule set`".to_owned();
+        return "no snapshot schedules; create one with `millpondctl snapshot-schedule set`".to_owned();
     }
     let mut table = Table::new(
         0,

@@ -75,7 +75,7 @@ async fn apply(common: &CommonArgs, args: StackApplyArgs) -> Result<(), CommandE
         (true, _) => format!("stack {name} is up to date"),
         (false, true) => format!("stack {name} differs from the template; nothing was changed (dry run)"),
         (false, false) => {
-            format!("applying stack {name}; follow the progress with `host-runner service list`")
+            format!("applying stack {name}; follow the progress with `millpondctl service list`")
         }
     });
     Ok(())
@@ -109,7 +109,7 @@ async fn list(common: &CommonArgs, args: &PoolQueryArgs) -> Result<(), CommandEr
     }
     if services.is_empty() {
         return Ok(super::print(
-            "no stacks; create one with `host-runner stack apply`",
+            "no stacks; create one with `millpondctl stack apply`",
         )?);
     }
     let mut table = Table::new(0, &[Align::Left; 4]);

@@ -124,7 +124,7 @@ fn read(path: &Path) -> Result<String, TextFileError> {
 
 fn format_table(storages: &[Storage]) -> String {
     if storages.is_empty() {
-        return "no storages besides the local disk; add one with `host-runner storage add`".to_owned();
+        return "no storages besides the local disk; add one with `millpondctl storage add`".to_owned();
     }
     let alignments = [
         Align::Left,

@@ -47,6 +47,14 @@ fn is_stdin(path: &Path) -> bool {
 
 /// Reads at most `bytes_max` bytes of text from a file, or from stdin if `path` is `-`.
 pub(super) fn read(path: &Path, bytes_max: u64) -> Result<String, TextFileError> {
+    decode(read_bytes(path, bytes_max)?).map_err(|cause| TextFileError::NotText {
+        path: path.to_owned(),
+        cause,
+    })
+}
+
+/// Like [`read`], without decoding.
+pub(super) fn read_bytes(path: &Path, bytes_max: u64) -> Result<Vec<u8>, TextFileError> {
     let mut bytes = Vec::new();
     let result = if is_stdin(path) {
         read_bounded(io::stdin().lock(), bytes_max, &mut bytes)
@@ -61,7 +69,7 @@ pub(super) fn read(path: &Path, bytes_max: u64) -> Result<String, TextFileError>
             bytes_max,
         });
     }
-    decode(bytes).map_err(|cause| TextFileError::NotText { path: path(), cause })
+    Ok(bytes)
 }
 
 fn read_bounded(reader: impl Read, bytes_max: u64, buffer: &mut Vec<u8>) -> io::Result<usize> {

@@ -7,9 +7,9 @@ use api::{PoolToken, Timestamp, TokenRight};
 use super::client::{AgentClient, RequestError};
 use super::lookup::find_by_name_or_id;
 use super::table::{Align, Table};
-use super::{CommandError, print_notice};
+use super::{CommandError, print_notice, refusal};
 use crate::args::{
-    CommonArgs, TokenCommand, TokenCreateArgs, TokenListArgs, TokenPermission, TokenRevokeArgs,
+    CommonArgs, Program, TokenCommand, TokenCreateArgs, TokenListArgs, TokenPermission, TokenRevokeArgs,
 };
 use crate::sys::clock::now;
 
@@ -30,7 +30,7 @@ async fn list(common: &CommonArgs, args: TokenListArgs) -> Result<ExitCode, Comm
     if args.json {
         super::print(&serde_json::to_string_pretty(&tokens)?)?;
     } else if tokens.is_empty() {
-        super::print("no tokens; create one with `host-runner token create NAME`")?;
+        super::print("no tokens; create one with `millpondctl token create NAME`")?;
     } else {
         super::print(&format_table(&tokens))?;
     }
@@ -38,8 +38,8 @@ async fn list(common: &CommonArgs, args: TokenListArgs) -> Result<ExitCode, Comm
 }
 
 fn format_table(tokens: &[PoolToken]) -> String {
-    let mut table = Table::new(0, &[Align::Left, Align::Left, Align::Left, Align::Left]);
-    table.row(["NAME", "PERMISSIONS", "GROUPS", "EXPIRES"]);
+    let mut table = Table::new(0, &[Align::Left; 5]);
+    table.row(["NAME", "PERMISSIONS", "GROUPS", "EXPIRES", "ID"]);
     for token in tokens {
         let permissions: Vec<&str> = token.rights.iter().copied().map(permission_name).collect();
         let groups = if token.groups.is_empty() {
@@ -50,13 +50,29 @@ fn format_table(tokens: &[PoolToken]) -> String {
         let expires = token
             .ends_at
             .map_or_else(|| "never".to_owned(), |expiry| expiry.to_string());
-        table.row([token.name.clone(), permissions.join(", "), groups, expires]);
+        table.row([
+            token.name.clone(),
+            permissions.join(", "),
+            groups,
+            expires,
+            token.id.to_string(),
+        ]);
     }
     table.to_string()
 }
 
 async fn create(common: &CommonArgs, args: TokenCreateArgs) -> Result<ExitCode, CommandError> {
     let agent = AgentClient::connect(common, &args.target).await?;
+    // A released script may rotate a token by creating its successor under the same name.
+    if Program::current() == Program::Millpondctl
+        && agent.tokens().await?.iter().any(|token| token.name == args.name)
+    {
+        let message = format!(
+            "a token named {} exists; revoke it, or choose another name",
+            args.name
+        );
+        return Err(refusal(api::ErrorCode::NameTaken, message).into());
+    }
     let lifetime_ms = i64::from(args.days) * DAY_MS;
     let request = api::CreateToken {
         name: args.name,
@@ -69,8 +85,13 @@ async fn create(common: &CommonArgs, args: TokenCreateArgs) -> Result<ExitCode, 
     let created = agent.client.create_token(&agent.context, &request).await;
     let created = created.map_err(|err| agent.wrap_error(err))?;
     print_notice("store this secret now; it cannot be shown again");
+    let output = if args.json {
+        serde_json::to_string_pretty(&created)?
+    } else {
+        created.secret.clone()
+    };
     // Unlike `print`, this fails if nobody reads the output.
-    if let Err(error) = super::write_stdout(&created.secret) {
+    if let Err(error) = super::write_stdout(&output) {
         let revoked = agent.client.revoke_token(&agent.context, created.token.id).await;
         revoked.map_err(|err| agent.wrap_error(err))?;
         print_notice("revoked the new token, because its secret could not be written");

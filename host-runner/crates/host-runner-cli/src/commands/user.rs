@@ -13,19 +13,20 @@ use crate::args::{CommonArgs, RoleChoice, UserCommand, UserSettingsArgs};
 
 /// Runs a `user` subcommand.
 pub async fn run(common: &CommonArgs, command: UserCommand) -> Result<ExitCode, CommandError> {
-    let target = match &command {
-        UserCommand::List(args) => &args.target,
-        UserCommand::Add(args) | UserCommand::Set(args) => &args.target,
-        UserCommand::Remove(args) | UserCommand::Secret(args) => &args.target,
+    let (target, is_json) = match &command {
+        UserCommand::List(args) => (&args.target, args.json),
+        UserCommand::Add(args) | UserCommand::Set(args) => (&args.target, args.output.json),
+        UserCommand::Remove(args) | UserCommand::Secret(args) => (&args.target, args.output.json),
     };
     let agent = AgentClient::connect(common, target).await?;
     match command {
         UserCommand::List(args) => {
-            let users = agent.users().await?;
+            let mut users = agent.users().await?;
+            users.retain(|status| args.class.is_none() || status.user.spec.class == args.class);
             if args.json {
                 super::print(&serde_json::to_string_pretty(&users)?)?;
             } else if users.is_empty() {
-                super::print("no users; add one with `host-runner user add NAME`")?;
+                super::print("no users; add one with `millpondctl user add NAME`")?;
             } else {
                 super::print(&format_table(&users))?;
             }
@@ -38,13 +39,14 @@ pub async fn run(common: &CommonArgs, command: UserCommand) -> Result<ExitCode, 
                     "added user {}, who owns the instances of group {group}",
                     spec.name
                 ));
-                print_secret(&saved)?;
+                print_saved(&saved, is_json)?;
             }
         }
         UserCommand::Set(args) => {
             let spec = with_settings(agent.find_user(&args.name).await?.spec, args);
             for saved in agent.save_user(spec, true).await? {
                 print_notice(&format!("changed user {}", saved.user.spec.name));
+                print_saved(&saved, is_json)?;
             }
         }
         UserCommand::Remove(args) => {
@@ -55,17 +57,21 @@ pub async fn run(common: &CommonArgs, command: UserCommand) -> Result<ExitCode, 
                 "removed user {}; the instances of group {} stay",
                 user.spec.name, user.group
             ));
+            print_saved(&SavedUser { user, secret: None }, is_json)?;
         }
         UserCommand::Secret(args) => {
             let user = agent.find_user(&args.name).await?;
             let issued = agent.client.issue_user_secret(&agent.context, user.id).await;
-            print_secret(&issued.map_err(|err| agent.wrap_error(err))?)?;
+            print_saved(&issued.map_err(|err| agent.wrap_error(err))?, is_json)?;
         }
     }
     Ok(ExitCode::SUCCESS)
 }
 
-fn print_secret(saved: &SavedUser) -> Result<(), CommandError> {
+fn print_saved(saved: &SavedUser, is_json: bool) -> Result<(), CommandError> {
+    if is_json {
+        return super::output::print_json(saved);
+    }
     if let Some(secret) = &saved.secret {
         print_notice("pass this secret on now; it cannot be shown again");
         super::print(secret)?;
@@ -138,9 +144,29 @@ fn to_api_role(role: RoleChoice) -> UserRole {
 }
 
 impl AgentClient {
-    async fn users(&self) -> Result<Vec<UserStatus>, RequestError> {
+    pub(super) async fn users(&self) -> Result<Vec<UserStatus>, RequestError> {
         let users = self.client.users(&self.context).await;
         users.map_err(|err| self.wrap_error(err))
+    }
+
+    /// Returns the group that `--group` or `--owner` selects.
+    pub(super) async fn resolve_group(
+        &self,
+        group: Option<String>,
+        owner: Option<&str>,
+    ) -> Result<Option<String>, RequestError> {
+        if let Some(owner) = owner {
+            return Ok(Some(self.find_user(owner).await?.group));
+        }
+        if let Some(name) = &group
+            && let Ok(user) = self.find_user(name).await
+            && user.group != *name
+        {
+            print_notice(&format!(
+                "warning: group {name} does not belong to the user {name}; use --owner {name} for that"
+            ));
+        }
+        Ok(group)
     }
 
     async fn find_user(&self, name_or_id: &str) -> Result<User, RequestError> {
@@ -152,7 +178,11 @@ impl AgentClient {
         found.cloned().map_err(RequestError::Name)
     }
 
-    async fn save_user(&self, spec: UserSpec, update_existing: bool) -> Result<Vec<SavedUser>, RequestError> {
+    pub(super) async fn save_user(
+        &self,
+        spec: UserSpec,
+        update_existing: bool,
+    ) -> Result<Vec<SavedUser>, RequestError> {
         let request = SetUsers {
             users: vec![spec],
             update_existing,

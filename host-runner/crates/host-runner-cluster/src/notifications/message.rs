@@ -199,7 +199,7 @@ pub fn describe_problem(problem: &Problem) -> String {
         _ => capitalize(&summary(problem)),
     };
     let details = match problem {
-        Problem::Lacks { .. } => "Run `host-runner doctor` on the host to see how to fix this.".to_owned(),
+        Problem::Lacks { .. } => "Run `millpondctl doctor` on the host to see how to fix this.".to_owned(),
         Problem::DiskAlmostFull { free_gib, .. } => {
             format!("{free_gib} GiB free. Delete unneeded data or enlarge the disk.")
         }

@@ -13,7 +13,7 @@ pub struct MigrationCpus<'a> {
     pub destination: &'a str,
     /// The guest's QEMU CPU model; `None` for a microVM, which sees the host's CPU.
     pub guest_model: Option<&'a str>,
-    /// The QEMU CPU models that the destination can run.
+    /// The QEMU CPU models that the destination can run, and the features that it can add.
     pub destination_models: &'a [String],
 }
 
@@ -42,8 +42,11 @@ impl MigrationCpus<'_> {
                 "the hosts have CPUs of different vendors: {source} and {destination}"
             ));
         }
-        let is_supported = self.destination_models.iter().any(|supported| supported == model);
-        (!is_supported).then(|| format!("the destination does not support the guest's CPU model, {model}"))
+        let missing = crate::hypervisor::qemu::missing_cpu_part(model, self.destination_models)?;
+        Some(match missing.strip_prefix('+') {
+            Some(feature) => format!("the destination lacks the guest's CPU feature {feature}"),
+            None => format!("the destination does not support the guest's CPU model, {missing}"),
+        })
     }
 }
 

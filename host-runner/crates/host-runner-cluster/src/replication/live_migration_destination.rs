@@ -130,7 +130,8 @@ impl ReplicationManager {
             source: &request.cpu_model,
             destination: &host.cpu_model,
             guest_model: guest_model.as_deref(),
-            destination_models: (host.hardware.as_ref()).map_or(&[], |hardware| &hardware.cpu_models),
+            destination_models: &(host.hardware.as_deref())
+                .map_or_else(Vec::new, api::HardwareSupport::cpu_models_and_features),
         };
         cpus.obstacle()
     }

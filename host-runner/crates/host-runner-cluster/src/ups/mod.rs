@@ -24,7 +24,7 @@ use crate::ha::HaManager;
 use crate::state::events::EventLog;
 use crate::sys::fs::remove_file_if_exists;
 use crate::sys::periodic::BackgroundTask;
-use crate::sys::power::request_action;
+use crate::sys::power::force_power_off;
 use crate::sys::state_file::{OnCorruption, StateFile};
 
 const FORMAT_VERSION: u32 = 1;
@@ -210,7 +210,7 @@ impl UpsMonitor {
         }
         let announce = |action| self.events.publish(&EventBody::HostSwitching { action });
         announce(Some(PowerAction::Off));
-        request_action(PowerAction::Off).await.map_err(|error| {
+        force_power_off().await.map_err(|error| {
             announce(None);
             tracing::error!(%error, "cannot power off the host");
             error.to_api()

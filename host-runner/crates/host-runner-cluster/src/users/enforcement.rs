@@ -24,7 +24,11 @@ pub(super) struct PoolCharges {
 impl UserManager {
     /// Returns each user with their usage.
     pub async fn with_usage(&self, users: Vec<User>) -> Vec<UserStatus> {
-        let instances = self.pool_charges().await.instances;
+        let group = users
+            .first()
+            .filter(|_| users.len() == 1)
+            .map(|user| user.group.as_str());
+        let instances = self.pool_charges(group).await.instances;
         let status = |user: User| UserStatus {
             usage: quota::total(&user.group, &instances, []),
             user,
@@ -36,26 +40,42 @@ impl UserManager {
     pub async fn host_charges(&self) -> HostCharges {
         // A request moves from the reservations to the instances, so this order cannot miss it.
         let reservations = self.ledger.reserved(Instant::now());
-        let (instances, _) = self.instances.registry.snapshot().await;
         HostCharges {
-            instances: instances.iter().filter_map(quota::charge_for_instance).collect(),
+            instances: self.local_charges(None).await,
             reservations,
         }
+    }
+
+    /// Returns the charges of this host's instances: those of one group, or of all.
+    async fn local_charges(&self, group: Option<&str>) -> Vec<QuotaCharge> {
+        let is_charged = |own: &str| group.is_none_or(|group| group == own);
+        (self.instances.registry)
+            .read(|records| {
+                let records = records.values().filter(|record| !record.is_incoming());
+                let charged =
+                    records.filter(|record| record.spec.placement.group.as_deref().is_some_and(is_charged));
+                charged
+                    .filter_map(|record| quota::charge_for_instance(&record.to_api()))
+                    .collect()
+            })
+            .await
     }
 
     /// Checks a request against the quota of the user who owns its group, and reserves the charge. Returns `None`
     /// if no quota applies.
     ///
     /// [Settle](Self::settle) the reservation once the outcome is known. Otherwise it times out.
-    pub async fn admit(&self, charge: QuotaCharge) -> Result<Option<Reservation>, ApiError> {
-        let Some(user) = self.limited_user(&charge.group) else {
+    pub async fn admit(&self, charge: Option<QuotaCharge>) -> Result<Option<Reservation>, ApiError> {
+        let Some((user, charge)) =
+            charge.and_then(|charge| Some((self.limited_user(&charge.group)?, charge)))
+        else {
             return Ok(None);
         };
         let (reservation, mut concurrent) = self.ledger.reserve(charge.clone(), Instant::now());
         // Two rounds, because a reservation on one host can turn into an instance on another in between.
         let reports = self.fetch_charges().await.into_values();
         concurrent.extend(reports.flat_map(|report| report.reservations));
-        let pool = self.pool_charges().await;
+        let pool = self.pool_charges(Some(&user.group)).await;
         let refusal = match (
             quota::check(&user, &pool.instances, &concurrent, &charge),
             pool.unknown_host,
@@ -90,14 +110,15 @@ impl UserManager {
         self.registry.filter(is_limited).pop()
     }
 
-    /// Collects the charges of all hosts. An unreachable host counts as it last reported.
-    pub(super) async fn pool_charges(&self) -> PoolCharges {
+    /// Collects the charges of all hosts. An unreachable host counts as it last reported. With a `group`, other
+    /// groups may be left out.
+    pub(super) async fn pool_charges(&self, group: Option<&str>) -> PoolCharges {
         let reports = self.fetch_charges().await.into_iter();
         let fresh: ChargesByHost = reports.map(|(host, report)| (host, report.instances)).collect();
         let peers = self.peers();
         let known = self.ledger.record_reports(&peers, &fresh);
         let unknown_host = peers.into_iter().find(|host| !known.contains_key(host));
-        let mut instances = self.host_charges().await.instances;
+        let mut instances = self.local_charges(group).await;
         instances.extend(fresh.into_values().flatten());
         // An instance of an unreachable host may have failed over since.
         let mut counted: BTreeSet<Uuid> = instances.iter().map(|charge| charge.instance).collect();

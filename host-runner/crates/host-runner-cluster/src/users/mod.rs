@@ -80,7 +80,7 @@ impl UserManager {
                 for users in copies {
                     log_failure(this.registry.merge(users));
                 }
-                this.pool_charges().await;
+                this.pool_charges(None).await;
             };
             self.cluster_network
                 .run_gossip(GOSSIP_INTERVAL, &cancel, fetch, merge)

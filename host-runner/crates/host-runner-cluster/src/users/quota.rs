@@ -34,6 +34,19 @@ pub fn charge_for_instance(instance: &Instance) -> Option<QuotaCharge> {
     Some(charge)
 }
 
+/// Returns the charge for an instance that is restored from a backup or the recycle bin, with its snapshots.
+pub fn charge_for_manifest(
+    instance: Uuid,
+    manifest: &crate::state::manifest::InstanceManifest,
+) -> Option<QuotaCharge> {
+    let manual = (manifest.snapshots.iter())
+        .filter(|snapshot| !snapshot.is_internal && !snapshot.deleting && !snapshot.info.scheduled);
+    Some(QuotaCharge {
+        snapshots: manual.map(|snapshot| snapshot.info.id).collect(),
+        ..charge_for_spec(instance, &manifest.spec)?
+    })
+}
+
 /// Raises the charge for an instance by whatever `request` adds to it.
 pub fn widen(charge: &mut QuotaCharge, request: &QuotaCharge) {
     charge.vcpus = charge.vcpus.max(request.vcpus);

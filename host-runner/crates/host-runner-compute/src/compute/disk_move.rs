@@ -41,7 +41,7 @@ impl InstanceManager {
             if !self.files.is_provisioned(id) {
                 return Err(wrong_state(current, "move a disk of"));
             }
-            check_disks_idle(current)?;
+            check_disks_idle(current, "move a disk of")?;
             let disk_move = DiskMove {
                 index,
                 source: disk.storage.clone(),
@@ -112,10 +112,10 @@ impl InstanceManager {
 }
 
 /// Checks that no other operation has a claim on the instance's disks.
-fn check_disks_idle(record: &InstanceRecord) -> Result<(), InstanceError> {
+pub(super) fn check_disks_idle(record: &InstanceRecord, action: &'static str) -> Result<(), InstanceError> {
     let intent = &record.intent;
     if intent.deleting || intent.superseded_by.is_some() {
-        return Err(wrong_state(record, "move a disk of"));
+        return Err(wrong_state(record, action));
     }
     if let Some(previous) = &intent.disk_move {
         let storage = previous
@@ -131,7 +131,10 @@ fn check_disks_idle(record: &InstanceRecord) -> Result<(), InstanceError> {
         return Err(InstanceError::Migrating);
     }
     if intent.disks_before.is_some() || intent.rollback_to.is_some() {
-        return Err(wrong_state(record, "move a disk during a resize or rollback of"));
+        return Err(wrong_state(
+            record,
+            "change the disks during a resize or rollback of",
+        ));
     }
     Ok(())
 }

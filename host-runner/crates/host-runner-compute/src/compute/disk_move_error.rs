@@ -1,8 +1,8 @@
-//! Errors that are specific to moving a disk between storage pools.
+//! Errors that are specific to moving a disk between storage pools, or deleting it.
 
 use api::{ApiError, ErrorCode, Mib};
 
-/// Why a disk cannot be moved, or why a move prevents another action.
+/// Why a disk cannot be moved or deleted, or why a move prevents another action.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum DiskMoveError {
     #[error("a disk of the instance is being moved; cancel that task or wait for it to finish")]
@@ -39,6 +39,8 @@ pub enum DiskMoveError {
     TooManyLayers,
     #[error("the disk move was cancelled")]
     Cancelled,
+    #[error("cannot delete the disk: {0}")]
+    NotDeletable(&'static str),
 }
 
 impl DiskMoveError {
@@ -56,6 +58,7 @@ impl DiskMoveError {
             }
             Self::CleanupPending { .. } => return with_code(ErrorCode::DiskMoveFailed),
             Self::Cancelled => return with_code(ErrorCode::Cancelled),
+            Self::NotDeletable(_) => return with_code(ErrorCode::WrongState),
             Self::InProgress => "in_progress",
             Self::HasSnapshots { .. } => "has_snapshots",
             Self::NeedsQemu => "needs_qemu",

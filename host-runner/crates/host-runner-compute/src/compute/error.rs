@@ -153,6 +153,10 @@ pub enum InstanceError {
         /// The request's generation.
         generation: u32,
     },
+    #[error(
+        "the ID {id} belongs to a deleted instance of another group; create the instance with another ID"
+    )]
+    IdInRecycleBin { id: Uuid, generation: u32 },
     /// The database row for this id is invalid and has been quarantined.
     #[error(
         "the database row of instance {id} is invalid and has been quarantined; see host-runner's log for the remedy"
@@ -231,6 +235,7 @@ impl InstanceError {
                 .with("given", *given),
             Self::ConflictingSpec { generation }
             | Self::Quarantined { generation, .. }
+            | Self::IdInRecycleBin { generation, .. }
             | Self::AlreadyExists { generation, .. } => {
                 ApiError::new(ErrorCode::ConflictingSpec, message).with("generation", *generation)
             }

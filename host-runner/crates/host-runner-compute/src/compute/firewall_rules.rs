@@ -1,4 +1,4 @@
-//! How an update treats a spec's firewall rules and UDP port forwards. Performs no I/O.
+//! How an update treats a spec's firewall rules and the other fields that it may omit. Performs no I/O.
 
 use api::{InstanceSpec, NetworkMode};
 
@@ -6,15 +6,19 @@ use crate::compute::error::InstanceError;
 use crate::network::guest_tap_names;
 use crate::state::db::InstanceRecord;
 
-/// Fills in the firewall rules and UDP port forwards of an update that lacks them, and drops empty ones. A client
-/// that predates them sends specs without them, which must not open an instance's firewall.
-pub fn complete_firewall_and_udp_ports(spec: &mut InstanceSpec, current: Option<&InstanceSpec>) {
+/// Fills in the firewall rules, UDP port forwards, tags and description of an update that lacks them, and drops empty
+/// ones. A client that predates them sends specs without them, which must not open an instance's firewall.
+pub fn complete_omitted_fields(spec: &mut InstanceSpec, current: Option<&InstanceSpec>) {
     if let Some(current) = current {
         spec.firewall = spec.firewall.take().or_else(|| current.firewall.clone());
         spec.udp_ports = spec.udp_ports.take().or_else(|| current.udp_ports.clone());
+        spec.tags = spec.tags.take().or_else(|| current.tags.clone());
+        spec.description = spec.description.take().or_else(|| current.description.clone());
     }
     spec.firewall.take_if(|firewall| firewall.is_default());
     spec.udp_ports.take_if(|ports| ports.is_empty());
+    spec.tags.take_if(|tags| tags.is_empty());
+    spec.description.take_if(|text| text.is_empty());
 }
 
 /// Checks that the rules of `spec` can take effect, if they differ from those of the `current` instance. `mode`
@@ -37,7 +41,7 @@ pub fn check_enforceable(
     let remedy = match current.filter(|current| current.may_be_running()) {
         Some(running) if guest_tap_names(running).is_some() => return Ok(()),
         _ if mode != NetworkMode::Pool => {
-            "enable pool networking on this host (`host-runner doctor` checks it), or use another host"
+            "enable pool networking on this host (`millpondctl doctor` checks it), or use another host"
         }
         Some(_) => "restart the instance, so that it gets pool networking",
         None => return Ok(()),
@@ -66,11 +70,14 @@ mod tests {
         let plain = record(128, 0).spec;
         let mut current = filtered(&plain);
         current.udp_ports = Some(vec![api::PortForwardSpec::default()]);
+        (current.tags, current.description) = (Some(vec!["prod".to_owned()]), Some("Shop".to_owned()));
         let mut update = plain.clone();
-        complete_firewall_and_udp_ports(&mut update, Some(&current));
+        complete_omitted_fields(&mut update, Some(&current));
         assert_eq!(update, current);
         (update.firewall, update.udp_ports) = (Some(Box::default()), Some(Vec::new()));
-        complete_firewall_and_udp_ports(&mut update, Some(&current));
+        update.set_tags(Vec::new());
+        update.set_description(" ");
+        complete_omitted_fields(&mut update, Some(&current));
         assert_eq!(update, plain);
     }
 

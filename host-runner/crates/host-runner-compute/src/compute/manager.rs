@@ -16,7 +16,7 @@ use tokio::sync::Semaphore;
 use uuid::Uuid;
 
 use crate::compute::disk_move_error::DiskMoveError;
-use crate::compute::firewall_rules::{check_enforceable, complete_firewall_and_udp_ports};
+use crate::compute::firewall_rules::{check_enforceable, complete_omitted_fields};
 use crate::compute::hardware_rules::{
     check_disk_images_unchanged, check_macs_free, check_not_tied_to_host, check_pending_hardware,
     complete_hardware, replace_spec,
@@ -126,7 +126,7 @@ impl InstanceManager {
         }
         let origin_spec = origin.as_ref().map(|origin| &origin.spec);
         complete_hardware(&mut body.spec, origin_spec);
-        complete_firewall_and_udp_ports(&mut body.spec, origin_spec);
+        complete_omitted_fields(&mut body.spec, origin_spec);
         validation::check_create(&body)?;
         self.check_new_cds(&body.spec, origin_spec).await?;
         let image = match &origin {
@@ -220,7 +220,7 @@ impl InstanceManager {
         records: &InstanceRecords,
         inputs: &AdmissionInputs,
     ) -> Result<InstanceRecord, InstanceError> {
-        self.check_id_unused(id, body.generation)?;
+        self.check_id_unused(id, body.generation, &body.spec)?;
         inputs.check_not_draining(&body.spec.name)?;
         check_enforceable(&body.spec, None, self.admission.facts.current().network)?;
         inputs.check_pools_available(&body.spec)?;
@@ -236,8 +236,19 @@ impl InstanceManager {
         Ok(record)
     }
 
-    /// Checks that an id without a record has neither a quarantined row nor a stray directory.
-    pub(crate) fn check_id_unused(&self, id: Uuid, generation: u32) -> Result<(), InstanceError> {
+    /// Checks that an id without a record has neither a quarantined row, nor a stray directory, nor another group's
+    /// entry in the recycle bin, which deleting the new instance would replace.
+    pub(crate) fn check_id_unused(
+        &self,
+        id: Uuid,
+        generation: u32,
+        spec: &InstanceSpec,
+    ) -> Result<(), InstanceError> {
+        if (self.recycle_bin.get(id))
+            .is_some_and(|deleted| deleted.spec.placement.group != spec.placement.group)
+        {
+            return Err(InstanceError::IdInRecycleBin { id, generation });
+        }
         if self
             .registry
             .quarantined_rows()
@@ -359,13 +370,15 @@ impl InstanceManager {
                 check_not_moving_disk(current)?;
                 inputs.check_pools_available(&body.spec)?;
             }
-            // Only these fields can change while the guest runs. Placement, autostart and the note do not
+            // Only these fields can change while the guest runs. Placement, autostart and the texts do not
             // affect the guest, and disks, port forwards and firewall rules are changed online.
             let can_apply_online = InstanceSpec {
                 placement: current.spec.placement.clone(),
                 autostart: current.spec.autostart,
                 disks: current.spec.disks.clone(),
                 note: current.spec.note.clone(),
+                tags: current.spec.tags.clone(),
+                description: current.spec.description.clone(),
                 ports: current.spec.ports.clone(),
                 udp_ports: current.spec.udp_ports.clone(),
                 firewall: current.spec.firewall.clone(),

@@ -2,14 +2,14 @@
 //! restored.
 //!
 //! The bin is a directory next to the instance directories. It is on the same file system, so deleting and
-//! restoring are renames. Admission counts the space in the bin as free, so entries are purged early, oldest
-//! first, when that space is needed.
+//! restoring are renames. Admission counts the space in the bin as free, so entries are purged early when that
+//! space is needed: the oldest of the group that occupies the most, so that one user cannot push out the others' entries.
 
 use std::collections::BTreeMap;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use api::{DeletedInstance, Mib, Timestamp};
 use tokio_util::sync::CancellationToken;
@@ -34,6 +34,10 @@ const PURGE_INTERVAL: Duration = Duration::from_secs(2);
 const FREE_SPACE_MARGIN: Mib = Mib(2048);
 /// How far a deletion time may lie in the future before it is corrected.
 const FUTURE_TOLERANCE_MS: i64 = 60_000;
+/// How long the summary of the entries is trusted, in case someone edits the directory.
+const SURVEY_LIFETIME: Duration = Duration::from_secs(3600);
+/// Limit on the entries of one placement group, whose user could otherwise add any number.
+const GROUP_ENTRIES_MAX: usize = 200;
 /// Suffix of a directory that is being purged.
 const PURGING_SUFFIX: &str = ".going";
 
@@ -55,7 +59,18 @@ pub struct RecycleBin {
     files: InstanceFiles,
     root: PathBuf,
     /// Held while an entry is renamed, so that a restore cannot race with a purge.
-    rename_lock: Mutex<()>,
+    /// It has the summary of the entries, unless one was added or changed since.
+    rename_lock: Mutex<Option<Survey>>,
+}
+
+/// What an idle pass needs to know of the entries, so that it does not read them.
+#[derive(Debug, Clone, Copy)]
+struct Survey {
+    taken_at: Instant,
+    /// `None` if there are no entries.
+    first_expiry: Option<Timestamp>,
+    last_deletion: Option<Timestamp>,
+    has_full_group: bool,
 }
 
 impl RecycleBin {
@@ -65,7 +80,7 @@ impl RecycleBin {
         let bin = Self {
             files: files.clone(),
             root: files.recycle_bin_dir(),
-            rename_lock: Mutex::new(()),
+            rename_lock: Mutex::default(),
         };
         for entry in bin.entries()? {
             if entry.to_string_lossy().ends_with(PURGING_SUFFIX)
@@ -80,8 +95,31 @@ impl RecycleBin {
         Ok(bin)
     }
 
-    fn lock_renames(&self) -> MutexGuard<'_, ()> {
-        self.rename_lock.lock().unwrap_or_else(PoisonError::into_inner)
+    fn lock_renames(&self) -> MutexGuard<'_, Option<Survey>> {
+        let mut guard = self.rename_lock.lock().unwrap_or_else(PoisonError::into_inner);
+        *guard = None;
+        guard
+    }
+
+    fn survey(&self) -> Result<Survey, FileError> {
+        let mut cached = self.rename_lock.lock().unwrap_or_else(PoisonError::into_inner);
+        if let Some(survey) = cached.filter(|survey| survey.taken_at.elapsed() < SURVEY_LIFETIME) {
+            return Ok(survey);
+        }
+        let manifests = self.manifests()?;
+        let mut counts = BTreeMap::<&str, usize>::new();
+        for group in manifests
+            .iter()
+            .filter_map(|manifest| manifest.spec.placement.group.as_deref())
+        {
+            *counts.entry(group).or_default() += 1;
+        }
+        Ok(*cached.insert(Survey {
+            taken_at: Instant::now(),
+            first_expiry: manifests.iter().map(expires_at).min(),
+            last_deletion: manifests.iter().filter_map(|manifest| manifest.deleted_at).max(),
+            has_full_group: counts.values().any(|count| *count > GROUP_ENTRIES_MAX),
+        }))
     }
 
     fn entries(&self) -> Result<Vec<PathBuf>, FileError> {
@@ -233,38 +271,74 @@ impl RecycleBin {
         let _removed = std::fs::remove_dir(&self.root);
     }
 
-    /// Purges expired entries, then the oldest remaining ones until `needed` plus the free space margin is
+    /// Purges expired entries and those beyond their group's limit, then further ones until `needed` plus the free space margin is
     /// available.
     pub fn reclaim(&self, needed: Mib, space: DiskSpace, now: Timestamp) -> Result<(), FileError> {
-        let mut entries = self.list()?;
-        let mut missing = shortfall(needed, space);
-        while let Some(oldest) = entries.pop() {
-            let is_expired = oldest.kept_until.unix_ms() <= now.unix_ms();
-            if !is_expired && missing == Mib::ZERO {
-                break;
-            }
-            if self.files.check_pools_available(&oldest.spec.disks).is_err() {
+        let (mut missing, survey) = (shortfall(needed, space), self.survey()?);
+        if missing == Mib::ZERO
+            && !survey.has_full_group
+            && survey.first_expiry.is_none_or(|first| first > now)
+        {
+            return Ok(());
+        }
+        let (mut counts, mut kept) = (BTreeMap::<String, usize>::new(), Vec::new());
+        let mut purge = |entry: &DeletedInstance, reason: &str| {
+            tracing::info!(instance = %entry.id, name = entry.spec.name, reason, "purging deleted instance");
+            self.purge(entry.id)?;
+            missing = missing.saturating_sub(entry.occupied_mib);
+            Ok::<_, FileError>(missing)
+        };
+        let mut still_missing = shortfall(needed, space);
+        for entry in self.list()? {
+            let count = entry.spec.placement.group.clone().map_or(0, |group| {
+                *counts.entry(group).and_modify(|count| *count += 1).or_insert(1)
+            });
+            if self.files.check_pools_available(&entry.spec.disks).is_err() {
                 continue;
             }
-            let reason = if is_expired {
-                "retention period expired"
+            if entry.kept_until <= now {
+                still_missing = purge(&entry, "retention period expired")?;
+            } else if count > GROUP_ENTRIES_MAX {
+                still_missing = purge(&entry, "its group has too many")?;
             } else {
-                "disk space needed"
-            };
-            tracing::info!(instance = %oldest.id, name = oldest.spec.name, reason, "purging deleted instance");
-            self.purge(oldest.id)?;
-            missing = missing.saturating_sub(oldest.occupied_mib);
+                kept.push(entry);
+            }
+        }
+        while still_missing > Mib::ZERO
+            && let Some(entry) = take_next_to_purge(&mut kept, |entry| entry.occupied_mib)
+        {
+            still_missing = purge(&entry, "disk space needed")?;
         }
         Ok(())
     }
+}
+
+/// Removes the oldest entry of the group that occupies the most. `entries` has the newest first.
+fn take_next_to_purge(
+    entries: &mut Vec<DeletedInstance>,
+    size: impl Fn(&DeletedInstance) -> Mib,
+) -> Option<DeletedInstance> {
+    // By group: its size, and the position of its oldest entry.
+    let mut groups = BTreeMap::<Option<&str>, (Mib, usize)>::new();
+    for (position, entry) in entries.iter().enumerate() {
+        let group = groups
+            .entry(entry.spec.placement.group.as_deref())
+            .or_insert((Mib::ZERO, position));
+        *group = (group.0.saturating_add(size(entry)), position);
+    }
+    let (_, position) = groups.into_values().max()?;
+    Some(entries.remove(position))
 }
 
 impl RecycleBin {
     /// Dates the entries that were deleted while the clock was ahead to `now`, in their order. They would otherwise
     /// outlast all later ones.
     fn redate_future_entries(&self, now: Timestamp) -> Result<(), FileError> {
-        let _guard = self.lock_renames();
         let is_in_future = |at: Timestamp| at.unix_ms() - now.unix_ms() > FUTURE_TOLERANCE_MS;
+        if !self.survey()?.last_deletion.is_some_and(is_in_future) {
+            return Ok(());
+        }
+        let _guard = self.lock_renames();
         let mut manifests = self.manifests()?;
         manifests.retain(|manifest| manifest.deleted_at.is_some_and(is_in_future));
         manifests.sort_by_key(|manifest| manifest.deleted_at);
@@ -277,7 +351,7 @@ impl RecycleBin {
         Ok(())
     }
 
-    /// Purges the oldest entries with a disk on the storage pool `storage` until the pool has its free space
+    /// Purges entries with a disk on the storage pool `storage` until the pool has its free space
     /// margin.
     ///
     /// # Errors
@@ -285,7 +359,9 @@ impl RecycleBin {
     pub fn reclaim_on_pool(&self, storage: &str) -> Result<(), FileError> {
         let mut deleted = self.list()?;
         deleted.retain(|deleted| deleted.spec.disk_mib_on(Some(storage)) > Mib::ZERO);
-        while let Some(oldest) = deleted.pop() {
+        while let Some(oldest) =
+            take_next_to_purge(&mut deleted, |entry| entry.spec.disk_mib_on(Some(storage)))
+        {
             let space = self.files.storages().measure(storage)?;
             if space.available >= free_space_margin(space.total) {
                 break;
@@ -325,7 +401,7 @@ pub async fn run_purge_loop(
 /// Purges expired entries, and further entries if a file system is nearly full or lacks the `needed` space
 /// that is about to be written. Failures are logged and retried on the next call.
 pub async fn reclaim_space(recycle_bin: &Arc<RecycleBin>, admission: &AdmissionController, needed: Mib) {
-    if recycle_bin.entries().is_ok_and(|entries| entries.is_empty()) {
+    if !recycle_bin.root.exists() {
         return;
     }
     let result = match admission.disk_space().await {

@@ -33,8 +33,11 @@ impl InstanceManager {
         if let Some(existing) = self.registry.get(new_id).await {
             return Ok(check_is_replacement(id, &existing)?.to_api());
         }
-        self.check_id_unused(new_id, 1)?;
-        let original = match self.registry.get(id).await {
+        let current = self.registry.get(id).await;
+        let spec = current.as_ref().map(|current| current.spec.clone());
+        let spec = spec.or_else(|| Some(self.recycle_bin.get(id)?.spec));
+        self.check_id_unused(new_id, 1, &spec.ok_or(InstanceError::NotFound { id })?)?;
+        let original = match current {
             Some(current) => self.delete_for_reinstall(current, new_id).await?,
             None => (self.recycle_bin.get(id))
                 .and_then(|manifest| manifest.into_reinstalled_record(new_id))

@@ -158,7 +158,7 @@ fn check_runtime_dir(status: &DirStatus) -> Capability {
 }
 
 fn check_tiny_linux(status: &TinyImageStatus) -> Capability {
-    const REMEDY: Option<&str> = Some("build it: `host-runner image build-tiny`");
+    const REMEDY: Option<&str> = Some("build it: `millpondctl image build-tiny`");
     let (state, finding, remedy) = match status {
         TinyImageStatus::Ready => (CapabilityState::Ok, "the image is ready".to_owned(), None),
         TinyImageStatus::BuiltOnDemand => (

@@ -1,4 +1,4 @@
-//! Text and JSON output of `host-runner doctor`.
+//! Text and JSON output of `millpondctl doctor`.
 
 use std::fmt::Write as _;
 

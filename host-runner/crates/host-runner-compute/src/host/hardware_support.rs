@@ -10,10 +10,13 @@ use crate::sys::fs::FileError;
 
 /// Inspects the installed firmware and programs. [`with_current_passthrough`] adds the rest.
 pub async fn inspect(accelerated: bool) -> HardwareSupport {
+    let entries = qemu::cpu_models(accelerated).await.into_iter();
+    let (cpu_features, cpu_models) = entries.partition(|entry| entry.starts_with('+'));
     HardwareSupport {
         firmware: qemu::firmware_kinds(),
         tpm: qemu::has_tpm(),
-        cpu_models: qemu::cpu_models(accelerated).await,
+        cpu_models,
+        cpu_features,
         ..HardwareSupport::default()
     }
 }

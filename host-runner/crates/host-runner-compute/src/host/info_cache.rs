@@ -94,8 +94,8 @@ impl HostInfoCache {
     /// which cannot be live-migrated to it anyway.
     pub fn announced_cpu_models(&self) -> Vec<String> {
         let facts = self.current();
-        let hardware = (facts.hardware.as_ref()).filter(|_| facts.hardware_virtualization.available);
-        hardware.map_or_else(Vec::new, |hardware| hardware.cpu_models.clone())
+        let hardware = (facts.hardware.as_deref()).filter(|_| facts.hardware_virtualization.available);
+        hardware.map_or_else(Vec::new, api::HardwareSupport::cpu_models_and_features)
     }
 
     /// Records the CPU models that another host has announced.

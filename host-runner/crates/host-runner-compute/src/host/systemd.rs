@@ -7,7 +7,7 @@ use std::time::Duration;
 use tokio::process::Command;
 
 /// Generous, because a host is busy during shutdown and a timeout there leaves its guests running.
-const COMMAND_TIMEOUT: Duration = Duration::from_secs(10);
+const COMMAND_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Returns whether systemd is stopping all units: the system's for a shutdown or reboot, or the user's after
 /// the last logout.

@@ -101,7 +101,7 @@ pub struct FailedHypervisor {
 
 impl FailedHypervisor {
     fn to_blocker(&self) -> LaunchBlocker {
-        const REMEDY: &str = "run `host-runner doctor` for details";
+        const REMEDY: &str = "run `millpondctl doctor` for details";
         LaunchBlocker {
             reason: self.reason.clone(),
             remedy: REMEDY,

@@ -17,6 +17,14 @@ const SHIM_GUID: Uuid = uuid!("605dab50-e046-4300-abb6-3dd810dd8b23");
 const SECURE_BOOT_SWITCH_GUID: Uuid = uuid!("f0a30bc7-af08-4556-99c4-001009c93a44");
 const SECURE_BOOT_SWITCH: &str = "SecureBootEnable";
 
+/// Owner of `db`.
+const IMAGE_SECURITY_GUID: Uuid = uuid!("d719b2cb-3d3a-4596-a3bc-dad00e67656f");
+/// Type of a signature list with X.509 certificates.
+const X509_GUID: Uuid = uuid!("a5c059a1-94e4-4aa7-87b5-ab155c2bf072");
+/// Microsoft's updates of a database name this owner, by which the firmware recognizes an entry that it already has.
+const MICROSOFT_GUID: Uuid = uuid!("77fa9abd-0359-4d32-bd60-28f4e78f784b");
+const SIGNATURE_LIST_HEADER_BYTES: u32 = 28;
+
 /// The largest store of OVMF has half this size.
 const VOLUME_BYTES_MAX: usize = 1 << 20;
 const STORE_HEADER_BYTES: usize = 28;
@@ -29,6 +37,32 @@ const STATE_BEING_REPLACED: u8 = 0x3e;
 const BOOT_SERVICE_ATTRIBUTES: u8 = 0x03;
 /// Value of erased flash memory.
 const ERASED: u8 = 0xff;
+
+/// A list of certificates for Secure Boot.
+#[derive(Debug, Clone, Copy)]
+pub enum SignatureDatabase {
+    /// The signers of boot loaders.
+    Allowed,
+    /// The signers of updates to that list.
+    KeyExchange,
+}
+
+impl SignatureDatabase {
+    /// Returns the name of its variable.
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::Allowed => "db",
+            Self::KeyExchange => "KEK",
+        }
+    }
+
+    fn owner(self) -> Uuid {
+        match self {
+            Self::Allowed => IMAGE_SECURITY_GUID,
+            Self::KeyExchange => GLOBAL_GUID,
+        }
+    }
+}
 
 /// A parsed variable store.
 #[derive(Debug, Clone)]
@@ -159,6 +193,31 @@ impl<'a> VariableStore<'a> {
     pub fn set_secure_boot(&mut self, is_enabled: bool) {
         let value = u8::from(is_enabled);
         self.set(Variable::new(SECURE_BOOT_SWITCH_GUID, SECURE_BOOT_SWITCH, value));
+    }
+
+    /// Appends a certificate to an existing database that lacks it, and returns whether it did. Source: UEFI 2.10,
+    /// section 32.4.1, `EFI_SIGNATURE_LIST`.
+    pub fn add_certificate(&mut self, database: SignatureDatabase, der: &[u8]) -> bool {
+        let name = encode_name(database.name());
+        let lacks_it = |variable: &&mut Variable| {
+            let has_it = variable.data.windows(der.len().max(1)).any(|bytes| bytes == der);
+            variable.name == name && variable.owner() == database.owner() && !has_it
+        };
+        let (Some(variable), Ok(length)) =
+            (self.variables.iter_mut().find(lacks_it), u16::try_from(der.len()))
+        else {
+            return false;
+        };
+        let signature_bytes = 16 + u32::from(length);
+        let sizes = [SIGNATURE_LIST_HEADER_BYTES + signature_bytes, 0, signature_bytes];
+        variable.data.extend(X509_GUID.to_bytes_le());
+        variable.data.extend(sizes.into_iter().flat_map(u32::to_le_bytes));
+        variable
+            .data
+            .extend(MICROSOFT_GUID.to_bytes_le().iter().chain(der));
+        let data_bytes = u32::try_from(variable.data.len()).unwrap_or(u32::MAX);
+        variable.header[40..44].copy_from_slice(&data_bytes.to_le_bytes());
+        true
     }
 
     /// Copies the boot entries of `other`, without which an installed system may not boot.

@@ -2,17 +2,20 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use api::{CHECKPOINT_REFUSAL, ImportEffect, ImportTopic, Mib, SourceVm, is_checkpoint_of};
+use api::{CHECKPOINT_REFUSAL, ImportEffect, ImportNote, ImportTopic, Mib, SourceVm, is_checkpoint_of};
 use sha2::{Digest as _, Sha256};
-use vm_formats::{BackingChain, Compression, DiskFormat, ForeignFile, Location};
+use vm_formats::{BackingChain, Compression, DiskFormat, ForeignDisk, ForeignFile, ForeignVm, Location};
 
 use super::digests::hex;
 use super::error::VmImportError;
-use super::folder::{file_name, names_beside, parent};
+use super::folder::{choose_by_name, file_name, names_beside, parent};
 use super::host::{FileInfo, FileKind, SourceHost};
 use super::inventory::{DiskPlace, FoundVm, ListedVm, note};
 use super::volumes::Volumes;
-use crate::images::{DeclaredBacking, DeclaredFormat, FileSlice, VirtualDisk, find_writer};
+use crate::images::{
+    DeclaredBacking, DeclaredFormat, FileSlice, VirtualDisk, chunk_name, find_writer, join_chunks,
+    parse_chunk_name,
+};
 
 /// Limit on the extents and backing files of all disks of a VM. On this host, each takes a file descriptor.
 const OPEN_FILES_MAX: usize = 2_500;
@@ -32,7 +35,7 @@ pub enum Content {
     /// A disk that has to be decompressed before it can be opened.
     Compressed(FileSlice, DeclaredFormat),
     VmaDevice(u8),
-    /// A volume that a scan has left unopened.
+    /// A volume, or a member of a packed OVA, that a scan has left unopened.
     Unopened,
 }
 
@@ -70,6 +73,18 @@ pub fn describe(host: &dyn SourceHost, listed: ListedVm) -> Result<SourceVm, VmI
         .into_source_vm(found.id, files.data_bytes().map(Mib::ceil_from_bytes)))
 }
 
+/// Gives a VM whose definition does not state the firmware the one that its boot disk needs. Returns whether that changed
+/// the proposed hardware.
+pub fn match_firmware(vm: &mut ForeignVm, disks: &[Option<Content>]) -> bool {
+    let (Some(_), Some(Some(Content::Disk(disk)))) = (&vm.with_other_firmware, disks.get(vm.boot_disk()))
+    else {
+        return false;
+    };
+    // The copy reports a disk that cannot be read.
+    let firmware = disk.detect_firmware().ok().flatten();
+    firmware.is_some_and(|firmware| vm.adopt_firmware(firmware))
+}
+
 impl<'a> VmFiles<'a> {
     pub fn new(host: &'a dyn SourceHost, found: &FoundVm, purpose: Purpose) -> Self {
         Self {
@@ -87,18 +102,20 @@ impl<'a> VmFiles<'a> {
         let vm = &mut found.vm;
         // A running VM's files may be locked, which would only add confusing notes.
         let is_blocked = vm.is_blocked();
-        let mut disks = Vec::new();
+        let (mut disks, mut notes) = (Vec::new(), Vec::new());
         for (index, disk) in vm.disks.clone().into_iter().enumerate() {
-            let opened = disk
-                .file
-                .map(|file| self.open(&file, &disk.backing, disk.size_bytes.is_some()))
+            let opened = (disk.file.as_ref())
+                .map(|file| self.open(file, &disk.backing, disk.size_bytes.is_some()))
                 .transpose();
             let opened = self.unless_retryable(opened)?;
             match &opened {
-                Ok(Some(Content::Disk(opened))) => vm.set_disk_size(index, opened.size()),
+                Ok(Some(Content::Disk(opened))) => {
+                    notes.extend(self.short_disk_note(&disk, opened));
+                    vm.set_disk_size(index, opened.size());
+                }
                 Err(error) if !is_blocked => {
                     let message = error.explanation();
-                    vm.notes.push(note(
+                    notes.push(note(
                         ImportEffect::Blocked,
                         ImportTopic::Disk,
                         &disk.subject,
@@ -109,6 +126,10 @@ impl<'a> VmFiles<'a> {
             }
             disks.push(opened.ok().flatten());
         }
+        if self.purpose == Purpose::Scan {
+            match_firmware(vm, &disks);
+        }
+        vm.notes.append(&mut notes);
         let mut open_state = |file: Option<&ForeignFile>, topic, what: &str, consequence: &str| {
             let Some(file) = file else { return Ok(None) };
             let opened = self.open(file, &BackingChain::default(), true);
@@ -147,6 +168,26 @@ impl<'a> VmFiles<'a> {
         Ok(contents)
     }
 
+    /// Returns a note if a disk is smaller than its definition says. For a copied raw file, that is the only sign that the
+    /// copy broke off.
+    pub fn short_disk_note(&self, disk: &ForeignDisk, opened: &VirtualDisk) -> Option<ImportNote> {
+        let (declared, actual) = (
+            Mib::ceil_from_bytes(disk.size_bytes?),
+            Mib::ceil_from_bytes(opened.size()),
+        );
+        let (effect, remedy) = if opened.is_raw() && !self.is_on_hypervisor() {
+            (
+                ImportEffect::Blocked,
+                "The file seems truncated. Copy it again, or correct the size in the definition.",
+            )
+        } else {
+            (ImportEffect::Changed, "Check that it is the right disk.")
+        };
+        let message =
+            format!("The definition gives the disk a size of {declared}, but it has only {actual}. {remedy}");
+        (actual < declared).then(|| note(effect, ImportTopic::Disk, &disk.subject, &message))
+    }
+
     /// Passes a result on for the VM's notes, except that a failed command fails a copy, which can be retried.
     fn unless_retryable<T>(
         &self,
@@ -166,10 +207,19 @@ impl<'a> VmFiles<'a> {
     fn reference_to(&mut self, location: &Location) -> Result<String, VmImportError> {
         match location {
             Location::Relative(path) | Location::Absolute(path) => Ok(path.clone()),
-            Location::ProxmoxVolume(volume) if self.is_on_hypervisor() => match self.purpose {
-                Purpose::Copy => self.volumes.activate_proxmox(volume),
-                Purpose::Scan => self.volumes.proxmox_path(volume),
-            },
+            Location::ProxmoxVolume(volume) if self.is_on_hypervisor() => {
+                let path = match self.purpose {
+                    Purpose::Copy => self.volumes.activate_proxmox(volume)?,
+                    Purpose::Scan => self.volumes.proxmox_path(volume)?,
+                };
+                match path.split_once("://") {
+                    Some((protocol, _)) if !path.starts_with('/') => Err(VmImportError::Source(format!(
+                        "only QEMU can reach the volume {volume}, over {protocol}; move the disk to another storage in \
+                         Proxmox VE, or import a vzdump backup of the VM"
+                    ))),
+                    _ => Ok(path),
+                }
+            }
             Location::LibvirtVolume { pool, volume } if self.is_on_hypervisor() => {
                 self.volumes.libvirt_path(pool, volume)
             }
@@ -197,11 +247,17 @@ impl<'a> VmFiles<'a> {
         let can_skip = self.purpose == Purpose::Scan && is_size_known && self.is_on_hypervisor();
         let reference = match &file.location {
             Location::VmaDevice(device) => return Ok(Content::VmaDevice(*device)),
+            _ if matches!(self.place, DiskPlace::PackedOva { .. }) => return Ok(Content::Unopened),
             Location::ProxmoxVolume(_) if can_skip => return Ok(Content::Unopened),
             location => self.reference_to(location)?,
         };
         let count = self.opened.len();
-        let slice = self.open_file(None, &reference)?;
+        let slice = match self.open_file(None, &reference) {
+            Err(error) if error.is_not_found() && matches!(file.location, Location::OvfFile { .. }) => {
+                self.open_chunks(&reference)?.ok_or(error)?
+            }
+            opened => opened?,
+        };
         if matches!(self.place, DiskPlace::Folder { .. }) && self.opened.len() == count {
             let reason = format!(
                 "two disks have the file name {}; rename one of them",
@@ -222,6 +278,19 @@ impl<'a> VmFiles<'a> {
         }
         let backing = self.open_backing(&slice, backing)?;
         self.open_disk(slice, declared, backing).map(Content::Disk)
+    }
+
+    /// Opens a file that exists only as chunks, if there are any.
+    fn open_chunks(&mut self, name: &str) -> Result<Option<FileSlice>, VmImportError> {
+        let mut chunks = Vec::new();
+        loop {
+            match self.open_file(None, &chunk_name(name, chunks.len())) {
+                Err(error) if error.is_not_found() => {
+                    return Ok((!chunks.is_empty()).then(|| join_chunks(name, chunks)));
+                }
+                opened => chunks.push(opened?),
+            }
+        }
     }
 
     /// Opens the backing files that the definition names for the disk `top`.
@@ -281,12 +350,10 @@ impl<'a> VmFiles<'a> {
         let not_found = || VmImportError::unreadable(reference, rustix::io::Errno::NOENT);
         let info = match &self.place {
             DiskPlace::Ova { members } => {
-                let member = members
-                    .iter()
-                    .find(|member| member.name() == file_name(reference));
+                let member = choose_by_name(members, FileSlice::name, file_name(reference));
                 return member.cloned().ok_or_else(not_found);
             }
-            DiskPlace::Vma { .. } => return Err(not_found()),
+            DiskPlace::Vma { .. } | DiskPlace::PackedOva { .. } => return Err(not_found()),
             DiskPlace::Folder { folder, .. } => folder.find(self.host, referrer, reference)?,
             DiskPlace::Hypervisor { .. } if reference.starts_with('/') => self.host.stat(reference)?,
             DiskPlace::Hypervisor { folder } => self.host.stat(&format!(
@@ -351,8 +418,13 @@ impl<'a> VmFiles<'a> {
     /// Returns the amount of data that the source stores, if known.
     fn data_bytes(&self) -> Option<u64> {
         match &self.place {
-            DiskPlace::Ova { members } => Some(members.iter().map(FileSlice::length).sum()),
-            DiskPlace::Vma { archive } => Some(archive.length()),
+            DiskPlace::Ova { members } => {
+                let whole = members
+                    .iter()
+                    .filter(|member| parse_chunk_name(member.name()).is_none());
+                Some(whole.map(FileSlice::length).sum())
+            }
+            DiskPlace::Vma { archive } | DiskPlace::PackedOva { archive } => Some(archive.length()),
             _ if self.opened.is_empty() || self.has_block_device() => None,
             _ => Some(
                 self.opened

@@ -28,6 +28,8 @@ pub enum VmImportError {
     Command(String),
     #[error("the VM changed during the import: {0}. Leave it shut down, and import it again")]
     Changed(String),
+    #[error("Proxmox VE is backing the VM up; the import continues afterwards")]
+    BackupRunning,
     #[error("{0}")]
     WrongState(String),
     #[error("the import was cancelled")]
@@ -91,7 +93,7 @@ impl VmImportError {
             Self::Unreadable { .. } | Self::Source(_) | Self::Command(_) | Self::Changed(_) => {
                 with_code(ErrorCode::ImportFailed)
             }
-            Self::WrongState(_) => with_code(ErrorCode::WrongState),
+            Self::WrongState(_) | Self::BackupRunning => with_code(ErrorCode::WrongState),
             Self::Cancelled => with_code(ErrorCode::Cancelled),
             Self::NotStarted(cause) => ApiError {
                 message: self.to_string(),

@@ -34,6 +34,16 @@ pub fn names_beside(
         .collect())
 }
 
+/// Returns the item that is called `wanted`, or else the only one whose name another system would take for that.
+pub fn choose_by_name<'a, T>(items: &'a [T], name: fn(&T) -> &str, wanted: &str) -> Option<&'a T> {
+    items.iter().find(|item| name(item) == wanted).or_else(|| {
+        let mut similar = items
+            .iter()
+            .filter(|item| vm_formats::is_same_file_name(wanted, name(item)));
+        similar.next().filter(|_| similar.next().is_none())
+    })
+}
+
 /// A folder on a source.
 #[derive(Debug, Clone)]
 pub struct Folder {
@@ -55,6 +65,12 @@ impl Folder {
             .is_some_and(|rest| rest.starts_with('/'))
     }
 
+    /// Returns the name of the file in this folder that `name` means, whichever way it is spelled.
+    fn find_name(&self, host: &dyn SourceHost, name: &str) -> Result<Option<String>, VmImportError> {
+        let names = names_beside(host, &format!("{}/", self.real_path), ".*")?;
+        Ok(choose_by_name(&names, String::as_str, name).cloned())
+    }
+
     /// Finds the file that `reference` names, relative to `referrer` if given. A reference that leads
     /// elsewhere was written on another host, and means the file of that name in this folder.
     pub fn find(
@@ -71,7 +87,13 @@ impl Folder {
         } else {
             format!("{}/{}", self.real_path, file_name(reference))
         };
-        let file = host.stat(&path)?;
+        let file = match host.stat(&path) {
+            Err(error) if error.is_not_found() => {
+                let name = self.find_name(host, file_name(reference))?.ok_or(error)?;
+                host.stat(&format!("{}/{name}", self.real_path))?
+            }
+            found => found?,
+        };
         if !self.contains(&file.real_path) {
             let reason =
                 format!("{path} is a link to a file outside the VM's folder; copy the file into the folder");

@@ -81,6 +81,11 @@ impl ImportJob<'_> {
             let before = furthest.load(Ordering::Relaxed);
             let error = match self.attempt(&furthest).await {
                 Err(error) if error.is_transient() => error,
+                // A backup can take hours, and the source is reachable meanwhile.
+                Err(error @ VmImportError::BackupRunning) => {
+                    failing_since = None;
+                    error
+                }
                 // The hypervisor's management service may be restarting, which must not cost the partial copy.
                 Err(error @ VmImportError::Command(_)) if self.has_partial_copy().await? => error,
                 result => return result,

@@ -13,14 +13,15 @@ use uuid::Uuid;
 use vm_formats::vma;
 
 use super::checkpoint::Checkpoint;
-use super::contents::{Content, Purpose, VmContents, VmFiles};
+use super::contents::{Content, Purpose, VmContents, VmFiles, match_firmware};
 use super::digests;
 use super::error::VmImportError;
 use super::inventory::{DiskPlace, FoundVm, ListedVm, OpenSource, read_definition};
 use crate::hypervisor::firmware_state::{self, FirmwareStateError, IMPORT_BYTES_MAX};
 use crate::hypervisor::instance_dir::InstanceFiles;
 use crate::images::{
-    DeclaredBacking, DiskCopier, FileSlice, StagingFile, VirtualDisk, decompress_to, decompressed,
+    DeclaredBacking, DiskCopier, FileSlice, ImportProgress, StagingFile, VirtualDisk, decompress_to,
+    decompressed, unpack_members,
 };
 use crate::storage::file_volume::raw_disk_path;
 use crate::sys::fs::{create_private_dir, sync_dir};
@@ -76,6 +77,7 @@ impl Transfer<'_> {
 
     fn find_vm(&self) -> Result<FoundVm, VmImportError> {
         match self.source.find(self.vm)? {
+            ListedVm::Found(found) if found.vm.is_being_backed_up() => Err(VmImportError::BackupRunning),
             ListedVm::Found(found) => Ok(*found),
             ListedVm::Unreadable(vm) => {
                 let cause = blocking_note(&vm.notes).map(|note| note.message.clone());
@@ -87,7 +89,18 @@ impl Transfer<'_> {
     fn copy_vm(&self, mut spec: InstanceSpec) -> Result<InstanceSpec, VmImportError> {
         let original = self.find_vm()?;
         check_not_blocked(&original.vm.name, &original.vm.notes)?;
+        let is_resumed = Checkpoint::load(self.dir)?.is_some_and(|earlier| earlier.disks == spec.disks);
+        if !is_resumed {
+            self.files.remove_instance_dir(self.dir)?;
+            create_private_dir(self.dir)?;
+        }
         let mut found = original.clone();
+        if let DiskPlace::PackedOva { archive } = &original.place {
+            let storage = spec.disks.first().and_then(|disk| disk.storage.as_deref());
+            let dir = self.files.ensure_disk_dir(self.instance, self.dir, storage)?;
+            let members = unpack_members(archive, &dir, &mut |progress| self.on_unpacked(progress))?;
+            found.place = DiskPlace::Ova { members };
+        }
         let mut source_files = VmFiles::new(self.source.host.as_ref(), &found, Purpose::Copy);
         // Declared after `source_files`, so that the files are closed before their volumes are deactivated.
         let mut contents = source_files.open_all(&mut found)?;
@@ -95,13 +108,22 @@ impl Transfer<'_> {
         if contents.disks.len() != spec.disks.len() {
             return Err(VmImportError::Changed("a disk was added or removed".to_owned()));
         }
-        let is_resumed = Checkpoint::load(self.dir)?.is_some_and(|earlier| earlier.disks == spec.disks);
-        if !is_resumed {
-            self.files.remove_instance_dir(self.dir)?;
-            create_private_dir(self.dir)?;
-        }
         self.verify_digests(&mut source_files, is_resumed)?;
-        self.decompress(&mut source_files, &mut contents, &spec)?;
+        let was_unreadable = matches!(original.place, DiskPlace::PackedOva { .. })
+            || matches!(
+                contents.disks.get(found.vm.boot_disk()),
+                Some(Some(Content::Compressed(..)))
+            );
+        self.decompress(&mut source_files, &mut contents, &found.vm, &spec)?;
+        // The scan could not look at such a disk. A firmware that the user has chosen stays.
+        if was_unreadable
+            && spec.hardware().firmware == found.vm.spec.hardware().firmware
+            && match_firmware(&mut found.vm, &contents.disks)
+        {
+            let (hardware, matched) = (spec.hardware_mut(), found.vm.spec.hardware());
+            (hardware.firmware, hardware.scsi_controller) = (matched.firmware, matched.scsi_controller);
+            hardware.disks.clone_from(&matched.disks);
+        }
         let mut checkpoint = self.checkpoint(source_files.fingerprint(&original), &spec)?;
         let targets = self.open_targets(&contents, &mut spec)?;
         let check_source = || self.check_source(&original, &source_files);
@@ -205,33 +227,35 @@ impl Transfer<'_> {
         &self,
         files: &mut VmFiles<'_>,
         contents: &mut VmContents,
+        vm: &vm_formats::ForeignVm,
         spec: &InstanceSpec,
     ) -> Result<(), VmImportError> {
-        for (content, disk) in contents.disks.iter_mut().zip(&spec.disks) {
+        for ((content, disk), declaration) in contents.disks.iter_mut().zip(&spec.disks).zip(&vm.disks) {
             if let Some(Content::Compressed(slice, declared)) = content {
                 let dir = self
                     .files
                     .ensure_disk_dir(self.instance, self.dir, disk.storage.as_deref())?;
-                let unpacked = decompress_to(slice, StagingFile::temporary(&dir, 0)?, &mut |progress| {
-                    (self.on_progress)(
-                        TaskStepKind::Receive,
-                        progress.done,
-                        progress.total.unwrap_or_default(),
-                    );
-                    if self.cancel.is_cancelled() {
-                        ControlFlow::Break(())
-                    } else {
-                        ControlFlow::Continue(())
-                    }
-                })?;
-                *content = Some(Content::Disk(files.open_disk(
-                    unpacked,
-                    *declared,
-                    DeclaredBacking::Unknown,
-                )?));
+                let target = StagingFile::temporary(&dir, 0)?;
+                let unpacked = decompress_to(slice, target, &mut |progress| self.on_unpacked(progress))?;
+                let opened = files.open_disk(unpacked, *declared, DeclaredBacking::Unknown)?;
+                check_not_blocked(&vm.name, files.short_disk_note(declaration, &opened).as_slice())?;
+                *content = Some(Content::Disk(opened));
             }
         }
         Ok(())
+    }
+
+    fn on_unpacked(&self, progress: ImportProgress) -> ControlFlow<()> {
+        (self.on_progress)(
+            TaskStepKind::Receive,
+            progress.done,
+            progress.total.unwrap_or_default(),
+        );
+        if self.cancel.is_cancelled() {
+            ControlFlow::Break(())
+        } else {
+            ControlFlow::Continue(())
+        }
     }
 
     /// Opens the instance's disks. Enlarges those in `spec` that are larger than their definition said.

@@ -45,7 +45,7 @@ impl HostFeature {
             Self::Uefi | Self::SecureBoot => "which the host lacks: install ovmf",
             Self::Tpm => "which the host cannot emulate: install swtpm",
             Self::CpuModel { .. } => "which the host does not support",
-            Self::SharedFolder { .. } => "which the host lacks: add it with `host-runner folder add`",
+            Self::SharedFolder { .. } => "which the host lacks: add it with `millpondctl folder add`",
         }
     }
 }

@@ -1,7 +1,7 @@
 //! The scheduler's input: a point-in-time snapshot of the pool's hosts, instances and resource usage.
 //!
-//! An [`Inventory`] is plain data, serialized as one JSON document. `host-runner pool dump` writes it,
-//! `host-runner plan` reads it, and its schema is `host-runner/docs/inventory.schema.json`. To schedule
+//! An [`Inventory`] is plain data, serialized as one JSON document. `millpondctl pool dump` writes it,
+//! `millpondctl plan` reads it, and its schema is `host-runner/docs/inventory.schema.json`. To schedule
 //! against it, build a [`Pool`](crate::Pool) from it.
 
 mod clock_skew;

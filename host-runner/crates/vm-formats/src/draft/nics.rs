@@ -14,7 +14,7 @@ use crate::notes::{Notes, excerpt};
 const VLANS: RangeInclusive<u16> = 1..=4094;
 const TRUNK_VLANS_MAX: usize = 64;
 
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 pub(crate) struct Nic {
     pub subject: String,
     /// The model, or the name of one that instances cannot have.

@@ -14,11 +14,13 @@ use crate::vm::{BackingChain, ForeignDisk};
 /// Two channels with two devices each, which the CD drives share with the disks.
 const IDE_DEVICES_MAX: usize = 4;
 
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 pub(crate) struct Disk {
     pub content: ForeignDisk,
     pub controller: Controller,
     pub limit: DiskLimit,
+    /// The N of the SCSI ID `drive-scsiN`, if the source gives the disk such an ID.
+    pub scsi_number: Option<u8>,
 }
 
 /// The controller that a disk has on the source.
@@ -43,6 +45,7 @@ impl Disk {
             },
             controller,
             limit: DiskLimit::default(),
+            scsi_number: None,
         }
     }
 
@@ -72,13 +75,16 @@ pub(super) fn propose(
     spec.disks = disks.iter().map(|disk| disk_spec(disk, notes)).collect();
     let hardware = spec.hardware_mut();
     let mut moved: BTreeMap<String, Vec<&str>> = BTreeMap::new();
-    for disk in disks {
+    for (index, disk) in disks.iter().enumerate() {
         let bus = keep_bus(&disk.controller, hardware).unwrap_or_else(|cause| {
             moved.entry(cause).or_default().push(&disk.content.subject);
             DiskBus::Sata
         });
         hardware.disks.push(DiskHardware {
             bus: Some(bus),
+            detached: false,
+            scsi_number: (disk.scsi_number)
+                .filter(|number| bus == DiskBus::Scsi && usize::from(*number) != index),
             ..DiskHardware::default()
         });
     }

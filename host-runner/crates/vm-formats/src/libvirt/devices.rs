@@ -42,6 +42,17 @@ pub(super) fn read(devices: Element<'_>, draft: &mut Draft) -> Result<(), Format
             boot_order.push((position, subject));
         }
     }
+    // Without a boot order of its own, the first disk of a bus boots: `vda`, wherever it is listed.
+    let bus = |disk: &Disk| disk.content.subject.chars().take(2).collect::<String>();
+    let buses: Vec<String> = draft.disks.iter().map(bus).collect();
+    draft.disks.sort_by_cached_key(|disk| {
+        let name = &disk.content.subject;
+        (
+            buses.iter().position(|other| *other == bus(disk)),
+            name.len(),
+            name.clone(),
+        )
+    });
     boot_order.sort();
     draft.boot_order.extend(
         boot_order

@@ -1,10 +1,10 @@
 //! The `VirtualHardwareSection` of an OVF descriptor.
 
-use api::{Firmware, GuestOs};
+use api::{BootDevice, BootDeviceKind, Firmware, GuestOs};
 
 use super::package::{Package, unit_bytes};
 use super::resource;
-use crate::draft::{Controller, Draft, Network, Nic};
+use crate::draft::{BootEntry, Controller, Draft, Network, Nic};
 use crate::error::FormatError;
 use crate::text::{self, is_listed, is_off};
 use crate::vmware;
@@ -64,20 +64,87 @@ fn setting<'a>(parent: Element<'a>, key: &str) -> Option<&'a str> {
         .map(|(_, value)| value)
 }
 
+/// Returns whether a `VirtualSystem` says how it boots. VirtualBox's element does so by omission too.
+pub(super) fn states_firmware(system: Element<'_>) -> bool {
+    let section = system.find("VirtualHardwareSection");
+    system.find("Machine").is_some() || section.and_then(|section| setting(section, "firmware")).is_some()
+}
+
 pub(super) fn read(
+    system: Element<'_>,
     section: Element<'_>,
     package: &Package<'_>,
     draft: &mut Draft,
 ) -> Result<(), FormatError> {
     read_settings(section, draft)?;
-    let items = items(section, package.profiles.first().copied())?;
+    let items = in_address_order(items(section, package.profiles.first().copied())?);
     if !items.iter().any(|item| item.kind() == Some(resource::MEMORY)) {
         return Err(FormatError::Missing("memory size"));
     }
+    let mut bootable = Vec::new();
     for item in &items {
+        let before = device_counts(draft);
         read_item(item, &items, package, draft)?;
+        let added = before
+            .into_iter()
+            .zip(device_counts(draft))
+            .find(|(before, after)| before != after);
+        if let Some(((kind, count), _)) = added
+            && let Ok(index) = u8::try_from(count)
+        {
+            bootable.push((item.field("InstanceID"), BootDevice { kind, index }));
+        }
+    }
+    for entry in system
+        .all("BootOrderSection")
+        .chain(section.all("BootOrderSection"))
+        .take(ITEMS_MAX)
+    {
+        let named = (bootable.iter()).find(|(id, _)| id.is_some() && *id == entry.attribute("instanceId"));
+        draft.boot_order.extend(match (named, entry.attribute("type")) {
+            (Some((_, device)), _) => Some(BootEntry::Position(*device)),
+            (None, Some("disk")) => Some(BootEntry::Kind(BootDeviceKind::Disk)),
+            (None, Some("cdrom")) => Some(BootEntry::Kind(BootDeviceKind::Cd)),
+            (None, Some("net")) => Some(BootEntry::Kind(BootDeviceKind::Nic)),
+            _ => None,
+        });
     }
     Ok(())
+}
+
+fn device_counts(draft: &Draft) -> [(BootDeviceKind, usize); 3] {
+    [
+        (BootDeviceKind::Disk, draft.disks.len()),
+        (BootDeviceKind::Cd, draft.cd_drives.len()),
+        (BootDeviceKind::Nic, draft.nics.len()),
+    ]
+}
+
+/// Sorts the disks as the firmware finds them: by controller, and then by their address on it. The kinds of controller keep
+/// the order in which the disks first use them.
+fn in_address_order(items: Vec<Item<'_>>) -> Vec<Item<'_>> {
+    let mut kinds = Vec::new();
+    let number = |item: &Item<'_>, name| item.field(name).and_then(|value| value.parse::<u64>().ok());
+    let mut address = |item: &Item<'_>| {
+        item.kind()
+            .filter(|kind| [resource::DISK, resource::LOGICAL_DISK].contains(kind))?;
+        let is_parent = |other: &&Item<'_>| {
+            item.field("Parent")
+                .is_some_and(|id| other.field("InstanceID") == Some(id))
+        };
+        let parent = items.iter().find(is_parent);
+        let kind = parent.and_then(Item::kind);
+        kinds.push(kind);
+        Some((
+            kinds.iter().position(|known| *known == kind),
+            parent.map(|parent| (number(parent, "Address"), number(parent, "InstanceID"))),
+            number(item, "AddressOnParent"),
+        ))
+    };
+    let addresses: Vec<_> = items.iter().map(&mut address).collect();
+    let mut addressed: Vec<_> = addresses.into_iter().zip(items).collect();
+    addressed.sort_by_key(|(address, _)| *address);
+    addressed.into_iter().map(|(_, item)| item).collect()
 }
 
 /// Returns the devices of a profile.
@@ -231,7 +298,7 @@ fn read_settings(section: Element<'_>, draft: &mut Draft) -> Result<(), FormatEr
             draft.notes.omit_setting(key);
         }
     }
-    let known_children = "Info System Item StorageItem EthernetPortItem Config ExtraConfig";
+    let known_children = "Info System Item StorageItem EthernetPortItem Config ExtraConfig BootOrderSection";
     for child in section
         .children()
         .filter(|child| !is_listed(known_children, child.name()))

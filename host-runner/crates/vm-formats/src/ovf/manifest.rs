@@ -1,7 +1,7 @@
 //! The manifest (`.mf`) of an OVF package: one digest per file.
 
 use crate::error::FormatError;
-use crate::location::is_file_name;
+use crate::location::last_component;
 use crate::text;
 
 /// The digest of one file of a package.
@@ -47,7 +47,7 @@ pub fn read_manifest(bytes: &[u8]) -> Result<Vec<FileDigest>, FormatError> {
 fn parse_line(line: &str) -> Option<FileDigest> {
     let (algorithm, rest) = line.split_once('(')?;
     let (name, rest) = rest.rsplit_once(')')?;
-    let name = name.trim_start_matches("./");
+    let name = last_component(name)?;
     let hex = rest.trim_start().strip_prefix('=')?.trim_start();
     // OpenSSL 3 writes SHA2-256.
     let (algorithm, digits) = match algorithm.trim_end().to_ascii_uppercase().as_str() {
@@ -56,8 +56,7 @@ fn parse_line(line: &str) -> Option<FileDigest> {
         "SHA512" | "SHA2-512" => (DigestAlgorithm::Sha512, 128),
         _ => return None,
     };
-    let is_valid =
-        is_file_name(name) && hex.len() == digits && hex.bytes().all(|digit| digit.is_ascii_hexdigit());
+    let is_valid = hex.len() == digits && hex.bytes().all(|digit| digit.is_ascii_hexdigit());
     is_valid.then(|| FileDigest {
         name: name.to_owned(),
         algorithm,

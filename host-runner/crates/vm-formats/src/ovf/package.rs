@@ -6,7 +6,7 @@ use api::ImportTopic;
 
 use crate::draft::{Controller, Disk};
 use crate::error::FormatError;
-use crate::location::{Compression, DiskFormat, ForeignFile, Location, is_file_name};
+use crate::location::{Compression, DiskFormat, ForeignFile, Location, last_component};
 use crate::notes::Notes;
 use crate::text::{self, is_off};
 use crate::xml::Element;
@@ -97,19 +97,11 @@ fn resource_id(resource: &str) -> &str {
 
 fn locate(file: Element<'_>, subject: &str, notes: &mut Notes) -> Result<Option<Location>, FormatError> {
     let href = file.attribute("href").unwrap_or_default();
-    let name = href.trim_start_matches("./");
-    if !is_file_name(name) {
+    let is_download = href.contains("://") && !href.starts_with("file:");
+    let Some(name) = last_component(href).filter(|_| !is_download) else {
         notes.unsafe_location(subject, href);
         return Ok(None);
-    }
-    if file.attribute("chunkSize").is_some() {
-        notes.blocked(
-            ImportTopic::Disk,
-            subject,
-            "The disk is split into chunks. Export the VM again without a chunk size.",
-        );
-        return Ok(None);
-    }
+    };
     let compression = match file.attribute("compression") {
         None | Some("identity") => Compression::None,
         Some("gzip") => Compression::Gzip,

@@ -90,6 +90,7 @@ fn read_drive(mut drive: Properties, controller: Controller, draft: &mut Draft) 
         );
     }
     let mut disk = Disk::new(&key, controller, Some(file));
+    disk.scsi_number = key.strip_prefix("scsi").and_then(|number| number.parse().ok());
     disk.content.size_bytes = drive
         .take("size")
         .map(|size| parse_size(&key, &size))

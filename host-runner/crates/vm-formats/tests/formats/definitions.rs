@@ -23,7 +23,8 @@ fn proxmox_config_carries_over_without_notes() {
             "cpu_model": "host", "cpu_topology": {"sockets": 2, "threads_per_core": 1},
             "smbios_uuid": "5f0c1d2e-3a4b-4c5d-8e6f-708192a3b4c5",
             "boot_order": [{"kind": "disk", "index": 1}, {"kind": "cd", "index": 0}, {"kind": "nic", "index": 0}],
-            "scsi_controller": "virtio", "disks": [{"bus": "scsi"}, {"bus": "scsi"}], "cd_drives": [{}],
+            "scsi_controller": "virtio", "cd_drives": [{}],
+            "disks": [{"bus": "scsi", "scsi_number": 2}, {"bus": "scsi", "scsi_number": 10}],
             "nics": [
                 {"model": "virtio", "mac": "bc:24:11:00:00:01", "pci_address": {"bus": 6, "slot": 18}},
                 {"model": "e1000", "mac": "bc:24:11:00:00:02", "pci_address": {"bus": 6, "slot": 19},
@@ -178,7 +179,7 @@ fn ovf_collection_has_each_vm_in_its_default_profile() {
 #[test]
 fn manifest_is_read_in_the_spellings_of_its_producers() {
     let (sha1, sha256) = ("A".repeat(40), "b".repeat(64));
-    let text = format!("SHA1 (a (1).ovf) = {sha1}\r\n\r\nSHA2-256(b.vmdk)= {sha256}\n");
+    let text = format!("SHA1 (a (1).ovf) = {sha1}\r\n\r\nSHA2-256(../b.vmdk)= {sha256}\n");
     let digests = ovf::read_manifest(text.as_bytes()).unwrap();
     let read: Vec<_> = digests
         .iter()
@@ -191,7 +192,7 @@ fn manifest_is_read_in_the_spellings_of_its_producers() {
     assert_eq!(read, expected);
     for line in [
         format!("SHA256(a)= {sha1}"),
-        format!("SHA1(../a)= {sha1}"),
+        format!("SHA1(a/..)= {sha1}"),
         format!("MD5(a)= {sha1}"),
     ] {
         assert!(ovf::read_manifest(line.as_bytes()).is_err(), "{line}");
@@ -233,4 +234,67 @@ fn format_is_detected_by_name_and_where_needed_by_content() {
     ] {
         assert_eq!(detect(name, head.as_bytes()), format, "{name}");
     }
+}
+
+#[test]
+fn ovf_boots_the_disk_with_the_lowest_address_or_the_stated_one() {
+    let boot_disk = |addresses: [u8; 2], boot_order: &str| {
+        let disk = |id: usize, name: &str| {
+            format!(
+                "<Item><ElementName>{name}</ElementName><AddressOnParent>{}</AddressOnParent><HostResource>/disk/d</HostResource>\
+                 <InstanceID>1{id}</InstanceID><Parent>3</Parent><ResourceType>17</ResourceType></Item>",
+                addresses[id]
+            )
+        };
+        let descriptor = format!(
+            "<Envelope><DiskSection><Disk diskId='d' capacity='1048576'/></DiskSection><VirtualSystem><VirtualHardwareSection>\
+             <Item><ResourceType>4</ResourceType><VirtualQuantity>128</VirtualQuantity></Item>\
+             <Item><InstanceID>3</InstanceID><ResourceType>6</ResourceType></Item>{}{}\
+             </VirtualHardwareSection>{boot_order}</VirtualSystem></Envelope>",
+            disk(0, "data"),
+            disk(1, "system"),
+        );
+        let vm = crate::support::first_ovf_vm(descriptor.as_bytes(), "vm").unwrap();
+        vm.disks[vm.boot_disk()].subject.clone()
+    };
+    assert_eq!(boot_disk([0, 1], ""), "data");
+    assert_eq!(boot_disk([10, 2], ""), "system");
+    assert_eq!(
+        boot_disk([0, 1], "<BootOrderSection instanceId='11' type='disk'/>"),
+        "system"
+    );
+}
+
+#[test]
+fn vmware_topology_follows_the_hardware_version() {
+    for (settings, sockets) in [
+        ("virtualHW.version = 19", 8),
+        ("virtualHW.version = 21", 1),
+        (
+            "virtualHW.version = 21\ncpuid.coresPerSocket = 0\ncpuid.coresPerSocket.cookie = 4",
+            2,
+        ),
+        (
+            "virtualHW.version = 21\ncpuid.coresPerSocket = 2\ncpuid.coresPerSocket.cookie = 8",
+            4,
+        ),
+    ] {
+        let vm = vm_formats::vmx::read(format!("numvcpus = 8\n{settings}").as_bytes(), "vm").unwrap();
+        let topology = vm.spec.hardware().cpu_topology;
+        assert_eq!(
+            topology.map_or(1, |topology| topology.sockets),
+            sockets,
+            "{settings}"
+        );
+    }
+}
+
+#[test]
+fn scsi_disks_keep_their_ids_and_a_new_one_gets_a_free_id() {
+    let config = "memory: 64\nide0: local:a.raw\nscsi0: local:b.raw\nscsi2: local:c.raw\nscsi4: local:d.raw";
+    let vm = vm_formats::proxmox::read(config.as_bytes(), "vm").unwrap();
+    let numbers: Vec<_> = (1..=4)
+        .map(|index| vm.spec.hardware().scsi_number(index))
+        .collect();
+    assert_eq!(numbers, [0, 2, 4, 5]);
 }

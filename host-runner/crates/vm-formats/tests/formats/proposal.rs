@@ -44,7 +44,6 @@ fn whatever_is_not_carried_over_has_a_note() {
         (LIBVIRT, "dev='/dev/vg0/build'", "protocol='rbd'", Blocked, Disk, "rbd"),
         (LIBVIRT, "<boot order='1'/>", "<serial>a</serial>", Changed, Disk, "by-id"),
         (LIBVIRT, "bus='0x01'", "bus='0x20'", Changed, Network, "PCI address"),
-        (OVF, "ovf:size=", "ovf:chunkSize=", Blocked, Disk, "chunks"),
         (OVF, "\"firmware\"", "\"invented\"", Dropped, Setting, "invented"),
     ];
     for (fixture, from, to, effect, topic, word) in cases {

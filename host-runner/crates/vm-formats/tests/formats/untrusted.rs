@@ -29,21 +29,37 @@ fn legacy_encoding_is_read_only_if_declared() {
 #[test]
 fn location_outside_the_source_blocks_the_import_and_is_not_returned() {
     for (fixture, from, to) in [
-        (VMX, "wiki.vmdk", "../other/secret"),
-        (VMX, "wiki.vmdk", "..\\other\\secret"),
-        (VMX, "wiki.vmdk", "C:\\secret"),
         (VMX, "wiki.vmdk", "a|0Asecret"),
         (PROXMOX, "104/vm-104-disk-2.qcow2", "../../secret"),
         (PROXMOX, "local:104/", "--help:secret"),
         (LIBVIRT, "/dev/vg0/build", "/dev/../secret"),
         (LIBVIRT, "cache.qcow2", "--secret"),
-        (OVF, "web.vmdk.gz", "/secret"),
         (OVF, "web.vmdk.gz", "https://example.org/secret"),
     ] {
         let vm = read_edited(fixture, from, to).unwrap();
         assert!(vm.is_blocked(), "{to}");
         assert!(!format!("{:?}", locations(&vm)).contains("secret"), "{to}");
     }
+}
+
+#[test]
+fn path_of_another_system_means_the_file_beside_the_definition() {
+    for (fixture, file) in [(VMX, "wiki.vmdk"), (OVF, "web.vmdk.gz")] {
+        let expected = locations(&read_edited(fixture, file, file).unwrap());
+        for folder in ["../other/", "..\\other\\", "C:\\VMs\\", "D:/VMs/"] {
+            let vm = read_edited(fixture, file, &format!("{folder}{file}")).unwrap();
+            assert_eq!(
+                (locations(&vm), vm.is_blocked()),
+                (expected.clone(), false),
+                "{folder}"
+            );
+        }
+    }
+    assert!(vm_formats::is_same_file_name(
+        "B%C3%BCro%201.VMDK",
+        "bu\u{308}ro 1.vmdk"
+    ));
+    assert!(!vm_formats::is_same_file_name("disk-1.vmdk", "disk-2.vmdk"));
 }
 
 #[test]

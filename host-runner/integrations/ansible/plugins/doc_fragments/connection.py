@@ -16,7 +16,7 @@ options:
     type: str
   token:
     description:
-      - An API token from C(host-runner token create), or a user's personal secret.
+      - An API token from C(millpondctl token create), or a user's personal secret.
       - Defaults to the environment variable C(MILLPOND_TOKEN).
     type: str
     required: true

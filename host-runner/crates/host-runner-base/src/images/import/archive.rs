@@ -7,10 +7,11 @@ use tar::{Archive, Entry};
 use zip::ZipArchive;
 
 use super::archive_disk::is_metadata;
+use super::chunks::{join_chunks, parse_chunk_name};
 use super::disk::{DiskInput, copy_to, staged_input};
 use super::error::invalid_input;
 use super::file_slice::{FileSlice, SliceReader};
-use super::formats::EXTRACT_FIRST_REMEDY;
+use super::formats::{DetectedFormat, EXTRACT_FIRST_REMEDY, detect_format};
 use super::progress::{ImportCallback, ImportStep};
 use super::staging_file::{InputStream, StagingFile};
 use super::{DISK_BYTES_MAX, ImportError, base_name};
@@ -18,8 +19,10 @@ use super::{DISK_BYTES_MAX, ImportError, base_name};
 const MEMBERS_MAX: usize = 10_000;
 /// Limits the number of extracted files, each of which stays open.
 const EXTRACTED_MAX: usize = 500;
-/// Smaller files in a ZIP archive are not extracted, except VMDK descriptors and extents.
+/// Smaller files in a ZIP archive are not extracted, unless they are needed.
 const ZIP_DISK_BYTES_MIN: u64 = 64 << 10;
+/// VMDK descriptors and extents, and the description of a VM.
+const NEEDED_EXTENSIONS: [&str; 3] = ["vmdk", "ovf", "mf"];
 /// Limits the in-memory map of a sparse member.
 const SPARSE_EXTENTS_MAX: u64 = 1 << 22;
 const TAR_BLOCK_BYTES: u64 = 512;
@@ -47,11 +50,39 @@ impl<'a, 'w> ArchiveExtractor<'a, 'w> {
         }
     }
 
-    pub(super) fn tar_members(mut self) -> Result<Vec<DiskInput>, ImportError> {
+    /// Returns the members. A file in chunks is among them both as its chunks and as a whole.
+    pub(super) fn members(self) -> Result<Vec<DiskInput>, ImportError> {
+        let archive = self.archive;
+        let mut members = match detect_format(archive)? {
+            DetectedFormat::Zip => self.zip_members()?,
+            _ => self.tar_members()?,
+        };
+        let mut chunked: BTreeMap<String, BTreeMap<usize, FileSlice>> = BTreeMap::new();
+        for slice in members.iter().map(DiskInput::slice) {
+            if let Some((name, number)) = parse_chunk_name(slice.name()) {
+                chunked
+                    .entry(name.to_owned())
+                    .or_default()
+                    .insert(number, slice.clone());
+            }
+        }
+        for (name, chunks) in chunked {
+            if let Some(missing) = (0..chunks.len()).find(|number| !chunks.contains_key(number)) {
+                let problem = io::Error::other(format!("chunk {missing} of {name} is missing"));
+                return Err(corrupt_archive(archive, &problem));
+            }
+            members.push(DiskInput::Borrowed(join_chunks(
+                &name,
+                chunks.into_values().collect(),
+            )));
+        }
+        Ok(members)
+    }
+
+    fn tar_members(mut self) -> Result<Vec<DiskInput>, ImportError> {
         let archive = self.archive;
         let corrupt = |err| corrupt_archive(archive, &err);
         let mut members = Vec::new();
-        let mut chunked: BTreeMap<String, BTreeMap<usize, FileSlice>> = BTreeMap::new();
         let mut tar = Archive::new(archive.reader());
         for (index, entry) in tar.entries_with_seek().map_err(corrupt)?.enumerate() {
             let mut entry = entry.map_err(corrupt)?;
@@ -70,36 +101,17 @@ impl<'a, 'w> ArchiveExtractor<'a, 'w> {
                 }
                 if let Some(size) = pax_sparse_size(&mut entry).map_err(corrupt)? {
                     members.push(self.expand_sparse(&slice, size)?);
-                } else if let Some((file_name, number)) = ovf_chunk(name) {
-                    chunked
-                        .entry(file_name.to_owned())
-                        .or_default()
-                        .insert(number, slice);
                 } else {
                     members.push(DiskInput::Borrowed(slice));
                 }
             }
         }
-        for (name, chunks) in chunked {
-            members.push(self.join_chunks(name, &chunks)?);
-        }
         Ok(members)
     }
 
-    pub(super) fn zip_members(mut self) -> Result<Vec<DiskInput>, ImportError> {
+    fn zip_members(mut self) -> Result<Vec<DiskInput>, ImportError> {
         let archive = self.archive;
-        let unreadable = |err: zip::result::ZipError| match err {
-            zip::result::ZipError::InvalidArchive(_) => invalid_input(
-                archive.name(),
-                "a ZIP archive that is truncated or corrupt",
-                "download it again",
-            ),
-            err => invalid_input(
-                archive.name(),
-                format!("a ZIP archive that cannot be read: {err}"),
-                EXTRACT_FIRST_REMEDY,
-            ),
-        };
+        let unreadable = |err| unreadable_zip(archive, err);
         let mut zip = ZipArchive::new(archive.reader()).map_err(unreadable)?;
         if zip.len() > MEMBERS_MAX {
             return Err(self.too_many_files());
@@ -109,11 +121,13 @@ impl<'a, 'w> ArchiveExtractor<'a, 'w> {
             let mut file = zip.by_index(index).map_err(unreadable)?;
             let path = String::from_utf8_lossy(file.name_raw()).into_owned();
             let (name, size) = (base_name(&path), file.size());
-            let is_vmdk = name
-                .rsplit('.')
-                .next()
-                .is_some_and(|extension| extension.eq_ignore_ascii_case("vmdk"));
-            if file.is_file() && !is_metadata(name) && (size >= ZIP_DISK_BYTES_MIN || is_vmdk) {
+            let extension = name.rsplit('.').next().unwrap_or_default().to_ascii_lowercase();
+            let is_needed =
+                NEEDED_EXTENSIONS.contains(&extension.as_str()) || parse_chunk_name(name).is_some();
+            if file.is_file()
+                && (is_needed || (size >= ZIP_DISK_BYTES_MIN && !is_metadata(name)))
+                && !name.starts_with("._")
+            {
                 members.push(self.extract(name, &mut file, size)?);
             }
         }
@@ -149,32 +163,6 @@ impl<'a, 'w> ArchiveExtractor<'a, 'w> {
         staged_input(target, name.to_owned())
     }
 
-    fn join_chunks(
-        &mut self,
-        name: String,
-        chunks: &BTreeMap<usize, FileSlice>,
-    ) -> Result<DiskInput, ImportError> {
-        if let Some(missing) = (0..chunks.len()).find(|number| !chunks.contains_key(number)) {
-            let problem = io::Error::other(format!("chunk {missing} of {name} is missing"));
-            return Err(corrupt_archive(self.archive, &problem));
-        }
-        let total = chunks.values().map(FileSlice::length).sum();
-        let target = self.create_staging_file()?;
-        target.set_length(total)?;
-        let mut offset = 0;
-        for chunk in chunks.values() {
-            copy_to(
-                chunk,
-                &target,
-                offset,
-                (ImportStep::Unpacking, total),
-                self.on_progress,
-            )?;
-            offset += chunk.length();
-        }
-        staged_input(target, name)
-    }
-
     fn expand_sparse(&mut self, slice: &FileSlice, size: u64) -> Result<DiskInput, ImportError> {
         let name = slice.name().to_owned();
         if size > DISK_BYTES_MAX {
@@ -203,19 +191,30 @@ impl<'a, 'w> ArchiveExtractor<'a, 'w> {
     }
 }
 
-fn corrupt_archive(archive: &FileSlice, err: &io::Error) -> ImportError {
-    invalid_input(
-        archive.name(),
-        format!("a corrupt archive: {err}"),
-        "download it again and verify it against the published checksum",
-    )
+pub(super) fn unreadable_zip(archive: &FileSlice, err: zip::result::ZipError) -> ImportError {
+    let (description, remedy) = match err {
+        zip::result::ZipError::InvalidArchive(_) => (
+            "a ZIP archive that is truncated or corrupt".to_owned(),
+            "download it again",
+        ),
+        err => (
+            format!("a ZIP archive that cannot be read: {err}"),
+            EXTRACT_FIRST_REMEDY,
+        ),
+    };
+    invalid_input(archive.name(), description, remedy)
 }
 
-/// Splits `disk.vmdk.000000002` into the file's name and the chunk's number. Source: OVF (DSP0243), "File references".
-fn ovf_chunk(name: &str) -> Option<(&str, usize)> {
-    let (file_name, number) = name.rsplit_once('.')?;
-    let is_chunk = number.len() == 9 && number.bytes().all(|byte| byte.is_ascii_digit());
-    Some((file_name, number.parse().ok().filter(|_| is_chunk)?))
+pub(super) fn corrupt_archive(archive: &FileSlice, err: &io::Error) -> ImportError {
+    // The error can quote the damaged bytes.
+    let cause = err
+        .to_string()
+        .replace(|c: char| c.is_control() || c == char::REPLACEMENT_CHARACTER, "");
+    invalid_input(
+        archive.name(),
+        format!("a corrupt archive: {cause}"),
+        "download it again and verify it against the published checksum",
+    )
 }
 
 /// Returns the real size of a member in sparse format 1.0, which bsdtar writes by default and GNU tar with

@@ -42,7 +42,7 @@ pub(super) fn select(archive: &FileSlice, members: Vec<DiskInput>) -> Result<Dis
     let (mut disks, mut cds, mut referenced) = (Vec::new(), Vec::new(), Vec::new());
     for member in members {
         let slice = member.slice();
-        if is_metadata(slice.name()) {
+        if is_metadata(slice.name()) || super::chunks::parse_chunk_name(slice.name()).is_some() {
             continue;
         }
         let kind = detect_format(slice)?;

@@ -158,7 +158,7 @@ impl DiskConverter<'_> {
                 DetectedFormat::Compressed(compression) => {
                     self.decompress(&slice, compression, on_progress)?
                 }
-                DetectedFormat::Tar | DetectedFormat::Zip => self.extract_disk(&slice, kind, on_progress)?,
+                DetectedFormat::Tar | DetectedFormat::Zip => self.extract_disk(&slice, on_progress)?,
                 DetectedFormat::Unsupported { description, remedy } => {
                     return Err(invalid_input(slice.name(), description, remedy));
                 }
@@ -280,15 +280,10 @@ impl DiskConverter<'_> {
     fn extract_disk(
         &mut self,
         archive: &FileSlice,
-        kind: DetectedFormat,
         on_progress: ImportCallback<'_>,
     ) -> Result<DiskInput, ImportError> {
         let mut new_file = || self.create_staging_file();
-        let extractor = ArchiveExtractor::new(archive, &mut new_file, on_progress);
-        let members = match kind {
-            DetectedFormat::Zip => extractor.zip_members()?,
-            _ => extractor.tar_members()?,
-        };
+        let members = ArchiveExtractor::new(archive, &mut new_file, on_progress).members()?;
         self.allowed_files
             .extend(members.iter().map(|member| member.slice().clone()));
         archive_disk::select(archive, members)

@@ -15,7 +15,7 @@ use crate::sys::sparse::{self, SparseCopyError};
 /// Receives the index of a range, a chunk of its data, and the chunk's offset in the file.
 pub type RangeCallback<'a> = &'a mut dyn FnMut(usize, &[u8], u64) -> Result<(), ImportError>;
 
-/// A file on another host.
+/// A file that is not one local file: one on another host, or one in chunks.
 pub trait RemoteFile: std::fmt::Debug + Send + Sync {
     /// Fills `buffer` starting at `offset`.
     fn read_exact_at(&self, buffer: &mut [u8], offset: u64) -> io::Result<()>;

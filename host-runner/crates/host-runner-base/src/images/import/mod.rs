@@ -7,6 +7,7 @@
 mod archive;
 mod archive_disk;
 mod boot_sector;
+mod chunks;
 mod decompress;
 mod disk;
 mod disk_copier;
@@ -43,13 +44,14 @@ use super::manifest::{BlobRef, DeviceModel, ImageFirmware, ImageManifest, check_
 use super::publish::StagingArea;
 use super::verifier::open_regular;
 
+pub use self::chunks::{chunk_name, join_chunks, parse_chunk_name};
 pub use self::disk_copier::DiskCopier;
 pub use self::error::ImportError;
 pub use self::file_slice::{FileSlice, RangeCallback, RemoteFile};
 pub use self::in_use::find_writer;
 pub use self::progress::{ImportCallback, ImportProgress, ImportStep};
 pub use self::staging_file::{StagingFile, check_free_space};
-pub use self::unpack::{decompress_to, decompressed, tar_members};
+pub use self::unpack::{decompress_to, decompressed, members_in_place, read_member, unpack_members};
 pub use self::virtual_disk::{DeclaredBacking, DeclaredFormat, VirtualDisk};
 
 /// Size limit of a kernel or initrd, which is copied into guest memory.

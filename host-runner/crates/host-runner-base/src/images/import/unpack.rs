@@ -1,39 +1,102 @@
 //! Access to archives and compressed files for the import of whole VMs.
 
 use std::io::{BufReader, Read};
+use std::ops::ControlFlow;
+use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use super::ImportError;
-use super::archive::ArchiveExtractor;
+use super::archive::{ArchiveExtractor, corrupt_archive, unreadable_zip};
 use super::decompress::{CountingReader, decoder_for, decompression_error};
-use super::disk::staged_input;
+use super::disk::{DiskInput, staged_input};
 use super::error::invalid_input;
 use super::file_slice::FileSlice;
-use super::formats::{DetectedFormat, detect_from_header};
+use super::formats::{ContainerFormat, DetectedFormat, detect_format, detect_from_header};
 use super::progress::{ImportCallback, ImportStep};
 use super::staging_file::{InputStream, StagingFile};
+use super::{ImportError, base_name};
 
 /// Every compression format is recognized by this many leading bytes.
 const MAGIC_BYTES: usize = 16;
 const BUFFER_BYTES: usize = 256 << 10;
 
-/// Returns the members of a tar archive, which are read in place.
-///
-/// # Errors
-/// Also fails if a member is sparse or split into chunks.
-pub fn tar_members(archive: &FileSlice) -> Result<Vec<FileSlice>, ImportError> {
-    let mut refuse_to_extract = || {
-        Err(invalid_input(
-            archive.name(),
-            "an archive with sparse or split members",
-            "extract it with `tar -xf`, join any numbered chunks with `cat`, and import the folder",
-        ))
+/// Returns the members of an archive if all can be read in place, and `None` if it has to be [unpacked](unpack_members).
+pub fn members_in_place(archive: &FileSlice) -> Result<Option<Vec<FileSlice>>, ImportError> {
+    match detect_format(archive)? {
+        DetectedFormat::Compressed(_) | DetectedFormat::Zip => return Ok(None),
+        // The oldest tar format has no signature.
+        DetectedFormat::Tar | DetectedFormat::Disk(ContainerFormat::Raw) => {}
+        DetectedFormat::Unsupported { description, remedy } => {
+            return Err(invalid_input(archive.name(), description, remedy));
+        }
+        other => {
+            let description = format!("not an archive, but {}", other.description());
+            return Err(invalid_input(
+                archive.name(),
+                description,
+                "add it as an image instead",
+            ));
+        }
+    }
+    let (mut refuse, mut ignore) = (|| Err(ImportError::Cancelled), |_| ControlFlow::Continue(()));
+    match ArchiveExtractor::new(archive, &mut refuse, &mut ignore).members() {
+        Err(ImportError::Cancelled) => Ok(None),
+        members => Ok(Some(slices(&members?))),
+    }
+}
+
+/// Returns the members of any archive, extracting them to nameless files in `dir` where necessary.
+pub fn unpack_members(
+    archive: &FileSlice,
+    dir: &Path,
+    on_progress: ImportCallback<'_>,
+) -> Result<Vec<FileSlice>, ImportError> {
+    let mut new_file = || StagingFile::temporary(dir, 0);
+    let archive = match detect_format(archive)? {
+        DetectedFormat::Compressed(_) => decompress_to(archive, new_file()?, on_progress)?,
+        _ => archive.clone(),
     };
-    let mut ignore_progress = |_| std::ops::ControlFlow::Continue(());
-    let members =
-        ArchiveExtractor::new(archive, &mut refuse_to_extract, &mut ignore_progress).tar_members()?;
-    Ok(members.iter().map(|member| member.slice().clone()).collect())
+    Ok(slices(
+        &ArchiveExtractor::new(&archive, &mut new_file, on_progress).members()?,
+    ))
+}
+
+fn slices(members: &[DiskInput]) -> Vec<FileSlice> {
+    members.iter().map(|member| member.slice().clone()).collect()
+}
+
+/// Reads up to `bytes_max` of the first member whose name `is_wanted`, without unpacking the others.
+pub fn read_member(
+    archive: &FileSlice,
+    is_wanted: fn(&str) -> bool,
+    bytes_max: u64,
+) -> Result<Option<Vec<u8>>, ImportError> {
+    let corrupt = |err| corrupt_archive(archive, &err);
+    let read = |member: &mut dyn Read| {
+        let mut content = Vec::new();
+        member
+            .take(bytes_max)
+            .read_to_end(&mut content)
+            .map_err(corrupt)?;
+        Ok(Some(content))
+    };
+    if detect_format(archive)? == DetectedFormat::Zip {
+        let unreadable = |err| unreadable_zip(archive, err);
+        let mut zip = zip::ZipArchive::new(archive.reader()).map_err(unreadable)?;
+        let index =
+            (0..zip.len()).find(|index| zip.name_for_index(*index).map(base_name).is_some_and(is_wanted));
+        return index.map_or(Ok(None), |index| {
+            read(&mut zip.by_index(index).map_err(unreadable)?)
+        });
+    }
+    let mut tar = tar::Archive::new(decompressed(archive)?.0);
+    for entry in tar.entries().map_err(corrupt)? {
+        let mut entry = entry.map_err(corrupt)?;
+        if is_wanted(base_name(&String::from_utf8_lossy(&entry.path_bytes()))) {
+            return read(&mut entry);
+        }
+    }
+    Ok(None)
 }
 
 /// Returns a file's content, decompressed if necessary, and a counter of the bytes read from the file.

@@ -5,19 +5,25 @@
 
 use std::ops::{ControlFlow, Range};
 
+use api::Firmware;
+
+use super::boot_sector::{BootLoader, detect_boot_loader};
 use super::disk::{external_data_file, vmdk_snapshot_error};
 use super::error::invalid_input;
 use super::file_slice::FileSlice;
 use super::formats::{ContainerFormat, DetectedFormat, detect_format};
 use super::qemu_img::{self, SourceDisk};
+use super::staging_file::StagingFile;
 use super::vmdk::{ExtentData, VmdkDescriptor};
-use super::{DISK_BYTES_MAX, ImportError, truncation};
+use super::{DISK_BYTES_MAX, ImportError, truncation, vmdk_extent};
 
 /// Maximum number of files in a backing chain, which has one for each external snapshot.
 const BACKING_CHAIN_MAX: usize = 64;
 const SECTOR_BYTES: u64 = 512;
 /// The header of a qcow2 disk, with its extensions and backing file name, is within this many bytes.
 const QCOW2_HEADER_BYTES: usize = 64 << 10;
+/// The partition table is within this many bytes of the start of a disk.
+const PARTITION_TABLE_BYTES: u64 = 64 << 10;
 const FLATTEN_REMEDY: &str = "flatten it first, for example with `qemu-img convert -O qcow2 DISK OUTPUT`";
 
 /// What a VM's definition says about the format of a disk.
@@ -130,6 +136,40 @@ impl VirtualDisk {
     /// Returns the size that the guest sees, in bytes.
     pub fn size(&self) -> u64 {
         self.size
+    }
+
+    /// Returns whether the disk is one file without a header, which cannot tell that it is truncated.
+    pub fn is_raw(&self) -> bool {
+        matches!(self.parts.as_slice(), [(_, DiskPart::Raw(_))])
+    }
+
+    /// Returns the firmware that can boot the disk, if its partition table tells.
+    pub fn detect_firmware(&self) -> Result<Option<Firmware>, ImportError> {
+        let Some((range, part)) = self.parts.first().filter(|(range, _)| range.start == 0) else {
+            return Ok(None);
+        };
+        let length = range.end.min(PARTITION_TABLE_BYTES);
+        let head = StagingFile::temporary(&std::env::temp_dir(), length)?;
+        let mut write = |bytes: &[u8], offset| head.write(bytes, offset).map_err(|err| head.write_error(err));
+        match part {
+            DiskPart::Raw(slice) => write(
+                &slice.read_vec(0, usize::try_from(length).unwrap_or_default())?,
+                0,
+            )?,
+            DiskPart::SparseExtent(slice) => vmdk_extent::read(slice, length, &mut write)?,
+            DiskPart::Container(chain) => {
+                qemu_img::convert(chain, &head, (0, length), length, &mut |_| {
+                    ControlFlow::Continue(())
+                })?;
+            }
+        }
+        Ok(
+            match detect_boot_loader(head.file()).map_err(|err| head.write_error(err))? {
+                BootLoader::Bios => Some(Firmware::Bios),
+                BootLoader::Uefi => Some(Firmware::Uefi),
+                BootLoader::None => None,
+            },
+        )
     }
 
     /// Rejects a disk that has a file shorter than its tables require. Reads all of those tables.

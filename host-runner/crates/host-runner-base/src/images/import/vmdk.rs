@@ -69,7 +69,9 @@ impl VmdkDescriptor {
             slice.read_vec(0, DESCRIPTOR_BYTES_MAX)?
         };
         let text = text.split(|byte| *byte == 0).next().unwrap_or_default();
-        Self::parse(slice.name(), &String::from_utf8_lossy(text)).map(Some)
+        let text =
+            input::text::decode_declared(text).unwrap_or_else(|_| String::from_utf8_lossy(text).into_owned());
+        Self::parse(slice.name(), &text).map(Some)
     }
 
     fn parse(name: &str, text: &str) -> Result<Self, ImportError> {

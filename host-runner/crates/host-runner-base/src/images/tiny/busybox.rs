@@ -10,7 +10,7 @@ use crate::images::digest::Sha256Hex;
 
 const PACKAGE: &str = "busybox-static";
 const INSTALLED_PATHS: [&str; 2] = ["/usr/bin/busybox", "/bin/busybox"];
-const LIST_TIMEOUT: Duration = Duration::from_secs(20);
+const LIST_TIMEOUT: Duration = Duration::from_secs(120);
 /// `BusyBox` is about 2 MB; a much larger file is something else.
 const BINARY_BYTES_MAX: u64 = 64 << 20;
 

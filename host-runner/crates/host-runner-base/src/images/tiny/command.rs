@@ -1,4 +1,4 @@
-//! Implements `host-runner image build-tiny`.
+//! Implements `millpondctl image build-tiny`.
 
 use std::io::Write;
 use std::process::ExitCode;

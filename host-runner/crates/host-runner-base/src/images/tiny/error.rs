@@ -32,11 +32,7 @@ pub enum BuildTinyError {
         remedy: &'static str,
     },
     #[error("`{command}` timed out after {timeout_s} s")]
-    TimedOut {
-        command: String,
-        timeout_s: u64,
-        remedy: &'static str,
-    },
+    TimedOut { command: String, timeout_s: u64 },
     /// The distribution has none of the supported kernel packages.
     #[error("apt found none of the kernel packages {tried:?}")]
     NoKernelPackage { tried: Vec<String> },
@@ -94,9 +90,10 @@ impl BuildTinyError {
     /// Returns advice for the user, if there is any.
     pub fn remedy(&self) -> Option<&str> {
         match self {
-            Self::ProgramNotFound { remedy, .. }
-            | Self::CommandFailed { remedy, .. }
-            | Self::TimedOut { remedy, .. } => Some(remedy),
+            Self::ProgramNotFound { remedy, .. } | Self::CommandFailed { remedy, .. } => Some(remedy),
+            Self::TimedOut { .. } => {
+                Some("the host, its disk or its network is very slow; try again when it is less busy")
+            }
             Self::NoKernelPackage { .. } => Some(
                 "refresh the package lists with `sudo apt-get update`; Tiny Linux is built from Debian or Ubuntu packages",
             ),

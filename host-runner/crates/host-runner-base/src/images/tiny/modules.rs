@@ -23,7 +23,7 @@ pub(super) fn fingerprint_input() -> Vec<u8> {
 
 /// Limits the directory walk. Debian's generic kernel has about 4,000 modules.
 const FILES_MAX: usize = 50_000;
-const DECOMPRESS_TIMEOUT: Duration = Duration::from_secs(60);
+const DECOMPRESS_TIMEOUT: Duration = Duration::from_secs(300);
 
 /// A module, ready for `insmod`.
 #[derive(Debug)]

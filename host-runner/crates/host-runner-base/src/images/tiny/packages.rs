@@ -6,9 +6,9 @@ use std::time::Duration;
 use super::BuildTinyError;
 use super::subprocess::BuildCommand;
 
-const QUERY_TIMEOUT: Duration = Duration::from_secs(60);
-const DOWNLOAD_TIMEOUT: Duration = Duration::from_secs(600);
-const UNPACK_TIMEOUT: Duration = Duration::from_secs(120);
+const QUERY_TIMEOUT: Duration = Duration::from_secs(300);
+const DOWNLOAD_TIMEOUT: Duration = Duration::from_secs(30 * 60);
+const UNPACK_TIMEOUT: Duration = Duration::from_secs(30 * 60);
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct AptPackage {

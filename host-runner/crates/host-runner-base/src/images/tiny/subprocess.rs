@@ -56,7 +56,7 @@ impl BuildCommand {
         self
     }
 
-    /// Sets the remedy to report if the program fails or times out.
+    /// Sets the remedy to report if the program fails.
     pub(super) fn remedy_if_failed(mut self, remedy: &'static str) -> Self {
         self.failure_remedy = remedy;
         self
@@ -87,7 +87,6 @@ impl BuildCommand {
             Err(_) => Err(BuildTinyError::TimedOut {
                 command: self.command_line(),
                 timeout_s: self.timeout.as_secs(),
-                remedy: self.failure_remedy,
             }),
         }
     }

@@ -44,6 +44,9 @@ pub struct InstanceIntent {
     /// The previous disk specs, while a request to grow or add disks is pending.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub disks_before: Option<Vec<DiskSpec>>,
+    /// The position in `disks_before` of a disk whose data is yet to be deleted.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub deleted_disk: Option<usize>,
     /// The move of a disk to another storage pool, until its leftovers are removed.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub disk_move: Option<Box<super::DiskMove>>,
@@ -321,6 +324,7 @@ impl InstanceIntent {
             deleting: false,
             rollback_to: None,
             disks_before: None,
+            deleted_disk: None,
             disk_move: None,
             epoch: 0,
             lineage: Lineage::default(),
@@ -839,7 +843,23 @@ impl InstanceRecord {
         Some(self.hardware.get("qemu")?.get(name)?.as_str()?.to_owned())
     }
 
-    /// Returns the CPU model that QEMU pinned at the last start.
+    /// Splits the pinned CPU model into its name and the added features.
+    fn pinned_cpu_parts(&self) -> Vec<String> {
+        let model = self.pinned_cpu_model();
+        (model.iter().flat_map(|model| model.split(',')).map(str::to_owned)).collect()
+    }
+
+    /// Returns whether the guest last ran under KVM on a default CPU model without added features, and no update is due.
+    fn has_outdated_cpu(&self) -> bool {
+        let pinned = self.hardware.get("qemu");
+        let revision = pinned.and_then(|pinned| pinned.get("revision")?.as_u64());
+        self.pinned_qemu_setting("cpu").as_deref() == Some("host")
+            && self.pinned_cpu_parts().len() == 1
+            && self.spec.hardware().cpu_model.is_none()
+            && self.spec.hardware().revision.map(u64::from) <= revision
+    }
+
+    /// Returns the CPU model that QEMU pinned at the last start, with any added features after commas.
     pub fn pinned_cpu_model(&self) -> Option<String> {
         (self.pinned_qemu_setting("cpu_model")).or_else(|| self.pinned_qemu_setting("cpu"))
     }
@@ -901,7 +921,9 @@ impl InstanceRecord {
                 .collect(),
             disk_move: (self.active_disk_move()).map(|disk_move| Box::new(disk_move.to_api())),
             machine_type: self.pinned_qemu_setting("machine"),
-            cpu_model: self.pinned_cpu_model(),
+            cpu_model: self.pinned_cpu_parts().into_iter().next(),
+            cpu_features: self.pinned_cpu_parts().into_iter().skip(1).collect(),
+            has_outdated_cpu: self.has_outdated_cpu(),
             snapshots: (self.snapshots.iter())
                 .filter(|snapshot| !snapshot.deleting && !snapshot.is_internal)
                 .map(|snapshot| DiskSnapshot {

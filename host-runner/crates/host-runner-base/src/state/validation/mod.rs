@@ -354,6 +354,10 @@ pub fn check_create(body: &CreateInstance) -> Result<(), ValidationError> {
     )?;
     spec.first_boot.iter().try_for_each(check_first_boot)?;
     spec.note.iter().try_for_each(|text| check_note(text))?;
+    check_tags(spec.tags())?;
+    spec.description
+        .iter()
+        .try_for_each(|text| check_description(text))?;
     check_placement(&spec.placement)
 }
 
@@ -380,6 +384,42 @@ fn check_note(text: &str) -> Result<(), ValidationError> {
         field: "note",
         given: text.to_owned(),
         rule: "one line of 1 to 100 characters",
+    })
+}
+
+fn check_tags(tags: &[String]) -> Result<(), ValidationError> {
+    for (position, tag) in tags.iter().enumerate() {
+        let is_separator = |c: char| c == ',' || c.is_whitespace() || c.is_control();
+        let rule = if position == api::TAGS_MAX {
+            "at most 16 tags"
+        } else if tag.is_empty() || tag.chars().count() > api::TAG_CHARS_MAX || tag.contains(is_separator) {
+            "1 to 40 characters, without spaces or commas"
+        } else if tags[..position]
+            .iter()
+            .any(|other| other.to_lowercase() == tag.to_lowercase())
+        {
+            "each tag only once"
+        } else {
+            continue;
+        };
+        return Err(ValidationError::InvalidName {
+            field: "tags",
+            given: tag.clone(),
+            rule,
+        });
+    }
+    Ok(())
+}
+
+fn check_description(text: &str) -> Result<(), ValidationError> {
+    let is_text = !text.contains(|c: char| c.is_control() && !matches!(c, '\n' | '\t'));
+    if is_text && text.chars().count() <= api::DESCRIPTION_CHARS_MAX {
+        return Ok(());
+    }
+    Err(ValidationError::InvalidName {
+        field: "description",
+        given: text.chars().take(NOTE_CHARS_MAX).collect(),
+        rule: "at most 4,000 characters, with no control characters but line feeds and tabs",
     })
 }
 

@@ -459,6 +459,11 @@ impl StoragePools {
             .transpose()
     }
 
+    /// Returns whether any storage pool is on Ceph.
+    pub fn has_ceph(&self) -> bool {
+        self.find_config(|config| config.ceph.is_some()).is_some()
+    }
+
     /// Returns a storage pool's RBD pool, available or not.
     pub fn ceph_config(&self, name: &str) -> Option<CephPool> {
         self.find_config(|config| config.name == name)?.ceph

@@ -11,6 +11,9 @@ use super::{Package, PackagedProgram, find_executable};
 
 /// Includes waiting for another package manager to release its lock.
 const COMMAND_TIMEOUT: Duration = Duration::from_secs(900);
+/// Together, as long as an installation waits for dpkg's lock.
+const LOCK_TRIES: u32 = 300;
+const LOCK_POLL_SECONDS: u32 = 2;
 const REASON_CHARS_MAX: usize = 300;
 
 #[derive(Debug, Clone, Copy)]
@@ -136,14 +139,20 @@ impl PackageManager {
     /// Returns a shell script that refreshes the package lists and then upgrades all packages.
     pub fn upgrade_script(&self) -> String {
         let manager = self.kind.executable();
-        // By default, apt only warns of an unreachable mirror, and the upgrade would succeed without upgrading.
-        let strict = match self.kind {
-            PackageManagerKind::Apt => " -o APT::Update::Error-Mode=any",
-            PackageManagerKind::Dnf | PackageManagerKind::Zypper => "",
+        let refresh = self.kind.refresh_arguments().join(" ");
+        let refresh = match self.kind {
+            // By default, apt only warns of an unreachable mirror, and the upgrade would succeed without upgrading. It
+            // never waits for the lock on its lists, which apt-daily and PackageKit take.
+            PackageManagerKind::Apt => format!(
+                "tries=0; until said=$({manager} -o APT::Update::Error-Mode=any {refresh} 2>&1); do \
+                 case $tries:$said in {LOCK_TRIES}:*) false ;; *'Could not get lock'*) ;; *) false ;; esac \
+                 || {{ printf '%s\\n' \"$said\" >&2; exit 100; }}; \
+                 tries=$((tries + 1)); sleep {LOCK_POLL_SECONDS}; done"
+            ),
+            PackageManagerKind::Dnf | PackageManagerKind::Zypper => format!("{manager} {refresh}"),
         };
         format!(
-            "export DEBIAN_FRONTEND=noninteractive LC_ALL=C NEEDRESTART_SUSPEND=1; {manager}{strict} {} && {manager} {}",
-            self.kind.refresh_arguments().join(" "),
+            "export DEBIAN_FRONTEND=noninteractive LC_ALL=C NEEDRESTART_SUSPEND=1; {refresh} && {manager} {}",
             self.kind.upgrade_arguments().join(" ")
         )
     }
@@ -195,6 +204,8 @@ impl PackageManager {
             .env("PATH", &self.search_path)
             .env("DEBIAN_FRONTEND", "noninteractive")
             .env("LC_ALL", "C")
+            // Otherwise Ubuntu restarts services that use an upgraded library, which can include the agent.
+            .env("NEEDRESTART_SUSPEND", "1")
             .stdin(Stdio::null())
             .output();
         let output = tokio::time::timeout(COMMAND_TIMEOUT, output).await;
@@ -275,5 +286,35 @@ mod tests {
         );
         let (_, calls) = install("apt-get", "masked", fail, "true").await;
         assert_eq!(calls, "install refresh install");
+    }
+
+    #[test]
+    fn upgrade_waits_for_the_lock_on_apts_lists_but_not_for_a_broken_mirror() {
+        for (first_refresh, calls) in [
+            (
+                "E: Could not get lock /var/lib/apt/lists/lock",
+                "update\nupdate\nupgrade\n",
+            ),
+            ("E: Failed to fetch", "update\n"),
+        ] {
+            let dir = tempfile::tempdir().unwrap();
+            let apt = format!(
+                "apt_get() {{ case \"$*\" in *upgrade*) echo upgrade >> log ;; *) echo update >> log
+                 [ -e tried ] || {{ : > tried; echo '{first_refresh}' >&2; return 100; }} ;; esac; }}; sleep() {{ :; }}"
+            );
+            let manager = PackageManager {
+                kind: PackageManagerKind::Apt,
+                search_path: OsString::new(),
+            };
+            let script = format!(
+                "{apt}; {}",
+                manager.upgrade_script().replace("apt-get", "apt_get")
+            );
+            let mut shell = std::process::Command::new("sh");
+            let output = shell.args(["-c", &script]).current_dir(&dir).output().unwrap();
+            assert_eq!(fs::read_to_string(dir.path().join("log")).unwrap(), calls);
+            assert_eq!(output.status.success(), calls.contains("upgrade"));
+            assert_eq!(output.stderr.is_empty(), output.status.success());
+        }
     }
 }

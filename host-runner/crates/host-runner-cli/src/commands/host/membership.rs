@@ -44,7 +44,7 @@ pub(super) async fn add(common: &CommonArgs, args: HostAddArgs) -> Result<(), Co
     let (id, name) = (new.member.machine, &new.member.name);
     let pool = admit(&member, &joiner, &new).await.inspect_err(|_| {
         print_notice(&format!(
-            "the host is only half added; repeat the command, or undo it with `host-runner host remove {id} --force --host {address}`"
+            "the host is only half added; repeat the command, or undo it with `millpondctl host remove {id} --force --host {address}`"
         ));
     })?;
     if let Err(error) = copy_notification_target(&member, &joiner).await {
@@ -61,7 +61,7 @@ pub(super) async fn add(common: &CommonArgs, args: HostAddArgs) -> Result<(), Co
     print_notice(&format!("added host {name} to pool {}", pool.name));
     for gateway in pool.enabled_gateways() {
         print_notice(&format!(
-            "repeat `host-runner pool gateway enable` for {}, so that it forwards to the new host",
+            "repeat `millpondctl pool gateway enable` for {}, so that it forwards to the new host",
             gateway.name
         ));
     }

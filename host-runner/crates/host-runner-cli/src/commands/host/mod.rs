@@ -1,6 +1,7 @@
 //! `host`: lists, adds, removes, replaces, drains and powers the hosts of the pool.
 
 mod drain;
+mod install;
 mod logs;
 mod membership;
 mod power;
@@ -28,6 +29,7 @@ pub async fn run(common: &CommonArgs, command: HostCommand) -> Result<ExitCode, 
         HostCommand::Show { host, output } => {
             status::show(&connect_or_default(common, &host).await?, output).await?;
         }
+        HostCommand::Install { address } => Box::pin(install::run(&address)).await?,
         HostCommand::Add(args) => Box::pin(membership::add(common, args)).await?,
         HostCommand::Remove { host, force, confirm } => {
             membership::remove(&connect(common, &host).await?, force, confirm).await?;

@@ -34,14 +34,14 @@ pub enum ImportCommandError {
     #[error("{0}; if that is the server's key, repeat the command with --fingerprint")]
     UnknownHostKey(String),
     #[error(
-        "{0}; use --password-file, or add the output of `host-runner import key` to the server's authorized_keys"
+        "{0}; use --password-file, or add the output of `millpondctl import key` to the server's authorized_keys"
     )]
     KeyRefused(String),
     #[error(transparent)]
     Upload(ApiError),
-    #[error("the source has no VM that can be imported; `host-runner import list` shows why")]
+    #[error("the source has no VM that can be imported; `millpondctl import list` shows why")]
     NoVms,
-    #[error("the source has no VM {0:?}; `host-runner import list` shows its VMs")]
+    #[error("the source has no VM {0:?}; `millpondctl import list` shows its VMs")]
     VmNotFound(String),
     #[error("several VMs are called {0:?}; use the ID")]
     AmbiguousName(String),

@@ -85,8 +85,13 @@ fn select_files(path: &Path) -> Result<BTreeSet<PathBuf>, FileError> {
     let is_needed = |name: String| {
         // The extents of `disk.vmdk` are `disk-flat.vmdk`, `disk-s001.vmdk` and so on.
         let descriptor = name.strip_suffix(".vmdk").and_then(|stem| stem.rsplit_once('-'));
-        referenced.contains(&name)
-            || descriptor.is_some_and(|(stem, _)| referenced.contains(&format!("{stem}.vmdk")))
+        let is_referenced = |name: &str| {
+            referenced
+                .iter()
+                .any(|other| vm_formats::is_same_file_name(other, name))
+        };
+        is_referenced(crate::images::parse_chunk_name(&name).map_or(&name, |(whole, _)| whole))
+            || descriptor.is_some_and(|(stem, _)| is_referenced(&format!("{stem}.vmdk")))
     };
     let mut files = neighbours.clone();
     files.retain(|file| {

@@ -9,7 +9,7 @@ use planner::placement::{Policy, PolicyName};
 use pool_ops::batch::{Rollback, delete_if_exists};
 use uuid::Uuid;
 
-use super::create::{build_spec, candidate_hosts, check_name_is_unused, create_on};
+use super::create::{build_spec, candidate_hosts, check_names_are_unused, create_on};
 use super::placement::place_together;
 use crate::args::{CommonArgs, InstanceCreateArgs};
 use crate::commands::client::{AgentClient, RequestError};
@@ -28,10 +28,8 @@ pub(super) async fn run(common: &CommonArgs, args: InstanceCreateArgs) -> Result
     let (waiter, is_json, start) = (Waiter::new(args.limit.timeout), args.output.json, !args.stopped);
     let policy = args.place.map(|choice| Policy::from(PolicyName::from(choice)));
     let hosts = Box::pin(candidate_hosts(&agent, policy.is_some())).await?;
-    for name in &names {
-        check_name_is_unused(&hosts, name)?;
-    }
-    let spec = Box::pin(build_spec(args, &hosts)).await?;
+    check_names_are_unused(&agent, &hosts, &names).await?;
+    let spec = Box::pin(build_spec(&agent, args, &hosts)).await?;
     let request_for = |name| CreateInstance {
         generation: 1,
         start,

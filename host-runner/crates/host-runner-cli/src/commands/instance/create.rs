@@ -1,13 +1,16 @@
 //! `instance create`: builds the spec, chooses a host and creates the instance there.
 
+use std::path::Path;
+
 use api::client::ClientError;
 use api::client::ssh::{SshOptions, default_login};
 use api::{
     Affinity, AffinityKind, AffinityTarget, CatalogueImage, CloudInitSettings, CreateInstance, DiskSpec,
-    DownloadImage, ErrorCode, HostSnapshot, Image, Instance, InstanceSpec, Mib, VIRTIO_WIN_IMAGE,
-    WindowsSetup,
+    DownloadImage, ErrorCode, HostSnapshot, HypervisorRequest, Image, Instance, InstanceSpec, Mib,
+    VIRTIO_WIN_IMAGE, WindowsSetup,
 };
 use planner::placement::{Policy, PolicyName};
+use pool_ops::template_file;
 use uuid::Uuid;
 
 use super::placement::rank_hosts;
@@ -55,7 +58,7 @@ pub(super) async fn run(common: &CommonArgs, args: InstanceCreateArgs) -> Result
 }
 
 /// Returns the hosts that new instances may go to: all if the planner chooses, and otherwise only `agent`.
-pub(super) async fn candidate_hosts(
+pub(in crate::commands) async fn candidate_hosts(
     agent: &AgentClient,
     is_planned: bool,
 ) -> Result<Vec<(AgentClient, HostSnapshot)>, RequestError> {
@@ -71,16 +74,54 @@ pub(super) async fn candidate_hosts(
     )])
 }
 
-/// Refuses a name that one of `hosts` uses. Otherwise a repeated command would create a second instance on
-/// another host.
-pub(super) fn check_name_is_unused(
-    hosts: &[(AgentClient, HostSnapshot)],
-    name: &str,
+/// Refuses a name that a host of the pool uses. Otherwise a repeated command would create a second instance on
+/// another host. `known` are the candidate hosts; of the others, those that do not respond are skipped.
+pub(super) async fn check_names_are_unused(
+    agent: &AgentClient,
+    known: &[(AgentClient, HostSnapshot)],
+    names: &[String],
 ) -> Result<(), RequestError> {
-    let has_name = |snapshot: &HostSnapshot| snapshot.instances.iter().any(|other| other.spec.name == name);
-    match hosts.iter().find(|(_, snapshot)| has_name(snapshot)) {
-        Some((host, _)) => Err(super::name_taken(name, host)),
-        None => Ok(()),
+    let mut fetched = Vec::new();
+    if known.len() < agent.hosts().len() {
+        let fetch = async |host: &AgentClient| host.client.instances(&host.context).await;
+        fetched = Box::pin(agent.entry_host().on_each_host(fetch)).await?;
+    }
+    let known = known.iter().map(|(host, snapshot)| (host, &snapshot.instances));
+    for (host, instances) in known.chain(fetched.iter().map(|(host, instances)| (host, instances))) {
+        if let Some(taken) = instances.iter().find(|other| names.contains(&other.spec.name)) {
+            return Err(super::name_taken(&taken.spec.name, host));
+        }
+    }
+    Ok(())
+}
+
+/// Reads a template file whose image `hosts` have or can download by themselves.
+pub(in crate::commands) fn read_template(
+    path: &Path,
+    hosts: &[(AgentClient, HostSnapshot)],
+) -> Result<InstanceSpec, RequestError> {
+    let text = text_file::read(path, template_file::FILE_BYTES_MAX)?;
+    let file = template_file::parse(text.into_bytes()).map_err(|error| {
+        refusal(
+            ErrorCode::MalformedRequest,
+            format!("{}: {error}", path.display()),
+        )
+    })?;
+    let name = &file.spec.image;
+    let mut images = hosts.iter().flat_map(|(_, snapshot)| &snapshot.images);
+    match file
+        .image_origin
+        .filter(|_| !images.any(|image| image.name == *name))
+    {
+        // The file is untrusted, so the user decides whether to download from its address.
+        Some(origin) => Err(refusal(
+            ErrorCode::ImageNotFound,
+            format!(
+                "the template needs the image {name} from {} with the digest {}; add it with `millpondctl image download`",
+                origin.address, origin.digest
+            ),
+        )),
+        None => Ok(file.spec),
     }
 }
 
@@ -89,14 +130,14 @@ async fn place_and_create(agent: &AgentClient, args: InstanceCreateArgs) -> Resu
     let mut hosts = candidate_hosts(agent, policy.is_some()).await?;
     // A single host has nothing to compete with, and explains a refusal best itself.
     let policy = policy.filter(|_| hosts.len() > 1 || args.anti_affinity);
+    check_names_are_unused(agent, &hosts, &args.names).await?;
     let request = CreateInstance {
         generation: 1,
         start: !args.stopped,
-        spec: Box::pin(build_spec(args, &hosts)).await?,
+        spec: Box::pin(build_spec(agent, args, &hosts)).await?,
     };
     let id = Uuid::now_v7();
     if let Some(policy) = policy {
-        check_name_is_unused(&hosts, &request.spec.name)?;
         let ranking = rank_hosts(&hosts, id, &request.spec, &policy).map_err(RequestError::Failed)?;
         let rank = |host: &AgentClient| ranking.iter().position(|id| *id == host.host_id());
         hosts.retain(|(host, _)| rank(host).is_some());
@@ -119,7 +160,7 @@ fn is_out_of_room(err: &ClientError) -> bool {
         if matches!(error.code, ErrorCode::InsufficientMemory | ErrorCode::InsufficientDisk))
 }
 
-pub(super) async fn create_on(
+pub(in crate::commands) async fn create_on(
     agent: &AgentClient,
     snapshot: &HostSnapshot,
     id: Uuid,
@@ -140,15 +181,25 @@ pub(super) async fn create_on(
 
 /// Builds the first instance's spec from the arguments, with the image's defaults for omitted options.
 pub(super) async fn build_spec(
+    agent: &AgentClient,
     args: InstanceCreateArgs,
     hosts: &[(AgentClient, HostSnapshot)],
 ) -> Result<InstanceSpec, RequestError> {
+    let template = args
+        .template
+        .as_deref()
+        .map(|path| read_template(path, hosts))
+        .transpose()?;
+    let image_name = args.image.unwrap_or_default();
     let mut images = hosts.iter().flat_map(|(_, snapshot)| &snapshot.images);
-    let image = images.find(|image| image.name == args.image);
+    let image = images.find(|image| image.name == image_name);
     let mut catalogue = hosts.iter().flat_map(|(_, snapshot)| &snapshot.catalogue);
-    let catalogue_image = catalogue.find(|image| image.name == args.image);
+    let catalogue_image = catalogue.find(|image| image.name == image_name);
     let name = args.names.into_iter().next().unwrap_or_default();
-    let mut spec = if args.windows.is_enabled {
+    let vcpus_min = if args.windows.is_enabled { 2 } else { 1 };
+    let mut spec = if let Some(template) = template {
+        InstanceSpec { name, ..template }
+    } else if args.windows.is_enabled {
         let options = args.windows;
         let setup = options.unattended.map(|user| WindowsSetup {
             user,
@@ -156,26 +207,36 @@ pub(super) async fn build_spec(
             edition: options.edition,
         });
         let drivers = (!options.no_drivers).then_some(VIRTIO_WIN_IMAGE);
-        api::windows_spec(&name, &args.image, drivers, setup)
+        InstanceSpec {
+            ports: Vec::new(),
+            ..api::windows_spec(&name, &image_name, drivers, setup)
+        }
     } else {
-        let mut spec = InstanceSpec::new(name, args.image, 1, default_memory(image, catalogue_image));
+        let mut spec = InstanceSpec::new(name, image_name, 1, default_memory(image, catalogue_image));
         spec.disks = vec![DiskSpec::new(default_disk_size(image, catalogue_image))];
         spec
     };
-    spec.vcpus = spec.vcpus.max(args.vcpus);
+    spec.vcpus = args.vcpus.map_or(spec.vcpus, |vcpus| vcpus.max(vcpus_min));
     spec.memory_mib = args.memory.unwrap_or(spec.memory_mib);
     if !args.disks.is_empty() {
         let disks = args.disks.into_iter().filter(|size| *size > Mib::ZERO);
         spec.disks = disks.map(DiskSpec::new).collect();
     }
     for disk in &mut spec.disks {
-        disk.storage.clone_from(&args.storage);
+        disk.storage = args.storage.clone().or(disk.storage.take());
     }
-    spec.ports.clear();
+    if !args.ports.is_empty() {
+        (spec.ports, spec.udp_ports) = (Vec::new(), None);
+    }
+    if !args.tags.is_empty() {
+        spec.tags = Some(args.tags);
+    }
     for port in &args.ports {
         port.forwards_in(&mut spec).push(port.to_spec(args.open));
     }
-    spec.engine = args.hypervisor.into();
+    if args.template.is_none() || HypervisorRequest::from(args.hypervisor) != HypervisorRequest::Auto {
+        spec.engine = args.hypervisor.into();
+    }
     if let Some(name) = args.group.clone().filter(|_| args.anti_affinity) {
         spec.placement.affinities.push(Affinity {
             kind: AffinityKind::Apart,
@@ -183,19 +244,22 @@ pub(super) async fn build_spec(
             hard: true,
         });
     }
-    spec.placement.group = args.group;
+    spec.placement.group = agent
+        .resolve_group(args.group, args.owner.as_deref())
+        .await?
+        .or(spec.placement.group);
     let user_data = match &args.user_data {
         Some(path) => Some(text_file::read(path, USER_DATA_BYTES_MAX)?),
         None => None,
     };
     // Catalogue images have cloud-init. Others get a login only if the options imply that they have it too.
-    if catalogue_image.is_some() || args.user.is_some() || user_data.is_some() {
+    if catalogue_image.is_some() || spec.first_boot.is_some() || args.user.is_some() || user_data.is_some() {
         let options = SshOptions::from_environment();
         let home = options.home.clone().unwrap_or_default();
         let login = default_login(&home, &options).await?;
         spec.first_boot = Some(CloudInitSettings {
             user: args.user.unwrap_or(login.user),
-            user_data,
+            user_data: user_data.or(spec.first_boot.take().and_then(|settings| settings.user_data)),
             ..login
         });
     }

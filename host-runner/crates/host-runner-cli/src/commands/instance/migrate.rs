@@ -23,7 +23,7 @@ pub(super) async fn start(common: &CommonArgs, args: InstanceMigrateArgs) -> Res
     started.await.map_err(|err| agent.wrap_error(err))?;
     let Some(waiter) = Waiter::if_requested(args.wait) else {
         print_notice(&format!(
-            "migrating {name} to {host}; `host-runner task list` shows the progress"
+            "migrating {name} to {host}; `millpondctl task list` shows the progress"
         ));
         return Ok(());
     };

@@ -1,36 +1,38 @@
-//! `instance`: dispatches its subcommands, and implements listing and the lifecycle verbs.
+//! `instance`: dispatches its subcommands, and implements the small ones.
 
 mod batch;
 mod clone;
 mod console;
 mod create;
 mod history;
+mod lifecycle;
 mod migrate;
 mod placement;
 mod ports;
+mod selection;
 mod settings;
 mod show;
 mod ssh;
 mod state;
 
-use std::io::IsTerminal as _;
 use std::process::ExitCode;
 
-use api::{BootProgress, ConsoleLogin, ErrorCode, Instance, RunState, StopInstance};
+use api::{BootProgress, ConsoleLogin, ErrorCode, Instance, RunState};
 use uuid::Uuid;
 
+pub(super) use self::create::{candidate_hosts, create_on, read_template};
+use self::lifecycle::Action;
+pub(super) use self::placement::place_together;
 pub(super) use self::ssh::GuestRoute;
 use super::client::{AgentClient, RequestError};
 use super::formatting::{sanitize, wire_name};
 use super::instances::Located;
-use super::lookup::find_by_name_or_id;
 use super::output::{OnHost, confirm, print_json};
 use super::table::{Align, Table};
 use super::wait::Waiter;
 use super::{CommandError, print, print_notice, refusal};
 use crate::args::{
-    AwaitedState, CommonArgs, ConfirmArgs, InstanceArgs, InstanceCommand, InstanceListArgs,
-    InstanceNamesArgs, InstanceStopArgs, TargetArgs,
+    AwaitedState, CommonArgs, ConfirmArgs, InstanceArgs, InstanceCommand, InstanceListArgs, TargetArgs,
 };
 
 /// Runs an `instance` subcommand.
@@ -54,10 +56,16 @@ pub async fn run(common: &CommonArgs, command: InstanceCommand) -> Result<ExitCo
         }
         InstanceCommand::Create(args) => Box::pin(create::run(common, *args)).await?,
         InstanceCommand::Start { instances, limit } => {
-            Box::pin(start(common, &instances, &Waiter::new(limit.timeout))).await?;
+            Box::pin(lifecycle::run(
+                common,
+                &instances,
+                Action::Start,
+                Some(Waiter::new(limit.timeout)),
+            ))
+            .await?;
         }
-        InstanceCommand::Stop(args) => Box::pin(stop(common, &args)).await?,
-        InstanceCommand::Restart(args) => Box::pin(restart(common, &args)).await?,
+        InstanceCommand::Stop(args) => lifecycle::stop(common, &args, Action::Stop).await?,
+        InstanceCommand::Restart(args) => lifecycle::stop(common, &args, Action::Restart).await?,
         InstanceCommand::Wait {
             instance,
             until,
@@ -86,8 +94,18 @@ pub async fn run(common: &CommonArgs, command: InstanceCommand) -> Result<ExitCo
             let located = locate_strict(common, &instance.target, &instance.name).await?;
             Box::pin(reinstall(located, confirmation, &Waiter::new(limit.timeout))).await?;
         }
-        InstanceCommand::Delete { instances, wait } => {
-            Box::pin(delete(common, &instances, Waiter::if_requested(wait))).await?;
+        InstanceCommand::Delete {
+            instances,
+            confirmation,
+            wait,
+        } => {
+            Box::pin(lifecycle::run(
+                common,
+                &instances,
+                Action::Delete(confirmation),
+                Waiter::if_requested(wait),
+            ))
+            .await?;
         }
     }
     Ok(ExitCode::SUCCESS)
@@ -121,42 +139,6 @@ async fn check_name_is_free(agent: &AgentClient, name: &str) -> Result<(), Reque
     Ok(())
 }
 
-/// Lists the instances of one host, ordered by name.
-async fn own_instances(agent: &AgentClient) -> Result<Vec<Located>, RequestError> {
-    let instances = agent.client.instances(&agent.context).await;
-    let mut instances = instances.map_err(|err| agent.wrap_error(err))?;
-    instances.sort_by(|left, right| left.spec.name.cmp(&right.spec.name));
-    let located = instances.into_iter().map(|instance| Located {
-        agent: agent.clone(),
-        instance,
-    });
-    Ok(located.collect())
-}
-
-/// Resolves names for the lifecycle verbs, which were released for a single host. A name that the connected
-/// host has therefore means its instance, whatever the peers have and whether or not they respond.
-async fn find_nearest(
-    agent: &AgentClient,
-    names: &[String],
-    is_destructive: bool,
-) -> Result<Vec<Located>, RequestError> {
-    let own = own_instances(agent).await?;
-    let mut found = Vec::new();
-    for name in names {
-        let candidates = own
-            .iter()
-            .map(|located| (located.instance.id, located.name(), located));
-        found.push(
-            match find_by_name_or_id("instance", "on this host", candidates, name) {
-                Ok(located) => located.clone(),
-                Err(_) if is_destructive => Box::pin(agent.find_instance_strict(name)).await?,
-                Err(_) => Box::pin(agent.find_instance(name)).await?,
-            },
-        );
-    }
-    Ok(found)
-}
-
 fn name_taken(name: &str, host: &AgentClient) -> RequestError {
     let message = format!("an instance named {name} already exists on {}", host.host_name());
     refusal(ErrorCode::NameTaken, message)
@@ -167,26 +149,50 @@ async fn list(common: &CommonArgs, args: InstanceListArgs) -> Result<(), Command
     let instances = if args.all_hosts {
         agent.all_instances().await?
     } else {
-        own_instances(&agent).await?
+        selection::own_instances(&agent).await?
     };
+    let has_any = !instances.is_empty();
+    let mut instances = selection::filter(&agent, instances, &args.filter).await?;
+    if let Some(text) = &args.search {
+        instances.retain(|found| selection::contains_text(&found.instance.spec, text));
+    }
     let has_peers = !args.all_hosts && !agent.is_pinned() && agent.hosts().len() > 1;
-    if has_peers && std::io::stdout().is_terminal() {
+    if has_peers {
         let host = agent.host_name();
-        print_notice(&format!("showing only {host}; --all-hosts lists the whole pool"));
+        print_notice(&format!(
+            "showing only {host}; --all-hosts or `millpondctl ls` lists the whole pool"
+        ));
     }
     if args.json {
         let items = (instances.iter()).map(|found| OnHost::new(&found.agent, &found.instance));
         return print_json(&items.collect::<Vec<_>>());
     }
+    if instances.is_empty() && has_any {
+        return Ok(print("no instance matches")?);
+    }
     if instances.is_empty() {
         return Ok(print(
-            "no instances; create one with `host-runner instance create`",
+            "no instances; create one with `millpondctl instance create`",
         )?);
     }
-    let mut columns = [Align::Left; 7];
+    let mut columns = [Align::Left; 8];
     columns[3..5].fill(Align::Right);
     let mut table = Table::new(0, &columns);
-    table.row(["NAME", "STATE", "IMAGE", "VCPUS", "MEMORY", "HOST", "ADDRESSES"]);
+    let tags = if instances.iter().any(|found| found.instance.spec.tags.is_some()) {
+        "TAGS"
+    } else {
+        ""
+    };
+    table.row([
+        "NAME",
+        "STATE",
+        "IMAGE",
+        "VCPUS",
+        "MEMORY",
+        "HOST",
+        "ADDRESSES",
+        tags,
+    ]);
     for Located { agent, instance } in &instances {
         let spec = &instance.spec;
         table.row([
@@ -197,68 +203,10 @@ async fn list(common: &CommonArgs, args: InstanceListArgs) -> Result<(), Command
             spec.memory_mib.to_string(),
             agent.host_name().to_owned(),
             show::format_addresses(instance),
+            spec.tags().join(","),
         ]);
     }
     Ok(print(&table.to_string())?)
-}
-
-async fn start(common: &CommonArgs, args: &InstanceNamesArgs, waiter: &Waiter) -> Result<(), CommandError> {
-    let agent = AgentClient::connect(common, &args.target).await?;
-    for located in find_nearest(&agent, &args.names, false).await? {
-        let Located { agent, instance } = &located;
-        let started = agent.client.start(&agent.context, instance.id).await;
-        started.map_err(|err| agent.wrap_error(err))?;
-        located.wait_until_running(waiter).await?;
-    }
-    Ok(())
-}
-
-/// Returns the instances to stop and the request for it. Forcing an instance off loses its unsaved data, so it
-/// counts as destructive.
-async fn prepare_stop(
-    common: &CommonArgs,
-    args: &InstanceStopArgs,
-) -> Result<(Vec<Located>, StopInstance), CommandError> {
-    let agent = AgentClient::connect(common, &args.target).await?;
-    let request = if args.force {
-        StopInstance::force()
-    } else {
-        StopInstance::graceful()
-    };
-    Ok((find_nearest(&agent, &args.names, args.force).await?, request))
-}
-
-async fn stop(common: &CommonArgs, args: &InstanceStopArgs) -> Result<(), CommandError> {
-    let (instances, request) = prepare_stop(common, args).await?;
-    let waiter = Waiter::new(args.limit.timeout);
-    for located in instances {
-        let Located { agent, instance } = &located;
-        let stopped = agent.client.stop(&agent.context, instance.id, &request).await;
-        stopped.map_err(|err| agent.wrap_error(err))?;
-        match located.wait_until_stopped(&waiter).await {
-            Ok(_) => {}
-            // A service deletes a member as soon as it has stopped.
-            Err(RequestError::Agent { err, .. }) if err.to_api().code == ErrorCode::InstanceNotFound => {}
-            Err(error) => return Err(error.into()),
-        }
-        print_notice(&format!("stopped instance {}", located.name()));
-    }
-    Ok(())
-}
-
-async fn restart(common: &CommonArgs, args: &InstanceStopArgs) -> Result<(), CommandError> {
-    let (instances, request) = prepare_stop(common, args).await?;
-    let waiter = Waiter::new(args.limit.timeout);
-    for located in instances {
-        let Located { agent, instance } = &located;
-        let restarted = agent.client.restart(&agent.context, instance.id, &request).await;
-        restarted.map_err(|err| agent.wrap_error(err))?;
-        let has_restarted =
-            |current: &Instance| current.started_at.is_some() && current.started_at != instance.started_at;
-        located.wait_until(&waiter, "restart", has_restarted).await?;
-        located.wait_until_running(&waiter).await?;
-    }
-    Ok(())
 }
 
 async fn wait(located: &Located, until: AwaitedState, waiter: &Waiter) -> Result<Instance, RequestError> {
@@ -308,22 +256,4 @@ async fn reinstall(
     located.wait_until_gone(waiter).await?;
     located.instance = replacement;
     located.wait_until_running(waiter).await.map(drop)
-}
-
-async fn delete(
-    common: &CommonArgs,
-    args: &InstanceNamesArgs,
-    waiter: Option<Waiter>,
-) -> Result<(), CommandError> {
-    let agent = AgentClient::connect(common, &args.target).await?;
-    for located in find_nearest(&agent, &args.names, true).await? {
-        let Located { agent, instance } = &located;
-        let deleted = agent.client.delete(&agent.context, instance.id).await;
-        deleted.map_err(|err| agent.wrap_error(err))?;
-        if let Some(waiter) = &waiter {
-            located.wait_until_gone(waiter).await?;
-        }
-        print_notice(&format!("deleted instance {}", located.name()));
-    }
-    Ok(())
 }

@@ -42,7 +42,7 @@ pub(super) fn rank_hosts(
 ///
 /// # Errors
 /// Fails with the reasons of the first instance that does not fit.
-pub(super) fn place_together(
+pub(in crate::commands) fn place_together(
     hosts: &[(AgentClient, HostSnapshot)],
     instances: &[(Uuid, CreateInstance)],
     policy: &Policy,

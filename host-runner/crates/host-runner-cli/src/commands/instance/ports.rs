@@ -85,7 +85,7 @@ fn port_rows(instance: &Instance) -> Vec<PortRow> {
 
 fn format_ports(ports: &[PortRow]) -> String {
     if ports.is_empty() {
-        return "no port forwards; create one with `host-runner instance port add`".to_owned();
+        return "no port forwards; create one with `millpondctl instance port add`".to_owned();
     }
     let number = |port: Option<u16>| port.map_or_else(|| "-".to_owned(), |port| port.to_string());
     let mut table = Table::new(0, &[Align::Left; 4]);

@@ -13,12 +13,16 @@ use crate::commands::{CommandError, print_notice, refusal, text_file};
 /// Limit for reading a file of public keys. The agent enforces a lower one.
 const KEYS_BYTES_MAX: u64 = 1 << 20;
 
-pub(super) async fn edit(common: &CommonArgs, args: InstanceEditArgs) -> Result<(), CommandError> {
+pub(super) async fn edit(common: &CommonArgs, mut args: InstanceEditArgs) -> Result<(), CommandError> {
     let keys = args.settings.ssh_keys.as_deref();
     let keys = keys
         .map(|path| text_file::read(path, KEYS_BYTES_MAX))
         .transpose()?;
     let located = super::locate(common, &args.instance).await?;
+    args.settings.group = located
+        .agent
+        .resolve_group(args.settings.group.take(), args.settings.owner.as_deref())
+        .await?;
     let change = |spec: &mut InstanceSpec| apply_settings(spec, &args.settings, keys.as_deref());
     let updated = Box::pin(update(&located, Some(&args.restart), change)).await?;
     print_notice(&format!("updated instance {}", located.name()));
@@ -104,6 +108,13 @@ fn needs_shutdown(err: &ClientError) -> bool {
         if error.code == ErrorCode::WrongState && error.details.get("action") == Some(&"change".into()))
 }
 
+fn disk_mut(spec: &mut InstanceSpec, index: usize) -> Result<&mut DiskSpec, RequestError> {
+    let message = format!("{} has no disk {index}; disks count from 0", spec.name);
+    spec.disks
+        .get_mut(index)
+        .ok_or_else(|| refusal(ErrorCode::OutOfRange, message))
+}
+
 /// Applies the options to a spec. `keys` is the content of the `--ssh-keys` file.
 fn apply_settings(
     spec: &mut InstanceSpec,
@@ -122,17 +133,33 @@ fn apply_settings(
     if let Some(note) = &settings.note {
         spec.note = unless_empty(note);
     }
+    if let Some(text) = &settings.description {
+        spec.set_description(text);
+    }
+    let is_among = |tags: &[String], tag: &str| {
+        tags.iter()
+            .any(|other| other.to_lowercase() == tag.to_lowercase())
+    };
+    let added = settings.tags.iter().filter(|tag| !spec.has_tag(tag));
+    let tags = spec
+        .tags()
+        .iter()
+        .chain(added)
+        .filter(|tag| !is_among(&settings.untag, tag));
+    spec.set_tags(tags.cloned().collect());
     for grown in &settings.grow_disk {
-        let Some(disk) = spec.disks.get_mut(grown.index) else {
-            let message = format!("{} has no disk {}; disks count from 0", spec.name, grown.index);
-            return Err(refusal(ErrorCode::OutOfRange, message));
-        };
-        disk.size_mib = grown.size;
+        disk_mut(spec, grown.index)?.size_mib = grown.size;
     }
     spec.disks.extend(settings.add_disk.iter().map(|size| DiskSpec {
         storage: settings.storage.clone(),
         ..DiskSpec::new(*size)
     }));
+    for (index, rate) in &settings.disk_throughput {
+        disk_mut(spec, *index)?.limit.mib_per_second = *rate;
+    }
+    for (index, rate) in &settings.disk_iops {
+        disk_mut(spec, *index)?.limit.requests_per_second = *rate;
+    }
     if let Some(keys) = keys {
         let Some(cloud_init) = &mut spec.first_boot else {
             let message = format!(

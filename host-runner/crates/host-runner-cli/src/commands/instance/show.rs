@@ -54,12 +54,31 @@ pub(super) fn format_details(Located { agent, instance }: &Located) -> String {
     row("MEMORY", spec.memory_mib.to_string());
     for (index, disk) in spec.disks.iter().enumerate() {
         let storage = disk.storage.as_ref().map(|name| format!(" on {name}"));
-        let value = format!("{}{}", disk.size_mib, storage.unwrap_or_default());
+        let detached = if spec.hardware().disk(index).detached {
+            ", detached"
+        } else {
+            ""
+        };
+        let value = format!("{}{}{detached}", disk.size_mib, storage.unwrap_or_default());
         row(&format!("DISK {index}"), value);
     }
     row("ADDRESSES", format_addresses(instance));
     row("GROUP", spec.placement.group.clone().unwrap_or_default());
     row("NOTE", spec.note.clone().unwrap_or_default());
+    row("TAGS", spec.tags().join(", "));
+    for (number, line) in spec.description.iter().flat_map(|text| text.lines()).enumerate() {
+        row(if number == 0 { "DESCRIPTION" } else { "" }, line.to_owned());
+    }
+    if instance.has_outdated_cpu {
+        let revision = spec.hardware().revision.unwrap_or(0).saturating_add(1);
+        row(
+            "CPU",
+            format!(
+                "a faster model is available: `millpondctl hardware set {} revision={revision}`",
+                spec.name
+            ),
+        );
+    }
     for snapshot in &instance.snapshots {
         row("SNAPSHOT", snapshot.name.clone());
     }

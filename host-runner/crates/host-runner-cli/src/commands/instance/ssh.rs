@@ -34,12 +34,12 @@ impl GuestRoute {
     ) -> Result<Self, RequestError> {
         let name = &instance.spec.name;
         if instance.state != RunState::Running {
-            let message = format!("{name} is not running; start it with `host-runner instance start {name}`");
+            let message = format!("{name} is not running; start it with `millpondctl instance start {name}`");
             return Err(refusal(ErrorCode::WrongState, message));
         }
         let Some((address, port)) = endpoint(instance, agent.is_entry_host()) else {
             let message = format!(
-                "{name} has no address that {} can reach; run `host-runner instance port add {name} 22`, and \
+                "{name} has no address that {} can reach; run `millpondctl instance port add {name} 22`, and \
              connect with --host to {}",
                 agent.entry_host().host_name(),
                 agent.host_name()

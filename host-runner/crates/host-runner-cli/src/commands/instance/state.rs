@@ -6,8 +6,8 @@ use api::{ErrorCode, Instance, RunState};
 use super::show::format_addresses;
 use crate::commands::client::RequestError;
 use crate::commands::instances::Located;
-use crate::commands::print_notice;
 use crate::commands::wait::Waiter;
+use crate::commands::{print_notice, refusal};
 
 impl Located {
     pub(in crate::commands) fn name(&self) -> &str {
@@ -21,7 +21,7 @@ impl Located {
         current.map_err(|err| agent.wrap_error(err))
     }
 
-    /// Polls the instance until `condition` holds or the instance fails. `goal` completes "waiting for
+    /// Polls the instance until `condition` holds, or the instance fails or stays stopped. `goal` completes "waiting for
     /// instance web-1 to".
     pub(in crate::commands) async fn wait_until(
         &self,
@@ -39,6 +39,13 @@ impl Located {
                     name: current.spec.name,
                     message: current.failure.map(|failure| failure.message).unwrap_or_default(),
                 });
+            }
+            if current.state == RunState::Stopped && !current.wanted_running {
+                let message = format!(
+                    "instance {} is stopped, and nothing is starting it",
+                    current.spec.name
+                );
+                return Err(refusal(ErrorCode::WrongState, message));
             }
             Ok(None)
         };

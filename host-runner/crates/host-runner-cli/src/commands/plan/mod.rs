@@ -103,7 +103,7 @@ impl fmt::Display for Remedy<'_> {
             PlanError::Solver { .. } => f.write_str("; increase --solver-seconds, or omit --solver optimal"),
             PlanError::WrongState {
                 operation: "drain", ..
-            } => f.write_str("; for a failed host, use `host-runner plan recover`"),
+            } => f.write_str("; for a failed host, use `millpondctl plan recover`"),
             _ => Ok(()),
         }
     }

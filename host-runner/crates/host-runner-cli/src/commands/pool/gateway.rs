@@ -89,7 +89,7 @@ async fn enable(
         .is_none_or(|member| member.link.is_none())
     {
         return Err(refusal(
-            "the gateway's traffic needs the cluster network; run `host-runner pool network join`",
+            "the gateway's traffic needs the cluster network; run `millpondctl pool network join`",
         ));
     }
     let enabled = pool.enabled_gateways().find(|entry| entry.machine == info.id);
@@ -162,7 +162,7 @@ async fn set_port(
 }
 
 fn not_a_gateway() -> RequestError {
-    let message = "that host is not an ingress gateway of this pool; see `host-runner pool gateway list`";
+    let message = "that host is not an ingress gateway of this pool; see `millpondctl pool gateway list`";
     RequestError::Failed(ApiError::new(ErrorCode::MachineNotFound, message))
 }
 
@@ -201,7 +201,7 @@ async fn list(common: &CommonArgs, args: &PoolQueryArgs) -> Result<(), CommandEr
     }
     if gateways.is_empty() {
         return Ok(print(
-            "no ingress gateways; add one with `host-runner pool gateway enable`",
+            "no ingress gateways; add one with `millpondctl pool gateway enable`",
         )?);
     }
     let services = agent.client.services(&agent.context).await;

@@ -25,11 +25,11 @@ pub(super) async fn run(common: &CommonArgs, command: NotificationsCommand) -> R
             let address = email.or(webhook.transpose()?);
             // The agent would disable notifications.
             if address.as_ref().is_some_and(|address| address.trim().is_empty()) {
-                let message = "the notification target is empty; to remove it, run `host-runner pool notifications disable`";
+                let message = "the notification target is empty; to remove it, run `millpondctl pool notifications disable`";
                 return Err(refusal(ErrorCode::MalformedRequest, message).into());
             }
             set(&AgentClient::connect(common, &target).await?, address).await?;
-            print_notice("set the notification target; try it with `host-runner pool notifications test`");
+            print_notice("set the notification target; try it with `millpondctl pool notifications test`");
         }
         NotificationsCommand::Disable(target) => {
             set(&AgentClient::connect(common, &target).await?, None).await?;

@@ -26,7 +26,7 @@ pub(super) fn document() -> Result<String, serde_json::Error> {
     let schema = json!({
         "$schema": "https://json-schema.org/draft/2020-12/schema",
         "title": "Millpond pool inventory",
-        "description": "Written by `host-runner pool dump` and read by `host-runner plan`. Valid ranges are given in the field descriptions.",
+        "description": "Written by `millpondctl pool dump` and read by `millpondctl plan`. Valid ranges are given in the field descriptions.",
         "$ref": format!("{SCHEMA_REF_PREFIX}Inventory"),
         "$defs": definitions,
     });

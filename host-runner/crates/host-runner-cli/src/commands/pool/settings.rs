@@ -89,7 +89,7 @@ pub(super) async fn network(common: &CommonArgs, command: NetworkCommand) -> Res
             print_notice(&format!("host {} is on the cluster network", agent.host_name()));
             if !was_joined && !pool.is_alone(agent.host_id()) {
                 print_notice(
-                    "the other hosts do not have its keys yet; `host-runner host add` exchanges them",
+                    "the other hosts do not have its keys yet; `millpondctl host add` exchanges them",
                 );
             }
         }

@@ -9,7 +9,7 @@ use super::StoreError;
 use super::members::EtcdVersion;
 use super::server::ETCD;
 
-const VERSION_TIMEOUT: Duration = Duration::from_secs(10);
+const VERSION_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Returns the installed version, or `None` if etcd is missing or does not report one.
 pub async fn installed() -> Option<EtcdVersion> {

@@ -85,7 +85,7 @@ impl ClusterNetworkError {
     /// Returns what the administrator can do about the error.
     fn remedy(&self) -> Option<&'static str> {
         match self {
-            Self::NoPoolNetworking => Some("run `host-runner doctor` for details"),
+            Self::NoPoolNetworking => Some("run `millpondctl doctor` for details"),
             Self::WireGuardUnavailable(_) => {
                 Some("use Linux 5.6 or later, which includes WireGuard, or install wireguard-go")
             }

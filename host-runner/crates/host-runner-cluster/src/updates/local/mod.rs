@@ -41,7 +41,7 @@ use crate::state::events::EventLog;
 use crate::sys::clock::now;
 use crate::sys::fs::{FileError, create_private_dir, write_private};
 use crate::sys::packages::{search_path, upgrade_script};
-use crate::sys::power::request_action;
+use crate::sys::power::{PowerError, request_action};
 use crate::sys::state_file::{OnCorruption, StateFile};
 use crate::sys::steady_clock::expiry_time;
 
@@ -50,6 +50,9 @@ const FORMAT_VERSION: u32 = 1;
 const SCRIPT_TIMEOUT_MINUTES: i64 = 120;
 /// After this time in the same boot, a reboot that systemd has accepted counts as failed.
 const REBOOT_TIMEOUT_MINUTES: i64 = 20;
+/// How long a reboot waits for a program that inhibits it. The wait counts toward the reboot's time limit.
+const INHIBITOR_TIMEOUT: Duration = Duration::from_secs(10 * 60);
+const INHIBITOR_POLL_INTERVAL: Duration = Duration::from_secs(5);
 
 /// Contents of the state file.
 #[derive(Debug, Clone, Serialize, Deserialize)]
@@ -333,11 +336,20 @@ impl HostUpdater {
         self.ha.release_instances().await;
         let announce = |action| self.events.publish(&EventBody::HostSwitching { action });
         announce(Some(PowerAction::Restart));
-        if let Err(error) = request_action(PowerAction::Restart).await {
-            announce(None);
-            return Err(error.to_api());
+        let deadline = tokio::time::Instant::now() + INHIBITOR_TIMEOUT;
+        loop {
+            match request_action(PowerAction::Restart).await {
+                Ok(()) => return Ok(Phase::Launched),
+                Err(PowerError::Inhibited { reason }) if tokio::time::Instant::now() < deadline => {
+                    tracing::info!(reason, "waiting to reboot");
+                    tokio::time::sleep(INHIBITOR_POLL_INTERVAL).await;
+                }
+                Err(error) => {
+                    announce(None);
+                    return Err(error.to_api());
+                }
+            }
         }
-        Ok(Phase::Launched)
     }
 
     /// Returns a future that builds a package of this host's agent, which can take longer than a request may.

@@ -23,7 +23,7 @@ use crate::sys::fs::{FileError, file_error, remove_file_if_exists};
 /// A single operation on an instance's disks.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum DiskStep {
-    /// Grow and add disks to match the spec.
+    /// Delete, grow and add disks to match the spec.
     Resize,
     /// Take a requested snapshot.
     TakeSnapshot(Uuid),
@@ -140,9 +140,11 @@ pub async fn perform(
     let registry = &context.registry;
     let recorded = match step {
         DiskStep::Resize => {
+            delete_disk(context, record).await?;
             resize_disks(context, record, guest).await?;
             let disks = &record.spec.disks;
             let done = |record: &mut InstanceRecord| {
+                record.intent.deleted_disk = None;
                 // The spec may have grown again in the meantime.
                 record.intent.disks_before = Some(disks.clone()).filter(|disks| *disks != record.spec.disks);
             };
@@ -391,6 +393,22 @@ async fn disk_users(
     Ok(users)
 }
 
+/// Removes the data of a disk that the user has deleted, if there is one.
+async fn delete_disk(context: &ReconcilerContext, record: &InstanceRecord) -> Result<(), ApiError> {
+    let intent = &record.intent;
+    let Some((index, disk)) = intent
+        .deleted_disk
+        .and_then(|index| Some((index, intent.disks_before.as_ref()?.get(index)?)))
+    else {
+        return Ok(());
+    };
+    let volume = context
+        .files
+        .volume(record.id, index, disk)
+        .map_err(|error| error.to_api())?;
+    run_disk_io(move || volume.remove(&BTreeSet::new())).await
+}
+
 /// Grows and adds disks to match the spec. The hypervisor resizes the disks that the guest has open. New
 /// disks are hot-plugged if possible, and otherwise appear at the next start.
 async fn resize_disks(
@@ -400,8 +418,8 @@ async fn resize_disks(
 ) -> Result<(), ApiError> {
     let users = disk_users(guest.as_deref_mut(), record.spec.disks.len()).await?;
     let (files, id, disks) = (context.files.clone(), record.id, record.spec.disks.clone());
-    let (in_use, detached) = run_disk_io(move || {
-        let (mut in_use, mut detached) = (Vec::new(), Vec::new());
+    let (in_use, mut unopened) = run_disk_io(move || {
+        let (mut in_use, mut unopened) = (Vec::new(), Vec::new());
         for (index, (disk, user)) in disks.iter().zip(users).enumerate() {
             let volume = files.ensure_volume(id, index, disk)?;
             if user.is_some_and(|user| volume.is_open_in(user)) {
@@ -409,10 +427,10 @@ async fn resize_disks(
             } else {
                 files.grow_or_create_disk(id, index, disk)?;
                 let (backend, limit) = (volume.backend()?, disk.limit);
-                detached.push((index, GuestDisk { backend, limit }));
+                unopened.push((index, GuestDisk { backend, limit }));
             }
         }
-        Ok((in_use, detached))
+        Ok((in_use, unopened))
     })
     .await?;
     let Some(guest) = guest else { return Ok(()) };
@@ -420,7 +438,8 @@ async fn resize_disks(
         let grown = guest.grow_disk(index, size).await;
         grown.map_err(|error| error.to_api())?;
     }
-    for (index, disk) in detached {
+    unopened.retain(|(index, _)| !record.spec.hardware().disk(*index).detached);
+    for (index, disk) in unopened {
         match guest.hotplug_disk(index, &disk).await {
             Ok(true) => tracing::info!(index, "hot-plugged a disk"),
             Ok(false) => {}

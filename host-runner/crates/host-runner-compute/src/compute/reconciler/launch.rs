@@ -165,7 +165,10 @@ impl GuestLauncher<'_> {
     ) -> Result<Option<Box<dyn Guest>>, LaunchFailure> {
         let (context, record) = (self.context, self.record);
         let overhead = (hypervisor.descriptor().memory_overhead)(choice.accelerated);
-        let budget = CgroupLimits::new(record.spec.vcpus, record.spec.memory_mib, overhead);
+        // Any disk can move to Ceph while the guest runs.
+        let ceph_disks = record.spec.disks.len() * usize::from(context.files.storages().has_ceph());
+        let budget = CgroupLimits::new(record.spec.vcpus, record.spec.memory_mib, overhead)
+            .with_ceph_disks(ceph_disks);
         let network = GuestNetwork::allocate(context, record).await;
         let mut network = network.map_err(LaunchFailure::Setup)?;
         let mut order = LaunchConfig {

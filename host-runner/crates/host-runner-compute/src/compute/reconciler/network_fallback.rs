@@ -51,7 +51,7 @@ impl NetworkFallback {
             Some(source) => format!("{error}: {source}"),
             None => error.to_string(),
         };
-        Self::new(cause, "fix that on the host (`host-runner doctor` checks it)")
+        Self::new(cause, "fix that on the host (`millpondctl doctor` checks it)")
     }
 
     /// Builds the error for a `subject` that requires pool networking.
@@ -101,7 +101,7 @@ pub fn warning(context: &ReconcilerContext, record: &InstanceRecord) -> Option<A
     if needs_taps(&record.spec) {
         // The NIC was disconnected at launch.
         let message = "a NIC on the LAN or on an isolated network has no connection, because pool networking was not \
-                       available when the instance started; check the host with `host-runner doctor`, then restart the instance";
+                       available when the instance started; check the host with `millpondctl doctor`, then restart the instance";
         return Some(ApiError::new(ErrorCode::NoNetwork, message));
     }
     if !record.spec.is_on_pool_network() {
@@ -112,7 +112,7 @@ pub fn warning(context: &ReconcilerContext, record: &InstanceRecord) -> Option<A
         let unrecorded = (context.start_checks.facts.current().network == NetworkMode::Pool).then(|| {
             NetworkFallback::new(
                 "pool networking was not available when it started",
-                "check the host with `host-runner doctor`",
+                "check the host with `millpondctl doctor`",
             )
         });
         Some(

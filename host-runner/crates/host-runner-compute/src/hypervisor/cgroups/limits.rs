@@ -17,6 +17,8 @@ const EXTRA_TASKS: u64 = 512;
 const KERNEL_MIB: u64 = 64;
 /// Guest memory divided by this is the allowance for two sets of page tables and KVM's own tables.
 const PAGE_TABLE_DIVISOR: u64 = 32;
+/// Least allowance for each disk on Ceph. With a paused OSD, one disk of a 2 GiB guest took 290 MiB.
+const CEPH_DISK_MIB: u64 = 512;
 
 /// Resource limits of one guest.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -62,6 +64,16 @@ impl CgroupLimits {
             vcpus: u64::from(vcpus.max(1)),
             memory_mib: memory + memory / PAGE_TABLE_DIVISOR + 2 * overhead + KERNEL_MIB,
         }
+    }
+
+    /// Adds room for the writes that librbd copies while Ceph stalls. A Linux guest stops writing when about a fifth
+    /// of its memory is dirty.
+    #[must_use]
+    pub fn with_ceph_disks(mut self, count: usize) -> Self {
+        if count > 0 {
+            self.memory_mib += (self.memory_mib / 4).max(CEPH_DISK_MIB * count as u64);
+        }
+        self
     }
 
     /// Returns the settings for one controller.
@@ -136,5 +148,15 @@ mod tests {
             .into_iter()
             .find(|(file, _)| *file == "cpu.weight");
         assert_eq!(weight.unwrap().1, "10000");
+    }
+
+    #[test]
+    fn stalled_ceph_cluster_does_not_get_a_guest_killed() {
+        let added = |memory, disks| {
+            let plain = CgroupLimits::new(2, Mib(memory), Mib(48));
+            plain.with_ceph_disks(disks).memory_mib - plain.memory_mib
+        };
+        assert_eq!((added(1024, 0), added(1024, 1), added(1024, 3)), (0, 512, 1536));
+        assert!(added(65_536, 1) >= 16_384);
     }
 }

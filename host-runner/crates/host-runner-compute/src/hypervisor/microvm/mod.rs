@@ -81,7 +81,7 @@ const MEMORY_OVERHEAD: Mib = Mib(32);
 /// The VMM's log, in the runtime directory.
 const STDERR_FILE: &str = "stderr";
 /// Time allowed for a new VMM to respond, and for passt to start. Generous because the host may be slow.
-const START_TIMEOUT: Duration = Duration::from_secs(20);
+const START_TIMEOUT: Duration = Duration::from_secs(30);
 /// Extra startup time per MiB of saved memory to load, and its cap. A VMM that fails to load the memory exits
 /// anyway.
 const RESTORE_TIMEOUT_PER_MIB: Duration = Duration::from_secs(1);

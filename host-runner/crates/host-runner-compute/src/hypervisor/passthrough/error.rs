@@ -20,7 +20,7 @@ pub enum PassthroughError {
     #[error("cannot load the kernel module vfio-pci; install the modules of the running kernel")]
     NoVfio,
     /// A registered folder is gone, or its path now leads elsewhere.
-    #[error("shared folder {name} is no longer at {}; restore it, or add it again with `host-runner folder add`", path.display())]
+    #[error("shared folder {name} is no longer at {}; restore it, or add it again with `millpondctl folder add`", path.display())]
     FolderMoved {
         /// Name of the shared folder.
         name: String,

@@ -1,6 +1,6 @@
 //! The folders that root has made available to guests.
 //!
-//! Only `host-runner folder` writes this list, directly to the state directory. The API has no route for it,
+//! Only `millpondctl folder` writes this list, directly to the state directory. The API has no route for it,
 //! so a client can refer to a folder by name but can never name a host path.
 
 use std::collections::BTreeMap;
@@ -46,7 +46,7 @@ pub enum FolderError {
     #[error("cannot share {}: it overlaps the agent's state directory", .0.display())]
     ExposesState(PathBuf),
     /// No folder has this name.
-    #[error("no shared folder is named {0:?}; `host-runner folder list` shows them")]
+    #[error("no shared folder is named {0:?}; `millpondctl folder list` shows them")]
     NotFound(String),
     /// A file operation failed.
     #[error(transparent)]

@@ -32,12 +32,21 @@ const BACKING_SUFFIX: &str = ".backing";
 ///
 /// Add each node on its own, so that QEMU keeps it until it is deleted. QEMU 7.2 aborts if `blockdev-reopen`
 /// drops the last reference to a node that is in an I/O thread.
-pub fn disk_nodes(name: &str, disk: &GuestDisk, fdset: i64, mode: IoMode) -> (Vec<Value>, Option<Value>) {
+///
+/// A disk without a device always gets the throttle filter: a snapshot takes a layer that nothing refers to
+/// for a leftover, and deletes it.
+pub fn disk_nodes(
+    name: &str,
+    disk: &GuestDisk,
+    fdset: i64,
+    mode: IoMode,
+    has_device: bool,
+) -> (Vec<Value>, Option<Value>) {
     let mut node = match &disk.backend {
         DiskBackend::Files(chain) => active_layer_node(chain, fdset, mode).unwrap_or(Value::Null),
         DiskBackend::Rbd(image) => rbd_nodes::layer_node(image),
     };
-    if disk.limit.is_none() {
+    if has_device && disk.limit.is_none() {
         node["node-name"] = name.into();
         return (vec![node], None);
     }

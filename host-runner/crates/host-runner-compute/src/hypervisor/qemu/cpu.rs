@@ -21,6 +21,8 @@ pub fn add_cpus(line: &mut CommandLine, config: &LaunchConfig, accelerator: Acce
     let cpu = [
         Some(model.as_str()),
         (is_kvm && hardware.cpu_model.is_some()).then_some(NAMED_MODEL_FLAGS),
+        // OVMF distrusts the 40 address bits of a named Intel model, and then cannot map a large GPU's memory.
+        (is_kvm && !config.passthrough.pci.is_empty()).then_some("host-phys-bits=on"),
         (is_kvm && guest_os::is_windows(config)).then_some(HYPER_V_ENLIGHTENMENTS),
     ];
     line.option("-cpu", cpu.into_iter().flatten().collect::<Vec<_>>().join(","));

@@ -1,4 +1,7 @@
 //! CPU models: which ones a host can run, and the best one for a pool. No I/O.
+//!
+//! A host's list has its models, and `+NAME` for each feature that it can add to one. A pool's model is a comma-separated
+//! list of such entries. Earlier releases thus take a model with added features for one that they lack.
 
 use std::collections::BTreeMap;
 
@@ -53,6 +56,15 @@ const CANDIDATES: [(&str, Option<&str>); 20] = [
     ("x86-64-v2", None),
 ];
 
+/// Features that named models lack although most hosts have them. Without the mitigations, a guest is either
+/// vulnerable or falls back to slower ones. Source: QEMU's `docs/system/cpu-models-x86.rst.inc`.
+const ADDED_FEATURES: &str = "spec-ctrl stibp ssbd md-clear flush-l1d bhi-ctrl ibpb ibrs amd-stibp amd-ssbd virt-ssbd \
+    amd-no-ssb pcid invpcid pdpe1gb pclmulqdq smep smap fsgsbase erms rdrand rdseed adx sha-ni";
+/// The register that tells a guest which mitigations it does not need, and its bits. KVM offers it on AMD too, where
+/// Windows crashes with it.
+const ADDED_INTEL_FEATURES: &str = "arch-capabilities rdctl-no ibrs-all skip-l1dfl-vmentry ssb-no mds-no \
+    pschange-mc-no taa-no sbdr-ssdp-no fbsdp-no psdp-no fb-clear pbrsb-no gds-no rfds-no rfds-clear bhi-no its-no";
+
 /// An entry of `query-cpu-definitions`.
 #[derive(Debug, Deserialize)]
 pub struct CpuDefinition {
@@ -61,7 +73,7 @@ pub struct CpuDefinition {
     unavailable_features: Vec<String>,
 }
 
-/// Returns the sorted names of the models that a host can run. `host` has the properties of QEMU's `max`
+/// Returns the sorted list of a host's models and features. `host` has the properties of QEMU's `max`
 /// model: the vendor, and whether each feature is available.
 pub fn usable_models(definitions: Vec<CpuDefinition>, host: &BTreeMap<String, Value>) -> Vec<String> {
     let host_vendor = host.get("vendor").and_then(Value::as_str);
@@ -79,23 +91,43 @@ pub fn usable_models(definitions: Vec<CpuDefinition>, host: &BTreeMap<String, Va
         // `base` has no features at all.
         .filter(|name| name != "base" && !is_foreign(name))
         .collect();
+    let is_available = |feature: &&str| host.get(*feature) == Some(&Value::Bool(true));
     if models.iter().any(|model| model == LEVEL_BASE) {
-        let is_available = |feature: &&str| host.get(*feature) == Some(&Value::Bool(true));
         let levels = LEVELS
             .iter()
             .take_while(|(_, features)| features.iter().all(is_available));
         models.extend(levels.map(|(name, _)| (*name).to_owned()));
     }
+    let on_intel = (ADDED_INTEL_FEATURES.split_ascii_whitespace()).filter(|_| host_vendor == INTEL);
+    let features = ADDED_FEATURES.split_ascii_whitespace().chain(on_intel);
+    models.extend(features.filter(is_available).map(|name| format!("+{name}")));
     models.sort_unstable();
     models
 }
 
-/// Returns the best model that this host and all its peers can run. If they have none in common, returns the
-/// best one of this host.
-pub fn pool_model<'a>(own: &'a [String], peers: &[Vec<String>]) -> Option<&'a str> {
-    let is_common = |model: &&String| peers.iter().all(|peer| peer.contains(model));
-    let common: Vec<&String> = own.iter().filter(is_common).collect();
-    best(&common).or_else(|| best(&own.iter().collect::<Vec<_>>()))
+/// Returns the best model that this host and all its peers can run, with the features that all of them have. If they
+/// have no model in common, returns the best one of this host.
+pub fn pool_model(own: &[String], peers: &[Vec<String>]) -> Option<String> {
+    let choose = |entries: Vec<&String>| {
+        let features = entries.iter().filter(|entry| entry.starts_with('+'));
+        let parts = std::iter::once(best(&entries)?).chain(features.map(|feature| feature.as_str()));
+        Some(parts.collect::<Vec<_>>().join(","))
+    };
+    let is_common = |entry: &&String| peers.iter().all(|peer| peer.contains(entry));
+    choose(own.iter().filter(is_common).collect()).or_else(|| choose(own.iter().collect()))
+}
+
+/// Returns the first part of `model` that a host's list lacks.
+pub fn missing_part<'a>(model: &'a str, offered: &[String]) -> Option<&'a str> {
+    (model.split(',')).find(|part| !offered.iter().any(|entry| entry == part))
+}
+
+/// Describes a model for a message.
+pub fn describe(model: &str) -> String {
+    match model.split_once(",+") {
+        Some((name, features)) => format!("{name} (added features: {})", features.split(',').count()),
+        None => model.to_owned(),
+    }
 }
 
 /// Returns the newest version of the best candidate. Later versions add mitigations and drop features that
@@ -116,12 +148,13 @@ fn best<'a>(models: &[&'a String]) -> Option<&'a str> {
 
 /// Returns the model in the syntax of `-cpu`.
 pub fn qemu_syntax(model: &str) -> String {
-    let Some(level) = LEVELS.iter().position(|(name, _)| *name == model) else {
+    let name = model.split(',').next().unwrap_or(model);
+    let Some(level) = LEVELS.iter().position(|(level, _)| *level == name) else {
         return model.to_owned();
     };
     let features = LEVELS.iter().take(level + 1).flat_map(|(_, features)| *features);
     let parts: Vec<&str> = std::iter::once(&LEVEL_BASE).chain(features).copied().collect();
-    parts.join(",+")
+    model.replacen(name, &parts.join(",+"), 1)
 }
 
 #[cfg(test)]
@@ -157,11 +190,17 @@ mod tests {
         let naples = strings("host EPYC EPYC-v1 EPYC-v3 x86-64-v2 x86-64-v3");
         let haswell = strings("host Haswell-v4 x86-64-v2 x86-64-v3");
         let core2 = strings("host qemu64");
-        assert_eq!(pool_model(&milan, &[]), Some("EPYC-Milan-v1"));
-        assert_eq!(pool_model(&milan, std::slice::from_ref(&naples)), Some("EPYC-v3"));
-        assert_eq!(pool_model(&milan, &[naples, haswell]), Some("x86-64-v3"));
+        assert_eq!(pool_model(&milan, &[]).as_deref(), Some("EPYC-Milan-v1"));
+        assert_eq!(
+            pool_model(&milan, std::slice::from_ref(&naples)).as_deref(),
+            Some("EPYC-v3")
+        );
+        assert_eq!(
+            pool_model(&milan, &[naples, haswell]).as_deref(),
+            Some("x86-64-v3")
+        );
         assert_eq!(pool_model(&core2, &[]), None);
-        assert_eq!(pool_model(&milan, &[core2]), Some("EPYC-Milan-v1"));
+        assert_eq!(pool_model(&milan, &[core2]).as_deref(), Some("EPYC-Milan-v1"));
     }
 
     #[test]
@@ -170,6 +209,35 @@ mod tests {
             qemu_syntax("x86-64-v2-AES"),
             "qemu64,+popcnt,+pni,+sse4.1,+sse4.2,+ssse3,+aes"
         );
-        assert_eq!(qemu_syntax("EPYC-Rome"), "EPYC-Rome");
+        assert!(qemu_syntax("x86-64-v2,+smep").ends_with(",+ssse3,+smep"));
+        assert_eq!(qemu_syntax("EPYC-Rome,+ibpb"), "EPYC-Rome,+ibpb");
+    }
+
+    #[test]
+    fn pool_model_has_the_mitigations_that_every_host_has() {
+        let offer = |vendor: &str, features: &str| {
+            let mut host: BTreeMap<_, _> = (strings(features).into_iter())
+                .map(|name| (name, json!(true)))
+                .collect();
+            host.insert("vendor".into(), json!(vendor));
+            let definitions = json!([{ "name": "Skylake-Client-v4" }, { "name": "EPYC-v3" }]);
+            usable_models(serde_json::from_value(definitions).unwrap(), &host)
+        };
+        let n100 = offer("GenuineIntel", "md-clear arch-capabilities rdctl-no vmx");
+        let kaby_lake = offer("GenuineIntel", "md-clear arch-capabilities");
+        let earlier_release = strings("Skylake-Client-v4");
+        let with = |peer: &Vec<String>| pool_model(&n100, std::slice::from_ref(peer)).unwrap();
+
+        assert_eq!(
+            with(&n100),
+            "Skylake-Client-v4,+arch-capabilities,+md-clear,+rdctl-no"
+        );
+        assert_eq!(with(&kaby_lake), "Skylake-Client-v4,+arch-capabilities,+md-clear");
+        assert_eq!(with(&earlier_release), "Skylake-Client-v4");
+        assert_eq!(missing_part(&with(&n100), &kaby_lake), Some("+rdctl-no"));
+        assert_eq!(
+            offer("AuthenticAMD", "ibpb arch-capabilities rdctl-no"),
+            strings("+ibpb EPYC-v3")
+        );
     }
 }

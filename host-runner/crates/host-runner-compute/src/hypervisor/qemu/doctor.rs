@@ -8,7 +8,7 @@ use tokio::process::Command;
 use tokio::time::timeout;
 
 use super::probe::PROBE_TIMEOUT;
-use super::{QEMU_BINARY, VIRTIOFSD_INSTALL_HINT, find_virtiofsd, tpm, uefi};
+use super::{QEMU_BINARY, VIRTIOFSD_INSTALL_HINT, find_virtiofsd, secure_boot, tpm, uefi};
 use crate::hypervisor::HypervisorDiagnosis;
 
 /// The first QEMU with all the options the agent uses; it added `-action` and JSON syntax for `-object`.
@@ -28,7 +28,18 @@ pub async fn diagnose() -> HypervisorDiagnosis {
     let diagnosis = interpret(&check_version(QEMU_BINARY).await);
     let has_secure_boot = uefi::firmware_kinds().contains(&Firmware::SecureBoot);
     let diagnosis = with_windows_support(diagnosis, has_secure_boot, tpm::has_tpm());
-    with_folder_support(diagnosis, find_virtiofsd().is_some())
+    let diagnosis = with_folder_support(diagnosis, find_virtiofsd().is_some());
+    if diagnosis.state != CapabilityState::Ok || !uefi::has_outdated_certificates() {
+        return diagnosis;
+    }
+    HypervisorDiagnosis {
+        message: format!(
+            "{}; Secure Boot lacks the certificates that an updated Windows needs",
+            diagnosis.message
+        ),
+        remedy: diagnosis.remedy.or(Some(secure_boot::CERTIFICATES_HINT)),
+        ..diagnosis
+    }
 }
 
 /// Notes that folders cannot be shared. Other guests are unaffected, so the state and an earlier remedy stay.

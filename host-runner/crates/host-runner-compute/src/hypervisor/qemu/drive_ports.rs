@@ -163,7 +163,7 @@ mod tests {
         let mut config = launch_config();
         let disk = DiskHardware {
             bus: Some(bus),
-            image: None,
+            ..DiskHardware::default()
         };
         config.requested.machine_type = Some(machine.to_owned());
         config.requested.scsi_controller = Some(ScsiController::Lsi);

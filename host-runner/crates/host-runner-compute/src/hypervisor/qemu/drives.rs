@@ -67,7 +67,8 @@ pub fn add_drives(line: &mut CommandLine, config: &LaunchConfig, has_iothread: b
     for ((index, (disk, port)), fdset) in config.disks.iter().zip(ports.disks).enumerate().zip(0..) {
         let name = device_name("disk", index);
         let mode = io_modes.get(index).copied().unwrap_or_default();
-        let (nodes, limit) = block_nodes::disk_nodes(&name, disk, fdset, mode);
+        let has_device = !config.requested.disk(index).detached;
+        let (nodes, limit) = block_nodes::disk_nodes(&name, disk, fdset, mode, has_device);
         if let DiskBackend::Rbd(image) = &disk.backend {
             line.option("-object", rbd_nodes::secret_from_file(image).to_string());
         }
@@ -77,6 +78,10 @@ pub fn add_drives(line: &mut CommandLine, config: &LaunchConfig, has_iothread: b
         for node in nodes {
             // JSON syntax, so that a comma in a path needs no escaping.
             line.option("-blockdev", node.to_string());
+        }
+        // The nodes stay, so that snapshots and migrations treat the disk like the others.
+        if !has_device {
+            continue;
         }
         let drive = format!(
             "drive={name}{}",
@@ -91,9 +96,10 @@ pub fn add_drives(line: &mut CommandLine, config: &LaunchConfig, has_iothread: b
             // The guest derives /dev/disk/by-id from the device ID. Proxmox's form keeps the links of an
             // imported guest valid.
             DrivePort::Scsi { .. } => {
+                let number = config.requested.scsi_number(index);
                 line.option(
                     "-device",
-                    format!("scsi-hd{bus},{drive},device_id=drive-scsi{index}"),
+                    format!("scsi-hd{bus},{drive},device_id=drive-scsi{number}"),
                 );
             }
             DrivePort::Sata { .. } | DrivePort::Ide { .. } => {

@@ -74,7 +74,7 @@ pub struct PinnedHardware {
     /// The accelerator's own default CPU, in the syntax of `-cpu`. Earlier releases read only this and pass it
     /// to QEMU unchecked, so it is never a named model, which their host may lack.
     cpu: String,
-    /// Name of the CPU model. `None` for the accelerator's own default.
+    /// The CPU model with any added features. `None` for the accelerator's own default.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub cpu_model: Option<String>,
     /// Whether the spec names the CPU model.
@@ -86,6 +86,12 @@ pub struct PinnedHardware {
     /// first started under an earlier release do not, so that their hardware stays the same.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_tuned: bool,
+    /// Whether network boot ROMs have one size on all distributions, without which a live migration between them fails.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub has_padded_roms: bool,
+    /// The spec's `revision` at the last start.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    revision: Option<u32>,
 }
 
 impl PinnedHardware {
@@ -97,13 +103,14 @@ impl PinnedHardware {
         available: AvailableHardware<'_>,
         devices: &[PciDevice],
     ) -> Result<(Self, Option<String>), HardwareError> {
-        let mut hardware = previous.unwrap_or_else(|| Self {
-            is_tuned: true,
-            ..Self::default()
-        });
+        let is_chosen_anew = (previous.as_ref()).is_none_or(|pinned| requested.revision > pinned.revision);
+        let mut hardware = previous.unwrap_or_default();
+        hardware.revision = requested.revision;
+        hardware.is_tuned |= is_chosen_anew;
+        hardware.has_padded_roms |= is_chosen_anew;
         let changes = [
             hardware.pin_machine_type(requested, available.machine_types)?,
-            hardware.pin_cpu(requested.cpu_model.as_deref(), available)?,
+            hardware.pin_cpu(requested.cpu_model.as_deref(), available, is_chosen_anew)?,
         ];
         pci_slots::assign(&mut hardware.slots, Chipset::requested(requested), devices)?;
         let changes = changes.into_iter().flatten();
@@ -148,9 +155,10 @@ impl PinnedHardware {
         &mut self,
         requested: Option<&str>,
         available: AvailableHardware<'_>,
+        is_chosen_anew: bool,
     ) -> Result<Option<String>, HardwareError> {
         let accelerator = available.accelerator;
-        let is_usable = |model: &str| available.cpu_models.iter().any(|usable| usable == model);
+        let is_usable = |model: &str| cpu_model::missing_part(model, available.cpu_models).is_none();
         let is_first_start = self.cpu.is_empty();
         let is_pinned_usable = match &self.cpu_model {
             Some(model) => is_usable(model),
@@ -158,9 +166,9 @@ impl PinnedHardware {
         };
         let model = match requested {
             Some(HOST_MODEL) => None,
-            Some(model) if is_usable(model) => Some(model),
+            Some(model) if is_usable(model) => Some(model.to_owned()),
             Some(model) => return Err(HardwareError::UnsupportedCpuModel(model.to_owned())),
-            None if is_pinned_usable && !self.is_cpu_requested => return Ok(None),
+            None if is_pinned_usable && !self.is_cpu_requested && !is_chosen_anew => return Ok(None),
             None if self.is_tuned && accelerator == Accelerator::Kvm => {
                 cpu_model::pool_model(available.cpu_models, available.peer_cpu_models)
             }
@@ -172,11 +180,14 @@ impl PinnedHardware {
             Some(self.cpu_name().to_owned())
         };
         accelerator.default_cpu().clone_into(&mut self.cpu);
-        self.cpu_model = model.map(str::to_owned);
+        self.cpu_model = model;
         self.is_cpu_requested = requested.is_some();
         let after = self.cpu_name();
         let before = before.filter(|before| before != after);
-        Ok(before.map(|before| format!("the CPU model changes from {before} to {after}")))
+        Ok(before.map(|before| {
+            let (before, after) = (cpu_model::describe(&before), cpu_model::describe(after));
+            format!("the CPU model changes from {before} to {after}")
+        }))
     }
 
     /// Returns the CPU in the syntax of `-cpu`, including extra feature flags.
@@ -344,5 +355,32 @@ mod tests {
             assert!(change.unwrap().starts_with("the machine type changes"));
             pinned = next;
         }
+    }
+
+    #[test]
+    fn existing_guest_gets_added_features_only_with_a_higher_revision() {
+        let (pinned, _) = HASWELL.start(None, &Hardware::default()).unwrap();
+        let upgraded = Host {
+            cpu_models: "+md-clear +ssbd host Haswell-v4",
+            ..HASWELL
+        };
+        upgraded.assert_keeps(&pinned, &Hardware::default());
+
+        let revised = Hardware {
+            revision: Some(1),
+            ..Hardware::default()
+        };
+        let (updated, change) = upgraded.start(Some(&pinned), &revised).unwrap();
+        assert_eq!(updated.cpu_argument(), "Haswell-v4,+md-clear,+ssbd");
+        assert!(change.unwrap().ends_with("Haswell-v4 (added features: 2)"));
+        assert_eq!(
+            (&updated.machine, &updated.slots),
+            (&pinned.machine, &pinned.slots)
+        );
+        upgraded.assert_keeps(&updated, &revised);
+
+        // A failover to a host without them still starts the guest.
+        let (failed_over, _) = HASWELL.start(Some(&updated), &revised).unwrap();
+        assert_eq!(failed_over.cpu_argument(), "Haswell-v4");
     }
 }

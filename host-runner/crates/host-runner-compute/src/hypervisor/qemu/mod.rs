@@ -41,6 +41,8 @@ mod precopy;
 mod probe;
 mod qmp;
 mod rbd_nodes;
+mod secure_boot;
+mod swtpm_profile;
 mod sync_mirror;
 mod tpm;
 mod uefi;
@@ -64,6 +66,7 @@ use self::command_line::{
     Accelerator, CONSOLE_SOCKET, GUEST_AGENT_ID, GUEST_AGENT_SOCKET, HostOptions, MIGRATION_QMP_SOCKET,
     QMP_SOCKET, VNC_SOCKET,
 };
+pub use self::cpu_model::missing_part as missing_cpu_part;
 use self::disk_tuning::DiskTuning;
 use self::drive_ports::DrivePorts;
 use self::fd_sets::ActiveLayers;
@@ -106,8 +109,8 @@ const QEMU_BINARY: &str = "qemu-system-x86_64";
 const STDERR_FILE: &str = "stderr";
 /// File in the runtime directory with the number of free PCIe root ports for disk hot-plug.
 const FREE_ROOT_PORTS_FILE: &str = "free-ports";
-/// Time allowed for a new QEMU to create the VM and respond on its QMP socket.
-const START_TIMEOUT: Duration = Duration::from_secs(20);
+/// Least time allowed for a new QEMU to create the VM and respond on its QMP socket.
+const START_TIMEOUT: Duration = Duration::from_secs(30);
 const START_POLL_INTERVAL: Duration = Duration::from_millis(20);
 /// Timeout for connecting to the console or the VNC display.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
@@ -130,7 +133,8 @@ pub const DESCRIPTOR: HypervisorDescriptor = HypervisorDescriptor {
 
 const QEMU_INSTALL_HINT: &str = "install the qemu-system-x86 package";
 
-/// Returns the CPU models that guests can use on this host. Empty if QEMU does not run.
+/// Returns the CPU models that guests can use on this host, and `+NAME` for each feature that it can add to one. Empty
+/// if QEMU does not run.
 pub async fn cpu_models(accelerated: bool) -> Vec<String> {
     let capabilities = probe::capabilities(Accelerator::new(accelerated)).await;
     capabilities.map_or_else(|_| Vec::new(), |capabilities| capabilities.cpu_models.clone())
@@ -242,7 +246,7 @@ impl QemuDriver {
             match Qmp::connect(&socket).await {
                 Ok((qmp, _)) => return Ok(qmp),
                 Err(HypervisorError::Control { .. } | HypervisorError::TimedOut { .. })
-                    if started.elapsed() < START_TIMEOUT => {}
+                    if started.elapsed() < start_timeout(config) => {}
                 Err(_) if process.has_exited() => return Err(self.startup_exit_error(config, process)),
                 Err(error) => return Err(error),
             }
@@ -264,6 +268,13 @@ impl QemuDriver {
             log,
         }
     }
+}
+
+/// Returns the time allowed for a start, as in Proxmox VE. VFIO pins all guest memory first, which is slow once the
+/// host's memory is fragmented.
+fn start_timeout(config: &LaunchConfig) -> Duration {
+    let factor = if config.passthrough.pci.is_empty() { 1 } else { 4 };
+    START_TIMEOUT.max(Duration::from_secs(u64::from(config.memory.0 / 1024))) * factor
 }
 
 /// Returns the host port that QEMU failed to bind, according to its log.
@@ -365,6 +376,9 @@ impl Hypervisor for QemuDriver {
         let user = unique_guest_user();
         let ids = user.map(|user| format!("{}:{}", user.uid, user.gid));
         let run_as = ids.as_deref().map(|ids| (capabilities.run_as, ids));
+        if config.requested.tpm {
+            swtpm_profile::allow(&self.files.state_dir(config.id), &self.tpm_log_path(config.id)).await;
+        }
         let platform =
             PlatformDevices::prepare(config, &hardware, &self.files.state_dir(config.id), user).await?;
         let (tpm, tpm_socket) = platform.tpm.unzip();

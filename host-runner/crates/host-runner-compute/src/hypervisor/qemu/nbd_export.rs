@@ -22,7 +22,7 @@ pub const QEMU_NBD: PackagedProgram = PackagedProgram {
     debian_package: "qemu-utils",
 };
 const OPERATION: &str = "export the replica's disk";
-const START_TIMEOUT: Duration = Duration::from_secs(10);
+const START_TIMEOUT: Duration = Duration::from_secs(25);
 const START_POLL_INTERVAL: Duration = Duration::from_millis(5);
 /// How long a killed server may take to exit. It takes longer only if its disk hangs.
 const EXIT_TIMEOUT: Duration = Duration::from_secs(10);

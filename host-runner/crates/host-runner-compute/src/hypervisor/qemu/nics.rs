@@ -19,6 +19,8 @@ use crate::state::port_forwards::PortForwards;
 const QUEUE_PAIRS_MAX: u32 = 8;
 /// The first machine type, and the first QEMU, with `VIRTIO_F_RING_RESET`.
 const QUEUE_RESET_VERSION: [u32; 2] = [7, 2];
+/// The size of Ubuntu's iPXE ROMs. Debian's have half of it.
+const ROM_BYTES: u32 = 512 << 10;
 
 fn model(config: &LaunchConfig, index: usize) -> NicModel {
     match config.requested.nic(index).model {
@@ -65,6 +67,9 @@ pub fn add_nics(line: &mut CommandLine, config: &LaunchConfig) {
         let backend = backend(config, line.hardware, nic, index);
         line.option("-netdev", backend);
         let boot = match boot_order::boot_index(config, BootDeviceKind::Nic, index) {
+            Some(position) if line.hardware.has_padded_roms => {
+                format!("bootindex={position},romsize={ROM_BYTES}")
+            }
             Some(position) => format!("bootindex={position}"),
             // Only network boot needs the option ROM, which is in a separate package.
             None => "romfile=".to_owned(),
@@ -148,7 +153,7 @@ mod tests {
 
     /// Returns the values of `-netdev` and `-device`.
     fn arguments(config: &LaunchConfig, is_tuned: bool) -> [String; 2] {
-        let pinned = json!({"machine": "pc-q35-7.2", "cpu": "host", "slots": {}, "is_tuned": is_tuned});
+        let pinned = json!({"machine": "pc-q35-7.2", "cpu": "host", "slots": {}, "is_tuned": is_tuned, "has_padded_roms": is_tuned});
         let hardware: PinnedHardware = serde_json::from_value(pinned).unwrap();
         let mut line = CommandLine {
             arguments: Vec::new(),
@@ -204,8 +209,9 @@ mod tests {
         }];
         assert_eq!(
             arguments(&config, true)[1],
-            "virtio-net-pci,netdev=net,bootindex=0,mac=52:00:00:00:00:01"
+            "virtio-net-pci,netdev=net,bootindex=0,romsize=524288,mac=52:00:00:00:00:01"
         );
+        assert!(!arguments(&config, false)[1].contains("romsize"));
     }
 
     #[test]

@@ -19,7 +19,7 @@ use crate::hypervisor::{GuestUser, HypervisorError, LaunchConfig};
 use crate::sys::blocking::spawn_blocking_thread;
 
 /// The first disk is read, and its storage pool may be unresponsive.
-const PREPARE_TIMEOUT: Duration = Duration::from_secs(20);
+const PREPARE_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// What these devices add to a launch.
 #[derive(Debug)]

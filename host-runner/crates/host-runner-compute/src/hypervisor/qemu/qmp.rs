@@ -420,7 +420,7 @@ impl Qmp {
                 Some(file) => self.add_fdset(OPERATION, name, file, tuning).await?,
                 None => (0, IoMode::default()),
             };
-            let (nodes, limit) = block_nodes::disk_nodes(name, disk, fdset, mode);
+            let (nodes, limit) = block_nodes::disk_nodes(name, disk, fdset, mode, true);
             if let Some(group) = limit {
                 self.execute(OPERATION, "object-add", group).await?;
             }

@@ -64,6 +64,9 @@ impl Qmp {
         let (Some(root), Some((layer, _))) = (root_node(&nodes, disk), active_layer(&nodes, disk)) else {
             return Ok(None);
         };
+        if root.name != layer.name {
+            return Ok(Some(root.name.clone()));
+        }
         let devices: Vec<BlockDevice> = self.query(PREPARE, "query-block").await?;
         let device = devices
             .into_iter()
@@ -75,9 +78,6 @@ impl Qmp {
             })
             .and_then(|device| device.qdev)
             .ok_or_else(|| command_error(PREPARE, format!("no device uses {disk}")))?;
-        if root.name != layer.name {
-            return Ok(Some(root.name.clone()));
-        }
         let node = json!({
             "driver": FILTER_DRIVER, "node-name": filter, "discard": "unmap", "detect-zeroes": "unmap",
             "image": layer.name,

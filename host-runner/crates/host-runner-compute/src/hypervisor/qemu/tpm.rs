@@ -131,7 +131,7 @@ pub fn startup_error(qemu_log: &str, swtpm_log: &Path) -> Option<HypervisorError
     let log = process::tail(swtpm_log);
     let cause = log.lines().next().filter(|_| qemu_log.contains("tpm-emulator"))?;
     let remedy = if log.contains("Permission denied") {
-        "if AppArmor confines swtpm, as on Ubuntu, allow the agent's state directory in /etc/apparmor.d/local/usr.bin.swtpm"
+        "AppArmor or SELinux may confine swtpm. An agent that runs as root extends the AppArmor profile itself, and logs why it could not"
     } else {
         "install a version of swtpm and libtpms that is no older than the one that wrote the TPM state"
     };

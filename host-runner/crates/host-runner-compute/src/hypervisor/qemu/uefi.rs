@@ -9,6 +9,7 @@ use api::{Firmware, HypervisorKind};
 use sha2::{Digest as _, Sha256};
 
 use super::arguments::CommandLine;
+use super::secure_boot;
 use super::uefi_descriptors::{self, UefiFirmware};
 use crate::hypervisor::firmware_state::UEFI_VARIABLES_FILE;
 use crate::hypervisor::variable_store::VariableStore;
@@ -30,6 +31,13 @@ pub fn firmware_kinds() -> Vec<Firmware> {
     let uefi = uefi.filter(|(_, secure_boot)| !candidates(&installed, "pc-q35-", *secure_boot).is_empty());
     let uefi = uefi.map(|(kind, _)| kind);
     [Firmware::Bios].into_iter().chain(uefi).collect()
+}
+
+/// Returns whether a new Secure Boot guest would lack Microsoft's certificates of 2023.
+pub fn has_outdated_certificates() -> bool {
+    let installed = uefi_descriptors::installed();
+    (candidates(&installed, "pc-q35-", true).into_iter().next())
+        .is_some_and(secure_boot::lacks_current_certificates)
 }
 
 /// Returns the firmware that suits a machine type, best first.
@@ -114,7 +122,7 @@ impl UefiSetup {
             change: None,
         };
         let Some(current) = current else {
-            setup.writes.push((variables, firmware.read_template()?));
+            setup.writes.push((variables, secure_boot::new_store(firmware)?));
             return Ok(setup);
         };
         if let Some((converted, change)) = convert(&current, firmware, requirements)? {
@@ -194,7 +202,7 @@ fn convert(
         }
         change
     };
-    let template = firmware.read_template()?;
+    let template = secure_boot::new_store(firmware)?;
     let with_boot_settings = VariableStore::parse(&template)
         .zip(store)
         .and_then(|(mut new, old)| {

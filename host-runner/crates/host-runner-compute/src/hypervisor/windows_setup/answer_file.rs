@@ -94,8 +94,17 @@ pub fn render(setup: &WindowsSetup, name: &str, password: &str) -> String {
 }
 
 fn driver_paths(setup: &WindowsSetup) -> String {
-    let is_server = (setup.edition.as_deref()).is_some_and(|edition| edition.contains("Server"));
-    let system = if is_server { "2k25" } else { "w11" };
+    // The folders of the virtio-win CD, by a part of the edition's name.
+    const SYSTEMS: [(&str, &str); 5] = [
+        ("Server 2016", "2k16"),
+        ("Server 2019", "2k19"),
+        ("Server 2022", "2k22"),
+        ("Server", "2k25"),
+        ("Windows 10", "w10"),
+    ];
+    let edition = setup.edition.as_deref().unwrap_or_default();
+    let system = SYSTEMS.iter().find(|(name, _)| edition.contains(name));
+    let system = system.map_or("w11", |(_, folder)| folder);
     let paths = CD_LETTERS
         .into_iter()
         .flat_map(|letter| DRIVERS.map(|driver| format!(r"{letter}:\{driver}\{system}\amd64")));
@@ -219,6 +228,8 @@ mod tests {
     #[test]
     fn drivers_follow_the_edition() {
         assert!(answers("Windows 11 Pro").contains(r"E:\viostor\w11\amd64"));
+        assert!(answers("Windows 10 Pro").contains(r"E:\viostor\w10\amd64"));
+        assert!(answers("Windows Server 2019 SERVERSTANDARD").contains(r"E:\viostor\2k19\amd64"));
         assert!(answers("Windows Server 2025 SERVERSTANDARD").contains(r"E:\viostor\2k25\amd64"));
     }
 }

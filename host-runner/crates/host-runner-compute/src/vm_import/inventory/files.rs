@@ -6,10 +6,10 @@
 use api::client::ssh::shell_quote;
 use api::{ImportEffect, ImportTopic, VmFormat};
 use vm_formats::vhdx::Generation;
-use vm_formats::{ForeignVm, Location, vma};
+use vm_formats::{DEFINITION_BYTES_MAX, ForeignVm, Location, vma};
 
 use super::{DiskPlace, FoundVm, ListedVm, note, read_definition};
-use crate::images::{FileSlice, decompressed, tar_members};
+use crate::images::{FileSlice, decompressed, members_in_place, read_member};
 use crate::vm_import::error::VmImportError;
 use crate::vm_import::folder::{Folder, file_name, names_beside};
 use crate::vm_import::host::{FileInfo, FileKind, SourceHost};
@@ -138,15 +138,25 @@ fn read_vms(
         let reader = vma::Reader::new(decompressed(&file)?.0).map_err(unreadable)?;
         let vm = reader.header().vm(stem).map_err(unreadable)?;
         (vec![vm], DiskPlace::Vma { archive: file })
-    } else if has_extension(name, "ova") {
-        let members = tar_members(&file)?;
-        let is_descriptor =
-            |member: &&FileSlice| has_extension(member.name(), "ovf") && !member.name().starts_with('.');
-        let descriptor = members.iter().find(is_descriptor).ok_or_else(|| {
+    } else if format == VmFormat::Ovf && !has_extension(name, "ovf") {
+        let is_descriptor = |name: &str| has_extension(name, "ovf") && !name.starts_with('.');
+        let (descriptor, place) = if let Some(members) = members_in_place(&file)? {
+            let descriptor = members.iter().find(|member| is_descriptor(member.name()));
+            (
+                descriptor.map(read_definition).transpose()?,
+                DiskPlace::Ova { members },
+            )
+        } else {
+            let descriptor = read_member(&file, is_descriptor, DEFINITION_BYTES_MAX as u64 + 1)?;
+            (descriptor, DiskPlace::PackedOva { archive: file })
+        };
+        let descriptor = descriptor.ok_or_else(|| {
             VmImportError::Source("the archive contains no .ovf descriptor; export the VM again".to_owned())
         })?;
-        let vms = vm_formats::ovf::read(&read_definition(descriptor)?, stem).map_err(unreadable)?;
-        (vms, DiskPlace::Ova { members })
+        (
+            vm_formats::ovf::read(&descriptor, stem).map_err(unreadable)?,
+            place,
+        )
     } else {
         let mut vms = read_plain(&file, format, name, stem)?;
         // VMware Workstation and Fusion keep this folder while the VM is open.

@@ -25,6 +25,8 @@ pub enum DiskPlace {
     },
     /// Among the members of an OVA.
     Ova { members: Vec<FileSlice> },
+    /// In an OVA that has to be unpacked first.
+    PackedOva { archive: FileSlice },
     /// In a vzdump backup.
     Vma { archive: FileSlice },
 }

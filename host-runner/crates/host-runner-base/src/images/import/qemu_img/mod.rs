@@ -400,6 +400,13 @@ impl<'a> QemuImgInvocation<'a> {
             (QemuImgOutcome::Failure(_), Some((false, err))) if err.kind() != io::ErrorKind::InvalidInput => {
                 Err(disk.slice.read_error(err))
             }
+            (QemuImgOutcome::Failure(stderr), _) if stderr.contains("log that needs to be replayed") => {
+                Err(super::error::invalid_input(
+                    name(),
+                    "a VHDX disk that Hyper-V had not closed when it was copied",
+                    "shut the VM down and copy the disk again, or complete its last writes with `qemu-img check -r all DISK`",
+                ))
+            }
             (QemuImgOutcome::Failure(stderr), _) => Err(ImportError::ConversionFailed {
                 disk: name(),
                 reason: error_summary(&stderr),
@@ -497,18 +504,49 @@ fn read_available(pipe: Option<&mut impl Read>, buffer: &mut Vec<u8>) -> bool {
     }
 }
 
-/// Returns the last line of stderr without the program name and the node options.
-///
-/// For example, `Could not open 'json:{…}': Image is corrupt` becomes `Image is corrupt`.
+/// Returns the last error in stderr, without the program name, the node options and the hints that follow it.
 fn error_summary(error_output: &str) -> String {
-    let last = error_output
-        .lines()
-        .rev()
-        .find(|line| !line.trim().is_empty())
-        .unwrap_or_default();
-    let last = last.trim().trim_start_matches("qemu-img: ");
-    match last.rsplit_once("}': ") {
-        Some((_, reason)) => reason.to_owned(),
-        None => last.to_owned(),
+    let lines = || {
+        error_output
+            .lines()
+            .map(str::trim)
+            .filter(|line| !line.is_empty())
+    };
+    let errors = lines().filter_map(|line| line.strip_prefix("qemu-img: "));
+    let error = errors.rev().find(|error| !error.starts_with("warning:"));
+    let error = error.or(lines().next_back()).unwrap_or_default();
+    let error = error.rsplit_once("}': ").map_or(error, |(_, reason)| reason);
+    match (error.split_once("json:{"), error.rsplit_once('}')) {
+        (Some((before, _)), Some((_, after))) => format!("{before}DISK{after}"),
+        _ => error.to_owned(),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn summary_is_the_cause_without_internal_options() {
+        for (stderr, summary) in [
+            (
+                "qemu-img: Could not open 'json:{\"a\":{}}': Image is corrupt\n",
+                "Image is corrupt",
+            ),
+            (
+                "qemu-img: Could not open 'json:{}': File 'json:{\"a\":{}}' is odd\nRun:\nqemu-img check 'json:{}'\n",
+                "File 'DISK' is odd",
+            ),
+            (
+                "qemu-img: error while reading\nqemu-img: warning: slow\n",
+                "error while reading",
+            ),
+            (
+                "the process stopped making progress",
+                "the process stopped making progress",
+            ),
+        ] {
+            assert_eq!(error_summary(stderr), summary);
+        }
     }
 }

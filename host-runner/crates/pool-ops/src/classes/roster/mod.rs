@@ -14,9 +14,9 @@ use std::collections::HashSet;
 use input::words::normalize;
 
 use self::columns::{Layout, is_identifier_title, split_rows};
-pub(crate) use self::file::decode_upload;
+pub use self::file::decode;
 use self::person::Person;
-use crate::contract::RosterProblem;
+use crate::classes::RosterProblem;
 
 /// Maximum number of students in one roster, which is placed as one batch.
 const STUDENTS_MAX: u32 = 100;
@@ -26,10 +26,10 @@ const NAME_CHARS_MAX: usize = 60;
 
 /// The students of a roster.
 #[derive(Debug, Default, PartialEq, Eq)]
-pub(super) struct Roster {
+pub struct Roster {
     pub(super) students: Vec<RosterEntry>,
     /// Lines that have text but name no new student, such as titles, totals and repeated rows.
-    pub(super) skipped: Vec<String>,
+    pub skipped: Vec<String>,
 }
 
 #[derive(Debug, PartialEq, Eq)]
@@ -43,7 +43,7 @@ pub(super) struct RosterEntry {
 }
 
 /// Parses a roster.
-pub(super) fn parse(text: &str) -> Result<Roster, RosterProblem> {
+pub fn parse(text: &str) -> Result<Roster, RosterProblem> {
     let text = clean(text);
     let mut roster = Roster::default();
     let mut identified = HashSet::new();

@@ -1,12 +1,17 @@
 //! The input to the recovery report: one host's last reported state.
 
+use std::time::Duration;
+
+use api::client::{Client, RequestContext};
 use api::{
-    BackupStatus, DiskSpec, HostInfo, HostSnapshot, HostUsage, Image, Instance, Storage, StorageKind,
-    StoredReplica, Timestamp,
+    BackupStatus, DiskSpec, ErrorCode, HostInfo, HostSnapshot, HostUsage, Image, Instance, Storage,
+    StorageKind, StoredReplica, Timestamp,
 };
+use tokio::time::timeout;
 use uuid::Uuid;
 
-use crate::contract::{ConnectionState, PoolHost};
+/// How long the report waits for a host's replicas and backups before it treats them as unknown.
+const QUERY_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// A host's last reported state.
 #[derive(Debug, Clone)]
@@ -47,20 +52,21 @@ impl From<HostSnapshot> for ObservedHost {
 }
 
 impl ObservedHost {
-    /// Returns `None` for a host that has never reported its state.
-    pub(super) fn from_pool_host(host: PoolHost, instances: Vec<Instance>) -> Option<Self> {
-        Some(Self {
-            id: host.id,
-            is_connected: matches!(host.connection, ConnectionState::Connected { .. }),
-            clock_ahead_s: host.clock_ahead_s,
-            info: host.info?,
-            usage: host.usage?,
-            images: host.images,
-            on_demand_images: host.on_demand_images,
-            instances,
-            replicas: None,
-            backups: None,
-        })
+    /// Asks the host for its replicas and backups.
+    pub async fn query_copies(&mut self, client: &Client, context: &RequestContext) {
+        let (replicas, backups) = tokio::join!(
+            timeout(QUERY_TIMEOUT, client.replicas(context)),
+            timeout(QUERY_TIMEOUT, client.backups(context)),
+        );
+        self.replicas = replicas.ok().and_then(Result::ok);
+        self.backups = match backups {
+            Ok(Ok(status)) => Some(status),
+            // An agent that predates backups has none.
+            Ok(Err(error)) if error.to_api().code == ErrorCode::NoSuchEndpoint => {
+                Some(BackupStatus::default())
+            }
+            Ok(Err(_)) | Err(_) => None,
+        };
     }
 
     /// Converts the observer's time to this host's clock, which dates its replicas and backups.

@@ -3,24 +3,13 @@
 //! Spreadsheets save CSV in the system's legacy encoding by default. Elsewhere such files are rejected, but the
 //! teacher reads the decoded roster before it is used, so here the encoding is detected and reported.
 
-use base64::Engine as _;
-use base64::engine::general_purpose::STANDARD;
 use chardetng::{EncodingDetector, Iso2022JpDetection, Utf8Detection};
 use input::text::{self, DecodeError};
 
-use crate::contract::RosterFile;
-use crate::error::AppError;
+use crate::classes::RosterFile;
 
-/// Decodes a file that the UI has read. `language` is the UI's language tag.
-pub(crate) fn decode_upload(base64: &str, language: &str) -> Result<RosterFile, AppError> {
-    let bytes = STANDARD.decode(base64).map_err(|_| AppError::InvalidText {
-        field: "base64",
-        rule: "must be padded base64",
-    })?;
-    Ok(decode(&bytes, language))
-}
-
-pub(super) fn decode(bytes: &[u8], language: &str) -> RosterFile {
+/// Decodes a roster file. `language` is the user's language tag.
+pub fn decode(bytes: &[u8], language: &str) -> RosterFile {
     let (text, guessed_encoding) = match text::decode(bytes.to_vec()) {
         Ok(text) => (text, None),
         Err(DecodeError::NotUtf8 { .. }) => {

@@ -1,4 +1,4 @@
-//! Contract types for the recovery report: what would happen if a host failed now.
+//! The recovery report: what would happen if a host failed now.
 
 use api::{Mib, Timestamp};
 use planner::Refusal;

@@ -3,7 +3,7 @@
 use api::{Instance, RestoreTest, RestoreTestOutcome};
 
 use super::ObservedHost;
-use crate::contract::{BackupGap, BackupProof, RecoveryOutcome};
+use super::report::{BackupGap, BackupProof, RecoveryOutcome};
 
 /// Assesses the backup of an instance on `host`. Returns `None` if the host's agent predates restore tests.
 pub fn assess(host: &ObservedHost, instance: &Instance, outcome: RecoveryOutcome) -> Option<BackupProof> {

@@ -3,8 +3,8 @@
 use csv::{ReaderBuilder, Trim};
 use input::words::normalize;
 
-use super::person::{Person, full_name, is_full_name, is_identifier, is_name_like};
-use crate::contract::RosterProblem;
+use super::person::{Person, full_name, is_full_name, is_identifier, is_name_like, is_rounded_number};
+use crate::classes::RosterProblem;
 
 /// Field separators, in order of preference.
 const SEPARATORS: [char; 4] = ['\t', ';', ',', '|'];
@@ -16,13 +16,19 @@ const HEADER_ONLY_SEPARATORS: [char; 2] = ['，', ' '];
 const HEADER_LINES_MAX: usize = 20;
 
 // Column titles in lower case, without spaces and punctuation, best first.
-const FULL_NAME_TITLES: &str = "fullname studentname displayname firstnamelastname firstnamesurname lastnamefirstname 姓名 学生姓名 學生姓名 学员姓名 全名";
+const FULL_NAME_TITLES: &str = "fullname studentname displayname firstnamelastname firstnamesurname lastnamefirstname 姓名 学生姓名 學生姓名 学员姓名 全名 氏名 성명 фио піб adsoyad adısoyadı họvàtên họtên imięinazwisko nomecompleto nombrecompleto namalengkap";
 /// Titles of the family name if there is a column of given names, and otherwise of the full name.
-const NAME_TITLES: &str = "name nom names student students pupil participant schüler 学生";
+const NAME_TITLES: &str = "name nom names student students pupil participant schüler 学生 naam navn namn nimi nome nama leerling élève alumno aluno ученик студент 名前 이름 όνομα الاسم";
 const GIVEN_NAME_TITLES: &str =
     "firstname givenname forename first studentfirstname vorname prénom nombre 名 名字";
 const FAMILY_NAME_TITLES: &str =
     "lastname surname familyname last studentlastname nachname familienname apellidos apellido 姓 姓氏";
+/// These count only as a pair, because some are also people's names.
+const PAIRED_GIVEN_NAME_TITLES: &str = "voornaam roepnaam fornavn förnamn etunimi eesnimi nome imię jméno meno ime keresztnév \
+    prenume vardas vārds ad adı isim ism ismi имя імя име аты όνομα tên 이름 namadepan";
+const PAIRED_FAMILY_NAME_TITLES: &str = "achternaam efternavn etternavn efternamn sukunimi perekonnanimi cognome sobrenome \
+    apelido nazwisko příjmení priezvisko prezime priimek vezetéknév nume pavardė uzvārds soyad soyadı soyisim familiya \
+    familiyasi фамилия прізвище презиме тегі επώνυμο họ 성 namabelakang";
 const IDENTIFIER_TITLES: &str = "studentid studentnumber idnumber matrikelnummer 学号 學號 学籍号 username sisloginid 用户名 email emailaddress 邮箱 电子邮件地址 id";
 
 const GENDERS: [&str; 8] = ["男", "女", "m", "f", "w", "d", "male", "female"];
@@ -127,7 +133,13 @@ impl Layout {
             .iter()
             .find(|(_, line)| line.contains(separator))
             .map_or(0, |(start, _)| *start);
-        let rows = split_rows(&text[start..], separator);
+        let mut rows = split_rows(&text[start..], separator);
+        // The header of an unknown language is left before the table, so that it is reported as skipped.
+        let mut start = start;
+        if begins_with_titles(&rows) {
+            rows.remove(0);
+            start += text[start..].find('\n').map_or(0, |end| end + 1);
+        }
         let width = rows.iter().map(Vec::len).max().unwrap_or_default();
         let most_cells =
             |column: usize, test: fn(&str) -> bool| is_majority(&rows, |row| test(cell(row, column)));
@@ -183,7 +195,7 @@ impl Layout {
         let mut identifiers = self.identifiers.iter().map(|column| cell(row, *column));
         // Spreadsheets protect the leading zeros of a number by writing it as `="007"`.
         let identifier = identifiers
-            .find(|text| !text.is_empty())
+            .find(|text| !text.is_empty() && !is_rounded_number(text))
             .map(|text| text.trim_matches(['=', '"', '\'']));
         Person::new(&name, identifier)
     }
@@ -192,6 +204,10 @@ impl Layout {
 impl NameColumns {
     fn from_header(header: &Row) -> Option<Self> {
         let find = |titles: &str| find_columns(header, titles).first().copied();
+        if let (Some(given), Some(family)) = (find(PAIRED_GIVEN_NAME_TITLES), find(PAIRED_FAMILY_NAME_TITLES))
+        {
+            return Some(Self::Parts { given, family });
+        }
         let (given, family) = (find(GIVEN_NAME_TITLES), find(FAMILY_NAME_TITLES));
         match (find(FULL_NAME_TITLES), given, family.or(find(NAME_TITLES))) {
             (None, Some(given), Some(family)) => Some(Self::Parts { given, family }),
@@ -232,6 +248,26 @@ pub(super) fn split_rows(text: &str, separator: char) -> Vec<Row> {
     rows.into_iter()
         .filter(|row| row.iter().any(|cell| !cell.is_empty()))
         .collect()
+}
+
+/// Returns whether the first row is a header, by a word above a column of numbers or addresses, or by lacking the capitals
+/// that all other rows have.
+fn begins_with_titles(rows: &[Row]) -> bool {
+    let [first, rest @ ..] = rows else {
+        return false;
+    };
+    let is_code = |text: &str| text.contains(|c: char| c.is_numeric() || c == '@');
+    let is_titled = |column: usize| {
+        let title = cell(first, column);
+        let below = |test: &dyn Fn(&str) -> bool| rest.iter().all(|row| test(cell(row, column)));
+        (is_name_like(title) && below(&is_code))
+            || (!title.is_empty() && !is_gender(title) && below(&is_gender))
+    };
+    let has_capital = |row: &Row| row.iter().any(|cell| cell.contains(char::is_uppercase));
+    let is_lower_case = !has_capital(first) && first.iter().all(|cell| cell.contains(char::is_lowercase));
+    !rest.is_empty()
+        && ((0..first.len()).any(is_titled)
+            || (is_lower_case && rest.len() > 1 && rest.iter().all(has_capital)))
 }
 
 /// Returns whether a cell of `row` is a value rather than a title, as "Student" is in a column of roles.

@@ -52,12 +52,13 @@ impl Person {
             .split(|c: char| !c.is_alphabetic())
             .next()
             .unwrap_or_default();
-        let is_name =
-            name.chars().any(char::is_alphanumeric) && !TOTALS.contains(&normalize(first_word).as_str());
+        let is_name = name.chars().any(char::is_alphanumeric)
+            && !is_rounded_number(&name)
+            && !TOTALS.contains(&normalize(first_word).as_str());
         let identifier = identifier.map(|text| text.split_whitespace().collect::<String>());
         is_name.then(|| Self {
             name,
-            identifier: identifier.filter(|text| !text.is_empty()),
+            identifier: identifier.filter(|text| !text.is_empty() && !is_rounded_number(text)),
         })
     }
 }
@@ -90,7 +91,18 @@ pub(super) fn is_list_marker(word: &str) -> bool {
 }
 
 pub(super) fn is_identifier(word: &str) -> bool {
-    word.contains('@') || word.chars().filter(|c| c.is_numeric()).count() >= IDENTIFIER_DIGITS_MIN
+    word.contains('@')
+        || is_rounded_number(word)
+        || word.chars().filter(|c| c.is_numeric()).count() >= IDENTIFIER_DIGITS_MIN
+}
+
+/// Returns whether `text` is a number such as `2.02401E+11`. Excel saves long student numbers like that, without the digits
+/// that tell them apart.
+pub(super) fn is_rounded_number(text: &str) -> bool {
+    let is_number =
+        |part: &str| !part.is_empty() && part.chars().all(|c| c.is_ascii_digit() || c == '.' || c == ',');
+    (text.to_ascii_uppercase().split_once("E+"))
+        .is_some_and(|(digits, power)| is_number(digits) && is_number(power))
 }
 
 /// Returns whether `text` could be a name or a part of one.

@@ -1,7 +1,7 @@
 use proptest::prelude::*;
 
 use super::*;
-use crate::contract::RosterFile;
+use crate::classes::RosterFile;
 
 fn names(text: &str) -> Vec<String> {
     let students = parse(text)
@@ -73,6 +73,32 @@ fn titles_and_totals_are_reported_as_skipped() {
     let roster = parse("Class 7b,,\n\nNo,Name,Grade\n1,Ada Lovelace,A\n2,,B\n,Total: 1,").unwrap();
     assert_eq!(roster.students.len(), 1);
     assert_eq!(roster.skipped, ["Class 7b", "2  B", "Total: 1"]);
+}
+
+#[test]
+fn header_in_another_language_is_not_a_student() {
+    for text in [
+        "Ism;Familiya\nAda;Lund\nBo;Berg",
+        "Фамилия;Имя\nLund;Ada\nBerg;Bo",
+        "Voornaam;Achternaam\nAda;Lund\nBo;Berg",
+        "Jina;Ukoo;Nambari\nAda;Lund;20240001\nBo;Berg;20240002",
+        "Jina kamili;Barua pepe\nAda Lund;a@example.org\nBo Berg;b@example.org",
+        "jina;ukoo\nAda;Lund\nBo;Berg",
+    ] {
+        assert_eq!(names(text), ["Ada Lund", "Bo Berg"], "{text:?}");
+    }
+    assert_eq!(names("Ime;Udo\nAda;Lund"), ["Ime Udo", "Ada Lund"]);
+}
+
+#[test]
+fn numbers_that_excel_has_rounded_identify_nobody() {
+    for text in [
+        "学号,姓名\n2.02401E+11,张伟\n2.02401E+11,张伟",
+        "2,02401E+11;张伟\n2,02401E+11;张伟",
+        "2E+11 张伟\n2E+11 张伟",
+    ] {
+        assert_eq!(display_names(text), ["张伟", "张伟 (2)"], "{text:?}");
+    }
 }
 
 #[test]

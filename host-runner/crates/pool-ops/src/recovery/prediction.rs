@@ -15,8 +15,8 @@ use uuid::Uuid;
 
 use super::capacity::Survivor;
 use super::cluster_health::ClusterHealth;
+use super::report::{DataLoss, HostRecovery, InstanceRecovery, RecoveryFix, RecoveryGap, RecoveryOutcome};
 use super::{ObservedHost, backup_proof};
-use crate::contract::{DataLoss, HostRecovery, InstanceRecovery, RecoveryFix, RecoveryGap, RecoveryOutcome};
 
 /// Predicts, for each connected host in turn, what would happen if it failed at `now`.
 pub fn forecast(hosts: &[ObservedHost], now: Timestamp) -> Vec<HostRecovery> {

@@ -6,20 +6,20 @@
 
 use api::{BootDeviceKind, CloudInitSettings, InstanceSpec, Placement};
 
-use crate::contract::{ClassSettings, WithheldSetting};
-use crate::ssh::default_login;
+use super::{ClassSettings, WithheldSetting};
 
 /// The login in guests with cloud-init. The agent generates a password for each instance.
 const GUEST_USER: &str = "student";
 
-/// Returns the spec without a name or a group, and the template's settings that it lacks.
-pub(super) fn derive(class: &ClassSettings) -> (InstanceSpec, Vec<WithheldSetting>) {
+/// Returns the spec without a name or a group, and the template's settings that it lacks. `time_zone` is the
+/// default for the guests.
+pub fn derive(class: &ClassSettings, time_zone: Option<String>) -> (InstanceSpec, Vec<WithheldSetting>) {
     let mut spec = class.template.clone();
     let mut withheld = Vec::new();
     let mut note_if = |condition: bool, setting| withheld.extend(condition.then_some(setting));
 
     spec.name.clear();
-    spec.note = None;
+    (spec.note, spec.description) = (None, None);
     spec.placement = Placement {
         group: None,
         service: None,
@@ -44,10 +44,7 @@ pub(super) fn derive(class: &ClassSettings) -> (InstanceSpec, Vec<WithheldSettin
         *cloud_init = CloudInitSettings {
             user: GUEST_USER.to_owned(),
             ssh_keys: Vec::new(),
-            time_zone: cloud_init
-                .time_zone
-                .take()
-                .or_else(default_login::local_time_zone),
+            time_zone: cloud_init.time_zone.take().or(time_zone),
             user_data: user_data.filter(|_| class.keep_user_data && !has_private_key),
         };
     }
@@ -99,6 +96,7 @@ mod tests {
             "name": "teacher-1",
             "image": "debian-13",
             "note": "exam answers",
+            "description": "exam answers",
             "ports": [{"guest": 22, "open": true}],
             "networks": [{"lan": {}}, {}],
             "placement": {"group": "staff"},
@@ -118,7 +116,7 @@ mod tests {
 
     #[test]
     fn students_get_no_secrets_and_no_path_to_each_other() {
-        let (spec, withheld) = derive(&class("#cloud-config\npassword: hunter2", false));
+        let (spec, withheld) = derive(&class("#cloud-config\npassword: hunter2", false), None);
         let text = serde_json::to_string(&spec).unwrap();
         for private in [
             "teacher", "exam", "staff", "ada", "hunter2", "bc:24", "grades", "\"lab\"",
@@ -142,11 +140,14 @@ mod tests {
     #[test]
     fn user_data_is_kept_on_request_unless_it_has_a_private_key() {
         let packages = "#cloud-config\npackages: [gcc]";
-        let (spec, withheld) = derive(&class(packages, true));
+        let (spec, withheld) = derive(&class(packages, true), None);
         assert_eq!(spec.first_boot.unwrap().user_data.as_deref(), Some(packages));
         assert_eq!(withheld[0], WithheldSetting::PortForwards);
 
-        let (spec, withheld) = derive(&class("#!/bin/sh\n-----BEGIN OPENSSH PRIVATE KEY-----", true));
+        let (spec, withheld) = derive(
+            &class("#!/bin/sh\n-----BEGIN OPENSSH PRIVATE KEY-----", true),
+            None,
+        );
         assert_eq!(spec.first_boot.unwrap().user_data, None);
         assert_eq!(withheld[0], WithheldSetting::PrivateKey);
     }

@@ -1,0 +1,233 @@
+//! `class add`: gives each student on a roster a user and an instance.
+
+use std::path::Path;
+use std::process::ExitCode;
+
+use api::{CreateInstance, ErrorCode, HostSnapshot, InstanceSpec, User};
+use planner::placement::{Policy, PolicyName};
+use pool_ops::classes::{self, ClassSettings, Roster, RosterFile, RosterProblem, Student};
+use serde::Serialize;
+use uuid::Uuid;
+
+use super::client::{AgentClient, RequestError};
+use super::formatting::wire_name;
+use super::instance::{candidate_hosts, create_on, place_together, read_template};
+use super::output::print_json;
+use super::table::{Align, Table};
+use super::{CommandError, error_chain, print, print_notice, refusal, text_file};
+use crate::args::{ClassCommand, CommonArgs};
+
+const ROSTER_BYTES_MAX: u64 = 128 << 10;
+
+#[derive(Serialize)]
+struct Enrolled {
+    #[serde(flatten)]
+    student: Student,
+    /// Only if this command has created the user.
+    secret: Option<String>,
+    error: Option<String>,
+}
+
+/// Runs a `class` subcommand.
+pub async fn run(
+    common: &CommonArgs,
+    ClassCommand::Add(args): ClassCommand,
+) -> Result<ExitCode, CommandError> {
+    let roster = read_roster(&args.roster)?;
+    let agent = AgentClient::connect(common, &args.target).await?;
+    let hosts = candidate_hosts(&agent, true).await?;
+    let template = match &args.template {
+        Some(path) => read_template(path, &hosts)?,
+        None => {
+            agent
+                .find_instance(&args.like.unwrap_or_default())
+                .await?
+                .instance
+                .spec
+        }
+    };
+    let class = ClassSettings {
+        name: args.name,
+        template,
+        keep_user_data: args.keep_user_data,
+        ends_at: args.until.and_then(|end| end.0),
+    };
+    let (spec, withheld) = classes::student_spec(&class, None);
+    for setting in withheld {
+        print_notice(&format!(
+            "the students' instances do not get the {}",
+            wire_name(setting).replace('_', " ")
+        ));
+    }
+    let users: Vec<User> = agent
+        .users()
+        .await?
+        .into_iter()
+        .map(|status| status.user)
+        .collect();
+    let instances = Box::pin(agent.entry_host().all_instances_strict()).await?;
+    let specs = || {
+        instances
+            .iter()
+            .filter(|found| found.instance.left_of.is_none())
+            .map(|found| &found.instance.spec)
+    };
+    let has_instance = |user: &User| specs().any(|spec| spec.placement.group.as_ref() == Some(&user.group));
+    let names = instances.iter().map(|found| found.name().to_owned()).collect();
+    let mut students =
+        classes::list_students(&class.name, &roster, &users, names, has_instance, Uuid::now_v7);
+    place(&hosts, &spec, &mut students)?;
+
+    let (mut rows, mut failure) = (Vec::new(), None);
+    for student in students {
+        let mut row = Enrolled {
+            student,
+            secret: None,
+            error: None,
+        };
+        // The other students' secrets must still be printed.
+        if !args.dry_run
+            && let Err(error) = Box::pin(enroll(&agent, &hosts, &users, &class, &spec, &mut row)).await
+        {
+            row.error = Some(error_chain(&error));
+            failure = Some(error);
+        }
+        rows.push(row);
+    }
+    if args.output.json {
+        print_json(&rows)?;
+    } else {
+        print(&format_table(&agent, &rows))?;
+    }
+    failure.map_or(Ok(ExitCode::SUCCESS), |error| Err(error.into()))
+}
+
+fn read_roster(path: &Path) -> Result<Roster, RequestError> {
+    let invalid = |reason: &str| {
+        refusal(
+            ErrorCode::MalformedRequest,
+            format!("{}: {reason}", path.display()),
+        )
+    };
+    let bytes = text_file::read_bytes(path, ROSTER_BYTES_MAX)?;
+    let language = std::env::var("LANG").unwrap_or_default();
+    let RosterFile::Text {
+        text,
+        guessed_encoding,
+    } = classes::decode_roster(&bytes, &language)
+    else {
+        return Err(invalid("not a text file; save the roster as CSV"));
+    };
+    if let Some(encoding) = guessed_encoding {
+        print_notice(&format!(
+            "read the roster as {encoding}; if the names are wrong, save it as UTF-8"
+        ));
+    }
+    let roster = classes::parse_roster(&text).map_err(|problem| match problem {
+        RosterProblem::NoNames => invalid("the roster has no names"),
+        RosterProblem::AmbiguousColumns => {
+            invalid("cannot tell which column has the names; give it the header Name")
+        }
+        RosterProblem::NameTooLong { start } => {
+            invalid(&format!("the name that starts with {start} is too long"))
+        }
+        RosterProblem::TooManyStudents { max } => {
+            invalid(&format!("more than {max} students; split the roster"))
+        }
+    })?;
+    for line in &roster.skipped {
+        print_notice(&format!("skipped: {line}"));
+    }
+    Ok(roster)
+}
+
+fn place(
+    hosts: &[(AgentClient, HostSnapshot)],
+    spec: &InstanceSpec,
+    students: &mut [Student],
+) -> Result<(), RequestError> {
+    let planned: Vec<_> = students
+        .iter_mut()
+        .filter_map(|student| student.instance.as_mut())
+        .collect();
+    let request = |name: &str| CreateInstance {
+        generation: 1,
+        start: true,
+        spec: InstanceSpec {
+            name: name.to_owned(),
+            ..spec.clone()
+        },
+    };
+    let requests: Vec<_> = planned
+        .iter()
+        .map(|instance| (instance.id, request(&instance.name)))
+        .collect();
+    if !requests.is_empty() {
+        let chosen = place_together(hosts, &requests, &Policy::from(PolicyName::Spread))
+            .map_err(RequestError::Failed)?;
+        planned
+            .into_iter()
+            .zip(chosen)
+            .for_each(|(instance, host)| instance.host = Some(host));
+    }
+    Ok(())
+}
+
+async fn enroll(
+    agent: &AgentClient,
+    hosts: &[(AgentClient, HostSnapshot)],
+    users: &[User],
+    class: &ClassSettings,
+    spec: &InstanceSpec,
+    Enrolled { student, secret, .. }: &mut Enrolled,
+) -> Result<(), RequestError> {
+    let mut owner = classes::find_member(users, &class.name, &student.display_name).cloned();
+    if owner.is_none()
+        && let Some(saved) = agent
+            .save_user(classes::user_spec(class, student, spec), false)
+            .await?
+            .pop()
+    {
+        (owner, *secret) = (Some(saved.user), saved.secret);
+    }
+    if let Some((owner, instance)) = owner.zip(student.instance.as_ref())
+        && let Some((host, snapshot)) = hosts
+            .iter()
+            .find(|(host, _)| Some(host.host_id()) == instance.host)
+    {
+        let request = CreateInstance {
+            generation: 1,
+            start: true,
+            spec: classes::instance_spec(spec, &instance.name, &owner),
+        };
+        create_on(host, snapshot, instance.id, &request)
+            .await
+            .map_err(|err| host.wrap_error(err))?;
+    }
+    Ok(())
+}
+
+fn format_table(agent: &AgentClient, rows: &[Enrolled]) -> String {
+    let mut table = Table::new(0, &[Align::Left; 5]);
+    table.row(["STUDENT", "USER", "NEW INSTANCE", "SECRET", ""]);
+    for Enrolled {
+        student,
+        secret,
+        error,
+    } in rows
+    {
+        let instance = student
+            .instance
+            .as_ref()
+            .and_then(|instance| Some(format!("{} on {}", instance.name, agent.name_of(instance.host?))));
+        let [instance, secret] = [&instance, secret].map(|cell| cell.as_deref().unwrap_or("-"));
+        table.row([
+            &student.display_name,
+            &student.user_name,
+            instance,
+            secret,
+            error.as_deref().unwrap_or_default(),
+        ]);
+    }
+    table.to_string()
+}

@@ -1,0 +1,97 @@
+//! `ha report`: what would happen to each instance if its host failed now.
+
+use pool_ops::recovery::{DataLoss, ObservedHost, RecoveryFix, RecoveryOutcome, forecast};
+
+use super::client::AgentClient;
+use super::output::print_json;
+use super::table::{Align, Table};
+use super::{CommandError, print, print_notice};
+use crate::args::JsonArgs;
+use crate::sys::clock;
+
+pub(super) async fn print_report(agent: &AgentClient, output: JsonArgs) -> Result<(), CommandError> {
+    let observe = async |host: &AgentClient| {
+        let mut observed = ObservedHost::from(host.client.snapshot(&host.context).await?);
+        observed.query_copies(&host.client, &host.context).await;
+        Ok(observed)
+    };
+    // The other hosts take over, so they are needed also with --on.
+    let hosts = Box::pin(agent.entry_host().on_each_host(observe)).await?;
+    let hosts: Vec<ObservedHost> = hosts.into_iter().map(|(_, observed)| observed).collect();
+    let mut report = forecast(&hosts, clock::now());
+    report.retain(|failure| !agent.is_pinned() || failure.host == agent.host_id());
+    if output.json {
+        return print_json(&report);
+    }
+    let name_of = |id| {
+        let mut instances = hosts.iter().flat_map(|host| &host.instances);
+        instances
+            .find(|instance| instance.id == id)
+            .map_or("", |instance| instance.spec.name.as_str())
+    };
+    let mut table = Table::new(0, &[Align::Left; 5]);
+    table.row(["IF THIS FAILS", "INSTANCE", "OUTCOME", "LOSES", "FIX"]);
+    for failure in &report {
+        let host = agent.name_of(failure.host);
+        for instance in &failure.instances {
+            table.row([
+                host.clone(),
+                name_of(instance.instance).to_owned(),
+                describe_outcome(agent, instance.outcome),
+                describe_loss(instance.data_loss),
+                instance
+                    .fix
+                    .map(|fix| describe_fix(agent, fix))
+                    .unwrap_or_default(),
+            ]);
+        }
+        for id in &failure.fenced {
+            print_notice(&format!(
+                "warning: without {host} there is no quorum, so {} would be stopped too",
+                name_of(*id)
+            ));
+        }
+    }
+    Ok(print(&table.to_string())?)
+}
+
+fn describe_outcome(agent: &AgentClient, outcome: RecoveryOutcome) -> String {
+    match outcome {
+        RecoveryOutcome::Failover { host, back_after_s } => {
+            format!("back on {} in {back_after_s} s", agent.name_of(host))
+        }
+        RecoveryOutcome::Replaced { back_after_s } => format!("replaced in {back_after_s} s"),
+        RecoveryOutcome::ManualFailover { host } => format!("promote its replica on {}", agent.name_of(host)),
+        RecoveryOutcome::Restore => "restore its backup".to_owned(),
+        RecoveryOutcome::Recreate => "create it again".to_owned(),
+        RecoveryOutcome::Stopped => "stays stopped".to_owned(),
+        RecoveryOutcome::Down => "stays down".to_owned(),
+    }
+}
+
+fn describe_loss(loss: DataLoss) -> String {
+    match loss {
+        DataLoss::Nothing => "nothing".to_owned(),
+        DataLoss::RecentWrites { seconds } => {
+            format!("{:#} of writes", jiff::SignedDuration::from_secs(seconds.into()))
+        }
+        DataLoss::Everything => "everything".to_owned(),
+        DataLoss::Unknown => "unknown".to_owned(),
+    }
+}
+
+fn describe_fix(agent: &AgentClient, fix: RecoveryFix) -> String {
+    match fix {
+        RecoveryFix::Replicate { host } => format!("replicate it to {}", agent.name_of(host)),
+        RecoveryFix::Protect => "turn on its HA protection".to_owned(),
+        RecoveryFix::ReplicateSynchronously => "replicate it synchronously".to_owned(),
+        RecoveryFix::RepairReplication => "repair its replication".to_owned(),
+        RecoveryFix::EnableHa => "enable HA".to_owned(),
+        RecoveryFix::StartHost { host } => format!("bring {} back", agent.name_of(host)),
+        RecoveryFix::FreeMemory { host, memory_mib } => {
+            format!("free {memory_mib} on {}", agent.name_of(host))
+        }
+        RecoveryFix::AddHosts { count } => format!("add hosts: {count} more"),
+        RecoveryFix::EnableBackups => "back it up".to_owned(),
+    }
+}
