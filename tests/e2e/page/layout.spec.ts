@@ -75,3 +75,11 @@ test('fixed columns leave room for the names of instances at every width', async
     expect(box?.width, `at ${String(width)} px`).toBeGreaterThan(120);
   }
 });
+
+test('on a phone, the map has the width of the page', async ({ context, page }) => {
+  await serveTestPage(context);
+  await page.setViewportSize({ width: 390, height: 800 });
+  await openScene(page, 'office');
+  const map = await page.locator('[data-pool-map]').boundingBox();
+  expect(Math.min(map?.width ?? 0, map?.height ?? 0)).toBeGreaterThan(280);
+});

@@ -71,7 +71,7 @@ test('a student completes the first lesson by keyboard, offline, and finds the p
   await keyboard.type('王小明');
   const [download] = await Promise.all([page.waitForEvent('download'), keyboard.press('Enter')]);
   const progress = await readFile(await download.path());
-  expect(JSON.parse(progress.toString())).toMatchObject({ name: '王小明', lessons: [{ id: 'one-host', predictions: [0], failed_tries: 1 }] });
+  expect(JSON.parse(progress.toString())).toMatchObject({ name: '王小明', lessons: [{ id: 'one-host', predictions: [0], failed_tries: 0 }] });
 
   // Playwright starts intercepting file choosers asynchronously, so a key press right after this call could open the real one.
   const opensChooser = page.waitForEvent('filechooser');

@@ -7,7 +7,7 @@ test('starts an instance by dragging, uses its console and stops it', async ({ a
   await expect(app.hostItem('This computer')).toHaveAttribute('data-fit', 'best');
   await expect(app.hostItem('This computer')).toContainText('best · 472 MiB remaining');
   await expect(app.panel('Placement details').getByRole('heading', { name: 'Why this computer' })).toBeVisible();
-  await expect(app.panel('Placement details').getByRole('row', { name: /Memory remaining/ })).toContainText('78.7');
+  await expect(app.panel('Placement details')).toContainText('It is the only host');
   await app.drop();
 
   // A drop stays on the map, where the new block fills as the guest boots.
@@ -51,14 +51,12 @@ test('Escape cancels a drag', async ({ app, page }) => {
 });
 
 test('the placement preview updates during a drag when another client changes the pool', async ({ app, secondApp }) => {
-  const memoryRow = app.panel('Placement details').getByRole('row', { name: /Memory remaining/ });
   await app.dragOver('Tiny Linux', 'This computer');
-  await expect(memoryRow).toContainText('78.7');
+  await expect(app.hostItem('This computer')).toContainText('best · 472 MiB remaining');
   await secondApp.startInstance('Tiny Linux');
-  await expect(memoryRow).toContainText('57.3');
   await expect(app.hostItem('This computer')).toContainText('best · 344 MiB remaining');
   await secondApp.deleteOpenInstance();
-  await expect(memoryRow).toContainText('78.7');
+  await expect(app.hostItem('This computer')).toContainText('best · 472 MiB remaining');
   await app.page.keyboard.press('Escape');
   await app.drop();
   await expect(app.instanceBlocks()).toHaveCount(0);

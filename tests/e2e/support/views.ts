@@ -26,6 +26,10 @@ export interface Stage {
   /** Defined in `ui/src/testing/views.ts`. */
   readonly views: readonly { readonly name: string; readonly scene: string }[];
   readonly show: (name: string) => Promise<void>;
+  /** Makes **Add host** ask for the host key and for consent to an installation, and then succeed. */
+  readonly scriptInstallation: () => void;
+  /** Makes the pool one that has never had backups, and so has no recovery key. */
+  readonly disableBackups: () => void;
   readonly choose: (settings: { theme?: 'light' | 'dark'; language?: string }) => Promise<void>;
 }
 

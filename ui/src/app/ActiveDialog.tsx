@@ -12,6 +12,7 @@ const AddStorageDialog = onDemand(async () => (await import('../features/storage
 const ReplaceCephKeyDialog = onDemand(async () => (await import('../features/storage/ReplaceCephKeyDialog')).ReplaceCephKeyDialog);
 const BackupDialogs = onDemand(async () => (await import('../features/backups/BackupDialogs')).BackupDialogs);
 const EditInstanceDialog = onDemand(async () => (await import('../features/instances/EditInstanceDialog')).EditInstanceDialog);
+const DeleteDiskDialog = onDemand(async () => (await import('../features/instances/DeleteDiskDialog')).DeleteDiskDialog);
 const MoveDiskDialog = onDemand(async () => (await import('../features/instances/MoveDiskDialog')).MoveDiskDialog);
 const DiskDialog = onDemand(async () => (await import('../features/instances/DiskDialog')).DiskDialog);
 const HardwareDialog = onDemand(async () => (await import('../features/instances/hardware/HardwareDialog')).HardwareDialog);
@@ -205,6 +206,8 @@ export function ActiveDialog() {
       return <CloneInstanceDialog id={dialog.id} snapshot={dialog.snapshot} />;
     case 'edit_instance':
       return <EditInstanceDialog id={dialog.id} subject={dialog.subject} />;
+    case 'delete_disk':
+      return <DeleteDiskDialog id={dialog.id} index={dialog.index} />;
     case 'move_disk':
       return <MoveDiskDialog id={dialog.id} index={dialog.index} />;
     case 'instance_disk':
@@ -246,7 +249,6 @@ export function ActiveDialog() {
     case 'new_instance':
       return <NewInstanceDialog template={dialog.template} initialImage={dialog.image} />;
     // `PracticeApp` renders these.
-    case 'practice_faults':
     case 'practice_load':
     case 'practice_resize':
     case 'practice_traffic':

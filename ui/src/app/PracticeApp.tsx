@@ -5,7 +5,6 @@ import { FileDropOverlay } from '../features/lessons/FileDropOverlay';
 import { LessonPanel } from '../features/lessons/LessonPanel';
 import { ProgressDialogs } from '../features/lessons/ProgressDialogs';
 import { AutomationDialog } from '../features/practice/AutomationDialog';
-import { FaultsDialog } from '../features/practice/FaultsDialog';
 import { LoadDialog, ResizeDialog } from '../features/practice/InstanceDialogs';
 import { NewHostDialog } from '../features/practice/NewHostDialog';
 import { NewInstanceDialog } from '../features/practice/NewInstanceDialog';
@@ -48,8 +47,6 @@ function PracticeDialog() {
       return <NewServiceDialog />;
     case 'automation':
       return <AutomationDialog />;
-    case 'practice_faults':
-      return <FaultsDialog />;
     case 'practice_load':
       return <LoadDialog id={dialog.id} />;
     case 'practice_resize':

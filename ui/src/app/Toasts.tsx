@@ -116,7 +116,7 @@ function ToastMessage({ toast: { body } }: { toast: Toast }) {
           <b>{hostName === undefined ? cause : `${hostName}: ${cause}`}</b>
           {remedy !== undefined && <p>{remedy}</p>}
           <Disclosure title={i18n.t('details.technical')}>{details}</Disclosure>
-          <code>{i18n.t('toast.request', { id: body.requestId })}</code>
+          {body.requestId !== '' && <code>{i18n.t('toast.request', { id: body.requestId })}</code>}
         </div>
       );
     }

@@ -148,3 +148,38 @@ it('shows a guest with a kernel panic as crashed, not booting', async () => {
   act(() => session.view.getState().navigate({ page: 'pool' }));
   expect(await screen.findByRole('button', { name: /, crashed, / })).toBeInTheDocument();
 });
+
+it('edits tags and a description without a restart, and shows them as text', async () => {
+  const { user, page, instance, become, argsOf } = await openPage();
+  act(() => session.view.getState().openDialog({ kind: 'edit_instance', id: instance.id, subject: 'name' }));
+  const dialog = within(await screen.findByRole('dialog'));
+  await user.type(dialog.getByLabelText('Tags'), '#prod; 财务，Prod web');
+  await user.type(dialog.getByLabelText('Description'), '<b>Shop</b>{Enter}Ask Mei');
+  await user.click(dialog.getByRole('button', { name: 'Save' }));
+  const change = { tags: ['Prod', '财务', 'web'], description: '<b>Shop</b>\nAsk Mei' };
+  await waitFor(() => expect(argsOf('instance_update')).toMatchObject([{ change }]));
+  become({ spec: { ...instance.spec, ...change } });
+  expect(await within(page).findByText('财务')).toBeVisible();
+  expect(within(page).getByText('<b>Shop</b> Ask Mei')).toBeVisible();
+});
+
+it('detaches a disk, and deletes it only once the instance has stopped', async () => {
+  const { user, instance, become, argsOf } = await openPage('hardware');
+  const spec = { ...instance.spec, disks: [{ size_mib: 64 }, { size_mib: 32 }], hardware: { disks: [{}, { detached: true }] } };
+  become({ spec });
+  await user.click(await screen.findByRole('button', { name: 'Delete… (Disk 2)' }));
+  const dialog = within(await screen.findByRole('dialog'));
+  expect(dialog.getByRole('button', { name: 'Delete disk' })).toHaveAttribute('aria-disabled', 'true');
+  become({ spec, state: 'stopped', wanted_running: false });
+  await user.click(dialog.getByRole('button', { name: 'Delete disk' }));
+  expect(argsOf('delete_disk')).toMatchObject([{ request: { disk: 1 } }]);
+});
+
+it('offers to update an outdated CPU model', async () => {
+  const { become } = await openPage('hardware');
+  expect(screen.queryByRole('button', { name: 'Update virtual hardware' })).toBeNull();
+  become({ has_outdated_cpu: true });
+  expect(await screen.findByRole('button', { name: 'Update virtual hardware' })).toBeVisible();
+  become({ has_outdated_cpu: true, pending_hardware: { vcpus: 1, memory_mib: 512, networks: [{}], hardware: { revision: 1 } } });
+  await waitFor(() => expect(screen.queryByRole('button', { name: 'Update virtual hardware' })).toBeNull());
+});

@@ -100,6 +100,7 @@ describe('a lesson', () => {
         .find((item) => item.textContent.includes('A big instance')),
     ).toHaveTextContent('Target: at least 1 0 not met');
     expect(screen.queryByText(/Your prediction was/)).toBeNull();
+    expect(panel().getByText(/This pool has three hosts with 4 GiB/)).toBeVisible();
 
     await solve();
     expect(panel().getByRole('heading', { name: 'All goals met' })).toBeVisible();
@@ -115,6 +116,7 @@ describe('a lesson', () => {
     await dropBigOnAtlas();
     await waitFor(() => expect(panel().getByRole('log')).toHaveTextContent(/Hint 1.*atlas has 2 GiB free, and the instance needs 3 GiB/));
     expect(panel().queryByText('Hint 2')).toBeNull();
+    expect(localStorage.getItem('millpond-progress/1')).toContain('"failed_tries":0');
 
     migrate('small-1', 'borea');
     await user.click(await button('简体中文'));

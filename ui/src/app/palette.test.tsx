@@ -74,6 +74,8 @@ describe.each(LANGUAGES)('in $name', ({ tag }) => {
       ['load balancer shop', i18next.t('palette.service', shop)],
       ['shutdown shop', i18next.t('palette.act', { ...shop, action: i18next.t('action.stop') })],
       ['logs borea', i18next.t('palette.host.logs', borea)],
+      ['drain borea', i18next.t('palette.drain', borea)],
+      ['gpu', i18next.t('nav.hosts')],
       ['evacuate borea', i18next.t('palette.drain', borea)],
     ] as const) {
       expect((await search(query))[0], query).toBe(title);

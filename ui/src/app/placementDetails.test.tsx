@@ -28,9 +28,9 @@ async function pickUpTemplate(user: ReturnType<typeof setup>['user']) {
   return within(await screen.findByRole('region', { name: 'Placement details' }));
 }
 
-/** Returns the placement details panel for a single host with the given score terms. */
+/** Returns the placement details panel with the given score terms for each host. */
 async function detailsWithTerms(terms: ScoreTerm[]) {
-  const details = await pickUpTemplate(setup('one_running').user);
+  const details = await pickUpTemplate(setup('two').user);
   await details.findByRole('row', { name: /Memory remaining/ });
   const score = terms.reduce((sum, { value, weight }) => sum + value * weight, 0);
   act(() =>
@@ -40,8 +40,8 @@ async function detailsWithTerms(terms: ScoreTerm[]) {
 }
 
 describe('hypervisor memory overhead', () => {
-  async function setupWithOverhead() {
-    const { user, platform } = setup('one_running');
+  async function setupWithOverhead(scene = 'one_running') {
+    const { user, platform } = setup(scene);
     await screen.findByRole('button', { name: /^This computer: / });
     const [host] = session.pool.getState().pool.hosts.values();
     if (!host?.usage) throw new Error('the scene has no host with usage data');
@@ -51,7 +51,7 @@ describe('hypervisor memory overhead', () => {
   }
 
   it('appears in the placement details during a drag', async () => {
-    const details = await pickUpTemplate(await setupWithOverhead());
+    const details = await pickUpTemplate(await setupWithOverhead('two'));
     expect(await details.findByRole('row', { name: /Memory remaining/ })).toHaveTextContent(
       /after 336 MiB of hypervisor overhead and [\d.]+ .iB for instances/,
     );
@@ -147,11 +147,11 @@ it('shows the rounding difference of the score in its own row', async () => {
     { name: 'cpu_left', value: 0.334, weight: 0.6 },
     { name: 'disk_left', value: 0.251, weight: 0.4 },
   ]);
-  expect(details.getByRole('table')).toHaveTextContent(/Score out of 10030\.1.*20\.0.*10\.0Rounding\+0\.1$/);
+  expect(details.getByRole('table')).toHaveTextContent(/Score out of 10030\.1.*20\.0.*10\.0Rounding\+0\.1/);
 });
 
 it('shows weights as percentages with one decimal place', async () => {
-  const details = await pickUpTemplate(setup('one_running').user);
+  const details = await pickUpTemplate(setup('two').user);
   expect(await details.findByRole('row', { name: /Memory remaining/ })).toHaveTextContent('weight 60.0%');
 });
 

@@ -156,3 +156,16 @@ it('keeps the input across the virtual IP dialog, and mentions the virtual IP on
   await user.click(screen.getByRole('button', { name: 'Cancel' }));
   expect(screen.queryByRole('dialog')).toBeNull();
 });
+
+it('opens no tunnel for a browser on another computer', async () => {
+  const { user } = await openNetworkTab({
+    ports: [{ guest: 443, host: 8443 }, ...PORTS],
+    spec: { ...WEB.spec, ports: [{ guest: 443, host: 8443 }, ...PORTS] },
+  });
+  Object.assign(session.platform, { isRemote: true });
+  const open = vi.spyOn(session.platform, 'openInBrowser');
+  act(() => session.view.getState().navigate({ page: 'instance', id: WEB.id, tab: 'overview' }));
+  await waitFor(() => expect(screen.getByRole('button', { name: 'Open port 443 in the browser' })).toHaveAttribute('aria-disabled', 'true'));
+  await user.click(screen.getByRole('button', { name: 'Open port 80 in the browser' }));
+  expect(open).toHaveBeenCalledExactlyOnceWith(expect.stringMatching(/^(?!127\.).*:8080$/));
+});

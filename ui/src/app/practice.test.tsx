@@ -19,9 +19,10 @@ describe('the practice pool', () => {
   it('explains a failover with its figures, and rewinds it', async () => {
     const { practice, user } = await openPractice(SMALL_POOL);
     act(() => practice.advanceTo(START_S + 120));
-    await user.click(button('Faults…'));
+    await user.click(button('Faults'));
     await user.click(button(/Power off.*atlas/));
-    await user.click(button('Close'));
+    expect(screen.queryByRole('dialog')).toBeNull();
+    expect(practice.store.getState().speed).toBe(1);
     await user.click(button('Skip ahead'));
     await user.click(screen.getByRole('menuitem', { name: 'Skip 1 min' }));
     await user.click(button('Events'));
@@ -67,7 +68,7 @@ describe('the practice pool', () => {
     const { practice, user } = await openPractice(SMALL_POOL);
     act(() => practice.restrict({ allowedActions: ['partition'] }));
     expect(button('New instance')).toHaveAccessibleDescription('This lesson does not allow it.');
-    await user.click(button('Faults…'));
+    await user.click(button('Faults'));
     expect(button(/Power off.*atlas/)).toHaveAttribute('aria-disabled', 'true');
     expect(button(/Isolate.*atlas/)).toHaveAttribute('aria-disabled', 'false');
   });

@@ -254,6 +254,7 @@ it('hides “Apply to all other hosts” when the only other host is the backup 
 it('does not count an instance as unprotected during its initial replication', async () => {
   await setup(buildPool(NETWORKED_HOSTS, [{ ...tiny(3, 2), copy: { machine: fixtureId(900_001), every_minutes: 15 } }, tiny(2, 2)]));
   expect(await screen.findByText('1 instance has no replica or backup', {}, { timeout: 10_000 })).toBeVisible();
+  expect(screen.getByText(/tiny-2 has no replica/)).not.toHaveTextContent('tiny-3');
 });
 
 it('reports an orphaned instance instead of reassuring about failover', async () => {

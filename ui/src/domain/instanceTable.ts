@@ -102,7 +102,21 @@ function protectionOf(instance: Instance): Protection {
 
 /** Returns the text that the filter searches. */
 export function searchableText({ name, note, group, hostName, state, ports, instance }: InstanceRowData): string {
-  return [name, note, group, hostName, state, ports, instance.spec.image, instance.address, instance.ipv6, instance.lan_address].join(' ');
+  const { image, description, tags = [] } = instance.spec;
+  return [
+    name,
+    note,
+    description,
+    ...tags.map((tag) => `#${tag}`),
+    group,
+    hostName,
+    state,
+    ports,
+    image,
+    instance.address,
+    instance.ipv6,
+    instance.lan_address,
+  ].join(' ');
 }
 
 /** A choice of the state filter. */

@@ -1,6 +1,17 @@
 import { describe, expect, it } from 'vitest';
 
-import { layoutBlocks, tickMarks, chooseMapScale, estimateHostsInView, tankHeight, fillLevel, type BlockSpec, type Size, maxBlockWidthFor } from './mapLayout';
+import {
+  layoutBlocks,
+  layoutTank,
+  tickMarks,
+  chooseMapScale,
+  estimateHostsInView,
+  tankHeight,
+  fillLevel,
+  type BlockSpec,
+  type Size,
+  maxBlockWidthFor,
+} from './mapLayout';
 
 /** The map's size in a 1280 × 800 window. */
 const MAP = { width: 700, height: 400 };
@@ -167,4 +178,11 @@ it('keeps a lone block wide enough for its name, however full other tanks are', 
     60,
   );
   expect(block?.width).toBe(130);
+});
+
+it('keeps a low tank that is a quarter full from looking full', () => {
+  const blocks = [0, 1, 2, 3].map((rank) => ({ id: String(rank), rank, memoryMib: 2048, holdsMemory: true }));
+  const placed = layoutTank(blocks, { width: 98, height: 70 }, 32_768, MIN_BLOCK, 150);
+  expect(placed).toHaveLength(4);
+  expect(Math.max(...placed.map(({ bottom, height }) => bottom + height))).toBeLessThan(70 * 0.6);
 });

@@ -230,6 +230,21 @@ export function layoutBlocks(
   return packed.height > tank.height ? compressToHeight(packed, tank.height) : packed.placed;
 }
 
+/** In a lower tank, blocks of the minimum size would hide the water level. */
+const LOW_TANK_HEIGHT = 110;
+/** The share of a low tank's height by which its blocks may stand out of the water. */
+const LOW_TANK_FREEBOARD = 0.3;
+
+/** Like `layoutBlocks`, but keeps the blocks of a low tank near the water level, so that the tank does not look full. */
+export function layoutTank(blocks: readonly BlockSpec[], tank: Size, allocatable: Mib, minSize: MinBlockSize, maxNameWidth: number): readonly PlacedBlock[] {
+  const level = fillLevel(
+    blocks.reduce((sum, { memoryMib }) => sum + memoryMib, 0),
+    allocatable,
+  );
+  const share = tank.height > LOW_TANK_HEIGHT ? 1 : Math.min(1, Math.max(level + LOW_TANK_FREEBOARD, minSize.height / tank.height));
+  return layoutBlocks(blocks, { ...tank, height: tank.height * share }, allocatable * share, minSize, maxNameWidth);
+}
+
 /** Narrower blocks are identified only by their position. */
 const MIN_LABELLED_WIDTH = 50;
 

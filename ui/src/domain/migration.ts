@@ -169,12 +169,13 @@ export function hasClipboard({ has_screen: hasScreen, spec }: Instance): boolean
 const HOST_DEPENDENT_CPU_MODELS = ['host', 'max'];
 const CPU_VENDORS = ['Intel', 'AMD', 'Hygon'];
 
-/** Whether a guest under KVM can continue on the destination's CPU: the same one, or one of the same vendor that supports the guest's model. */
-function isCpuCompatible({ engine, cpu_model: model }: Instance, source: HostInfo, destination: HostInfo): boolean {
+/** Whether a guest under KVM can continue on the destination's CPU: the same one, or one of the same vendor that supports the guest's model and features. */
+function isCpuCompatible({ engine, cpu_model: model, cpu_features: features = [] }: Instance, source: HostInfo, destination: HostInfo): boolean {
   if (source.cpu_model === destination.cpu_model) return true;
   if (engine?.kind !== 'qemu' || model === undefined || HOST_DEPENDENT_CPU_MODELS.includes(model)) return false;
   const hasSameVendor = CPU_VENDORS.some((vendor) => source.cpu_model.includes(vendor) && destination.cpu_model.includes(vendor));
-  return hasSameVendor && destination.hardware?.cpu_models.includes(model) === true;
+  const hasFeatures = features.every((feature) => destination.hardware?.cpu_features?.includes(feature) === true);
+  return hasSameVendor && hasFeatures && destination.hardware?.cpu_models.includes(model) === true;
 }
 
 /**

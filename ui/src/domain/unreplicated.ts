@@ -34,14 +34,23 @@ export function describeUnreplicated(pool: Pool, reports: BackupReports | undefi
   };
   // Disks on shared storage survive a host failure.
   const atRisk = (...states: Exposure['backups'][]) => exposures.filter(({ isOnSharedStorage, backups }) => !isOnSharedStorage && states.includes(backups));
-  const unprotected = atRisk('none', 'scheduled');
+  // An instance whose initial replication is in progress has no replica yet, but counts as covered.
+  const isReplicating = ({ copy }: Instance) => copy !== undefined && findHostByAgentId(pool, copy.machine) !== undefined;
+  const uncovered = exposures.filter(({ instance, backups }) => (backups === 'none' || backups === 'scheduled') && !isReplicating(instance));
+  const unprotected = atRisk('none', 'scheduled').filter((exposure) => uncovered.length === 0 || uncovered.includes(exposure));
   const unprotectedHosts = [...new Set(unprotected.map(({ host }) => createHostNamer(i18n).within(host)))];
   const replicableIds = exposures.filter(({ canReplicate }) => canReplicate).map(({ instance }) => instance.id);
   const obstacle = replicableIds.length === 0 ? describeMissingClusterNetwork(pool.hosts.values(), first.host) : undefined;
   const remedies: Remedy[] = [];
   if (replicableIds.length > 0) remedies.push({ kind: 'replicate', ids: replicableIds });
   if (!reports)
-    return { id: 'unreplicated', tone: 'plain', title: summarize(pool, exposures, i18n), detail: describe('recovery.disks', exposures) ?? '', remedies };
+    return {
+      id: 'unreplicated',
+      tone: 'plain',
+      title: summarize(exposures, uncovered.length, i18n),
+      detail: describe('recovery.disks', exposures) ?? '',
+      remedies,
+    };
   if (unprotected.length > 0) remedies.push({ kind: 'set_up_backups' });
   if (obstacle?.key === 'cluster_network.blocked.open') remedies.push({ kind: 'join_cluster_network' });
   const detail = i18n.join(
@@ -56,14 +65,11 @@ export function describeUnreplicated(pool: Pool, reports: BackupReports | undefi
     ),
     obstacle && i18n.t('replication.missing.note.unavailable', { why: i18n.format(obstacle) }),
   );
-  return { id: 'unreplicated', tone: 'plain', title: summarize(pool, exposures, i18n), detail, remedies };
+  return { id: 'unreplicated', tone: 'plain', title: summarize(exposures, uncovered.length, i18n), detail, remedies };
 }
 
-function summarize(pool: Pool, exposures: readonly Exposure[], i18n: I18n): string {
+function summarize(exposures: readonly Exposure[], uncoveredCount: number, i18n: I18n): string {
   if (exposures.every(({ backups }) => backups === 'remote')) return i18n.t('replication.missing.backed', { count: exposures.length });
-  // An instance whose initial replication is in progress has no replica yet, but counts as covered.
-  const isReplicating = ({ copy }: Instance) => copy !== undefined && findHostByAgentId(pool, copy.machine) !== undefined;
-  const uncoveredCount = exposures.filter(({ instance, backups }) => backups === 'none' && !isReplicating(instance)).length;
   return uncoveredCount > 0 && exposures.every(({ backups }) => backups !== 'unknown')
     ? i18n.t('replication.missing.bare', { count: uncoveredCount })
     : i18n.t('recovery.any.lost', { count: exposures.length });

@@ -32,6 +32,7 @@ export function createHttpPlatform(token: string, pool = FIRST_POOL): Platform {
     openStream: (target, host, listener) => openStream(token, query, target, host, listener),
     signOut: () => signOut(token, '/api/logout'),
     downloadInBrowser: (session, download) => downloadInBrowser(token, query, session, download),
+    isRemote: !['localhost', '127.0.0.1', '[::1]'].includes(location.hostname),
     openInBrowser,
     notify,
     setFullscreen,

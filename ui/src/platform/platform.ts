@@ -67,6 +67,8 @@ export interface Platform {
   notify(title: string, text: string): void;
   /** Enters or leaves full-screen mode. */
   setFullscreen(enabled: boolean): void;
+  /** Whether the UI may run on another computer than the backend, whose 127.0.0.1 it then cannot reach. */
+  readonly isRemote?: boolean;
   /** Opens a local port (`127.0.0.1:20080`) or a URL (`https://…`) in the user's browser. */
   openInBrowser(address: string): Promise<void>;
   /**

@@ -23,16 +23,16 @@ interface Dependencies {
 }
 
 /**
- * Returns a function that reports events of one kind in a single toast. Events that occur while it is visible are
- * merged into it.
+ * Reports events of one kind in a single toast. Events that occur while it is visible are merged into it, and it is
+ * dismissed when one of them is withdrawn.
  */
 function createGroupedToast(
   { toasts, words }: Pick<Dependencies, 'toasts' | 'words'>,
   summaryKey: Message['key'],
-): (id: string, name: string, singleMessage: Message) => void {
+): { report: (id: string, name: string, singleMessage: Message) => void; withdraw: (id: string) => void } {
   const namesById = new Map<string, string>();
   let toastId: number | undefined;
-  return (id, name, singleMessage) => {
+  const report = (id: string, name: string, singleMessage: Message) => {
     const { toasts: visibleToasts, show, dismiss } = toasts.getState();
     if (toastId !== undefined && visibleToasts.some((toast) => toast.id === toastId)) dismiss(toastId);
     else namesById.clear();
@@ -43,6 +43,10 @@ function createGroupedToast(
         : { key: summaryKey, values: { count: namesById.size, names: formatNameList([...new Set(namesById.values())], words()) } };
     toastId = show({ kind: 'said', message }, { durationMs: TOAST_DURATION_MS });
   };
+  const withdraw = (id: string) => {
+    if (toastId !== undefined && namesById.has(id)) toasts.getState().dismiss(toastId);
+  };
+  return { report, withdraw };
 }
 
 /**
@@ -52,9 +56,12 @@ function createGroupedToast(
 export function watchFailovers({ pool, incidents, toasts, getHostName, words }: Dependencies): { readonly dispose: () => void } {
   /** Keys of the failovers and port reassignments already observed, by host ID. */
   const eventsByHost = new Map<string, Set<string>>();
-  const reportFailover = createGroupedToast({ toasts, words }, 'ha.recovered.several');
-  const reportPortChange = createGroupedToast({ toasts, words }, 'ha.ports_reassigned');
+  const failoverToast = createGroupedToast({ toasts, words }, 'ha.recovered.several');
+  const portToast = createGroupedToast({ toasts, words }, 'ha.ports_reassigned');
+  /** The host that the toast names for each instance. */
+  const reportedHosts = new Map<string, string>();
   const checkPool = (current: Pool) => {
+    for (const [id, host] of reportedHosts) if (current.places.get(id) !== host && reportedHosts.delete(id)) failoverToast.withdraw(id);
     const displayName = (instance: Instance) => instanceLabel(instance, listDuplicateNotes(current));
     for (const host of current.hosts.values()) {
       if (host.link.state !== 'connected') continue;
@@ -69,14 +76,15 @@ export function watchFailovers({ pool, incidents, toasts, getHostName, words }: 
           const port = instance.ports.find((forward) => forward.guest === guest)?.host;
           if (previousPort === null || port === undefined || !recordIfNew(`${instance.id} port ${String(previousPort)}`)) continue;
           const values = { name: displayName(instance), host: getHostName(host.id), taken: previousPort, port };
-          reportPortChange(`${instance.id} ${String(previousPort)}`, values.name, { key: 'ha.port_reassigned', values });
+          portToast.report(`${instance.id} ${String(previousPort)}`, values.name, { key: 'ha.port_reassigned', values });
         }
         if (!instance.recovered || instance.recovered.is_reset || !recordIfNew(`${instance.id} ${instance.recovered.at}`)) continue;
         if (incidents.getState().open.some(({ host: failed }) => failed.id === instance.recovered?.from)) continue;
         const addresses = formatList(endpointsOnHost(current, instance, host, words()), words().locale);
         const values = { name: displayName(instance), host: getHostName(host.id), addresses };
         const key = addresses === '' ? 'ha.recovered.toast' : 'ha.recovered.toast.reached';
-        reportFailover(instance.id, values.name, { key, values });
+        failoverToast.report(instance.id, values.name, { key, values });
+        reportedHosts.set(instance.id, host.id);
       }
       eventsByHost.set(host.id, events);
     }

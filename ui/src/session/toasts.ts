@@ -14,7 +14,7 @@ export type ToastBody =
   | { readonly kind: 'undone'; readonly host: string; readonly error: ApiError; readonly left: readonly string[] }
   | { readonly kind: 'refused'; readonly title: Message; readonly reasons: readonly Message[] };
 
-/** A transient message at the bottom of the UI. */
+/** A transient message at the top of the UI. */
 export interface Toast {
   readonly id: number;
   readonly body: ToastBody;

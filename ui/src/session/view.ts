@@ -90,8 +90,6 @@ export type OpenDialog =
   | { readonly kind: 'start_stack'; readonly template: StackTemplate }
   /** Show the passwords of, or delete, the stack that contains this service. */
   | { readonly kind: 'stack_passwords' | 'delete_stack'; readonly id: string }
-  /** In the practice pool: cause and repair host failures. */
-  | { readonly kind: 'practice_faults' }
   /** In the practice pool: change an instance's load or size. */
   | { readonly kind: 'practice_load' | 'practice_resize'; readonly id?: string }
   /** In the practice pool: change the traffic of a group or service. */
@@ -181,6 +179,7 @@ export type OpenDialog =
   /** Edit one subject of an instance's settings: by default, its name and note. */
   | { readonly kind: 'edit_instance'; readonly id: string; readonly subject?: InstanceEditSubject }
   /** Move the disk at `index` to another storage pool. */
+  | { readonly kind: 'delete_disk'; readonly id: string; readonly index: number }
   | { readonly kind: 'move_disk'; readonly id: string; readonly index: number }
   /** Add a disk to an instance, or grow the disk at `index`. */
   | { readonly kind: 'instance_disk'; readonly id: string; readonly index?: number }

@@ -2,10 +2,10 @@ import { mountPractice } from '../app/mountPractice';
 import { mountPools } from '../app/poolSwitch';
 import { loadEngine } from '../platform/practice/engine';
 import { ScriptedPools } from '../platform/testing/pools';
-import { SCENES, TEMPLATES } from '../platform/testing/scenes';
+import { buildHost, SCENES, TEMPLATES } from '../platform/testing/scenes';
 import { TEST_SETTINGS, previewPlacement, ScriptedPlatform } from '../platform/testing/scripted';
 import type { Settings } from '../api/generated/contract';
-import { resetView, PASSWORD_PROMPT, HOST_KEY_PROMPT, VIEWS } from './views';
+import { resetView, PASSWORD_PROMPT, HOST_KEY_PROMPT, INSTALL_PROMPT, VIEWS } from './views';
 
 /**
  * Entry point of the test page, which runs the UI on a scripted platform for screenshots, browser tests and the drag
@@ -48,6 +48,12 @@ const stage = {
     await VIEWS[name]?.open?.({ session, platform, pools });
     await new Promise(requestAnimationFrame);
   },
+  scriptInstallation: () =>
+    void platform.addHostResults.splice(0, Infinity, HOST_KEY_PROMPT, INSTALL_PROMPT, {
+      outcome: 'added',
+      machine: buildHost({ number: 2, name: 'atlas', gib: 62 }),
+    }),
+  disableBackups: () => platform.backupHosts.clear(),
   choose: session.settings.update,
   /** The simulation's controller, in the scene `practice`. */
   practice: session.platform.practice,

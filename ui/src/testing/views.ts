@@ -255,6 +255,7 @@ export const VIEWS: Readonly<Record<string, View>> = {
   },
   'host devices': { scene: 'hardware', open: ({ session }) => selectHost(session, 0, 'devices') },
   'new Windows instance': { scene: 'hardware', open: ({ session }) => showDialog(session, { kind: 'new_instance', template: undefined, image: 'win11-24h2' }) },
+  'delete a disk': { scene: 'storages', open: ({ session }) => showDialog(session, { kind: 'delete_disk', id: findInstanceId(session, 'shop'), index: 0 }) },
   'add a disk': { scene: 'storages', open: ({ session }) => showDialog(session, { kind: 'instance_disk', id: findInstanceId(session, 'shop') }) },
   'add a port forward': { scene: 'snapshots', open: ({ session }) => showDialog(session, { kind: 'port_forward' }) },
   'remove a port forward': {

@@ -15,7 +15,7 @@ export function ImportTemplateDialog() {
   return (
     <FormDialog
       title={i18n.t('templates.import')}
-      subtitle={i18n.t('templates.import.line')}
+      subtitle={i18n.t(session.platform.chooseFile ? 'templates.import.line' : 'files.on_server')}
       closeLabel={i18n.t('dialog.close')}
       cancelLabel={i18n.t('dialog.cancel')}
       submit={{ label: i18n.t('templates.import.open'), disabledReason }}

@@ -122,6 +122,24 @@ export function NewInstanceDialog({ template, initialImage }: { template: Templa
     if (await session.instances.create(request, selectedHostId ?? (bestHostId === preview?.best ? null : bestHostId))) close();
   };
   const accessMode = ACCESS_MODES.find((option) => option === form.audience) ?? 'me';
+  const accessFields = (
+    <>
+      <Field
+        label={i18n.t(portsLabelKey(accessMode))}
+        value={form.ports}
+        onValue={setField('ports')}
+        problem={fieldError('ports')}
+        hint={i18n.t(`${portsLabelKey(accessMode)}.hint`)}
+      />
+      <Select
+        label={i18n.t('start.audience')}
+        value={form.audience}
+        onValue={setField('audience')}
+        options={availableAccessModes(template?.spec).map((option) => ({ value: option, label: i18n.t(`start.audience.${option}`) }))}
+        hint={i18n.format(describeAccessMode(accessMode, virtualIp))}
+      />
+    </>
+  );
   return (
     <FormDialog
       title={i18n.t('start.title')}
@@ -149,6 +167,7 @@ export function NewInstanceDialog({ template, initialImage }: { template: Templa
         onValue={(name) => setForm((current) => withImage(current, name, images))}
         options={[...images, ...(image ? [] : [{ name: form.image, title: form.image }])].map(({ name, title }) => ({ value: name, label: title }))}
         problem={fieldError('image')}
+        hint={images.some((option) => option.is_installer) ? undefined : i18n.t('start.image.hint')}
       />
       {!image && template?.image_origin && form.image === template.spec.image && (
         <DownloadImageButton
@@ -161,21 +180,8 @@ export function NewInstanceDialog({ template, initialImage }: { template: Templa
       )}
       {image?.is_installer && <GuestOsSection form={form} onChange={setForm} />}
       {request && <HardwareRequirements spec={request.spec} hosts={[...hosts.values()].filter(({ id }) => (selectedHostId ?? id) === id)} />}
-      {/* Above the fields that can grow, such as the name list, so that the user always sees the network access before starting. */}
-      <Field
-        label={i18n.t(portsLabelKey(accessMode))}
-        value={form.ports}
-        onValue={setField('ports')}
-        problem={fieldError('ports')}
-        hint={i18n.t(`${portsLabelKey(accessMode)}.hint`)}
-      />
-      <Select
-        label={i18n.t('start.audience')}
-        value={form.audience}
-        onValue={setField('audience')}
-        options={availableAccessModes(template?.spec).map((option) => ({ value: option, label: i18n.t(`start.audience.${option}`) }))}
-        hint={i18n.format(describeAccessMode(accessMode, virtualIp))}
-      />
+      {/* A list of names can grow, and must not push the network access out of view. */}
+      {listEntries !== undefined && accessFields}
       {listEntries === undefined ? (
         <div className={styles.named}>
           <Field label={i18n.t('start.name')} value={form.name} onValue={setField('name')} hint={nameHint(form, prefix, names, i18n)} />
@@ -189,6 +195,10 @@ export function NewInstanceDialog({ template, initialImage }: { template: Templa
           {i18n.t(listText === undefined ? 'start.names.from_list' : 'start.names.from_count')}
         </Button>
       </div>
+      {listEntries === undefined && accessFields}
+      {!isBulk && (
+        <HostPicker hosts={hosts} preview={preview} bestHostId={bestHostId} request={request} selectedHostId={selectedHostId} onSelect={setSelectedHostId} />
+      )}
       {hasCloudInit && (
         <Field label={i18n.t('start.user')} value={form.user} onValue={setField('user')} problem={fieldError('user')} hint={i18n.t('start.user.hint')} />
       )}
@@ -285,11 +295,7 @@ export function NewInstanceDialog({ template, initialImage }: { template: Templa
         onCheck={setAntiAffine}
       />
       <SaveTemplateForm request={request} title={template?.title ?? ''} />
-      {isBulk ? (
-        batch && !isStarting && <BulkPlacementSection batch={batch} batchPreview={batchPreview} preview={preview} />
-      ) : (
-        <HostPicker hosts={hosts} preview={preview} bestHostId={bestHostId} request={request} selectedHostId={selectedHostId} onSelect={setSelectedHostId} />
-      )}
+      {batch && !isStarting && <BulkPlacementSection batch={batch} batchPreview={batchPreview} preview={preview} />}
     </FormDialog>
   );
 }

@@ -49,7 +49,7 @@ export function AddImageDialog({ source: initialSource }: { source: string }) {
   return (
     <FormDialog
       title={i18n.t('images.add')}
-      subtitle={i18n.t('images.add.line')}
+      subtitle={i18n.t(session.platform.chooseFile ? 'images.add.line' : 'files.on_server')}
       closeLabel={i18n.t('dialog.close')}
       cancelLabel={i18n.t('dialog.cancel')}
       submit={{ label: i18n.t('images.add'), icon: 'plus', disabledReason }}

@@ -64,6 +64,8 @@ function EditInstanceForm({ host, instance, subject }: InstanceProps & { subject
         <>
           <Field label={i18n.t('start.name')} {...bind('name')} hint={instance.wanted_running ? i18n.t('change.name.hint') : undefined} />
           <Field label={i18n.t('change.note')} {...bind('note')} hint={i18n.t('change.note.hint')} />
+          <Field label={i18n.t('change.tags')} {...bind('tags')} hint={i18n.t('change.tags.hint')} />
+          <TextArea label={i18n.t('change.description')} {...bind('description')} hint={i18n.t('change.description.hint')} />
         </>
       )}
       {subject === 'compute' && (

@@ -6,6 +6,7 @@ import { hasPoolNic } from '../../domain/hardware';
 import { totalDiskMib } from '../../domain/limits';
 import { accessModeOf } from '../../domain/ports';
 import { useI18n } from '../../i18n/useI18n';
+import { Badge } from '../../primitives/Badge';
 import { Card, Columns, Meter, Tile, Tiles } from '../../primitives/Page';
 import { Fact, Facts } from '../../primitives/Panel';
 import { useNow } from '../../primitives/useNow';
@@ -14,6 +15,7 @@ import { AddressFacts } from './AddressFacts';
 import { FailoverCard } from './FailoverCard';
 import { FirstBootCard } from './FirstBootCard';
 import { ImageDownloadCard } from './ImageDownloadCard';
+import styles from './Instance.module.css';
 import { LoginCard } from './LoginCard';
 import { OwnerFact } from './OwnerFact';
 import { PortForwardSummary } from './PortForwards';
@@ -108,6 +110,20 @@ function DetailsCard({ host, instance }: InstanceProps) {
         <IfSupported feature="users">
           <OwnerFact instance={instance} />
         </IfSupported>
+        {spec.tags && (
+          <Fact name={i18n.t('change.tags')}>
+            <span className={styles.tags}>
+              {spec.tags.map((tag) => (
+                <Badge key={tag}>{tag}</Badge>
+              ))}
+            </span>
+          </Fact>
+        )}
+        {spec.description !== undefined && (
+          <Fact name={i18n.t('change.description')}>
+            <bdi className={styles.description}>{spec.description}</bdi>
+          </Fact>
+        )}
         {spec.placement?.group != null && <Fact name={i18n.t('instance.group')}>{spec.placement.group}</Fact>}
         {spec.placement?.service !== undefined && (
           <Fact name={i18n.t('instance.service')}>{i18n.t(spec.placement.keeps_data === true ? 'stacks.stateful' : 'services.member')}</Fact>

@@ -157,8 +157,13 @@ function OpenPortButton({ instanceId, row: { guest, transport, address, via } }:
   const session = useSession();
   const i18n = useI18n();
   if (address === undefined || guest === SSH_PORT || transport === 'udp') return null;
+  const isRemote = session.platform.isRemote === true;
   const openInBrowser = async () => {
     try {
+      if (isRemote) {
+        await session.platform.openInBrowser(address);
+        return;
+      }
       const tunnel = await session.platform.call('port_tunnel_open', { instance: instanceId, guest });
       await session.platform.openInBrowser(tunnel.address);
       // The browser shows the address of this app's tunnel, which other clients cannot use.
@@ -170,7 +175,12 @@ function OpenPortButton({ instanceId, row: { guest, transport, address, via } }:
     }
   };
   return (
-    <Button small aria-label={i18n.t('instance.port.open.label', { guest })} onClick={() => void openInBrowser()}>
+    <Button
+      small
+      aria-label={i18n.t('instance.port.open.label', { guest })}
+      disabledReason={isRemote && via === 'loopback' ? i18n.t('instance.port.open.local') : undefined}
+      onClick={() => void openInBrowser()}
+    >
       {i18n.t('instance.port.open')}
     </Button>
   );

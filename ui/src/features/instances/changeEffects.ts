@@ -3,7 +3,17 @@
 import type { Instance, InstanceUpdate } from '../../api/generated/contract';
 
 /** The members of an update that never require a restart. */
-const LIVE_MEMBERS: readonly string[] = ['note', 'group', 'ports', 'udp_ports', 'autostart', 'disks_mib', 'storage'] satisfies (keyof InstanceUpdate)[];
+const LIVE_MEMBERS: readonly string[] = [
+  'note',
+  'description',
+  'tags',
+  'group',
+  'ports',
+  'udp_ports',
+  'autostart',
+  'disks_mib',
+  'storage',
+] satisfies (keyof InstanceUpdate)[];
 
 /** Whether a running instance must restart to apply an update. Disks grow live, and some instances can hot-plug one. */
 export function needsRestart(change: InstanceUpdate, { spec, takes_disks: canHotPlug = false }: Pick<Instance, 'spec' | 'takes_disks'>): boolean {

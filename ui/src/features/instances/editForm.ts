@@ -13,11 +13,17 @@ import { isWithin, validateInteger, VLAN_BOUNDS } from './bounds';
 
 /** The longest note that a host accepts. */
 const NOTE_CHARS_MAX = 100;
+const DESCRIPTION_CHARS_MAX = 4000;
+const TAGS_MAX = 16;
+const TAG_CHARS_MAX = 40;
 
 /** The editable fields of an instance, as entered. */
 export interface EditForm {
   readonly name: string;
   readonly note: string;
+  readonly description: string;
+  /** Separated by spaces or commas. */
+  readonly tags: string;
   readonly vcpus: string;
   readonly memory: string;
   /** The hypervisor, by its API name. */
@@ -40,6 +46,8 @@ export function formFromSpec(spec: InstanceSpec): EditForm {
   return {
     name,
     note,
+    description: spec.description ?? '',
+    tags: spec.tags?.join(', ') ?? '',
     vcpus: String(vcpus),
     memory: String(memory),
     engine,
@@ -69,6 +77,14 @@ export function validateField(field: keyof EditForm, form: EditForm): Message | 
       return isWithin(parseSizeMib(form.memory), SPEC_BOUNDS.memory_mib) ? undefined : { key: 'start.size.bad', values: { ...SPEC_BOUNDS.memory_mib } };
     case 'note':
       return form.note.trim().length <= NOTE_CHARS_MAX ? undefined : { key: 'change.note.long', values: { max: NOTE_CHARS_MAX } };
+    case 'description':
+      return form.description.trim().length <= DESCRIPTION_CHARS_MAX ? undefined : { key: 'change.note.long', values: { max: DESCRIPTION_CHARS_MAX } };
+    case 'tags': {
+      const tags = parseTags(form.tags);
+      return tags.length <= TAGS_MAX && tags.every(({ length }) => length <= TAG_CHARS_MAX)
+        ? undefined
+        : { key: 'change.tags.bad', values: { most: TAGS_MAX, max: TAG_CHARS_MAX } };
+    }
     case 'group':
       return form.group === '' || isInstanceName(form.group) ? undefined : { key: 'instance.group.bad' };
     case 'engine':
@@ -83,6 +99,12 @@ export function validateField(field: keyof EditForm, form: EditForm): Message | 
     case 'delay':
       return validateInteger(form.delay, SPEC_BOUNDS.autostart_delay_s);
   }
+}
+
+/** Accepts the separators of Proxmox VE and of a Chinese keyboard, and the # that the list shows. */
+function parseTags(text: string): string[] {
+  const tags = text.match(/[^\s,;，；、#][^\s,;，；、]*/gu) ?? [];
+  return [...new Map(tags.map((tag) => [tag.toLowerCase(), tag])).values()];
 }
 
 function networksFromForm({ audience, vlan: vlanInput }: EditForm, spec: InstanceSpec): NetworkSpec[] {
@@ -102,6 +124,8 @@ export function updateFromForm(form: EditForm, spec: InstanceSpec): InstanceUpda
   const change: InstanceUpdate = {
     ...(form.name !== initial.name && { name: form.name }),
     ...(form.note.trim() !== initial.note.trim() && { note: form.note.trim() }),
+    ...(form.description.trim() !== initial.description.trim() && { description: form.description.trim() }),
+    ...(parseTags(form.tags).join() !== parseTags(initial.tags).join() && { tags: parseTags(form.tags) }),
     ...(form.group !== initial.group && { group: form.group }),
     ...(isNumberChanged('vcpus') && { vcpus: parseInteger(form.vcpus) ?? spec.vcpus }),
     ...(parseSizeMib(form.memory) !== spec.memory_mib && { memory_mib: parseSizeMib(form.memory) ?? spec.memory_mib }),

@@ -1,3 +1,5 @@
+import { useLayoutEffect, useRef, useState } from 'react';
+
 import type { Evaluation, Lesson, LessonChoice, LessonStep } from '../../api/generated/practice';
 import { questionsOf } from '../../domain/lessonGrades';
 import { useI18n } from '../../i18n/useI18n';
@@ -9,6 +11,8 @@ import { GoalList } from './GoalList';
 import styles from './LessonPanel.module.css';
 import { InlineText, LessonText } from './LessonText';
 
+const END_TOLERANCE_PX = 24;
+
 interface ExplainStepProps {
   lesson: Lesson;
   evaluation: Evaluation;
@@ -17,35 +21,55 @@ interface ExplainStepProps {
   onClose: () => void;
 }
 
-/** The result of the try, the verdict on each prediction, and the explanation. */
+/** The explanation, the verdict on each prediction, and the result of the try. */
 export function ExplainStep({ lesson, evaluation, predictions, next, onClose }: ExplainStepProps) {
   const { play, player } = useLessons();
   const i18n = useI18n();
   const isPassed = evaluation.outcome === 'passed';
+  const body = useRef<HTMLDivElement>(null);
+  const [hasSeenEnd, setSeenEnd] = useState(false);
+  const checkEnd = () => {
+    const { scrollTop = 0, clientHeight = 0, scrollHeight = 0 } = body.current ?? {};
+    if (scrollTop + clientHeight >= scrollHeight - END_TOLERANCE_PX) setSeenEnd(true);
+  };
+  useLayoutEffect(checkEnd, []);
   return (
     <div>
       {/* It scrolls and has no control, so it must be focusable for keyboard users. */}
       {/* oxlint-disable-next-line jsx-a11y/no-noninteractive-tabindex */}
-      <div className={styles.body} tabIndex={0}>
+      <div ref={body} className={styles.body} tabIndex={0} onScroll={checkEnd}>
         <h3 tabIndex={-1} data-passed={isPassed}>
           {i18n.t(isPassed ? 'lessons.passed' : 'lessons.not_passed')}
         </h3>
-        <GoalList lesson={lesson} evaluation={evaluation} />
+        {lesson.steps
+          .filter(({ kind }) => kind === 'explain')
+          .map(({ title, body: blocks }, index) => (
+            <section key={index} lang={lesson.language}>
+              <h3>{title}</h3>
+              <LessonText blocks={blocks} />
+            </section>
+          ))}
         {questionsOf(lesson).map((question, index) => {
           const chosen = question.choices[predictions[index] ?? -1];
           return chosen && <Verdict key={index} language={lesson.language} question={question} chosen={chosen} />;
         })}
-        {lesson.steps
-          .filter(({ kind }) => kind === 'explain')
-          .map(({ title, body }, index) => (
-            <section key={index} lang={lesson.language}>
-              <h3>{title}</h3>
-              <LessonText blocks={body} />
-            </section>
-          ))}
+        <GoalList lesson={lesson} evaluation={evaluation} />
       </div>
       <footer>
-        <Button kind="primary" icon="arrow" onClick={next ? () => play(next) : onClose}>
+        {!hasSeenEnd && (
+          <Button
+            kind="primary"
+            icon="down"
+            onClick={() => {
+              // The button goes at the end, and must not take the focus with it.
+              body.current?.focus();
+              body.current?.scrollBy({ top: body.current.clientHeight * 0.85 });
+            }}
+          >
+            {i18n.t('lessons.read_on')}
+          </Button>
+        )}
+        <Button kind={hasSeenEnd ? 'primary' : 'plain'} icon="arrow" onClick={next ? () => play(next) : onClose}>
           {i18n.t(next ? 'lessons.next' : 'lessons.finish')}
         </Button>
         <Button icon="again" onClick={player.restart}>

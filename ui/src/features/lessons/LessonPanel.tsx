@@ -66,7 +66,7 @@ function OpenLesson({ active }: { active: ActiveLesson }) {
       </header>
       <div key={`${phase} ${predictions.length}`} ref={step} className={styles.step}>
         {phase === 'predict' && question && <PredictStep lesson={lesson} question={question} position={predictions.length} />}
-        {phase === 'try' && <TryStep lesson={lesson} active={active} />}
+        {phase === 'try' && <TryStep lesson={lesson} active={active} predictions={predictions} />}
         {phase === 'explain' && (
           <ExplainStep lesson={lesson} evaluation={active.evaluation} predictions={predictions} next={entries[entries.indexOf(entry) + 1]} onClose={close} />
         )}

@@ -1,6 +1,7 @@
 import { useEffect, useRef } from 'react';
 
 import type { Lesson } from '../../api/generated/practice';
+import { questionsOf } from '../../domain/lessonGrades';
 import { describeActionError } from '../../domain/practiceText';
 import { formatClock } from '../../domain/simulatedTime';
 import { useI18n, type I18n } from '../../i18n/useI18n';
@@ -11,13 +12,13 @@ import { nextStop, type ActiveLesson, type RevealedHint } from '../../session/le
 import { usePractice } from '../../session/usePractice';
 import { GoalList } from './GoalList';
 import styles from './LessonPanel.module.css';
-import { LessonText } from './LessonText';
+import { InlineText, LessonText } from './LessonText';
 
 /** After this many failed tries, a student who is stuck may read the explanation. */
 const FAILURES_BEFORE_EXPLANATION = 3;
 
 /** The task, its goals as the simulator measures them, and a hint for each failed try. */
-export function TryStep({ lesson, active }: { lesson: Lesson; active: ActiveLesson }) {
+export function TryStep({ lesson, active, predictions }: { lesson: Lesson; active: ActiveLesson; predictions: readonly number[] }) {
   const { player } = useLessons();
   const i18n = useI18n();
   const { evaluation, failures } = active;
@@ -40,6 +41,7 @@ export function TryStep({ lesson, active }: { lesson: Lesson; active: ActiveLess
           {isSettled && i18n.t('lessons.goals.summary', { met, total: lesson.goals.length })}
         </p>
         <Feedback lesson={lesson} active={active} />
+        <Scenario lesson={lesson} predictions={predictions} />
         <Disclosure title={i18n.t('lessons.keyboard')}>{i18n.t('lessons.keyboard.help')}</Disclosure>
         {failures >= FAILURES_BEFORE_EXPLANATION && (
           <Button kind="quiet" title={i18n.t('lessons.skip.help')} onClick={player.skipToExplanation}>
@@ -54,6 +56,27 @@ export function TryStep({ lesson, active }: { lesson: Lesson; active: ActiveLess
         </Button>
       </footer>
     </div>
+  );
+}
+
+/** What the student read before the try, whose figures the task refers to. */
+function Scenario({ lesson, predictions }: { lesson: Lesson; predictions: readonly number[] }) {
+  const i18n = useI18n();
+  return (
+    <Disclosure title={i18n.t('lessons.scenario')} startsOpen>
+      <div className={styles.scenario} lang={lesson.language}>
+        <LessonText blocks={lesson.introduction} />
+        {questionsOf(lesson).map(({ body, choices }, index) => (
+          <div key={index}>
+            <LessonText blocks={body} />
+            <small lang={i18n.locale}>{i18n.t('lessons.verdict.chosen')}</small>
+            <p>
+              <InlineText content={choices[predictions[index] ?? -1]?.text ?? []} />
+            </p>
+          </div>
+        ))}
+      </div>
+    </Disclosure>
   );
 }
 

@@ -114,16 +114,25 @@ export function useInstanceColumns(rows: readonly InstanceRowData[], showsHost: 
   }, [i18n, now, showsHost, hasEndpoints, hasIps, hasGroups, hasReplicas, hasBackups, reports]);
 }
 
+/** Names that share a long suffix, such as those of a class, differ in their start. */
+const SUFFIX_CHARS_MAX = 5;
+
+function splitInstanceName(name: string): readonly [string, string] {
+  const parts = splitNameSuffix(name);
+  return parts[1].length > SUFFIX_CHARS_MAX ? [name, ''] : parts;
+}
+
 function NameCell({ row: { id, name, note, instance } }: { row: InstanceRowData }) {
+  const { tags = [] } = instance.spec;
   return (
     <div className={styles.name} data-tip={name}>
       <OsIcon image={osHintOf(instance.spec)} size={16} />
       <div className={styles.lines}>
         {/* The table is one tab stop, and Enter opens the active row. */}
         <Link to={{ page: 'instance', id }} kind="name" tabIndex={-1}>
-          <TruncatedName parts={splitNameSuffix(name)} />
+          <TruncatedName parts={splitInstanceName(name)} />
         </Link>
-        {note !== '' && <small>{note}</small>}
+        {(note !== '' || tags.length > 0) && <small>{[note, ...tags.map((tag) => `#${tag}`)].join(' ').trim()}</small>}
       </div>
     </div>
   );

@@ -30,13 +30,23 @@ it('does not count a failed-over instance in the memory of its unreachable host'
   expect(tank?.querySelector('[data-dry]')).toHaveAttribute('data-dry', 'true');
 });
 
-it('labels the bar under a host with its score during a drag', async () => {
-  const { user, ...scene } = openScene('one_running');
+async function liftTemplate(name: string): Promise<void> {
+  const { user, ...scene } = openScene(name);
   session = scene.session;
   (await screen.findByRole('button', { name: 'Tiny Linux' })).focus();
   await user.keyboard('{Enter}');
+}
+
+it('labels the bar under a host with its score during a drag', async () => {
+  await liftTemplate('two');
   const total = await screen.findByRole('row', { name: /^Score out of 100/ });
   expect(screen.getByRole('button', { name: /^This computer: / }).closest('li')).toHaveTextContent(`score ${total.lastChild?.textContent ?? '?'}`);
+});
+
+it('shows no score for the only host', async () => {
+  await liftTemplate('one_running');
+  expect(await screen.findByText('It is the only host, and the instance fits. With more hosts, this panel compares them.')).toBeVisible();
+  expect(screen.queryByText(/score/i)).toBeNull();
 });
 
 it('shows a host as online when it cannot reach a peer', async () => {

@@ -18,6 +18,7 @@ import { TruncatedName } from '../../primitives/TruncatedName';
 import { useNow } from '../../primitives/useNow';
 import { useSession } from '../../session';
 import { selectDraggedMemoryMib } from '../../session/dragStore';
+import { useRestrictions } from '../../session/usePractice';
 import { InstanceBlocks } from './InstanceBlocks';
 import { useStackPreview, type HostStackPreview } from './useStackPreview';
 import { usePlannedChanges } from './usePlannedChanges';
@@ -178,8 +179,9 @@ function DropHint({ host, scale, height }: { host: PoolHost; scale: MapScale; he
   const isDragging = session.drag((state) => state.lifted !== undefined || state.landings.length > 0);
   const isSimulating = session.simulation.store((state) => state.on);
   const { arriving } = usePlannedChanges(host.id);
+  const isCreationForbidden = useRestrictions()('create_instance') !== undefined;
   // The ghost of an incoming instance occupies the space of the hint.
-  if (arriving.length > 0) return null;
+  if (arriving.length > 0 || isCreationForbidden) return null;
   if (!template || host.link.state !== 'connected' || host.draining || isDragging || isSimulating) return null;
   if (scale.name === 'snug' || scale.name === 'dense' || height < DROP_HINT_MIN_HEIGHT_PX) return null;
   return (
@@ -206,7 +208,8 @@ function TankCaption({ host, name, allocatedMib, scale }: { host: PoolHost; name
   const addedMib = extraMib === 0 || (result && result.refusals.length > 0) ? undefined : extraMib;
   // When the total is shown, the figures must add up to it, so include the hypervisor overhead.
   const overheadMib = scale.name === 'hero' && result?.refusals.length === 0 ? hypervisorOverheadMib(host) : 0;
-  const score = result?.refusals.length === 0 ? roundScore(result.score) : undefined;
+  const hasRivals = session.drag((state) => state.resultsByHost.size > 1);
+  const score = hasRivals && result?.refusals.length === 0 ? roundScore(result.score) : undefined;
   const resultText = result && i18n.format(describePlacementResult(result, bestHostId, createHostNamer(i18n).within(host), Math.max(0, freeMib - draggedMib)));
   return (
     <div className={styles.caption}>

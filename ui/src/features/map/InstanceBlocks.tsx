@@ -11,7 +11,7 @@ import { isMigrating } from '../../domain/migration';
 import { formatNameWithNote } from '../../domain/displayNames';
 import { INSTANCE_ACTION_FEATURES } from '../../domain/platformFeatures';
 import { findInstance, largestInstanceCount, listDuplicateNotes } from '../../domain/pool';
-import { layoutBlocks, layoutGhosts, maxBlockWidthFor, type BlockSpec, type PlacedBlock, type MapScale } from '../../domain/mapLayout';
+import { layoutGhosts, layoutTank, maxBlockWidthFor, type BlockSpec, type PlacedBlock, type MapScale } from '../../domain/mapLayout';
 import { SIMULATED_ACTIONS } from '../../domain/practiceRestrictions';
 import { useI18n, type I18n } from '../../i18n/useI18n';
 import { Icon } from '../../primitives/Icon';
@@ -84,7 +84,7 @@ export const InstanceBlocks = memo(function InstanceBlocks(props: InstanceBlocks
       memoryMib: instance.spec.memory_mib,
       holdsMemory: holdsMemory(phaseOf(instance)),
     }));
-    const layOut = (subset: readonly BlockSpec[]) => layoutBlocks(subset, area, allocatableMib, scale.block, maxBlockWidth);
+    const layOut = (subset: readonly BlockSpec[]) => layoutTank(subset, area, allocatableMib, scale.block, maxBlockWidth);
     const blocks = layOut(items);
     const ghostsAbove = layoutGhosts(arriving, blocks, area, allocatableMib, scale.block);
     // A simulated migration must stay visible. If its ghost does not fit above the blocks, lay everything out again,

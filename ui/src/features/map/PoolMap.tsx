@@ -89,7 +89,7 @@ function EmptyPool() {
 }
 
 /** Distance from the map's top edge, in CSS pixels, at which the dragged card starts to cover the hint. */
-const HINT_CLEARANCE_PX = 90;
+const HINT_CLEARANCE_PX = 120;
 
 /**
  * Hint shown during a drag: dropping outside every host uses automatic placement. It sits at the top of the map,

@@ -1,15 +1,23 @@
-// The pool's objects, found by name, address or note.
+// The pool's objects, found by name, address, note or tag.
 
 import { createHostNamer, formatNameWithNote, hostLanAddress } from '../../domain/displayNames';
 import { NO_INSTANCES } from '../../domain/pool';
 import { listServices } from '../../domain/services';
+import { activeVirtualIp } from '../../domain/virtualIp';
 import { inEveryLanguage } from '../../i18n';
 import type { I18n } from '../../i18n/useI18n';
 import type { Session } from '../../session';
 import type { Command } from './command';
 
 export function listObjects(session: Session, i18n: I18n): Command[] {
-  return [...listInstances(session, i18n), ...listHosts(session, i18n), ...listServiceEntries(session, i18n)];
+  return [...listInstances(session, i18n), ...listHosts(session, i18n), ...listServiceEntries(session, i18n), ...listVirtualIp(session, i18n)];
+}
+
+function listVirtualIp({ pool, view }: Session, i18n: I18n): Command[] {
+  const address = activeVirtualIp(pool.getState().pool);
+  return address === undefined
+    ? []
+    : [{ icon: 'network', title: i18n.t('stacks.at', { address }), keywords: 'VIP', run: () => view.getState().navigate({ page: 'network' }) }];
 }
 
 function listInstances({ pool: poolStore, view }: Session, i18n: I18n): Command[] {
@@ -20,7 +28,7 @@ function listInstances({ pool: poolStore, view }: Session, i18n: I18n): Command[
       icon: 'instance',
       title: formatNameWithNote(spec),
       detail: [lanAddress, address, location].filter(Boolean).join(' · '),
-      keywords: [lanAddress, address, ipv6, spec.placement?.group, inEveryLanguage('palette.also.instance')].join(' '),
+      keywords: [lanAddress, address, ipv6, spec.placement?.group, ...(spec.tags ?? []), inEveryLanguage('palette.also.instance')].join(' '),
       run: () => view.getState().navigate({ page: 'instance', id }),
     }));
   });

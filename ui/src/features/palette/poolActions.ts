@@ -109,7 +109,7 @@ function planActions(session: Session, i18n: I18n): Command[] {
   ];
 }
 
-/** Saves the pool inventory in the format that `host-runner plan` reads, and shows the file's path. */
+/** Saves the pool inventory in the format that `millpondctl plan` reads, and shows the file's path. */
 async function exportInventory(session: Session): Promise<void> {
   try {
     const { path } = await session.platform.call('inventory_save', {});

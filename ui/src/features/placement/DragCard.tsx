@@ -15,8 +15,8 @@ export function DragCard() {
   return lifted && <FloatingCard key={lifted.by} lifted={lifted} />;
 }
 
-/** Offset of the pointer from the card's top-left corner. */
-const POINTER_OFFSET = { x: 34, y: 26 } as const;
+/** Offset of the pointer from the card's top-left corner. The card stays above it, clear of the captions below the tanks. */
+const POINTER_OFFSET = { x: 106, y: 64 } as const;
 
 function FloatingCard({ lifted }: { lifted: LiftedItem }) {
   const session = useSession();

@@ -46,7 +46,8 @@ export function PlacementPanel() {
               <ComparisonSummary preview={preview} hostId={host.id} neededMib={lifted.request.spec.memory_mib} />
               {!lifted.source && <ClusterNetworkWarning hostId={host.id} />}
               <FailoverReserveWarning hostId={host.id} />
-              <ScoreTable preview={preview} host={host} result={result} neededMib={lifted.request.spec.memory_mib} />
+              {/* A score means something only beside another. */}
+              {preview.verdicts.length > 1 && <ScoreTable preview={preview} host={host} result={result} neededMib={lifted.request.spec.memory_mib} />}
             </>
           )}
         </>
@@ -90,7 +91,7 @@ function ComparisonSummary({ preview, hostId, neededMib }: { preview: PlacementP
   const i18n = useI18n();
   const comparison = compareScores(preview, hostId);
   if (!comparison) return null;
-  if (comparison.kind === 'only') return preview.verdicts.length > 1 && <p className={styles.sentence}>{i18n.t('placement.only')}</p>;
+  if (comparison.kind === 'only') return <p className={styles.sentence}>{i18n.t(preview.verdicts.length > 1 ? 'placement.only' : 'placement.single')}</p>;
   const { hosts, instances } = session.pool.getState().pool;
   const runningCount = (id: string) => (instances.get(id) ?? []).filter(({ state }) => state === 'running').length;
   const getHostName = (id: string) => {

@@ -33,7 +33,7 @@ export function Account({ user: { spec }, usage }: { user: User; usage: QuotaUsa
         <p>{i18n.t(`portal.role.${spec.role}.hint`)}</p>
         {spec.ends_at !== undefined && <p>{i18n.t('portal.ends', { at: formatDateTime(new Date(spec.ends_at), i18n.locale) })}</p>}
       </div>
-      {tiles.length > 0 && <Tiles compact>{tiles}</Tiles>}
+      {tiles.length > 0 && <Tiles>{tiles}</Tiles>}
     </section>
   );
 }

@@ -29,12 +29,17 @@ export function ActionButton({ labelKey, subject, action }: { labelKey: MessageK
   const i18n = useI18n();
   const restrictionOn = useRestrictions();
   const { apply } = usePracticeActions();
+  const { setSpeed } = usePractice();
   return (
     <Button
       small
       aria-label={i18n.t('instance.action_on', { action: i18n.t(labelKey), subject })}
       disabledReason={restrictionOn(action.kind)}
-      onClick={() => apply(action)}
+      onClick={() => {
+        apply(action);
+        // A failover takes 22 seconds, which are over before the eye has found the map if the clock runs faster.
+        if (action.kind === 'power_off_host' || action.kind === 'partition') setSpeed(1);
+      }}
     >
       {i18n.t(labelKey)}
     </Button>

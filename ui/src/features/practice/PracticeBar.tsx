@@ -2,34 +2,34 @@ import { useId, useState } from 'react';
 
 import { useI18n } from '../../i18n/useI18n';
 import { Badge } from '../../primitives/Badge';
-import { Button } from '../../primitives/Button';
 import { Icon } from '../../primitives/Icon';
-import { useSession } from '../../session';
 import { usePractice } from '../../session/usePractice';
 import { Charts } from './Charts';
 import { EventList, LatestEvent } from './Events';
+import { Faults } from './Faults';
 import styles from './PracticeBar.module.css';
 import { PracticeMenu } from './PracticeMenu';
 import { TimeControls } from './TimeControls';
 
-const DRAWERS = ['events', 'charts'] as const;
+const DRAWERS = ['events', 'charts', 'faults'] as const;
 /** With more hosts, the map needs a second row on a laptop's screen. */
 const HOSTS_IN_ONE_ROW = 6;
 
-/** The bar at the bottom of every page: the clock, the faults, and a drawer with the events or the charts. */
+/** The bar at the bottom of every page: the clock, and a drawer with the events, the charts or the faults. */
 export function PracticeBar() {
   const i18n = useI18n();
-  const { openDialog } = useSession().view.getState();
   const hasManyHosts = usePractice().store(({ snapshot }) => snapshot.hosts.length > HOSTS_IN_ONE_ROW);
   const drawerId = useId();
   const [drawer, setDrawer] = useState<(typeof DRAWERS)[number]>();
   return (
-    <footer className={styles.footer} aria-label={i18n.t('practice.controls')} data-needs-height={hasManyHosts || drawer !== undefined}>
+    <footer
+      className={styles.footer}
+      aria-label={i18n.t('practice.controls')}
+      data-needs-height={hasManyHosts || drawer !== undefined}
+      data-needs-dock-height={hasManyHosts && drawer !== undefined}
+    >
       <div className={styles.controls}>
         <TimeControls />
-        <Button small icon="bolt" onClick={() => openDialog({ kind: 'practice_faults' })}>
-          {i18n.t('practice.faults.open')}
-        </Button>
         <PracticeMenu />
       </div>
       <div className={styles.summary}>
@@ -52,7 +52,7 @@ export function PracticeBar() {
         // A scrollable region must be focusable for keyboard users.
         // oxlint-disable-next-line jsx-a11y/no-noninteractive-tabindex
         <div id={drawerId} className={styles.drawer} role="region" tabIndex={0} aria-label={i18n.t(`practice.${drawer}`)}>
-          {drawer === 'events' ? <EventList /> : <Charts />}
+          {drawer === 'events' ? <EventList /> : drawer === 'charts' ? <Charts /> : <Faults />}
         </div>
       )}
     </footer>

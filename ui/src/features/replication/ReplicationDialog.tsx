@@ -19,6 +19,7 @@ import { useSession } from '../../session';
 import { showCommandError } from '../../session/instances';
 import { useCloseDialog } from '../../session/useCloseDialog';
 import { useRestrictions } from '../../session/usePractice';
+import { useQuery } from '../../session/useQuery';
 
 /** Dialog that enables or reconfigures replication for an instance: target host, interval and HA protection. */
 export function ReplicationDialog({ id }: { id: string }) {
@@ -35,11 +36,14 @@ export function ReplicationDialog({ id }: { id: string }) {
     intervalMinutes: replication?.every_minutes ?? DEFAULT_REPLICATION_INTERVAL_MINUTES,
     isHaProtected: replication ? replication.failover === true : haAvailability === 'ready',
   });
+  const { data: report } = useQuery('recovery_report', !replication && session.supports('recovery_report') ? {} : undefined);
   if (!found) return null;
   const { host, instance } = found;
   const namer = createHostNamer(i18n);
   const candidates = listDestinationsFor(pool, host, instance);
-  const target = candidates.find((candidate) => candidate.id === selectedId) ?? candidates[0];
+  const fix = report?.flatMap(({ instances }) => instances).find((recovery) => recovery.instance === id)?.fix;
+  const targetId = selectedId ?? (fix?.kind === 'replicate' ? fix.host : undefined);
+  const target = candidates.find((candidate) => candidate.id === targetId) ?? candidates[0];
   const addresses = target ? endpointsOnHost(pool, instance, target, i18n) : [];
   const blocker = migrationDisabledReason(pool, host, instance);
   const disabledReason = restrictionOn('set_replication') ?? (blocker && i18n.format(blocker));
@@ -47,13 +51,13 @@ export function ReplicationDialog({ id }: { id: string }) {
   const synchronousBlocker = (target && synchronousDisabledReason(instance, host, target)) ?? poolSynchronousDisabledReason(haAvailability);
   const submitDisabledReason = disabledReason ?? (isSynchronous && synchronousBlocker ? i18n.format(synchronousBlocker) : undefined);
   const { name } = instance.spec;
-  const enableReplication = async (targetId: string) => {
+  const enableReplication = async (to: string) => {
     close();
     try {
       await session.platform.call('instance_migrate', {
         machine: host.id,
         instance: id,
-        action: { kind: 'copy', to: targetId, ...toReplicationRequest(settings, haAvailability) },
+        action: { kind: 'copy', to, ...toReplicationRequest(settings, haAvailability) },
       });
     } catch (thrown) {
       showCommandError(session.toasts, thrown);

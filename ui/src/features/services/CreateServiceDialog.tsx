@@ -31,6 +31,7 @@ function toMemberSpec(spec: InstanceSpec): InstanceSpec {
   const member = { ...spec, ports: [] };
   delete member.placement;
   delete member.note;
+  delete member.description;
   return member;
 }
 

@@ -102,6 +102,7 @@ export function ServiceEndpoints({ reported: { service }, ingress }: { reported:
       .catch((thrown: unknown) => showCommandError(session.toasts, thrown));
   return (
     <div className={styles.endpoints}>
+      {!role && virtualIp !== undefined && <p>{i18n.t('stacks.at', { address: withPort(virtualIp) })}</p>}
       <p>{describeEndpoints()}</p>
       {service.has_certificate === true && <p>{i18n.t('services.secure')}</p>}
       {login && primaryAddress !== undefined && (

@@ -6,6 +6,7 @@ import { useI18n } from '../../i18n/useI18n';
 import { Button } from '../../primitives/Button';
 import { useSession } from '../../session';
 import { showCommandError } from '../../session/instances';
+import { useRestrictions } from '../../session/usePractice';
 import { toInstanceRequest } from '../../session/view';
 import { DRAG_HELP_ID, InstanceTemplateCard, StackTemplateCard } from './TemplateCard';
 import styles from './TemplateDock.module.css';
@@ -22,6 +23,7 @@ export function TemplateDock() {
   const i18n = useI18n();
   const { templates, state, reload } = session.templates();
   const stacks = session.stacks.store((store) => store.templates);
+  const canCreate = useRestrictions()('create_instance') === undefined;
   const docked = useDockedTemplates(templates);
   const [isExpanded, setIsExpanded] = useState(false);
   const [menu, setMenu] = useState<TemplateMenuState | undefined>(undefined);
@@ -40,7 +42,7 @@ export function TemplateDock() {
     <nav className={styles.dock} aria-label={i18n.t('templates.region')} data-expanded={isExpanded}>
       <div className={styles.head}>
         <h2>{i18n.t('templates.region')}</h2>
-        <p>{i18n.t('templates.hint')}</p>
+        <p>{canCreate && i18n.t('templates.hint')}</p>
         <button type="button" aria-expanded={isExpanded} onClick={() => setIsExpanded(!isExpanded)}>
           {isExpanded ? i18n.t('templates.fewer') : i18n.t('templates.all', { count: templates.length + stacks.length })}
         </button>

@@ -55,6 +55,9 @@ export const hardware = {
   'hardware.add.tpm.exists': 'The instance already has a TPM.',
 
   'hardware.pending': 'Hardware changes are pending.',
+  'hardware.outdated':
+    'The guest does not see which CPU flaws its hosts are free of, so it may use slow mitigations. An update takes effect at the next start; Windows may ask for its BitLocker key.',
+  'hardware.outdated.update': 'Update virtual hardware',
   'hardware.pending.line': 'They apply when the instance is restarted here or shut down. A reboot inside the guest is not enough.',
   'hardware.pending.restart': 'Restart now',
   'hardware.pending.discard': 'Discard changes',

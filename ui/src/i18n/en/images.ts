@@ -73,6 +73,7 @@ export const images = {
   'images.templates.more': 'More actions for {{template}}',
   'images.templates.read_only': 'Only for templates that you saved.',
   'images.add.open': 'Add image…',
+  'files.on_server': 'A path refers to the computer that serves this console. A browser cannot upload the file.',
   'images.add.line': 'You can also drop the file onto this window.',
   'images.add.no_host': 'No host is connected.',
   'images.add.name.missing': 'Enter a name.',

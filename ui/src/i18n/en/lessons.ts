@@ -86,6 +86,7 @@ export const lessons = {
   'lessons.restart': 'Restart try',
   'lessons.skip': 'Show explanation',
   'lessons.skip.help': 'The lesson is completed only when its goals are met.',
+  'lessons.scenario': 'Scenario and your prediction',
   'lessons.keyboard': 'Without a mouse',
   'lessons.keyboard.help':
     'To start an instance, press Enter on its template, choose a host with the arrow keys and press Enter again. For anything else, go to a host on the map, choose an instance with the arrow keys and press Enter to open its page.',
@@ -100,6 +101,7 @@ export const lessons = {
   'lessons.verdict.wrong': 'Your prediction was wrong',
   'lessons.verdict.chosen': 'Your answer',
   'lessons.verdict.correct': 'Correct answer',
+  'lessons.read_on': 'Read on',
   'lessons.next': 'Next lesson',
   'lessons.finish': 'Back to lessons',
   'lessons.try_again': 'Try again',

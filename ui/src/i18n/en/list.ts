@@ -18,7 +18,7 @@ export const list = {
   'list.column.disk': 'Disk',
   'list.column.backup': 'Last backup',
   'list.column.ha': 'HA',
-  'list.filter': 'Filter by name, IP, image or host',
+  'list.filter': 'Filter by name, #tag, IP, image or host',
   'list.state.all': 'All',
   'list.state.running': 'Running',
   'list.state.stopped': 'Stopped',

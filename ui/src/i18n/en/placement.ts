@@ -104,6 +104,7 @@ export const placement = {
   'placement.term.stay.detail': 'no migration needed',
   'placement.term.stationary': 'Not a laptop',
   'placement.term.stationary.detail': 'a laptop may be disconnected at any time',
+  'placement.single': 'It is the only host, and the instance fits. With more hosts, this panel compares them.',
   'placement.only': 'No other host fits.',
   'placement.apart': 'Not in the cluster network: an instance on this host cannot migrate or replicate to other hosts, or reach their instances.',
   'placement.reserve_one': 'Uses failover capacity: if {{host}} then failed, 1 instance could not restart.',

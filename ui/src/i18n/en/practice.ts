@@ -93,7 +93,6 @@ export const practice = {
   'practice.host.suspend': 'Suspend',
   'practice.host.remove': 'Remove host',
   'practice.faults': 'Faults',
-  'practice.faults.open': 'Faults…',
   'practice.faults.line': 'A host loses power without warning. Isolated hosts reach each other, but not the other hosts or the clients.',
   'practice.faults.heal': 'Heal network',
   'practice.faults.not_partitioned': 'The network is not partitioned.',

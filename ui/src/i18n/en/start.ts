@@ -3,6 +3,7 @@ export const start = {
   'start.title': 'New instance',
   'start.line': 'Each host shows whether the instance (VM) fits as you type.',
   'start.line.from_file': 'This template was imported from a file. Review what it installs and which ports it opens before you start it.',
+  'start.image.hint': 'To install from an ISO, such as Windows, add it on the Images page first.',
   'start.image': 'Image',
   'start.image.missing': 'No host has the image “{{image}}”. Add it on the Images page first, or choose another.',
   'start.image.fetch': 'Download from {{host}}',

@@ -67,7 +67,7 @@ export const app: InWords<typeof english> = {
   'legend.failed': '带标记的方块表示故障实例，打开可查看原因。',
   'toast.dismiss': '关闭提示',
   'toast.region': '状态消息',
-  'toast.request': '请求 {{id}}',
+  'toast.request': '请求 ID：{{id}}',
   'details.technical': '技术详情',
   'dialog.close': '关闭',
   'dialog.cancel': '取消',

@@ -58,6 +58,8 @@ export const hardware: InWords<typeof english> = {
   'hardware.add.tpm.exists': '实例已有 TPM。',
 
   'hardware.pending': '硬件更改待生效。',
+  'hardware.outdated': '客户机不知道其主机不受哪些 CPU 漏洞影响，因此可能启用拖慢性能的缓解措施。更新在下次启动时生效；Windows 可能会要求输入 BitLocker 密钥。',
+  'hardware.outdated.update': '更新虚拟硬件',
   'hardware.pending.line': '在此处重启实例或将其关机后生效。仅在客户机内部重启不会生效。',
   'hardware.pending.restart': '立即重启',
   'hardware.pending.discard': '放弃更改',

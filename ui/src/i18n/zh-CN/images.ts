@@ -75,6 +75,7 @@ export const images: InWords<typeof english> = {
   'images.templates.more': '{{template}} 的更多操作',
   'images.templates.read_only': '仅适用于自定义模板。',
   'images.add.open': '添加镜像…',
+  'files.on_server': '路径指的是提供此控制台的计算机上的文件。无法通过浏览器上传。',
   'images.add.line': '也可以将文件拖放到此窗口。',
   'images.add.no_host': '没有已连接的主机。',
   'images.add.name.missing': '请输入名称。',

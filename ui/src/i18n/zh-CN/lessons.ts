@@ -88,6 +88,7 @@ export const lessons: InWords<typeof english> = {
   'lessons.restart': '重新尝试',
   'lessons.skip': '查看解释',
   'lessons.skip.help': '只有达成目标，本课才算完成。',
+  'lessons.scenario': '场景和你的预测',
   'lessons.keyboard': '不使用鼠标',
   'lessons.keyboard.help':
     '启动实例：在模板上按 Enter，用方向键选择主机，再按 Enter。其他操作：将焦点移到图中的主机上，用方向键选择实例，按 Enter 打开其页面。',
@@ -102,6 +103,7 @@ export const lessons: InWords<typeof english> = {
   'lessons.verdict.wrong': '你的预测有误',
   'lessons.verdict.chosen': '你的答案',
   'lessons.verdict.correct': '正确答案',
+  'lessons.read_on': '继续阅读',
   'lessons.next': '下一课',
   'lessons.finish': '返回课程列表',
   'lessons.try_again': '再试一次',

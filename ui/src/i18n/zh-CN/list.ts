@@ -21,7 +21,7 @@ export const list: InWords<typeof english> = {
   'list.column.disk': '磁盘',
   'list.column.backup': '上次备份',
   'list.column.ha': '高可用',
-  'list.filter': '按名称、IP 地址、镜像或主机筛选',
+  'list.filter': '按名称、#标签、IP 地址、镜像或主机筛选',
   'list.state.all': '全部',
   'list.state.running': '运行中',
   'list.state.stopped': '已停止',

@@ -67,7 +67,7 @@ export const map: InWords<typeof english> = {
   'map.block.load': '{{block}}，{{load}}',
   'map.planned': '计划预览：尚未迁移任何实例',
   'map.planned.end': '隐藏计划',
-  'map.offers': '共 {{whole}}',
+  'map.offers': '/ {{whole}}',
   'map.quantity': '{{part}} / {{whole}}',
   'map.quantity.after': '{{part}} → {{after}} / {{whole}}',
   'map.quantity.change': '{{part}} → {{after}}',

@@ -103,6 +103,7 @@ export const placement: InWords<typeof english> = {
   'placement.term.stay.detail': '无需迁移',
   'placement.term.stationary': '非笔记本电脑',
   'placement.term.stationary.detail': '笔记本电脑可能随时断开连接',
+  'placement.single': '这是唯一的主机，可以容纳此实例。有多台主机时，此面板会比较各主机。',
   'placement.only': '其他主机均不满足要求。',
   'placement.apart': '未加入集群网络：此主机上的实例无法迁移或复制到其他主机，也无法访问其他主机上的实例。',
   'placement.reserve_one': '将占用故障转移容量：此后如果 {{host}} 故障，{{count}} 个实例将无法重启。',

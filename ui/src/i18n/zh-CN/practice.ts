@@ -95,7 +95,6 @@ export const practice: InWords<typeof english> = {
   'practice.host.suspend': '挂起',
   'practice.host.remove': '移除主机',
   'practice.faults': '故障',
-  'practice.faults.open': '故障…',
   'practice.faults.line': '断电不会有任何预警。断开网络的主机之间仍可互通，但无法连接其他主机和客户端。',
   'practice.faults.heal': '恢复整个网络',
   'practice.faults.not_partitioned': '网络没有分区。',

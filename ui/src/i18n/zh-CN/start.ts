@@ -6,6 +6,7 @@ export const start: InWords<typeof english> = {
   'start.title': '新建实例',
   'start.line': '填写时，各主机会实时显示能否容纳此实例（虚拟机）。',
   'start.line.from_file': '此模板从文件导入。启动前，请检查其安装的内容和开放的端口。',
+  'start.image.hint': '要从 ISO（如 Windows）安装，请先在“镜像”页面添加。',
   'start.image': '镜像',
   'start.image.missing': '所有主机均没有镜像“{{image}}”。请先在“镜像”页面中添加，或选择其他镜像。',
   'start.image.fetch': '从 {{host}} 下载',

@@ -502,7 +502,14 @@ export const SCENES: Readonly<Record<string, () => PoolSnapshot>> = {
       [
         { ...LOCAL_HOST, clusterPeers: [...peers], failover },
         { number: 2, name: 'atlas', gib: 62, threads: 16, link: UNREACHABLE, clusterPeers: [...peers], failover },
-        { number: 3, name: 'borea', gib: 30, clusterPeers: [...peers], failover, problems: [{ kind: 'machine_silent', machine: 'atlas' }] },
+        {
+          number: 3,
+          name: 'borea',
+          gib: 30,
+          clusterPeers: [...peers, { machine: cygnus, name: 'cygnus', state: 'up' }],
+          failover,
+          problems: [{ kind: 'machine_silent', machine: 'atlas' }],
+        },
         { number: 5, name: 'cygnus', gib: 30, clusterPeers: [...peers], failover },
       ],
       [
@@ -518,6 +525,12 @@ export const SCENES: Readonly<Record<string, () => PoolSnapshot>> = {
         { number: 2, host: 5, name: 'shop-before', mib: GIB, snapshots: [], state: 'stopped', left_of: 'shop' },
       ],
     );
+  },
+  /** A failed host is back, and its instance still runs elsewhere. */
+  host_returned: () => {
+    const pool = SCENES['ha_enabled']?.() ?? buildPool([], []);
+    const fromCygnus = (instance: Instance) => ({ ...instance, ...(instance.recovered && { recovered: { ...instance.recovered, from: fixtureId(900_005) } }) });
+    return { ...pool, instances: pool.instances.map((placed) => ({ ...placed, instance: fromCygnus(placed.instance) })) };
   },
   /** A host has just failed, and HA is about to restart one of its two instances. */
   failing_over: () => {

@@ -135,7 +135,7 @@ export class ScriptedPlatform implements Platform {
   /** Hosts whose backup repository is damaged. */
   private readonly damagedRepositoryHosts = new Set<string>();
   /** Hosts with backups enabled; initially only the first host. */
-  private readonly backupHosts: Set<string>;
+  readonly backupHosts: Set<string>;
   private readonly backupJobs = new ScriptedBackupJobs();
   private readonly backupTargets = new ScriptedBackupTargets();
   private readonly restorePoints = new ScriptedRestorePoints();
@@ -327,6 +327,11 @@ export class ScriptedPlatform implements Platform {
         return this.changeInstance(command.args, (instance) => applySnapshotPolicy(instance, null));
       case 'hardware_set':
         return this.changeInstance({ host: command.args.machine, id: command.args.instance }, (instance) => applyHardware(instance, command.args.config));
+      case 'delete_disk':
+        return this.changeInstance(command.args, (instance) => ({
+          ...instance,
+          spec: { ...instance.spec, disks: instance.spec.disks.toSpliced(command.args.request.disk, 1) },
+        }));
       case 'move_disk':
         return this.changeInstance(command.args, (instance) => ({ ...instance, disk_move: command.args.request }));
       case 'discard_pending_hardware':

@@ -134,7 +134,8 @@ export function createLessonPlayer(practice: PracticeController, progress: Progr
     const { active } = store.getState();
     if (active?.phase !== 'try') return;
     const record = recordFor(active.entry);
-    if (!record.solution) progress.updateRecord(record.id, { failed_tries: record.failed_tries + 1 });
+    // Some lessons ask the student to get refused, so a refusal reveals a hint but is not held against them.
+    if (!record.solution && failure.kind !== 'refused') progress.updateRecord(record.id, { failed_tries: record.failed_tries + 1 });
     update({ failure, failures: active.failures + 1, hints: [...active.hints, ...revealHint(active, failure.kind === 'refused' ? failure.error : null)] });
   };
 

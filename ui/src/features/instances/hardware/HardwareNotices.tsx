@@ -1,4 +1,4 @@
-// Notices about hardware that waits for the user: pending changes, and NICs without a link.
+// Notices about hardware that waits for the user: pending changes, a better CPU model, and NICs without a link.
 
 import { actionDisabledReason } from '../../../domain/actions';
 import { hardwareDisabledReason, isOffline, nextHardware } from '../../../domain/hardware';
@@ -7,7 +7,7 @@ import { Button } from '../../../primitives/Button';
 import { Actions, Notice } from '../../../primitives/Panel';
 import { useSession } from '../../../session';
 import type { InstanceProps } from '../useInstance';
-import { withLink } from './edits';
+import { withHardware, withLink } from './edits';
 import styles from './Hardware.module.css';
 import { useHardwareCommands } from './useHardwareCommands';
 
@@ -37,6 +37,25 @@ export function PendingNotice({ host, instance }: InstanceProps) {
             {i18n.t('hardware.pending.discard')}
           </Button>
         </Actions>
+      </div>
+    </Notice>
+  );
+}
+
+export function OutdatedCpuNotice({ host, instance }: InstanceProps) {
+  const i18n = useI18n();
+  const commands = useHardwareCommands({ host, instance });
+  const config = nextHardware(instance);
+  const { revision = 0 } = config.hardware;
+  if (instance.has_outdated_cpu !== true || revision !== (instance.spec.hardware?.revision ?? 0)) return null;
+  const reason = hardwareDisabledReason(host);
+  return (
+    <Notice tone="warn">
+      <div className={styles.banner}>
+        <p>{i18n.t('hardware.outdated')}</p>
+        <Button small disabledReason={reason && i18n.format(reason)} onClick={() => commands.set(withHardware(config, { revision: revision + 1 }))}>
+          {i18n.t('hardware.outdated.update')}
+        </Button>
       </div>
     </Notice>
   );

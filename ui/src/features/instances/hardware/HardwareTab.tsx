@@ -11,7 +11,7 @@ import type { InstanceProps } from '../useInstance';
 import { AddDeviceMenu } from './AddDeviceMenu';
 import { DiskMoveNotice } from './DiskMoveNotice';
 import { hardwareContext, type HardwareContext } from './edits';
-import { PendingNotice } from './HardwareNotices';
+import { OutdatedCpuNotice, PendingNotice } from './HardwareNotices';
 import { HardwareTable, RowValue, SettingRow } from './HardwareTable';
 import { RowActions } from './RowActions';
 import { DEVICE_PARTS, listRows, OPTION_PARTS } from './rows';
@@ -56,6 +56,7 @@ export function HardwareTab(props: InstanceProps) {
   return (
     <>
       <PendingNotice {...props} />
+      <OutdatedCpuNotice {...props} />
       <DiskMoveNotice {...props} />
       <Card title={i18n.t('hardware.devices')} actions={addButtons}>
         <HardwareTable label={i18n.t('hardware.devices')}>

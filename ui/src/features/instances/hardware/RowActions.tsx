@@ -6,7 +6,7 @@ import { Button } from '../../../primitives/Button';
 import { diskMoveDisabledReason } from '../diskMove';
 import { EditButton } from '../EditButton';
 import { findConflict } from './checks';
-import { withCd, withLink, withoutPart, type HardwareContext } from './edits';
+import { withCd, withDisk, withLink, withoutPart, type HardwareContext } from './edits';
 import type { HardwareRow } from './rows';
 import { useHardwareCommands } from './useHardwareCommands';
 
@@ -25,6 +25,7 @@ export function RowActions({ context, row: { target, name, next } }: { context: 
   const isLastNic = part === 'nic' && config.networks.length <= SPEC_BOUNDS.networks.min;
   const hasCd = part === 'cd' && listCdDrives(config.hardware, image)[index]?.image !== undefined;
   const isDisconnected = config.hardware.nics?.[index]?.disconnected === true;
+  const isDetached = config.hardware.disks?.[index]?.detached === true;
   const linkReason: Message | undefined = instance.wanted_running && instance.engine?.kind === 'microvm' ? { key: 'hardware.link.microvm' } : undefined;
   return (
     <>
@@ -44,6 +45,14 @@ export function RowActions({ context, row: { target, name, next } }: { context: 
             dialog={{ kind: 'instance_disk', id, index }}
             disabledReason={instance.disk_move && { key: 'disk_move.in_progress' }}
           />
+          <InstantButton
+            context={context}
+            subject={name}
+            label={i18n.t(isDetached ? 'disk.attach' : 'disk.detach')}
+            changed={withDisk(config, index, { detached: isDetached ? undefined : true })}
+            disabledReason={reason}
+          />
+          {isDetached && <EditButton host={host} subject={name} label={i18n.t('disk.delete')} dialog={{ kind: 'delete_disk', id, index }} />}
         </>
       )}
       {part === 'cd' && (
@@ -94,7 +103,7 @@ interface InstantButtonProps {
   disabledReason: Message | undefined;
 }
 
-/** Applies a change that needs neither a form nor a restart. */
+/** Applies a change that needs no form. */
 function InstantButton({ context, label, subject, changed, disabledReason }: InstantButtonProps) {
   const i18n = useI18n();
   const commands = useHardwareCommands(context);

@@ -118,7 +118,7 @@ function listEntries(context: HardwareContext, i18n: I18n): readonly Part[] {
     return entry(
       'disk',
       index,
-      joinDetails(formatMib(size, i18n.locale), bus && i18n.t(`hardware.bus.${bus}`)),
+      joinDetails(formatMib(size, i18n.locale), hardware.disks?.[index]?.detached === true ? i18n.t('disk.detached') : bus && i18n.t(`hardware.bus.${bus}`)),
       joinDetails(location, limitText && i18n.format(limitText)),
     );
   });
