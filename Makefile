@@ -21,6 +21,8 @@ TESTED := --locked --workspace --no-default-features --features millpond/window,
 BUILD_WASM := CARGO='$(CARGO)' host-runner/crates/practice/build-wasm.sh
 # Target of the agent's binaries: glibc 2.28 and newer.
 OLDEST := x86_64-unknown-linux-gnu.2.28
+# What `make release-check` runs, in this order.
+GATE := test package package-windows opentofu-provider test-install test-long
 # The OpenTofu provider is a workspace of its own.
 PROVIDER_DIR := host-runner/integrations/opentofu
 PROVIDER := --locked --manifest-path $(PROVIDER_DIR)/Cargo.toml --target-dir $(BUILT)/opentofu
@@ -34,16 +36,13 @@ FROM ?=
 # For `make fuzz`: one target (default: all) and the duration.
 TARGET ?=
 SECONDS ?= 60
-# For `make test-long`: `all` also reruns the tests whose inputs are unchanged since they last passed.
-LAB ?=
-$(if $(filter-out all,$(LAB)),$(error LAB must be empty or all; got $(LAB)))
 # For `make lab`: the command to run on the lab host.
 CMD ?= $(BUILT)/debug/host-runner --state-dir /run/state --runtime-dir /run/agent doctor
 
-.PHONY: help setup run practice package package-windows opentofu-provider dev demo gallery test test-long test-opentofu check format chaos sequences lab bench fuzz clean
+.PHONY: help setup run practice package package-windows opentofu-provider dev demo gallery test test-long test-opentofu test-install release-check check format chaos sequences lab bench fuzz clean
 
 # Runs tests, reports skipped ones, and fails on leaked processes. Most tests spend half their time waiting for guests and timeouts.
-RUN_TESTS = LAB='$(LAB)' $(BUILT)/debug/run-tests
+RUN_TESTS = $(BUILT)/debug/run-tests
 NEXTEST = $(CARGO) nextest run --no-fail-fast --test-threads $$((2 * $$(nproc)))
 
 # The agent and the VMM must also run on older hosts, so they link against an old glibc. They are built without the optimal solver,
@@ -165,20 +164,53 @@ test: ## Run the checks and all tests except the long ones, as CI does
 	wait $$!
 	$(MAKE) --no-print-directory practice
 	$(call CHECK_WITH,$(BUILD_TESTED))
+	status=0
 	echo '== UI: unit tests'
-	npm --prefix ui run --silent test
+	$(RUN_TESTS) npm --prefix ui run --silent test || status=1
 	echo '== UI: browser tests against the real backend'
-	$(RUN_TESTS) npm --prefix tests/e2e run --silent test
+	$(RUN_TESTS) npm --prefix tests/e2e run --silent test || status=1
 	echo '== Rust: unit and integration tests, and drift checks of generated files'
 	$(RUN_TESTS) $(NEXTEST) $(TESTED)
+	exit $$status
 
-test-long: practice ## Run the tests that `make test` omits (hours): most tests with guests, large matrices, the optimal solver and the lab: make test-long [LAB=all]
+test-long: practice ## Run the tests that `make test` omits (hours): most tests with guests, large matrices, the optimal solver and the lab
 	tests/setup.sh test-long
 	$(CARGO) build --locked --workspace --all-targets
 	CARGO='$(CARGO)' tests/build-released-agent.sh $(BUILT)/debug/released-agent
 	$(CHECK_PROVIDER)
-	$(RUN_TESTS) npm --prefix tests/e2e run --silent test-long
+	status=0
+	$(RUN_TESTS) npm --prefix tests/e2e run --silent test-long || status=1
 	$(RUN_TESTS) $(NEXTEST) --locked --workspace --profile long
+	exit $$status
+
+test-install: ## Install the committed programs with `cargo install --git` into a temporary folder, and run them
+	tests/setup.sh package
+	root=$$(mktemp -d)
+	trap 'rm -rf "$$root"' EXIT
+	$(CARGO) install --locked --debug --git "file://$$PWD" --rev "$$(git rev-parse HEAD)" --root "$$root" \
+		--target-dir $(BUILT)/install host-runner microvm millpond
+	for program in host-runner microvm millpond; do "$$root/bin/$$program" --version; done
+
+release-check: practice ## Run all tests and builds on the current commit (hours), resuming an earlier run: target/release-check/COMMIT/summary.txt
+	commit=$$(git rev-parse HEAD)
+	require_commit() {
+		[ -z "$$(git status --porcelain)" ] && [ "$$(git rev-parse HEAD)" = "$$commit" ] && return
+		echo "The files differ from commit $$commit, for which the results are recorded. Commit or stash the changes." >&2
+		exit 1
+	}
+	require_commit
+	tests/setup.sh test-long
+	($(BUILD_TESTED))
+	results=$$(realpath $(BUILT))/release-check/$$commit
+	mkdir -p "$$results"
+	export MILLPOND_TEST_JOURNAL=$$results/journal.tsv
+	trap 'exit 130' INT
+	for goal in $(GATE); do
+		# The summary reports a failure, and the later goals still run.
+		$(RUN_TESTS) $(MAKE) $$goal 2>&1 | tee --ignore-interrupts --append "$$results/$$goal.log" || true
+		require_commit
+	done
+	{ echo "commit  $$commit"; $(RUN_TESTS) --summary; } | tee "$$results/summary.txt"
 
 test-opentofu: ## Run only the tests of the OpenTofu provider, which are part of `make test-long`
 	tests/setup.sh test-long

@@ -12,9 +12,8 @@ use millpond::contract::{
 };
 use packages::AgentBinaries;
 use support::{
-    AgentOptions, AgentProcess, DebianRootfs, ExecTarget, KeyKind, PASSWORD, PassRecord, Process,
-    SshClientHome, SshKey, SshServer, SshServerOptions, TestError, TestHost, TestInputs, USER,
-    debian_release_of, run, wait_until_async,
+    AgentOptions, AgentProcess, DebianRootfs, ExecTarget, KeyKind, PASSWORD, Process, SshClientHome, SshKey,
+    SshServer, SshServerOptions, TestError, TestHost, USER, run, wait_until_async,
 };
 
 use crate::desktop_user::{DesktopUser, is_connected};
@@ -29,49 +28,6 @@ const INSTALL_TIMEOUT: Duration = Duration::from_secs(240);
 
 /// Disk size that leaves enough space for the installed packages.
 const DISK_MIB: u32 = 2000;
-
-/// Source directories of the desktop app's installation code.
-const SOURCE_DIRS: [&str; 4] = [
-    "host-runner/crates/api/src/client/ssh",
-    "host-runner/crates/packages/src",
-    "src-tauri/src/hosts/provisioning",
-    "src-tauri/src/hosts",
-];
-
-/// Returns the sorted paths of the Rust files in a repository directory.
-fn rust_files(dir: &str) -> Vec<String> {
-    let repository = Path::new(env!("CARGO_MANIFEST_DIR")).join("..");
-    let entries = std::fs::read_dir(repository.join(dir))
-        .expect("source directory is readable")
-        .flatten();
-    let names = entries.map(|entry| entry.file_name().to_string_lossy().into_owned());
-    let mut files: Vec<String> = names
-        .filter(|name| {
-            Path::new(name)
-                .extension()
-                .is_some_and(|extension| extension == "rs")
-        })
-        .map(|name| format!("{dir}/{name}"))
-        .collect();
-    files.sort();
-    files
-}
-
-/// Returns the inputs that affect these tests. A test is skipped if it has already passed with the same
-/// inputs.
-fn inputs() -> TestInputs {
-    let scripts = ["leave.sh", "probe.sh"].map(|name| format!("src-tauri/src/hosts/provisioning/{name}"));
-    let packaged = ["install.sh", "postinst", "prerm", "postrm"]
-        .map(|name| format!("host-runner/crates/packages/agent/{name}"));
-    TestInputs::default()
-        .programs(AGENT_BINARIES)
-        .files([file!()])
-        .files(scripts)
-        .files(packaged)
-        .files(SOURCE_DIRS.into_iter().flat_map(rust_files))
-        .computed("Debian 12", || debian_release_of(DEBIAN_12.suite))
-        .computed("Debian 13", || debian_release_of(DEBIAN_13.suite))
-}
 
 struct Fixture {
     user: DesktopUser,
@@ -392,9 +348,6 @@ mod long {
 
     #[tokio::test(flavor = "multi_thread")]
     async fn agent_installs_on_clean_debian_with_a_sudo_password() {
-        let Some(record) = PassRecord::unless_passed(inputs()) else {
-            return;
-        };
         for (debian, name) in [(DEBIAN_12, "bookworm"), (DEBIAN_13, "trixie")] {
             let fixture = setup(debian, DISK_MIB, SUDO).await;
             let proposal = fixture.expect_install_prompt().await;
@@ -430,14 +383,10 @@ mod long {
             assert!(doctor.contains("/var/lib/millpond"), "{doctor}");
             fixture.user.app.shut_down().await;
         }
-        record.mark_passed();
     }
 
     #[tokio::test(flavor = "multi_thread")]
     async fn failed_upgrade_rolls_back_and_removal_leaves_the_host_clean() {
-        let Some(record) = PassRecord::unless_passed(inputs()) else {
-            return;
-        };
         let fixture = setup(DEBIAN_13, DISK_MIB, SUDO_AND_STUBS).await;
         let proposal = fixture.expect_install_prompt().await;
         let host = fixture.install_agent(&proposal, 0, Some(PASSWORD)).await;
@@ -499,14 +448,10 @@ mod long {
             "removal must leave no trace of the agent"
         );
         fixture.user.app.shut_down().await;
-        record.mark_passed();
     }
 
     #[tokio::test(flavor = "multi_thread")]
     async fn concurrent_installs_from_two_desktops_start_one_agent() {
-        let Some(record) = PassRecord::unless_passed(inputs()) else {
-            return;
-        };
         let fixture = setup(DEBIAN_13, DISK_MIB, SUDO_AND_STUBS).await;
         let address = fixture.host.address().to_string();
         let other_user = DesktopUser::with_agent_binaries(
@@ -561,14 +506,10 @@ mod long {
         single_agent.unwrap_or_else(|err| panic!("{err}; agent processes: {agents}"));
         other_user.app.shut_down().await;
         fixture.user.app.shut_down().await;
-        record.mark_passed();
     }
 
     #[tokio::test(flavor = "multi_thread")]
     async fn install_checks_disk_space_first_and_survives_a_disconnect() {
-        let Some(record) = PassRecord::unless_passed(inputs()) else {
-            return;
-        };
         let prepare = format!("{SUDO_AND_STUBS}\nfallocate -l {}M /fill", DISK_MIB - 100);
         let fixture = setup(DEBIAN_13, DISK_MIB, &prepare).await;
         let address = fixture.host.address().to_string();
@@ -604,17 +545,10 @@ mod long {
         );
         assert!(is_connected(&added.await.expect("host is added")));
         fixture.user.app.shut_down().await;
-        record.mark_passed();
     }
 
     #[tokio::test(flavor = "multi_thread")]
     async fn systemd_host_runs_the_agent_as_a_boot_service() {
-        let inputs = inputs()
-            .files(["tests/integration/systemd_host.rs", "tests/lab/joins"])
-            .packages(["qemu-system-x86"]);
-        let Some(record) = PassRecord::unless_passed(inputs) else {
-            return;
-        };
         let desktop = SshClientHome::new().expect("desktop home is created");
         let key = SshKey::generate(&desktop.ssh_path("id_ed25519"), KeyKind::Ed25519, "")
             .expect("key is generated");
@@ -688,6 +622,5 @@ mod long {
         };
         assert_eq!(prompt.probe.agent_version, None);
         user.app.shut_down().await;
-        record.mark_passed();
     }
 }

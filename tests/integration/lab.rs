@@ -22,7 +22,7 @@ use std::path::Path;
 use std::process::Command;
 
 use api::{HypervisorKind, Instance, RunState};
-use support::{PassRecord, TestError, TestInputs, host_runner, kernel_package, run, tiny_image_state};
+use support::{TestError, host_runner, run, tiny_image_state};
 
 /// CPU emulation has bugs of its own; a second attempt separates those from product failures.
 const MAX_ATTEMPTS: u32 = 2;
@@ -49,22 +49,6 @@ impl Default for LabOptions {
             log: "log",
         }
     }
-}
-
-/// Returns the inputs that every lab test depends on.
-fn lab_inputs() -> TestInputs {
-    TestInputs::default()
-        .files([file!(), "tests/lab/run-in-lab"])
-        .packages(["busybox-static", "libc6", "passt", "qemu-system-x86"])
-        .computed("the lab's kernel", || kernel_package("linux-image-amd64"))
-        .computed("its guests' kernel", || kernel_package("linux-image-cloud-amd64"))
-}
-
-/// Returns the inputs of a test whose script runs guests through an agent.
-fn agent_inputs(script: &str) -> TestInputs {
-    lab_inputs()
-        .programs(["host-runner", "microvm"])
-        .files(["agent.bash", script].map(|file| format!("tests/lab/{file}")))
 }
 
 /// Runs a command in the lab with `output` as its `$OUT`, retrying on failure. `command` is called once per
@@ -112,9 +96,6 @@ fn read_instance(file: &Path) -> Instance {
 
 #[test]
 fn kvm_guest_runs_as_microvm_and_survives_agent_restart() {
-    let Some(record) = PassRecord::unless_passed(agent_inputs("guest-on-kvm")) else {
-        return;
-    };
     let output = tempfile::tempdir().expect("create a temporary directory");
     let output_file = |name: &str| output.path().join(name);
     let lab = LabOptions {
@@ -190,14 +171,10 @@ fn kvm_guest_runs_as_microvm_and_survives_agent_restart() {
     );
 
     assert_reset_restarts_and_panic_fails(output.path());
-    record.mark_passed();
 }
 
 #[test]
 fn unprivileged_agent_applies_limits_in_delegated_cgroup() {
-    let Some(record) = PassRecord::unless_passed(agent_inputs("plain-user")) else {
-        return;
-    };
     let output = tempfile::tempdir().expect("create a temporary directory");
     let read_output =
         |name: &str| std::fs::read_to_string(output.path().join(name)).expect("read the script's output");
@@ -223,7 +200,6 @@ fn unprivileged_agent_applies_limits_in_delegated_cgroup() {
         doctor.contains("each guest's processes are limited in CPU, memory and processes"),
         "{doctor}"
     );
-    record.mark_passed();
 }
 
 /// Transferring 4 MB at 1 MB/s takes four seconds, minus the burst allowance and the rounding of the guest's

@@ -12,13 +12,10 @@ mod long {
     use std::time::Duration;
 
     use api::{CloudInitSettings, Mib, ServiceMember, SetStack, StackTemplate, StopInstance};
-    use support::{
-        DebianRecipe, KeyKind, PassRecord, SshKey, TestError, TestInputs, debian_release_of, host_runner,
-        run, wait_until_async,
-    };
+    use support::{DebianRecipe, KeyKind, SshKey, TestError, host_runner, run, wait_until_async};
 
     use crate::agent_host::AgentHost;
-    use crate::stack_scripts::templates::{self, POSTGRESQL, SPARK, load_template, wheels_dir};
+    use crate::stack_scripts::templates::{POSTGRESQL, SPARK, load_template, wheels_dir};
 
     const STACK: &str = "shop";
     const IMAGE: &str = "debian-12";
@@ -28,16 +25,6 @@ mod long {
     const TIMEOUT: Duration = Duration::from_secs(1200);
     /// Polling continuously would take CPU time from the guests.
     const POLL_INTERVAL: Duration = Duration::from_secs(2);
-
-    fn inputs(template: &str) -> TestInputs {
-        TestInputs::default()
-            .programs(["host-runner"])
-            .files([file!(), template, "tests/integration/stack_guests/image.sh"])
-            .files(["tests/integration/agent_host.rs", "tests/lab/src/debian.rs"])
-            .files(templates::SOURCES)
-            .packages(["haproxy", "qemu-system-x86"])
-            .computed("Debian 12", || debian_release_of(SUITE))
-    }
 
     /// Returns a Debian system with cloud-init and all the packages that Postgres and Spark need.
     fn recipe() -> DebianRecipe {
@@ -170,9 +157,6 @@ mod long {
 
     #[tokio::test(flavor = "multi_thread")]
     async fn host_port_follows_postgresql_primary_after_failover() {
-        let Some(record) = PassRecord::unless_passed(inputs(POSTGRESQL)) else {
-            return;
-        };
         let mut template = load_template(POSTGRESQL);
         template.roles[0].members = 1;
         let stack = DeployedStack::deploy(template).await;
@@ -221,14 +205,10 @@ mod long {
             })
             .await;
         assert_eq!(rows, "3");
-        record.mark_passed();
     }
 
     #[tokio::test(flavor = "multi_thread")]
     async fn spark_worker_registers_and_host_port_serves_master_ui() {
-        let Some(record) = PassRecord::unless_passed(inputs(SPARK)) else {
-            return;
-        };
         let stack = DeployedStack::deploy(load_template(SPARK)).await;
         let master = stack.wait_for_healthy("master", 1).await;
         stack.wait_for_healthy("worker", 1).await;
@@ -247,6 +227,5 @@ mod long {
             found.expect("log in to the master").trim(),
             "/usr/local/bin/spark-submit"
         );
-        record.mark_passed();
     }
 }

@@ -5,7 +5,7 @@ mod members;
 pub mod templates;
 
 use serde_json::Value;
-use support::{PassRecord, TestError, TestInputs, USER, debian_release_of};
+use support::{TestError, USER};
 
 use self::members::{TestStack, secret, wait_for};
 use self::templates::{JOB, POSTGRESQL, SPARK, load_template, wheels_dir};
@@ -16,46 +16,27 @@ const WORKERS: [&str; 2] = ["worker-1", "worker-2"];
 /// Port of Patroni's REST API, which reports a member's role.
 const PATRONI_PORT: u16 = 8008;
 
-/// A Debian suite and a function that returns its current point release.
-type DebianRelease = (&'static str, fn() -> Result<String, TestError>);
-const DEBIAN_13: DebianRelease = ("trixie", || debian_release_of("trixie"));
-
-/// Runs a template's test on a Debian release, unless it has already passed with the same inputs.
-fn run_unless_passed(file: &str, (suite, release): DebianRelease, test: fn(&'static str)) {
-    let inputs = TestInputs::default()
-        .files([file!(), file])
-        .files(members::SOURCES)
-        .files(templates::SOURCES)
-        .computed(suite, release);
-    if let Some(record) = PassRecord::unless_passed(inputs) {
-        test(suite);
-        record.mark_passed();
-    }
-}
-
 mod long {
     use super::*;
 
-    const DEBIAN_12: DebianRelease = ("bookworm", || debian_release_of("bookworm"));
-
     #[test]
     fn postgresql_keeps_data_on_debian_12() {
-        run_unless_passed(POSTGRESQL, DEBIAN_12, check_postgresql);
+        check_postgresql("bookworm");
     }
 
     #[test]
     fn spark_runs_job_on_debian_12() {
-        run_unless_passed(SPARK, DEBIAN_12, check_spark);
+        check_spark("bookworm");
     }
 
     #[test]
     fn postgresql_keeps_data_when_members_fail_or_are_replaced() {
-        run_unless_passed(POSTGRESQL, DEBIAN_13, check_postgresql);
+        check_postgresql("trixie");
     }
 
     #[test]
     fn spark_runs_job_after_master_is_replaced() {
-        run_unless_passed(SPARK, DEBIAN_13, check_spark);
+        check_spark("trixie");
     }
 }
 

@@ -1,8 +1,7 @@
 //! Shared harness for the integration tests: hosts in network namespaces, OpenSSH servers, agent processes
 //! and a WebDriver client for the desktop app.
 //!
-//! Every handle stops the processes it started when it is dropped. Tests that take minutes use a
-//! [`PassRecord`] so that they are skipped while their inputs are unchanged.
+//! Every handle stops the processes it started when it is dropped.
 
 mod agent;
 mod ceph_cluster;
@@ -11,7 +10,6 @@ mod exec_target;
 mod guests;
 pub mod https_server;
 pub mod label_reader;
-mod record;
 mod security_key;
 mod ssh_agent;
 mod ssh_client_home;
@@ -28,11 +26,10 @@ pub use exec_target::ExecTarget;
 pub use guests::{all_pids, guest_cgroups, kill_guests};
 pub use lab::{
     DEBIAN_PASSWORD, DebianRecipe, Process, QUIET_COMMAND_LINE, TestError, VmDir, VmmProcess,
-    build_debian_guest, build_lab_guest, cpio_archive, debian_image_state, debian_mirror, debian_release,
-    debian_release_of, extract_vmlinux, host_runner, kernel_package, run, tiny_image_state, vmm_request,
-    wait_until, workspace_binary,
+    build_debian_guest, build_lab_guest, cpio_archive, debian_image_state, debian_mirror, debian_release_of,
+    extract_vmlinux, host_runner, kernel_package, run, tiny_image_state, vmm_request, wait_until,
+    workspace_binary,
 };
-pub use record::{PassRecord, TestInputs, TestRun};
 pub use security_key::SecurityKeyAgent;
 pub use ssh_agent::SshAgent;
 pub use ssh_client_home::SshClientHome;

@@ -125,7 +125,7 @@ async fn unavailable_hypervisor_is_rejected_with_reason_and_remedy() {
     let agent = TestAgent::start(AgentOptions::with_tiny_image()).await;
     let host: api::HostInfo = agent.get("/v1/host").await;
     if host.engines.contains(&api::HypervisorKind::Microvm) {
-        // This host supports microVMs, so there is no error to test.
+        eprintln!("skipped: requires a host that cannot run microVMs");
         return;
     }
     let mut body = tiny_request("micro");

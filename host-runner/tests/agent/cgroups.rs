@@ -42,7 +42,11 @@ async fn cgroups_available(agent: &TestAgent) -> bool {
         limits.remedy.is_none(),
         "{limits:?}"
     );
-    limits.state == CapabilityState::Ok
+    let is_available = limits.state == CapabilityState::Ok;
+    if !is_available {
+        eprintln!("skipped: requires root or a delegated cgroup");
+    }
+    is_available
 }
 
 #[tokio::test]

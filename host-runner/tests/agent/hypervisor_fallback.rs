@@ -44,7 +44,7 @@ fn with_failing_vmm(dir: &Path) -> AgentOptions {
 #[tokio::test]
 async fn falls_back_to_qemu_with_same_mac_if_vmm_fails() {
     if !rustix::process::geteuid().is_root() || !Path::new("/dev/kvm").exists() {
-        // The bind mounts require root, and the agent only tries a microVM if `/dev/kvm` exists.
+        eprintln!("skipped: requires root for bind mounts, and /dev/kvm for the agent to try a microVM");
         return;
     }
     let dir = tempfile::tempdir().unwrap();

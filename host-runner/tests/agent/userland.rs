@@ -7,7 +7,7 @@
 use std::path::{Path, PathBuf};
 use std::process::Output;
 
-use support::{DebianRootfs, PassRecord, TestInputs, debian_release_of, in_mount_namespace};
+use support::{DebianRootfs, in_mount_namespace};
 
 use crate::support::{AGENT_BINARY, build_tiny_image};
 
@@ -65,17 +65,6 @@ fn run_in_chroot(debian: DebianRootfs, tests: &[&str]) {
         eprintln!("skipped: building and entering a Debian 13 chroot requires root");
         return;
     }
-    let test_sources = (tests.iter().filter_map(|test| test.split("::").next()))
-        .chain(["support"])
-        .map(|module| format!("host-runner/tests/agent/{module}.rs"));
-    let inputs = TestInputs::default()
-        .programs(["host-runner"])
-        .files([file!()])
-        .files(test_sources)
-        .computed("Debian 13", || debian_release_of("trixie"));
-    let Some(record) = PassRecord::unless_passed(inputs) else {
-        return;
-    };
     // Build the image outside the chroot, which lacks the packages for it.
     build_tiny_image();
     let target = target_dir();
@@ -98,7 +87,6 @@ fn run_in_chroot(debian: DebianRootfs, tests: &[&str]) {
     let text = combined_output(&output);
     assert!(output.status.success(), "{text}");
     assert!(text.contains(&format!("{} passed", tests.len())), "{text}");
-    record.mark_passed();
 }
 
 mod long {

@@ -11,12 +11,11 @@ use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 use support::https_server::MockHttpsServer;
 use support::{
-    AgentOptions, AgentProcess, ExecTarget, PassRecord, Process, TestError, TestInputs, debian_release_of,
-    kernel_package, run, wait_until_async, workspace_binary,
+    AgentOptions, AgentProcess, ExecTarget, Process, TestError, run, wait_until_async, workspace_binary,
 };
 use uuid::Uuid;
 
-use super::cloud_image::{CLOUD_RECIPE, build_cloud_image, publish};
+use super::cloud_image::{build_cloud_image, publish};
 
 /// An emulated guest has to start Python a dozen times.
 const FIRST_BOOT_TIMEOUT: Duration = Duration::from_secs(900);
@@ -276,9 +275,6 @@ impl GuestLogin<'_> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn catalogue_image_boots_and_accepts_users_ssh_key() {
-    let Some(record) = PassRecord::unless_passed(test_inputs()) else {
-        return;
-    };
     let distributor = MockHttpsServer::start().await;
     let catalogue = publish(&distributor, build_cloud_image().expect("build the cloud image"))
         .expect("publish the cloud image");
@@ -365,26 +361,4 @@ async fn catalogue_image_boots_and_accepts_users_ssh_key() {
         "instance_act",
         json!({"machine": host, "instance": id, "action": "delete"}),
     );
-    record.mark_passed();
-}
-
-/// Returns the inputs that invalidate the pass record when they change.
-fn test_inputs() -> TestInputs {
-    TestInputs::default()
-        .programs(["host-runner"])
-        .files([
-            file!(),
-            "src-tauri/src/instances/update.rs",
-            "src-tauri/src/ssh/guest_ssh.rs",
-            "src-tauri/src/instances/mod.rs",
-            "src-tauri/src/ssh/default_login.rs",
-            "src-tauri/src/instances/snapshots.rs",
-            "src-tauri/src/storage/pools.rs",
-            "src-tauri/src/storage/templates.rs",
-            "tests/integration/lab/cloud_image.rs",
-            "tests/lab/src/debian.rs",
-        ])
-        .packages(["qemu-system-x86"])
-        .computed("Debian 12", || debian_release_of(CLOUD_RECIPE.suite))
-        .computed("its kernel", || kernel_package("linux-image-cloud-amd64"))
 }

@@ -4,18 +4,12 @@ use std::path::Path;
 use std::process::Command;
 
 use api::{BootProgress, HypervisorKind, RunState};
-use support::{PassRecord, build_lab_guest, host_runner, run};
+use support::{build_lab_guest, host_runner, run};
 
-use super::{LabOptions, agent_inputs, read_instance, run_in_lab};
+use super::{LabOptions, read_instance, run_in_lab};
 
 #[test]
 fn guest_without_login_prompt_reports_status_over_vsock() {
-    let inputs = agent_inputs("guest-that-tells")
-        .files([file!()])
-        .programs(["lab-guest"]);
-    let Some(record) = PassRecord::unless_passed(inputs) else {
-        return;
-    };
     let (output, state) = (temp_dir(), temp_dir());
     let guest = build_lab_guest().expect("build the guest's boot files");
     run(Command::new(host_runner().expect("locate the agent binary"))
@@ -76,7 +70,6 @@ fn guest_without_login_prompt_reports_status_over_vsock() {
     let restarted = read("again.json");
     assert!(restarted.started_at > done.started_at);
     assert_eq!(restarted.guest_status, None, "a restart should clear the status");
-    record.mark_passed();
 }
 
 fn temp_dir() -> tempfile::TempDir {

@@ -11,23 +11,9 @@ use std::ffi::OsString;
 use std::path::Path;
 
 use serde_json::Value;
-use support::{
-    PassRecord, TestInputs, build_debian_guest, build_lab_guest, debian_release, workspace_binary,
-};
+use support::{build_debian_guest, build_lab_guest, workspace_binary};
 
-use super::{LabOptions, SANDBOX_WARNINGS, lab_inputs, run_in_lab};
-
-/// Returns the inputs of a VMM test. `modules` names the submodules that hold its assertions.
-fn vmm_inputs(modules: &[&str]) -> TestInputs {
-    let modules = modules
-        .iter()
-        .map(|module| format!("tests/integration/lab/guests/{module}.rs"));
-    lab_inputs()
-        .programs(["lab-guest", "lab-guests", "microvm"])
-        .packages(["dnsmasq-base", "e2fsprogs", "iproute2", "qemu-utils"])
-        .files([file!()])
-        .files(modules)
-}
+use super::{LabOptions, SANDBOX_WARNINGS, run_in_lab};
 
 /// The reports from one run of `lab-guests`.
 struct LabSession {
@@ -128,9 +114,6 @@ fn text(value: &Value) -> &str {
 
 #[test]
 fn vcpus_disks_pause_balloon_and_vsock_work() {
-    let Some(record) = PassRecord::unless_passed(vmm_inputs(&[])) else {
-        return;
-    };
     let session = LabSession::run("machine", &long_session());
     assert!(
         session.read("logs.json")["processors"].is_string(),
@@ -142,14 +125,10 @@ fn vcpus_disks_pause_balloon_and_vsock_work() {
     assert_paused_guest_idles_and_resumes(&session.report("held"));
     assert_balloon_inflates_and_deflates_under_load(&session.report("balloon"));
     assert_vsock_works_under_seccomp(&session.report("vsock"));
-    record.mark_passed();
 }
 
 #[test]
 fn devices_work_and_sandbox_hides_host_files() {
-    let Some(record) = PassRecord::unless_passed(vmm_inputs(&["devices", "memory", "host_faults"])) else {
-        return;
-    };
     let session = LabSession::run("devices", &long_session());
     memory::assert_free_page_reporting_and_deflate_on_oom(&session.report("by_itself"));
     host_faults::assert_writeback_failure_reaches_guest(&session.report("failing"));
@@ -159,7 +138,6 @@ fn devices_work_and_sandbox_hides_host_files() {
     devices::assert_console_works_both_ways(&devices);
     assert_sandbox_allows_only_snapshots(&session.report("confined"));
     devices::assert_disk_works_without_io_uring(&devices, &session.report("no_rings"));
-    record.mark_passed();
 }
 
 fn assert_sandbox_allows_only_snapshots(report: &Value) {
@@ -300,16 +278,12 @@ fn assert_vsock_works_under_seccomp(report: &Value) {
 
 #[test]
 fn guests_resume_from_snapshots_and_keep_connections() {
-    let Some(record) = PassRecord::unless_passed(vmm_inputs(&["memory", "host_faults"])) else {
-        return;
-    };
     let session = LabSession::run("moves", &long_session());
     assert_snapshot_chain_restores(&session.report("chain"));
     memory::assert_memory_layouts_survive_restore(&session.report("kinds_of_memory"));
     assert_tcp_connection_survives_restore(&session.report("connection"));
     assert_tsc_clock_correct_after_restore(&session.report("counter"));
     host_faults::assert_failed_snapshot_is_cleaned_up(&session.report("no_room"));
-    record.mark_passed();
 }
 
 fn assert_snapshot_chain_restores(report: &Value) {
@@ -380,9 +354,6 @@ const REDUCED_CPU: &str = "EPYC,-avx2,-bmi2";
 
 #[test]
 fn restore_on_reduced_cpu_requires_pool_cpu_model() {
-    let Some(record) = PassRecord::unless_passed(vmm_inputs(&[])) else {
-        return;
-    };
     let (full, reduced) = (
         LabOptions::default(),
         LabOptions {
@@ -415,18 +386,13 @@ fn restore_on_reduced_cpu_requires_pool_cpu_model() {
             && refused.contains("bmi2"),
         "{refused}"
     );
-    record.mark_passed();
 }
 
 #[test]
 fn guests_have_networking_and_queue_pair_per_vcpu() {
-    let Some(record) = PassRecord::unless_passed(vmm_inputs(&[])) else {
-        return;
-    };
     let session = LabSession::run("network", &LabOptions::default());
     assert_both_datapaths_work(&session.report("network"));
     assert_queue_pairs_survive_restore(&session.report("pairs"));
-    record.mark_passed();
 }
 
 fn assert_both_datapaths_work(report: &Value) {
@@ -549,26 +515,18 @@ fn assert_traffic_uses_pairs(round: &Value, pairs: usize, phase: &str) {
 
 #[test]
 fn thirty_guests_run_concurrently_and_serve_http() {
-    let Some(record) = PassRecord::unless_passed(vmm_inputs(&[])) else {
-        return;
-    };
     let lab = LabOptions {
         memory_mib: 6144,
         ..long_session()
     };
     assert_thirty_guests_respond(&LabSession::run("crowd", &lab).report("thirty"));
-    record.mark_passed();
 }
 
 #[test]
 fn hostile_guest_cannot_harm_vmm() {
-    let Some(record) = PassRecord::unless_passed(vmm_inputs(&["attacks"])) else {
-        return;
-    };
     let session = LabSession::run("attacks", &long_session());
     attacks::assert_devices_survive_attacks(&session.report("hostile"));
     attacks::assert_guest_survives_port_and_msr_sweep(&session.report("sweep"));
-    record.mark_passed();
 }
 
 fn assert_thirty_guests_respond(report: &Value) {
@@ -598,10 +556,6 @@ fn assert_thirty_guests_respond(report: &Value) {
 
 #[test]
 fn debian_boots_from_disk_with_bzimage_and_elf_kernel() {
-    let inputs = vmm_inputs(&[]).computed("Debian", || Ok(debian_release()));
-    let Some(record) = PassRecord::unless_passed(inputs) else {
-        return;
-    };
     let lab = LabOptions {
         timeout_s: 500,
         ..LabOptions::default()
@@ -647,5 +601,4 @@ fn debian_boots_from_disk_with_bzimage_and_elf_kernel() {
         "the overlay's base should be unchanged"
     );
     assert_eq!(report["overlay_is_clean"], true, "qemu-img check");
-    record.mark_passed();
 }

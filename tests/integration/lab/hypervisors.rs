@@ -2,9 +2,9 @@
 
 use std::path::Path;
 
-use support::{PassRecord, host_runner, tiny_image_state};
+use support::{host_runner, tiny_image_state};
 
-use super::{LabOptions, agent_inputs, run_in_lab};
+use super::{LabOptions, run_in_lab};
 
 /// The line that the `both-engines` script must print for each operation, on either hypervisor.
 const EXPECTED: &str = r#"edit while stopped: "lake" 1 160
@@ -35,10 +35,6 @@ deleted: "code":"instance_not_found"
 
 #[test]
 fn instance_operations_match_on_both_hypervisors() {
-    let inputs = agent_inputs("both-engines").files([file!()]);
-    let Some(record) = PassRecord::unless_passed(inputs) else {
-        return;
-    };
     let output = tempfile::tempdir().expect("create a temporary directory");
     let lab = LabOptions {
         timeout_s: 1300,
@@ -56,5 +52,4 @@ fn instance_operations_match_on_both_hypervisors() {
         assert!(results.contains(&hypervisor_line), "{results}");
         assert_eq!(results.replace(&hypervisor_line, ""), EXPECTED, "{hypervisor}");
     }
-    record.mark_passed();
 }

@@ -2,16 +2,12 @@
 
 use std::path::Path;
 
-use support::{PassRecord, host_runner, tiny_image_state};
+use support::{host_runner, tiny_image_state};
 
-use super::{LabOptions, agent_inputs, run_in_lab};
+use super::{LabOptions, run_in_lab};
 
 #[test]
 fn new_agent_completes_interrupted_microvm_launch() {
-    let inputs = agent_inputs("launches").files([file!()]);
-    let Some(record) = PassRecord::unless_passed(inputs) else {
-        return;
-    };
     let output = tempfile::tempdir().expect("create a temporary directory");
     let lab = LabOptions {
         log: "agent.log",
@@ -29,5 +25,4 @@ monitor_listens: "running" null, 1 monitor, <h1>launch-2</h1>
 network_is_made: "running" null, 1 monitor, <h1>launch-3</h1>
 "#
     );
-    record.mark_passed();
 }

@@ -2,19 +2,12 @@
 
 use std::path::Path;
 
-use support::{PassRecord, host_runner, tiny_image_state};
+use support::{host_runner, tiny_image_state};
 
-use super::{LabOptions, agent_inputs, run_in_lab};
+use super::{LabOptions, run_in_lab};
 
 #[test]
 fn microvms_get_addresses_and_reach_each_other() {
-    let inputs =
-        agent_inputs("addresses")
-            .files([file!()])
-            .packages(["dnsmasq-base", "iproute2", "nftables"]);
-    let Some(record) = PassRecord::unless_passed(inputs) else {
-        return;
-    };
     let output = tempfile::tempdir().expect("create a temporary directory");
     let lab = LabOptions {
         log: "agent.log",
@@ -29,17 +22,10 @@ fn microvms_get_addresses_and_reach_each_other() {
         results.expect("read the script's results"),
         "\"kind\":\"microvm\"\n<h1>web-2</h1>\n<h1>web-2</h1>\n<h1>web-1</h1>\n198.51.100: 1 of 1\n203.0.113: 1 of 1\nis a Wi-Fi interface\n0 as root\n"
     );
-    record.mark_passed();
 }
 
 #[test]
 fn cluster_network_uses_kernel_wireguard() {
-    let inputs = agent_inputs("links")
-        .files([file!(), "tests/lab/linked.bash"])
-        .packages(["iproute2", "nftables"]);
-    let Some(record) = PassRecord::unless_passed(inputs) else {
-        return;
-    };
     let output = tempfile::tempdir().expect("create a temporary directory");
     let lab = LabOptions {
         log: "atlas.log",
@@ -54,17 +40,10 @@ fn cluster_network_uses_kernel_wireguard() {
         results.expect("read the script's results"),
         "wireguard\n1 packets received\n1 packets received\n"
     );
-    record.mark_passed();
 }
 
 #[test]
 fn microvm_live_migration_preserves_memory() {
-    let inputs = agent_inputs("moves")
-        .files([file!(), "tests/lab/linked.bash"])
-        .packages(["dnsmasq-base", "iproute2", "nftables"]);
-    let Some(record) = PassRecord::unless_passed(inputs) else {
-        return;
-    };
     let output = tempfile::tempdir().expect("create a temporary directory");
     let lab = LabOptions {
         log: "atlas.log",
@@ -79,5 +58,4 @@ fn microvm_live_migration_preserves_memory() {
         results.expect("read the script's results"),
         "0 MiB free\n\"kind\":\"microvm\"\nthought written\nit runs on\n0 files with its memory\n"
     );
-    record.mark_passed();
 }

@@ -5,9 +5,7 @@ mod long {
     use std::process::Command;
 
     use api::{DeviceObstacle, HostDevice};
-    use support::{PassRecord, host_runner, run, tiny_image_state};
-
-    use crate::lab::agent_inputs;
+    use support::{host_runner, run, tiny_image_state};
 
     const DISK_MODEL: &str = "1af4:1042";
     const STICK_MODEL: &str = "46f4:0001";
@@ -25,9 +23,6 @@ mod long {
 
     #[test]
     fn guest_uses_pci_and_usb_devices_and_the_host_gets_them_back_after_a_crash() {
-        let Some(record) = PassRecord::unless_passed(agent_inputs("passthrough").files([file!()])) else {
-            return;
-        };
         let tests_dir = Path::new(env!("CARGO_MANIFEST_DIR"));
         let output = tempfile::tempdir().expect("create a temporary directory");
         let disk = tempfile::NamedTempFile::new().expect("create the disk");
@@ -72,6 +67,5 @@ mod long {
         for model in [DISK_MODEL, STICK_MODEL] {
             assert_eq!(device("released", model).used_by, None, "{model}");
         }
-        record.mark_passed();
     }
 }

@@ -6,18 +6,12 @@ use std::process::Command;
 
 use api::{HypervisorKind, Instance, RunState};
 use packages::AgentBinaries;
-use support::{PassRecord, TestError, TestInputs, debian_release_of, kernel_package, run, tiny_image_state};
+use support::{TestError, run, tiny_image_state};
 
-use crate::systemd_host::{AGENT_BINARIES, SYSTEMD_HOST_RECIPE, SystemdHost, stripped_binaries};
+use crate::systemd_host::{SystemdHost, stripped_binaries};
 
 /// Scripts on the host's second disk, next to the packages and the image.
 const SCRIPTS: [&str; 2] = ["tests/lab/agent.bash", "tests/lab/reboots"];
-/// Files that go into the package along with the binaries.
-const PACKAGE_FILES: [&str; 3] = [
-    "host-runner/host-runner.service",
-    "host-runner/host-runner-guests.service",
-    "host-runner/crates/packages/agent/postinst",
-];
 /// Overall timeout, sized for a busy build host.
 const TIMEOUT_S: &str = "1400";
 
@@ -87,21 +81,6 @@ fn run_host() -> Result<(ScriptReport, String), TestError> {
 
 #[test]
 fn host_reboot_shuts_down_guests_and_restarts_running_ones() {
-    let inputs = TestInputs::default()
-        .programs(AGENT_BINARIES)
-        .files(SCRIPTS)
-        .files(PACKAGE_FILES)
-        .files([
-            file!(),
-            "tests/integration/systemd_host.rs",
-            "tests/lab/src/debian.rs",
-        ])
-        .packages(["busybox-static", "qemu-system-x86"])
-        .computed("Debian 13", || debian_release_of(SYSTEMD_HOST_RECIPE.suite))
-        .computed("its guests' kernel", || kernel_package("linux-image-cloud-amd64"));
-    let Some(record) = PassRecord::unless_passed(inputs) else {
-        return;
-    };
     let (report, host_console) = run_host().unwrap_or_else(|err| panic!("{err}"));
 
     let (ready, adopted) = (report.instance("ready"), report.instance("adopted"));
@@ -158,5 +137,4 @@ fn host_reboot_shuts_down_guests_and_restarts_running_ones() {
             && host_console.contains("\"deadline\":\"15s\""),
         "a guest that ignores the power button should delay shutdown only until the deadline: {host_console}"
     );
-    record.mark_passed();
 }

@@ -2,9 +2,9 @@
 
 use std::path::Path;
 
-use support::{PassRecord, host_runner, tiny_image_state};
+use support::{host_runner, tiny_image_state};
 
-use super::{LabOptions, agent_inputs, run_in_lab};
+use super::{LabOptions, run_in_lab};
 
 /// Allowed guest clock error. It is generous because reading the console is slow in the lab.
 const MAX_CLOCK_ERROR_S: i64 = 30;
@@ -51,12 +51,6 @@ fn parse_member(line: &str) -> MemberIdentity<'_> {
 
 #[test]
 fn restored_members_are_distinct_and_bad_state_boots_instead() {
-    let inputs = agent_inputs("members")
-        .files([file!(), "tests/lab/services.bash"])
-        .packages(["dnsmasq-base", "haproxy", "iproute2", "nftables"]);
-    let Some(record) = PassRecord::unless_passed(inputs) else {
-        return;
-    };
     let output = tempfile::tempdir().expect("create a temporary directory");
     let lab = LabOptions {
         timeout_s: 900,
@@ -85,5 +79,4 @@ fn restored_members_are_distinct_and_bad_state_boots_instead() {
     assert_ne!(first.address, second.address);
     assert_ne!(first.random, second.random);
     assert_ne!(first.boot_id, second.boot_id);
-    record.mark_passed();
 }

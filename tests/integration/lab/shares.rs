@@ -2,19 +2,12 @@
 
 use std::path::Path;
 
-use support::{PassRecord, host_runner, tiny_image_state};
+use support::{host_runner, tiny_image_state};
 
-use crate::lab::{LabOptions, agent_inputs, run_in_lab};
+use crate::lab::{LabOptions, run_in_lab};
 
 #[test]
 fn guest_keeps_its_data_through_rollbacks_and_moves_on_nfs_and_smb() {
-    let inputs =
-        agent_inputs("shares")
-            .files([file!()])
-            .packages(["nfs-kernel-server", "samba", "cifs-utils"]);
-    let Some(record) = PassRecord::unless_passed(inputs) else {
-        return;
-    };
     let tests_dir = Path::new(env!("CARGO_MANIFEST_DIR"));
     let output = tempfile::tempdir().expect("create a temporary directory");
     let lab = LabOptions {
@@ -42,5 +35,4 @@ fn guest_keeps_its_data_through_rollbacks_and_moves_on_nfs_and_smb() {
         ]
     );
     assert_eq!(read("journal.txt"), "24 nfs smb local 26");
-    record.mark_passed();
 }

@@ -4,9 +4,7 @@
 use std::path::Path;
 use std::process::Command;
 
-use support::{PassRecord, host_runner};
-
-use super::lab_inputs;
+use support::host_runner;
 
 /// Time allowed for the lab to boot and for the watchdog to reset it.
 const TIMEOUT_S: &str = "300";
@@ -15,12 +13,6 @@ const EXIT_NO_STATUS: i32 = 125;
 
 #[test]
 fn watchdog_resets_frozen_host_and_disarms_without_guests() {
-    let inputs = lab_inputs()
-        .programs(["host-runner"])
-        .files([file!(), "tests/lab/watchdog"]);
-    let Some(record) = PassRecord::unless_passed(inputs) else {
-        return;
-    };
     let tests_dir = Path::new(env!("CARGO_MANIFEST_DIR"));
     let output = tempfile::tempdir().expect("create a temporary directory");
     let exists = |name: &str| output.path().join(name).exists();
@@ -43,5 +35,4 @@ fn watchdog_resets_frozen_host_and_disarms_without_guests() {
         "the frozen host should reset:\n{log}"
     );
     assert_eq!(status.code(), Some(EXIT_NO_STATUS));
-    record.mark_passed();
 }

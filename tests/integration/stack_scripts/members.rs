@@ -14,8 +14,6 @@ use support::{DebianRootfs, Process, TestError, TestHost, run, wait_until};
 
 use super::templates::target_dir;
 
-/// This harness's source files, as inputs for a test record.
-pub const SOURCES: [&str; 2] = [file!(), "tests/integration/stack_scripts/boot.sh"];
 const STACK_NAME: &str = "shop";
 const SWITCH_ADDRESS: &str = "198.19.7.254";
 /// Members share two cores with each other and with all other tests.

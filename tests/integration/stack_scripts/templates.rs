@@ -11,8 +11,6 @@ pub const POSTGRESQL: &str = "host-runner/crates/catalogue/stacks/postgresql.tom
 pub const SPARK: &str = "host-runner/crates/catalogue/stacks/spark.toml";
 /// A Spark job. It takes the number of workers and prints `sum: 499500 from` followed by their names.
 pub const JOB: &str = include_str!("job.py");
-/// This module's source files, as inputs for a test record.
-pub const SOURCES: [&str; 2] = [file!(), "tests/integration/stack_scripts/job.py"];
 
 /// Parses a template file, given its path from the repository root.
 pub fn load_template(file: &str) -> StackTemplate {

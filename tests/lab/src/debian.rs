@@ -151,12 +151,6 @@ pub fn debian_image_state() -> Result<PathBuf, TestError> {
     Ok(state)
 }
 
-/// Returns the point release of the lab's Debian system, such as `12.12`, or the suite name if it cannot be
-/// determined.
-pub fn debian_release() -> String {
-    debian_release_of(GUEST_RECIPE.suite).unwrap_or_else(|_| GUEST_RECIPE.suite.to_owned())
-}
-
 /// Returns the current point release of a suite, such as `12.12`; a suite's contents change only with a point
 /// release. Queries the local apt, then the mirror if apt does not have the suite.
 ///

@@ -15,7 +15,7 @@ mod wait;
 pub use binaries::{cache_dir, host_runner, lock_exclusive, tiny_image_state, workspace_binary};
 pub use debian::{
     DEBIAN_COMMAND_LINE, DEBIAN_PASSWORD, DebianRecipe, build_debian_guest, debian_image_state,
-    debian_mirror, debian_release, debian_release_of,
+    debian_mirror, debian_release_of,
 };
 pub use error::TestError;
 pub use initramfs::{Initramfs, cpio_archive, extract_vmlinux};

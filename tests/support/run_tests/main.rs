@@ -1,34 +1,49 @@
-//! `run-tests COMMAND…`: the wrapper through which `make test` runs the test suite.
+//! `run-tests COMMAND…`: the wrapper through which `make` runs tests.
 //!
-//! After the command exits, it reports which long tests ran and why, and how many were skipped. It also kills
-//! and lists any processes that the tests leaked, and fails the run if there were any.
+//! After the command exits, it reports the Rust tests that failed, were flaky or were skipped. It also kills and lists
+//! any processes that the tests leaked, and fails the run if there were any.
+//!
+//! If `MILLPOND_TEST_JOURNAL` names a file, the results are kept there, and what has passed does not run again.
+//! `run-tests --summary` prints them, and fails if anything has failed.
 
+mod journal;
 mod leaks;
+mod one_test;
 
-use std::ffi::OsString;
+use std::ffi::{OsStr, OsString};
 use std::io;
 use std::process::{Command, ExitCode};
 
 use rustix::process::{Pid, WaitOptions, WaitStatus, getpid, set_child_subreaper, wait};
-use support::TestRun;
 use tokio::signal::unix::{SignalKind, signal};
+
+use self::journal::{COMMAND_PREFIX, Journal, Outcome};
 
 fn main() -> ExitCode {
     let args: Vec<OsString> = std::env::args_os().skip(1).collect();
-    let Some((program, arguments)) = args.split_first() else {
-        eprintln!("usage: run-tests COMMAND…");
-        return ExitCode::from(2);
-    };
-    match run(Command::new(program).args(arguments)) {
-        Ok(code) => code,
-        Err(error) => {
-            eprintln!("run-tests: {}: {error}", program.display());
-            ExitCode::FAILURE
+    let result = match args.as_slice() {
+        [] => {
+            eprintln!("usage: run-tests COMMAND… | --summary");
+            return ExitCode::from(2);
         }
-    }
+        [flag] if flag == "--summary" => print_summary(),
+        [flag, binary, arguments @ ..] if flag == "--one-test" => one_test::run(binary, arguments),
+        [program, arguments @ ..] => run(program, arguments),
+    };
+    result.unwrap_or_else(|error| {
+        eprintln!("run-tests {}: {error}", args.join(OsStr::new(" ")).display());
+        ExitCode::FAILURE
+    })
 }
 
-fn run(command: &mut Command) -> Result<ExitCode, Box<dyn std::error::Error>> {
+fn print_summary() -> io::Result<ExitCode> {
+    let unset = || io::Error::other(format!("{} is not set", journal::ENV_VAR));
+    let summary = Journal::from_environment().ok_or_else(unset)?.summarize(true)?;
+    print!("{}", summary.text);
+    Ok(ExitCode::from(u8::from(!summary.is_success)))
+}
+
+fn run(program: &OsStr, arguments: &[OsString]) -> io::Result<ExitCode> {
     // Survive Ctrl-C. The terminal also sends SIGINT to the command, and this process must then clean up
     // after it.
     let runtime = tokio::runtime::Builder::new_current_thread()
@@ -38,26 +53,46 @@ fn run(command: &mut Command) -> Result<ExitCode, Box<dyn std::error::Error>> {
     // Become a subreaper, so that orphaned descendants are reparented to this process instead of init.
     set_child_subreaper(Some(getpid()))?;
 
-    let test_run = TestRun::new()?;
-    let (name, dir) = test_run.env_var();
-    let child = command.env(name, dir).spawn()?;
-    let status = wait_and_reap(Pid::from_child(&child))?;
-    let leaked = leaks::kill_all()?;
-
-    let summary = test_run.summary();
-    if !summary.is_empty() {
-        println!("\n{summary}");
+    let dir = tempfile::tempdir()?;
+    let journal = Journal::from_environment().unwrap_or_else(|| Journal(dir.path().join("journal")));
+    let line = arguments.join(OsStr::new(" "));
+    let name = format!("{COMMAND_PREFIX}{} {}", program.display(), line.display()).replace(['\n', '\t'], " ");
+    if journal.has_passed(&name)? {
+        println!("already passed: {name}");
+        return Ok(ExitCode::SUCCESS);
     }
+    // Cargo splits the runner's command at spaces, which the path of a clone may contain.
+    let runner = dir.path().join("run-tests");
+    std::os::unix::fs::symlink(std::env::current_exe()?, &runner)?;
+    let mut command = Command::new(program);
+    command.args(arguments).env(journal::ENV_VAR, &journal.0);
+    command.env(
+        one_test::runner_env_var(),
+        format!("{} --one-test", runner.display()),
+    );
+
+    journal.record(&name, Outcome::Started)?;
+    let status = wait_and_reap(Pid::from_child(&command.spawn()?))?;
+    let leaked = leaks::kill_all()?;
+    let code = match status.exit_status().and_then(|code| u8::try_from(code).ok()) {
+        Some(0) if leaked.is_empty() => 0,
+        Some(0) | None => 1,
+        Some(code) => code,
+    };
+    journal.record(
+        &name,
+        if code == 0 {
+            Outcome::Passed
+        } else {
+            Outcome::Failed
+        },
+    )?;
+
+    print!("{}", journal.summarize(false)?.text);
     for process in &leaked {
         println!("killed a process leaked by the tests: {process}");
     }
-    Ok(
-        match status.exit_status().and_then(|code| u8::try_from(code).ok()) {
-            Some(0) if leaked.is_empty() => ExitCode::SUCCESS,
-            Some(0) | None => ExitCode::FAILURE,
-            Some(code) => ExitCode::from(code),
-        },
-    )
+    Ok(ExitCode::from(code))
 }
 
 /// Waits for the command to exit, reaping adopted orphans in the meantime. Otherwise tests would still see

@@ -40,13 +40,66 @@ fn leaked_process_is_reported_killed_and_fails_the_run() {
     assert!(!std::path::Path::new("/proc").join(pid).exists());
 }
 
+/// Stands in for nextest with a test binary, whose tests behave as their names say until the file `fixed` exists.
+const SUITE: &str = r#"
+cat > unit-1a2b <<'END'
+#!/bin/sh
+echo "$2" >> ran
+[ ! -e fixed ] || exit 0
+case $2 in
+  fails) exit 101 ;;
+  hangs) kill -9 $PPID ;;
+  needs_root) echo 'skipped: requires root' >&2 ;;
+  skips_and_fails) echo 'skipped: one part' >&2; exit 101 ;;
+esac
+END
+chmod +x unit-1a2b
+runner=$(printenv CARGO_TARGET_$(uname -m | tr a-z A-Z)_UNKNOWN_LINUX_GNU_RUNNER)
+status=0
+for test in passes fails hangs needs_root skips_and_fails; do
+  $runner ./unit-1a2b --exact $test --nocapture || status=1
+done
+exit $status
+"#;
+
 #[test]
-fn record_reports_are_summarized() {
-    let reports = "skipped a.first\\nran b.second: no record\\nskipped c.third\\nskipped c.third\\n";
-    let output = run_tests(&format!("printf '{reports}' >> \"$MILLPOND_TEST_RUN/told\""));
+fn skipped_tests_do_not_count_as_passed_and_a_second_run_resumes() {
+    let dir = tempfile::tempdir().unwrap();
+    let file = |name: &str| dir.path().join(name);
+    std::fs::write(file("suite"), SUITE).unwrap();
+    let run = |arguments: &[&str]| {
+        let mut command = Command::new(env!("CARGO_BIN_EXE_run-tests"));
+        command
+            .args(arguments)
+            .current_dir(&dir)
+            .env("MILLPOND_TEST_JOURNAL", file("journal"));
+        let output = command.output().unwrap();
+        (output.status.success(), stdout_of(&output))
+    };
+    assert_eq!(run(&["--summary"]), (false, String::new()));
+
+    let tests = "failed  unit fails\n\
+                 failed  unit hangs: did not finish\n\
+                 skipped unit needs_root: requires root\n\
+                 failed  unit skips_and_fails\n\
+                 Rust tests: 1 passed, 3 failed, 1 skipped\n";
+    assert_eq!(run(&["sh", "suite"]), (false, tests.to_owned()));
     assert_eq!(
-        stdout_of(&output),
-        "\nran b.second: no record\n\
-         long tests skipped: 2 (inputs unchanged); run them with `make test-long LAB=all`\n"
+        run(&["--summary"]),
+        (false, format!("failed  $ sh suite\n{tests}"))
     );
+
+    std::fs::rename(file("ran"), file("fixed")).unwrap();
+    assert!(run(&["sh", "suite"]).0);
+    assert_eq!(
+        run(&["sh", "suite"]),
+        (true, "already passed: $ sh suite\n".to_owned())
+    );
+    let ran = std::fs::read_to_string(file("ran")).unwrap();
+    assert_eq!(ran, "fails\nhangs\nneeds_root\nskips_and_fails\n");
+    let summary = "passed  $ sh suite\n\
+                   flaky   unit fails: failed, and then passed\n\
+                   flaky   unit skips_and_fails: failed, and then passed\n\
+                   Rust tests: 5 passed, 0 failed, 0 skipped\n";
+    assert_eq!(run(&["--summary"]), (true, summary.to_owned()));
 }

@@ -485,10 +485,10 @@ fn driver_can_add_disk_overlay_and_reopen_backing_chain() {
         // `O_DIRECT` support depends on the file system.
         let dir = tempfile::tempdir_in(std::env::current_dir().unwrap()).unwrap();
         let stdout = assert_survived(&run_child("child_overlay", kind, dir.path()), kind);
-        assert!(
-            stdout.contains("allowed") || stdout.contains("skipped"),
-            "{stdout}"
-        );
+        match stdout.split_once("skipped: ") {
+            Some((_, reason)) => eprintln!("skipped: {reason}"),
+            None => assert!(stdout.contains("allowed"), "{stdout}"),
+        }
     }
 }
 

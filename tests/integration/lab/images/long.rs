@@ -4,20 +4,13 @@ use std::path::Path;
 use std::process::Command;
 
 use api::{HypervisorKind, RunState};
-use support::{DEBIAN_PASSWORD, PassRecord, debian_image_state, debian_release, host_runner, run};
+use support::{DEBIAN_PASSWORD, debian_image_state, host_runner, run};
 
 use crate::lab::cloud_image::build_cloud_image;
-use crate::lab::{LabOptions, agent_inputs, read_instance, run_in_lab};
+use crate::lab::{LabOptions, read_instance, run_in_lab};
 
 #[test]
 fn image_instances_get_separate_persistent_root_disks() {
-    let inputs = agent_inputs("image-on-kvm")
-        .files([file!()])
-        .files(["tests/integration/lab/cloud_image.rs", "tests/lab/src/debian.rs"])
-        .computed("Debian", || Ok(debian_release()));
-    let Some(record) = PassRecord::unless_passed(inputs) else {
-        return;
-    };
     let output = tempfile::tempdir().expect("create a temporary directory");
     let lab = LabOptions {
         timeout_s: 2_700,
@@ -87,5 +80,4 @@ fn image_instances_get_separate_persistent_root_disks() {
             && second_console.contains("\nsecond"),
         "cloud-init should have applied the settings: {second_console}"
     );
-    record.mark_passed();
 }

@@ -7,10 +7,7 @@ use std::path::{Path, PathBuf};
 
 use api::{Mib, StackTemplate};
 use catalogue::stacks::TemplateFile;
-use support::{
-    AgentOptions, DebianRecipe, PassRecord, Process, TestHost, TestInputs, debian_release_of, host_runner,
-    run,
-};
+use support::{AgentOptions, DebianRecipe, Process, TestHost, host_runner, run};
 
 use super::{DeployedStack, STACK, import_image};
 use crate::agent_host::AgentHost;
@@ -29,20 +26,6 @@ const RECIPE: DebianRecipe = DebianRecipe {
     customize_script: include_str!("kubernetes/image.sh"),
     disk_size: "3G",
 };
-
-fn inputs() -> TestInputs {
-    TestInputs::default()
-        .programs(["host-runner"])
-        .files([file!(), TEMPLATE, MIRROR, WORKLOAD, QEMU_WRAPPER])
-        .files(["tests/integration/stack_guests/long/kubernetes/image.sh"])
-        .files([
-            "tests/integration/stack_guests.rs",
-            "tests/integration/agent_host.rs",
-        ])
-        .files(["tests/lab/src/debian.rs"])
-        .packages(["haproxy", "qemu-system-x86"])
-        .computed("Debian 13", || debian_release_of(RECIPE.suite))
-}
 
 fn source_path(file: &str) -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("..").join(file)
@@ -100,9 +83,6 @@ fn save_kubeconfig(host: &AgentHost, server: Ipv4Addr) -> PathBuf {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn nodes_become_ready_and_deployment_answers_through_load_balancer() {
-    let Some(record) = PassRecord::unless_passed(inputs()) else {
-        return;
-    };
     let (host, computer) = (start_host(), TestHost::new().expect("create the second computer"));
     let [host_address, computer_address] = host.netns.connect(&computer).expect("connect the computers");
     let _mirror = start_mirror(&computer, computer_address);
@@ -137,5 +117,4 @@ async fn nodes_become_ready_and_deployment_answers_through_load_balancer() {
         .wait_for("both pods answer at the host's port", both_answer)
         .await;
     assert!(pods.iter().all(|name| name.starts_with("web-")), "{pods:?}");
-    record.mark_passed();
 }

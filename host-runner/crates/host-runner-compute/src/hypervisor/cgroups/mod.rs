@@ -384,7 +384,7 @@ mod tests {
     fn guest_cgroup_is_created_found_and_removed() {
         let manager = CgroupManager::detect();
         if manager.controllers().is_empty() {
-            // Neither root nor delegated; the previous test covers that case.
+            eprintln!("skipped: requires root or a delegated cgroup");
             return;
         }
         let id = Uuid::now_v7();
