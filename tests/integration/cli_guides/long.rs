@@ -254,6 +254,6 @@ async fn instances_are_placed_reached_over_ssh_and_promoted() {
         .expect("host is opened");
     cli("instance create own --image tiny-linux --stopped --on atlas");
     assert_eq!(names(atlas).await, ["own"]);
-    cli("instance delete own");
+    cli("instance delete own --on atlas");
     cli("recycle-bin purge web --yes --on cygnus");
 }
