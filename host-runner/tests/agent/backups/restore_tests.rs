@@ -344,3 +344,31 @@ mod long {
         host.wait_until_clean().await;
     }
 }
+
+#[tokio::test]
+async fn backup_that_is_replaced_during_its_test_does_not_fail_it() {
+    // Changing a snapshot's tags replaces it with one of another ID.
+    const RESTIC: &str = r#"#!/bin/sh
+PATH=${PATH#*:}
+if [ "$1" = ls ] && rm "$0.replace" 2>/dev/null; then restic tag --add replaced >&2; fi
+exec restic "$@"
+"#;
+    let bin = tempfile::tempdir().unwrap();
+    let (restic, trigger) = (bin.path().join("restic"), bin.path().join("restic.replace"));
+    fs::write(&restic, RESTIC).unwrap();
+    fs::set_permissions(&restic, std::os::unix::fs::PermissionsExt::from_mode(0o755)).unwrap();
+    let path = format!("{}:{}", bin.path().display(), std::env::var("PATH").unwrap());
+    let options = AgentOptions {
+        environment: vec![("PATH".to_owned(), path.into())],
+        ..AgentOptions::default()
+    };
+    let host = BackupHost::with_boot_sector(options, "", LOGIN_PROMPT).await;
+    host.wait_for_status("the repository is idle", |backups| {
+        backups.check.is_some() && backups.work.is_none()
+    })
+    .await;
+    fs::write(&trigger, "").unwrap();
+    let result = host.run_test(json!({})).await;
+    assert!(!trigger.exists(), "the backup was not replaced");
+    assert_eq!(result.outcome, RestoreTestOutcome::Passed, "{result:?}");
+}

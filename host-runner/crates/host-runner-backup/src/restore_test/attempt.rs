@@ -115,11 +115,21 @@ impl BackupManager {
 
         let (started, progress) = (Instant::now(), Arc::new(RestoreProgress::default()));
         let unpack = async {
-            let backup = self.newest_backup(&repository, record).await?;
-            result.test.backup_taken_at = Some(backup.taken_at);
-            result.backup = Some(backup.identity().to_owned());
-            let contents = BackupContents::read(&repository, &backup.id).await?;
-            self.unpack_to_scratch(contents, &progress).await
+            let mut backup = self.newest_backup(&repository, record).await?;
+            loop {
+                result.test.backup_taken_at = Some(backup.taken_at);
+                result.backup = Some(backup.identity().to_owned());
+                let unpacked = match BackupContents::read(&repository, &backup.id).await {
+                    Ok(contents) => self.unpack_to_scratch(contents, &progress).await,
+                    Err(error) => Err(error),
+                };
+                let Err(error) = unpacked else { break unpacked };
+                // A newer backup may have made retention remove this one meanwhile, which is no damage.
+                match self.newest_backup(&repository, record).await {
+                    Ok(newest) if newest.id != backup.id => backup = newest,
+                    _ => break Err(error),
+                }
+            }
         };
         let unpacked = self.unless_restore_is_queued(record, &progress, unpack).await?;
         let unpacked = unpacked.map_err(|error| match error {
