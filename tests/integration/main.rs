@@ -53,6 +53,7 @@ mod pool_cli;
 mod pool_dump;
 mod pool_move;
 mod pool_network;
+mod real_hosts;
 mod real_window;
 mod restore_tests;
 mod seeds;

@@ -34,7 +34,7 @@ touch etc/.updated var/.updated
 pub const AGENT_BINARIES: [&str; 2] = ["host-runner", "microvm"];
 
 const COMMAND_LINE: &str =
-    "root=/dev/vda ro console=ttyS0 quiet panic=-1 mitigations=off highres=off nohz=off";
+    "root=/dev/vda ro console=ttyS0 quiet panic=-1 mitigations=off highres=off nohz=off cryptomgr.notests";
 
 /// Returns a directory with stripped copies of the agent's binaries, which are a tenth of the size.
 pub fn stripped_binaries() -> Result<tempfile::TempDir, TestError> {
@@ -47,6 +47,21 @@ pub fn stripped_binaries() -> Result<tempfile::TempDir, TestError> {
             .arg(workspace_binary(name)?))?;
     }
     Ok(dir)
+}
+
+/// Returns the QEMU command line, without disks and ports, that boots the system which a recipe has built in `debian`.
+pub fn emulator_command(debian: &Path) -> Vec<OsString> {
+    let mut args: Vec<OsString> = ["qemu-system-x86_64", "-accel", "tcg", "-m", "2048"]
+        .map(Into::into)
+        .into();
+    // One CPU and a periodic timer tick, for the reasons given in `run-in-lab`.
+    args.extend(["-cpu", "EPYC,+svm,+npt", "-append", COMMAND_LINE].map(Into::into));
+    args.extend(["-nodefaults", "-no-user-config", "-display", "none"].map(Into::into));
+    args.extend(["-device", "virtio-rng-pci", "-kernel"].map(Into::into));
+    args.push(debian.join("vmlinuz").into());
+    args.push("-initrd".into());
+    args.push(debian.join("initrd").into());
+    args
 }
 
 /// The disks and serial logs of one such host. They are deleted on drop.
@@ -87,17 +102,7 @@ impl SystemdHost {
 
     /// Returns the QEMU command line that runs the host, without a network, until it powers off.
     pub fn command(&self) -> Result<Vec<OsString>, TestError> {
-        let debian = SYSTEMD_HOST_RECIPE.build()?;
-        let mut args: Vec<OsString> = ["qemu-system-x86_64", "-accel", "tcg", "-m", "2048"]
-            .map(Into::into)
-            .into();
-        // One CPU and a periodic timer tick, for the reasons given in `run-in-lab`.
-        args.extend(["-cpu", "EPYC,+svm,+npt", "-append", COMMAND_LINE].map(Into::into));
-        args.extend(["-nodefaults", "-no-user-config", "-display", "none"].map(Into::into));
-        args.extend(["-device", "virtio-rng-pci", "-kernel"].map(Into::into));
-        args.push(debian.join("vmlinuz").into());
-        args.push("-initrd".into());
-        args.push(debian.join("initrd").into());
+        let mut args = emulator_command(&SYSTEMD_HOST_RECIPE.build()?);
         for (disk, options) in [
             ("root.disk", "format=qcow2,cache=unsafe"),
             ("given.disk", "format=raw,readonly=on"),

@@ -26,9 +26,9 @@ pub use exec_target::ExecTarget;
 pub use guests::{all_pids, guest_cgroups, kill_guests};
 pub use lab::{
     DEBIAN_PASSWORD, DebianRecipe, Process, QUIET_COMMAND_LINE, TestError, VmDir, VmmProcess,
-    build_debian_guest, build_lab_guest, cpio_archive, debian_image_state, debian_mirror, debian_release_of,
-    extract_vmlinux, host_runner, kernel_package, run, tiny_image_state, vmm_request, wait_until,
-    workspace_binary,
+    build_debian_guest, build_lab_guest, cache_dir, cpio_archive, debian_image_state, debian_mirror,
+    debian_release_of, extract_vmlinux, host_runner, kernel_package, run, tiny_image_state, vmm_request,
+    wait_until, workspace_binary,
 };
 pub use security_key::SecurityKeyAgent;
 pub use ssh_agent::SshAgent;

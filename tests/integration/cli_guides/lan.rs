@@ -17,9 +17,12 @@ pub struct Desktop(pub TestHost);
 
 impl Desktop {
     pub fn new() -> Self {
+        Self::with_program(&support::host_runner().expect("agent binary is built"))
+    }
+
+    pub fn with_program(program: &std::path::Path) -> Self {
         let host = TestHost::new().expect("desktop is created");
-        let program = support::host_runner().expect("agent binary is built");
-        host.install_binary(&program).expect("binary is installed");
+        host.install_binary(program).expect("binary is installed");
         // `ssh` takes the home directory from the user database, of which the test host has a private copy.
         let home = host.dir().join("root");
         std::fs::create_dir_all(home.join(".ssh")).expect("home directory is created");

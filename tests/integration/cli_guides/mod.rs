@@ -2,6 +2,6 @@
 //! agents.
 
 mod creation;
-mod lan;
+pub mod lan;
 mod long;
 mod tutorial;

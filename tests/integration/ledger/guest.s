@@ -12,6 +12,9 @@
 #
 # Keys on the console: `l` lists the records, `b` writes BURST records at full speed, and `q` ends the writes
 # on timer ticks.
+#
+# With ON_CONSOLE, for hosts whose QEMU the test cannot wrap, the guest reports on the console, writes only on
+# `b`, shows a login prompt so that it counts as booted, and powers off when the power button is pressed.
 
         .code16
         .intel_syntax noprefix
@@ -19,7 +22,15 @@
         .set RECORD, 0x8000             # the buffer for one record
         .set RECORD_SECTORS, 8
         .set CONSOLE_PORT, 0x3f8
+        .if ON_CONSOLE
+        .set REPORT_PORT, CONSOLE_PORT
+        .else
         .set REPORT_PORT, 0x2f8
+        .endif
+        .set ACPI_STATUS, 0x600         # followed by the enable and the control register
+        .set POWER_BUTTON, 0x100
+        .set POWER_OFF, 0x2000
+        .set PROMPT_BYTES, 8
         .set LINE_STATUS, 5             # offset of a serial port's status register
         .set FIRST_DRIVE, 0x80
         .set READ, 0x42
@@ -58,8 +69,26 @@ list:   mov al, 'B'
         jb 1b
         mov al, 'E'
         call report
+        .if ON_CONSOLE
+        mov si, offset prompt
+        mov cx, PROMPT_BYTES
+        rep outsb
+        .endif
 
 idle:   hlt
+        .if ON_CONSOLE
+        mov dx, ACPI_STATUS + 2
+        mov ax, POWER_BUTTON
+        out dx, ax
+        mov dx, ACPI_STATUS
+        in ax, dx
+        test ax, POWER_BUTTON
+        jz 1f
+        mov dx, ACPI_STATUS + 4
+        mov ax, POWER_OFF
+        out dx, ax
+1:
+        .endif
         mov bp, [records_per_tick]
         mov dx, CONSOLE_PORT + LINE_STATUS
         in al, dx
@@ -137,11 +166,12 @@ hex:    rol ebx, 4
         loop hex
         ret
 
+prompt: .ascii "\nlogin: "
 token:  .long 0
 number: .word 0
 drive:  .byte 0
 records_per_tick:
-        .word 1
+        .word 1 - ON_CONSOLE
 # The disk address packet of the BIOS's extended read and write functions.
 request:
         .word 16, RECORD_SECTORS, RECORD, 0

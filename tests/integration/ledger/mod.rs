@@ -347,13 +347,23 @@ pub fn can_fail_over(instance: &Instance) -> bool {
 
 /// Returns the machine code of the guest.
 fn assemble_guest(disk_count: usize) -> Vec<u8> {
-    const BUILD_SCRIPT: &str = "as --32 --defsym DISKS=$0 --defsym BURST=$1 -o guest.o guest.s
+    assemble(disk_count, BURST_RECORDS, false)
+}
+
+/// Returns the machine code of a guest with one disk that reports on its console.
+pub fn assemble_console_guest(burst_records: u16) -> Vec<u8> {
+    assemble(1, burst_records, true)
+}
+
+fn assemble(disk_count: usize, burst_records: u16, on_console: bool) -> Vec<u8> {
+    const BUILD_SCRIPT: &str =
+        "as --32 --defsym DISKS=$0 --defsym BURST=$1 --defsym ON_CONSOLE=$2 -o guest.o guest.s
 ld -m elf_i386 -Ttext 0x7c00 --oformat binary -o guest guest.o";
     let dir = tempfile::tempdir().expect("temporary directory is created");
     std::fs::write(dir.path().join("guest.s"), include_str!("guest.s")).expect("source is written");
     run(Command::new("sh")
         .args(["-ec", BUILD_SCRIPT])
-        .args([disk_count.to_string(), BURST_RECORDS.to_string()])
+        .args([disk_count, burst_records.into(), on_console.into()].map(|value| value.to_string()))
         .current_dir(dir.path()))
     .expect("the guest is assembled");
     std::fs::read(dir.path().join("guest")).expect("the guest is read")

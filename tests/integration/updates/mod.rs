@@ -1,6 +1,7 @@
 //! Rolling updates and UPS shutdown.
 
 mod long;
+pub mod nut;
 pub mod stand_ins;
 mod ups;
 

@@ -1,73 +1,15 @@
 //! UPS shutdown against the real NUT server, with its driver `dummy-ups`.
 
 mod long {
-    use std::fs;
-    use std::process::Command;
-
     use api::{Problem, RunState, UpsState};
-    use support::{Process, TestHost, wait_until_async};
-    use tempfile::TempDir;
+    use support::wait_until_async;
 
     use crate::agent_host::{AgentHost, SETTLE_TIMEOUT, read_marker};
     use crate::failover::{create_protected_instance, form_ha_pool, wait_for_instance};
+    use crate::updates::nut::NutServer;
     use crate::updates::stand_ins::{
         cli, cli_error, cli_ok, host_with_stand_ins, restart_agent, shut_down, start_agent, take_request,
     };
-
-    /// Needs every kind of escape in the protocol.
-    const PASSWORD: &str = r#"s3 "c#r\et"#;
-
-    /// A NUT server with one UPS, `rack`.
-    struct NutServer {
-        driver: Process,
-        _upsd: Process,
-        dir: TempDir,
-    }
-
-    impl NutServer {
-        fn start(netns: &TestHost, address: &str) -> Self {
-            let dir = tempfile::tempdir().expect("temporary directory is created");
-            for (file, text) in [
-                (
-                    "ups.conf",
-                    "[rack]\ndriver = dummy-ups\nport = rack.seq\nmode = dummy-loop\npollinterval = 1\n",
-                ),
-                ("upsd.conf", &format!("LISTEN {address} 3493\n")),
-                (
-                    "upsd.users",
-                    "[kvm]\npassword = \"s3 \\\"c\\#r\\\\et\"\nupsmon primary\n",
-                ),
-                (
-                    "rack.seq",
-                    "ups.status: OL\nbattery.charge: 100\nbattery.runtime: 1800\n",
-                ),
-                ("password", PASSWORD),
-            ] {
-                fs::write(dir.path().join(file), text).expect("NUT's file is written");
-            }
-            let start = |name: &'static str, arguments: &[&str]| {
-                let mut command: Command = netns.command(format!("/lib/nut/{name}"));
-                command.args(["-u", "root", "-F"]).args(arguments);
-                command
-                    .envs(["NUT_CONFPATH", "NUT_STATEPATH", "NUT_ALTPIDPATH"].map(|key| (key, dir.path())));
-                Process::start(name, &mut command, &dir.path().join(format!("{name}.log")))
-                    .expect("NUT starts")
-            };
-            let (driver, upsd) = (start("dummy-ups", &["-a", "rack"]), start("upsd", &[]));
-            Self {
-                driver,
-                _upsd: upsd,
-                dir,
-            }
-        }
-
-        fn report(&self, status: &str, charge_percent: u8) {
-            let text = format!("ups.status: {status}\nbattery.charge: {charge_percent}\n");
-            let staged = self.dir.path().join("rack.new");
-            fs::write(&staged, text).expect("UPS state is written");
-            fs::rename(staged, self.dir.path().join("rack.seq")).expect("UPS state is replaced");
-        }
-    }
 
     /// Runs `ups set rack` until the NUT server has data.
     async fn monitor(host: &AgentHost, options: &[&str]) {

@@ -36,7 +36,7 @@ const BASE_PACKAGES: &str =
 const BUILD_SCRIPT: &str = r#"set -eu
 root=$1/root
 mkdir -p "$root"
-mount -t tmpfs -o size=2g,mode=755 debian "$root"
+mount -t tmpfs -o size=4g,mode=755 debian "$root"
 debootstrap --variant=minbase --include="$PACKAGES" "$SUITE" "$root" "$2"
 echo "root:$PASSWORD" | chroot "$root" chpasswd
 echo "$NAME" > "$root/etc/hostname"
