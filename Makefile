@@ -12,6 +12,7 @@ export MALLOC_CONF ?= thp:always,metadata_thp:always
 
 CARGO ?= cargo
 BUILT := $(or $(CARGO_TARGET_DIR),target)
+VERSION = $(shell sed -n 's/^version = "\(.*\)"/\1/p' Cargo.toml)
 # Builds the desktop app without the optimal solver, and without optimizing the planner and the simulators. Each adds minutes to a first build.
 APP := -p host-runner -p microvm -p millpond --bin host-runner --bin microvm --bin millpond --no-default-features --features millpond/window \
 	--config profile.dev.package.planner.opt-level=0 --config profile.dev.package.practice.opt-level=0
@@ -22,7 +23,7 @@ BUILD_WASM := CARGO='$(CARGO)' host-runner/crates/practice/build-wasm.sh
 # Target of the agent's binaries: glibc 2.28 and newer.
 OLDEST := x86_64-unknown-linux-gnu.2.28
 # What `make release-check` runs, in this order.
-GATE := test package package-windows opentofu-provider test-install test-long
+GATE := test package package-windows opentofu-provider test-install test-long soak test-real-hosts
 # The OpenTofu provider is a workspace of its own.
 PROVIDER_DIR := host-runner/integrations/opentofu
 PROVIDER := --locked --manifest-path $(PROVIDER_DIR)/Cargo.toml --target-dir $(BUILT)/opentofu
@@ -39,10 +40,11 @@ SECONDS ?= 60
 # For `make lab`: the command to run on the lab host.
 CMD ?= $(BUILT)/debug/host-runner --state-dir /run/state --runtime-dir /run/agent doctor
 
-.PHONY: help setup run practice package package-windows opentofu-provider dev demo gallery test test-long test-opentofu test-install release-check check format chaos sequences lab bench fuzz clean
+.PHONY: help setup run practice package package-windows opentofu-provider dev demo gallery test test-long test-opentofu test-install test-real-hosts soak release-check check format chaos sequences lab bench fuzz clean
 
 # Runs tests, reports skipped ones, and fails on leaked processes. Most tests spend half their time waiting for guests and timeouts.
 RUN_TESTS = $(BUILT)/debug/run-tests
+RUN_IGNORED = $(RUN_TESTS) $(CARGO) test $(TESTED) --test integration -- --ignored --nocapture
 NEXTEST = $(CARGO) nextest run --no-fail-fast --test-threads $$((2 * $$(nproc)))
 
 # The agent and the VMM must also run on older hosts, so they link against an old glibc. They are built without the optimal solver,
@@ -138,9 +140,8 @@ package-windows: practice ## Cross-build the Windows installer in target/package
 	[ -d "$$release" ] || release=$(BUILT)/windows/x86_64-pc-windows-gnu/release
 	x86_64-w64-mingw32-strip -o "$$programs/millpond.exe" "$$release/millpond.exe"
 	cp "$$release/WebView2Loader.dll" "$$programs"
-	version=$$($(CARGO) pkgid -p millpond | sed 's/.*[#@]//')
-	makensis -V2 -DVERSION="$$version" -DPROGRAMS="$$programs" -DICON="$$PWD/icons/icon.ico" \
-		-DOUT="$$(realpath $(BUILT))/packages/millpond_$${version}_x64-setup.exe" host-runner/crates/packages/windows.nsi
+	makensis -V2 -DVERSION=$(VERSION) -DPROGRAMS="$$programs" -DICON="$$PWD/icons/icon.ico" \
+		-DOUT="$$(realpath $(BUILT))/packages/millpond_$(VERSION)_x64-setup.exe" host-runner/crates/packages/windows.nsi
 	ls -l $(BUILT)/packages/*-setup.exe
 
 opentofu-provider: ## Build the OpenTofu provider into a filesystem mirror: target/packages/opentofu
@@ -190,6 +191,18 @@ test-install: ## Install the committed programs with `cargo install --git` into 
 	$(CARGO) install --locked --debug --git "file://$$PWD" --rev "$$(git rev-parse HEAD)" --root "$$root" \
 		--target-dir $(BUILT)/install host-runner microvm millpond
 	for program in host-runner microvm millpond; do "$$root/bin/$$program" --version; done
+
+test-real-hosts: package ## Take a pool of emulated hosts through an update, power cuts and a total loss (hours): make test-real-hosts [STEPS=ups,restore] [HOLD=1]
+	tests/setup.sh test-long
+	PATH="$$(realpath $(BUILT))/zig/bin:$$PATH" CARGO='$(CARGO)' tests/build-released-package.sh $(BUILT)/released
+	$(BUILD_TESTED)
+	export PACKAGE=$$(realpath $(BUILT))/packages/millpond-agent_$(VERSION)_amd64.deb RELEASED_PACKAGE=$$(realpath $(BUILT))/released/millpond-agent.deb
+	$(RUN_IGNORED) real_hosts::
+
+soak: ## Run a pool through a simulated year, and fail if anything keeps growing or expires: make soak [DAYS=365]
+	tests/setup.sh test
+	$(BUILD_TESTED)
+	$(RUN_IGNORED) soak::
 
 release-check: practice ## Run all tests and builds on the current commit (hours), resuming an earlier run: target/release-check/COMMIT/summary.txt
 	commit=$$(git rev-parse HEAD)

@@ -6,7 +6,7 @@ use support::{ExecTarget, wait_until_async};
 use crate::agent_host::{AgentHost, SETTLE_TIMEOUT};
 use crate::chaos::faults::{set_clock_offset, start_host};
 
-const YEAR_HOURS: i16 = 365 * 24;
+const YEAR_HOURS: i32 = 365 * 24;
 
 fn in_days(days: i64) -> Option<Timestamp> {
     let since_epoch = std::time::UNIX_EPOCH.elapsed().ok()?;

@@ -58,6 +58,7 @@ mod real_window;
 mod restore_tests;
 mod seeds;
 mod services;
+mod soak;
 mod ssh_config;
 mod ssh_host_keys;
 mod ssh_keys;

@@ -141,7 +141,7 @@ fn libfaketime_path() -> PathBuf {
         .expect("libfaketime is installed")
 }
 
-pub fn set_clock_offset(netns: &TestHost, hours: i16) {
+pub fn set_clock_offset(netns: &TestHost, hours: i32) {
     let next = netns.dir().join("clock.next");
     fs::write(&next, format!("{hours:+}h\n")).expect("clock offset is written");
     fs::rename(next, netns.dir().join(CLOCK_OFFSET_FILE)).expect("clock offset file is replaced");

@@ -64,7 +64,7 @@ impl Cluster {
 
     /// Puts the host's clock so many hours ahead of the true time.
     pub async fn set_clock(&self, host: HostSlot, hours: i16) {
-        set_clock_offset(&self.hosts[host].netns, hours);
+        set_clock_offset(&self.hosts[host].netns, hours.into());
         let AgentHost { client, context, .. } = &self.hosts[host];
         let has_jumped = async || {
             let shown = client.usage(context).await.ok()?.sampled_at.unix_ms() / 1000;

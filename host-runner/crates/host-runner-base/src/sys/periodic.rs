@@ -17,6 +17,10 @@ use std::time::Duration;
 use tokio::time::{Interval, MissedTickBehavior};
 use tokio_util::sync::CancellationToken;
 
+use crate::sys::clock::is_time_lapse;
+
+const TIME_LAPSE_INTERVAL: Duration = Duration::from_secs(3);
+
 /// A loop that runs until the agent stops. An `async fn` is compiled in the crate that polls it, so a loop is boxed to
 /// keep its code in its own crate.
 pub type BackgroundTask = std::pin::Pin<Box<dyn Future<Output = ()> + Send>>;
@@ -35,7 +39,12 @@ impl Periodic {
     /// Starts a pass every `interval`, which must not be zero. A pass that overruns is followed by one
     /// immediate pass, never by a burst.
     pub fn fixed_rate(interval: Duration, cancel: &CancellationToken) -> Self {
-        let mut ticks = tokio::time::interval(interval);
+        let longest = if is_time_lapse() {
+            TIME_LAPSE_INTERVAL
+        } else {
+            Duration::MAX
+        };
+        let mut ticks = tokio::time::interval(interval.min(longest));
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
         Self {
             ticks,

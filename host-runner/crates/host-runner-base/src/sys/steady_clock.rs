@@ -50,9 +50,17 @@ impl Reading {
     fn take() -> Self {
         // Unlike `Instant`, this clock keeps counting while the host is suspended.
         let uptime = clock_gettime(ClockId::Boottime);
+        let (wall_ms, uptime_ms) = (
+            clock::now().unix_ms(),
+            uptime.tv_sec * 1000 + uptime.tv_nsec / 1_000_000,
+        );
         Self {
-            wall_ms: clock::now().unix_ms(),
-            uptime_ms: uptime.tv_sec * 1000 + uptime.tv_nsec / 1_000_000,
+            wall_ms,
+            uptime_ms: if clock::is_time_lapse() {
+                wall_ms
+            } else {
+                uptime_ms
+            },
         }
     }
 }
