@@ -49,6 +49,7 @@ use crate::replacement::ReplacementCoordinator;
 use crate::replication::{ReplicaStore, ReplicationManager};
 use crate::scheduler::auto_balance::AutoBalancer;
 use crate::scheduler::executor::PlanExecutor;
+use crate::self_test::SelfTester;
 use crate::server::audit_log::AuditLog;
 use crate::server::{self, AgentSocket, SocketAccess};
 use crate::services::ServiceManager;
@@ -379,6 +380,7 @@ fn build_api_state(
             &ha,
             &backups,
         ),
+        self_tester: SelfTester::open(&config.paths, &replication),
         ups: UpsMonitor::open(state_dir, &ha, &events),
         exports: ExportManager::open(state_dir, &instances, &images, (tasks, stop)),
         backup_browser: BackupBrowser::new(&backups, tasks, stop),
@@ -463,6 +465,7 @@ fn spawn_background_tasks(
     tasks.spawn(Arc::clone(&api.plan_executor).run(stop.clone()));
     tasks.spawn(Arc::clone(&api.updates).run(stop.clone()));
     tasks.spawn(Arc::clone(&api.replacements).run(stop.clone()));
+    tasks.spawn(Arc::clone(&api.self_tester).run(stop.clone()));
     tasks.spawn(Arc::clone(&api.ups).run(stop.clone()));
     tasks.spawn(Arc::clone(&api.services).run(stop.clone()));
     tasks.spawn(Arc::clone(&api.backups).run(stop.clone()));

@@ -14,6 +14,7 @@ pub mod agent;
 pub mod cli;
 mod monitoring;
 mod replacement;
+mod self_test;
 pub mod server;
 
 use host_runner_backup as backup;

@@ -57,6 +57,7 @@ mod real_hosts;
 mod real_window;
 mod restore_tests;
 mod seeds;
+mod self_test;
 mod services;
 mod soak;
 mod ssh_config;

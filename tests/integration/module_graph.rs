@@ -33,7 +33,10 @@ const DOMAINS: [(&str, &[&str]); 4] = [
             "notifications",
         ],
     ),
-    ("src", &["replacement", "monitoring", "server", "agent", "cli"]),
+    (
+        "src",
+        &["replacement", "self_test", "monitoring", "server", "agent", "cli"],
+    ),
 ];
 
 /// The source text of a crate's modules, by module path. The crate root has an empty path.

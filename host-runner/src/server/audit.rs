@@ -138,6 +138,7 @@ pub async fn record_request(State(api): State<ApiState>, request: Request, next:
                     | AuditAction::BackupTargetsExchange
                     | AuditAction::HostUpdate
                     | AuditAction::QuorumRecover
+                    | AuditAction::FailoverDrill
             )
         })
         .unwrap_or_default()

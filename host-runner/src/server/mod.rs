@@ -59,6 +59,7 @@ mod restore_points;
 mod restore_tests;
 mod routes;
 mod screen;
+mod self_test;
 mod services;
 mod snapshots;
 mod stacks;
@@ -106,6 +107,7 @@ use crate::replacement::ReplacementCoordinator;
 use crate::replication::ReplicationManager;
 use crate::scheduler::auto_balance::AutoBalancer;
 use crate::scheduler::executor::PlanExecutor;
+use crate::self_test::SelfTester;
 use crate::server::audit_log::AuditLog;
 use crate::services::ServiceManager;
 use crate::state::events::EventLog;
@@ -152,6 +154,7 @@ pub struct ApiState {
     pub auto_balancer: Arc<AutoBalancer>,
     pub updates: Arc<UpdateCoordinator>,
     pub replacements: Arc<ReplacementCoordinator>,
+    pub self_tester: Arc<SelfTester>,
     pub ups: Arc<UpsMonitor>,
     pub notifier: Arc<Notifier>,
     pub incidents: Arc<IncidentLog>,

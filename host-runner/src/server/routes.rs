@@ -8,8 +8,8 @@ use super::{
     ApiState, audit, backup_files, backup_jobs, backup_targets, backups, cluster_network, console, downloads,
     events, exports, firewall, ha, handlers, hardware, history, host_replacement, hosted_backups,
     live_migration, log, membership, metrics, mirrors, name_claims, notifications, openapi, ownership, plans,
-    pool_moves, power, prometheus, replication, restore_points, restore_tests, screen, services, snapshots,
-    stacks, storage_pools, tasks, tokens, updates, ups, users, vm_imports,
+    pool_moves, power, prometheus, replication, restore_points, restore_tests, screen, self_test, services,
+    snapshots, stacks, storage_pools, tasks, tokens, updates, ups, users, vm_imports,
 };
 
 pub type Route = (&'static Operation, MethodRouter<ApiState>);
@@ -124,6 +124,10 @@ pub fn for_administrators() -> Vec<Route> {
         PREVIEW_HOST_REPLACEMENT => host_replacement::preview,
         REPLACE_HOST => host_replacement::start,
         RECOVER_QUORUM => host_replacement::recover_quorum,
+        LIST_SELF_TESTS => self_test::latest,
+        START_SELF_TEST => self_test::start,
+        PROBE_LINK => self_test::probe_link,
+        START_FAILOVER_DRILL => self_test::start_drill,
         LIST_INCIDENTS => history::list_incidents,
         GET_INSTANCE_HISTORY => history::instance_history,
         LIST_TOKENS => tokens::list,
@@ -217,6 +221,7 @@ pub fn for_members() -> Vec<Route> {
     let mut routes = routes! {
         SUSPEND_IF_UNUSED => power::suspend,
         GET_AGENT_PACKAGE => updates::agent_package,
+        GET_PROBE_PAYLOAD => self_test::probe_payload,
         GET_CLOCK => cluster_network::clock,
         GET_TOMBSTONES => cluster_network::tombstones,
         LIST_CHANGED_INCIDENTS => history::changed_incidents,

@@ -31,6 +31,7 @@ const AddImageDialog = onDemand(async () => (await import('../features/images/Ad
 const DisableHaDialog = onDemand(async () => (await import('../features/ha/DisableHaDialog')).DisableHaDialog);
 const EnterMaintenanceDialog = onDemand(async () => (await import('../features/maintenance/EnterMaintenanceDialog')).EnterMaintenanceDialog);
 const ReplaceHostDialog = onDemand(async () => (await import('../features/replacement/ReplaceHostDialog')).ReplaceHostDialog);
+const SelfTestDialog = onDemand(async () => (await import('../features/selfTest/SelfTestDialog')).SelfTestDialog);
 const RecoverQuorumDialog = onDemand(async () => (await import('../features/replacement/RecoverQuorumDialog')).RecoverQuorumDialog);
 const UpdateHostsDialog = onDemand(async () => (await import('../features/updates/UpdateHostsDialog')).UpdateHostsDialog);
 const UpsDialog = onDemand(async () => (await import('../features/ups/UpsDialog')).UpsDialog);
@@ -141,6 +142,8 @@ export function ActiveDialog() {
       return <ReplaceHostDialog id={dialog.host} />;
     case 'recover_quorum':
       return <RecoverQuorumDialog />;
+    case 'self_test':
+      return <SelfTestDialog />;
     case 'remove_host':
       return <RemoveHostDialog id={dialog.host} />;
     case 'backup_job':

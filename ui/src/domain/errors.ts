@@ -71,6 +71,7 @@ const REQUIRED_DETAILS: Readonly<Record<ErrorCode, readonly string[]>> = {
   power_failed: [],
   update_failed: ['why'],
   replacement_failed: ['why'],
+  self_test_failed: [],
   ups_failed: [],
   link_failed: [],
   no_network: [],

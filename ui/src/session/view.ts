@@ -48,6 +48,7 @@ export type OpenDialog =
   /** Replace a host; by default, one that is unreachable. */
   | { readonly kind: 'replace_host'; readonly host?: string }
   | { readonly kind: 'recover_quorum' }
+  | { readonly kind: 'self_test' }
   | { readonly kind: 'leave_cluster_network'; readonly host: string }
   /** Shut down, suspend or reboot a host. */
   | { readonly kind: 'power'; readonly host: string; readonly action: PowerAction }

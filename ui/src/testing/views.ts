@@ -687,6 +687,13 @@ export const VIEWS: Readonly<Record<string, View>> = {
       await waitForElement('dialog [type="submit"]:not([aria-disabled="true"])');
     },
   },
+  'self-test': {
+    scene: 'ha_enabled',
+    open: async ({ session }) => {
+      await showDialog(session, { kind: 'self_test' });
+      await waitForElement('dialog table');
+    },
+  },
   'UPS settings': {
     scene: 'infrastructure',
     open: ({ session }) => showDialog(session, { kind: 'ups', host: session.pool.getState().pool.order[0] ?? '', settings: undefined }),

@@ -252,6 +252,14 @@ impl Contract1Response for crate::ReplacementPreview {
     fn to_contract_1(_answer: &mut Value) {}
 }
 
+impl Contract1Response for crate::SelfTest {
+    fn to_contract_1(_answer: &mut Value) {}
+}
+
+impl Contract1Response for crate::LinkProbe {
+    fn to_contract_1(_answer: &mut Value) {}
+}
+
 impl Contract1Response for crate::UpdatePreview {
     fn to_contract_1(_answer: &mut Value) {}
 }
@@ -560,6 +568,7 @@ fn downgrade_error_code(code: ErrorCode) -> ErrorCode {
         | ErrorCode::MountFailed
         | ErrorCode::UpdateFailed
         | ErrorCode::ReplacementFailed
+        | ErrorCode::SelfTestFailed
         | ErrorCode::UpsFailed
         | ErrorCode::BackupFailed
         | ErrorCode::ImportFailed

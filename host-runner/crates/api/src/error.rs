@@ -128,6 +128,8 @@ pub enum ErrorCode {
     /// A host replacement or a quorum recovery cannot start or continue. Details: `why` and, as applicable, `host`,
     /// `instances` (names) and `reason`.
     ReplacementFailed,
+    /// A self-test cannot start, or has found failures. The detail `why` has the cause of a refusal.
+    SelfTestFailed,
     /// The UPS cannot be read, or would shut the host down at once. Details: `why` (`unreachable`, `unknown_ups`,
     /// `access_denied`, `no_data`, `protocol` or `critical`).
     UpsFailed,
@@ -200,6 +202,7 @@ impl ErrorCode {
             | Self::PowerFailed
             | Self::UpdateFailed
             | Self::ReplacementFailed
+            | Self::SelfTestFailed
             | Self::UpsFailed
             | Self::LinkFailed
             | Self::NoNetwork

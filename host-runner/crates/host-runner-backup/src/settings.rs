@@ -171,7 +171,8 @@ impl BackupSettings {
 
 /// Returns whether a selection includes an instance. `None` selects all instances.
 pub fn is_selected(selection: Option<&BackupSelection>, record: &InstanceRecord) -> bool {
-    selection.is_none_or(|only| {
+    // "All instances" means those of the user.
+    selection.map_or(!api::is_throwaway(record.id), |only| {
         let group = record.spec.placement.group.as_ref();
         only.instances.contains(&record.id) || group.is_some_and(|group| only.groups.contains(group))
     })

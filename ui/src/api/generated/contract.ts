@@ -386,7 +386,7 @@ keyring?: string, };
 /**
  * An operation recorded in the audit log.
  */
-export type AuditAction = "instance_set" | "instance_start" | "instance_stop" | "instance_restart" | "instance_reset" | "instance_delete" | "console_open" | "screen_open" | "console_login" | "firewall_set" | "firewall_merge" | "snapshot_take" | "snapshot_delete" | "snapshot_revert" | "snapshot_clone" | "snapshot_schedule_set" | "snapshot_schedule_disable" | "copy_keep" | "copy_end" | "instance_move" | "move_cancel" | "pool_move_start" | "pool_move_abandon" | "pool_arrival_open" | "pool_arrival_abort" | "copy_start" | "copy_remove" | "backups_keep" | "backups_end" | "backups_run" | "backups_key" | "backups_find" | "backups_restore" | "backup_browse" | "backup_download" | "backups_check" | "backups_remove_damaged" | "backup_expiry_set" | "restore_point_pin" | "restore_point_delete" | "backup_job_set" | "backup_job_delete" | "backup_job_run" | "backup_jobs_merge" | "backup_target_set" | "backup_target_delete" | "backup_target_test" | "backup_targets_exchange" | "offsite_copy_set" | "restore_test_start" | "restore_test_schedule" | "plan_begin" | "plan_steer" | "plan_end" | "deleted_restore" | "deleted_remove" | "image_fetch" | "image_cancel" | "image_remove" | "storage_add" | "storage_remove" | "storage_key_replace" | "host_change" | "door_open" | "door_close" | "host_power" | "rolling_update_start" | "host_update" | "ups_set" | "ups_disable" | "host_link" | "host_unlink" | "pool_join" | "member_add" | "member_remove" | "host_replace" | "quorum_recover" | "notifications_set" | "notifications_test" | "notifications_read" | "metrics_listener_enable" | "metrics_listener_disable" | "failover_begin" | "failover_end" | "upkeep_set" | "token_create" | "token_revoke" | "users_set" | "user_remove" | "user_secret" | "users_merge" | "service_set" | "service_scale" | "service_end" | "stack_set" | "stack_end" | "export_start" | "export_delete" | "task_delete" | "task_retry" | "import_scan" | "import_start" | "unknown";
+export type AuditAction = "instance_set" | "instance_start" | "instance_stop" | "instance_restart" | "instance_reset" | "instance_delete" | "console_open" | "screen_open" | "console_login" | "firewall_set" | "firewall_merge" | "snapshot_take" | "snapshot_delete" | "snapshot_revert" | "snapshot_clone" | "snapshot_schedule_set" | "snapshot_schedule_disable" | "copy_keep" | "copy_end" | "instance_move" | "move_cancel" | "pool_move_start" | "pool_move_abandon" | "pool_arrival_open" | "pool_arrival_abort" | "copy_start" | "copy_remove" | "backups_keep" | "backups_end" | "backups_run" | "backups_key" | "backups_find" | "backups_restore" | "backup_browse" | "backup_download" | "backups_check" | "backups_remove_damaged" | "backup_expiry_set" | "restore_point_pin" | "restore_point_delete" | "backup_job_set" | "backup_job_delete" | "backup_job_run" | "backup_jobs_merge" | "backup_target_set" | "backup_target_delete" | "backup_target_test" | "backup_targets_exchange" | "offsite_copy_set" | "restore_test_start" | "restore_test_schedule" | "plan_begin" | "plan_steer" | "plan_end" | "deleted_restore" | "deleted_remove" | "image_fetch" | "image_cancel" | "image_remove" | "storage_add" | "storage_remove" | "storage_key_replace" | "host_change" | "door_open" | "door_close" | "host_power" | "rolling_update_start" | "host_update" | "ups_set" | "ups_disable" | "host_link" | "host_unlink" | "pool_join" | "member_add" | "member_remove" | "host_replace" | "quorum_recover" | "self_test_start" | "failover_drill" | "notifications_set" | "notifications_test" | "notifications_read" | "metrics_listener_enable" | "metrics_listener_disable" | "failover_begin" | "failover_end" | "upkeep_set" | "token_create" | "token_revoke" | "users_set" | "user_remove" | "user_secret" | "users_merge" | "service_set" | "service_scale" | "service_end" | "stack_set" | "stack_end" | "export_start" | "export_delete" | "task_delete" | "task_retry" | "import_scan" | "import_start" | "unknown";
 
 /**
  * An entry in a host's audit log.
@@ -1278,6 +1278,16 @@ date_pattern: string,
 months: Array<string>, };
 
 /**
+ * What a check proves.
+ */
+export type CheckKind = "agent" | "link" | "mtu" | "throughput" | "image" | "qemu" | "kvm" | "microvm" | "dhcp" | "dns" | "firewall" | "uefi" | "tpm" | "storage" | "backup" | "restore" | "migration" | "failover" | "unknown";
+
+/**
+ * The result of a check.
+ */
+export type CheckOutcome = "running" | "passed" | "warning" | "failed" | "skipped" | "unknown";
+
+/**
  * The students of a roster, and the instances that they still need.
  */
 export type ClassPlan = { 
@@ -1755,7 +1765,7 @@ error: ApiError | null, };
  *
  * Agent, connection and desktop errors share one enum, so that the UI translates them in one place.
  */
-export type ErrorCode = "malformed_request" | "body_too_large" | "invalid_name" | "out_of_range" | "no_such_endpoint" | "instance_not_found" | "snapshot_not_found" | "task_not_found" | "backup_session_not_found" | "image_not_found" | "image_corrupt" | "image_in_use" | "no_image" | "download_failed" | "name_taken" | "stale_generation" | "conflicting_spec" | "wrong_state" | "insufficient_memory" | "insufficient_disk" | "too_many_vcpus" | "no_engine" | "placement_rule" | "engine_failed" | "guest_panicked" | "port_taken" | "disk_full" | "events_lost" | "timed_out" | "internal" | "unreachable" | "host_key_unknown" | "host_key_changed" | "authentication_failed" | "passphrase_needed" | "bad_local_file" | "agent_missing" | "version_mismatch" | "protocol_violation" | "machine_not_found" | "machine_known" | "another_agent" | "storage_lost" | "storage_unfit" | "storage_in_use" | "ceph_failed" | "mount_failed" | "disk_move_failed" | "notification_failed" | "power_failed" | "update_failed" | "replacement_failed" | "ups_failed" | "link_failed" | "no_network" | "copy_failed" | "backup_failed" | "import_failed" | "export_failed" | "may_run_elsewhere" | "not_allowed" | "user_not_found" | "quota_exceeded" | "storage" | "cancelled" | "unknown";
+export type ErrorCode = "malformed_request" | "body_too_large" | "invalid_name" | "out_of_range" | "no_such_endpoint" | "instance_not_found" | "snapshot_not_found" | "task_not_found" | "backup_session_not_found" | "image_not_found" | "image_corrupt" | "image_in_use" | "no_image" | "download_failed" | "name_taken" | "stale_generation" | "conflicting_spec" | "wrong_state" | "insufficient_memory" | "insufficient_disk" | "too_many_vcpus" | "no_engine" | "placement_rule" | "engine_failed" | "guest_panicked" | "port_taken" | "disk_full" | "events_lost" | "timed_out" | "internal" | "unreachable" | "host_key_unknown" | "host_key_changed" | "authentication_failed" | "passphrase_needed" | "bad_local_file" | "agent_missing" | "version_mismatch" | "protocol_violation" | "machine_not_found" | "machine_known" | "another_agent" | "storage_lost" | "storage_unfit" | "storage_in_use" | "ceph_failed" | "mount_failed" | "disk_move_failed" | "notification_failed" | "power_failed" | "update_failed" | "replacement_failed" | "self_test_failed" | "ups_failed" | "link_failed" | "no_network" | "copy_failed" | "backup_failed" | "import_failed" | "export_failed" | "may_run_elsewhere" | "not_allowed" | "user_not_found" | "quota_exceeded" | "storage" | "cancelled" | "unknown";
 
 /**
  * A position in a host's event stream.
@@ -6761,6 +6771,89 @@ weight: number, };
 export type ScsiController = "virtio" | "pvscsi" | "lsi" | "megasas" | "unknown";
 
 /**
+ * The progress or result of a self-test. It contains no secrets.
+ */
+export type SelfTest = { 
+/**
+ * ID of its task, on the same host.
+ */
+task: string, 
+/**
+ * The state of its task: `failed` if a check has failed.
+ */
+state: TaskState, 
+/**
+ * When it started.
+ */
+started_at: Timestamp, 
+/**
+ * The hosts of the pool.
+ */
+hosts: Array<SelfTestHost>, 
+/**
+ * The checks that have started. A check is omitted if one that it depends on has not passed.
+ */
+checks: Array<SelfTestCheck>, 
+/**
+ * Whether some host may still have the test's instances. The agent keeps trying to delete them.
+ */
+needs_cleanup: boolean, };
+
+/**
+ * One check on one host.
+ */
+export type SelfTestCheck = { 
+/**
+ * Host ID.
+ */
+host: string, 
+/**
+ * What is checked.
+ */
+kind: CheckKind, 
+/**
+ * The name of the storage or of the other host, if the check has one.
+ */
+subject: string | null, 
+/**
+ * The result.
+ */
+outcome: CheckOutcome, 
+/**
+ * How long it took.
+ */
+duration_ms: number, 
+/**
+ * The measurement: microseconds for `link` and `storage`, bytes for `mtu`, and Mbit/s for `throughput`.
+ */
+value: number | null, 
+/**
+ * What went wrong, in English.
+ */
+problem: string | null, 
+/**
+ * Why it was skipped.
+ */
+skip_reason: SkipReason | null, };
+
+/**
+ * A host in a self-test.
+ */
+export type SelfTestHost = { 
+/**
+ * Host ID.
+ */
+id: string, 
+/**
+ * Its name in the pool.
+ */
+name: string, 
+/**
+ * Its operating system, kernel, CPU and agent version; `null` if it did not respond.
+ */
+system: string | null, };
+
+/**
  * Cloud bursting budget of a service. Each new member is placed where it costs least, and no member is
  * created that would exceed the budget.
  *
@@ -7190,6 +7283,11 @@ spread: boolean,
 nearest_first: boolean, };
 
 /**
+ * Why a check does not apply.
+ */
+export type SkipReason = "suspended" | "maintenance" | "off_network" | "agent_too_old" | "no_microvm" | "no_pool_network" | "no_backup_job" | "unknown";
+
+/**
  * An operation on an instance's disk snapshots.
  */
 export type SnapshotAction = { "kind": "take", name: string, 
@@ -7528,6 +7626,15 @@ spec?: InstanceSpec,
 then: AfterImport, };
 
 /**
+ * Body of `POST /v1/self-test`.
+ */
+export type StartSelfTest = { 
+/**
+ * A host without HA-protected instances, whose failure the test also simulates.
+ */
+drill_host: string | null, };
+
+/**
  * Why a host is not suspended.
  */
 export type StaysAwakeReason = { "because": "recovery" } | { "because": "awake_min", 
@@ -7757,7 +7864,7 @@ export type TaskAction = "cancel" | "retry" | "dismiss";
 /**
  * The operation that a task performs.
  */
-export type TaskKind = "image_download" | "image_upload" | "image_save" | "disk_copy" | "disk_move" | "replication" | "migration" | "pool_move" | "pool_arrival" | "backup" | "restore" | "backup_browse" | "offsite_copy" | "restore_test" | "snapshot" | "plan" | "rolling_update" | "host_replacement" | "quorum_recovery" | "vm_import" | "vm_export" | "unknown";
+export type TaskKind = "image_download" | "image_upload" | "image_save" | "disk_copy" | "disk_move" | "replication" | "migration" | "pool_move" | "pool_arrival" | "backup" | "restore" | "backup_browse" | "offsite_copy" | "restore_test" | "snapshot" | "plan" | "rolling_update" | "host_replacement" | "quorum_recovery" | "vm_import" | "vm_export" | "self_test" | "unknown";
 
 /**
  * The merged tasks of the connected hosts.
@@ -7797,7 +7904,7 @@ state: TaskState, };
 /**
  * The work that one step does.
  */
-export type TaskStepKind = "wait" | "locate" | "receive" | "verify" | "import" | "start_appliance" | "snapshot" | "copy_disks" | "switch_disk" | "remove_copy" | "copy_memory" | "boot" | "update_host" | "shut_down" | "hand_over" | "migrate" | "evacuate" | "move_vote" | "move_replicas" | "move_backups" | "verify_protection" | "remove_host" | "unknown";
+export type TaskStepKind = "wait" | "locate" | "receive" | "verify" | "import" | "start_appliance" | "snapshot" | "copy_disks" | "switch_disk" | "remove_copy" | "copy_memory" | "boot" | "update_host" | "shut_down" | "hand_over" | "migrate" | "evacuate" | "move_vote" | "move_replicas" | "move_backups" | "verify_protection" | "remove_host" | "clean_up" | "unknown";
 
 /**
  * The object of a task.
@@ -8184,6 +8291,8 @@ export type Command = AppCommand
   | { name: "remove_image", args: { host: string, name: string } }
   | { name: "preview_host_replacement", args: { host: string, request: ReplaceHost } }
   | { name: "replace_host", args: { host: string, request: ReplaceHost } }
+  | { name: "list_self_tests", args: { host: string } }
+  | { name: "start_self_test", args: { host: string, request: StartSelfTest } }
   | { name: "delete_service", args: { host: string, id: string } }
   | { name: "delete_stack", args: { host: string, name: string } };
 
@@ -8207,6 +8316,8 @@ export type CommandResults = AppCommandResults & {
   remove_image: null,
   preview_host_replacement: ReplacementPreview,
   replace_host: Task,
+  list_self_tests: Array<SelfTest>,
+  start_self_test: SelfTest,
   delete_service: null,
   delete_stack: null,
 };

@@ -39,6 +39,7 @@ import { prometheus } from './prometheus';
 import { recoveryReport } from './recoveryReport';
 import { restoreTests } from './restoreTests';
 import { replacement } from './replacement';
+import { selfTest } from './selfTest';
 import { replication } from './replication';
 import { synchronousReplication } from './synchronousReplication';
 import { schedule } from './schedule';
@@ -92,6 +93,7 @@ export const en = {
   ...synchronousReplication,
   ...ha,
   ...replacement,
+  ...selfTest,
   ...maintenance,
   ...updates,
   ...ups,

@@ -40,6 +40,7 @@ import { prometheus } from './prometheus';
 import { recoveryReport } from './recoveryReport';
 import { restoreTests } from './restoreTests';
 import { replacement } from './replacement';
+import { selfTest } from './selfTest';
 import { replication } from './replication';
 import { synchronousReplication } from './synchronousReplication';
 import { schedule } from './schedule';
@@ -90,6 +91,7 @@ export const zhCN: Catalogue = {
   ...synchronousReplication,
   ...ha,
   ...replacement,
+  ...selfTest,
   ...maintenance,
   ...updates,
   ...ups,

@@ -42,6 +42,7 @@ import { handleBackupFilesCommand, isBackupFilesCommand } from './backupFiles';
 import { isExportCommand, ScriptedExports } from './exports';
 import { applyHardware, applyPendingHardware, withoutPendingHardware } from './hardware';
 import { listMembers, previewReplacement, startReplacement } from './hostReplacement';
+import { createSelfTest } from './selfTest';
 import { ScriptedHostUpdates } from './hostUpdates';
 import { isImportCommand, ScriptedImports } from './imports';
 import { buildMetricsCharts } from './metrics';
@@ -437,6 +438,10 @@ export class ScriptedPlatform implements Platform {
         this.emit({ kind: 'task', placed });
         return placed.task;
       }
+      case 'list_self_tests':
+        return [createSelfTest(this.pool, this.commands.some(({ name }) => name === 'start_self_test') ? 'running' : 'failed')];
+      case 'start_self_test':
+        return createSelfTest(this.pool, 'running');
       case 'list_rolling_updates':
         return this.hostUpdates.list(this.tasks);
       case 'get_ups':

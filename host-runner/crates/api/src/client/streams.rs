@@ -69,6 +69,16 @@ impl Client {
         self.http.call(context, call).await
     }
 
+    /// Downloads the bytes with which a host measures its throughput from this peer.
+    ///
+    /// # Errors
+    /// Fails if the peer is unreachable or too old.
+    #[doc(hidden)]
+    pub async fn probe_payload(&self, context: &RequestContext) -> Result<Bytes, ClientError> {
+        let call = ApiCall::new(&operations::GET_PROBE_PAYLOAD, "measure throughput", &[]);
+        self.http.call(context, call).await
+    }
+
     /// Forwards a request and returns the response's status and body, even for an error status.
     ///
     /// # Errors

@@ -821,6 +821,37 @@ macro_rules! tables { ($expand:ident) => {
                 409 "Refused. The detail `why` is `ha_disabled`, `has_quorum`, `host_responds`, `voter_unaccounted` or `busy`";
         }
 
+        /// Lists the latest self-test that this host has run, if any.
+        LIST_SELF_TESTS: GET "/v1/self-tests" () -> [SelfTest] {
+            client: self_tests "list self-tests" desktop;
+            with: large();
+            responses: 200;
+        }
+
+        /// Starts a self-test of all hosts that this host reaches, with throwaway instances.
+        ///
+        /// This host runs the test, even if no client stays connected. Cancel it through its task.
+        START_SELF_TEST: POST "/v1/self-tests" () body(StartSelfTest) -> SelfTest {
+            client: start_self_test "start a self-test" desktop;
+            with: audit(AuditAction::SelfTestStart), timeout(SURVEY_TIMEOUT);
+            responses: 202, 404 "The host of the drill is not in the pool",
+                409 "Refused. The detail `why` is `busy`, `ha_disabled` or `protected`";
+        }
+
+        /// Measures the cluster network from this host to another, which takes a few seconds.
+        PROBE_LINK: GET "/v1/link-probes/{id}" (id: Uuid = "ID of the other host") -> LinkProbe {
+            client: probe_link "probe the cluster network";
+            with: timeout(SURVEY_TIMEOUT);
+            responses: 200, 404;
+        }
+
+        /// Makes this host withhold its heartbeats for 40 seconds, so that the other hosts take it for failed.
+        START_FAILOVER_DRILL: POST "/v1/failover/drill" () -> () {
+            client: start_failover_drill "start a failover drill";
+            with: audit(AuditAction::FailoverDrill);
+            responses: 204 "The drill has begun", 409 "HA is disabled, or protects an instance that is not a self-test's";
+        }
+
         /// Lists the host failures of the pool, newest first, each with its progress and timeline.
         ///
         /// Incidents are recorded while HA is enabled. Every host has the pool's last 100.
@@ -1593,6 +1624,11 @@ macro_rules! tables { ($expand:ident) => {
         /// Returns this host's installed agent as a package, for another host.
         GET_AGENT_PACKAGE: GET "/v1/agent-packages/{format}" (format: &str) -> Bytes {
             with: timeout(PACKAGE_TIMEOUT), response_bytes_max(FILE_BYTES_MAX);
+        }
+
+        /// Returns a few MiB of zeros, with which a peer measures throughput.
+        GET_PROBE_PAYLOAD: GET "/v1/probe-payload" () -> Bytes {
+            with: large();
         }
 
         /// Returns the host's clock, for a peer to compare with its own.

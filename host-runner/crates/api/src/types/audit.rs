@@ -164,6 +164,10 @@ pub enum AuditAction {
     HostReplace,
     /// Start a new cluster store without the failed voting hosts.
     QuorumRecover,
+    /// Start a self-test.
+    SelfTestStart,
+    /// Withhold heartbeats for a failover drill.
+    FailoverDrill,
     /// Set or clear the notification target.
     NotificationsSet,
     /// Send a test notification.

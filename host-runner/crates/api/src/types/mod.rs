@@ -40,6 +40,7 @@ mod replication;
 mod restore_point;
 mod restore_test;
 pub mod schedule;
+mod self_test;
 mod service;
 mod stack;
 mod storage;
@@ -167,6 +168,10 @@ pub use restore_test::{
     RestoreTestScheduleSet, RestoreTestStatus, StartRestoreTest,
 };
 pub use schedule::{SCHEDULE_INTERVAL_HOURS_MAX, Schedule, ScheduleError};
+pub use self_test::{
+    CheckKind, CheckOutcome, LinkProbe, SelfTest, SelfTestCheck, SelfTestHost, SkipReason, StartSelfTest,
+    is_throwaway, throwaway_id,
+};
 pub use service::{
     RENTED_SITES_MAX, SCALING_SCHEDULES_MAX, SERVICE_CPU_PERCENT, SERVICE_IDLE_TIMEOUT_S,
     SERVICE_IDLE_TIMEOUT_S_DEFAULT, SERVICE_MEMBERS, SERVICE_REQUESTS_PER_S, SERVICES_MAX, ScalingEvent,

@@ -63,6 +63,8 @@ pub enum TaskKind {
     VmImport,
     /// Export an instance to files.
     VmExport,
+    /// Test the pool with throwaway instances.
+    SelfTest,
     /// A value added in a newer version.
     #[serde(other)]
     Unknown,
@@ -155,6 +157,8 @@ pub enum TaskStepKind {
     VerifyProtection,
     /// Remove a host from the pool.
     RemoveHost,
+    /// Delete the instances of a self-test.
+    CleanUp,
     /// A value added in a newer version.
     #[serde(other)]
     Unknown,

@@ -100,7 +100,7 @@ pub use plan::{
     BalanceArgs, CommonPlanArgs, ConsolidateArgs, DrainArgs, PlaceArgs, PlanCommand, PolicyChoice,
     RecoverArgs, RecoveryChoice, SolverChoice, WhatIfArgs,
 };
-pub use pool::{PoolCommand, PoolDumpArgs};
+pub use pool::{PoolCommand, PoolDumpArgs, SelfTestArgs};
 pub use pool_move::{PoolMoveAbandonArgs, PoolMoveCommand, PoolMoveStartArgs, ReceiveArgs};
 pub use pool_settings::{
     GatewayArgs, GatewayCommand, NetworkCommand, NotificationsCommand, PlanIdArgs, PlansCommand,

@@ -8,6 +8,7 @@ use clap::{Args, Subcommand};
 use super::pool_settings::{
     GatewayCommand, NetworkCommand, NotificationsCommand, PlansCommand, PoolQueryArgs, PoolSetArgs,
 };
+use super::{JsonArgs, TargetArgs};
 
 /// Subcommands of `pool`.
 #[derive(Debug, Subcommand)]
@@ -36,6 +37,11 @@ pub enum PoolCommand {
         #[command(subcommand)]
         command: PlansCommand,
     },
+    /// Prove with throwaway instances that each host can boot, connect, migrate, store and back up
+    ///
+    /// Prints a matrix of hosts and checks with a remedy for each failure, and exits with status 1 if a check fails.
+    /// Your own instances are not touched. Ctrl-C cancels the test. The report contains no secrets.
+    SelfTest(SelfTestArgs),
     /// Export the current hosts and instances as a JSON inventory
     ///
     /// Queries the local agent, or the hosts given with --host over SSH. The inventory is the input of
@@ -43,6 +49,24 @@ pub enum PoolCommand {
     Dump(PoolDumpArgs),
     /// Print the JSON Schema of the inventory
     Schema,
+}
+
+/// Options of `pool self-test`.
+#[derive(Debug, Args)]
+pub struct SelfTestArgs {
+    #[command(flatten)]
+    pub target: TargetArgs,
+
+    /// Also simulate the failure of this host, which must have no HA-protected instances
+    #[arg(long, value_name = "HOST")]
+    pub drill_failover: Option<String>,
+
+    /// Print the report of the host's latest test instead of starting one
+    #[arg(long, conflicts_with = "drill_failover")]
+    pub last: bool,
+
+    #[command(flatten)]
+    pub output: JsonArgs,
 }
 
 /// Options of `pool dump`.

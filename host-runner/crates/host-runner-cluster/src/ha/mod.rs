@@ -45,6 +45,8 @@ use crate::sys::periodic::BackgroundTask;
 
 /// How long HA stays paused on this host after its instances are released.
 const RELEASE_PAUSE: Duration = Duration::from_secs(60);
+/// How long a drill withholds heartbeats: well beyond the delay after which the other hosts fail over.
+const DRILL_DURATION: Duration = Duration::from_secs(40);
 /// Maximum writes, each with its condition, in one etcd transaction. Source: etcd.io, `--max-txn-ops`.
 const TXN_WRITES_MAX: usize = 60;
 
@@ -64,6 +66,8 @@ pub struct HaManager {
     problems: watch::Sender<Vec<Problem>>,
     /// The time until which this host sends no heartbeats and protects no instances.
     paused_until: Mutex<Option<Duration>>,
+    /// The time until which this host sends no heartbeats, as if it had lost its network.
+    drill_until: Mutex<Option<Duration>>,
     /// Serializes changes to the set of HA-protected instances.
     update_lock: tokio::sync::Mutex<()>,
 }
@@ -91,6 +95,7 @@ impl HaManager {
             unreachable_hosts: watch::Sender::default(),
             problems: watch::Sender::default(),
             paused_until: Mutex::default(),
+            drill_until: Mutex::default(),
             update_lock: tokio::sync::Mutex::default(),
         }
     }
@@ -143,6 +148,18 @@ impl HaManager {
 
     fn is_paused(&self) -> bool {
         let until = *self.paused_until();
+        until.zip(clock::now()).is_some_and(|(until, now)| now < until)
+    }
+
+    /// Withholds this host's heartbeats for a while, so that its HA-protected instances are fenced and fail over.
+    pub fn start_drill(&self) {
+        tracing::warn!("withholding heartbeats for a failover drill");
+        *self.drill_until.lock().unwrap_or_else(PoisonError::into_inner) =
+            clock::now().map(|now| now + DRILL_DURATION);
+    }
+
+    fn is_in_drill(&self) -> bool {
+        let until = *self.drill_until.lock().unwrap_or_else(PoisonError::into_inner);
         until.zip(clock::now()).is_some_and(|(until, now)| now < until)
     }
 

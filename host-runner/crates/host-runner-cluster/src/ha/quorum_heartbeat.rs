@@ -147,7 +147,7 @@ impl HaManager {
 
     /// Runs one heartbeat cycle and returns the delay until the next.
     async fn heartbeat_once(&self, session: &mut HeartbeatSession) -> Duration {
-        if self.is_paused() {
+        if self.is_paused() || self.is_in_drill() {
             session.tracker = HeartbeatTracker::default();
             return HEARTBEAT_INTERVAL;
         }

@@ -223,6 +223,7 @@ impl TaskEntry {
                 | TaskKind::QuorumRecovery
                 | TaskKind::RestoreTest
                 | TaskKind::PoolArrival
+                | TaskKind::SelfTest
                 | TaskKind::VmExport => true,
                 TaskKind::PoolMove => !is_handing_over,
                 // A handover can be abandoned only while the destination does not respond.

@@ -6,6 +6,7 @@ mod gateway;
 mod history;
 mod notifications;
 mod schema;
+mod self_test;
 mod settings;
 
 use std::process::ExitCode;
@@ -23,6 +24,7 @@ pub async fn run(common: &CommonArgs, command: PoolCommand) -> Result<ExitCode, 
         PoolCommand::Gateway { command } => Box::pin(gateway::run(common, command)).await?,
         PoolCommand::Notifications { command } => Box::pin(notifications::run(common, command)).await?,
         PoolCommand::Plans { command } => Box::pin(executions::run(common, command)).await?,
+        PoolCommand::SelfTest(args) => return Box::pin(self_test::run(common, args)).await,
         PoolCommand::Dump(options) => return dump::dump(common, &options).await,
         PoolCommand::Schema => return dump::print_schema(),
     }

@@ -4,7 +4,7 @@ use api::client::Client;
 use api::{ApiError, ErrorCode, PeerState};
 use uuid::Uuid;
 
-use super::ClusterNetwork;
+use super::{ClusterNetwork, parse_peer};
 
 /// The agent of another host on the cluster network.
 #[derive(Debug, Clone)]
@@ -12,6 +12,8 @@ pub struct PeerAgent {
     /// The host's name in the pool.
     pub name: String,
     pub state: PeerState,
+    /// The host's address on the cluster network.
+    pub address: std::net::Ipv4Addr,
     /// Client for the routes that the agent offers to its peers.
     pub client: Client,
 }
@@ -49,7 +51,7 @@ impl ClusterNetwork {
             return Err(ApiError::new(ErrorCode::MachineNotFound, message).with("id", host.to_string()));
         };
         let (name, local) = (member.name.clone(), self.host_info.current());
-        let Some(client) = self.client(host).filter(|_| member.link.is_some()) else {
+        let Some((client, (_, _, subnet))) = self.client(host).zip(parse_peer(&pool, member)) else {
             let message = if member.link.is_none() {
                 format!(
                     "host {name} is not on the cluster network; connect to it directly, or join it to the network"
@@ -66,6 +68,7 @@ impl ClusterNetwork {
         Ok(PeerAgent {
             name,
             state: status.map_or(PeerState::Connecting, |peer| peer.state),
+            address: subnet.mesh_address(),
             client,
         })
     }

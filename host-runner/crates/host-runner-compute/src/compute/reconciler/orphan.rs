@@ -39,7 +39,7 @@ pub async fn orphan_instance(context: &ReconcilerContext, record: &InstanceRecor
     context.network.addresses().hand_over(record, host).await;
     let (files, original) = (context.files.clone(), record.clone());
     let Some(remainder) = run_disk_io(move || release_taken_images(&files, original)).await? else {
-        tracing::info!(instance = %record.id, "another host has taken all disks over; keeping no orphan");
+        tracing::info!(instance = %record.id, "no disk needs to be preserved; keeping no orphan");
         let removed = context.registry.remove(record.id).await;
         return removed.map_err(|error| error.to_api());
     };
@@ -98,6 +98,10 @@ fn release_taken_images(
     files: &InstanceFiles,
     mut record: InstanceRecord,
 ) -> Result<Option<InstanceRecord>, FileError> {
+    // The orphan of a failover drill would get an ID that the self-test does not know as its own.
+    if api::is_throwaway(record.id) {
+        return files.remove_migrated(record.id).map(|()| None);
+    }
     // A restore on this host displaces an instance, but takes none of its images.
     if record.intent.disk_disposition.is_some() {
         return Ok(Some(record));
