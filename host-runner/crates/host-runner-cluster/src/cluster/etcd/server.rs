@@ -38,7 +38,10 @@ const DATA_DIR: &str = "data";
 const INITIAL_CLUSTER_FILE: &str = "began";
 /// Settings passed in the environment: a version that has dropped one ignores the variable, whereas it would
 /// reject a flag.
-const ENVIRONMENT: [(&str, &str); 8] = [
+const ENVIRONMENT: [(&str, &str); 9] = [
+    // Since 3.5, etcd makes the path of its data absolute, and could not traverse the parents. Go takes `PWD` for the
+    // working directory, and this link leads there directly. Source: pkg.go.dev/os#Getwd.
+    ("PWD", "/proc/self/cwd"),
     // An almost idle etcd spends a third of its CPU time on wake-ups: threads looking for work, and a backend
     // commit ten times a second. Agreed writes still reach the write-ahead log immediately.
     ("GOMAXPROCS", "1"),
