@@ -78,6 +78,9 @@ const REQUIRED_KEYS: Readonly<Record<string, ((value: string) => readonly string
   Refusal: (reason) => (reason === 'feature_missing' ? [] : [`refusal.${reason}`]),
   RemainingStepKind: (kind) => [`incident.step.${kind}`],
   RemoteTargetFault: (fault) => [`backup_targets.fault.${fault}`, `backup_targets.fault.${fault}.remedy`],
+  CheckKind: (kind) => [`self_test.check.${kind}`, `self_test.remedy.${kind}`],
+  CheckOutcome: (outcome) => [`self_test.outcome.${outcome}`],
+  SkipReason: (reason) => [`self_test.skipped.${reason}`],
   RestoreTestOutcome: (outcome) => [`restore_tests.state.${outcome}`, `restore_tests.note.${outcome}`],
   RetentionReason: (reason) => [`restore_points.kept.${reason}`],
   // `running` is displayed as either the `booting` or the `ready` phase and has no message of its own.

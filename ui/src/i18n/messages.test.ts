@@ -77,6 +77,8 @@ describe('message catalogues', () => {
       'TCP',
       'UDP',
       'ICMP',
+      'DHCP',
+      'DNS',
       'Prometheus',
     ];
     for (const [key, text] of Object.entries(zhCN)) {

@@ -40,7 +40,7 @@ export function PoolActions() {
       {hostIds.length > 1 && <MenuButton label={i18n.t('overview.simulate')} icon="shield" actions={simulations} />}
       {hostIds.length > 1 && <MenuButton label={i18n.t('overview.rebalance')} icon="migrate" actions={rebalancing} />}
       {session.supports('host_agents') && (
-        <Button icon="flask" onClick={() => openDialog({ kind: 'self_test' })}>
+        <Button icon="check" onClick={() => openDialog({ kind: 'self_test' })}>
           {i18n.t('self_test.open')}
         </Button>
       )}

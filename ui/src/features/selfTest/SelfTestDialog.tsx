@@ -101,7 +101,7 @@ export function SelfTestDialog() {
           {!isTesting && (
             <Button
               kind="primary"
-              icon="flask"
+              icon="play"
               disabledReason={runner ? (isStarting ? i18n.t('dialog.working') : undefined) : i18n.t('self_test.blocked')}
               onClick={() => runner && void start(runner.id)}
             >

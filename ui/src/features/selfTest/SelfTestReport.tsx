@@ -77,9 +77,7 @@ function Cell({ check: { kind, outcome, value, duration_ms: durationMs } }: { ch
     return kind === 'throughput' ? `${format(value)} Mbit/s` : `${format(value / 1000)} ms`;
   };
   const figure = describe();
-  return (
-    <Status tone={TONES[outcome]}>
-      {i18n.t(`self_test.outcome.${outcome}`)} {figure && <span className={styles.figure}>{figure}</span>}
-    </Status>
-  );
+  // A figure by itself says that the check has passed, which leaves room for more hosts.
+  const word = outcome === 'passed' && figure ? undefined : i18n.t(`self_test.outcome.${outcome}`);
+  return <Status tone={TONES[outcome]}>{[word, figure].filter(Boolean).join(' ')}</Status>;
 }
