@@ -33,8 +33,11 @@ touch etc/.updated var/.updated
 /// The binaries that make up the agent.
 pub const AGENT_BINARIES: [&str; 2] = ["host-runner", "microvm"];
 
-const COMMAND_LINE: &str =
-    "root=/dev/vda ro console=ttyS0 quiet panic=-1 mitigations=off highres=off nohz=off cryptomgr.notests";
+/// QEMU emulates AVX and SMAP slowly, and translates a program's code again for each random address. With XSAVE
+/// but without AVX, it breaks the signal handling of nested guests.
+const CPU: &str = "EPYC,+svm,+npt,-avx,-avx2,-fma,-f16c,-xsave,-smap,-smep";
+const COMMAND_LINE: &str = "root=/dev/vda ro console=ttyS0 quiet panic=-1 mitigations=off highres=off nohz=off \
+    cryptomgr.notests norandmaps nokaslr init_on_alloc=0 audit=0";
 
 /// Returns a directory with stripped copies of the agent's binaries, which are a tenth of the size.
 pub fn stripped_binaries() -> Result<tempfile::TempDir, TestError> {
@@ -55,7 +58,7 @@ pub fn emulator_command(debian: &Path) -> Vec<OsString> {
         .map(Into::into)
         .into();
     // One CPU and a periodic timer tick, for the reasons given in `run-in-lab`.
-    args.extend(["-cpu", "EPYC,+svm,+npt", "-append", COMMAND_LINE].map(Into::into));
+    args.extend(["-cpu", CPU, "-append", COMMAND_LINE].map(Into::into));
     args.extend(["-nodefaults", "-no-user-config", "-display", "none"].map(Into::into));
     args.extend(["-device", "virtio-rng-pci", "-kernel"].map(Into::into));
     args.push(debian.join("vmlinuz").into());

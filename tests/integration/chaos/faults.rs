@@ -132,7 +132,7 @@ pub fn fake_clock_environment(netns: &TestHost) -> Vec<(&'static str, OsString)>
     ]
 }
 
-fn libfaketime_path() -> PathBuf {
+pub fn libfaketime_path() -> PathBuf {
     let dirs = ["/usr/lib/x86_64-linux-gnu", "/usr/lib64", "/usr/lib"];
     let candidates = dirs.map(|dir| Path::new(dir).join("faketime/libfaketimeMT.so.1"));
     candidates

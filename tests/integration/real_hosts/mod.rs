@@ -20,6 +20,10 @@ use crate::cli_guides::lan::{HOST_NAMES, VIRTUAL_IP};
 use crate::ledger::{assemble_console_guest, can_fail_over};
 use crate::updates::nut::NutServer;
 
+/// The released agent cannot start Debian 13's etcd. This gives it the variable that the current one sets.
+const RELEASED_ETCD_WORKAROUND: &str = r##"cd /usr/bin && mv setpriv setpriv.real &&
+printf "#!/bin/sh\nexec env PWD=/proc/self/cwd setpriv.real \"\$@\"\n" >setpriv && chmod +x setpriv"##;
+
 type Step = (&'static str, fn(&mut Pool));
 
 /// The steps after the setup. `STEPS`, a list separated by commas, selects some of them.
@@ -95,6 +99,11 @@ impl Pool {
         site.cli("host add root@borea --wait");
         site.cli("host add root@cygnus --wait");
         site.ssh("cygnus", "ip -o link show type wireguard | grep -q pond");
+        if first_package != package {
+            for host in HOST_NAMES {
+                site.ssh(host, RELEASED_ETCD_WORKAROUND);
+            }
+        }
         site.cli("ha enable --wait");
         site.cli(&format!("pool set --virtual-ip {VIRTUAL_IP}"));
         let disk = build_disk(&assemble_console_guest(BURST_RECORDS));
@@ -258,6 +267,9 @@ impl Pool {
         }
         self.site.install_package("atlas", &self.package);
         self.verify();
+        for host in HOST_NAMES {
+            self.site.ssh(host, "mv /usr/bin/setpriv.real /usr/bin/setpriv");
+        }
         self.site.cli("update start --packages --yes --wait");
         for ((host, old), new) in HOST_NAMES.into_iter().zip(old_boot_ids).zip(boot_ids(&self.site)) {
             assert_ne!(old, new, "{host} has not rebooted");
@@ -368,14 +380,10 @@ impl Pool {
 
     fn replace_destroyed_host(&mut self) {
         self.site.entry = "atlas";
-        let written_at = std::time::UNIX_EPOCH.elapsed().expect("clock is set").as_millis();
+        let written_at = Some(self.site.now());
         self.site.wait("the replica of files has its last write", || {
             let ListedInstance { instance, .. } = self.site.query("instance show files")?;
-            let taken_at = instance
-                .copy
-                .and_then(|copy| copy.taken_at)
-                .map(api::Timestamp::unix_ms);
-            let is_newer = taken_at.is_some_and(|taken_at| u128::from(taken_at.unsigned_abs()) > written_at);
+            let is_newer = instance.copy.is_some_and(|copy| copy.taken_at > written_at);
             is_newer.then_some(()).ok_or_else(|| "it is older".to_owned())
         });
         self.site.destroy(&["cygnus"]);

@@ -5,17 +5,24 @@ use std::fmt::Write as _;
 use std::fs::{self, File};
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
-use std::time::{Duration, Instant};
+use std::time::{Duration, Instant, SystemTime};
 
+use api::Timestamp;
 use support::{DebianRecipe, KeyKind, Process, SshKey, TestError, cache_dir, run};
 
+use crate::chaos::faults::libfaketime_path;
 use crate::cli_guides::lan::Desktop;
 use crate::systemd_host::emulator_command;
 
 /// Limit of any single command or wait. The hosts share the cores of one computer.
-const TIMEOUT: Duration = Duration::from_secs(20 * 60);
+const TIMEOUT: Duration = Duration::from_secs(30 * 60);
 /// Each poll is an SSH login on an emulated CPU, which competes with what it waits for.
-const POLL_INTERVAL: Duration = Duration::from_secs(5);
+const POLL_INTERVAL: Duration = Duration::from_secs(10);
+/// The clocks of the hosts and of `millpondctl` run this many times slower than real time, so that the emulated CPUs
+/// seem that much faster. Otherwise, three hosts on two cores cannot keep up their heartbeats while apt runs.
+const TIME_DILATION: u32 = 4;
+/// A login that starts a user session, after a post-quantum key exchange, takes 20 seconds on an emulated CPU.
+const FAST_LOGINS: &str = "UsePAM no\nKexAlgorithms curve25519-sha256\n";
 /// The desktop's address. It also serves as the NAS and the NUT server.
 pub const DESKTOP_ADDRESS: &str = "198.19.7.254";
 
@@ -45,6 +52,7 @@ pub struct Site {
     /// The host that `millpondctl` connects to.
     pub entry: &'static str,
     started: Instant,
+    started_at: SystemTime,
 }
 
 impl Site {
@@ -65,6 +73,7 @@ impl Site {
             log_dir,
             entry: HOSTS[0].0,
             started: Instant::now(),
+            started_at: SystemTime::now(),
         };
         for number in 1..=HOSTS.len() {
             site.shell(&format!(
@@ -73,6 +82,16 @@ impl Site {
         }
         site.reset_desktop();
         site
+    }
+
+    /// Returns the time that the hosts' clocks show.
+    pub fn now(&self) -> Timestamp {
+        let since_epoch = self
+            .started_at
+            .duration_since(SystemTime::UNIX_EPOCH)
+            .expect("clock is set");
+        let ms = (since_epoch + self.started.elapsed() / TIME_DILATION).as_millis();
+        Timestamp::from_unix_ms(ms.try_into().expect("time fits")).expect("time is valid")
     }
 
     /// Prints a line of progress.
@@ -135,6 +154,7 @@ impl Site {
                 format!("{}\n", uuid::Uuid::now_v7().simple()),
             ),
             ("/etc/systemd/network", "lan.network", network),
+            ("/etc/ssh/sshd_config.d", "fast.conf", FAST_LOGINS.to_owned()),
             ("/root/.ssh", "authorized_keys", key.expect("key is readable")),
         ] {
             fs::write(dir.path().join(file), text).expect("file is written");
@@ -163,6 +183,7 @@ impl Site {
 
     /// Starts the hosts, and waits until they accept SSH logins.
     pub fn power_on(&mut self, names: &[&str]) {
+        let clock = format!("clock=vm,base={}", self.now().0.strftime("%FT%T"));
         for host in self.hosts.iter_mut().filter(|host| names.contains(&host.name)) {
             let Host { name, number, .. } = host;
             let mut arguments = emulator_command(&host.debian);
@@ -178,6 +199,7 @@ impl Site {
             let tap = format!("tap,id=lan,ifname=tap{number},script=no,downscript=no");
             let card = format!("virtio-net-pci,netdev=lan,mac=52:54:00:00:07:0{number}");
             for (option, value) in [
+                ("-rtc", clock.clone()),
                 ("-drive", disk),
                 ("-chardev", console),
                 ("-serial", "chardev:console".to_owned()),
@@ -186,9 +208,10 @@ impl Site {
             ] {
                 arguments.extend([option.into(), OsString::from(value)]);
             }
-            let mut command = self.desktop.0.command(&arguments[0]);
+            let mut command = self.desktop.0.command("env");
+            command.args(dilated_environment());
             let log = self.log_dir.join(format!("{name}.emulator"));
-            let emulator = Process::start(name, command.args(&arguments[1..]), &log);
+            let emulator = Process::start(name, command.args(&arguments), &log);
             host.emulator = Some(emulator.expect("emulator starts"));
         }
         for name in names {
@@ -228,7 +251,8 @@ impl Site {
     fn command(&self, line: &str) -> Command {
         let mut command = self.desktop.command();
         command.arg(format!("MILLPOND_HOST=root@{}", self.entry));
-        command.args(["timeout", &TIMEOUT.as_secs().to_string(), "sh", "-c", line]);
+        command.args(["timeout", &TIMEOUT.as_secs().to_string(), "env"]);
+        command.args(dilated_environment()).args(["sh", "-c", line]);
         command
     }
 
@@ -266,6 +290,7 @@ impl Site {
         let output = tempfile::NamedTempFile::new().expect("output file is created");
         let mut command = self.desktop.command();
         command.arg(format!("MILLPOND_HOST=root@{}", self.entry));
+        command.args(dilated_environment());
         command.arg("millpondctl").args(arguments.split(' '));
         command.stdin(Stdio::piped()).stderr(Stdio::null());
         let child = command
@@ -296,6 +321,14 @@ impl Site {
             std::thread::sleep(POLL_INTERVAL);
         }
     }
+}
+
+fn dilated_environment() -> [String; 3] {
+    [
+        format!("LD_PRELOAD={}", libfaketime_path().display()),
+        format!("FAKETIME=+0 x{}", 1.0 / f64::from(TIME_DILATION)),
+        "FAKETIME_DISABLE_SHM=1".to_owned(),
+    ]
 }
 
 impl Drop for Site {
