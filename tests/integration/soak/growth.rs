@@ -39,7 +39,7 @@ pub async fn take_sample(hosts: &[AgentHost]) -> Sample {
             "sh",
             &["-c", "find \"$0\" /run/host-runner -mindepth 1; true", &state_dir],
         );
-        let etcd = fs::metadata(host.agent.state_dir().join("store/data/member/snap/db"));
+        let etcd = fs::metadata(host.agent.state_dir().join("store/1/data/member/snap/db"));
         let mut latencies = Vec::new();
         for _ in 0..9 {
             let started_at = Instant::now();
