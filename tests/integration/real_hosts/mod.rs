@@ -326,7 +326,12 @@ impl Pool {
         let mut console = self.db.verify(&self.site);
         self.make_changes(kind);
         let mut operation = self.site.spawn_cli(command);
-        let marker = format!(r#""kind":"{kind}""#);
+        // A manual snapshot is no task, but appears in its instance before it is complete.
+        let marker = if kind == "snapshot" {
+            "before-cut".to_owned()
+        } else {
+            format!(r#""kind":"{kind}""#)
+        };
         events.wait_for("the task starts", |output| output.contains(&marker).then_some(()));
         Writer::start_writes(&mut console, 1);
         assert!(operation.is_running(), "`{command}` ended before the power cut");

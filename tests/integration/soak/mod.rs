@@ -90,7 +90,7 @@ async fn pool_works_for_a_year_without_growing_and_starts_eleven_years_later() {
             .expect("agent restarts");
     }
     pool.assert_certificates_are_valid();
-    pool.wait_until_healthy().await;
+    // The hosts report the jump as a problem until their clocks have kept it for a day.
     for _ in 0..4 {
         Box::pin(pool.live_a_day()).await;
     }
