@@ -41,5 +41,5 @@ printf 'install %s /bin/false\n' aesni_intel ata_generic ata_piix cfg80211 drm f
   vmw_vsock_vmci_transport >etc/modprobe.d/unused.conf
 rm -f usr/lib/systemd/system-generators/systemd-ssh-generator
 # Each host gets its own.
-rm -f etc/hostname etc/machine-id var/lib/dbus/machine-id usr/sbin/policy-rc.d
+rm -f etc/hostname etc/resolv.conf etc/machine-id var/lib/dbus/machine-id usr/sbin/policy-rc.d
 touch etc/.updated var/.updated

@@ -302,38 +302,36 @@ impl Pool {
     }
 
     fn black_out_during_snapshot(&mut self) {
-        self.black_out_during("snapshot", "files", "snapshot create files before-cut --memory");
+        // A snapshot appears in its instance before it is complete.
+        let command = "snapshot create files before-cut --memory";
+        self.black_out_during("snapshot", "files", command, "before-cut");
     }
 
     fn black_out_during_migration(&mut self) {
         let destination = self.other_host(&self.instance("db").machine_name);
-        self.black_out_during(
-            "migration",
-            "db",
-            &format!("instance migrate db --to {destination} --wait"),
-        );
+        let command = format!("instance migrate db --to {destination} --wait");
+        self.black_out_during("migration", "db", &command, r#""step":"carrying""#);
     }
 
     fn black_out_during_backup(&mut self) {
-        self.black_out_during("backup", "db", "backup job run nightly --wait");
+        let is_writing = r#""kind":"copy_disks","subject":null,"state":"running""#;
+        self.black_out_during("backup", "db", "backup job run nightly --wait", is_writing);
     }
 
-    /// Cuts the power of all hosts while `db` is writing and `command` runs a task of this kind on the host of `subject`.
-    fn black_out_during(&mut self, kind: &str, subject: &str, command: &str) {
+    /// Runs `command` while `db` is writing, and cuts the power of all hosts when an event on the host of `subject`
+    /// contains `marker`.
+    fn black_out_during(&mut self, name: &str, subject: &str, command: &str, marker: &str) {
         let events = self
             .site
             .spawn_cli(&format!("host events {}", self.instance(subject).machine_name));
         let mut console = self.db.verify(&self.site);
-        self.make_changes(kind);
-        let mut operation = self.site.spawn_cli(command);
-        // A manual snapshot is no task, but appears in its instance before it is complete.
-        let marker = if kind == "snapshot" {
-            "before-cut".to_owned()
-        } else {
-            format!(r#""kind":"{kind}""#)
-        };
-        events.wait_for("the task starts", |output| output.contains(&marker).then_some(()));
+        self.make_changes(name);
         Writer::start_writes(&mut console, 1);
+        let earlier_events = events.output().len();
+        let mut operation = self.site.spawn_cli(command);
+        events.wait_for("the operation is under way", |output| {
+            (output[earlier_events..].contains(marker) || !operation.is_running()).then_some(())
+        });
         assert!(operation.is_running(), "`{command}` ended before the power cut");
         self.site.cut_power(&HOST_NAMES);
         self.db.finish_writes(&console);

@@ -371,7 +371,7 @@ impl BackgroundCommand {
     }
 
     /// Polls the output until `condition` returns a value.
-    pub fn wait_for<T>(&self, description: &str, condition: impl Fn(&str) -> Option<T>) -> T {
+    pub fn wait_for<T>(&self, description: &str, mut condition: impl FnMut(&str) -> Option<T>) -> T {
         support::wait_until(description, TIMEOUT, || condition(&self.output()))
             .unwrap_or_else(|err| panic!("{err}"))
     }
