@@ -187,6 +187,8 @@ install_packages() {
   as_root "${install[@]}" </dev/null
 }
 
+# Asked for QEMU together with the packages that need qemu-utils, apt gives up instead of removing a qemu-utils from backports.
+case $goal in test-long | bench) tests/setup.sh run ;; esac
 # Run twice, because apt may remove an installed package: a distribution's QEMU displaces a newer qemu-utils from backports, for example.
 for round in first second; do
   packages=$(missing_packages)
