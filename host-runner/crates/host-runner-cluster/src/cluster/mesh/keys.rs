@@ -9,7 +9,7 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use curve25519_dalek::MontgomeryPoint;
 use curve25519_dalek::scalar::clamp_integer;
-use rcgen::{CertificateParams, ExtendedKeyUsagePurpose, KeyPair};
+use rcgen::{CertificateParams, ExtendedKeyUsagePurpose, KeyPair, PKCS_ECDSA_P256_SHA256};
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
@@ -56,7 +56,7 @@ pub struct EtcdCredentials {
 
 impl EtcdCredentials {
     fn generate(host: Uuid, address: Ipv4Addr) -> Result<Self, ClusterNetworkError> {
-        let key = KeyPair::generate().map_err(certificate_error)?;
+        let key = generate_tls_key()?;
         let mut params =
             CertificateParams::new(vec![address.to_string(), host.to_string()]).map_err(certificate_error)?;
         // Both usages are needed: etcd's HTTP gateway connects to its own server as a client. Observed in
@@ -84,6 +84,12 @@ impl EtcdCredentials {
     }
 }
 
+/// After a power cut, all hosts connect to each other at once. A handshake with rcgen's default, P-384, takes several
+/// times longer.
+fn generate_tls_key() -> Result<KeyPair, ClusterNetworkError> {
+    KeyPair::generate_for(&PKCS_ECDSA_P256_SHA256).map_err(certificate_error)
+}
+
 #[expect(clippy::needless_pass_by_value, reason = "the signature must fit `map_err`")]
 fn certificate_error(error: rcgen::Error) -> ClusterNetworkError {
     ClusterNetworkError::Certificate {
@@ -97,7 +103,7 @@ impl MeshKeys {
     /// # Errors
     /// Fails if no port in [`LISTEN_PORTS`] is free.
     pub fn generate(host: Uuid, pool: Uuid) -> Result<Self, ClusterNetworkError> {
-        let key = KeyPair::generate().map_err(certificate_error)?;
+        let key = generate_tls_key()?;
         let params = CertificateParams::new(vec![host.to_string()]).map_err(certificate_error)?;
         let certificate = params.self_signed(&key).map_err(certificate_error)?;
         let is_free = |port: &u16| {
