@@ -163,8 +163,11 @@ pub fn restore(vcpu: &VcpuFd, state: &VcpuState, tsc_advance: u64) -> Result<(),
     vcpu.set_sregs(&state.sregs)
         .map_err(kvm_error("set the special registers"))?;
     set_xsave(vcpu, &state.xsave).map_err(kvm_error("set the XSAVE state"))?;
-    vcpu.set_xcrs(&state.xcrs)
-        .map_err(kvm_error("set the extended control registers"))?;
+    // On a CPU without XSAVE, such as a Westmere Xeon, KVM reports no such registers and refuses even an empty list.
+    if state.xcrs.nr_xcrs > 0 {
+        vcpu.set_xcrs(&state.xcrs)
+            .map_err(kvm_error("set the extended control registers"))?;
+    }
     vcpu.set_debug_regs(&state.debug)
         .map_err(kvm_error("set the debug registers"))?;
     vcpu.set_lapic(&state.lapic)
