@@ -11,8 +11,8 @@ use std::time::{Duration, Instant};
 
 use api::client::RequestContext;
 use api::{
-    ApiError, CreateInstance, ErrorCode, HostSnapshot, Instance, RunState, ScalingEvent, ScalingReason,
-    Service, Timestamp,
+    ApiError, CreateInstance, ErrorCode, HostSnapshot, Instance, MigrationPhase, RunState, ScalingEvent,
+    ScalingReason, Service, Timestamp,
 };
 use planner::autoscaling::{
     AutoscalerState, DownReason, ObservedMember, ScalingAction, ScalingInput, SizeChange, members_needed,
@@ -491,6 +491,16 @@ fn orphaned_members(
     orphaned.map(|record| record.id).collect()
 }
 
+/// A member that is shut down for an offline migration is not down: it starts again by itself.
+fn down_reason(member: &Instance) -> Option<DownReason> {
+    let is_migrating =
+        (member.moving.as_ref()).is_some_and(|migration| migration.step != MigrationPhase::Failed);
+    match member.state {
+        RunState::Failed => Some(DownReason::Failed),
+        _ => (!member.wanted_running && !is_migrating).then_some(DownReason::Stopped),
+    }
+}
+
 fn instances(snapshots: &[HostSnapshot]) -> impl Iterator<Item = &Instance> {
     snapshots.iter().flat_map(|snapshot| &snapshot.instances)
 }
@@ -613,10 +623,7 @@ fn observe_members(
             host: snapshot.host.id,
             cost: service.spec.price_at(site(snapshot)),
             created_at_ms: instance.created_at.unix_ms(),
-            down: match instance.state {
-                RunState::Failed => Some(DownReason::Failed),
-                _ => (!instance.wanted_running).then_some(DownReason::Stopped),
-            },
+            down: down_reason(instance),
             is_healthy: healthy.contains(&instance.id),
             is_outdated: instance.spec.placement.revision != service.revision,
             cpu_percent: (instance.usage.as_ref())
@@ -642,6 +649,22 @@ mod tests {
 
     use super::*;
     use crate::state::testing::record;
+
+    #[test]
+    fn member_is_not_down_while_an_offline_migration_has_it_stopped() {
+        let mut member = record(128, 1_000).to_api();
+        (member.state, member.wanted_running) = (RunState::Stopped, false);
+        for (step, expected) in [
+            (None, Some(DownReason::Stopped)),
+            (Some("stopping"), None),
+            (Some("handing_over"), None),
+            (Some("failed"), Some(DownReason::Stopped)),
+        ] {
+            let migration = step.map(|step| serde_json::json!({"machine": Uuid::nil(), "step": step}));
+            member.moving = migration.map(|json| serde_json::from_value(json).unwrap());
+            assert_eq!(down_reason(&member), expected, "{step:?}");
+        }
+    }
 
     #[test]
     fn stateless_member_of_unknown_service_is_orphaned_after_grace() {
