@@ -48,7 +48,7 @@ pub struct StepRunner<'a> {
 impl StepRunner<'_> {
     pub async fn run(&self, step: UpdateStep) -> StepResult {
         if let Some(plan) = self.host.plan {
-            return self.follow_plan(plan);
+            return self.follow_plan(plan).await;
         }
         if let Some(operation) = self.host.operation {
             return self.follow_operation(operation, step).await;
@@ -201,8 +201,9 @@ impl StepRunner<'_> {
         Err(Unfinished::Working(None))
     }
 
-    /// Waits for a plan. Once it is done, or lost in a crash, the next pass plans whatever is left.
-    fn follow_plan(&self, id: Uuid) -> StepResult {
+    /// Waits for a plan. Once it is done, is lost in a crash, or has failed only because an instance was deleted, the
+    /// next pass plans whatever is left.
+    async fn follow_plan(&self, id: Uuid) -> StepResult {
         let plan = self.hosts.executor.list().into_iter().find(|plan| plan.id == id);
         let Some(plan) = plan.filter(|plan| plan.progress != PlanExecutionState::Done) else {
             self.record(|host| host.plan = None)?;
@@ -216,6 +217,13 @@ impl StepRunner<'_> {
         let in_state = |state| migrations().find(|migration| migration.state == state);
         let culprit = in_state(PlannedMigrationState::Failed)
             .or_else(|| migrations().find(|migration| migration.state != PlannedMigrationState::Done));
+        if let Some(migration) = in_state(PlannedMigrationState::Failed)
+            && (self.hosts.survey().await).is_ok_and(|survey| survey.is_deleted(migration.instance))
+        {
+            self.hosts.executor.cancel_or_delete(id).await;
+            self.record(|host| host.plan = None)?;
+            return Err(Unfinished::Working(None));
+        }
         let problem = culprit.and_then(|migration| migration.problem.as_ref());
         Err(failed(UpdateError::MigrationFailed {
             instances: culprit.map_or_else(|| "the instances".to_owned(), |migration| migration.name.clone()),

@@ -61,6 +61,16 @@ impl PoolSurvey {
         self.snapshots.iter().find(|snapshot| snapshot.host.id == id)
     }
 
+    /// Returns whether an instance is gone, as a member is when its service scales in.
+    pub fn is_deleted(&self, id: Uuid) -> bool {
+        let mut instances = self.snapshots.iter().flat_map(|snapshot| &snapshot.instances);
+        !self
+            .hosts
+            .iter()
+            .any(|host| matches!(host.availability, Availability::Unreachable))
+            && instances.all(|instance| instance.id != id || instance.state == RunState::Deleting)
+    }
+
     fn name(&self, id: Uuid) -> String {
         self.host(id)
             .map_or_else(|| id.to_string(), |host| host.name.clone())

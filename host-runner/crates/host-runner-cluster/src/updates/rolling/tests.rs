@@ -69,6 +69,19 @@ fn coordinator_comes_last_and_only_running_instances_migrate() {
 }
 
 #[test]
+fn instance_counts_as_deleted_only_if_no_host_can_have_it() {
+    let mut deleting = running_instance(11, 0.0);
+    deleting.state = RunState::Deleting;
+    let mut survey = pool(&[&[running_instance(10, 5.0), deleting], &[]]);
+    assert_eq!(
+        [10, 11, 12].map(|number| survey.is_deleted(id(number))),
+        [false, true, true]
+    );
+    survey.hosts[1].availability = Availability::Unreachable;
+    assert!(!survey.is_deleted(id(12)));
+}
+
+#[test]
 fn instance_that_fits_nowhere_needs_permission_for_downtime() {
     let mut large = running_instance(11, 5.0);
     large.spec.memory_mib = Mib(12_000);
