@@ -58,6 +58,10 @@ pub struct Site {
 impl Site {
     /// Creates the LAN, and a desktop with the `millpondctl` of `package`.
     pub fn new(package: &Path) -> Self {
+        // Before the slow clock starts: a host whose kernel was installed after its boot reports a pending reboot.
+        for (_, suite) in HOSTS {
+            build_debian(suite);
+        }
         let log_dir = cache_dir("real-hosts").expect("log directory is created");
         run(Command::new("find")
             .arg(&log_dir)
@@ -131,14 +135,7 @@ impl Site {
         let ((name, suite), number) = (HOSTS.into_iter().zip(1..))
             .find(|((known, _), _)| *known == name)
             .expect("host is listed");
-        let recipe = DebianRecipe {
-            name: "real-host",
-            suite,
-            packages: "ca-certificates",
-            customize_script: include_str!("debian.sh"),
-            disk_size: "12G",
-        };
-        let debian = recipe.build().expect("Debian is built");
+        let debian = build_debian(suite);
         let dir = tempfile::tempdir().expect("host directory is created");
         let disk = dir.path().join("disk");
         run(Command::new("cp").arg(debian.join("disk")).arg(&disk)).expect("disk is copied");
@@ -321,6 +318,18 @@ impl Site {
             std::thread::sleep(POLL_INTERVAL);
         }
     }
+}
+
+/// Returns the directory with the disk and the kernel of a Debian release. It is built only once.
+fn build_debian(suite: &'static str) -> PathBuf {
+    let recipe = DebianRecipe {
+        name: "real-host",
+        suite,
+        packages: "ca-certificates",
+        customize_script: include_str!("debian.sh"),
+        disk_size: "12G",
+    };
+    recipe.build().expect("Debian is built")
 }
 
 fn dilated_environment() -> [String; 3] {
