@@ -32,6 +32,7 @@
         .set POWER_OFF, 0x2000
         .set PROMPT_BYTES, 8
         .set LINE_STATUS, 5             # offset of a serial port's status register
+        .set TRANSMITTER_READY, 0x20
         .set FIRST_DRIVE, 0x80
         .set READ, 0x42
         .set WRITE, 0x43
@@ -72,7 +73,9 @@ list:   mov al, 'B'
         .if ON_CONSOLE
         mov si, offset prompt
         mov cx, PROMPT_BYTES
-        rep outsb
+1:      lodsb
+        call send
+        loop 1b
         .endif
 
 idle:   hlt
@@ -146,9 +149,9 @@ report_token:
         mov dx, REPORT_PORT
         mov ah, al
         mov al, '\n'
-        out dx, al
+        call send
         mov al, ah
-        out dx, al
+        call send
         mov cx, 8
         call hex
         mov bx, [number]
@@ -162,8 +165,21 @@ hex:    rol ebx, 4
         cmp al, '9'
         jbe 1f
         add al, 'a' - '9' - 1
-1:      out dx, al
+1:      call send
         loop hex
+        ret
+
+# Sends AL to port DX once it is ready. While a busy agent does not read the console, a byte would replace the last one.
+send:   .if ON_CONSOLE
+        push ax
+        add dx, LINE_STATUS
+1:      in al, dx
+        test al, TRANSMITTER_READY
+        jz 1b
+        sub dx, LINE_STATUS
+        pop ax
+        .endif
+        out dx, al
         ret
 
 prompt: .ascii "\nlogin: "
