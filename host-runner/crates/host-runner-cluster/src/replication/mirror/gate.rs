@@ -50,7 +50,11 @@ pub enum GateFault {
 
 impl From<io::Error> for GateFault {
     fn from(error: io::Error) -> Self {
-        Self::Disconnected(error.to_string())
+        Self::Disconnected(match error.kind() {
+            // rustls's own message sends the user to its manual for developers.
+            io::ErrorKind::UnexpectedEof => "the host closed it".to_owned(),
+            _ => error.to_string(),
+        })
     }
 }
 
