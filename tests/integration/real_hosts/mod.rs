@@ -65,6 +65,7 @@ fn pool_survives_update_power_cuts_and_total_loss() {
 /// A row of `host list`.
 #[derive(Deserialize)]
 struct ListedHost {
+    id: uuid::Uuid,
     name: String,
     host: Option<HostInfo>,
 }
@@ -179,7 +180,7 @@ impl Pool {
 
     /// Returns what keeps the pool from being fully protected and free of problems.
     fn check_health(&self) -> Result<(), String> {
-        for ListedHost { name, host } in self.site.query::<Vec<ListedHost>>("host list")? {
+        for ListedHost { name, host, .. } in self.site.query::<Vec<ListedHost>>("host list")? {
             let host = host.ok_or(format!("{name} is unreachable"))?;
             if !(host.failover.as_ref()).is_some_and(|ha| ha.state == HaState::Ready && ha.silent.is_empty())
             {
@@ -413,6 +414,12 @@ impl Pool {
         self.db.write(&self.site);
         self.files.write(&self.site);
         self.site.cli("host add root@borea --wait");
+        // The restored pool still lists the lost hosts, two of them under the names of the new ones.
+        let hosts: Vec<ListedHost> = self.site.query("host list").expect("hosts are listed");
+        let lost = hosts.iter().filter(|row| row.host.is_none());
+        let lost: Vec<String> = lost.map(|row| row.id.to_string()).collect();
+        self.site
+            .cli(&format!("ha recover --failed {} --yes --wait", lost.join(",")));
         self.site.cli("instance migrate files --to borea --wait");
         self.files.verify(&self.site);
     }
