@@ -120,7 +120,7 @@ use crate::users::UserManager;
 
 /// Time limit for a file system operation on the backup target.
 const TARGET_IO_TIMEOUT: Duration = Duration::from_secs(25);
-/// How long after agent startup to wait for a share to be mounted or the target host to become reachable.
+/// How long after agent startup to wait for a share to be mounted or other hosts to become reachable.
 const STARTUP_GRACE_PERIOD: Duration = Duration::from_secs(120);
 const STARTUP_POLL_INTERVAL: Duration = Duration::from_secs(2);
 /// Delay before a failed backup, check, prune, metadata write or target setup is retried.

@@ -10,7 +10,7 @@ use super::restic::RetentionOwner;
 use super::run_history::RunKey;
 use super::settings::{InstanceBackupState, has_elapsed};
 use super::tasks::backup_task;
-use super::{BackupError, BackupManager, BackupSetup, RETRY_DELAY, lock};
+use super::{BackupError, BackupManager, BackupSetup, RETRY_DELAY, STARTUP_GRACE_PERIOD, lock};
 use crate::state::db::InstanceRecord;
 use crate::state::registry::InstanceRecords;
 use crate::sys::clock::now;
@@ -141,7 +141,10 @@ impl BackupManager {
     /// Returns the backups to make now, in order.
     pub(super) async fn due_backups(&self, setup: &BackupSetup) -> Vec<DueBackup> {
         let failed_at = lock(&self.backup_failed_at).clone();
+        // After a power cut, backups are overdue before the cluster store has granted the leases again.
+        let is_starting = self.started_at.elapsed() < STARTUP_GRACE_PERIOD;
         let is_ready = |record: &&InstanceRecord| {
+            let awaits_lease = is_starting && self.leases.may_have_failed_over(record);
             let is_backing_off = failed_at
                 .get(&record.id)
                 .is_some_and(|at| at.elapsed() < RETRY_DELAY);
@@ -150,6 +153,7 @@ impl BackupManager {
                 && !record.is_moving_disk()
                 && !record.spec.disks.is_empty()
                 && !is_backing_off
+                && !awaits_lease
         };
         let list_ready = |records: &InstanceRecords| -> Vec<InstanceRecord> {
             records.values().filter(is_ready).cloned().collect()

@@ -81,7 +81,7 @@ impl BackupManager {
         self.observe_clock();
         let clock = self.catalog.store.get().clock.clone();
         if clock.has_just_jumped() {
-            tracing::warn!(
+            tracing::info!(
                 "the clock has jumped, or the host was off for days; old backups stay for another day"
             );
             return BTreeSet::new();
