@@ -217,10 +217,11 @@ impl StepRunner<'_> {
         let in_state = |state| migrations().find(|migration| migration.state == state);
         let culprit = in_state(PlannedMigrationState::Failed)
             .or_else(|| migrations().find(|migration| migration.state != PlannedMigrationState::Done));
+        // The update reports the failure, and its retry makes a new plan.
+        self.hosts.executor.cancel_or_delete(id).await;
         if let Some(migration) = in_state(PlannedMigrationState::Failed)
             && (self.hosts.survey().await).is_ok_and(|survey| survey.is_deleted(migration.instance))
         {
-            self.hosts.executor.cancel_or_delete(id).await;
             self.record(|host| host.plan = None)?;
             return Err(Unfinished::Working(None));
         }
