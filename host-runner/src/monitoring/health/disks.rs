@@ -16,7 +16,7 @@ const HOUR_S: i64 = 3600;
 /// Four weeks: enough to distinguish a trend from a weekly cycle such as backups.
 const HISTORY_HOURS_MAX: usize = 28 * 24;
 /// A disk that fills up later than this is not reported yet.
-const FORECAST_HORIZON_HOURS: usize = 14 * 24;
+const FORECAST_HORIZON_DAYS: u8 = 14;
 
 /// Current usage of a disk, and the day on which it is predicted to be full.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -103,6 +103,15 @@ impl DiskUsageTracker {
 /// Predicts the day on which the disk will be full, as noon UTC, which is the same date almost everywhere.
 /// Returns `None` if no trend fills it within the horizon.
 fn predict_full_day(samples: &[(i64, Mib)], total: Mib) -> Option<Timestamp> {
+    // Treat 99% as full, since ordinary writes use up the last percent quickly.
+    let full = f64::from(total.0) * 0.99;
+    // Fitting the models is slow. Most disks would last even if they rose through their whole range every day.
+    let used = || samples.iter().map(|(_, used)| used.0);
+    let (lowest, highest) = (used().min()?, used().max()?);
+    let worst = f64::from(highest) + f64::from(highest - lowest) * f64::from(FORECAST_HORIZON_DAYS);
+    if samples.len() > 24 && worst < full {
+        return None;
+    }
     let sampling = Sampling {
         step_s: 3600,
         gap_max_s: 48 * 3600,
@@ -113,12 +122,11 @@ fn predict_full_day(samples: &[(i64, Mib)], total: Mib) -> Option<Timestamp> {
         // Cannot fail, because the hours are strictly increasing.
         let _ = history.push(hour * HOUR_S, f64::from(used.0));
     }
-    let prediction = forecast(&history, FORECAST_HORIZON_HOURS, LEVEL_DEFAULT, Effort::Full);
+    let horizon_hours = usize::from(FORECAST_HORIZON_DAYS) * 24;
+    let prediction = forecast(&history, horizon_hours, LEVEL_DEFAULT, Effort::Full);
     if !matches!(prediction.method, Method::Trend | Method::SeasonalTrend { .. }) {
         return None;
     }
-    // Treat 99% as full, since ordinary writes use up the last percent quickly.
-    let full = f64::from(total.0) * 0.99;
     let hours = prediction.point.iter().position(|used| *used >= full)?;
     let at_s = history.newest_s()? + HOUR_S * i64::try_from(hours + 1).ok()?;
     let noon_s = at_s.div_euclid(24 * HOUR_S) * 24 * HOUR_S + 12 * HOUR_S;
