@@ -201,8 +201,10 @@ test-real-hosts: package ## Take a pool of emulated hosts through an update, pow
 
 soak: ## Run a pool through a simulated year, and fail if anything keeps growing or expires: make soak [DAYS=365]
 	tests/setup.sh test
+	tests/setup.sh package
+	$(PROGRAMS_OF_AGENT)
 	$(BUILD_TESTED)
-	$(RUN_IGNORED) soak::
+	AGENT=$$(realpath $(BUILT))/packages/programs/host-runner $(RUN_IGNORED) soak::
 
 release-check: practice ## Run all tests and builds on the current commit (hours), resuming an earlier run: target/release-check/COMMIT/summary.txt
 	commit=$$(git rev-parse HEAD)

@@ -34,11 +34,10 @@ pub async fn take_sample(hosts: &[AgentHost]) -> Sample {
                 .expect("status has the field")
         };
         let state_dir = host.agent.state_dir().to_string_lossy();
-        // `find` fails if a file disappears meanwhile.
-        let files = host.exec(
-            "sh",
-            &["-c", "find \"$0\" /run/host-runner -mindepth 1; true", &state_dir],
-        );
+        // `find` fails if a file disappears meanwhile. restic's cache takes years to create its fixed set of folders.
+        let list =
+            r#"find "$0" /run/host-runner -mindepth 1 ! '(' -type d -path '*/backups-cache/*/??' ')'; true"#;
+        let files = host.exec("sh", &["-c", list, &state_dir]);
         let etcd = fs::metadata(host.agent.state_dir().join("store/1/data/member/snap/db"));
         let mut latencies = Vec::new();
         for _ in 0..9 {

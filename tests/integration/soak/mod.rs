@@ -117,10 +117,11 @@ fn start_host() -> AgentHost {
         netns.install_binary(&wrapper).expect("wrapper is installed");
     }
     let mut environment = fake_clock_environment(&netns);
-    environment.push(("HOST_RUNNER_TIME_LAPSE", "1".into()));
+    environment.push(("HOST_RUNNER_TIME_LAPSE_MS", "1000".into()));
     let host = AgentHost::start(
         netns,
         AgentOptions {
+            binary: Some(std::env::var_os("AGENT").expect("AGENT is set").into()),
             environment,
             ..AgentOptions::default()
         },

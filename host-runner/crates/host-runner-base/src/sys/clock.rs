@@ -1,6 +1,8 @@
 //! Wall-clock time.
 
+use std::num::NonZeroU64;
 use std::sync::LazyLock;
+use std::time::Duration;
 
 use api::Timestamp;
 
@@ -11,9 +13,10 @@ pub fn now() -> Timestamp {
     Timestamp::from_unix_ms(now.as_millisecond()).unwrap_or(Timestamp(now))
 }
 
-/// Returns whether the agent runs in time lapse, for `make soak`: jumps of the wall clock count as running time, and
-/// periodic jobs run every few seconds. Release builds never do.
-pub fn is_time_lapse() -> bool {
-    static IS_SET: LazyLock<bool> = LazyLock::new(|| std::env::var_os("HOST_RUNNER_TIME_LAPSE").is_some());
-    cfg!(debug_assertions) && *IS_SET
+/// Returns the longest interval of periodic jobs if the agent runs in time lapse, as in `make soak`. Jumps of the wall
+/// clock then count as running time.
+pub fn time_lapse_interval() -> Option<Duration> {
+    static INTERVAL_MS: LazyLock<Option<NonZeroU64>> =
+        LazyLock::new(|| std::env::var("HOST_RUNNER_TIME_LAPSE_MS").ok()?.parse().ok());
+    INTERVAL_MS.map(|ms| Duration::from_millis(ms.get()))
 }

@@ -17,9 +17,7 @@ use std::time::Duration;
 use tokio::time::{Interval, MissedTickBehavior};
 use tokio_util::sync::CancellationToken;
 
-use crate::sys::clock::is_time_lapse;
-
-const TIME_LAPSE_INTERVAL: Duration = Duration::from_secs(3);
+use crate::sys::clock::time_lapse_interval;
 
 /// A loop that runs until the agent stops. An `async fn` is compiled in the crate that polls it, so a loop is boxed to
 /// keep its code in its own crate.
@@ -39,11 +37,7 @@ impl Periodic {
     /// Starts a pass every `interval`, which must not be zero. A pass that overruns is followed by one
     /// immediate pass, never by a burst.
     pub fn fixed_rate(interval: Duration, cancel: &CancellationToken) -> Self {
-        let longest = if is_time_lapse() {
-            TIME_LAPSE_INTERVAL
-        } else {
-            Duration::MAX
-        };
+        let longest = time_lapse_interval().unwrap_or(Duration::MAX);
         let mut ticks = tokio::time::interval(interval.min(longest));
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
         Self {

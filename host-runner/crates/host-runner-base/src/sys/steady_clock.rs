@@ -56,7 +56,7 @@ impl Reading {
         );
         Self {
             wall_ms,
-            uptime_ms: if clock::is_time_lapse() {
+            uptime_ms: if clock::time_lapse_interval().is_some() {
                 wall_ms
             } else {
                 uptime_ms
