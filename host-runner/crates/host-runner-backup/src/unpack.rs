@@ -61,6 +61,13 @@ pub struct BackupContents<'a> {
 
 impl<'a> BackupContents<'a> {
     pub async fn read(repository: &'a ResticRepository, backup: &'a str) -> Result<Self, BackupError> {
+        match Self::read_once(repository, backup).await {
+            Err(error) if may_be_repacked(&error) => Self::read_once(repository, backup).await,
+            result => result,
+        }
+    }
+
+    async fn read_once(repository: &'a ResticRepository, backup: &'a str) -> Result<Self, BackupError> {
         let by_name =
             |file: BackupFile| Some((Path::new(&file.path).file_name()?.to_str()?.to_owned(), file));
         let files = repository.list_files(backup).await?.into_iter();
@@ -93,7 +100,16 @@ impl<'a> BackupContents<'a> {
                 dir
             }
             .join(name);
-            self.unpack_file(file, target, Arc::clone(progress)).await?;
+            let done_bytes = progress.done_bytes.load(Ordering::Relaxed);
+            let unpack = || self.unpack_file(file, target.clone(), Arc::clone(progress));
+            match unpack().await {
+                Err(error) if may_be_repacked(&error) => {
+                    std::fs::remove_file(&target).map_err(file_error("remove", &target))?;
+                    progress.done_bytes.store(done_bytes, Ordering::Relaxed);
+                    unpack().await?;
+                }
+                result => result?,
+            }
         }
         Ok(())
     }
@@ -116,6 +132,13 @@ impl<'a> BackupContents<'a> {
             reason: format!("{} has {length} of {} bytes", file.path, file.size),
         })
     }
+}
+
+/// Returns whether a second attempt may succeed. Reads take no lock, so another host may prune meanwhile and move data
+/// to new packs, which only a new restic process knows.
+fn may_be_repacked(error: &BackupError) -> bool {
+    let patterns = ["no such file", "does not exist", "not found", "Not Found"];
+    matches!(error, BackupError::Restic { reason } if patterns.iter().any(|pattern| reason.contains(pattern)))
 }
 
 /// Copies a stream into a new file, leaving holes for zeroes. Returns its length.

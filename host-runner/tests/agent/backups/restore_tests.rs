@@ -346,11 +346,17 @@ mod long {
 }
 
 #[tokio::test]
-async fn backup_that_is_replaced_during_its_test_does_not_fail_it() {
-    // Changing a snapshot's tags replaces it with one of another ID.
+async fn backup_that_is_replaced_or_repacked_during_its_test_does_not_fail_it() {
+    // Changing a snapshot's tags replaces it with one of another ID. The first read of each file then ends as it does
+    // if another host prunes.
     const RESTIC: &str = r#"#!/bin/sh
 PATH=${PATH#*:}
 if [ "$1" = ls ] && rm "$0.replace" 2>/dev/null; then restic tag --add replaced >&2; fi
+if [ "$1" = dump ] && mkdir "$0.read.${5##*/}" 2>/dev/null; then
+    echo partial
+    echo 'Fatal: cannot dump file: ReadFull(<data/6847fa34f4>): open data/68/6847fa34: no such file or directory' >&2
+    exit 1
+fi
 exec restic "$@"
 "#;
     let bin = tempfile::tempdir().unwrap();
