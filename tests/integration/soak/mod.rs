@@ -202,7 +202,7 @@ impl Pool {
             let result = condition().await.map_err(|found| obstacle = found).ok();
             if result.is_none() {
                 // Polling at the usual rate would take a core from the agents.
-                tokio::time::sleep(Duration::from_millis(200)).await;
+                tokio::time::sleep(Duration::from_millis(100)).await;
             }
             result
         };
@@ -297,9 +297,11 @@ impl Pool {
 
     async fn work_a_shift(&mut self) {
         self.records += 1;
-        for id in [self.shop, self.logs, self.books] {
-            self.write_record(id).await;
-        }
+        tokio::join!(
+            self.write_record(self.shop),
+            self.write_record(self.logs),
+            self.write_record(self.books),
+        );
         self.advance_clocks(SHIFT_HOURS);
         let since = Some(self.now());
         let is_replicated =
@@ -349,7 +351,8 @@ impl Pool {
             .await
             .expect("console opens");
         console.write_all(b"b").await.expect("key is sent");
-        let mut output = Vec::new();
+        // The console starts with its scrollback, which must not take many reads.
+        let mut output = Vec::with_capacity(1 << 20);
         self.wait("the guest acknowledges the next record", async || {
             console
                 .read_buf(&mut output)
