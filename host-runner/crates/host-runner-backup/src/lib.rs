@@ -45,6 +45,7 @@ mod recovery_key;
 mod remote;
 mod rest_protocol;
 mod restic;
+mod restic_cache;
 mod restic_process;
 mod restore;
 mod restore_queue;
@@ -613,7 +614,7 @@ impl BackupManager {
                 }
             },
             password,
-            cache_dir: self.state_dir.join("backups-cache"),
+            cache_dir: self.state_dir.join(restic_cache::DIR),
         }
     }
 

@@ -11,8 +11,9 @@ use super::managed;
 use super::tables::{Listing, Mark};
 use crate::restic::{DataSubset, StoredBackup};
 use crate::retention::{self, Policy};
+use crate::sys::blocking::spawn_blocking_thread;
 use crate::sys::clock::now;
-use crate::{BackupError, BackupManager, BackupSetup, RETRY_DELAY, STARTUP_GRACE_PERIOD, lock};
+use crate::{BackupError, BackupManager, BackupSetup, RETRY_DELAY, STARTUP_GRACE_PERIOD, lock, restic_cache};
 
 const DAY: Duration = Duration::from_secs(24 * 60 * 60);
 const FIRST_SEARCH_DELAY: Duration = Duration::from_secs(10);
@@ -159,11 +160,20 @@ impl BackupManager {
         }
         // Set first, so that a request that arrives during the sweep leads to another.
         *lock(&self.catalog.sweep_at) = Some(Instant::now() + DAY);
+        self.trim_cache().await;
         if !self.sweep().await
             && let Some(at) = lock(&self.catalog.sweep_at).as_mut()
         {
             *at = Instant::now() + self.started_at.elapsed().min(RETRY_DELAY);
         }
+    }
+
+    async fn trim_cache(&self) {
+        let (catalog, dir) = (self.catalog.store.get(), self.state_dir.join(restic_cache::DIR));
+        let backups = (catalog.shared.repositories.values()).flat_map(|listing| &listing.backups);
+        let known = backups.map(|backup| backup.id.clone()).collect();
+        let trim = move || restic_cache::remove_unknown_snapshots(&dir, &known);
+        let _retried_tomorrow = spawn_blocking_thread(trim).await;
     }
 
     /// Returns whether nothing is left to do.
