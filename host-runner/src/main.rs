@@ -15,6 +15,8 @@ fn main() -> ExitCode {
         // Every HA-protected guest has its own guard process, so keep it small: no runtime, no threads.
         return commands::run_guard(guard);
     }
+    #[cfg(target_env = "gnu")]
+    use_single_arena();
     let mut runtime = if matches!(cli.command, Command::Watchdog(_)) {
         // The watchdog locks all of its memory into RAM, so it stays single-threaded.
         Builder::new_current_thread()
@@ -36,4 +38,13 @@ fn main() -> ExitCode {
             ExitCode::FAILURE
         }
     }
+}
+
+/// glibc gives each thread an arena of its own, which keeps as much memory as that thread has ever needed. Over time,
+/// each blocking thread writes the largest state file once. Source: mallopt(3).
+#[cfg(target_env = "gnu")]
+#[expect(unsafe_code, reason = "`mallopt` has no safe interface")]
+fn use_single_arena() {
+    // SAFETY: the call takes only integers, and no other thread exists yet that could be allocating.
+    let _always_supported = unsafe { libc::mallopt(libc::M_ARENA_MAX, 1) };
 }
