@@ -270,6 +270,12 @@ mod long {
     #[tokio::test(flavor = "multi_thread")]
     async fn guest_running_without_its_agent_blocks_replica_promotion() {
         let mut cluster = Cluster::start(false).await;
+        // The guest must answer on the network, which the journal guest does not.
+        let images = support::tiny_image_state()
+            .expect("Tiny Linux is built")
+            .join("images");
+        let state_dir = cluster.hosts[0].agent.state_dir().to_string_lossy();
+        cluster.hosts[0].exec("cp", &["-a", &images.to_string_lossy(), &state_dir]);
         let with_disk = |spec: &mut api::InstanceSpec| spec.disks = vec![DiskSpec::new(Mib(64))];
         cluster.id = cluster.hosts[0].create_instance_with("db", with_disk).await;
         cluster.hosts[0].wait_until_ready(cluster.id).await;
