@@ -85,6 +85,12 @@ async fn pool_works_for_a_year_without_growing_and_starts_eleven_years_later() {
     }
     pool.assert_history_is_pruned().await;
 
+    // A lock that is left in a repository delays backups by 30 minutes of real time.
+    let is_unlocked = async || match pool.count_backup_files("*/locks/*") {
+        0 => Ok(()),
+        count => Err(format!("{count} locks")),
+    };
+    pool.wait("restic has finished", is_unlocked).await;
     for host in &mut pool.hosts {
         host.netns.cut_power().expect("power is cut");
     }
@@ -426,6 +432,17 @@ impl Pool {
         }
     }
 
+    /// Counts the files in the backup folder whose path matches `pattern`.
+    fn count_backup_files(&self, pattern: &str) -> usize {
+        let folder = self.backups.path().to_string_lossy();
+        // `find` fails if a file disappears meanwhile.
+        let find = r#"find "$0" -path "$1" -type f; true"#;
+        self.hosts[0]
+            .exec("sh", &["-c", find, &folder, pattern])
+            .lines()
+            .count()
+    }
+
     async fn assert_history_is_pruned(&self) {
         // 7 daily, 4 weekly and 3 monthly ones, and those that have expired within the last days.
         const BACKUPS_MAX: usize = 20;
@@ -436,19 +453,9 @@ impl Pool {
             .await
             .expect("restore points are listed")
             .points;
-        let files = host.exec(
-            "find",
-            &[
-                &self.backups.path().to_string_lossy(),
-                "-path",
-                "*/snapshots/*",
-                "-type",
-                "f",
-            ],
-        );
         for (what, count) in [
             ("restore points", points.len()),
-            ("restic snapshots", files.lines().count()),
+            ("restic snapshots", self.count_backup_files("*/snapshots/*")),
         ] {
             assert!((7..=BACKUPS_MAX).contains(&count), "{count} {what}");
         }
