@@ -257,9 +257,11 @@ mod long {
         let deleted = host.client.delete(&host.context, first).await;
         deleted.expect("delete is accepted");
         let gone = wait_until_async(
-            "the instance's interface is removed",
+            "the instance and its interface are removed",
             SETTLE_TIMEOUT,
             async || {
+                // The address is reserved until the record is removed, which happens last.
+                host.client.instance(&host.context, first).await.err()?;
                 let interfaces = host.exec("ip", &["-br", "link"]);
                 (interfaces.matches("pond").count() == 2).then_some(())
             },

@@ -1,6 +1,6 @@
 //! Attaching an RBD pool of a real Ceph cluster.
 
-mod long {
+pub mod long {
     use std::fs;
     use std::os::unix::fs::PermissionsExt as _;
     use std::sync::Arc;
@@ -28,7 +28,7 @@ mod long {
             .await
     }
 
-    async fn wait_for_state(agent: &TestAgent, state: StorageState) -> Storage {
+    pub async fn wait_for_state(agent: &TestAgent, state: StorageState) -> Storage {
         eventually("the storage has the expected state", POLL_TIMEOUT, async || {
             let storages: Vec<Storage> = agent.get("/v1/storages").await;
             storages.into_iter().find(|storage| storage.state == state)

@@ -6,13 +6,14 @@ mod long {
     use ::support::CephCluster;
     use api::{
         CloneInstance, CreateInstance, DiskSpec, ErrorCode, HypervisorKind, HypervisorRequest, Instance, Mib,
-        StopInstance, Storage,
+        StopInstance, Storage, StorageState,
     };
     use hyper::{Method, StatusCode};
     use serde_json::json;
     use tokio::time::timeout;
     use uuid::Uuid;
 
+    use crate::ceph_storage::long::wait_for_state;
     use crate::console::Console;
     use crate::management_cli::run_cli;
     use crate::snapshots::{call_snapshot_api, roll_back, take_snapshot, take_snapshot_with};
@@ -117,6 +118,8 @@ mod long {
         write(&agent, id, "third").await;
         agent.sigkill();
         agent.launch().await;
+        // The agent does not delay its start for a slow first probe.
+        wait_for_state(&agent, StorageState::Ready).await;
         assert_holds(&agent, id, "third").await;
         roll_back(&agent, id, &second).await;
         assert_holds(&agent, id, "second").await;
