@@ -556,8 +556,9 @@ fn assert_thirty_guests_respond(report: &Value) {
 
 #[test]
 fn debian_boots_from_disk_with_bzimage_and_elf_kernel() {
+    // Each of the two boots takes six minutes if the lab shares its core.
     let lab = LabOptions {
-        timeout_s: 500,
+        timeout_s: 1200,
         ..LabOptions::default()
     };
     let boot_dir = build_debian_guest().expect("build the Debian guest");
