@@ -441,6 +441,9 @@ async fn failed_backup_is_one_task_until_a_retry_succeeds() {
     let failed = agent.wait_for_task(TaskKind::Backup, TaskState::Failed).await;
     assert_eq!(failed.error.unwrap().code, ErrorCode::BackupFailed);
     assert!(failed.can_retry && failed.started_by.is_some());
+    // A result that is recorded after its task has ended would undo the retry.
+    let status: BackupStatus = agent.get("/v1/backups").await;
+    assert!(status.instances[0].problem.is_some(), "{status:?}");
 
     fs::rename(&hidden_key, &key).unwrap();
     assert_eq!(agent.retry_task(failed.id).await.status, StatusCode::NO_CONTENT);

@@ -120,6 +120,7 @@ impl BackupManager {
             // The former host's last backup determines the repository and the sequence number.
             Box::pin(self.fetch_catalogs(&self.peers())).await;
         }
+        let requests = self.run_requests.load(Ordering::Relaxed);
         // Probe the target once for all instances: on a hung share, each probe can block a thread.
         let availability = self.ensure_repository_exists(&setup.target).await;
         for backup in due {
@@ -129,7 +130,7 @@ impl BackupManager {
             match &availability {
                 Ok(()) => Box::pin(self.back_up(&backup, setup)).await,
                 Err(error) => {
-                    self.record_result(&backup, Err(error), false);
+                    self.record_result(&backup, Err(error), requests);
                     self.instances
                         .task_log
                         .fail(backup_task(&backup.record), error.to_api());
@@ -189,39 +190,39 @@ impl BackupManager {
             Err(_) if is_withdrawn => TaskOutcome::Cancelled,
             Err(error) => TaskOutcome::from(Err(error.to_api())),
         };
-        log.finish(&task, outcome);
         let is_on_own_disk = result.is_ok() && self.is_on_own_disk(target).await;
         *lock(&self.backup_progress) = None;
-        if self
-            .current_setup()
-            .is_some_and(|current| current.target != *target)
-        {
-            // The target changed during the backup, and the new target does not have it.
-            return;
+        // A target that was chosen during the backup does not have it.
+        if (self.current_setup()).is_none_or(|current| current.target == *target) {
+            if result.is_ok() {
+                // A different disk may have been mounted at the target since backups were enabled.
+                lock(&self.settings).is_on_own_disk = is_on_own_disk;
+            }
+            if !is_withdrawn {
+                self.record_result(backup, result.as_ref().copied(), requests);
+            }
+            if matches!(&result, Err(BackupError::Restic { reason }) if indicates_damage(reason)) {
+                self.suspect_damage();
+            }
         }
-        if result.is_ok() {
-            // A different disk may have been mounted at the target since backups were enabled.
-            lock(&self.settings).is_on_own_disk = is_on_own_disk;
-        }
-        if !is_withdrawn {
-            let is_requested_again = self.run_requests.load(Ordering::Relaxed) != requests;
-            self.record_result(backup, result.as_ref().copied(), is_requested_again);
-        }
-        if matches!(&result, Err(BackupError::Restic { reason }) if indicates_damage(reason)) {
-            self.suspect_damage();
-        }
+        // Last, because recording the result would undo a retry of the task.
+        log.finish(&task, outcome);
     }
 
-    /// Records the result of a backup.
+    /// Records the result of a backup. `requests` is the number of manual requests when it began.
     fn record_result(
         &self,
         backup: &DueBackup,
         result: Result<CompletedBackup, &BackupError>,
-        is_requested_again: bool,
+        requests: u64,
     ) {
         let id = backup.record.id;
-        // First, so that the status never shows a finished run beside a copy that seems to have it already.
-        if result.is_ok() {
+        // Before the run shows as finished: its copy must not seem to have the backup already, and a request that
+        // answers its failure must find the retry delay to cancel.
+        if let Err(error) = result {
+            tracing::warn!(instance = %id, error = error as &dyn std::error::Error, "backup failed");
+            lock(&self.backup_failed_at).insert(id, Instant::now());
+        } else {
             self.offsite.note_backup(backup.run.map(|run| run.job));
         }
         if let Some(run) = backup.run {
@@ -230,10 +231,6 @@ impl BackupManager {
                 .map_err(BackupError::to_api);
             self.run_store
                 .update(|history| history.finish(run, id, outcome, now()));
-        }
-        if let Err(error) = result {
-            tracing::warn!(instance = %id, error = error as &dyn std::error::Error, "backup failed");
-            lock(&self.backup_failed_at).insert(id, Instant::now());
         }
         self.update_settings_or_log(|settings| {
             let state = settings.instances.entry(id).or_default();
@@ -258,6 +255,7 @@ impl BackupManager {
                 }
                 Err(error) => state.last_error = Some(error.to_api()),
             }
+            let is_requested_again = self.run_requests.load(Ordering::Relaxed) != requests;
             // The backup after a repair stays due until it succeeds.
             state.is_due =
                 is_requested_again || state.needs_full_read || (state.is_due && !backup.answers_request);
