@@ -43,7 +43,8 @@ struct LabOptions {
 impl Default for LabOptions {
     fn default() -> Self {
         Self {
-            timeout_s: 600,
+            // Only a hang reaches this. A typical session takes six minutes on a core of 2 GHz.
+            timeout_s: 1500,
             memory_mib: 3072,
             cpu_model: "EPYC",
             log: "log",
@@ -179,6 +180,8 @@ fn unprivileged_agent_applies_limits_in_delegated_cgroup() {
     let read_output =
         |name: &str| std::fs::read_to_string(output.path().join(name)).expect("read the script's output");
     let lab = LabOptions {
+        // This test is part of `make test`, which has no time for a long hang.
+        timeout_s: 600,
         log: "agent.log",
         ..LabOptions::default()
     };

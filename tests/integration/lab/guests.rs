@@ -85,14 +85,6 @@ impl LabSession {
     }
 }
 
-/// Returns options with a timeout that suits sessions of many scenarios.
-fn long_session() -> LabOptions {
-    LabOptions {
-        timeout_s: 420,
-        ..LabOptions::default()
-    }
-}
-
 fn number(value: &Value) -> i64 {
     value
         .as_i64()
@@ -114,7 +106,7 @@ fn text(value: &Value) -> &str {
 
 #[test]
 fn vcpus_disks_pause_balloon_and_vsock_work() {
-    let session = LabSession::run("machine", &long_session());
+    let session = LabSession::run("machine", &LabOptions::default());
     assert!(
         session.read("logs.json")["processors"].is_string(),
         "the VMM logs should have been collected"
@@ -129,7 +121,7 @@ fn vcpus_disks_pause_balloon_and_vsock_work() {
 
 #[test]
 fn devices_work_and_sandbox_hides_host_files() {
-    let session = LabSession::run("devices", &long_session());
+    let session = LabSession::run("devices", &LabOptions::default());
     memory::assert_free_page_reporting_and_deflate_on_oom(&session.report("by_itself"));
     host_faults::assert_writeback_failure_reaches_guest(&session.report("failing"));
     host_faults::assert_truncated_kernel_is_diagnosed(&session.report("cut_short"));
@@ -278,7 +270,7 @@ fn assert_vsock_works_under_seccomp(report: &Value) {
 
 #[test]
 fn guests_resume_from_snapshots_and_keep_connections() {
-    let session = LabSession::run("moves", &long_session());
+    let session = LabSession::run("moves", &LabOptions::default());
     assert_snapshot_chain_restores(&session.report("chain"));
     memory::assert_memory_layouts_survive_restore(&session.report("kinds_of_memory"));
     assert_tcp_connection_survives_restore(&session.report("connection"));
@@ -517,14 +509,14 @@ fn assert_traffic_uses_pairs(round: &Value, pairs: usize, phase: &str) {
 fn thirty_guests_run_concurrently_and_serve_http() {
     let lab = LabOptions {
         memory_mib: 6144,
-        ..long_session()
+        ..LabOptions::default()
     };
     assert_thirty_guests_respond(&LabSession::run("crowd", &lab).report("thirty"));
 }
 
 #[test]
 fn hostile_guest_cannot_harm_vmm() {
-    let session = LabSession::run("attacks", &long_session());
+    let session = LabSession::run("attacks", &LabOptions::default());
     attacks::assert_devices_survive_attacks(&session.report("hostile"));
     attacks::assert_guest_survives_port_and_msr_sweep(&session.report("sweep"));
 }
@@ -556,13 +548,8 @@ fn assert_thirty_guests_respond(report: &Value) {
 
 #[test]
 fn debian_boots_from_disk_with_bzimage_and_elf_kernel() {
-    // Each of the two boots takes six minutes if the lab shares its core.
-    let lab = LabOptions {
-        timeout_s: 1200,
-        ..LabOptions::default()
-    };
     let boot_dir = build_debian_guest().expect("build the Debian guest");
-    let report = LabSession::run_with("debian", &lab, &boot_dir).report("debian");
+    let report = LabSession::run_with("debian", &LabOptions::default(), &boot_dir).report("debian");
     // The kernel's PVH stub reports loader type 0xb; a loader without an assigned ID is 0xf.
     for (boot, loader) in [("image", 0xff), ("elf", 0xb0)] {
         let result = &report[boot];

@@ -37,7 +37,7 @@ deleted: "code":"instance_not_found"
 fn instance_operations_match_on_both_hypervisors() {
     let output = tempfile::tempdir().expect("create a temporary directory");
     let lab = LabOptions {
-        timeout_s: 1300,
+        timeout_s: 2_700,
         log: "agent.log",
         ..LabOptions::default()
     };

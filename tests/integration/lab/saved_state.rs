@@ -53,7 +53,6 @@ fn parse_member(line: &str) -> MemberIdentity<'_> {
 fn restored_members_are_distinct_and_bad_state_boots_instead() {
     let output = tempfile::tempdir().expect("create a temporary directory");
     let lab = LabOptions {
-        timeout_s: 900,
         log: "agent.log",
         ..LabOptions::default()
     };

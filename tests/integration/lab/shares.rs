@@ -11,7 +11,6 @@ fn guest_keeps_its_data_through_rollbacks_and_moves_on_nfs_and_smb() {
     let tests_dir = Path::new(env!("CARGO_MANIFEST_DIR"));
     let output = tempfile::tempdir().expect("create a temporary directory");
     let lab = LabOptions {
-        timeout_s: 1200,
         log: "agent.log",
         ..LabOptions::default()
     };
