@@ -62,7 +62,9 @@ fn populate_disk(dir: &Path) -> Result<(), TestError> {
 /// Runs the host until it powers off, and returns the script's report and the console output.
 fn run_host() -> Result<(ScriptReport, String), TestError> {
     let host = SystemdHost::new(populate_disk)?;
-    let exit = run(Command::new("timeout").arg(TIMEOUT_S).args(host.command()?));
+    let exit = run(Command::new("timeout")
+        .args(["--foreground", TIMEOUT_S])
+        .args(host.command()?));
     let (report_file, console) = (host.report_path(), host.console_path());
 
     let read = |path: &Path| {
@@ -104,7 +106,10 @@ fn host_reboot_shuts_down_guests_and_restarts_running_ones() {
             after.started_at > before.started_at,
             "the guest should be restarted after each reboot: {report:?}"
         );
-        assert_eq!((after.state, &after.failure), (RunState::Running, &None));
+        assert_eq!(after.state, RunState::Running);
+        // The host lacks nftables and dnsmasq, which the package only recommends.
+        let notice = after.failure.as_ref().map_or("", |failure| &failure.message);
+        assert!(notice.contains("uses user-mode networking"), "{after:?}");
     }
     for instance in [&ready, &second, &third] {
         let hypervisor = instance.engine.as_ref().expect("the instance has a hypervisor");
