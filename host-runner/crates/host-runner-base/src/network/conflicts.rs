@@ -52,9 +52,10 @@ impl NetworkStatus {
             .collect();
         if !missing.is_empty() {
             let (programs, packages): (Vec<&str>, Vec<&str>) = missing.into_iter().copied().unzip();
+            let verb = if programs.len() == 1 { "is" } else { "are" };
             return Self::Fallback {
-                reason: format!("{} is not installed", programs.join(" and ")),
-                remedy: format!("install it: `sudo apt-get install {}`", packages.join(" ")),
+                reason: format!("{} {verb} not installed", programs.join(" and ")),
+                remedy: format!("run `sudo apt-get install {}`", packages.join(" ")),
             };
         }
         if let Err(err) = File::options().read(true).write(true).open("/dev/net/tun") {
