@@ -162,7 +162,7 @@ async fn with_timeout<T>(
         .map_err(|_| timeout_error(operation, REQUEST_TIMEOUT))
 }
 
-fn timeout_error(operation: &'static str, duration: Duration) -> HypervisorError {
+pub(super) fn timeout_error(operation: &'static str, duration: Duration) -> HypervisorError {
     HypervisorError::TimedOut {
         hypervisor: HypervisorKind::Microvm,
         operation,

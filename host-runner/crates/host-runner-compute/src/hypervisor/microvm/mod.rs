@@ -171,8 +171,9 @@ impl MicrovmDriver {
         config: &LaunchConfig,
         state: Option<SavedState>,
     ) -> Result<Box<dyn Guest>, HypervisorError> {
+        let loads_memory = config.memory_file.is_some() || matches!(state, Some(SavedState::Restore { .. }));
+        let restore_mib = if loads_memory { config.memory.0 } else { 0 };
         let (mut process, network) = self.spawn(config, state).await?;
-        let restore_mib = config.memory_file.as_ref().map_or(0, |_| config.memory.0);
         let start_timeout = START_TIMEOUT + (RESTORE_TIMEOUT_PER_MIB * restore_mib).min(RESTORE_TIMEOUT_MAX);
         let Err(error) = self
             .wait_until_ready(config.id, &mut process, start_timeout)
@@ -254,7 +255,7 @@ impl MicrovmDriver {
                 .await
             }
             Ok(Err(err)) => Err(control::control_error("connect the VMM to passt", err)),
-            Err(_) => Err(start_timeout_error("connect the VMM to passt")),
+            Err(_) => Err(control::timeout_error("connect the VMM to passt", START_TIMEOUT)),
         };
         match passt_started {
             Ok(passt) => {
@@ -288,6 +289,9 @@ impl MicrovmDriver {
                 // finished.
                 Err(HypervisorError::Control { .. } | HypervisorError::TimedOut { .. })
                     if started.elapsed() < start_timeout => {}
+                Err(HypervisorError::TimedOut { .. }) => {
+                    return Err(control::timeout_error("start the VMM", start_timeout));
+                }
                 Err(error) => return Err(error),
             }
             sleep(START_POLL_INTERVAL).await;
@@ -373,14 +377,6 @@ fn vmm_arguments(config_path: PathBuf, user: Option<GuestUser>) -> Vec<OsString>
         arguments.extend(account.map(OsString::from));
     }
     arguments
-}
-
-fn start_timeout_error(operation: &'static str) -> HypervisorError {
-    HypervisorError::TimedOut {
-        hypervisor: HypervisorKind::Microvm,
-        operation,
-        timeout_ms: u32::try_from(START_TIMEOUT.as_millis()).unwrap_or(u32::MAX),
-    }
 }
 
 #[async_trait]
