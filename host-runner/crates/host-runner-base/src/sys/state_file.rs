@@ -9,9 +9,8 @@ use std::io;
 use std::marker::PhantomData;
 use std::path::{Path, PathBuf};
 
-use serde::Serialize;
 use serde::de::DeserializeOwned;
-use serde_json::Value;
+use serde::{Deserialize, Serialize};
 
 use crate::sys::fs::{FileError, file_error, rename, write_json};
 
@@ -69,8 +68,7 @@ impl<T> StateFile<T> {
     }
 
     fn check_version(&self, bytes: &[u8]) -> io::Result<()> {
-        let document = serde_json::from_slice::<Value>(bytes).ok();
-        match document.and_then(|document| document.get("version")?.as_u64()) {
+        match parse_version(bytes) {
             Some(found) if found > u64::from(self.version) => {
                 let supported = self.version;
                 let cause = UnusableStateFile::NewerVersion { found, supported };
@@ -169,6 +167,21 @@ impl<T: Serialize> StateFile<T> {
     }
 }
 
+/// Returns the top-level `version` member. Skips the rest, because every save calls this, and a tree of the whole
+/// document is several times as large as its text.
+fn parse_version(bytes: &[u8]) -> Option<u64> {
+    #[derive(Deserialize)]
+    struct Header {
+        version: u64,
+    }
+    // serde would also read the struct from an array of one number.
+    if !bytes.trim_ascii_start().starts_with(b"{") {
+        return None;
+    }
+    let header: Header = serde_json::from_slice(bytes).ok()?;
+    Some(header.version)
+}
+
 /// Lists the files in `dir` that were [set aside](OnCorruption::SetAside), sorted by name.
 pub fn set_aside_files(dir: &Path) -> Vec<PathBuf> {
     let marker = format!(".json{SET_ASIDE_SUFFIX}");
@@ -184,8 +197,6 @@ pub fn set_aside_files(dir: &Path) -> Vec<PathBuf> {
 #[cfg(test)]
 mod tests {
     use std::os::unix::fs::PermissionsExt as _;
-
-    use serde::Deserialize;
 
     use super::*;
 
@@ -223,6 +234,17 @@ mod tests {
         for version in [1, 2] {
             fs::write(file.path(), format!(r#"{{"version": {version}, "count": 7}}"#)).unwrap();
             assert_eq!(file.load().unwrap(), Some(Counter { count: 7 }));
+        }
+    }
+
+    #[test]
+    fn version_is_only_a_number_in_the_top_level_object() {
+        assert_eq!(
+            parse_version(br#" {"tasks": [{"version": 9}], "version": 3}"#),
+            Some(3)
+        );
+        for text in ["[3]", "3", r#"{"agent": {"version": 3}}"#, r#"{"version": "3"}"#] {
+            assert_eq!(parse_version(text.as_bytes()), None, "{text}");
         }
     }
 
