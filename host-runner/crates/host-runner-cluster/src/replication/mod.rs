@@ -46,6 +46,7 @@ mod pool_move;
 mod promotion;
 mod replica_layout;
 mod replica_metadata;
+mod replica_slots;
 mod replica_store;
 mod shared_storage;
 mod start_check;

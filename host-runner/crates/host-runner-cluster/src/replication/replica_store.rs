@@ -9,8 +9,7 @@ use std::io;
 use std::ops::ControlFlow;
 use std::os::unix::fs::{FileExt as _, OpenOptionsExt as _};
 use std::path::{Path, PathBuf};
-use std::sync::atomic::{AtomicU32, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
 use api::{Mib, MissingFile, MissingFiles, ReplicaChunk, ReplicaOffer, StoredReplica, Timestamp};
 use bytes::Bytes;
@@ -21,6 +20,7 @@ use super::ceph_disks::{offered_ceph_disks, set_offered_ceph_disks};
 use super::replica_layout::{PARTIAL_FILE_MARKER, ReplicaLayout};
 use super::replica_metadata::MEMORY_SIDECAR;
 use super::replica_metadata::{ReplicaMetadata, StoredMirror};
+use super::replica_slots::ReplicaSlots;
 use super::shared_storage::{find_owner_dir, offered_shared_disks, set_offered_shared_disks};
 use super::{LocalFiles, ReplicationError};
 use crate::compute::spec_copy::spec_of_copy;
@@ -45,28 +45,13 @@ const OFFER_SPACE_RESERVE: Mib = Mib(2048);
 /// Disk space that must remain free while receiving, because running guests take priority.
 const TRANSFER_SPACE_RESERVE: Mib = Mib(1024);
 
-/// Per-replica lock and transfer state.
-#[derive(Debug, Default)]
-struct ReplicaSlot {
-    lock: Arc<tokio::sync::Mutex<()>>,
-    waiters: AtomicU32,
-    /// Target directory of each file that was missing from the last offer.
-    destinations: Mutex<BTreeMap<String, PathBuf>>,
-}
-
-impl ReplicaSlot {
-    fn destinations(&self) -> MutexGuard<'_, BTreeMap<String, PathBuf>> {
-        self.destinations.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-}
-
 /// The replicas stored on this host.
 #[derive(Debug, Clone)]
 pub struct ReplicaStore {
     files: InstanceFiles,
     /// The host's current boot ID.
     pub boot_id: String,
-    slots: Arc<Mutex<BTreeMap<Uuid, Arc<ReplicaSlot>>>>,
+    slots: Arc<ReplicaSlots>,
 }
 
 impl ReplicaStore {
@@ -136,18 +121,9 @@ impl ReplicaStore {
         self.metadata_file(id).save(metadata)
     }
 
-    fn slot(&self, id: Uuid) -> Arc<ReplicaSlot> {
-        let mut slots = self.slots.lock().unwrap_or_else(PoisonError::into_inner);
-        Arc::clone(slots.entry(id).or_default())
-    }
-
     /// Acquires exclusive access to a replica's files.
     pub async fn lock_replica(&self, id: Uuid) -> OwnedMutexGuard<()> {
-        let slot = self.slot(id);
-        slot.waiters.fetch_add(1, Ordering::Relaxed);
-        let lock = Arc::clone(&slot.lock).lock_owned().await;
-        slot.waiters.fetch_sub(1, Ordering::Relaxed);
-        lock
+        self.slots.get(id).lock().await
     }
 
     /// Loads a replica's metadata, or returns `None` if there is no complete replica.
@@ -309,6 +285,7 @@ impl ReplicaStore {
         id: Uuid,
         lock: Option<OwnedMutexGuard<()>>,
     ) -> Result<(), ReplicationError> {
+        self.slots.get(id).destinations().clear();
         let (dir, files) = (self.dir(id), self.files.clone());
         let removed = spawn_blocking_thread(move || {
             let _lock = lock;
@@ -418,7 +395,7 @@ impl ReplicaStore {
                 return Err(ReplicationError::InsufficientSpace { needed, free });
             }
         }
-        *self.slot(id).destinations() = destinations;
+        *self.slots.get(id).destinations() = destinations;
         Ok(missing)
     }
 
@@ -454,7 +431,7 @@ impl ReplicaStore {
         let written = spawn_blocking_thread(move || {
             let _lock = lock;
             // After an agent restart, the sender must repeat its offer.
-            let dir = this.slot(id).destinations().get(&name).cloned();
+            let dir = this.slots.get(id).destinations().get(&name).cloned();
             let path = dir.ok_or(ReplicationError::ChunkGap)?.join(&name);
             write_chunk_blocking(&path, &this.partial_path(&path, &chunk.stamp), &chunk, &bytes)
         });
@@ -464,18 +441,18 @@ impl ReplicaStore {
     /// Merges a replica's intermediate layers in the background, stopping when another task waits for the
     /// lock.
     fn spawn_compaction(&self, id: Uuid) {
-        let (this, slot) = (self.clone(), self.slot(id));
+        let (this, slot) = (self.clone(), self.slots.get(id));
         let task = spawn_blocking_thread(move || {
-            let _lock = slot.lock.blocking_lock();
+            let _lock = slot.blocking_lock();
             let Some(metadata) = this.get(id) else { return };
             let Ok(layout) = ReplicaLayout::create(&this.files, id, &metadata.storages) else {
                 return;
             };
             let mut yield_to_waiters = |_percent: u8| {
-                if slot.waiters.load(Ordering::Relaxed) == 0 {
-                    ControlFlow::Continue(())
-                } else {
+                if slot.has_waiters() {
                     ControlFlow::Break(())
+                } else {
+                    ControlFlow::Continue(())
                 }
             };
             let retained: BTreeSet<String> = metadata.retained_layers().into_iter().flatten().collect();
