@@ -14,6 +14,7 @@ mod network;
 mod passthrough;
 mod reboots;
 mod saved_state;
+mod self_test;
 mod shares;
 mod watchdog;
 
