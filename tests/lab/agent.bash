@@ -2,8 +2,10 @@
 # Console output goes to $OUT/$console_file and the agent's log to $OUT/agent.log.
 state=/run/state runtime=/run/agent
 console_file=console.txt
-# Limits on waiting: the number of polls (four per second), and the seconds without console output.
+# Limits on waiting: the number of polls, and the seconds without console output.
 max_polls=400 console_timeout_s=30
+# A poll takes the lab's only CPU from the guests, so scripts that wait for long boots poll less often.
+poll_interval_s=0.25
 
 api() { curl --silent --show-error --fail-with-body --max-time 40 --unix-socket "$runtime/api.sock" -H 'content-type: application/json' "$@"; }
 # Selects the instance that the following commands act on.
@@ -15,7 +17,7 @@ wait_for_instance() {
     response=$(api "$instance")
     [[ $response != *"$1"* ]] || { printf '%s\n' "$response"; return 0; }
     [[ $response != *'"state":"failed"'* ]] || break
-    sleep 0.25
+    sleep "$poll_interval_s"
   done
   echo "$0: timed out or failed waiting for $1: $response" >&2
   dump_threads "$(cat "$state/instances/$id/guest.lock" 2> /dev/null)" >&2
@@ -23,7 +25,7 @@ wait_for_instance() {
 }
 # Waits until a command succeeds.
 wait_until() {
-  for _ in $(seq "$max_polls"); do ! "$@" || return 0; sleep 0.25; done
+  for _ in $(seq "$max_polls"); do ! "$@" || return 0; sleep "$poll_interval_s"; done
   echo "$0: timed out waiting for: $*; the instance: $(api -H 'Millpond-Api: 2' "$instance")" >&2
   return 1
 }
@@ -40,7 +42,7 @@ dump_threads() {
 field() { api "$instance" | grep -o "\"$1\":\(\"[^\"]*\"\|[^,}]*\)" | head -n 1 | cut -d: -f2-; }
 # Waits until the guest has a start time other than $1 and is ready.
 wait_for_restart() {
-  for _ in $(seq "$max_polls"); do [[ $(field started_at) == "$1" || $(field started_at) == null ]] || break; sleep 0.25; done
+  for _ in $(seq "$max_polls"); do [[ $(field started_at) == "$1" || $(field started_at) == null ]] || break; sleep "$poll_interval_s"; done
   wait_for_instance '"progress":"ready"' > /dev/null
 }
 # Creates the guest user and gives the agent the images of the state directory $1. The originals stay unchanged, because

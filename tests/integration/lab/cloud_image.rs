@@ -27,6 +27,8 @@ printf 'locale: C.UTF-8\nssh_genkeytypes: [ed25519]\ngrub_dpkg: {enabled: false}
 echo '127.0.0.1 localhost' > etc/hosts
 echo 'LABEL=debian / ext4 defaults 0 1' > etc/fstab
 chroot . systemctl -q enable systemd-networkd
+# The lab is so slow that systemd would give up on the console's device after its default of 90 seconds.
+printf 'DefaultDeviceTimeoutSec=1h\nDefaultTimeoutStartSec=1h\n' >> etc/systemd/system.conf
 : > etc/machine-id
 rm -f etc/ssh/ssh_host_* etc/hostname
 mkdir -p boot/grub

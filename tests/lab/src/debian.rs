@@ -21,6 +21,8 @@ const GUEST_RECIPE: DebianRecipe = DebianRecipe {
 printf '[Match]\nType=ether\n[Network]\nDHCP=ipv4\n' > etc/systemd/network/80-ether.network
 chroot . systemctl -q enable systemd-networkd
 chroot . systemctl -q disable systemd-networkd-wait-online e2scrub_reap.service
+# The lab is so slow that systemd would give up on the console's device after its default of 90 seconds.
+printf 'DefaultDeviceTimeoutSec=1h\nDefaultTimeoutStartSec=1h\n' >> etc/systemd/system.conf
 ",
     disk_size: "512M",
 };
