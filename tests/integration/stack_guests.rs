@@ -106,8 +106,24 @@ mod long {
                 }
                 condition().await
             });
-            let found = found.await;
-            found.unwrap_or_else(|err| panic!("{err}\n{}", self.host.agent.log()))
+            match found.await {
+                Ok(found) => found,
+                Err(err) => panic!("{err}\n{}{}", self.host.agent.log(), self.member_logs().await),
+            }
+        }
+
+        /// Returns the end of each member's installation log, or the reason why it cannot be read.
+        async fn member_logs(&self) -> String {
+            let mut logs = Vec::new();
+            for service in self.host.info().await.services {
+                for member in &service.members {
+                    let tail = "sudo tail -n 60 /var/log/cloud-init-output.log";
+                    let log = self.run_ssh(member, tail).await;
+                    logs.push(format!("== {}", service.name));
+                    logs.push(log.unwrap_or_else(|err| err.to_string()));
+                }
+            }
+            logs.join("\n")
         }
 
         /// Waits until exactly `count` members of a role are healthy, and returns them.
