@@ -176,9 +176,10 @@ test: ## Run the checks and all tests except the long ones, as CI does
 
 test-long: practice ## Run the tests that `make test` omits (hours): most tests with guests, large matrices, the optimal solver and the lab
 	tests/setup.sh test-long
-	$(CARGO) build --locked --workspace --all-targets
 	CARGO='$(CARGO)' tests/build-released-agent.sh $(BUILT)/debug/released-agent
 	$(CHECK_PROVIDER)
+	export RUSTC_WORKSPACE_WRAPPER='$(CURDIR)/tests/rustc-wrapper-long'
+	$(CARGO) build --locked --workspace --all-targets
 	status=0
 	$(RUN_TESTS) npm --prefix tests/e2e run --silent test-long || status=1
 	$(RUN_TESTS) $(NEXTEST) --locked --workspace --profile long
