@@ -2,13 +2,13 @@
 
 use std::path::Path;
 
-use api::{CheckKind, CheckOutcome, SelfTest, TaskState};
+use api::{CheckKind, CheckOutcome, SelfTest};
 use support::{host_runner, tiny_image_state};
 
 use super::{LabOptions, run_in_lab};
 
 #[test]
-fn host_with_kvm_passes_on_both_hypervisors() {
+fn both_hypervisors_pass_on_kvm_and_missing_ovmf_is_found() {
     let output = tempfile::tempdir().expect("create a temporary directory");
     let lab = LabOptions {
         log: "agent.log",
@@ -28,9 +28,7 @@ fn host_with_kvm_passes_on_both_hypervisors() {
             "{kind:?}: {report}"
         );
     }
-    assert_eq!(
-        (test.state, test.needs_cleanup),
-        (TaskState::Succeeded, false),
-        "{report}"
-    );
+    let failed = (test.checks.iter()).filter(|check| check.outcome == CheckOutcome::Failed);
+    assert!(failed.map(|check| check.kind).eq([CheckKind::Uefi]), "{report}");
+    assert!(!test.needs_cleanup, "{report}");
 }
