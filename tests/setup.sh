@@ -119,6 +119,8 @@ missing_packages() {
   has mformat || echo mtools
   has mkfs.ext4 || echo e2fsprogs
   has strip || echo binutils
+  # The real counterpart of guest sessions.
+  has qemu-ga || echo qemu-guest-agent
   # The database that a guest runs while its host fails.
   has sqlite3 || echo sqlite3
   [ "$goal" = test ] && return
@@ -136,6 +138,9 @@ missing_packages() {
   compgen -G '/boot/vmlinuz-*' >/dev/null || { grep -q '^ID=ubuntu' /etc/os-release && echo linux-image-generic || echo linux-image-amd64; }
   # Finds use of freed memory in QEMU.
   has valgrind || echo valgrind
+  # The registry from which an app pulls its images.
+  has docker-registry || echo docker-registry
+  has skopeo || echo skopeo
   # A NUT server with a simulated UPS.
   [ -x /lib/nut/dummy-ups ] || echo nut-server
   # The real clients of the integrations.
@@ -178,6 +183,12 @@ install_packages() {
   esac
   case " ${packages[*]} " in *' nfs-kernel-server '* | *' samba '*)
     say 'note: the packages nfs-kernel-server and samba also start file servers; to disable them: sudo systemctl disable --now nfs-server smbd nmbd' ;;
+  esac
+  case " ${packages[*]} " in *' docker-registry '*)
+    say 'note: the package docker-registry also starts a server on port 5000; to disable it: sudo systemctl disable --now docker-registry' ;;
+  esac
+  case " ${packages[*]} " in *' qemu-guest-agent '*)
+    say 'note: in a VM, the package qemu-guest-agent also takes commands from the hypervisor; to prevent that: sudo systemctl mask --now qemu-guest-agent' ;;
   esac
   refresh_lists_if_old
   local install=(env DEBIAN_FRONTEND=noninteractive apt-get -q install -y --no-install-recommends "${packages[@]}")

@@ -450,6 +450,7 @@ fn spawn_background_tasks(
         stop.clone(),
     ));
     tasks.spawn(Arc::clone(&api.instances).run_snapshot_schedules(stop.clone()));
+    tasks.spawn(crate::apps::run(Arc::clone(&api.instances), stop.clone()));
     tasks.spawn(Arc::clone(&admission.facts).run(stop.clone()));
     tasks.spawn(run_purge_loop(recycle_bin, Arc::clone(admission), stop.clone()));
     tasks.spawn(run_rbd_upkeep(admission.files.clone(), stop.clone()));

@@ -11,6 +11,7 @@
 //! means the same in all.
 
 pub mod agent;
+mod apps;
 pub mod cli;
 mod monitoring;
 mod replacement;

@@ -132,6 +132,9 @@ pub enum AppError {
     /// An export, or a download from a backup, failed on the host or in the local folder.
     #[error("{0}")]
     Export(ApiError),
+    /// A Compose project cannot be read or deployed.
+    #[error(transparent)]
+    Compose(ApiError),
     #[error(transparent)]
     Kubeconfig(#[from] catalogue::kubeconfig::KubeconfigError),
     #[error("cannot draw the chart")]
@@ -249,7 +252,7 @@ impl AppError {
             Self::Connection(error) => error.to_api(),
             Self::Provisioning(error) => error.to_api(),
             Self::Agent { err, .. } => err.to_api(),
-            Self::Export(error) | Self::PoolMove(error) => error.clone(),
+            Self::Compose(error) | Self::Export(error) | Self::PoolMove(error) => error.clone(),
             Self::UnknownPool | Self::CannotForgetFirstPool | Self::PoolNameTaken { .. } => {
                 self.with_code(ErrorCode::WrongState).with("why", "pools")
             }

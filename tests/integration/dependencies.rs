@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 use cargo_metadata::{DependencyKind, MetadataCommand};
 
 /// Each product crate, with the workspace crates that it may use outside its tests.
-const ALLOWED_DEPENDENCIES: [(&str, &[&str]); 19] = [
+const ALLOWED_DEPENDENCIES: [(&str, &[&str]); 20] = [
     ("database", &[]),
     ("input", &[]),
     ("http-client", &[]),
@@ -18,6 +18,7 @@ const ALLOWED_DEPENDENCIES: [(&str, &[&str]); 19] = [
     ("api", &["input", "planner"]),
     ("vm-formats", &["api", "input"]),
     ("catalogue", &["api", "http-client", "input"]),
+    ("compose", &["api", "input"]),
     ("pool-ops", &["api", "input", "planner"]),
     (
         "host-runner-base",
@@ -56,6 +57,7 @@ const ALLOWED_DEPENDENCIES: [(&str, &[&str]); 19] = [
         &[
             "api",
             "catalogue",
+            "compose",
             "host-runner-base",
             "host-runner-cluster",
             "host-runner-compute",
@@ -85,6 +87,7 @@ const ALLOWED_DEPENDENCIES: [(&str, &[&str]); 19] = [
         &[
             "api",
             "catalogue",
+            "compose",
             "database",
             "http-client",
             "input",

@@ -35,7 +35,15 @@ const DOMAINS: [(&str, &[&str]); 4] = [
     ),
     (
         "src",
-        &["replacement", "self_test", "monitoring", "server", "agent", "cli"],
+        &[
+            "apps",
+            "replacement",
+            "self_test",
+            "monitoring",
+            "server",
+            "agent",
+            "cli",
+        ],
     ),
 ];
 

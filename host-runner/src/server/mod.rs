@@ -10,6 +10,7 @@
 //!
 //! [`metrics_router`] serves Prometheus, and nothing else, on an optional TCP listener.
 
+mod apps;
 mod audit;
 pub(crate) mod audit_log;
 mod backup_files;
@@ -27,6 +28,7 @@ mod exports;
 mod extract;
 mod firewall;
 mod forwarding;
+mod guest_session;
 mod ha;
 mod handlers;
 mod hardware;

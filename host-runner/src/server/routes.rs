@@ -5,11 +5,11 @@ use axum::handler::Handler;
 use axum::routing::{MethodFilter, MethodRouter, on};
 
 use super::{
-    ApiState, audit, backup_files, backup_jobs, backup_targets, backups, cluster_network, console, downloads,
-    events, exports, firewall, ha, handlers, hardware, history, host_replacement, hosted_backups,
-    live_migration, log, membership, metrics, mirrors, name_claims, notifications, openapi, ownership, plans,
-    pool_moves, power, prometheus, replication, restore_points, restore_tests, screen, self_test, services,
-    snapshots, stacks, storage_pools, tasks, tokens, updates, ups, users, vm_imports,
+    ApiState, apps, audit, backup_files, backup_jobs, backup_targets, backups, cluster_network, console,
+    downloads, events, exports, firewall, guest_session, ha, handlers, hardware, history, host_replacement,
+    hosted_backups, live_migration, log, membership, metrics, mirrors, name_claims, notifications, openapi,
+    ownership, plans, pool_moves, power, prometheus, replication, restore_points, restore_tests, screen,
+    self_test, services, snapshots, stacks, storage_pools, tasks, tokens, updates, ups, users, vm_imports,
 };
 
 pub type Route = (&'static Operation, MethodRouter<ApiState>);
@@ -70,6 +70,7 @@ pub fn for_administrators() -> Vec<Route> {
         PURGE_DELETED_INSTANCE => handlers::purge_deleted,
         OPEN_CONSOLE => console::open,
         OPEN_SCREEN => screen::open,
+        OPEN_GUEST_SESSION => guest_session::open,
         SET_HARDWARE => hardware::set,
         DISCARD_PENDING_HARDWARE => hardware::discard_pending,
         DELETE_DISK => hardware::delete_disk,
@@ -80,6 +81,11 @@ pub fn for_administrators() -> Vec<Route> {
         CLONE_INSTANCE => snapshots::clone_instance,
         SET_SNAPSHOT_SCHEDULE => snapshots::set_schedule,
         DISABLE_SNAPSHOT_SCHEDULE => snapshots::disable_schedule,
+        GET_APP_PROJECT => apps::project,
+        DEPLOY_APP => apps::deploy,
+        UPDATE_APP => apps::update,
+        CONFIGURE_APP => apps::configure,
+        LIST_APP_CONTAINERS => apps::containers,
         GET_FIREWALL => firewall::show,
         SET_FIREWALL => firewall::set,
         LIST_GROUP_FIREWALLS => firewall::list_groups,

@@ -12,6 +12,7 @@
 
 mod admission;
 mod ansible;
+mod apps;
 mod audit;
 mod backups;
 mod boot_loader;

@@ -26,17 +26,20 @@ impl GuestAgentConnection {
         let mut connection = Self(BufReader::new(
             accepted.expect("timed out waiting for a connection").unwrap().0,
         ));
-        connection.expect_command("guest-sync-delimited").await;
-        connection.0.write_all(b"\xff{\"return\": 1}\n").await.unwrap();
+        let mut id = connection.expect_command("guest-sync-delimited").await;
+        id.retain(|character| character.is_ascii_digit());
+        let response = [b"\xff{\"return\": ", id.as_bytes(), b"}\n"].concat();
+        connection.0.write_all(&response).await.unwrap();
         connection
     }
 
-    async fn expect_command(&mut self, command: &str) {
+    async fn expect_command(&mut self, command: &str) -> String {
         let mut line = Vec::new();
         let read = tokio::time::timeout(BOOT_TIMEOUT, self.0.read_until(b'\n', &mut line)).await;
         read.expect(command).unwrap();
         let line = String::from_utf8_lossy(&line);
         assert!(line.contains(command), "expected {command}, got {line:?}");
+        line.into_owned()
     }
 }
 

@@ -8,12 +8,13 @@ use std::sync::Arc;
 
 use api::client::RequestContext;
 use api::{
-    AuditPage, BackupInfo, BackupLocation, ConsoleLogin, CreateToken, CreatedToken, DownloadImage,
-    FirewallStatus, GroupFirewall, HardwareConfig, ImageDownload, IngressPort, Instance, LogLine,
-    MetricsRange, PoolToken, PowerAction, Role, SavedGroupFirewall, SavedUser, ScalingSchedule,
+    AppProject, AuditPage, BackupInfo, BackupLocation, ConsoleLogin, CreateToken, CreatedToken,
+    DownloadImage, FirewallStatus, GroupFirewall, HardwareConfig, ImageDownload, IngressPort, Instance,
+    LogLine, MetricsRange, PoolToken, PowerAction, Role, SavedGroupFirewall, SavedUser, ScalingSchedule,
     ServiceBudget, ServiceScale, ServiceSpec, SetFirewall, SetPoolAutomation, SetUsers, SnapshotPolicy,
     StackPlan, StackTemplate,
 };
+use compose::{AppSize, NamedProject};
 use futures::future::BoxFuture;
 use planner::placement::PlacementPreview;
 use serde::{Deserialize, Serialize};
@@ -39,7 +40,7 @@ use crate::error::AppError;
 use crate::hosts::provisioning::uninstall;
 use crate::hosts::{self, discovery, port_tunnels, releases};
 use crate::instances::{
-    self, batch, export, hardware, migration, recycle_bin, scheduling, snapshots, update,
+    self, batch, compose_apps, export, hardware, migration, recycle_bin, scheduling, snapshots, update,
 };
 use crate::pools::across;
 use crate::services::{self, stacks};
@@ -366,6 +367,25 @@ commands! { |app, context|
     /// Rolls a service's members back to their configuration before the last rolling update.
     ServiceRollBack { #[serde(rename = "machine")] host: Uuid, service: Uuid } -> (), write()
         => services::roll_back(app, context, host, service).await?;
+
+    /// Lists the built-in apps.
+    ComposeBuiltIn {} -> Vec<NamedProject>, read() => compose::built_in_apps();
+
+    /// Reads the Compose project at a path on this computer, whose files the users of one pool must not see.
+    ComposeRead { path: String } -> NamedProject, across_pools() => compose_apps::read(&path).await?;
+
+    /// Returns what a Compose project would start, and what cannot work.
+    ComposeReview { project: AppProject } -> compose::ComposeReview, read()
+        => compose::review(&project).map_err(AppError::Compose)?;
+
+    /// Creates an app. The best host is chosen if `host` is absent, and a name if `name` is empty.
+    ComposeAppCreate { id: Uuid, host: Option<Uuid>, name: String, project: AppProject, size: AppSize }
+        -> Instance, write().on(*host).named(Some(name))
+        => Box::pin(compose_apps::create(app, context, id, host, NamedProject { name, project }, size)).await?;
+
+    /// Deploys a changed project in an app, and forwards its new ports.
+    ComposeAppDeploy { host: Uuid, id: Uuid, project: AppProject } -> Instance, write().on(*host).about(*id)
+        => compose_apps::deploy(app, context, host, id, &project).await?;
 
     /// Lists the supported stack templates.
     StackTemplates {} -> Vec<StackTemplate>, read() => catalogue::stacks::supported();

@@ -4,6 +4,7 @@
 mod add;
 mod authorize;
 mod boundaries;
+pub(crate) mod container_terminal;
 mod dial;
 pub(crate) mod discovery;
 mod installation;

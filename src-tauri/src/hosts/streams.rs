@@ -16,6 +16,7 @@ use uuid::Uuid;
 use crate::app::App;
 use crate::error::AppError;
 use crate::hosts::ConnectionError;
+use crate::hosts::container_terminal::{self, ContainerView};
 
 /// Maximum size of a chunk in either direction.
 pub const CHUNK_BYTES_MAX: usize = 16 * 1024;
@@ -27,7 +28,7 @@ const QUEUED_CHUNKS_MAX: usize = 16;
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The console, screen or shell that a stream connects to.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
 #[serde(tag = "kind", rename_all = "snake_case")]
 pub enum StreamTarget {
     /// An instance's serial console, starting with a replay of the last 64 KiB.
@@ -36,6 +37,12 @@ pub enum StreamTarget {
     Screen { instance: Uuid },
     /// A shell on the host, as the user that this app logs in as.
     Shell,
+    /// The log of an app's container, or a shell in it.
+    Container {
+        instance: Uuid,
+        container: String,
+        view: ContainerView,
+    },
 }
 
 /// An open console, screen or shell. Several can be open concurrently. Dropping [`StreamOutput`] or the last
@@ -104,6 +111,18 @@ pub async fn open(
         }
         StreamTarget::Screen { instance } => {
             (box_guest_stream(client.screen(context, instance).await)?, None)
+        }
+        StreamTarget::Container {
+            instance,
+            container,
+            view,
+        } => {
+            let session = client
+                .guest_session(context, instance)
+                .await
+                .map_err(|err| app.agent_error(host, err))?;
+            let Shell { stream, size } = container_terminal::open(app, session, &container, view);
+            (stream, Some(Arc::new(size)))
         }
         StreamTarget::Shell => {
             let Shell { stream, size } =

@@ -75,6 +75,10 @@ pub fn router(app: Arc<App>, ui_files: Router, access: ServerAccess) -> Router {
         .route("/events", get(events::events))
         .route("/console/{machine}/{instance}", get(streams::console))
         .route("/screen/{machine}/{instance}", get(streams::screen))
+        .route(
+            "/container/{machine}/{instance}/{container}/{view}",
+            get(streams::container),
+        )
         .route("/shell/{machine}", get(streams::shell))
         .route(
             "/downloads",

@@ -1,4 +1,4 @@
-//! WebSocket handlers for an instance's serial console, an instance's screen and a shell on a host.
+//! WebSocket handlers for an instance's serial console, its screen, its containers and a shell on a host.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -16,6 +16,7 @@ use super::sessions::Session;
 use crate::app::App;
 use crate::commands::command_error;
 use crate::contract::CommandError;
+use crate::hosts::container_terminal::ContainerView;
 use crate::hosts::streams::{self, CHUNK_BYTES_MAX, ConsoleStream, StreamTarget};
 
 /// A browser that offers its token as a subprotocol requires the server to select one. It also offers this.
@@ -70,6 +71,28 @@ pub(super) async fn screen(
         query,
         upgrade,
         StreamTarget::Screen { instance },
+    )
+}
+
+/// Opens the log of an app's container, or a shell in it.
+pub(super) async fn container(
+    app: Extension<Arc<App>>,
+    session: Extension<Session>,
+    Path((host, instance, container, view)): Path<(Uuid, Uuid, String, ContainerView)>,
+    query: Query<StreamQuery>,
+    upgrade: WebSocketUpgrade,
+) -> Response {
+    serve_stream(
+        app,
+        session,
+        host,
+        query,
+        upgrade,
+        StreamTarget::Container {
+            instance,
+            container,
+            view,
+        },
     )
 }
 

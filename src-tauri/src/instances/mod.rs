@@ -2,6 +2,7 @@
 //! connection fails or another client takes them first.
 
 pub(crate) mod batch;
+pub(crate) mod compose_apps;
 pub(crate) mod export;
 pub(crate) mod hardware;
 pub(crate) mod migration;

@@ -760,6 +760,7 @@ pub fn new_instance(id: Uuid, request: CreateInstance) -> Instance {
         reset_to: None,
         reset_of: None,
         snapshot_schedule: None,
+        app: None,
         pending_hardware: None,
         disk_move: None,
         macs: Vec::new(),

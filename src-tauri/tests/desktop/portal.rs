@@ -184,6 +184,7 @@ async fn each_kind_of_session_reaches_only_its_own_routes() {
             Request::get("/api/events"),
             websocket(&format!("/api/console/{host}/{id}")),
             websocket(&format!("/api/screen/{host}/{id}")),
+            websocket(&format!("/api/container/{host}/{id}/web/shell")),
             websocket(&format!("/api/shell/{host}")),
             Request::get("/api/nothing"),
             post("/api/logout"),

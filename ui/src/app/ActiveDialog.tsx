@@ -31,6 +31,9 @@ const AddImageDialog = onDemand(async () => (await import('../features/images/Ad
 const DisableHaDialog = onDemand(async () => (await import('../features/ha/DisableHaDialog')).DisableHaDialog);
 const EnterMaintenanceDialog = onDemand(async () => (await import('../features/maintenance/EnterMaintenanceDialog')).EnterMaintenanceDialog);
 const ReplaceHostDialog = onDemand(async () => (await import('../features/replacement/ReplaceHostDialog')).ReplaceHostDialog);
+const NewAppDialog = onDemand(async () => (await import('../features/instances/app/AppDialog')).NewAppDialog);
+const EditAppDialog = onDemand(async () => (await import('../features/instances/app/AppDialog')).EditAppDialog);
+const AppSettingsDialog = onDemand(async () => (await import('../features/instances/app/AppSettingsDialog')).AppSettingsDialog);
 const SelfTestDialog = onDemand(async () => (await import('../features/selfTest/SelfTestDialog')).SelfTestDialog);
 const RecoverQuorumDialog = onDemand(async () => (await import('../features/replacement/RecoverQuorumDialog')).RecoverQuorumDialog);
 const UpdateHostsDialog = onDemand(async () => (await import('../features/updates/UpdateHostsDialog')).UpdateHostsDialog);
@@ -142,6 +145,12 @@ export function ActiveDialog() {
       return <ReplaceHostDialog id={dialog.host} />;
     case 'recover_quorum':
       return <RecoverQuorumDialog />;
+    case 'new_app':
+      return <NewAppDialog {...dialog} />;
+    case 'edit_app':
+      return <EditAppDialog id={dialog.id} />;
+    case 'app_settings':
+      return <AppSettingsDialog id={dialog.id} />;
     case 'self_test':
       return <SelfTestDialog />;
     case 'remove_host':

@@ -55,6 +55,7 @@ export const SECTION_FEATURES: FeatureTable<Section> = {
 };
 
 export const INSTANCE_TAB_FEATURES: FeatureTable<InstanceTab> = {
+  containers: 'guests',
   console: 'consoles',
   display: 'consoles',
   metrics: 'metrics',

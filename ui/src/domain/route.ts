@@ -1,6 +1,19 @@
 // The console's pages, and their addresses in the URL fragment.
 
-export const INSTANCE_TABS = ['overview', 'console', 'display', 'metrics', 'hardware', 'network', 'firewall', 'snapshots', 'backups', 'ha', 'tasks'] as const;
+export const INSTANCE_TABS = [
+  'overview',
+  'containers',
+  'console',
+  'display',
+  'metrics',
+  'hardware',
+  'network',
+  'firewall',
+  'snapshots',
+  'backups',
+  'ha',
+  'tasks',
+] as const;
 export const HOST_TABS = ['overview', 'instances', 'metrics', 'storage', 'network', 'devices', 'shell', 'logs', 'system', 'tasks'] as const;
 export const TASKS_TABS = ['tasks', 'events', 'incidents', 'audit'] as const;
 export const LESSONS_TABS = ['course', 'guides', 'results', 'own'] as const;

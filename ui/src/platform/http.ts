@@ -121,7 +121,8 @@ export function setFullscreen(enabled: boolean): void {
 
 function openStream(token: string, query: string, target: StreamTarget, host: string, listener: StreamListener): GuestStream {
   const resource = target.kind === 'shell' ? host : `${host}/${target.instance}`;
-  return openSocket(token, `/api/${target.kind}/${resource}${query}`, listener);
+  const container = target.kind === 'container' ? `/${encodeURIComponent(target.container)}/${target.view}` : '';
+  return openSocket(token, `/api/${target.kind}/${resource}${container}${query}`, listener);
 }
 
 /** Opens the WebSocket of a console, a display or a shell. */

@@ -11,7 +11,15 @@ export type CommandName = Command['name'];
 export type CommandArgs<Name extends CommandName> = Extract<Command, { name: Name }>['args'];
 
 /** The far end of a stream: an instance's serial console, its display (RFB protocol), or a shell on the host. */
-export type StreamTarget = { readonly kind: 'console' | 'screen'; readonly instance: string } | { readonly kind: 'shell' };
+export type StreamTarget = { readonly kind: 'console' | 'screen'; readonly instance: string } | { readonly kind: 'shell' } | ContainerStream;
+
+/** The log of an app's container, or a shell in it. */
+export interface ContainerStream {
+  readonly kind: 'container';
+  readonly instance: string;
+  readonly container: string;
+  readonly view: 'logs' | 'shell';
+}
 
 /** Callbacks for a console, display or shell stream. */
 export interface StreamListener {

@@ -33,6 +33,8 @@ import { findInstanceAtPoint, createUploadController, type UploadController } fr
 import { createServiceTracker, type ServiceTracker } from './services';
 import { createSettingsController, type SettingsController } from './settings';
 import { createStackController, type StackController } from './stacks';
+import { isComposeFile, mayBeFolder } from '../domain/apps';
+import { openDroppedProject } from './apps';
 import { createTaskFeed, type TaskFeed } from './tasks';
 import { isTemplateFile, openTemplateFile, createTemplateStore, type TemplateStore } from './templates';
 import { createToastStore, type ToastStore } from './toasts';
@@ -158,7 +160,8 @@ export function startSession(platform: Platform, settings: Settings, initialStat
   const failbacks = watchReturningHosts({ pool: feed.store, toasts, view, getHostName });
   const uploads = createUploadController({ platform, pool: feed.store, toasts });
   const installProgress = create<{ readonly status: InstallStatus | undefined }>(() => ({ status: undefined }));
-  const handleFileDrop = (path: string, instanceId: string | undefined) => {
+  const handleFileDrop = (path: string, x: number, y: number) => {
+    const instanceId = findInstanceAtPoint(x, y);
     const { dialog, openDialog, isPracticeOpen } = view.getState();
     // The file was dropped on the practice pool, which hides this one.
     if (isPracticeOpen) return;
@@ -167,6 +170,7 @@ export function startSession(platform: Platform, settings: Settings, initialStat
     if (instanceId !== undefined && !dialog) void uploads.start(instanceId, path);
     else if (dialog?.kind === 'import_source' || (!dialog && isVmFile(path))) openDialog({ kind: 'import_source', file: path });
     else if (isTemplateFile(path)) void openTemplateFile({ platform, toasts, view }, path);
+    else if (!dialog && (isComposeFile(path) || mayBeFolder(path))) void openDroppedProject({ platform, toasts, view }, path, x, y);
     else openDialog({ kind: 'add_image', source: path });
   };
   const unsubscribe = platform.subscribe({
@@ -182,7 +186,7 @@ export function startSession(platform: Platform, settings: Settings, initialStat
           tasks.handleEvent(event.placed);
           break;
         case 'file_dropped':
-          handleFileDrop(event.path, findInstanceAtPoint(event.x, event.y));
+          handleFileDrop(event.path, event.x, event.y);
           break;
         case 'installing':
           installProgress.setState({ status: event.installing });

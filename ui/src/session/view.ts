@@ -10,6 +10,7 @@ import type {
   BackupLocation,
   Firewall,
   InstanceAction,
+  NamedProject,
   InstanceRequest,
   HostAddress,
   HostOutcome,
@@ -49,6 +50,8 @@ export type OpenDialog =
   | { readonly kind: 'replace_host'; readonly host?: string }
   | { readonly kind: 'recover_quorum' }
   | { readonly kind: 'self_test' }
+  | { readonly kind: 'new_app'; readonly dropped?: NamedProject; readonly host?: string | undefined }
+  | { readonly kind: 'edit_app' | 'app_settings'; readonly id: string }
   | { readonly kind: 'leave_cluster_network'; readonly host: string }
   /** Shut down, suspend or reboot a host. */
   | { readonly kind: 'power'; readonly host: string; readonly action: PowerAction }

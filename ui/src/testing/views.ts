@@ -7,6 +7,7 @@ import { listPoolJobs } from '../domain/backupJobs';
 import type { HostTab, InstanceTab, Route } from '../domain/route';
 import { listServices } from '../domain/services';
 import { defaultSchedule } from '../domain/schedule';
+import { SAMPLE_APP } from '../platform/testing/apps';
 import { SAMPLE_GROUP_FIREWALL } from '../platform/testing/firewall';
 import { SOURCE_FINGERPRINT, SOURCE_PASSWORD } from '../platform/testing/imports';
 import type { ScriptedPools } from '../platform/testing/pools';
@@ -687,6 +688,21 @@ export const VIEWS: Readonly<Record<string, View>> = {
       await waitForElement('dialog [type="submit"]:not([aria-disabled="true"])');
     },
   },
+  'new app': {
+    scene: 'two',
+    open: async ({ session }) => {
+      await showDialog(session, { kind: 'new_app', dropped: SAMPLE_APP });
+      await waitForElement('dialog dl');
+    },
+  },
+  'app containers': {
+    scene: 'app',
+    open: async ({ session }) => {
+      await selectInstance(session, 'shop', 'containers');
+      await waitForElement('main table code');
+    },
+  },
+  'app update settings': { scene: 'app', open: ({ session }) => showDialog(session, { kind: 'app_settings', id: findInstanceId(session, 'shop') }) },
   'self-test': {
     scene: 'ha_enabled',
     open: async ({ session }) => {

@@ -256,6 +256,14 @@ impl Contract1Response for crate::SelfTest {
     fn to_contract_1(_answer: &mut Value) {}
 }
 
+impl Contract1Response for crate::AppProject {
+    fn to_contract_1(_answer: &mut Value) {}
+}
+
+impl Contract1Response for crate::AppContainer {
+    fn to_contract_1(_answer: &mut Value) {}
+}
+
 impl Contract1Response for crate::LinkProbe {
     fn to_contract_1(_answer: &mut Value) {}
 }
@@ -569,6 +577,8 @@ fn downgrade_error_code(code: ErrorCode) -> ErrorCode {
         | ErrorCode::UpdateFailed
         | ErrorCode::ReplacementFailed
         | ErrorCode::SelfTestFailed
+        | ErrorCode::GuestAgentFailed
+        | ErrorCode::AppFailed
         | ErrorCode::UpsFailed
         | ErrorCode::BackupFailed
         | ErrorCode::ImportFailed

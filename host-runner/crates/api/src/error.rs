@@ -130,6 +130,11 @@ pub enum ErrorCode {
     ReplacementFailed,
     /// A self-test cannot start, or has found failures. The detail `why` has the cause of a refusal.
     SelfTestFailed,
+    /// The agent in the guest cannot do what was requested. Details: `why` (`no_channel`, `not_responding`,
+    /// `disabled`, `refused` or `busy`).
+    GuestAgentFailed,
+    /// An app cannot be deployed. Details: `why` and, as applicable, `service` and `app_log` (the guest's output).
+    AppFailed,
     /// The UPS cannot be read, or would shut the host down at once. Details: `why` (`unreachable`, `unknown_ups`,
     /// `access_denied`, `no_data`, `protocol` or `critical`).
     UpsFailed,
@@ -203,6 +208,8 @@ impl ErrorCode {
             | Self::UpdateFailed
             | Self::ReplacementFailed
             | Self::SelfTestFailed
+            | Self::GuestAgentFailed
+            | Self::AppFailed
             | Self::UpsFailed
             | Self::LinkFailed
             | Self::NoNetwork

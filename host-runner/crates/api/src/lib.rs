@@ -20,6 +20,8 @@ mod deprecated;
 pub mod error;
 pub mod failover_rules;
 pub mod generalize;
+#[doc(hidden)]
+pub mod guest_session;
 pub mod guest_ssh;
 pub mod ingress;
 pub mod magic_packet;

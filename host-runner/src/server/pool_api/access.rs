@@ -64,13 +64,19 @@ pub fn check_group_token(method: &Method, below_instance: &[&str], path: &str) -
 /// Returns the permission that a request requires.
 fn required_right(method: &Method, path: &[&str]) -> TokenRight {
     match (method, path) {
-        // Access to the console or its password gives full control of the guest, and an export has its secrets.
-        (&Method::GET, ["v1", "instances", _, "console-login" | "console" | "screen"])
-        | (_, ["v1", "instances", _, "exports", ..]) => TokenRight::Change,
+        (_, ["v1", "instances", _, below @ ..]) if exposes_guest(below) => TokenRight::Change,
         (&Method::GET | &Method::HEAD, _) => TokenRight::Look,
         (&Method::POST, ["v1", "instances", _, "start" | "stop" | "restart"]) => TokenRight::Switch,
         _ => TokenRight::Change,
     }
+}
+
+/// Returns whether a route below an instance gives full control of the guest, or reveals its secrets.
+fn exposes_guest(below_instance: &[&str]) -> bool {
+    matches!(
+        below_instance,
+        ["console-login" | "console" | "screen" | "guest-session"] | ["exports", ..] | ["app", "project"]
+    )
 }
 
 fn right_name(right: TokenRight) -> &'static str {
@@ -108,6 +114,10 @@ mod tests {
             (Method::GET, "v1/machines", TokenRight::Look),
             (Method::GET, "v1/instances/7/console-login", TokenRight::Change),
             (Method::GET, "v1/instances/7/console", TokenRight::Change),
+            (Method::GET, "v1/instances/7/guest-session", TokenRight::Change),
+            (Method::GET, "v1/instances/7/app/project", TokenRight::Change),
+            (Method::GET, "v1/instances/7/app/containers", TokenRight::Look),
+            (Method::HEAD, "v1/instances/7/guest-session", TokenRight::Change),
             (
                 Method::GET,
                 "v1/instances/7/exports/8/content",

@@ -50,7 +50,11 @@ use crate::compute::error::InstanceError;
 use crate::sys::steady_clock::trusted_now;
 
 /// Instance endpoints that upgrade the connection, with their protocols.
-const UPGRADE_ENDPOINTS: [(&str, &str); 2] = [("console", CONSOLE_PROTOCOL), ("screen", SCREEN_PROTOCOL)];
+const UPGRADE_ENDPOINTS: [(&str, &str); 3] = [
+    ("console", CONSOLE_PROTOCOL),
+    ("screen", SCREEN_PROTOCOL),
+    ("guest-session", api::guest_session::PROTOCOL),
+];
 /// How soon an open console or event stream notices that its caller's access has ended.
 const ACCESS_POLL_INTERVAL: Duration = Duration::from_secs(1);
 const FORWARDED_HEADERS: [header::HeaderName; 2] = [header::IF_MATCH, header::IF_NONE_MATCH];
@@ -262,7 +266,7 @@ impl PoolApi {
         instances
     }
 
-    /// Connects the client to an instance's console or screen, on whichever host it runs.
+    /// Connects the client to an instance's console, screen or guest agent, on whichever host it runs.
     async fn open_session(
         &self,
         principal: &Principal,
@@ -270,7 +274,7 @@ impl PoolApi {
         protocol: &'static str,
         mut request: Request,
     ) -> Result<Response, ErrorResponse> {
-        upgrade::require(request.headers(), protocol, "a console or screen")?;
+        upgrade::require(request.headers(), protocol, "this endpoint")?;
         let id = parse_id(id)?;
         let (host, _) = self
             .locate(principal, id)

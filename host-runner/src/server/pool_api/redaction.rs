@@ -13,11 +13,11 @@ use serde_json::{Map, Value};
 use super::principal::Principal;
 
 /// Names of the JSON fields that hold secrets, at any depth.
-const SECRET_FIELDS: [&str; 3] = ["user_data", "certificate", "secrets"];
+const SECRET_FIELDS: [&str; 4] = ["user_data", "certificate", "secrets", "app_log"];
 /// Names of the JSON fields about replication and migration, which concern the hosts.
 const HOST_FIELDS: [&str; 2] = ["copy", "moving"];
 /// Errors whose messages are only about the request and the caller's own instance.
-const ERRORS_SHOWN_TO_OWNERS: [ErrorCode; 15] = [
+const ERRORS_SHOWN_TO_OWNERS: [ErrorCode; 16] = [
     ErrorCode::MalformedRequest,
     ErrorCode::BodyTooLarge,
     ErrorCode::InvalidName,
@@ -30,6 +30,7 @@ const ERRORS_SHOWN_TO_OWNERS: [ErrorCode; 15] = [
     ErrorCode::StaleGeneration,
     ErrorCode::WrongState,
     ErrorCode::GuestPanicked,
+    ErrorCode::GuestAgentFailed,
     ErrorCode::TimedOut,
     ErrorCode::NotAllowed,
     ErrorCode::QuotaExceeded,

@@ -71,20 +71,30 @@ async fn send(agent: &TestAgent, secret: &str, (method, route): &Route, id: Uuid
 /// The roles as `docs/users.md` describes them, stated independently of the agent's table.
 fn is_allowed(role: UserRole, (method, route): &Route) -> bool {
     let has_any = |words: &[&str]| words.iter().any(|word| route.contains(word));
-    let is_reading = method == "GET" && !has_any(&["/console", "/screen", "/exports"]);
+    let is_reading = method == "GET"
+        && !has_any(&[
+            "/console",
+            "/screen",
+            "/guest-session",
+            "/exports",
+            "/app/project",
+        ]);
     let is_operating = has_any(&[
         "/start",
         "/stop",
         "/restart",
         "/console",
         "/screen",
+        "/guest-session",
         "/snapshots/",
     ]) && !has_any(&["/clone"]);
     let is_managing =
         route == "/v1/instances/{id}" || has_any(&["/reset", "hardware", "/clone", "/firewall"]);
     match role {
         UserRole::Viewer => is_reading,
-        UserRole::Operator => is_reading || is_operating || has_any(&["/snapshot-schedule"]),
+        UserRole::Operator => {
+            is_reading || is_operating || has_any(&["/snapshot-schedule", "/app/update", "/app/settings"])
+        }
         UserRole::Owner => {
             (is_reading && !has_any(&["/machines", "/services", "/users"])) || is_operating || is_managing
         }

@@ -258,7 +258,7 @@ hours: Array<ScalingSchedule>, } } | { "name": "service_budget_set", "args": { m
 /**
  * `null` if no host incurs a cost.
  */
-rent: ServiceBudget | null, } } | { "name": "service_roll_out", "args": { machine: string, service: string, member: MemberUpdate, } } | { "name": "service_roll_back", "args": { machine: string, service: string, } } | { "name": "stack_templates", "args": Record<symbol, never> } | { "name": "stack_plan", "args": { 
+rent: ServiceBudget | null, } } | { "name": "service_roll_out", "args": { machine: string, service: string, member: MemberUpdate, } } | { "name": "service_roll_back", "args": { machine: string, service: string, } } | { "name": "compose_built_in", "args": Record<symbol, never> } | { "name": "compose_read", "args": { path: string, } } | { "name": "compose_review", "args": { project: AppProject, } } | { "name": "compose_app_create", "args": { id: string, host: string | null, name: string, project: AppProject, size: AppSize, } } | { "name": "compose_app_deploy", "args": { host: string, id: string, project: AppProject, } } | { "name": "stack_templates", "args": Record<symbol, never> } | { "name": "stack_plan", "args": { 
 /**
  * Host that receives the request. Members are placed on it and on its cluster network peers.
  */
@@ -347,7 +347,100 @@ instance: string | null, range: MetricsRange, style: ChartStyle, } };
 /**
  * Result type of each command, keyed by the command's name. Used only to generate TypeScript.
  */
-export type AppCommandResults = { window_open: InitialState, pool_get: PoolSnapshot, templates_list: Array<Template>, template_save: Template, template_remove: null, template_export: SavedFile, template_read: Template, placement_preview: PlacementPreview, placement_reserve: Array<ReserveViolation>, instance_create: Instance, batch_preview: BatchPreview, batch_create: BatchOutcome, instance_act: Instance | null, instance_snapshot: Instance, group_firewalls_list: Array<GroupFirewall>, group_firewall_set: SavedGroupFirewall, host_storage: string | null, host_backups: BackupActionResult, backups_find: Array<BackupInfo>, host_add: AddHostOutcome, host_remove: null, host_drain_set: PoolHost, maintenance_enter: null, maintenance_exit: null, host_reconnect: LoginChallenge | null, login_answer: AddHostOutcome | null, agent_install: AddHostOutcome | null, agent_install_cancel: boolean, agent_upgrade: AddHostOutcome | null, agent_uninstall: UninstallOutcome, host_suggest: Array<HostSuggestion>, host_power_set: null, pool_members_list: Array<PoolMember>, quorum_recover: Task, host_wake: null, cluster_network_join: Array<HostOutcome>, service_set: null, service_scale: null, service_certificate_set: null, service_schedule_set: null, service_budget_set: null, service_roll_out: null, service_roll_back: null, stack_templates: Array<StackTemplate>, stack_plan: StackPlan, stack_start: StackPlan, stack_kubeconfig: string, stack_secrets: Array<Role>, ingress_enable: null, ingress_ports_set: null, ingress_disable: null, ha_enable: null, ha_disable: null, automation_set: null, tokens_list: Array<PoolToken>, token_create: CreatedToken, token_revoke: null, users_list: UserDirectory, users_save: Array<SavedUser>, user_secret_issue: SavedUser, user_remove: null, roster_decode: RosterFile, class_preview: ClassPreview, student_enroll: Enrollment, qr_encode: Array<QrSymbol>, instance_migrate: Instance, replica_promote: null, plan_apply: string, migrations_apply: string, plan_control: null, cluster_network_leave: null, host_log: Array<LogLine>, notifications_set: Array<HostOutcome>, notifications_test: Array<HostOutcome>, tasks_list: TaskList, incidents_list: Array<Incident>, instance_history_get: InstanceHistory, task_control: null, backup_session_open: BackupSession, backup_session_get: BackupSession, backup_session_close: null, backup_session_list: BackupListing, backup_download_start: BackupDownload, backup_download_step: BackupSaveProgress, backup_download_discard: null, export_start: null, export_step: ExportProgress, export_discard: null, import_scan: Array<SourceVm>, import_key_get: ImportKey, import_files_list: LocalVmFiles, import_upload: ImportUpload, import_upload_discard: null, import_place: Array<PlacementPreview>, import_start: Task, import_request_get: StartImport | null, host_audit: AuditPage, host_site_set: null, user_key_authorize: null, port_tunnel_open: PortTunnel, file_upload: FileUpload, file_upload_cancel: boolean, recycle_bin_list: Array<RecycleBinItem>, instance_update: Instance, hardware_set: Instance, image_upload: null, image_download_cancel: null, default_login_get: DefaultLogin, recycle_bin_restore: Instance, activity_list: ActivityPage, plan_generate: GeneratedPlan, plan_check: PlanValidity, recovery_check: HostFailureReport, recovery_report: Array<HostRecovery>, pools_list: Array<PoolSummary>, pools_place: Array<PoolPlacement>, pool_create: string, pool_rename: null, pool_forget: null, pool_move_start: Task, inventory_save: SavedFile, settings_set: Settings, release_check: ReleaseInfo, metrics_listeners_list: MetricsListeners, metrics_listeners_set: Array<HostOutcome>, metrics_charts: Array<MetricsChart>, };
+export type AppCommandResults = { window_open: InitialState, pool_get: PoolSnapshot, templates_list: Array<Template>, template_save: Template, template_remove: null, template_export: SavedFile, template_read: Template, placement_preview: PlacementPreview, placement_reserve: Array<ReserveViolation>, instance_create: Instance, batch_preview: BatchPreview, batch_create: BatchOutcome, instance_act: Instance | null, instance_snapshot: Instance, group_firewalls_list: Array<GroupFirewall>, group_firewall_set: SavedGroupFirewall, host_storage: string | null, host_backups: BackupActionResult, backups_find: Array<BackupInfo>, host_add: AddHostOutcome, host_remove: null, host_drain_set: PoolHost, maintenance_enter: null, maintenance_exit: null, host_reconnect: LoginChallenge | null, login_answer: AddHostOutcome | null, agent_install: AddHostOutcome | null, agent_install_cancel: boolean, agent_upgrade: AddHostOutcome | null, agent_uninstall: UninstallOutcome, host_suggest: Array<HostSuggestion>, host_power_set: null, pool_members_list: Array<PoolMember>, quorum_recover: Task, host_wake: null, cluster_network_join: Array<HostOutcome>, service_set: null, service_scale: null, service_certificate_set: null, service_schedule_set: null, service_budget_set: null, service_roll_out: null, service_roll_back: null, compose_built_in: Array<NamedProject>, compose_read: NamedProject, compose_review: ComposeReview, compose_app_create: Instance, compose_app_deploy: Instance, stack_templates: Array<StackTemplate>, stack_plan: StackPlan, stack_start: StackPlan, stack_kubeconfig: string, stack_secrets: Array<Role>, ingress_enable: null, ingress_ports_set: null, ingress_disable: null, ha_enable: null, ha_disable: null, automation_set: null, tokens_list: Array<PoolToken>, token_create: CreatedToken, token_revoke: null, users_list: UserDirectory, users_save: Array<SavedUser>, user_secret_issue: SavedUser, user_remove: null, roster_decode: RosterFile, class_preview: ClassPreview, student_enroll: Enrollment, qr_encode: Array<QrSymbol>, instance_migrate: Instance, replica_promote: null, plan_apply: string, migrations_apply: string, plan_control: null, cluster_network_leave: null, host_log: Array<LogLine>, notifications_set: Array<HostOutcome>, notifications_test: Array<HostOutcome>, tasks_list: TaskList, incidents_list: Array<Incident>, instance_history_get: InstanceHistory, task_control: null, backup_session_open: BackupSession, backup_session_get: BackupSession, backup_session_close: null, backup_session_list: BackupListing, backup_download_start: BackupDownload, backup_download_step: BackupSaveProgress, backup_download_discard: null, export_start: null, export_step: ExportProgress, export_discard: null, import_scan: Array<SourceVm>, import_key_get: ImportKey, import_files_list: LocalVmFiles, import_upload: ImportUpload, import_upload_discard: null, import_place: Array<PlacementPreview>, import_start: Task, import_request_get: StartImport | null, host_audit: AuditPage, host_site_set: null, user_key_authorize: null, port_tunnel_open: PortTunnel, file_upload: FileUpload, file_upload_cancel: boolean, recycle_bin_list: Array<RecycleBinItem>, instance_update: Instance, hardware_set: Instance, image_upload: null, image_download_cancel: null, default_login_get: DefaultLogin, recycle_bin_restore: Instance, activity_list: ActivityPage, plan_generate: GeneratedPlan, plan_check: PlanValidity, recovery_check: HostFailureReport, recovery_report: Array<HostRecovery>, pools_list: Array<PoolSummary>, pools_place: Array<PoolPlacement>, pool_create: string, pool_rename: null, pool_forget: null, pool_move_start: Task, inventory_save: SavedFile, settings_set: Settings, release_check: ReleaseInfo, metrics_listeners_list: MetricsListeners, metrics_listeners_set: Array<HostOutcome>, metrics_charts: Array<MetricsChart>, };
+
+/**
+ * A container of an app, as the guest reports it.
+ */
+export type AppContainer = { 
+/**
+ * Container name.
+ */
+name: string, 
+/**
+ * Name of its service in the Compose file.
+ */
+service: string, 
+/**
+ * The image's name.
+ */
+image: string, 
+/**
+ * Docker's state, such as `running`, `restarting` or `exited`.
+ */
+state: string, 
+/**
+ * `starting`, `healthy` or `unhealthy`. Absent without a health check.
+ */
+health: string | null, 
+/**
+ * Exit status of its last run.
+ */
+exit_code: number, 
+/**
+ * How often Docker has restarted it.
+ */
+restarts: number, 
+/**
+ * The instance's TCP ports that it publishes.
+ */
+ports: Array<number>, };
+
+/**
+ * A Compose file with the files that it refers to. Body of `PUT /v1/instances/{id}/app/project`.
+ */
+export type AppProject = { 
+/**
+ * The text of each file, by its relative path. A file that starts with `#!` is executable.
+ */
+files: { [key in string]: string }, 
+/**
+ * Values of the Compose file's variables, which take precedence over `.env`.
+ */
+secrets: { [key in string]: string }, };
+
+/**
+ * How an app is updated. Body of `PUT /v1/instances/{id}/app/settings`.
+ */
+export type AppSettings = { 
+/**
+ * When to update the app automatically. Defaults to never.
+ */
+schedule: Schedule | null, 
+/**
+ * Time for the containers to become healthy, from 30 to 3,600 seconds. Defaults to 600.
+ */
+health_timeout_s: number, };
+
+/**
+ * The resources of a new app.
+ */
+export type AppSize = { vcpus: number, memory_mib: Mib, 
+/**
+ * Size of the disk for images, volumes and bind mounts.
+ */
+data_mib: Mib, };
+
+/**
+ * The state of an instance's app.
+ */
+export type AppStatus = { 
+/**
+ * How the app is updated.
+ */
+settings: AppSettings, 
+/**
+ * When the next scheduled update is due.
+ */
+next_update_at: Timestamp | null, 
+/**
+ * Whether a deployment is in progress. Its task has the steps.
+ */
+is_deploying: boolean, 
+/**
+ * The last deployment that has ended.
+ */
+last_deployment: DeploymentReport | null, };
 
 /**
  * Body of `POST /v1/ceph-storages`. `monitors`, `user` and `key` take precedence over what `config` and
@@ -386,7 +479,7 @@ keyring?: string, };
 /**
  * An operation recorded in the audit log.
  */
-export type AuditAction = "instance_set" | "instance_start" | "instance_stop" | "instance_restart" | "instance_reset" | "instance_delete" | "console_open" | "screen_open" | "console_login" | "firewall_set" | "firewall_merge" | "snapshot_take" | "snapshot_delete" | "snapshot_revert" | "snapshot_clone" | "snapshot_schedule_set" | "snapshot_schedule_disable" | "copy_keep" | "copy_end" | "instance_move" | "move_cancel" | "pool_move_start" | "pool_move_abandon" | "pool_arrival_open" | "pool_arrival_abort" | "copy_start" | "copy_remove" | "backups_keep" | "backups_end" | "backups_run" | "backups_key" | "backups_find" | "backups_restore" | "backup_browse" | "backup_download" | "backups_check" | "backups_remove_damaged" | "backup_expiry_set" | "restore_point_pin" | "restore_point_delete" | "backup_job_set" | "backup_job_delete" | "backup_job_run" | "backup_jobs_merge" | "backup_target_set" | "backup_target_delete" | "backup_target_test" | "backup_targets_exchange" | "offsite_copy_set" | "restore_test_start" | "restore_test_schedule" | "plan_begin" | "plan_steer" | "plan_end" | "deleted_restore" | "deleted_remove" | "image_fetch" | "image_cancel" | "image_remove" | "storage_add" | "storage_remove" | "storage_key_replace" | "host_change" | "door_open" | "door_close" | "host_power" | "rolling_update_start" | "host_update" | "ups_set" | "ups_disable" | "host_link" | "host_unlink" | "pool_join" | "member_add" | "member_remove" | "host_replace" | "quorum_recover" | "self_test_start" | "failover_drill" | "notifications_set" | "notifications_test" | "notifications_read" | "metrics_listener_enable" | "metrics_listener_disable" | "failover_begin" | "failover_end" | "upkeep_set" | "token_create" | "token_revoke" | "users_set" | "user_remove" | "user_secret" | "users_merge" | "service_set" | "service_scale" | "service_end" | "stack_set" | "stack_end" | "export_start" | "export_delete" | "task_delete" | "task_retry" | "import_scan" | "import_start" | "unknown";
+export type AuditAction = "instance_set" | "instance_start" | "instance_stop" | "instance_restart" | "instance_reset" | "instance_delete" | "console_open" | "screen_open" | "guest_session_open" | "app_deploy" | "app_read" | "app_update" | "app_configure" | "console_login" | "firewall_set" | "firewall_merge" | "snapshot_take" | "snapshot_delete" | "snapshot_revert" | "snapshot_clone" | "snapshot_schedule_set" | "snapshot_schedule_disable" | "copy_keep" | "copy_end" | "instance_move" | "move_cancel" | "pool_move_start" | "pool_move_abandon" | "pool_arrival_open" | "pool_arrival_abort" | "copy_start" | "copy_remove" | "backups_keep" | "backups_end" | "backups_run" | "backups_key" | "backups_find" | "backups_restore" | "backup_browse" | "backup_download" | "backups_check" | "backups_remove_damaged" | "backup_expiry_set" | "restore_point_pin" | "restore_point_delete" | "backup_job_set" | "backup_job_delete" | "backup_job_run" | "backup_jobs_merge" | "backup_target_set" | "backup_target_delete" | "backup_target_test" | "backup_targets_exchange" | "offsite_copy_set" | "restore_test_start" | "restore_test_schedule" | "plan_begin" | "plan_steer" | "plan_end" | "deleted_restore" | "deleted_remove" | "image_fetch" | "image_cancel" | "image_remove" | "storage_add" | "storage_remove" | "storage_key_replace" | "host_change" | "door_open" | "door_close" | "host_power" | "rolling_update_start" | "host_update" | "ups_set" | "ups_disable" | "host_link" | "host_unlink" | "pool_join" | "member_add" | "member_remove" | "host_replace" | "quorum_recover" | "self_test_start" | "failover_drill" | "notifications_set" | "notifications_test" | "notifications_read" | "metrics_listener_enable" | "metrics_listener_disable" | "failover_begin" | "failover_end" | "upkeep_set" | "token_create" | "token_revoke" | "users_set" | "user_remove" | "user_secret" | "users_merge" | "service_set" | "service_scale" | "service_end" | "stack_set" | "stack_end" | "export_start" | "export_delete" | "task_delete" | "task_retry" | "import_scan" | "import_start" | "unknown";
 
 /**
  * An entry in a host's audit log.
@@ -1420,6 +1513,53 @@ export type CommandRequest = {
 request_id: string, command: AppCommand, };
 
 /**
+ * A port that a container publishes on its instance.
+ */
+export type ComposePort = { number: number, is_udp: boolean, };
+
+/**
+ * Something in a project that cannot work, or that works differently in an app.
+ */
+export type ComposeProblem = { file: string, 
+/**
+ * Starts at 1.
+ */
+line: number, kind: ComposeProblemKind, 
+/**
+ * The path, port or name in question, or the parser's message.
+ */
+subject: string, 
+/**
+ * Whether the project can be deployed regardless.
+ */
+is_warning: boolean, };
+
+export type ComposeProblemKind = "syntax" | "no_services" | "no_image" | "other_compose_file" | "outside_folder" | "missing_file" | "host_device" | "external" | "bad_port" | "too_many_ports" | "mounted_file_missing" | "port_not_forwarded" | "host_network";
+
+/**
+ * What deploying a project would do.
+ */
+export type ComposeReview = { 
+/**
+ * The services that start, by name.
+ */
+services: { [key in string]: ComposeService }, missing_variables: Array<MissingVariable>, 
+/**
+ * In the order of the lines.
+ */
+problems: Array<ComposeProblem>, 
+/**
+ * The files and directories that the project refers to. The empty path is the whole folder.
+ */
+paths: Array<string>, };
+
+export type ComposeService = { 
+/**
+ * Empty if the image is built or inherited.
+ */
+image: string, ports: Array<ComposePort>, };
+
+/**
  * State of the desktop app's connection to a host.
  */
 export type ConnectionState = { "state": "connecting" } | { "state": "connected", since: Timestamp, } | { "state": "unreachable", since: Timestamp, error: ApiError, 
@@ -1552,6 +1692,27 @@ occupied_mib: Mib,
  * Whether the instance was set to run when it was deleted. A restored instance is always stopped.
  */
 wanted_running: boolean, };
+
+/**
+ * How a deployment, of a new project or of newer images, has ended.
+ */
+export type DeploymentReport = { 
+/**
+ * When it ended.
+ */
+at: Timestamp, 
+/**
+ * Whether it found no newer images, and so left the app alone.
+ */
+was_up_to_date: boolean, 
+/**
+ * Why it failed.
+ */
+error: ApiError | null, 
+/**
+ * If it was rolled back, the time of the snapshot. All writes from then until `at` were discarded.
+ */
+rolled_back_to: Timestamp | null, };
 
 /**
  * Value of an error detail: a string or a 32-bit unsigned integer.
@@ -1765,7 +1926,7 @@ error: ApiError | null, };
  *
  * Agent, connection and desktop errors share one enum, so that the UI translates them in one place.
  */
-export type ErrorCode = "malformed_request" | "body_too_large" | "invalid_name" | "out_of_range" | "no_such_endpoint" | "instance_not_found" | "snapshot_not_found" | "task_not_found" | "backup_session_not_found" | "image_not_found" | "image_corrupt" | "image_in_use" | "no_image" | "download_failed" | "name_taken" | "stale_generation" | "conflicting_spec" | "wrong_state" | "insufficient_memory" | "insufficient_disk" | "too_many_vcpus" | "no_engine" | "placement_rule" | "engine_failed" | "guest_panicked" | "port_taken" | "disk_full" | "events_lost" | "timed_out" | "internal" | "unreachable" | "host_key_unknown" | "host_key_changed" | "authentication_failed" | "passphrase_needed" | "bad_local_file" | "agent_missing" | "version_mismatch" | "protocol_violation" | "machine_not_found" | "machine_known" | "another_agent" | "storage_lost" | "storage_unfit" | "storage_in_use" | "ceph_failed" | "mount_failed" | "disk_move_failed" | "notification_failed" | "power_failed" | "update_failed" | "replacement_failed" | "self_test_failed" | "ups_failed" | "link_failed" | "no_network" | "copy_failed" | "backup_failed" | "import_failed" | "export_failed" | "may_run_elsewhere" | "not_allowed" | "user_not_found" | "quota_exceeded" | "storage" | "cancelled" | "unknown";
+export type ErrorCode = "malformed_request" | "body_too_large" | "invalid_name" | "out_of_range" | "no_such_endpoint" | "instance_not_found" | "snapshot_not_found" | "task_not_found" | "backup_session_not_found" | "image_not_found" | "image_corrupt" | "image_in_use" | "no_image" | "download_failed" | "name_taken" | "stale_generation" | "conflicting_spec" | "wrong_state" | "insufficient_memory" | "insufficient_disk" | "too_many_vcpus" | "no_engine" | "placement_rule" | "engine_failed" | "guest_panicked" | "port_taken" | "disk_full" | "events_lost" | "timed_out" | "internal" | "unreachable" | "host_key_unknown" | "host_key_changed" | "authentication_failed" | "passphrase_needed" | "bad_local_file" | "agent_missing" | "version_mismatch" | "protocol_violation" | "machine_not_found" | "machine_known" | "another_agent" | "storage_lost" | "storage_unfit" | "storage_in_use" | "ceph_failed" | "mount_failed" | "disk_move_failed" | "notification_failed" | "power_failed" | "update_failed" | "replacement_failed" | "self_test_failed" | "guest_agent_failed" | "app_failed" | "ups_failed" | "link_failed" | "no_network" | "copy_failed" | "backup_failed" | "import_failed" | "export_failed" | "may_run_elsewhere" | "not_allowed" | "user_not_found" | "quota_exceeded" | "storage" | "cancelled" | "unknown";
 
 /**
  * A position in a host's event stream.
@@ -3491,6 +3652,10 @@ snapshots?: Array<DiskSnapshot>,
  */
 snapshot_schedule?: SnapshotScheduleStatus, 
 /**
+ * The state of its Compose project, if the instance is an app.
+ */
+app?: AppStatus, 
+/**
  * The hardware that the instance gets at its next start. Absent if no change is pending.
  */
 pending_hardware?: HardwareConfig, 
@@ -4272,6 +4437,15 @@ export type MigrationPhase = "copying" | "carrying" | "stopping" | "handing_over
 export type MigrationReason = "even" | "overload" | "emptied" | "room" | "rule" | "unknown";
 
 /**
+ * A variable that the project uses, and that has no value.
+ */
+export type MissingVariable = { name: string, 
+/**
+ * Whether its name suggests that a random value will do.
+ */
+is_password: boolean, };
+
+/**
  * How an instance may be migrated.
  */
 export type Mobility = "live" | "cold" | "fixed" | "unknown";
@@ -4403,6 +4577,11 @@ id: string,
  * Display name.
  */
 name: string, };
+
+/**
+ * A project, and a name for its instance.
+ */
+export type NamedProject = { name: string, project: AppProject, };
 
 /**
  * Rate limits of a NIC, applied separately to each direction. An absent limit means unlimited. Bursts may
@@ -7864,7 +8043,7 @@ export type TaskAction = "cancel" | "retry" | "dismiss";
 /**
  * The operation that a task performs.
  */
-export type TaskKind = "image_download" | "image_upload" | "image_save" | "disk_copy" | "disk_move" | "replication" | "migration" | "pool_move" | "pool_arrival" | "backup" | "restore" | "backup_browse" | "offsite_copy" | "restore_test" | "snapshot" | "plan" | "rolling_update" | "host_replacement" | "quorum_recovery" | "vm_import" | "vm_export" | "self_test" | "unknown";
+export type TaskKind = "image_download" | "image_upload" | "image_save" | "disk_copy" | "disk_move" | "replication" | "migration" | "pool_move" | "pool_arrival" | "backup" | "restore" | "backup_browse" | "offsite_copy" | "restore_test" | "snapshot" | "plan" | "rolling_update" | "host_replacement" | "quorum_recovery" | "vm_import" | "vm_export" | "self_test" | "app_deployment" | "unknown";
 
 /**
  * The merged tasks of the connected hosts.
@@ -7904,7 +8083,7 @@ state: TaskState, };
 /**
  * The work that one step does.
  */
-export type TaskStepKind = "wait" | "locate" | "receive" | "verify" | "import" | "start_appliance" | "snapshot" | "copy_disks" | "switch_disk" | "remove_copy" | "copy_memory" | "boot" | "update_host" | "shut_down" | "hand_over" | "migrate" | "evacuate" | "move_vote" | "move_replicas" | "move_backups" | "verify_protection" | "remove_host" | "clean_up" | "unknown";
+export type TaskStepKind = "wait" | "locate" | "receive" | "verify" | "import" | "start_appliance" | "snapshot" | "copy_disks" | "switch_disk" | "remove_copy" | "copy_memory" | "boot" | "update_host" | "shut_down" | "hand_over" | "migrate" | "evacuate" | "move_vote" | "move_replicas" | "move_backups" | "verify_protection" | "remove_host" | "clean_up" | "prepare_docker" | "pull_images" | "start_containers" | "check_health" | "unknown";
 
 /**
  * The object of a task.
@@ -8287,6 +8466,10 @@ export type Command = AppCommand
   | { name: "disable_snapshot_schedule", args: { host: string, id: string } }
   | { name: "get_firewall", args: { host: string, id: string } }
   | { name: "set_firewall", args: { host: string, id: string, request: SetFirewall } }
+  | { name: "get_app_project", args: { host: string, id: string } }
+  | { name: "update_app", args: { host: string, id: string } }
+  | { name: "configure_app", args: { host: string, id: string, request: AppSettings } }
+  | { name: "list_app_containers", args: { host: string, id: string } }
   | { name: "download_image", args: { host: string, image: string, request: DownloadImage } }
   | { name: "remove_image", args: { host: string, name: string } }
   | { name: "preview_host_replacement", args: { host: string, request: ReplaceHost } }
@@ -8312,6 +8495,10 @@ export type CommandResults = AppCommandResults & {
   disable_snapshot_schedule: Instance,
   get_firewall: FirewallStatus,
   set_firewall: FirewallStatus,
+  get_app_project: AppProject,
+  update_app: Instance,
+  configure_app: Instance,
+  list_app_containers: Array<AppContainer>,
   download_image: ImageDownload,
   remove_image: null,
   preview_host_replacement: ReplacementPreview,

@@ -1,8 +1,10 @@
 import { INSTANCE_TAB_FEATURES } from '../../domain/platformFeatures';
+import { findInstance } from '../../domain/pool';
 import type { InstanceTab } from '../../domain/route';
 import { InstanceBackups } from '../../features/backups/InstanceBackups';
 import { FirewallTab } from '../../features/firewall/FirewallTab';
 import { InternetAccessSection } from '../../features/ingress/IngressForwards';
+import { ContainersTab } from '../../features/instances/app/ContainersTab';
 import { ConsoleToolbar } from '../../features/instances/ConsoleToolbar';
 import { HardwareTab } from '../../features/instances/hardware/HardwareTab';
 import { HaTab } from '../../features/instances/HaTab';
@@ -19,14 +21,17 @@ import { onDemand } from '../onDemand';
 
 // The terminal and the VNC client are large.
 const Console = onDemand(async () => (await import('../../features/console/Console')).Console);
+const ContainerTerminal = onDemand(async () => (await import('../../features/console/Console')).ContainerTerminal);
 const GuestDisplay = onDemand(async () => (await import('../../features/console/GuestDisplay')).GuestDisplay);
 const SimulatedInstanceCard = onDemand(async () => (await import('../../features/practice/SimulatedInstanceCard')).SimulatedInstanceCard);
 
 export function InstancePage({ id, tab }: { id: string; tab: InstanceTab }) {
   const session = useSession();
   const i18n = useI18n();
+  const isApp = session.pool(({ pool }) => findInstance(pool, id)?.instance.app !== undefined);
   const tabs = [
     { id: 'overview', label: i18n.t('instance.tab.overview') },
+    ...(isApp || tab === 'containers' ? [{ id: 'containers', label: i18n.t('apps.containers') } as const] : []),
     { id: 'console', label: i18n.t('instance.tab.console') },
     { id: 'metrics', label: i18n.t('metrics.tab') },
     { id: 'hardware', label: i18n.t('instance.tab.hardware') },
@@ -44,6 +49,10 @@ export function InstancePage({ id, tab }: { id: string; tab: InstanceTab }) {
 function TabContent({ tab, host, instance }: InstanceProps & { tab: InstanceTab }) {
   const { practice } = useSession().platform;
   switch (tab) {
+    case 'containers':
+      return (
+        <ContainersTab host={host} instance={instance} renderTerminal={(stream, label) => <ContainerTerminal host={host} stream={stream} label={label} />} />
+      );
     case 'console':
     case 'display':
       return (

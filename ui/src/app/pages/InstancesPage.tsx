@@ -1,5 +1,6 @@
 import { IfSupported } from '../../components/IfSupported';
 import { ImportVmsButton } from '../../components/ImportVmsButton';
+import { NewAppButton } from '../../components/NewAppButton';
 import { InstanceTable } from '../../features/list/InstanceTable';
 import { useI18n } from '../../i18n/useI18n';
 import { Button } from '../../primitives/Button';
@@ -16,6 +17,7 @@ export function InstancesPage() {
       fill
       actions={
         <>
+          <NewAppButton />
           <ImportVmsButton />
           <IfSupported feature="recycle_bin">
             <Button icon="bin" onClick={() => session.view.getState().openDialog({ kind: 'recycle_bin' })}>

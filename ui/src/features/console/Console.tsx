@@ -1,4 +1,4 @@
-// Terminal views: an instance's serial console and a shell on a host.
+// Terminal views: an instance's serial console, a shell on a host, and a container's log or shell.
 
 import { useEffect, useRef, useState, useSyncExternalStore } from 'react';
 
@@ -7,6 +7,7 @@ import { consoleDisabledReason } from '../../domain/actions';
 import { describeError } from '../../domain/errors';
 import { useI18n } from '../../i18n/useI18n';
 import type { GuestStream } from '../../platform';
+import type { ContainerStream } from '../../platform/platform';
 import { Button } from '../../primitives/Button';
 import { FormDialog } from '../../primitives/FormDialog';
 import { useConsoleServices, type GuestViewProps } from '../../session/consoleServices';
@@ -69,16 +70,22 @@ export function HostShell({ host }: { host: PoolHost }) {
   return <StreamTerminal hostId={host.id} instanceId={undefined} label={label} isRunning={false} onOpened={() => setHasOpened(true)} />;
 }
 
+/** The log of an app's container, or a shell in it. */
+export function ContainerTerminal({ host, stream, label }: { host: PoolHost; stream: ContainerStream; label: string }) {
+  return <StreamTerminal hostId={host.id} instanceId={undefined} container={stream} label={label} isRunning={false} onOpened={() => undefined} />;
+}
+
 interface StreamTerminalProps {
   hostId: string;
-  /** Undefined for a host shell. */
+  /** Set for a serial console. Without it or `container`, the terminal is a shell on the host. */
   instanceId: string | undefined;
+  container?: ContainerStream;
   label: string;
   isRunning: boolean;
   onOpened: () => void;
 }
 
-function StreamTerminal({ hostId, instanceId, label, isRunning, onOpened }: StreamTerminalProps) {
+function StreamTerminal({ hostId, instanceId, container, label, isRunning, onOpened }: StreamTerminalProps) {
   const services = useConsoleServices();
   const i18n = useI18n();
   const dark = services.settings((state) => state.dark);
@@ -133,7 +140,7 @@ function StreamTerminal({ hostId, instanceId, label, isRunning, onOpened }: Stre
   useEffect(() => {
     let isFirstChunk = true;
     const target = instanceId === undefined ? ({ kind: 'shell' } as const) : ({ kind: 'console', instance: instanceId } as const);
-    const connection = services.platform.openStream(target, hostId, {
+    const connection = services.platform.openStream(container ?? target, hostId, {
       onOpen: () => {
         // After a migration the new host has nothing to replay, and an idle guest prints nothing.
         if (lastOutputHostRef.current !== undefined && lastOutputHostRef.current !== hostId) onConnected();
@@ -154,7 +161,7 @@ function StreamTerminal({ hostId, instanceId, label, isRunning, onOpened }: Stre
     // `onOpened` is omitted: it only sets a flag, so a new callback must not reopen the stream. `label` and
     // `screenReaderMode` recreate the terminal, which then needs the replay.
     // oxlint-disable-next-line react-hooks/exhaustive-deps
-  }, [services, hostId, instanceId, label, attempt, screenReaderMode, onConnected, onOutput, onClosed]);
+  }, [services, hostId, instanceId, container, label, attempt, screenReaderMode, onConnected, onOutput, onClosed]);
 
   const hasNoOutput = useSustained(isRunning && (state.status === 'connecting' || (state.status === 'open' && isBlank)), NO_OUTPUT_HINT_DELAY_MS);
 
@@ -183,7 +190,7 @@ function StreamTerminal({ hostId, instanceId, label, isRunning, onOpened }: Stre
       {pendingPaste !== undefined && (
         <FormDialog
           title={i18n.t('console.paste.title', { count: countLines(pendingPaste) })}
-          subtitle={i18n.t(instanceId === undefined ? 'shell.paste' : 'console.paste.line')}
+          subtitle={i18n.t(instanceId === undefined && !container ? 'shell.paste' : 'console.paste.line')}
           closeLabel={i18n.t('dialog.close')}
           cancelLabel={i18n.t('dialog.cancel')}
           submit={{ label: i18n.t('console.paste.yes'), disabledReason: undefined }}

@@ -153,7 +153,7 @@ function ReassignedNotices({ rows, hostName }: { rows: readonly PortRow[]; hostN
 }
 
 /** Opens an active port in the browser through a tunnel, whichever host it is on. A browser cannot open an SSH or a UDP port. */
-function OpenPortButton({ instanceId, row: { guest, transport, address, via } }: { instanceId: string; row: PortRow }) {
+export function OpenPortButton({ instanceId, row: { guest, transport, address, via }, label }: { instanceId: string; row: PortRow; label?: string }) {
   const session = useSession();
   const i18n = useI18n();
   if (address === undefined || guest === SSH_PORT || transport === 'udp') return null;
@@ -181,7 +181,7 @@ function OpenPortButton({ instanceId, row: { guest, transport, address, via } }:
       disabledReason={isRemote && via === 'loopback' ? i18n.t('instance.port.open.local') : undefined}
       onClick={() => void openInBrowser()}
     >
-      {i18n.t('instance.port.open')}
+      {label ?? i18n.t('instance.port.open')}
     </Button>
   );
 }

@@ -1,5 +1,6 @@
 import { activity } from './activity';
 import { app } from './app';
+import { apps } from './apps';
 import { audit } from './audit';
 import { backupFiles } from './backupFiles';
 import { backups } from './backups';
@@ -94,6 +95,7 @@ export const en = {
   ...ha,
   ...replacement,
   ...selfTest,
+  ...apps,
   ...maintenance,
   ...updates,
   ...ups,

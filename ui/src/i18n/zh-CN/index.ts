@@ -1,6 +1,7 @@
 import type { Catalogue } from '../en';
 import { activity } from './activity';
 import { app } from './app';
+import { apps } from './apps';
 import { audit } from './audit';
 import { backupFiles } from './backupFiles';
 import { backups } from './backups';
@@ -92,6 +93,7 @@ export const zhCN: Catalogue = {
   ...ha,
   ...replacement,
   ...selfTest,
+  ...apps,
   ...maintenance,
   ...updates,
   ...ups,

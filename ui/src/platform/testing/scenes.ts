@@ -34,6 +34,7 @@ import { firewallScene } from './firewall';
 import { FULL_SUPPORT, withVariedHardware } from './hardware';
 import { withInfrastructure } from './infrastructure';
 import { asServiceMember, POSTGRESQL, buildRoleService, SPARK, withServices } from './stacks';
+import { ROLLED_BACK_APP } from './apps';
 import { withFailedSchedule } from './snapshots';
 
 /** All data here is fictitious, and none of it is included in the production bundle. */
@@ -436,6 +437,10 @@ export const SCENES: Readonly<Record<string, () => PoolSnapshot>> = {
         { number: 2, host: 1, name: 'web-copy', mib: GIB, state: 'stopped', snapshots: [] },
       ],
     ),
+  app: () => {
+    const pool = buildPool([LOCAL_HOST], [{ number: 1, host: 1, name: 'shop', mib: 2048 }]);
+    return { ...pool, instances: pool.instances.map((placed) => ({ ...placed, instance: { ...placed.instance, app: ROLLED_BACK_APP } })) };
+  },
   'snapshot-schedule': () => {
     const pool = buildPool([LOCAL_HOST], [{ number: 1, host: 1, name: 'web', mib: GIB, snapshots: SNAPSHOTS.slice(0, 1) }]);
     return { ...pool, instances: pool.instances.map((placed) => ({ ...placed, instance: withFailedSchedule(placed.instance) })) };

@@ -42,6 +42,7 @@ import { handleBackupFilesCommand, isBackupFilesCommand } from './backupFiles';
 import { isExportCommand, ScriptedExports } from './exports';
 import { applyHardware, applyPendingHardware, withoutPendingHardware } from './hardware';
 import { listMembers, previewReplacement, startReplacement } from './hostReplacement';
+import { reviewSample, ROLLED_BACK_APP, SAMPLE_APP, SAMPLE_CONTAINERS } from './apps';
 import { createSelfTest } from './selfTest';
 import { ScriptedHostUpdates } from './hostUpdates';
 import { isImportCommand, ScriptedImports } from './imports';
@@ -53,7 +54,7 @@ import { listDisksAtStake, generatePlan, checkRecovery, findReserveViolations } 
 import { predictRecovery } from './recovery';
 import { ScriptedRestorePoints } from './restorePoints';
 import { ScriptedRestoreTests } from './restoreTests';
-import { fixtureId, buildInstance, buildHost, TEMPLATES, withAllocations } from './scenes';
+import { fixtureId, buildInstance, buildHost, TEMPLATES, withAllocations, TINY } from './scenes';
 import { storageAddedBy } from './storageActions';
 import { applySnapshotAction, applySnapshotPolicy, completePendingSnapshots } from './snapshots';
 import { findHostGroup, listStackMemberIds, buildStackSecrets, buildRoleService, STACK_TEMPLATES, planStackPlacement, withServices } from './stacks';
@@ -438,6 +439,27 @@ export class ScriptedPlatform implements Platform {
         this.emit({ kind: 'task', placed });
         return placed.task;
       }
+      case 'compose_built_in':
+        return [SAMPLE_APP];
+      case 'compose_read':
+        return SAMPLE_APP;
+      case 'compose_review':
+        return reviewSample(command.args.project);
+      case 'compose_app_create': {
+        const { id, name } = command.args;
+        const host = command.args.host ?? this.pool.machines[0]?.id ?? '';
+        this.createInstance({ id, machine: host, request: { name_prefix: name, spec: { ...TINY.spec, name } } });
+        return this.changeInstance({ host, id }, (instance) => ({ ...instance, app: { ...ROLLED_BACK_APP, is_deploying: true, last_deployment: null } }));
+      }
+      case 'compose_app_deploy':
+      case 'update_app':
+        return this.changeInstance(command.args, (instance) => ({ ...instance, app: { ...ROLLED_BACK_APP, is_deploying: true } }));
+      case 'configure_app':
+        return this.changeInstance(command.args, (instance) => ({ ...instance, app: { ...ROLLED_BACK_APP, settings: command.args.request } }));
+      case 'get_app_project':
+        return { ...SAMPLE_APP.project, secrets: { DB_PASSWORD: 'correct-horse', SITE_NAME: 'Pond' } };
+      case 'list_app_containers':
+        return SAMPLE_CONTAINERS;
       case 'list_self_tests':
         return [createSelfTest(this.pool, this.commands.some(({ name }) => name === 'start_self_test') ? 'running' : 'failed')];
       case 'start_self_test':

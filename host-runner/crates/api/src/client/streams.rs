@@ -226,6 +226,21 @@ impl Client {
         self.http.upgrade(context, call, SCREEN_PROTOCOL).await
     }
 
+    /// Opens the connection for [`guest_session::run`](crate::guest_session::run).
+    #[doc(hidden)]
+    pub async fn guest_session(
+        &self,
+        context: &RequestContext,
+        id: Uuid,
+    ) -> Result<BoxedStream, ClientError> {
+        let call = ApiCall::new(&operations::OPEN_GUEST_SESSION, "connect to the guest", &[&id]);
+        Ok(Box::new(
+            self.http
+                .upgrade(context, call, crate::guest_session::PROTOCOL)
+                .await?,
+        ))
+    }
+
     /// Opens the NBD connection to one disk of a mirror.
     ///
     /// # Errors

@@ -39,7 +39,7 @@ use uuid::Uuid;
 use self::limits::*;
 pub use self::openapi::add_to_document;
 use self::openapi::{Description, PathParameter};
-use self::parameters::{ConsoleUpgrade, EventResumption, Preconditions, ScreenUpgrade};
+use self::parameters::{ConsoleUpgrade, EventResumption, GuestSessionUpgrade, Preconditions, ScreenUpgrade};
 pub use self::parameters::{FileQuery, InstanceFilter};
 use self::roles::*;
 use crate::types::*;

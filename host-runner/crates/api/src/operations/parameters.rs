@@ -57,6 +57,16 @@ pub(super) struct ScreenUpgrade {
     upgrade: String,
 }
 
+/// The header that opens a guest session.
+#[derive(IntoParams)]
+#[into_params(parameter_in = Header)]
+#[expect(dead_code, reason = "only describes the headers")]
+pub(super) struct GuestSessionUpgrade {
+    /// `millpond-guest-session`
+    #[param(rename = "Upgrade")]
+    upgrade: String,
+}
+
 /// The headers that make a write conditional.
 #[derive(IntoParams)]
 #[into_params(parameter_in = Header)]

@@ -321,6 +321,17 @@ macro_rules! tables { ($expand:ident) => {
                 409 "The instance is not running, or has no screen";
         }
 
+        /// Opens a session that runs one command in the guest, or copies one file.
+        ///
+        /// The guest needs `qemu-guest-agent`. The manual's page "Commands and files" describes the protocol.
+        OPEN_GUEST_SESSION: GET "/v1/instances/{id}/guest-session" (id: Uuid = "Instance ID") -> () {
+            with: audit(AuditAction::GuestSessionOpen), peers(), roles(OPERATE), timeout(CONSOLE_TIMEOUT),
+                parameters::<GuestSessionUpgrade>();
+            responses: 101 "The connection now carries frames; the client sends first",
+                400 "The request is not an upgrade to `millpond-guest-session`", 404,
+                409 "The instance is not running, or its guest agent does not respond";
+        }
+
         /// Sets an instance's hardware, whether or not it is running.
         ///
         /// A running guest gets other CDs and NIC link states immediately. All other changes are reported as
@@ -558,6 +569,49 @@ macro_rules! tables { ($expand:ident) => {
             (upload: Uuid = "Upload ID, chosen by the client", file: &str = "File name") -> UploadedFile {
             with: parameters::<ImportChunk>(), raw_body("At most 8 MiB"), timeout(TRANSFER_TIMEOUT);
             responses: 200, 400 "Malformed request", 507 "The file does not fit on the host's disk";
+        }
+
+        // Apps
+
+        /// Returns the Compose project that was last submitted for an app, with its secrets.
+        GET_APP_PROJECT: GET "/v1/instances/{id}/app/project" (id: Uuid = "Instance ID") -> AppProject {
+            client: app_project "get an app's project" desktop;
+            with: audit(AuditAction::AppRead), peers(), roles(ADMIN);
+            responses: 200, 404, 409 "The instance is not an app";
+        }
+
+        /// Deploys a Compose project in an instance, as a task.
+        ///
+        /// The instance needs Debian 13 with `qemu-guest-agent`, and an empty second disk, which the first deployment
+        /// formats. A later one is rolled back, with the data, if the containers do not become healthy.
+        DEPLOY_APP: PUT "/v1/instances/{id}/app/project" (id: Uuid = "Instance ID") body(&AppProject) -> Instance {
+            client: deploy_app "deploy an app";
+            with: audit(AuditAction::AppDeploy), peers(), roles(ADMIN);
+            responses: 202, 400 "Malformed request", 404,
+                409 "The project is too large, the instance has no second disk, or a deployment is in progress";
+        }
+
+        /// Deploys the newest images of an app, as a task.
+        ///
+        /// It is rolled back, with the data, if the containers do not become healthy.
+        UPDATE_APP: POST "/v1/instances/{id}/app/update" (id: Uuid = "Instance ID") -> Instance {
+            client: update_app "update an app" desktop;
+            with: audit(AuditAction::AppUpdate), peers(), roles(SCHEDULE);
+            responses: 202, 404, 409 "The instance is not an app, or a deployment is in progress";
+        }
+
+        /// Sets an app's update schedule and health timeout.
+        CONFIGURE_APP: PUT "/v1/instances/{id}/app/settings" (id: Uuid = "Instance ID") body(&AppSettings) -> Instance {
+            client: configure_app "configure an app" desktop;
+            with: audit(AuditAction::AppConfigure), peers(), roles(SCHEDULE);
+            responses: 200, 400 "Malformed request", 404, 409 "The instance is not an app", 422 "A number is invalid";
+        }
+
+        /// Asks an app's guest for its containers.
+        LIST_APP_CONTAINERS: GET "/v1/instances/{id}/app/containers" (id: Uuid = "Instance ID") -> [AppContainer] {
+            client: app_containers "list an app's containers" desktop;
+            with: peers(), roles(EVERYONE), timeout(EXTERNAL_CALL_TIMEOUT);
+            responses: 200, 404, 409 "The instance is not a running app, or its guest agent does not respond";
         }
 
         // Images and storage

@@ -26,6 +26,16 @@ pub enum AuditAction {
     ConsoleOpen,
     /// Open a graphical screen.
     ScreenOpen,
+    /// Run a command in a guest, or copy a file to or from it.
+    GuestSessionOpen,
+    /// Deploy an app's Compose project.
+    AppDeploy,
+    /// Read an app's Compose project and its secrets.
+    AppRead,
+    /// Update an app's images.
+    AppUpdate,
+    /// Change how an app is updated.
+    AppConfigure,
     /// Read a console password.
     ConsoleLogin,
     /// Change the firewall rules of an instance or a group.

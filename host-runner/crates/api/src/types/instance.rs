@@ -813,6 +813,10 @@ pub struct Instance {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[ts(optional)]
     pub snapshot_schedule: Option<Box<SnapshotScheduleStatus>>,
+    /// The state of its Compose project, if the instance is an app.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[ts(optional)]
+    pub app: Option<Box<super::AppStatus>>,
     /// The hardware that the instance gets at its next start. Absent if no change is pending.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[ts(optional)]

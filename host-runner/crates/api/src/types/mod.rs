@@ -3,6 +3,7 @@
 //! Responses are forward compatible: readers ignore unknown fields, and enums have a catch-all variant.
 //! Requests are parsed with [`strict`](crate::strict), which rejects unknown fields.
 
+mod app;
 mod audit;
 mod backup;
 mod backup_files;
@@ -54,6 +55,7 @@ mod vm_export;
 mod vm_import;
 mod windows;
 
+pub use app::{APP_PROJECT_BYTES_MAX, AppContainer, AppProject, AppSettings, AppStatus, DeploymentReport};
 pub use audit::{AuditAction, AuditEntry, AuditPage, AuditQuery};
 pub use backup::{
     BACKUP_INTERVAL_HOURS_MAX, BACKUP_RETENTION_MAX, BackupConfig, BackupInfo, BackupLocation,

@@ -65,6 +65,8 @@ pub enum TaskKind {
     VmExport,
     /// Test the pool with throwaway instances.
     SelfTest,
+    /// Deploy an app's Compose project, or newer images for it.
+    AppDeployment,
     /// A value added in a newer version.
     #[serde(other)]
     Unknown,
@@ -159,6 +161,14 @@ pub enum TaskStepKind {
     RemoveHost,
     /// Delete the instances of a self-test.
     CleanUp,
+    /// Wait for an app's guest, and install Docker in it if necessary.
+    PrepareDocker,
+    /// Pull container images.
+    PullImages,
+    /// Create and start containers.
+    StartContainers,
+    /// Wait until containers are healthy.
+    CheckHealth,
     /// A value added in a newer version.
     #[serde(other)]
     Unknown,

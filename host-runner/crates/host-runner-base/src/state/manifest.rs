@@ -12,7 +12,7 @@ use serde_json::Value;
 use uuid::Uuid;
 
 use crate::state::db::{
-    InstanceIntent, InstanceRecord, InstanceStatus, LaunchRecord, MigrationState, ReplicationJob,
+    AppRecord, InstanceIntent, InstanceRecord, InstanceStatus, LaunchRecord, MigrationState, ReplicationJob,
     RuntimeState, SnapshotJob, SnapshotRecord, UnixUser,
 };
 use crate::state::mac_address::MacAddress;
@@ -122,6 +122,13 @@ impl InstanceManifest {
     /// Returns the instance's snapshot schedule.
     pub fn snapshot_job(&self) -> Option<Box<SnapshotJob>> {
         self.intent.as_ref()?.snapshot_job.clone()
+    }
+
+    /// Returns the instance's app, for a restore from the recycle bin.
+    pub fn app(&self) -> Option<Box<AppRecord>> {
+        let mut app = self.intent.as_ref()?.app.clone()?;
+        app.forget_updates();
+        Some(app)
     }
 
     /// Returns the last launch, marked as ended, so that the next launch reuses its host ports if they are

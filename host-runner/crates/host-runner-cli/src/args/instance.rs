@@ -10,8 +10,8 @@ use clap::{Args, Subcommand, ValueEnum};
 
 use super::size::parse_size;
 use super::{
-    ConfirmArgs, InstanceEditArgs, InstanceFilter, InstanceRenameArgs, InstanceSelection, JsonArgs,
-    PolicyChoice, PortCommand, TargetArgs, TimeoutArgs, WaitArgs,
+    ConfirmArgs, FileCommand, InstanceEditArgs, InstanceExecArgs, InstanceFilter, InstanceRenameArgs,
+    InstanceSelection, JsonArgs, PolicyChoice, PortCommand, TargetArgs, TimeoutArgs, WaitArgs,
 };
 
 /// Subcommands of `instance`.
@@ -81,6 +81,15 @@ pub enum InstanceCommand {
     ///
     /// Existing files are overwritten. The exit status is that of `scp`.
     Scp(InstanceScpArgs),
+    /// Run a command in an instance through its guest agent, without SSH or a network
+    ///
+    /// The exit status is that of the command.
+    Exec(InstanceExecArgs),
+    /// Copy files to or from an instance through its guest agent
+    File {
+        #[command(subcommand)]
+        command: FileCommand,
+    },
     /// Change an instance's size, disks, owner, tags, note, SSH keys or start order
     Edit(Box<InstanceEditArgs>),
     /// Rename an instance

@@ -2,6 +2,7 @@
 //! and the source of `docs/cli.md`. A renamed command, option or value keeps its released spelling as a hidden
 //! alias.
 
+mod app;
 mod backup;
 mod backup_job;
 mod backup_target;
@@ -10,6 +11,7 @@ mod class;
 mod coverage;
 mod device;
 mod firewall;
+mod guest_session;
 mod ha;
 mod hardware;
 mod host;
@@ -61,6 +63,7 @@ use crate::compute::fencing::watchdog::{WatchdogArgs, WatchdogKind};
 use crate::sys::paths::{AgentPaths, PathError, UserEnvironment};
 
 pub use api::client::ssh::SshAddress;
+pub use app::{AppApplyArgs, AppCommand, ProjectArgs};
 pub use backup::{
     BackupChoiceArgs, BackupCommand, BackupExpiryArgs, BackupFetchArgs, BackupFilesArgs, BackupListArgs,
     BackupRestoreArgs, BackupSourceArgs,
@@ -74,6 +77,7 @@ pub use backup_target::{
 pub use class::{ClassAddArgs, ClassCommand};
 pub use device::{DeviceCommand, FolderCommand};
 pub use firewall::{FirewallCommand, FirewallEdit, FirewallSubjectArgs};
+pub use guest_session::{FileCommand, GuestPath, InstanceExecArgs, TerminalArgs};
 pub use ha::HaCommand;
 pub use hardware::{HardwareCommand, HardwareInstanceArgs, HardwareSetting};
 pub use host::{
@@ -334,6 +338,11 @@ pub enum Command {
     Service {
         #[command(subcommand)]
         command: ServiceCommand,
+    },
+    /// Manage apps (Docker Compose projects, each in an instance of its own)
+    App {
+        #[command(subcommand)]
+        command: AppCommand,
     },
     /// Manage stacks (related services, such as a database with a standby)
     Stack {

@@ -13,7 +13,10 @@ use super::Cli;
 /// Commands that only `host-runner` has.
 const AGENT_COMMANDS: &str = "serve connect receive guard watchdog guests openapi simulate lesson";
 /// Commands whose output is a stream, a file's contents or a key, which `--json` must not replace.
-const RAW_OUTPUT: [&str; 17] = [
+const RAW_OUTPUT: [&str; 22] = [
+    "app exec",
+    "app logs",
+    "app template",
     "backup enable",
     "backup replace-key",
     "completions",
@@ -21,6 +24,8 @@ const RAW_OUTPUT: [&str; 17] = [
     "host install",
     "import key",
     "instance console",
+    "instance exec",
+    "instance file pull",
     "instance scp",
     "instance ssh",
     "man",
@@ -43,7 +48,7 @@ const DESTRUCTIVE_VERBS: [&str; 7] = [
     "delete", "remove", "revoke", "purge", "disable", "clear", "discard",
 ];
 /// Verbs of `instance` that need no noun, as in `millpondctl ls`.
-const INSTANCE_VERBS: &str = "list ls show create start stop restart delete rm console ssh";
+const INSTANCE_VERBS: &str = "list ls show create start stop restart delete rm console ssh exec";
 /// ID of the `--json` of a command that has no result of its own.
 pub(super) const OUTCOME_JSON: &str = "outcome_json";
 

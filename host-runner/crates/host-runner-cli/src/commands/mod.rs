@@ -1,5 +1,6 @@
 //! Implementations of the `host-runner` subcommands, with their shared logging setup and error reporting.
 
+mod app;
 mod backup;
 mod backup_files;
 mod backup_job;
@@ -58,6 +59,7 @@ mod stack;
 mod storage;
 mod table;
 mod task;
+mod terminal;
 mod text_file;
 mod token;
 mod update;
@@ -183,6 +185,7 @@ async fn dispatch(cli: Cli, agent: Agent) -> ExitCode {
         Command::Prometheus { command } => Box::pin(prometheus::run(&cli.common, command)).await,
         Command::Service { command } => Box::pin(service::run(&cli.common, command)).await,
         Command::SnapshotSchedule { command } => Box::pin(snapshot_schedule::run(&cli.common, command)).await,
+        Command::App { command } => Box::pin(app::run(&cli.common, command)).await,
         Command::Stack { command } => Box::pin(stack::run(&cli.common, command)).await,
         Command::Storage { command } => Box::pin(storage::run(&cli.common, command)).await,
         Command::Incident { command } => Box::pin(incident::run(&cli.common, command)).await,

@@ -30,7 +30,7 @@ pub(in crate::commands) fn write_atomically(path: &Path, bytes: &[u8]) -> io::Re
     Ok(())
 }
 
-fn parent_dir(path: &Path) -> PathBuf {
+pub(super) fn parent_dir(path: &Path) -> PathBuf {
     match path.parent() {
         Some(dir) if !dir.as_os_str().is_empty() => dir.to_owned(),
         Some(_) | None => PathBuf::from("."),

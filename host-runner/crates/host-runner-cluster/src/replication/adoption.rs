@@ -217,9 +217,13 @@ pub fn record_from_replica(metadata: &ReplicaMetadata, start: bool) -> Option<In
         lineage: std::mem::take(&mut record.intent.lineage),
         replication: record.intent.replication.take(),
         snapshot_job: record.intent.snapshot_job.take(),
+        app: record.intent.app.take(),
         pending_hardware: record.intent.pending_hardware.take(),
         ..InstanceIntent::stopped()
     };
+    if let Some(app) = intent.app.as_mut().filter(|_| metadata.is_backup) {
+        app.forget_updates();
+    }
     if start {
         intent.power_on();
         intent.defers_hardware = intent.pending_hardware.is_some();

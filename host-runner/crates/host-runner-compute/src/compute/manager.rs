@@ -8,8 +8,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use api::{
-    CloudInitSettings, ConsoleLogin, CreateInstance, DiskSpec, Instance, InstanceSpec, Mib, RunState,
-    StopInstance, StopMode,
+    ApiError, CloudInitSettings, ConsoleLogin, CreateInstance, DiskSpec, Instance, InstanceSpec, Mib,
+    RunState, StopInstance, StopMode,
 };
 use tokio::net::UnixStream;
 use tokio::sync::Semaphore;
@@ -27,6 +27,7 @@ use crate::compute::start_checks::{
     AdmissionController, AdmissionInputs, check_can_start, check_disk_space, check_fits_host,
     check_ports_free,
 };
+use crate::hypervisor::guest_agent::{GuestAgent, GuestAgentError};
 use crate::hypervisor::instance_dir::{CloneSource, InstanceFiles, NewDiskSource, NewDisks};
 use crate::images::ImageRef;
 use crate::state::db::{
@@ -151,9 +152,12 @@ impl InstanceManager {
                         Err(InstanceError::NothingToUpdate { id })
                     }
                     Some(current) => self.decide_update(current, &body, records, &inputs),
-                    None => self
-                        .admit_new(id, &body, caller, records, &inputs)
-                        .map(UpsertAction::Insert),
+                    None => {
+                        let mut record = self.admit_new(id, &body, caller, records, &inputs)?;
+                        let cloned_app = origin.as_ref().and_then(|origin| origin.intent.app.as_ref());
+                        record.intent.app = cloned_app.map(|app| app.for_copy());
+                        Ok(UpsertAction::Insert(record))
+                    }
                 },
                 // The reconciler renames the staged files into place once the instance is in the database.
                 |record| {
@@ -590,6 +594,7 @@ impl InstanceManager {
                             lineage: manifest.lineage(),
                             replication: manifest.replication_job(),
                             snapshot_job: manifest.snapshot_job(),
+                            app: manifest.app(),
                             ..InstanceIntent::stopped()
                         },
                         launch: manifest.last_launch(),
@@ -715,6 +720,19 @@ impl InstanceManager {
         connected.ok_or(InstanceError::NoScreen {
             state: record.status.state,
         })
+    }
+
+    /// Returns the client for the guest agent of a running instance.
+    pub async fn guest_agent(&self, id: Uuid) -> Result<GuestAgent, ApiError> {
+        let record = self.registry.get(id).await;
+        let record = record.ok_or_else(|| InstanceError::NotFound { id }.to_api())?;
+        if record.status.state != RunState::Running {
+            return Err(wrong_state(&record, "run a command in").to_api());
+        }
+        Ok(self
+            .reconciler
+            .guest_agent(&record)
+            .ok_or(GuestAgentError::NoChannel)?)
     }
 
     /// Returns the names of the instances that use an image.

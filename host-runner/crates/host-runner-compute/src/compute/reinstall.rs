@@ -156,6 +156,7 @@ impl InstanceManager {
             .intent
             .snapshot_job
             .clone_from(&original.intent.snapshot_job);
+        record.intent.app = (original.intent.app.as_ref()).map(|app| app.for_reinstall(new_id));
         record
     }
 }

@@ -12,7 +12,7 @@ use crate::compute::manager::{
 };
 use crate::compute::spec_copy::spec_of_copy;
 use crate::hypervisor::instance_dir::{CloneSource, NewDiskSource};
-use crate::state::db::{HardwareShape, InstanceStatus, SnapshotRecord, UnixUser};
+use crate::state::db::{HardwareShape, InstanceRecord, InstanceStatus, SnapshotRecord, UnixUser};
 use crate::state::validation;
 use crate::sys::clock;
 
@@ -91,17 +91,7 @@ impl InstanceManager {
             snapshot_layers(current, snapshot)?;
             self.files.check_pools_available(&current.spec.disks)?;
             let mut record = current.clone();
-            record.intent.rollback_to = Some(snapshot);
-            if current.intent.wanted_running {
-                record.intent.power_on();
-                record.intent.stop = StopInstance::force();
-                if record.may_be_running() {
-                    record.status = InstanceStatus {
-                        state: RunState::Stopping,
-                        failure: None,
-                    };
-                }
-            }
+            request_rollback(&mut record, snapshot);
             Ok(Some(record))
         })
         .await
@@ -147,5 +137,20 @@ impl InstanceManager {
             Some((source, sources.collect())),
         )
         .await
+    }
+}
+
+/// Records a rollback that the caller has checked.
+pub fn request_rollback(record: &mut InstanceRecord, snapshot: Uuid) {
+    record.intent.rollback_to = Some(snapshot);
+    if record.intent.wanted_running {
+        record.intent.power_on();
+        record.intent.stop = StopInstance::force();
+        if record.may_be_running() {
+            record.status = InstanceStatus {
+                state: RunState::Stopping,
+                failure: None,
+            };
+        }
     }
 }

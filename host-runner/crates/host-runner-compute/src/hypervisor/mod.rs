@@ -11,6 +11,7 @@ mod disk_full;
 pub mod disk_mirror;
 mod error;
 pub mod firmware_state;
+pub mod guest_agent;
 pub mod instance_dir;
 mod kvm_conflict;
 pub mod microvm;
@@ -27,7 +28,7 @@ mod windows_setup;
 pub use descriptor::{HYPERVISORS, HypervisorDescriptor, HypervisorDiagnosis, MemoryOverheads, describe};
 pub use error::HypervisorError;
 pub use ports::{PortReservations, allocate_ports, candidate_ports};
-pub use process::{cap_log, kill_on_agent_exit};
+pub use process::{cap_log, kill_on_agent_exit, sanitize};
 pub use selection::{FailedHypervisor, Hypervisors, LaunchBlocker};
 pub use user::{GuestUser, guest_user, unique_guest_user};
 
@@ -265,6 +266,11 @@ pub trait Hypervisor: Send + Sync + std::fmt::Debug {
     /// Opens a VNC (RFB) connection to the guest's display. Returns `None` if it has no display.
     async fn connect_vnc(&self, _id: Uuid) -> Result<Option<UnixStream>, HypervisorError> {
         Ok(None)
+    }
+
+    /// Returns the client for the guest's agent, or `None` if the guest has no channel for one.
+    fn guest_agent(&self, _id: Uuid) -> Option<guest_agent::GuestAgent> {
+        None
     }
 
     /// Returns why the instance's last guest exited. Meaningful only while no guest is running.

@@ -3,6 +3,7 @@
 //! It uses WAL mode with `synchronous=FULL`, so an acknowledged request survives a power failure. One
 //! connection is enough, since the agent is the only writer and serves reads from memory.
 
+mod app;
 mod corruption;
 mod disk_move;
 mod mirror;
@@ -22,6 +23,7 @@ use sqlx::sqlite::{SqliteConnectOptions, SqlitePool, SqlitePoolOptions, SqliteSy
 use sqlx::{ConnectOptions as _, Connection as _};
 use uuid::Uuid;
 
+pub use app::{AppRecord, Deployment, DeploymentCause, DeploymentStep};
 pub use disk_move::{DiskMove, DiskMovePhase};
 pub use mirror::{Mirror, MirrorPhase};
 pub use record::{

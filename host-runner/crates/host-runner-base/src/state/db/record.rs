@@ -116,6 +116,9 @@ pub struct InstanceIntent {
     /// The snapshot schedule, if the instance has one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub snapshot_job: Option<Box<SnapshotJob>>,
+    /// The Compose project, if the instance is an app.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub app: Option<Box<super::AppRecord>>,
     /// Hardware that replaces the spec's once the running guest has exited.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub pending_hardware: Option<Box<HardwareConfig>>,
@@ -346,6 +349,7 @@ impl InstanceIntent {
             reinstalled_as: None,
             reinstalled_from: None,
             snapshot_job: None,
+            app: None,
             pending_hardware: None,
             defers_hardware: false,
         }
@@ -914,6 +918,7 @@ impl InstanceRecord {
             left_of: self.intent.orphan_of.clone(),
             reset_to: self.intent.reinstalled_as,
             reset_of: self.intent.reinstalled_from.map(|origin| origin.id),
+            app: self.intent.app.as_ref().map(|app| Box::new(app.to_api())),
             snapshot_schedule: (self.intent.snapshot_job.as_ref()).map(|job| Box::new(job.to_api())),
             pending_hardware: self.intent.pending_hardware.clone(),
             macs: (self.macs.iter().take(self.spec.networks.len()))

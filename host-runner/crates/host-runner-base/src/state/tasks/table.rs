@@ -230,6 +230,9 @@ impl TaskEntry {
                 Migration => !is_handing_over || task.error.is_some(),
                 TaskKind::DiskMove => (task.steps.last())
                     .is_some_and(|step| matches!(step.kind, TaskStepKind::Wait | TaskStepKind::CopyDisks)),
+                TaskKind::AppDeployment => (task.steps.last()).is_none_or(|step| {
+                    matches!(step.kind, TaskStepKind::PrepareDocker | TaskStepKind::PullImages)
+                }),
                 // Once the instance is being created, there is nothing left to undo.
                 TaskKind::VmImport => !task.steps.iter().any(|step| step.kind == TaskStepKind::Import),
                 _ => false,

@@ -4,11 +4,11 @@ use std::io::{self, IsTerminal as _};
 use std::time::Duration;
 
 use api::ErrorCode;
-use rustix::termios::{OptionalActions, Termios, tcgetattr, tcsetattr};
 use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};
 use tokio::signal::unix::{SignalKind, signal};
 
 use crate::args::{CommonArgs, EscapeKey, InstanceConsoleArgs};
+use crate::commands::terminal::RawMode;
 use crate::commands::{CommandError, print_notice, refusal};
 
 /// After piped input has ended, the console is closed once the guest has been silent for this long.
@@ -33,7 +33,10 @@ pub(super) async fn run(common: &CommonArgs, args: InstanceConsoleArgs) -> Resul
         _ = terminated.recv() => Ok(Ending::Left),
         _ = interrupted.recv() => Ok(Ending::Left),
     };
-    drop(raw_mode);
+    if raw_mode.map(drop).is_some() {
+        // Fails only if the terminal is gone.
+        let _ = io::Write::write_all(&mut io::stderr(), b"\n");
+    }
     match result {
         Ok(Ending::Left) => {}
         Ok(Ending::Closed) => print_notice("the console was closed: the instance stopped or changed hosts"),
@@ -97,29 +100,6 @@ async fn relay(
     tokio::select! {
         ending = send => ending,
         ending = receive => ending,
-    }
-}
-
-/// Keeps the terminal in raw mode, so that every key, including Ctrl-C, reaches the guest.
-struct RawMode {
-    original: Termios,
-}
-
-impl RawMode {
-    fn enter() -> io::Result<Self> {
-        let original = tcgetattr(io::stdin())?;
-        let mut raw = original.clone();
-        raw.make_raw();
-        tcsetattr(io::stdin(), OptionalActions::Drain, &raw)?;
-        Ok(Self { original })
-    }
-}
-
-impl Drop for RawMode {
-    fn drop(&mut self) {
-        // Both fail only if the terminal is gone.
-        let _ = tcsetattr(io::stdin(), OptionalActions::Drain, &self.original);
-        let _ = io::Write::write_all(&mut io::stderr(), b"\n");
     }
 }
 

@@ -22,7 +22,7 @@ use crate::commands::wait::Waiter;
 use crate::commands::{CommandError, print, print_notice, refusal, text_file};
 
 /// Limit for reading a user-data file. The agent enforces a lower one.
-const USER_DATA_BYTES_MAX: u64 = 1 << 20;
+pub(in crate::commands) const USER_DATA_BYTES_MAX: u64 = 1 << 20;
 /// Smallest size of a default disk.
 const DEFAULT_DISK_MIN: Mib = Mib(256);
 /// Smallest default memory size for an image that is not in the catalogue.
@@ -76,7 +76,7 @@ pub(in crate::commands) async fn candidate_hosts(
 
 /// Refuses a name that a host of the pool uses. Otherwise a repeated command would create a second instance on
 /// another host. `known` are the candidate hosts; of the others, those that do not respond are skipped.
-pub(super) async fn check_names_are_unused(
+pub(in crate::commands) async fn check_names_are_unused(
     agent: &AgentClient,
     known: &[(AgentClient, HostSnapshot)],
     names: &[String],
@@ -127,7 +127,7 @@ pub(in crate::commands) fn read_template(
 
 async fn place_and_create(agent: &AgentClient, args: InstanceCreateArgs) -> Result<Located, RequestError> {
     let policy = args.place.map(|choice| Policy::from(PolicyName::from(choice)));
-    let mut hosts = candidate_hosts(agent, policy.is_some()).await?;
+    let hosts = candidate_hosts(agent, policy.is_some()).await?;
     // A single host has nothing to compete with, and explains a refusal best itself.
     let policy = policy.filter(|_| hosts.len() > 1 || args.anti_affinity);
     check_names_are_unused(agent, &hosts, &args.names).await?;
@@ -136,6 +136,15 @@ async fn place_and_create(agent: &AgentClient, args: InstanceCreateArgs) -> Resu
         start: !args.stopped,
         spec: Box::pin(build_spec(agent, args, &hosts)).await?,
     };
+    create_on_best(hosts, policy, &request).await
+}
+
+/// Creates an instance on the first of `hosts` that has room, in the order of `policy` if there is one.
+pub(in crate::commands) async fn create_on_best(
+    mut hosts: Vec<(AgentClient, HostSnapshot)>,
+    policy: Option<Policy>,
+    request: &CreateInstance,
+) -> Result<Located, RequestError> {
     let id = Uuid::now_v7();
     if let Some(policy) = policy {
         let ranking = rank_hosts(&hosts, id, &request.spec, &policy).map_err(RequestError::Failed)?;
@@ -145,7 +154,7 @@ async fn place_and_create(agent: &AgentClient, args: InstanceCreateArgs) -> Resu
     }
     let mut error = refusal(ErrorCode::Unreachable, "no host of the pool answers");
     for (agent, snapshot) in hosts {
-        match Box::pin(create_on(&agent, &snapshot, id, &request)).await {
+        match Box::pin(create_on(&agent, &snapshot, id, request)).await {
             Ok(instance) => return Ok(Located { agent, instance }),
             // Another client took the capacity. After any other error the instance may exist.
             Err(err) if is_out_of_room(&err) => error = agent.wrap_error(err),

@@ -4,6 +4,8 @@ mod batch;
 mod clone;
 mod console;
 mod create;
+mod exec;
+mod file;
 mod history;
 mod lifecycle;
 mod migrate;
@@ -20,7 +22,10 @@ use std::process::ExitCode;
 use api::{BootProgress, ConsoleLogin, ErrorCode, Instance, RunState};
 use uuid::Uuid;
 
-pub(super) use self::create::{candidate_hosts, create_on, read_template};
+pub(super) use self::create::{
+    USER_DATA_BYTES_MAX, candidate_hosts, check_names_are_unused, create_on, create_on_best, read_template,
+};
+pub(super) use self::exec::attach;
 use self::lifecycle::Action;
 pub(super) use self::placement::place_together;
 pub(super) use self::ssh::GuestRoute;
@@ -39,6 +44,8 @@ use crate::args::{
 pub async fn run(common: &CommonArgs, command: InstanceCommand) -> Result<ExitCode, CommandError> {
     match command {
         InstanceCommand::Export(args) => return Box::pin(super::export::run(common, args)).await,
+        InstanceCommand::Exec(args) => return Box::pin(exec::run(common, args)).await,
+        InstanceCommand::File { command } => Box::pin(file::run(common, command)).await?,
         InstanceCommand::List(args) => Box::pin(list(common, args)).await?,
         InstanceCommand::Show { instance, output } => {
             let located = locate(common, &instance).await?;

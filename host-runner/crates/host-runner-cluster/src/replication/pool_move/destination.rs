@@ -358,6 +358,7 @@ fn without_ties_to_pool(manifest: InstanceManifest) -> Option<InstanceRecord> {
         epoch: record.intent.epoch,
         lineage: std::mem::take(&mut record.intent.lineage),
         snapshot_job: record.intent.snapshot_job.take(),
+        app: record.intent.app.take(),
         pending_hardware: record.intent.pending_hardware.take(),
         ..InstanceIntent::stopped()
     };

@@ -53,6 +53,7 @@ use crate::compute::recycle_bin::RecycleBin;
 use crate::compute::start_checks::AdmissionController;
 use crate::hypervisor::cgroups::CgroupManager;
 use crate::hypervisor::console::ConsoleHub;
+use crate::hypervisor::guest_agent::GuestAgent;
 use crate::hypervisor::instance_dir::InstanceFiles;
 use crate::hypervisor::{HypervisorError, Hypervisors};
 use crate::images::ImageStore;
@@ -193,6 +194,15 @@ impl Reconciler {
             }
             None => Ok(None),
         }
+    }
+
+    /// Returns the client for the agent in a running guest, or `None` if the guest has no channel for one.
+    pub fn guest_agent(&self, record: &InstanceRecord) -> Option<GuestAgent> {
+        let launch = record.launch.as_ref().filter(|launch| !launch.ended)?;
+        self.context
+            .hypervisors
+            .get(launch.hypervisor.kind)
+            .guest_agent(record.id)
     }
 
     /// Waits for all workers to exit. The cancellation token must have fired.

@@ -156,6 +156,7 @@ fn reinstated_record(record: &InstanceRecord, records: &InstanceRecords) -> Opti
         lineage: std::mem::take(&mut original.intent.lineage),
         replication: original.intent.replication.take(),
         snapshot_job: original.intent.snapshot_job.take(),
+        app: original.intent.app.take(),
         ..InstanceIntent::stopped()
     };
     if should_run {
@@ -202,6 +203,7 @@ fn orphan_record(record: &InstanceRecord, records: &InstanceRecords) -> Instance
         spec,
         intent: InstanceIntent {
             orphan_of: Some(record.spec.name.clone()),
+            app: record.intent.app.as_ref().map(|app| app.for_copy()),
             ..InstanceIntent::stopped()
         },
         launch: None,

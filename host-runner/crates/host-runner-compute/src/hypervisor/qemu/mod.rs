@@ -17,7 +17,6 @@ mod doctor;
 mod drive_ports;
 mod drives;
 mod fd_sets;
-mod guest_agent;
 mod guest_os;
 mod guest_pause;
 mod hardware;
@@ -70,7 +69,6 @@ pub use self::cpu_model::missing_part as missing_cpu_part;
 use self::disk_tuning::DiskTuning;
 use self::drive_ports::DrivePorts;
 use self::fd_sets::ActiveLayers;
-use self::guest_agent::{FrozenFileSystems, GuestAgent};
 use self::guest_pause::PauseMarker;
 use self::hardware::{AvailableHardware, PinnedHardware};
 use self::hotplug::root_port_id;
@@ -87,6 +85,7 @@ use self::uefi::UefiSetup;
 pub use self::uefi::{UEFI_INSTALL_HINT, firmware_kinds, has_uefi};
 pub use self::virtiofs::{VIRTIOFSD_INSTALL_HINT, find_virtiofsd};
 use super::disk_full::DiskFullTracker;
+use super::guest_agent::{Freezer, FrozenFileSystems, GuestAgent};
 use super::passthrough::GuestUsbDevice;
 use super::process::{self, ProcessHandle, SpawnOptions};
 use super::sockets::GuestSockets;
@@ -454,6 +453,11 @@ impl Hypervisor for QemuDriver {
         connect(&socket, "connect to the VNC display").await.map(Some)
     }
 
+    fn guest_agent(&self, id: Uuid) -> Option<GuestAgent> {
+        let socket = GuestSockets::new(&self.files, id).path(GUEST_AGENT_SOCKET);
+        socket.exists().then(|| GuestAgent::at(&socket))
+    }
+
     /// QEMU keeps running after a guest power-off or reset, so its exit means neither.
     fn exit_reason(&self, _id: Uuid) -> GuestExitReason {
         GuestExitReason::Unknown
@@ -510,7 +514,7 @@ struct QemuGuest {
     control_socket_lost: bool,
     disk_full: DiskFullTracker,
     io_errors: IoErrorLog,
-    guest_agent: GuestAgent,
+    freezer: Freezer,
     pause_marker: PauseMarker,
     runtime_dir: PathBuf,
     state_dir: PathBuf,
@@ -531,7 +535,7 @@ impl QemuGuest {
             free_root_ports: free_ports.trim().parse().unwrap_or(0),
             disk_tuning: DiskTuning::load(&runtime_dir),
             has_display: sockets.path(VNC_SOCKET).exists(),
-            guest_agent: GuestAgent::new(sockets.path(GUEST_AGENT_SOCKET), &runtime_dir),
+            freezer: Freezer::new(sockets.path(GUEST_AGENT_SOCKET), &runtime_dir),
             pause_marker: PauseMarker::new(&runtime_dir),
             sockets,
             stderr_path: runtime_dir.join(STDERR_FILE),
@@ -597,7 +601,7 @@ impl QemuGuest {
         if !self.has_guest_agent().await {
             return None;
         }
-        let frozen = self.guest_agent.freeze().await;
+        let frozen = self.freezer.freeze().await;
         frozen
             .inspect_err(
                 |error| tracing::info!(instance = %self.id, %error, "cannot freeze guest file systems"),
@@ -652,7 +656,7 @@ impl Guest for QemuGuest {
             Ok(QemuRunState::Healthy(status)) => {
                 self.disk_full.clear();
                 if status == GuestStatus::Running {
-                    self.guest_agent.thaw_if_left_frozen().await;
+                    self.freezer.thaw_if_left_frozen().await;
                 }
                 Some(match status {
                     GuestStatus::Paused => self.pause_marker.classify_pause(was_pause_held),

@@ -1,12 +1,8 @@
-//! Client for the QEMU guest agent (`qemu-guest-agent`), used to freeze file systems during a snapshot.
-//!
-//! The guest agent runs inside the guest, so its responses are untrusted and subject to short timeouts.
+//! Freezes a guest's file systems during a snapshot.
 //!
 //! A frozen guest cannot write and never thaws on its own. Two safeguards cover a host-runner crash: a
 //! watchdog process that shares the connection and, if that dies too, a marker file that makes the next
 //! host-runner thaw the guest.
-//!
-//! Source: QEMU's `docs/interop/qemu-ga-ref`, `guest-sync-delimited` and `guest-fsfreeze-freeze`.
 
 use std::io;
 use std::os::fd::AsFd as _;
@@ -14,22 +10,18 @@ use std::path::{Path, PathBuf};
 use std::process::Stdio;
 use std::time::Duration;
 
-use serde::Deserialize;
-use serde_json::json;
-use tokio::io::{AsyncBufReadExt as _, AsyncReadExt as _, AsyncWriteExt as _, BufReader};
 use tokio::net::UnixStream;
 use tokio::process::{Child, Command};
-use tokio::time::{Instant, timeout};
+use tokio::time::Instant;
 
+use super::connection::{GuestAgent, Turn, within};
+use super::error::GuestAgentError;
 use crate::sys::fs::{remove_file_if_exists, write_private};
 
 /// Timeout for the initial sync and for a thaw.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(3);
 /// Timeout for a freeze, which first flushes all pending writes.
 const FREEZE_TIMEOUT: Duration = Duration::from_secs(20);
-const RESPONSE_BYTES_MAX: u64 = 64 * 1024;
-/// Precedes the sync response, so that output left unread by an earlier client can be skipped.
-const SYNC_DELIMITER: u8 = 0xff;
 /// Exists in the instance's runtime directory from before a freeze until the guest confirms the thaw.
 const FROZEN_MARKER: &str = "frozen";
 /// How long to wait before asking an unresponsive guest to thaw again.
@@ -38,9 +30,9 @@ const THAW_RETRY_INTERVAL: Duration = Duration::from_secs(30);
 const WATCHDOG_SCRIPT: &str =
     r#"trap '' HUP INT TERM; read -r _; echo '{"execute": "guest-fsfreeze-thaw"}'; exec sleep 1"#;
 
-/// The `qemu-guest-agent` of one guest.
+/// Freezes and thaws one guest.
 #[derive(Debug)]
-pub struct GuestAgent {
+pub struct Freezer {
     socket: PathBuf,
     marker: PathBuf,
     last_thaw_attempt: Option<Instant>,
@@ -49,12 +41,13 @@ pub struct GuestAgent {
 /// Frozen file systems. Dropping this without [`thaw`](Self::thaw) leaves the thaw to the watchdog process.
 #[derive(Debug)]
 pub struct FrozenFileSystems {
-    connection: BufReader<UnixStream>,
+    /// Makes guest sessions wait: a frozen guest agent would refuse their commands.
+    turn: Turn,
     watchdog: Child,
     marker: PathBuf,
 }
 
-impl GuestAgent {
+impl Freezer {
     pub fn new(socket: PathBuf, runtime_dir: &Path) -> Self {
         Self {
             socket,
@@ -68,27 +61,31 @@ impl GuestAgent {
     /// # Errors
     /// Fails if the guest agent returns an error or times out. The guest is then thawed.
     pub async fn freeze(&self) -> io::Result<FrozenFileSystems> {
-        let connection = with_timeout(RESPONSE_TIMEOUT, connect_and_sync(&self.socket)).await?;
+        let turn = self.take_turn().await?;
         write_private(&self.marker, b"").map_err(io::Error::other)?;
         let mut frozen = FrozenFileSystems {
-            watchdog: spawn_watchdog(connection.get_ref())?,
-            connection,
+            watchdog: spawn_watchdog(turn.socket())?,
+            turn,
             marker: self.marker.clone(),
         };
-        let count = with_timeout(
-            FREEZE_TIMEOUT,
-            execute(&mut frozen.connection, "guest-fsfreeze-freeze"),
-        )
-        .await;
-        match count {
-            Ok(1..) => Ok(frozen),
+        match within(FREEZE_TIMEOUT, frozen.turn.call("guest-fsfreeze-freeze")).await {
+            Ok(count) if count.as_u64() > Some(0) => Ok(frozen),
             // The next response would be the late one to the freeze, so it could not confirm a thaw.
-            Err(error) if error.kind() == io::ErrorKind::TimedOut => Err(error),
+            Err(error @ GuestAgentError::NotResponding) => Err(io::Error::other(error)),
             failure => {
                 frozen.thaw().await;
-                Err((failure.err()).unwrap_or_else(|| io::Error::other("no file system was frozen")))
+                Err(failure.map_or_else(io::Error::other, |_| {
+                    io::Error::other("no file system was frozen")
+                }))
             }
         }
+    }
+
+    async fn take_turn(&self) -> io::Result<Turn> {
+        let agent = GuestAgent::at(&self.socket);
+        within(FREEZE_TIMEOUT, agent.take_turn(RESPONSE_TIMEOUT))
+            .await
+            .map_err(io::Error::other)
     }
 
     /// Thaws the guest if an earlier freeze has no confirmed thaw.
@@ -98,10 +95,7 @@ impl GuestAgent {
             return;
         }
         self.last_thaw_attempt = Some(Instant::now());
-        let thawed = async {
-            let mut connection = with_timeout(RESPONSE_TIMEOUT, connect_and_sync(&self.socket)).await?;
-            thaw(&mut connection, &self.marker).await
-        };
+        let thawed = async { thaw(&mut self.take_turn().await?, &self.marker).await };
         match thawed.await {
             Ok(()) => tracing::info!("thawed a guest after an interrupted snapshot"),
             Err(error) => tracing::warn!(%error, "cannot thaw a guest that may still be frozen; will retry"),
@@ -112,7 +106,7 @@ impl GuestAgent {
 impl FrozenFileSystems {
     /// Thaws the file systems.
     pub async fn thaw(mut self) {
-        let thawed = thaw(&mut self.connection, &self.marker).await;
+        let thawed = thaw(&mut self.turn, &self.marker).await;
         // The watchdog must not send a thaw during a later freeze.
         let finished = match thawed {
             Ok(()) => self.watchdog.kill().await,
@@ -124,14 +118,14 @@ impl FrozenFileSystems {
     }
 }
 
-async fn thaw(connection: &mut BufReader<UnixStream>, marker: &Path) -> io::Result<()> {
-    match with_timeout(RESPONSE_TIMEOUT, execute(connection, "guest-fsfreeze-thaw")).await {
+async fn thaw(turn: &mut Turn, marker: &Path) -> io::Result<()> {
+    match within(RESPONSE_TIMEOUT, turn.call("guest-fsfreeze-thaw")).await {
         Ok(_) => {}
         // An error response is final: it usually means that the guest has disabled the freeze commands.
-        Err(error) if error.kind() == io::ErrorKind::Other => {
+        Err(error @ (GuestAgentError::Refused(_) | GuestAgentError::Disabled { .. })) => {
             tracing::warn!(%error, "guest agent rejected the thaw command");
         }
-        Err(error) => return Err(error),
+        Err(error) => return Err(io::Error::other(error)),
     }
     remove_file_if_exists(marker).map_err(io::Error::other)
 }
@@ -147,105 +141,40 @@ fn spawn_watchdog(connection: &UnixStream) -> io::Result<Child> {
         .spawn()
 }
 
-async fn with_timeout<T>(duration: Duration, work: impl Future<Output = io::Result<T>>) -> io::Result<T> {
-    timeout(duration, work)
-        .await
-        .unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into()))
-}
-
-/// Connects and synchronizes with the guest agent.
-async fn connect_and_sync(socket: &Path) -> io::Result<BufReader<UnixStream>> {
-    let mut agent = BufReader::new(UnixStream::connect(socket).await?);
-    let sync = json!({ "execute": "guest-sync-delimited", "arguments": { "id": 1 } });
-    agent.write_u8(SYNC_DELIMITER).await?;
-    agent.write_all(format!("{sync}\n").as_bytes()).await?;
-    let mut skipped = Vec::new();
-    (&mut agent)
-        .take(RESPONSE_BYTES_MAX)
-        .read_until(SYNC_DELIMITER, &mut skipped)
-        .await?;
-    read_response(&mut agent).await?;
-    Ok(agent)
-}
-
-/// Executes a command that returns an integer.
-async fn execute(agent: &mut BufReader<UnixStream>, command: &str) -> io::Result<u64> {
-    let line = format!("{}\n", json!({ "execute": command }));
-    agent.write_all(line.as_bytes()).await?;
-    read_response(agent).await
-}
-
-async fn read_response(agent: &mut BufReader<UnixStream>) -> io::Result<u64> {
-    #[derive(Deserialize)]
-    struct GuestAgentResponse {
-        #[serde(rename = "return")]
-        value: Option<u64>,
-        error: Option<GuestAgentError>,
-    }
-    #[derive(Deserialize)]
-    struct GuestAgentError {
-        desc: String,
-    }
-    let mut line = String::new();
-    agent.take(RESPONSE_BYTES_MAX).read_line(&mut line).await?;
-    let response: GuestAgentResponse = serde_json::from_str(&line)?;
-    match response.error {
-        Some(GuestAgentError { desc }) => Err(io::Error::other(desc)),
-        None => response.value.ok_or_else(|| io::ErrorKind::InvalidData.into()),
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::hypervisor::guest_agent::tests::fake_agent;
     use tokio::net::UnixListener;
 
-    /// Simulates a guest agent that sends `responses` in order. Returns the commands it received.
-    async fn fake_agent(listener: UnixListener, responses: &[&[u8]]) -> Vec<String> {
-        let (stream, _) = listener.accept().await.unwrap();
-        let mut stream = BufReader::new(stream);
-        let mut commands = Vec::new();
-        for response in responses {
-            let mut line = Vec::new();
-            stream.read_until(b'\n', &mut line).await.unwrap();
-            commands.push(String::from_utf8_lossy(&line).into_owned());
-            stream.write_all(response).await.unwrap();
-            stream.write_all(b"\n").await.unwrap();
-        }
-        commands
-    }
-
-    async fn freeze_and_thaw(responses: [&[u8]; 3]) -> (bool, Vec<String>) {
+    async fn freeze_and_thaw(responses: [&str; 2]) -> (bool, Vec<String>) {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("agent.sock");
         let listener = UnixListener::bind(&path).unwrap();
         let (frozen, commands) = tokio::join!(
             async {
-                let frozen = GuestAgent::new(path.clone(), dir.path()).freeze().await;
+                let frozen = Freezer::new(path.clone(), dir.path()).freeze().await;
                 let is_frozen = frozen.is_ok();
                 if let Ok(frozen) = frozen {
                     frozen.thaw().await;
                 }
                 is_frozen
             },
-            fake_agent(listener, &responses)
+            fake_agent(listener, responses.to_vec())
         );
         assert!(!dir.path().join(FROZEN_MARKER).exists());
         (frozen, commands)
     }
-
-    /// Stale output from an earlier client, then the delimiter and the sync response.
-    const SYNC_RESPONSE: &[u8] = b"{\"return\": {}}\n\xff{\"return\": 1}";
 
     #[tokio::test]
     async fn cancelled_snapshot_thaws_the_guest() {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("agent.sock");
         let listener = UnixListener::bind(&path).unwrap();
-        let abandon = async { drop(GuestAgent::new(path, dir.path()).freeze().await.unwrap()) };
-        let responses = [SYNC_RESPONSE, br#"{"return": 2}"#, br#"{"return": 2}"#];
-        let ((), commands) = tokio::join!(abandon, fake_agent(listener, &responses));
-        assert!(commands[2].contains("fsfreeze-thaw"), "{commands:?}");
+        let abandon = async { drop(Freezer::new(path, dir.path()).freeze().await.unwrap()) };
+        let responses = [r#"{"return": 2}"#, r#"{"return": 2}"#];
+        let ((), commands) = tokio::join!(abandon, fake_agent(listener, responses.to_vec()));
+        assert!(commands[1].contains("fsfreeze-thaw"), "{commands:?}");
     }
 
     #[tokio::test]
@@ -259,11 +188,10 @@ mod tests {
             ),
             ("no JSON", false),
         ] {
-            let (frozen, commands) =
-                freeze_and_thaw([SYNC_RESPONSE, response.as_bytes(), br#"{"return": 2}"#]).await;
+            let (frozen, commands) = freeze_and_thaw([response, r#"{"return": 2}"#]).await;
             assert_eq!(frozen, expect_frozen, "{response}");
             assert!(
-                commands[1].contains("fsfreeze-freeze") && commands[2].contains("fsfreeze-thaw"),
+                commands[0].contains("fsfreeze-freeze") && commands[1].contains("fsfreeze-thaw"),
                 "{commands:?}"
             );
         }

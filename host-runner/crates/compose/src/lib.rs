@@ -1,0 +1,23 @@
+//! The client's side of apps: reads a Docker Compose project, and says what it will do before anything starts.
+//!
+//! The real Compose runs the project in the guest, and has the last word. This crate reads only what the instance
+//! around it needs, and what cannot work inside one.
+//!
+//! Source: the Compose Specification, compose-spec.io.
+
+mod built_in;
+mod folder;
+mod instance;
+mod problem;
+mod review;
+#[cfg(test)]
+mod tests;
+mod variables;
+mod yaml;
+
+pub use built_in::{NamedProject, built_in_apps};
+pub use folder::read_project;
+pub use instance::{APP_TAG, AppSize, DEFAULT_IMAGE, deploy, instance_spec};
+pub use problem::{ComposeProblem, ComposeProblemKind};
+pub use review::{ComposePort, ComposeReview, ComposeService, review};
+pub use variables::MissingVariable;

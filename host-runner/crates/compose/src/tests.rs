@@ -1,0 +1,312 @@
+//! Reviews of projects, from text and from folders.
+
+use std::collections::BTreeMap;
+use std::fmt::Write as _;
+use std::fs;
+
+use api::{AppProject, InstanceSpec, Mib};
+use proptest::prelude::*;
+
+use crate::ComposeProblemKind as Kind;
+use crate::{ComposeReview, built_in_apps, read_project, review};
+
+const WEB: &str = "services:\n  web:\n    image: nginx\n";
+
+fn review_files(files: &[(&str, &str)]) -> ComposeReview {
+    let files = files
+        .iter()
+        .map(|&(name, text)| (name.to_owned(), text.to_owned()))
+        .collect();
+    review(&AppProject {
+        files,
+        secrets: [("GIVEN".to_owned(), "given".to_owned())].into(),
+    })
+    .unwrap()
+}
+
+/// Reviews a service whose fourth line is `line`.
+fn review_line(line: &str) -> ComposeReview {
+    review_files(&[
+        ("compose.yaml", &format!("{WEB}    {line}\n")),
+        ("conf/site.conf", ""),
+    ])
+}
+
+fn problems(review: &ComposeReview) -> Vec<(u32, Kind)> {
+    review
+        .problems
+        .iter()
+        .map(|problem| (problem.line, problem.kind))
+        .collect()
+}
+
+fn ports(review: &ComposeReview) -> Vec<(u16, bool)> {
+    review.services["web"]
+        .ports
+        .iter()
+        .map(|port| (port.number, port.is_udp))
+        .collect()
+}
+
+#[test]
+fn what_cannot_work_is_named_with_its_line() {
+    for (line, kind) in [
+        ("volumes: [/srv/data:/data]", Kind::OutsideFolder),
+        ("volumes: [/system:/data]", Kind::OutsideFolder),
+        ("volumes: [./a/../../b:/data]", Kind::OutsideFolder),
+        ("volumes: ['${HOME}/a:/data']", Kind::OutsideFolder),
+        (r"volumes: ['C:\media:/data']", Kind::OutsideFolder),
+        ("volumes: [/dev/bus/usb:/dev/bus/usb]", Kind::HostDevice),
+        (
+            "volumes: [./nginx.conf:/etc/nginx.conf]",
+            Kind::MountedFileMissing,
+        ),
+        (
+            "volumes: [{type: bind, source: ./con, target: /a}]",
+            Kind::MissingFile,
+        ),
+        ("env_file: web.env", Kind::MissingFile),
+        ("build: {context: backend}", Kind::MissingFile),
+        ("devices: [/dev/dri:/dev/dri]", Kind::HostDevice),
+        (
+            "deploy: {resources: {reservations: {devices: [{driver: nvidia}]}}}",
+            Kind::HostDevice,
+        ),
+        ("extends: {file: base.yaml, service: web}", Kind::OtherComposeFile),
+        ("network_mode: host", Kind::HostNetwork),
+        ("ports: [80]", Kind::PortNotForwarded),
+        ("ports: ['[::1]:80:80']", Kind::PortNotForwarded),
+        ("ports: ['70000:80']", Kind::BadPort),
+        ("ports: ['192.168.1.5:80:80']", Kind::BadPort),
+        ("ports: ['1-65535:1-65535']", Kind::TooManyPorts),
+        ("image: twice", Kind::Syntax),
+        ("command: ${PORT:80}", Kind::Syntax),
+        ("command: [test, !, -f]", Kind::Syntax),
+    ] {
+        assert_eq!(problems(&review_line(line)), [(4, kind)], "{line}");
+    }
+    for (text, problem) in [
+        ("", (1, Kind::NoServices)),
+        ("services:\n  web:\n    restart: always", (3, Kind::NoImage)),
+        ("services:\n\tweb: {}", (2, Kind::Syntax)),
+        ("networks:\n  proxy: {external: true}", (2, Kind::External)),
+        ("include: [other.yaml]", (1, Kind::OtherComposeFile)),
+    ] {
+        assert_eq!(
+            problems(&review_files(&[("compose.yaml", text)])),
+            [problem],
+            "{text}"
+        );
+    }
+}
+
+#[test]
+fn damage_from_pasting_is_named() {
+    for (text, cause) in [
+        (format!("```yaml\n{WEB}```"), ":1: remove the Markdown"),
+        (WEB.replace("  ", "\t"), ":2: YAML must be indented with spaces"),
+        (WEB.replace("  ", "\u{a0}\u{a0}"), ":2: replace the no-break"),
+        (WEB.replace(": ", ":\u{a0}"), ":3: replace the no-break"),
+    ] {
+        let error = review_files(&[("compose.yaml", &text)]).check().unwrap_err();
+        assert!(error.message.contains(cause), "{error}");
+    }
+}
+
+#[test]
+fn what_works_in_an_instance_is_accepted() {
+    for line in [
+        "volumes: [data:/data, /cache, ./new:/new, ./conf.d:/d, ./conf/site.conf:/a:ro, '${PWD}/b:/b', .:/src]",
+        "volumes: [/var/run/docker.sock:/var/run/docker.sock, /etc/localtime:/etc/localtime:ro]",
+        "env_file: [{path: local.env, required: false}]",
+        "devices: [/dev/net/tun]",
+        "build: conf",
+        "build: https://example.com/web.git",
+        "ports: null",
+        "ports: ['${NOT_YET_GIVEN}:80']",
+    ] {
+        assert_eq!(problems(&review_line(line)), [], "{line}");
+    }
+}
+
+#[test]
+fn ports_come_from_both_syntaxes_merges_and_the_override_file() {
+    let base = "x-base: &base {image: old, ports: [22:22, '0.0.0.0:53:53/udp', 90-91:80-81]}
+services:
+  web: {image: nginx, <<: [*base]}
+  debug: {image: debug, profiles: [debug], devices: [/dev/dri]}";
+    let changes = "services: {web: {ports: [{target: 80, published: 8080}]}, debug: {tty: true}}";
+    let review = review_files(&[
+        ("docker-compose.yml", base),
+        ("docker-compose.override.yml", changes),
+    ]);
+    assert_eq!(
+        (
+            review.check(),
+            review.services.len(),
+            review.services["web"].image.as_str()
+        ),
+        (Ok(()), 1, "nginx")
+    );
+    assert_eq!(
+        ports(&review),
+        [(22, false), (53, true), (90, false), (91, false), (8080, false)]
+    );
+
+    let mut spec = InstanceSpec::new("web", "debian", 1, Mib(512));
+    review.forward_ports(&mut spec, &review_files(&[("compose.yaml", base)]));
+    assert_eq!(
+        (spec.ports.len(), spec.ports[0].guest, spec.udp_ports),
+        (1, 8080, None),
+        "removed forwards stay removed"
+    );
+}
+
+#[test]
+fn variables_are_interpolated_as_by_compose() {
+    let env = "# comment\nexport A = a # comment\nEMPTY=\nB=\"${A}\n#b\"\nC='$A' # comment\nGIVEN=file\n";
+    for (expression, expected, missing) in [
+        ("$A/${B}/$C/$GIVEN/$$A/$1$", "a/a\n#b/$A/given/$A/$1$", ""),
+        (
+            "${EMPTY-x}/${EMPTY:-x}/${NO:-${NONE-{y}}}/${A:-$UNUSED}",
+            "/x/{y}/a",
+            "",
+        ),
+        ("${A:+x}/${EMPTY:+x}/${EMPTY+x}/${NO+x}/${EMPTY?}", "x//x//", ""),
+        ("${EMPTY:?why}/$NO", "…/…", "EMPTY NO"),
+    ] {
+        let review = review_files(&[
+            (
+                "compose.yaml",
+                &format!("services: {{web: {{image: '{expression}'}}}}"),
+            ),
+            (".env", env),
+        ]);
+        let names: Vec<&str> = review
+            .missing_variables
+            .iter()
+            .map(|variable| variable.name.as_str())
+            .collect();
+        assert_eq!(
+            (review.services["web"].image.as_str(), names.join(" ").as_str()),
+            (expected, missing)
+        );
+        assert_eq!(review.check().is_ok(), missing.is_empty());
+    }
+    let review = review_line("command: $A_PASSWORD $B_SECRET_KEY $C_API_KEY $D_PASSWORD_FILE $E_BYPASS");
+    assert!(
+        review
+            .missing_variables
+            .iter()
+            .map(|variable| variable.is_password)
+            .eq([true, true, false, false, false])
+    );
+    assert_eq!(
+        problems(&review_files(&[("compose.yaml", WEB), (".env", "A=1\n\nB='x")])),
+        [(3, Kind::Syntax)]
+    );
+}
+
+#[test]
+fn deep_nesting_and_exponential_expansion_are_refused() {
+    let (mut aliases, mut env) = ("a0: &a0 x\n".to_owned(), "A=x\n".to_owned());
+    for level in 0..100 {
+        writeln!(aliases, "a{0}: &a{0} [*a{level}, *a{level}]", level + 1).unwrap();
+        env += "A=$A$A\n";
+    }
+    let nested_defaults = format!("a: {}{}", "${A-".repeat(10_000), "}".repeat(10_000));
+    for (text, env) in [
+        (aliases.as_str(), ""),
+        (&"[".repeat(100_000), ""),
+        (&nested_defaults, ""),
+        (WEB, &env),
+    ] {
+        let error = review_files(&[("compose.yaml", text), (".env", env)])
+            .check()
+            .unwrap_err();
+        assert!(error.message.contains("nested too deeply"), "{error}");
+    }
+}
+
+#[test]
+fn built_in_apps_need_only_their_variables() {
+    for app in built_in_apps() {
+        let review = review(&app.project).unwrap();
+        assert_eq!(problems(&review), [], "{}", app.name);
+        assert!(
+            review.services.values().any(|service| !service.ports.is_empty()),
+            "{}",
+            app.name
+        );
+    }
+}
+
+#[test]
+#[cfg(unix)]
+fn folder_gives_only_the_files_that_the_project_refers_to() {
+    let dir = tempfile::tempdir().unwrap();
+    let folder = dir.path().join("My Shop_2");
+    fs::create_dir_all(folder.join("conf/sub")).unwrap();
+    let compose = format!("{WEB}    volumes: ['./$DIR:/conf']\n");
+    let from_notepad: Vec<u8> = format!("\u{feff}{compose}")
+        .replace('\n', "\r\n")
+        .encode_utf16()
+        .flat_map(u16::to_le_bytes)
+        .collect();
+    for (name, content) in [
+        ("compose.yml", &from_notepad[..]),
+        (".env", b"\xef\xbb\xbfDIR=conf\r\n"),
+        ("conf/sub/a", b"a\r\n"),
+        ("conf/.DS_Store", b"\0"),
+        ("diary", b""),
+    ] {
+        fs::write(folder.join(name), content).unwrap();
+    }
+    let read = || read_project(&folder, BTreeMap::new());
+    let app = read().unwrap();
+    let files: Vec<_> = app
+        .project
+        .files
+        .iter()
+        .map(|(name, text)| (name.as_str(), text.as_str()))
+        .collect();
+    assert_eq!(
+        files,
+        [
+            (".env", "DIR=conf\n"),
+            ("compose.yml", &compose),
+            ("conf/sub/a", "a\r\n")
+        ]
+    );
+    assert_eq!(app.name, "my-shop-2");
+    assert_eq!(
+        read_project(&folder.join("compose.yml"), BTreeMap::new()),
+        Ok(app)
+    );
+
+    let extra = folder.join("conf/extra");
+    let expect_refusal = |created: std::io::Result<()>, cause: &str| {
+        created.unwrap();
+        let error = read().unwrap_err();
+        assert!(error.message.contains(cause), "{error}");
+        fs::remove_file(&extra).unwrap();
+    };
+    expect_refusal(std::os::unix::fs::symlink(dir.path(), &extra), "outside");
+    expect_refusal(std::os::unix::fs::symlink(".", &extra), "exceed 128 KiB");
+    expect_refusal(fs::write(&extra, b"\x89PNG"), "not UTF-8");
+    expect_refusal(
+        fs::File::create(&extra).unwrap().set_len(1 << 40),
+        "exceed 128 KiB",
+    );
+}
+
+proptest! {
+    #[test]
+    fn any_text_gets_a_review(key in "ports|volumes|env_file|devices", text in r#"[-a1池${}:/.\\'"=#&*!\[\] \n]{0,24}"#) {
+        for compose in [text.clone(), format!("{WEB}    {key}: ['{}']", text.replace('\'', "''"))] {
+            let review = review_files(&[("compose.yaml", &compose), (".env", &text)]);
+            prop_assert!(review.check().is_err() || !review.services.is_empty());
+            prop_assert!(review.paths.iter().all(|path| !path.starts_with('/') && path.split('/').all(|name| name != "..")));
+        }
+    }
+}

@@ -1,0 +1,158 @@
+//! Arguments of `millpondctl app`.
+
+use std::path::PathBuf;
+
+use api::Mib;
+use clap::{Args, Subcommand};
+
+use super::guest_session::parse_variable;
+use super::size::parse_size;
+use super::{InstanceArgs, JsonArgs, PoolQueryArgs, TargetArgs, TerminalArgs, TimeoutArgs};
+use crate::schedule::ScheduleArgs;
+
+/// Subcommands of `app`.
+#[derive(Debug, Subcommand)]
+pub enum AppCommand {
+    /// List the pool's apps
+    List(PoolQueryArgs),
+    /// Show an app's containers and addresses, and its last deployment
+    Show {
+        #[command(flatten)]
+        instance: InstanceArgs,
+        #[command(flatten)]
+        output: JsonArgs,
+    },
+    /// Show what a Compose project would start, and what cannot work; needs no pool
+    Check {
+        #[command(flatten)]
+        project: ProjectArgs,
+        #[command(flatten)]
+        output: JsonArgs,
+    },
+    /// Create an app from a Compose project, or change an app, and wait until it is healthy
+    ///
+    /// If a changed app does not become healthy, it is rolled back together with its data.
+    Apply(Box<AppApplyArgs>),
+    /// Deploy an app's newest images, and roll back images and data if it does not become healthy
+    Update {
+        #[command(flatten)]
+        instance: InstanceArgs,
+        #[command(flatten)]
+        limit: TimeoutArgs,
+    },
+    /// Update an app automatically
+    Schedule {
+        #[command(flatten)]
+        instance: InstanceArgs,
+        #[command(flatten)]
+        schedule: ScheduleArgs,
+        /// Remove the schedule
+        #[arg(long, conflicts_with_all = ["at", "time_zone", "days", "every_hours"])]
+        never: bool,
+    },
+    /// Print the logs of an app's containers
+    Logs {
+        #[command(flatten)]
+        instance: InstanceArgs,
+        /// Service in the Compose file [default: all]
+        #[arg(value_name = "SERVICE")]
+        service: Option<String>,
+        /// Keep printing new lines
+        #[arg(long, short)]
+        follow: bool,
+        /// Number of earlier lines per container
+        #[arg(long, value_name = "N", default_value_t = 200)]
+        tail: u32,
+    },
+    /// Run a command in one of an app's containers
+    Exec {
+        #[command(flatten)]
+        instance: InstanceArgs,
+        /// Service in the Compose file
+        #[arg(value_name = "SERVICE")]
+        service: String,
+        #[command(flatten)]
+        terminal: TerminalArgs,
+        /// Program and arguments [default: a shell]
+        #[arg(value_name = "COMMAND", trailing_var_arg = true)]
+        command: Vec<String>,
+    },
+    /// Print the variables that were set or generated for an app
+    Secrets {
+        #[command(flatten)]
+        instance: InstanceArgs,
+        #[command(flatten)]
+        output: JsonArgs,
+    },
+    /// Print the Compose file of a built-in app, or list these apps
+    Template {
+        /// Name of the built-in app
+        #[arg(value_name = "NAME")]
+        name: Option<String>,
+    },
+}
+
+/// Names a Compose project and the values of its variables.
+#[derive(Debug, Args)]
+pub struct ProjectArgs {
+    /// Folder with a compose.yaml, a Compose file, or the name of a built-in app
+    #[arg(value_name = "PROJECT")]
+    pub source: PathBuf,
+
+    /// Value of a variable, which later deployments keep; repeat for more
+    #[arg(long, value_name = "NAME=VALUE", value_parser = parse_variable)]
+    pub set: Vec<(String, String)>,
+
+    /// Forget the value that was set for a variable; repeat for more
+    #[arg(long, value_name = "NAME")]
+    pub unset: Vec<String>,
+
+    /// Give random values to the passwords that have none
+    #[arg(long)]
+    pub generate_passwords: bool,
+}
+
+/// Options of `app apply`.
+#[derive(Debug, Args)]
+pub struct AppApplyArgs {
+    #[command(flatten)]
+    pub target: TargetArgs,
+
+    #[command(flatten)]
+    pub project: ProjectArgs,
+
+    /// Name of the app's instance [default: that of the folder]
+    #[arg(long, value_name = "NAME")]
+    pub name: Option<String>,
+
+    /// Seconds for the containers to become healthy, also in later updates [default: 600]
+    #[arg(long, value_name = "S", value_parser = clap::value_parser!(u32).range(30..=3_600))]
+    pub health_timeout: Option<u32>,
+
+    /// Number of virtual CPUs of a new app
+    #[arg(long, value_name = "N", default_value_t = 2)]
+    pub vcpus: u32,
+
+    /// Memory size of a new app
+    #[arg(long, value_name = "SIZE", value_parser = parse_size, default_value = "2GiB")]
+    pub memory: Mib,
+
+    /// Size of a new app's disk for images, volumes and bind mounts
+    #[arg(long, value_name = "SIZE", value_parser = parse_size, default_value = "20GiB")]
+    pub data_disk: Mib,
+
+    /// Storage for a new app's disks [default: the host's own disk]
+    #[arg(long, value_name = "NAME")]
+    pub storage: Option<String>,
+
+    /// Image of a new app: Debian 13 with cloud-init and qemu-guest-agent
+    #[arg(long, value_name = "NAME", default_value = compose::DEFAULT_IMAGE)]
+    pub image: String,
+
+    /// File with cloud-init user-data for a new app, such as a registry's certificate
+    #[arg(long, value_name = "FILE")]
+    pub user_data: Option<PathBuf>,
+
+    #[command(flatten)]
+    pub limit: TimeoutArgs,
+}

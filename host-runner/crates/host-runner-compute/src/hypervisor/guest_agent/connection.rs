@@ -1,0 +1,193 @@
+//! The connection to a guest agent. Its socket takes one client, so all users in this process take turns on one
+//! connection, which closes with the last [`GuestAgent`].
+
+use std::path::{Path, PathBuf};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use std::time::Duration;
+
+use serde_json::{Value, json};
+use tokio::io::{AsyncBufReadExt as _, AsyncReadExt as _, AsyncWriteExt as _, BufReader};
+use tokio::net::UnixStream;
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+
+use super::error::GuestAgentError;
+use crate::hypervisor::process::sanitize;
+
+const SYNC_TIMEOUT: Duration = Duration::from_secs(10);
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(30);
+/// Outlasts a freeze for a snapshot.
+const TURN_TIMEOUT: Duration = Duration::from_secs(60);
+const RESPONSE_BYTES_MAX: u64 = 8 << 20;
+const ERROR_CHARS_MAX: usize = 500;
+pub(super) const SESSIONS_MAX: usize = 16;
+/// Resets the guest agent's parser, and precedes its response to a sync.
+const SYNC_DELIMITER: u8 = 0xff;
+
+static CHANNELS: Mutex<Vec<Weak<Channel>>> = Mutex::new(Vec::new());
+
+#[derive(Debug)]
+struct Channel {
+    socket: PathBuf,
+    turn: Arc<Semaphore>,
+    sessions: Arc<Semaphore>,
+    /// Absent during a call, so that a cancelled one leaves no response for the next.
+    idle: Mutex<Option<Connection>>,
+}
+
+/// The `qemu-guest-agent` of one guest. Cheap to clone.
+#[derive(Debug, Clone)]
+pub struct GuestAgent(Arc<Channel>);
+
+impl GuestAgent {
+    pub fn at(socket: &Path) -> Self {
+        let mut channels = lock(&CHANNELS);
+        channels.retain(|channel| channel.strong_count() > 0);
+        let existing = (channels.iter().filter_map(Weak::upgrade)).find(|channel| channel.socket == socket);
+        Self(existing.unwrap_or_else(|| {
+            let channel = Arc::new(Channel {
+                socket: socket.to_owned(),
+                turn: Arc::new(Semaphore::new(1)),
+                sessions: Arc::new(Semaphore::new(SESSIONS_MAX)),
+                idle: Mutex::new(None),
+            });
+            channels.push(Arc::downgrade(&channel));
+            channel
+        }))
+    }
+
+    pub(super) fn admit_session(&self) -> Result<OwnedSemaphorePermit, GuestAgentError> {
+        let permit = Arc::clone(&self.0.sessions).try_acquire_owned();
+        permit.map_err(|_| GuestAgentError::TooManySessions { limit: SESSIONS_MAX })
+    }
+
+    /// Executes one command, and returns its result.
+    pub(super) async fn call(
+        &self,
+        command: &'static str,
+        arguments: Value,
+    ) -> Result<Value, GuestAgentError> {
+        let mut turn = within(TURN_TIMEOUT, self.take_turn(SYNC_TIMEOUT)).await?;
+        let response = within(RESPONSE_TIMEOUT, turn.connection.exchange(command, arguments)).await?;
+        *lock(&self.0.idle) = Some(turn.connection);
+        result_of(command, response)
+    }
+
+    /// Waits for exclusive use of the connection.
+    pub(super) async fn take_turn(&self, sync_timeout: Duration) -> Result<Turn, GuestAgentError> {
+        let permit = Arc::clone(&self.0.turn).acquire_owned().await;
+        let idle = lock(&self.0.idle).take();
+        let connection = match idle {
+            Some(connection) => connection,
+            None => within(sync_timeout, Connection::open(&self.0.socket)).await?,
+        };
+        Ok(Turn {
+            connection,
+            _permit: permit.map_err(|_| GuestAgentError::Disconnected)?,
+            _agent: self.clone(),
+        })
+    }
+}
+
+/// Exclusive use of a guest agent. Dropping it closes the connection.
+#[derive(Debug)]
+pub(super) struct Turn {
+    connection: Connection,
+    _permit: OwnedSemaphorePermit,
+    /// Keeps the channel registered, so that new users queue on the same semaphore.
+    _agent: GuestAgent,
+}
+
+impl Turn {
+    pub(super) async fn call(&mut self, command: &'static str) -> Result<Value, GuestAgentError> {
+        result_of(command, self.connection.exchange(command, json!({})).await?)
+    }
+
+    pub(super) fn socket(&self) -> &UnixStream {
+        self.connection.0.get_ref()
+    }
+}
+
+#[derive(Debug)]
+struct Connection(BufReader<UnixStream>);
+
+impl Connection {
+    /// Connects, and skips the responses that earlier clients have left unread, including those to their syncs.
+    async fn open(socket: &Path) -> Result<Self, GuestAgentError> {
+        let mut connection = Self(BufReader::new(UnixStream::connect(socket).await?));
+        let id: u32 = rand::random();
+        connection.0.write_u8(SYNC_DELIMITER).await?;
+        connection
+            .send("guest-sync-delimited", json!({ "id": id }))
+            .await?;
+        loop {
+            let line = connection.read_line().await?;
+            let last = line
+                .rsplit(|byte| *byte == SYNC_DELIMITER)
+                .next()
+                .unwrap_or_default();
+            if parse(last).is_ok_and(|response| response["return"] == id) {
+                return Ok(connection);
+            }
+        }
+    }
+
+    async fn exchange(&mut self, command: &str, arguments: Value) -> Result<Value, GuestAgentError> {
+        self.send(command, arguments).await?;
+        parse(&self.read_line().await?)
+    }
+
+    async fn send(&mut self, command: &str, arguments: Value) -> Result<(), GuestAgentError> {
+        let line = format!("{{\"execute\": \"{command}\", \"arguments\": {arguments}}}\n");
+        Ok(self.0.write_all(line.as_bytes()).await?)
+    }
+
+    async fn read_line(&mut self) -> Result<Vec<u8>, GuestAgentError> {
+        let mut line = Vec::new();
+        match (&mut self.0)
+            .take(RESPONSE_BYTES_MAX)
+            .read_until(b'\n', &mut line)
+            .await?
+        {
+            0 => Err(GuestAgentError::Disconnected),
+            _ => Ok(line),
+        }
+    }
+}
+
+/// Parses a response. Only its strings may be long: a tree of small values takes a hundred times its size.
+fn parse(line: &[u8]) -> Result<Value, GuestAgentError> {
+    const SEPARATORS_MAX: usize = 1_000;
+    if line.iter().filter(|byte| matches!(byte, b',' | b':')).count() > SEPARATORS_MAX {
+        return Err(GuestAgentError::BadResponse);
+    }
+    serde_json::from_slice(line).map_err(|_| GuestAgentError::BadResponse)
+}
+
+fn result_of(command: &'static str, mut response: Value) -> Result<Value, GuestAgentError> {
+    if let Some(result) = response.get_mut("return") {
+        return Ok(result.take());
+    }
+    Err(match response["error"]["desc"].as_str() {
+        Some(text) if text.contains("has been disabled") && !text.contains("frozen") => {
+            GuestAgentError::Disabled { command }
+        }
+        Some(text) => refusal(text.as_bytes()),
+        None => GuestAgentError::BadResponse,
+    })
+}
+
+/// Returns the error for a message from the guest.
+pub(super) fn refusal(message: &[u8]) -> GuestAgentError {
+    GuestAgentError::Refused(sanitize(message).chars().take(ERROR_CHARS_MAX).collect())
+}
+
+pub(super) async fn within<T>(
+    limit: Duration,
+    work: impl Future<Output = Result<T, GuestAgentError>>,
+) -> Result<T, GuestAgentError> {
+    (tokio::time::timeout(limit, work).await).unwrap_or(Err(GuestAgentError::NotResponding))
+}
+
+fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}

@@ -1,0 +1,19 @@
+//! Client for `qemu-guest-agent`, which freezes a guest's file systems, runs commands and copies files.
+//!
+//! The guest agent runs inside the guest, so its responses are untrusted: each has a size limit and a timeout.
+//!
+//! Source: QEMU's `docs/interop/qemu-ga-ref`.
+
+mod commands;
+mod connection;
+mod error;
+mod freeze;
+mod relay;
+mod session;
+#[cfg(test)]
+mod tests;
+
+pub use self::connection::GuestAgent;
+pub use self::error::GuestAgentError;
+pub(super) use self::freeze::{Freezer, FrozenFileSystems};
+pub use self::session::GuestSession;

@@ -1,0 +1,22 @@
+# Replaces the file $1 with standard input, once all of it has arrived. A new file gets the permissions $2.
+set -eu
+case $1 in /*) ;; *) echo "$1 is not an absolute path" >&2 && exit 1 ;; esac
+mkdir -p "${1%/*}/"
+path=$(readlink -f "$1")
+if [ -e "$path" ] && [ ! -f "$path" ]; then
+  echo "$1 is not a regular file; to copy into a directory, end the path with a slash" >&2
+  exit 1
+fi
+partial=$(mktemp "${path%/*}/.millpond-XXXXXX")
+trap 'rm -f "$partial"' EXIT
+trap 'exit 1' HUP PIPE
+cat >"$partial"
+if [ -e "$path" ]; then
+  chown "$(stat -c %u:%g "$path")" "$partial"
+  chmod "$(stat -c %a "$path")" "$partial"
+else
+  chmod "$2" "$partial"
+fi
+sync "$partial"
+mv -f "$partial" "$path"
+sync "${path%/*}/"

@@ -1,0 +1,210 @@
+//! The host's side of a [guest session](api::guest_session).
+
+use std::time::Duration;
+
+use api::client::BoxedStream;
+use api::guest_session::{
+    Frame, FrameCodec, GuestCommand, GuestRequest, KEEPALIVE_INTERVAL, PAYLOAD_BYTES_MAX, is_variable_name,
+};
+use bytes::Bytes;
+use futures::future::BoxFuture;
+use futures::{SinkExt as _, StreamExt as _};
+use serde_json::json;
+use tokio::sync::{OwnedSemaphorePermit, mpsc};
+use tokio::time::timeout;
+use tokio_util::codec::Framed;
+
+use super::connection::GuestAgent;
+use super::error::GuestAgentError;
+use super::relay::Relay;
+
+/// Time for the client to send its request, and to disconnect after the last frame.
+const CLIENT_TIMEOUT: Duration = Duration::from_secs(30);
+
+/// A session that has been admitted, and whose guest agent has responded.
+#[derive(Debug)]
+pub struct GuestSession {
+    agent: GuestAgent,
+    _permit: OwnedSemaphorePermit,
+}
+
+impl GuestSession {
+    pub async fn open(agent: GuestAgent) -> Result<Self, GuestAgentError> {
+        let permit = agent.admit_session()?;
+        agent.call("guest-ping", json!({})).await?;
+        Ok(Self {
+            agent,
+            _permit: permit,
+        })
+    }
+
+    /// Serves one client. Dropping the future hangs up on the command.
+    pub fn serve(self, client: BoxedStream) -> BoxFuture<'static, ()> {
+        let ((to_guest, input), (output, mut from_guest)) = (mpsc::channel(1), mpsc::channel(1));
+        // A task of its own can clean up in the guest after the client is gone.
+        tokio::spawn(async move {
+            let mut job = Job {
+                agent: &self.agent,
+                input,
+                output,
+            };
+            let last = Box::pin(job.run())
+                .await
+                .map_or_else(|error| Frame::Error(error.into()), Frame::Exit);
+            let _client_may_be_gone = job.output.send(last).await;
+            drop(self);
+        });
+        let (mut to_client, mut from_client) = Framed::new(client, FrameCodec).split();
+        let receive = async move {
+            // Reads on after the end of the job: unread input would reset the connection, and lose the last frame.
+            while let Some(Ok(frame)) = from_client.next().await {
+                let _job_may_have_ended = to_guest.send(frame).await;
+            }
+        };
+        let send = async move {
+            let keepalive = |_| Some(Frame::Stdout(Bytes::new()));
+            while let Some(frame) = timeout(KEEPALIVE_INTERVAL, from_guest.recv())
+                .await
+                .unwrap_or_else(keepalive)
+            {
+                if to_client.send(frame).await.is_err() {
+                    return;
+                }
+            }
+            tokio::time::sleep(CLIENT_TIMEOUT).await;
+        };
+        Box::pin(async {
+            tokio::select! {
+                () = receive => {}
+                () = send => {}
+            }
+        })
+    }
+}
+
+/// The work of one session.
+struct Job<'a> {
+    agent: &'a GuestAgent,
+    input: mpsc::Receiver<Frame>,
+    output: mpsc::Sender<Frame>,
+}
+
+impl Job<'_> {
+    async fn run(&mut self) -> Result<u8, GuestAgentError> {
+        let Ok(Some(Frame::Request(request))) = timeout(CLIENT_TIMEOUT, self.input.recv()).await else {
+            return Err(GuestAgentError::InvalidRequest(
+                "the first frame must be the request",
+            ));
+        };
+        let command = match &request {
+            GuestRequest::Pull { path } => return self.pull(path).await,
+            GuestRequest::Push { path, mode } => GuestCommand::new(&[
+                "/bin/sh",
+                "-c",
+                include_str!("push.sh"),
+                "push",
+                path,
+                &format!("{mode:o}"),
+            ]),
+            GuestRequest::Exec(command) => command.clone(),
+        };
+        check_command(&command).map_err(GuestAgentError::InvalidRequest)?;
+        match (Relay::start(self.agent, &command).await?, &request) {
+            (Some(relay), _) => relay.run(&mut self.input, &self.output).await,
+            // On Unix, the guest agent would create a file that everyone can write.
+            (None, GuestRequest::Push { path, .. }) if path.starts_with('/') => {
+                Err(GuestAgentError::InvalidRequest(
+                    "the guest cannot start setsid; on Windows, give the drive letter",
+                ))
+            }
+            (None, GuestRequest::Push { path, .. }) => self.push_in_place(path).await,
+            (None, _) => self.run_buffered(&command).await,
+        }
+    }
+
+    async fn pull(&self, path: &str) -> Result<u8, GuestAgentError> {
+        let file = self.agent.open(path, "rb").await?;
+        let mut position = 0;
+        loop {
+            let chunk = self.agent.read(file, PAYLOAD_BYTES_MAX).await;
+            let sent = async {
+                self.send(Frame::Stdout, chunk.as_ref().map_err(Clone::clone)?)
+                    .await
+            }
+            .await;
+            let length = chunk.map_or(0, |chunk| chunk.len() as u64);
+            position += length;
+            // While a client stalls, the guest can reboot and give the handle to another file. A pipe has no position.
+            if length == PAYLOAD_BYTES_MAX as u64
+                && self
+                    .agent
+                    .position(file)
+                    .await
+                    .is_ok_and(|actual| actual != position)
+            {
+                return Err(GuestAgentError::Disconnected);
+            }
+            if length == 0 || sent.is_err() {
+                return sent.and(self.agent.close(file).await).map(|()| 0);
+            }
+        }
+    }
+
+    async fn push_in_place(&mut self, path: &str) -> Result<u8, GuestAgentError> {
+        let file = self.agent.open(path, "wb").await?;
+        let copy = async {
+            loop {
+                match self.input.recv().await {
+                    Some(Frame::Stdin(data)) if data.is_empty() => return Ok(()),
+                    Some(Frame::Stdin(data)) => self.agent.write(file, &data).await?,
+                    _ => return Err(GuestAgentError::ClientGone),
+                }
+            }
+        };
+        let copied = copy.await;
+        copied.and(self.agent.close(file).await).map(|()| 0)
+    }
+
+    /// Runs a command without input, and sends its output after it has exited.
+    async fn run_buffered(&self, command: &GuestCommand) -> Result<u8, GuestAgentError> {
+        let words: Vec<&str> = command.arguments.iter().map(String::as_str).collect();
+        let Some((program, arguments)) = words
+            .split_first()
+            .filter(|_| *command == GuestCommand::new(&words))
+        else {
+            return Err(GuestAgentError::InvalidRequest(
+                "a terminal, user, directory or environment needs a Linux guest",
+            ));
+        };
+        let pid = self.agent.spawn(program, arguments, "").await?;
+        let result = tokio::select! {
+            result = self.agent.wait(pid) => result?,
+            () = self.output.closed() => return Err(GuestAgentError::ClientGone),
+        };
+        self.send(Frame::Stdout, &result.stdout).await?;
+        self.send(Frame::Stderr, &result.stderr).await?;
+        Ok(result.status)
+    }
+
+    async fn send(&self, frame: fn(Bytes) -> Frame, data: &[u8]) -> Result<(), GuestAgentError> {
+        for chunk in data.chunks(PAYLOAD_BYTES_MAX) {
+            self.output.send(frame(Bytes::copy_from_slice(chunk))).await?;
+        }
+        Ok(())
+    }
+}
+
+fn check_command(command: &GuestCommand) -> Result<(), &'static str> {
+    let mut texts = (command.arguments.iter().chain(command.environment.values()))
+        .chain(&command.user)
+        .chain(&command.directory);
+    if command.arguments.is_empty() {
+        Err("it names no program")
+    } else if texts.any(|text| text.contains('\0')) {
+        Err("it contains a NUL character")
+    } else if !command.environment.keys().all(|name| is_variable_name(name)) {
+        Err("a variable's name must consist of letters, digits and underscores")
+    } else {
+        Ok(())
+    }
+}

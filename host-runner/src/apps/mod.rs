@@ -1,0 +1,193 @@
+//! Apps: instances that run a Docker Compose project. A request only records a deployment, and [`run`] carries it out.
+
+mod guest;
+mod health;
+mod rules;
+mod worker;
+
+use std::collections::HashMap;
+use std::ops::RangeInclusive;
+use std::sync::Arc;
+use std::time::Duration;
+
+use api::{ApiError, AppContainer, AppProject, AppSettings, ErrorCode, Instance, TaskKind};
+use tokio_util::sync::CancellationToken;
+use tokio_util::task::AbortOnDropHandle;
+use uuid::Uuid;
+
+use self::guest::AppGuest;
+use self::rules::app_error;
+use self::worker::DeploymentWorker;
+use crate::compute::manager::{InstanceError, InstanceManager};
+use crate::state::db::{AppRecord, Deployment, DeploymentCause, InstanceRecord};
+use crate::state::registry::InstanceRecords;
+use crate::state::tasks::TaskKey;
+use crate::sys::clock;
+use crate::sys::periodic::Periodic;
+
+const POLL_INTERVAL: Duration = Duration::from_secs(2);
+const HEALTH_TIMEOUT_S: RangeInclusive<u32> = 30..=3_600;
+
+/// Deploys a project, which makes the instance an app if it is not one yet.
+pub async fn deploy(
+    instances: &InstanceManager,
+    id: Uuid,
+    project: AppProject,
+) -> Result<Instance, ApiError> {
+    project.validate()?;
+    let project = Arc::new(project);
+    change_app(instances, id, &|record| {
+        if record.spec.disks.len() < 2 {
+            return Err(app_error(
+                "no_disk",
+                "an app needs a second disk for its data; add an empty one",
+            ));
+        }
+        let mut app = record.intent.app.as_deref().cloned().unwrap_or_default();
+        app.deployment.take_if(|deployment| deployment.can_cancel());
+        app.project = Arc::clone(&project);
+        start(instances, id, app, DeploymentCause::NewProject)
+    })
+    .await
+}
+
+/// Deploys the newest images of the project that is running.
+pub async fn update(instances: &InstanceManager, id: Uuid) -> Result<Instance, ApiError> {
+    change_app(instances, id, &|record| {
+        start(instances, id, app_of(record)?, DeploymentCause::ManualUpdate)
+    })
+    .await
+}
+
+pub async fn configure(
+    instances: &InstanceManager,
+    id: Uuid,
+    settings: AppSettings,
+) -> Result<Instance, ApiError> {
+    if let Some(Err(error)) = settings.schedule.as_ref().map(api::Schedule::validate) {
+        return Err(
+            ApiError::new(ErrorCode::MalformedRequest, error.to_string()).with("field", error.field())
+        );
+    }
+    if !HEALTH_TIMEOUT_S.contains(&settings.health_timeout_s) {
+        let (min, max) = HEALTH_TIMEOUT_S.into_inner();
+        let error = ApiError::new(
+            ErrorCode::OutOfRange,
+            format!("the health timeout must be {min} to {max} s"),
+        );
+        return Err(error
+            .with("field", "health_timeout_s")
+            .with("value", settings.health_timeout_s)
+            .with("min", min)
+            .with("max", max));
+    }
+    let next_update_at = settings
+        .schedule
+        .as_ref()
+        .and_then(|schedule| schedule.next_after(clock::now()));
+    change_app(instances, id, &|record| {
+        Ok(AppRecord {
+            settings: settings.clone(),
+            next_update_at,
+            ..app_of(record)?
+        })
+    })
+    .await
+}
+
+pub async fn project(instances: &InstanceManager, id: Uuid) -> Result<Arc<AppProject>, ApiError> {
+    let record = instances.registry.get(id).await;
+    Ok(app_of(&record.ok_or_else(|| InstanceError::NotFound { id }.to_api())?)?.project)
+}
+
+pub async fn containers(instances: &InstanceManager, id: Uuid) -> Result<Vec<AppContainer>, ApiError> {
+    // Viewers may ask, and must not start processes in other instances.
+    project(instances, id).await?;
+    Ok(AppGuest(instances.guest_agent(id).await?).containers().await?)
+}
+
+/// Starts scheduled updates, and runs a worker for each deployment, until `stop` is cancelled.
+pub async fn run(instances: Arc<InstanceManager>, stop: CancellationToken) {
+    let mut workers: HashMap<Uuid, AbortOnDropHandle<()>> = HashMap::new();
+    let mut passes = Periodic::fixed_delay(POLL_INTERVAL, &stop);
+    while passes.next_pass().await {
+        workers.retain(|_, worker| !worker.is_finished());
+        let scheduled =
+            |record: &InstanceRecord| rules::follow_schedule(record, Uuid::now_v7(), clock::now());
+        let find_work = |records: &InstanceRecords| -> Vec<(Uuid, bool)> {
+            let work = records.values().filter_map(|record| {
+                let is_deploying = record.intent.app.as_ref()?.deployment.is_some() && !record.is_incoming();
+                (is_deploying || scheduled(record).is_some()).then_some((record.id, is_deploying))
+            });
+            work.collect()
+        };
+        for (id, is_deploying) in instances.registry.read(find_work).await {
+            if is_deploying {
+                let spawn =
+                    || tokio::spawn(Box::pin(DeploymentWorker::new(Arc::clone(&instances), id).run()));
+                workers
+                    .entry(id)
+                    .or_insert_with(|| AbortOnDropHandle::new(spawn()));
+            } else if let Err(error) = change_app(&instances, id, &|record| {
+                scheduled(record).map_or_else(|| app_of(record), Ok)
+            })
+            .await
+            {
+                tracing::warn!(instance = %id, %error, "cannot start a scheduled update; will retry");
+            }
+        }
+    }
+}
+
+fn app_of(record: &InstanceRecord) -> Result<AppRecord, ApiError> {
+    let not_an_app = || app_error("not_an_app", format!("{} is not an app", record.spec.name));
+    record.intent.app.as_deref().cloned().ok_or_else(not_an_app)
+}
+
+fn start(
+    instances: &InstanceManager,
+    id: Uuid,
+    mut app: AppRecord,
+    cause: DeploymentCause,
+) -> Result<AppRecord, ApiError> {
+    if app
+        .deployment
+        .replace(Deployment::new(Uuid::now_v7(), cause))
+        .is_some()
+    {
+        return Err(app_error(
+            "busy",
+            "the app is being deployed; wait until that has ended",
+        ));
+    }
+    instances
+        .task_log
+        .expect_start(TaskKey::for_id(TaskKind::AppDeployment, id));
+    Ok(app)
+}
+
+async fn change_app(
+    instances: &InstanceManager,
+    id: Uuid,
+    change: &(dyn Fn(&InstanceRecord) -> Result<AppRecord, ApiError> + Sync),
+) -> Result<Instance, ApiError> {
+    let mut refusal = None;
+    let updated = instances.update_intent(id, |current, _| {
+        // The destination may already have the record.
+        if current.active_migration().is_some() {
+            return Err(InstanceError::Migrating);
+        }
+        let app = change(current).map_err(|error| refusal = Some(error)).ok();
+        Ok(app.map(|app| {
+            let mut record = current.clone();
+            record.intent.app = Some(Box::new(app));
+            if let Some(replication) = &mut record.intent.replication {
+                // Otherwise a failover would undo the change.
+                replication.is_due = true;
+            }
+            record
+        }))
+    });
+    let instance = Box::pin(updated).await.map_err(|error| error.to_api())?;
+    refusal.map_or(Ok(instance), Err)
+}

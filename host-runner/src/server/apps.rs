@@ -1,0 +1,64 @@
+//! Endpoints for the Compose project of an app.
+
+use std::sync::Arc;
+
+use api::{AppContainer, AppProject, AppSettings};
+use axum::extract::State;
+use axum::http::StatusCode;
+
+use super::ApiState;
+use super::contract::JsonResponse;
+use super::error::ErrorResponse;
+use super::extract::{JsonBody, PathId};
+use super::handlers::{InstanceResult, run_write};
+use crate::apps;
+use crate::state::tasks::requester;
+
+pub async fn project(
+    State(api): State<ApiState>,
+    PathId(id): PathId,
+) -> Result<JsonResponse<AppProject>, ErrorResponse> {
+    Ok(JsonResponse(Arc::unwrap_or_clone(
+        apps::project(&api.instances, id).await?,
+    )))
+}
+
+pub async fn containers(
+    State(api): State<ApiState>,
+    PathId(id): PathId,
+) -> Result<JsonResponse<Vec<AppContainer>>, ErrorResponse> {
+    Ok(JsonResponse(apps::containers(&api.instances, id).await?))
+}
+
+pub async fn deploy(
+    State(api): State<ApiState>,
+    PathId(id): PathId,
+    JsonBody(project): JsonBody<AppProject>,
+) -> InstanceResult {
+    let deployed = run_write(&api, |instances| {
+        requester::scope(requester::current(), async move {
+            Ok(apps::deploy(&instances, id, project).await)
+        })
+    });
+    Ok((StatusCode::ACCEPTED, JsonResponse(deployed.await??)))
+}
+
+pub async fn update(State(api): State<ApiState>, PathId(id): PathId) -> InstanceResult {
+    let updated = run_write(&api, |instances| {
+        requester::scope(requester::current(), async move {
+            Ok(apps::update(&instances, id).await)
+        })
+    });
+    Ok((StatusCode::ACCEPTED, JsonResponse(updated.await??)))
+}
+
+pub async fn configure(
+    State(api): State<ApiState>,
+    PathId(id): PathId,
+    JsonBody(settings): JsonBody<AppSettings>,
+) -> InstanceResult {
+    let configured = run_write(&api, |instances| async move {
+        Ok(apps::configure(&instances, id, settings).await)
+    });
+    Ok((StatusCode::OK, JsonResponse(configured.await??)))
+}

@@ -1,0 +1,71 @@
+//! Requests about an app whose instance is stopped. The integration tests run one with Docker.
+
+use api::{AppProject, DiskSpec, ErrorCode, Instance, Mib, RunState, Task, TaskKind, TaskState};
+use hyper::{Method, StatusCode};
+use serde_json::{Value, json};
+use uuid::Uuid;
+
+use crate::support::{AgentOptions, BOOT_TIMEOUT, TestAgent, eventually, tiny_request};
+
+const PASSWORD: &str = "correct-horse";
+
+async fn wait_for_deployment(agent: &TestAgent, state: TaskState) -> Task {
+    let find = async || {
+        let tasks: Vec<Task> = agent.get("/v1/tasks").await;
+        tasks
+            .into_iter()
+            .find(|task| (task.kind, task.state) == (TaskKind::AppDeployment, state))
+    };
+    eventually("the deployment has its state", BOOT_TIMEOUT, find).await
+}
+
+#[tokio::test]
+async fn deployment_is_validated_hides_its_secrets_survives_a_crash_and_can_be_cancelled() {
+    let mut agent = TestAgent::start(AgentOptions::with_tiny_image()).await;
+    let (id, mut request) = (Uuid::now_v7(), tiny_request("shop"));
+    (request.start, request.spec.disks) = (false, vec![DiskSpec::new(Mib(16)); 2]);
+    agent
+        .create(id, &request)
+        .await
+        .expect::<Instance>(StatusCode::CREATED);
+    agent.wait_for_state(id, RunState::Stopped).await;
+    let path = format!("/v1/instances/{id}/app/project");
+    for invalid in [
+        json!({"files": {}}),
+        json!({"files": {"compose.yaml": "", "../outside": ""}}),
+        json!({"files": {"compose.yaml": "", "a": "", "a/b": ""}}),
+        json!({"files": {"compose.yaml": ""}, "secrets": {"A;B": ""}}),
+    ] {
+        let response = agent.call(Method::PUT, &path, invalid.to_string()).await;
+        response.expect_error(StatusCode::BAD_REQUEST, ErrorCode::MalformedRequest);
+    }
+    let refusal_of_update = async || {
+        let response = agent.post_action(id, "app/update", "").await;
+        response
+            .expect_error(StatusCode::CONFLICT, ErrorCode::AppFailed)
+            .message
+    };
+    assert!(refusal_of_update().await.contains("not an app"));
+    let project = json!({"files": {"compose.yaml": PASSWORD}, "secrets": {"PASSWORD": PASSWORD}});
+    agent
+        .call(Method::PUT, &path, project.to_string())
+        .await
+        .expect::<Instance>(StatusCode::ACCEPTED);
+    assert!(refusal_of_update().await.contains("being deployed"));
+
+    agent.sigkill();
+    agent.launch().await;
+    let task = wait_for_deployment(&agent, TaskState::Running).await;
+    agent
+        .call(Method::DELETE, &format!("/v1/tasks/{}", task.id), "")
+        .await;
+    wait_for_deployment(&agent, TaskState::Cancelled).await;
+    assert!(!agent.instance(id).await.app.unwrap().is_deploying);
+    assert_eq!(agent.get::<AppProject>(&path).await.secrets["PASSWORD"], PASSWORD);
+    for listing in ["/v1/snapshot", "/v1/tasks", "/v1/audit", "/v1/log"] {
+        assert!(
+            !agent.get::<Value>(listing).await.to_string().contains(PASSWORD),
+            "{listing}"
+        );
+    }
+}

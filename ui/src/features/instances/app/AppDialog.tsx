@@ -1,0 +1,140 @@
+// The form that creates an app from a Compose file, or changes an app's file and variables.
+
+import { useState } from 'react';
+
+import type { AppProject, AppSize } from '../../../api/generated/contract';
+import { emptyProject } from '../../../domain/apps';
+import { createHostNamer } from '../../../domain/displayNames';
+import { formatError } from '../../../domain/errors';
+import { formatMib } from '../../../domain/format';
+import { uuidV7 } from '../../../domain/uuid';
+import { useI18n } from '../../../i18n/useI18n';
+import { Dialog } from '../../../primitives/Dialog';
+import { Field, Select } from '../../../primitives/Field';
+import { FormDialog } from '../../../primitives/FormDialog';
+import { Notice } from '../../../primitives/Panel';
+import { useSession } from '../../../session';
+import { useCloseDialog } from '../../../session/useCloseDialog';
+import { useDialogSubmit } from '../../../session/useDialogSubmit';
+import { useQuery } from '../../../session/useQuery';
+import type { OpenDialog } from '../../../session/view';
+import { useInstance, type InstanceProps } from '../useInstance';
+import styles from './App.module.css';
+import { OpenProjectButton, ProjectFields } from './ProjectFields';
+import { useReview } from './useReview';
+
+const GIB = 1024;
+const DEFAULT_SIZE: AppSize = { vcpus: 2, memory_mib: 2 * GIB, data_mib: 20 * GIB };
+const SIZE_CHOICES = [
+  ['vcpus', [1, 2, 4, 8]],
+  ['memory_mib', [1, 2, 4, 8, 16].map((gib) => gib * GIB)],
+  ['data_mib', [5, 10, 20, 50, 100, 250, 500, 1024].map((gib) => gib * GIB)],
+] as const;
+
+export function NewAppDialog({ dropped, host: droppedOn }: Extract<OpenDialog, { kind: 'new_app' }>) {
+  const { platform, pool, view } = useSession();
+  const i18n = useI18n();
+  const { isBusy, close, submit } = useDialogSubmit();
+  const hosts = pool((state) => state.pool.hosts);
+  const builtIn = useQuery('compose_built_in', {}).data ?? [];
+  const [id] = useState(uuidV7);
+  const [{ name, project }, setApp] = useState(dropped ?? { name: '', project: emptyProject() });
+  const [host, setHost] = useState(droppedOn ?? '');
+  const [size, setSize] = useState(DEFAULT_SIZE);
+  const review = useReview(project);
+  const create = async () => {
+    await platform.call('compose_app_create', { id, host: host || null, name: name.trim(), project, size });
+    view.getState().navigate({ page: 'instance', id, tab: 'containers' });
+  };
+  return (
+    <FormDialog
+      title={i18n.t('apps.new')}
+      subtitle={i18n.t('apps.new.line')}
+      closeLabel={i18n.t('dialog.close')}
+      cancelLabel={i18n.t('dialog.cancel')}
+      submit={{ label: i18n.t('apps.deploy'), disabledReason: review.blocker }}
+      busyLabel={isBusy ? i18n.t('dialog.working') : undefined}
+      onClose={close}
+      onSubmit={() => {
+        if (!isBusy && review.blocker === undefined) void submit(create());
+      }}
+    >
+      <div className={styles.source}>
+        <Select
+          label={i18n.t('apps.source')}
+          value={builtIn.find((app) => app.project.files === project.files)?.name ?? ''}
+          options={[{ value: '', label: i18n.t('apps.source.own') }, ...builtIn.map((app) => ({ value: app.name, label: app.name }))]}
+          onValue={(chosen) => setApp(builtIn.find((app) => app.name === chosen) ?? { name: '', project: emptyProject() })}
+        />
+        <OpenProjectButton onOpen={setApp} />
+      </div>
+      <ProjectFields project={project} review={review} onChange={(next) => setApp({ name, project: next })} />
+      <div className={styles.row}>
+        <Field label={i18n.t('apps.name')} value={name} placeholder={i18n.t('apps.automatic')} onValue={(next) => setApp({ name: next, project })} />
+        <Select
+          label={i18n.t('apps.host')}
+          value={host}
+          options={[
+            { value: '', label: i18n.t('apps.automatic') },
+            ...[...hosts.values()].map((choice) => ({
+              value: choice.id,
+              label: createHostNamer(i18n).within(choice),
+              disabled: choice.link.state !== 'connected',
+            })),
+          ]}
+          onValue={setHost}
+        />
+      </div>
+      <div className={styles.row}>
+        {SIZE_CHOICES.map(([field, choices]) => (
+          <Select
+            key={field}
+            label={i18n.t(`apps.size.${field}`)}
+            value={String(size[field])}
+            options={choices.map((value) => ({ value: String(value), label: field === 'vcpus' ? String(value) : formatMib(value, i18n.locale) }))}
+            onValue={(value) => setSize({ ...size, [field]: Number(value) })}
+          />
+        ))}
+      </div>
+    </FormDialog>
+  );
+}
+
+/** The project has secrets, so it is fetched on demand and held only while the dialog is open. */
+export function EditAppDialog({ id }: { id: string }) {
+  const i18n = useI18n();
+  const close = useCloseDialog();
+  const found = useInstance(id);
+  const { data, error } = useQuery('get_app_project', found && { host: found.host.id, id });
+  if (found && data) return <EditAppForm {...found} stored={data} />;
+  return (
+    <Dialog title={i18n.t('apps.edit')} subtitle={i18n.t('apps.rollback.line')} closeLabel={i18n.t('dialog.close')} onClose={close}>
+      {error ? <Notice tone="no">{formatError(error, i18n)}</Notice> : <p role="status">{i18n.t('dialog.working')}</p>}
+    </Dialog>
+  );
+}
+
+function EditAppForm({ host, instance, stored }: InstanceProps & { stored: AppProject }) {
+  const { platform } = useSession();
+  const i18n = useI18n();
+  const { isBusy, close, submit } = useDialogSubmit();
+  const [project, setProject] = useState(stored);
+  const review = useReview(project);
+  return (
+    <FormDialog
+      title={i18n.t('apps.edit')}
+      subtitle={i18n.t('apps.rollback.line')}
+      closeLabel={i18n.t('dialog.close')}
+      cancelLabel={i18n.t('dialog.cancel')}
+      submit={{ label: i18n.t('apps.deploy'), disabledReason: review.blocker }}
+      busyLabel={isBusy ? i18n.t('dialog.working') : undefined}
+      onClose={close}
+      onSubmit={() => {
+        if (!isBusy && review.blocker === undefined) void submit(platform.call('compose_app_deploy', { host: host.id, id: instance.id, project }));
+      }}
+    >
+      <OpenProjectButton onOpen={(opened) => setProject({ ...project, files: opened.project.files })} />
+      <ProjectFields project={project} review={review} onChange={setProject} />
+    </FormDialog>
+  );
+}

@@ -1,0 +1,49 @@
+// A Compose app for the scripted platform.
+
+import type { AppContainer, AppProject, AppStatus, ComposeReview, NamedProject } from '../../api/generated/contract';
+
+const COMPOSE_FILE = `services:
+  web:
+    image: example/shop:2
+    ports: ["80:3000"]
+    environment: [SITE=\${SITE_NAME}]
+  db:
+    image: postgres:17
+    environment: [POSTGRES_PASSWORD=\${DB_PASSWORD}]
+    volumes: [/srv/db:/var/lib/postgresql/data]
+`;
+
+export const SAMPLE_APP: NamedProject = { name: 'shop', project: { files: { 'compose.yaml': COMPOSE_FILE }, secrets: {} } };
+
+export const SAMPLE_CONTAINERS: AppContainer[] = [
+  { name: 'app-db-1', service: 'db', image: 'postgres:17', state: 'running', health: 'healthy', exit_code: 0, restarts: 0, ports: [] },
+  { name: 'app-mail-1', service: 'mail', image: 'example/mail:1', state: 'exited', health: null, exit_code: 137, restarts: 0, ports: [] },
+  { name: 'app-web-1', service: 'web', image: 'example/shop:2', state: 'running', health: null, exit_code: 0, restarts: 0, ports: [80] },
+];
+
+export const ROLLED_BACK_APP: AppStatus = {
+  settings: { schedule: null, health_timeout_s: 600 },
+  next_update_at: null,
+  is_deploying: false,
+  last_deployment: {
+    at: '2026-03-02T02:03:10Z',
+    was_up_to_date: false,
+    rolled_back_to: '2026-03-02T02:01:30Z',
+    error: {
+      code: 'app_failed',
+      message: 'web exited with status 1',
+      details: { why: 'unhealthy', service: 'web', app_log: 'migration 42 failed: no column "total"' },
+    },
+  },
+};
+
+/** Reviews the sample, in which the user may have fixed the path and given the variables. */
+export function reviewSample({ files, secrets }: AppProject): ComposeReview {
+  const isFixed = !files['compose.yaml']?.includes('/srv/db');
+  return {
+    services: { db: { image: 'postgres:17', ports: [] }, web: { image: 'example/shop:2', ports: [{ number: 80, is_udp: false }] } },
+    missing_variables: ['DB_PASSWORD', 'SITE_NAME'].filter((name) => !(name in secrets)).map((name) => ({ name, is_password: name === 'DB_PASSWORD' })),
+    problems: isFixed ? [] : [{ file: 'compose.yaml', line: 9, kind: 'outside_folder', subject: '/srv/db', is_warning: false }],
+    paths: [],
+  };
+}
