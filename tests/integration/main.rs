@@ -13,6 +13,7 @@ mod admission_race;
 mod agent_host;
 mod agent_install;
 mod agent_over_ssh;
+mod apps;
 mod authorized_key;
 mod automation_clients;
 mod backup_jobs;

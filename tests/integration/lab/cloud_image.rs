@@ -55,7 +55,12 @@ const ROOT_SECTOR: u32 = 2048;
 
 /// Builds and caches the image, and returns its path.
 pub fn build_cloud_image() -> Result<PathBuf, TestError> {
-    let dir = CLOUD_RECIPE.build()?;
+    build_bootable_image(&CLOUD_RECIPE)
+}
+
+/// Like [`build_cloud_image`], for a recipe that extends [`CLOUD_RECIPE`].
+pub fn build_bootable_image(recipe: &DebianRecipe) -> Result<PathBuf, TestError> {
+    let dir = recipe.build()?;
     let image = dir.join("cloud.qcow2");
     if image.exists() {
         return Ok(image);
