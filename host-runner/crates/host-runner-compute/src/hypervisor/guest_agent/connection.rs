@@ -30,7 +30,7 @@ struct Channel {
     socket: PathBuf,
     turn: Arc<Semaphore>,
     sessions: Arc<Semaphore>,
-    /// Absent during a call, so that a cancelled one leaves no response for the next.
+    /// Absent during a call, so that a failed one leaves no response for the next.
     idle: Mutex<Option<Connection>>,
 }
 
@@ -67,9 +67,13 @@ impl GuestAgent {
         arguments: Value,
     ) -> Result<Value, GuestAgentError> {
         let mut turn = within(TURN_TIMEOUT, self.take_turn(SYNC_TIMEOUT)).await?;
-        let response = within(RESPONSE_TIMEOUT, turn.connection.exchange(command, arguments)).await?;
-        *lock(&self.0.idle) = Some(turn.connection);
-        result_of(command, response)
+        // Completes even if the caller is cancelled, so that the guest never sees half a command or an unread response.
+        let exchange = tokio::spawn(async move {
+            let response = within(RESPONSE_TIMEOUT, turn.connection.exchange(command, arguments)).await?;
+            turn.pass_on();
+            result_of(command, response)
+        });
+        exchange.await.unwrap_or(Err(GuestAgentError::Disconnected))
     }
 
     /// Waits for exclusive use of the connection.
@@ -83,7 +87,7 @@ impl GuestAgent {
         Ok(Turn {
             connection,
             _permit: permit.map_err(|_| GuestAgentError::Disconnected)?,
-            _agent: self.clone(),
+            agent: self.clone(),
         })
     }
 }
@@ -94,10 +98,15 @@ pub(super) struct Turn {
     connection: Connection,
     _permit: OwnedSemaphorePermit,
     /// Keeps the channel registered, so that new users queue on the same semaphore.
-    _agent: GuestAgent,
+    agent: GuestAgent,
 }
 
 impl Turn {
+    /// Leaves the connection open for the next turn.
+    fn pass_on(self) {
+        *lock(&self.agent.0.idle) = Some(self.connection);
+    }
+
     pub(super) async fn call(&mut self, command: &'static str) -> Result<Value, GuestAgentError> {
         result_of(command, self.connection.exchange(command, json!({})).await?)
     }
