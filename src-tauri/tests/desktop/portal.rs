@@ -219,13 +219,13 @@ async fn each_kind_of_session_reaches_only_its_own_routes() {
         let name = format!("{role:?}").to_lowercase();
         add_user(&server.fixture.agent, &name, role);
         let token = server.sign_in(&name, SessionScope::Portal).await;
-        assert_eq!(statuses(&token, console_routes()).await, [401; 7], "{name}");
+        assert_eq!(statuses(&token, console_routes()).await, [401; 8], "{name}");
     }
     for token in [server.token.as_str(), "mei", ""] {
         assert_eq!(statuses(token, portal_routes()).await, [401; 7], "{token}");
     }
     let reached = statuses(&server.token, console_routes()).await;
-    assert_eq!(reached, [400, 200, 101, 101, 101, 404, 204]);
+    assert_eq!(reached, [400, 200, 101, 101, 101, 101, 404, 204]);
 
     let token = server.sign_in("mei", SessionScope::Portal).await;
     let reached = statuses(&token, portal_routes()).await;

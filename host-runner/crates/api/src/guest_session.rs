@@ -16,10 +16,9 @@ use tokio_util::io::ReaderStream;
 
 use crate::client::BoxedStream;
 use crate::client::ssh::TerminalSize;
+pub use crate::types::{GUEST_SESSION_PROTOCOL as PROTOCOL, is_variable_name};
 use crate::{ApiError, ErrorCode};
 
-/// `Upgrade` protocol of a guest session.
-pub const PROTOCOL: &str = "millpond-guest-session";
 /// Size limit of a frame's payload.
 pub const PAYLOAD_BYTES_MAX: usize = 256 * 1024;
 /// The host sends an empty [`Frame::Stdout`] after this long without output.
@@ -79,14 +78,6 @@ pub fn or_shell(arguments: Vec<String>) -> Vec<String> {
         return arguments;
     }
     GuestCommand::new(&["sh", "-c", "command -v bash >/dev/null && exec bash; exec sh"]).arguments
-}
-
-/// Returns whether a shell accepts `name` as that of a variable.
-pub fn is_variable_name(name: &str) -> bool {
-    name.starts_with(|first: char| !first.is_ascii_digit())
-        && name
-            .chars()
-            .all(|next| next.is_ascii_alphanumeric() || next == '_')
 }
 
 /// One message of a session. Kinds 3 to 6 carry JSON.

@@ -226,7 +226,7 @@ impl Client {
         self.http.upgrade(context, call, SCREEN_PROTOCOL).await
     }
 
-    /// Opens the connection for [`guest_session::run`](crate::guest_session::run).
+    /// Opens the connection for `guest_session::run`.
     #[doc(hidden)]
     pub async fn guest_session(
         &self,
@@ -236,7 +236,7 @@ impl Client {
         let call = ApiCall::new(&operations::OPEN_GUEST_SESSION, "connect to the guest", &[&id]);
         Ok(Box::new(
             self.http
-                .upgrade(context, call, crate::guest_session::PROTOCOL)
+                .upgrade(context, call, crate::GUEST_SESSION_PROTOCOL)
                 .await?,
         ))
     }

@@ -7,7 +7,6 @@ use ts_rs::TS;
 use utoipa::ToSchema;
 
 use super::{Schedule, Timestamp};
-use crate::guest_session::is_variable_name;
 use crate::{ApiError, ErrorCode};
 
 /// Size limit of a project as JSON. It is part of the instance's manifest, which hosts exchange in one request.
@@ -86,6 +85,15 @@ impl AppProject {
             .with("why", "too_large")
             .with("limit_kib", limit_kib.to_string())
     }
+}
+
+/// Returns whether a shell accepts `name` as that of a variable.
+#[doc(hidden)]
+pub fn is_variable_name(name: &str) -> bool {
+    name.starts_with(|first: char| !first.is_ascii_digit())
+        && name
+            .chars()
+            .all(|next| next.is_ascii_alphanumeric() || next == '_')
 }
 
 /// How an app is updated. Body of `PUT /v1/instances/{id}/app/settings`.

@@ -55,7 +55,10 @@ mod vm_export;
 mod vm_import;
 mod windows;
 
-pub use app::{APP_PROJECT_BYTES_MAX, AppContainer, AppProject, AppSettings, AppStatus, DeploymentReport};
+pub use app::{
+    APP_PROJECT_BYTES_MAX, AppContainer, AppProject, AppSettings, AppStatus, DeploymentReport,
+    is_variable_name,
+};
 pub use audit::{AuditAction, AuditEntry, AuditPage, AuditQuery};
 pub use backup::{
     BACKUP_INTERVAL_HOURS_MAX, BACKUP_RETENTION_MAX, BackupConfig, BackupInfo, BackupLocation,
@@ -249,6 +252,9 @@ pub const CONSOLE_PROTOCOL: &str = "millpond-console";
 
 /// `Upgrade` protocol of a graphical screen connection.
 pub const SCREEN_PROTOCOL: &str = "millpond-screen";
+
+/// `Upgrade` protocol of a session that runs a command in a guest, or copies a file.
+pub const GUEST_SESSION_PROTOCOL: &str = "millpond-guest-session";
 
 /// `Upgrade` protocol of a live migration stream.
 pub const MIGRATION_PROTOCOL: &str = "millpond-guest";
