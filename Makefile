@@ -14,7 +14,7 @@ CARGO ?= cargo
 BUILT := $(or $(CARGO_TARGET_DIR),target)
 VERSION = $(shell sed -n 's/^version = "\(.*\)"/\1/p' Cargo.toml)
 # Builds the desktop app without the optimal solver, and without optimizing the planner and the simulators. Each adds minutes to a first build.
-APP := -p host-runner -p microvm -p millpond --bin host-runner --bin microvm --bin millpond --no-default-features --features millpond/window \
+APP := -p host-runner -p microvm -p millpond-init -p millpond --bin host-runner --bin microvm --bin millpond-init --bin millpond --no-default-features --features millpond/window \
 	--config profile.dev.package.planner.opt-level=0 --config profile.dev.package.practice.opt-level=0
 # What `make test` builds: everything except the optimal solver, which alone takes 15 minutes. `make test-long` tests it.
 TESTED := --locked --workspace --no-default-features --features millpond/window,millpond/dev-server
@@ -50,9 +50,9 @@ NEXTEST = $(CARGO) nextest run --no-fail-fast --test-threads $$((2 * $$(nproc)))
 # The agent and the VMM must also run on older hosts, so they link against an old glibc. They are built without the optimal solver,
 # which is not used there and would double the build time.
 define PROGRAMS_OF_AGENT
-PATH="$$(realpath $(BUILT))/zig/bin:$$PATH" $(CARGO) zigbuild --locked --release --target $(OLDEST) -p host-runner -p microvm --bins --no-default-features
+PATH="$$(realpath $(BUILT))/zig/bin:$$PATH" $(CARGO) zigbuild --locked --release --target $(OLDEST) -p host-runner -p microvm -p millpond-init --bins --no-default-features
 mkdir -p $(BUILT)/packages/programs
-for program in host-runner microvm; do
+for program in host-runner microvm millpond-init; do
 	strip -o "$(BUILT)/packages/programs/$$program" "$(BUILT)/x86_64-unknown-linux-gnu/release/$$program"
 done
 node host-runner/crates/packages/notices.mjs $(BUILT)/packages/programs/third-party.txt
@@ -133,7 +133,7 @@ package-windows: practice ## Cross-build the Windows installer in target/package
 	host-runner/crates/packages/build-for-windows.sh
 	programs=$$(realpath $(BUILT))/packages/windows
 	mkdir -p "$$programs/agent"
-	cp -r $(BUILT)/packages/programs/{host-runner,microvm,man,third-party.txt} "$$programs/agent"
+	cp -r $(BUILT)/packages/programs/{host-runner,microvm,millpond-init,man,third-party.txt} "$$programs/agent"
 	cp LICENSE "$$programs/LICENSE.txt"
 	cp target/practice/millpond-practice.html "$$programs"
 	release=$(BUILT)/x86_64-pc-windows-gnu/release
@@ -190,8 +190,8 @@ test-install: ## Install the committed programs with `cargo install --git` into 
 	root=$$(mktemp -d)
 	trap 'rm -rf "$$root"' EXIT
 	$(CARGO) install --locked --debug --git "file://$$PWD" --rev "$$(git rev-parse HEAD)" --root "$$root" \
-		--target-dir $(BUILT)/install host-runner microvm millpond
-	for program in host-runner microvm millpond; do "$$root/bin/$$program" --version; done
+		--target-dir $(BUILT)/install host-runner microvm millpond-init millpond
+	for program in host-runner microvm millpond-init millpond; do "$$root/bin/$$program" --version; done
 
 test-real-hosts: package ## Take a pool of emulated hosts through an update, power cuts and a total loss (hours): make test-real-hosts [STEPS=ups,restore] [HOLD=1]
 	tests/setup.sh test-long
@@ -258,25 +258,28 @@ sequences: ## Run random sequences of migrations, failures and restores on real 
 
 lab: ## Run a command on the lab host, which emulates hardware virtualization: make lab CMD='…'
 	tests/setup.sh test
-	$(CARGO) build --locked -p host-runner -p microvm --bins
+	$(CARGO) build --locked -p host-runner -p microvm -p millpond-init --bins
 	exec tests/lab/run-in-lab -- $(CMD)
 
-bench: ## Run the benchmarks; each result is a line `bench NAME VALUE UNIT`: make bench [SUITE=app|ha|images|import|moves|net|pool|practice|machines|microvm|qemu|services]
+bench: ## Run the benchmarks; each result is a line `bench NAME VALUE UNIT`: make bench [SUITE=app|containers|ha|images|import|moves|net|pool|practice|machines|microvm|qemu|services]
 	tests/setup.sh bench
 	case '$(SUITE)' in
-		all) suites=(app ha images import moves net pool practice machines microvm qemu services) ;;
-		app|ha|images|import|moves|net|pool|practice|machines|microvm|qemu|services) suites=('$(SUITE)') ;;
+		all) suites=(app containers ha images import moves net pool practice machines microvm qemu services) ;;
+		app|containers|ha|images|import|moves|net|pool|practice|machines|microvm|qemu|services) suites=('$(SUITE)') ;;
 		vmm) suites=(microvm) ;; # former name of the suite
-		*) echo 'make bench: unknown suite $(SUITE); expected one of: app, ha, images, import, moves, net, pool, practice, machines, microvm, qemu, services, all' >&2; exit 2 ;;
+		*) echo 'make bench: unknown suite $(SUITE); expected one of: app, containers, ha, images, import, moves, net, pool, practice, machines, microvm, qemu, services, all' >&2; exit 2 ;;
 	esac
-	[ '$(SUITE)' = practice ] || $(CARGO) build --locked --release -p host-runner -p microvm -p millpond -p tests --bins --examples
+	[ '$(SUITE)' = practice ] || $(CARGO) build --locked --release -p host-runner -p microvm -p millpond-init -p millpond -p tests --bins --examples
 	for suite in "$${suites[@]}"; do
 		if [ $$suite = practice ]; then
 			$(MAKE) --no-print-directory practice
 			node tests/e2e/bench/practice.mjs
 			continue
 		fi
-		$(BUILT)/release/bench-$$suite
+		case $$suite in
+			containers) tests/containers/bench $(BUILT)/release/host-runner $(BUILT)/bench-containers ;;
+			*) $(BUILT)/release/bench-$$suite ;;
+		esac
 		case $$suite in app) (cd tests/e2e && node bench/run.mjs) ;; esac
 	done
 

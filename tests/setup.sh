@@ -123,6 +123,8 @@ missing_packages() {
   has qemu-ga || echo qemu-guest-agent
   # The database that a guest runs while its host fails.
   has sqlite3 || echo sqlite3
+  # A registry for container images, and the tools whose results those of the agent must equal.
+  for program in docker-registry skopeo umoci; do has $program || echo $program; done
   [ "$goal" = test ] && return
   # A throwaway Ceph cluster, and QEMU's driver for it.
   has rbd || echo ceph-common
@@ -138,9 +140,6 @@ missing_packages() {
   compgen -G '/boot/vmlinuz-*' >/dev/null || { grep -q '^ID=ubuntu' /etc/os-release && echo linux-image-generic || echo linux-image-amd64; }
   # Finds use of freed memory in QEMU.
   has valgrind || echo valgrind
-  # The registry from which an app pulls its images.
-  has docker-registry || echo docker-registry
-  has skopeo || echo skopeo
   # A NUT server with a simulated UPS.
   [ -x /lib/nut/dummy-ups ] || echo nut-server
   # The real clients of the integrations.

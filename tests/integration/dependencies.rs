@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 use cargo_metadata::{DependencyKind, MetadataCommand};
 
 /// Each product crate, with the workspace crates that it may use outside its tests.
-const ALLOWED_DEPENDENCIES: [(&str, &[&str]); 20] = [
+const ALLOWED_DEPENDENCIES: [(&str, &[&str]); 22] = [
     ("database", &[]),
     ("input", &[]),
     ("http-client", &[]),
@@ -19,10 +19,20 @@ const ALLOWED_DEPENDENCIES: [(&str, &[&str]); 20] = [
     ("vm-formats", &["api", "input"]),
     ("catalogue", &["api", "http-client", "input"]),
     ("compose", &["api", "input"]),
+    ("container-image", &["api", "http-client"]),
+    ("millpond-init", &["api"]),
     ("pool-ops", &["api", "input", "planner"]),
     (
         "host-runner-base",
-        &["api", "catalogue", "database", "input", "microvm-api", "packages"],
+        &[
+            "api",
+            "catalogue",
+            "container-image",
+            "database",
+            "input",
+            "microvm-api",
+            "packages",
+        ],
     ),
     (
         "host-runner-compute",

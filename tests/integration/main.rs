@@ -27,6 +27,7 @@ mod cli_verbs;
 mod clocks;
 mod cluster_network;
 mod cluster_setup;
+mod containers;
 mod data_safety;
 #[path = "../demo/main.rs"]
 mod demo;

@@ -45,6 +45,11 @@ pub async fn download(
         }
         Some(instance) => {
             let (files, base_image) = api.instances.disk_for_image(instance, request.snapshot).await?;
+            if api::is_container_image(base_image.name()) {
+                let message =
+                    "cannot save a container as an image; clone the instance, or build a container image";
+                return Err(ApiError::new(ErrorCode::NoImage, message).into());
+            }
             let boot = api.images.describe(base_image).await?;
             api.downloads
                 .create_from_disk(&image, request.title, InstanceDisk::new(files, boot))?

@@ -20,6 +20,7 @@ mod backups;
 mod caller;
 mod cluster_network;
 mod console;
+mod containers;
 mod contract;
 mod downloads;
 mod error;

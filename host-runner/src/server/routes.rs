@@ -6,10 +6,11 @@ use axum::routing::{MethodFilter, MethodRouter, on};
 
 use super::{
     ApiState, apps, audit, backup_files, backup_jobs, backup_targets, backups, cluster_network, console,
-    downloads, events, exports, firewall, guest_session, ha, handlers, hardware, history, host_replacement,
-    hosted_backups, live_migration, log, membership, metrics, mirrors, name_claims, notifications, openapi,
-    ownership, plans, pool_moves, power, prometheus, replication, restore_points, restore_tests, screen,
-    self_test, services, snapshots, stacks, storage_pools, tasks, tokens, updates, ups, users, vm_imports,
+    containers, downloads, events, exports, firewall, guest_session, ha, handlers, hardware, history,
+    host_replacement, hosted_backups, live_migration, log, membership, metrics, mirrors, name_claims,
+    notifications, openapi, ownership, plans, pool_moves, power, prometheus, replication, restore_points,
+    restore_tests, screen, self_test, services, snapshots, stacks, storage_pools, tasks, tokens, updates,
+    ups, users, vm_imports,
 };
 
 pub type Route = (&'static Operation, MethodRouter<ApiState>);
@@ -86,6 +87,10 @@ pub fn for_administrators() -> Vec<Route> {
         UPDATE_APP => apps::update,
         CONFIGURE_APP => apps::configure,
         LIST_APP_CONTAINERS => apps::containers,
+        GET_CONTAINER_LOG => containers::log,
+        LIST_REGISTRIES => containers::list_registries,
+        SET_REGISTRY => containers::set_registry,
+        REMOVE_REGISTRY => containers::remove_registry,
         GET_FIREWALL => firewall::show,
         SET_FIREWALL => firewall::set,
         LIST_GROUP_FIREWALLS => firewall::list_groups,

@@ -713,6 +713,10 @@ commands! { |app, context|
     ImageDownloadCancel { #[serde(rename = "machine")] host: Uuid, image: String } -> (), write().on(*host)
         => images::cancel_download(app, context, host, &image).await?;
 
+    /// Returns a container's output after a position.
+    ContainerLog { host: Uuid, id: Uuid, #[ts(type = "number")] after: u64 } -> api::ContainerLog, read().on(*host)
+        => app.call(host, async |agent| agent.container_log(context, id, after).await).await?;
+
     /// Returns the default login for new instances: the local user and their SSH keys. Generates a key if the
     /// user has none.
     #[serde(alias = "own_login_get")]

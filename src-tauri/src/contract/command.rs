@@ -354,6 +354,9 @@ pub struct InstanceUpdate {
     /// A longer text; an empty string clears it.
     pub description: Option<String>,
     pub tags: Option<Vec<String>>,
+    /// Another container image, or the same for the version that the host has now.
+    pub image: Option<String>,
+    pub container: Option<Box<api::ContainerSettings>>,
     /// Name of the instance's group; an empty string clears it.
     pub group: Option<String>,
     /// Restarts a running instance even if the change does not require it. Older agents apply port forwards

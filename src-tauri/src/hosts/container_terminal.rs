@@ -1,4 +1,4 @@
-//! Presents the log of an app's container, or a shell in it, as the byte stream of a terminal.
+//! Presents the log of a container, or a shell in it, as the byte stream of a terminal.
 
 use api::client::BoxedStream;
 use api::client::ssh::{Shell, TerminalSize};
@@ -17,16 +17,23 @@ const BUFFER_BYTES: usize = 16 * 1024;
 pub enum ContainerView {
     Logs,
     Shell,
+    /// A shell in an instance that runs a container image itself.
+    InstanceShell,
 }
 
-/// Runs Docker's command for `view` in a guest session, until the returned stream is dropped.
+/// Runs the command for `view` in a guest session, until the returned stream is dropped.
 pub(crate) fn open(app: &App, session: BoxedStream, container: &str, view: ContainerView) -> Shell {
     let mut command = GuestCommand::new(match view {
         ContainerView::Logs => &["docker", "logs", "--follow", "--tail=1000", "--"],
         ContainerView::Shell => &["docker", "exec", "--interactive", "--tty", "--"],
+        ContainerView::InstanceShell => &[],
     });
-    command.arguments.push(container.to_owned());
-    if view == ContainerView::Shell {
+    if view == ContainerView::InstanceShell {
+        command.environment.insert("TERM".to_owned(), "xterm".to_owned());
+    } else {
+        command.arguments.push(container.to_owned());
+    }
+    if view != ContainerView::Logs {
         command.arguments.extend(or_shell(Vec::new()));
     }
     command.terminal = Some(TerminalSize::default());

@@ -34,6 +34,11 @@ pub(crate) async fn apply(
     let needs_restart = current.wanted_running
         && (is_restart_requested || requires_restart(&current.spec, &spec, current.takes_disks));
     if needs_restart {
+        if spec.image != current.spec.image && api::is_pullable_image(&spec.image) {
+            Box::pin(pull(&client, context, &spec.image))
+                .await
+                .map_err(agent_error)?;
+        }
         app.recorder().track_request(instance, context.request_id());
         // Stopping applies pending hardware changes, which the update must not revert.
         let stopped = stop_and_wait(&client, context, instance).await;
@@ -51,6 +56,50 @@ pub(crate) async fn apply(
         let _best_effort = client.start(context, instance).await;
     }
     result.map_err(agent_error)
+}
+
+/// Has the host pull a container image that it lacks. The instance still runs, so a mistyped name causes no downtime.
+async fn pull(client: &Client, context: &RequestContext, image: &str) -> Result<(), ClientError> {
+    let mut is_requested = false;
+    loop {
+        let host = client.snapshot(context).await?;
+        let error = match host
+            .downloads
+            .into_iter()
+            .find(|download| download.image == image)
+        {
+            _ if host.images.iter().any(|stored| stored.name == image) => return Ok(()),
+            _ if !is_requested => {
+                client
+                    .download_image(context, image, &api::DownloadImage::default())
+                    .await?
+                    .problem
+            }
+            Some(download) => download.problem,
+            // It has finished since the images were listed, or was cancelled.
+            None if client
+                .images(context)
+                .await?
+                .iter()
+                .any(|stored| stored.name == image) =>
+            {
+                None
+            }
+            None => Some(api::ApiError::new(
+                api::ErrorCode::Cancelled,
+                "the pull was cancelled",
+            )),
+        };
+        if let Some(error) = error {
+            return Err(ClientError::Refused {
+                operation: "pull an image",
+                status: 502,
+                error,
+            });
+        }
+        is_requested = true;
+        tokio::time::sleep(Duration::from_secs(1)).await;
+    }
 }
 
 fn updated_spec(current: &InstanceSpec, change: InstanceUpdate) -> InstanceSpec {
@@ -71,6 +120,8 @@ fn updated_spec(current: &InstanceSpec, change: InstanceUpdate) -> InstanceSpec 
         description,
         tags,
         group,
+        image,
+        container,
         restart: _,
     } = change;
     spec.name = name.unwrap_or(spec.name);
@@ -98,6 +149,10 @@ fn updated_spec(current: &InstanceSpec, change: InstanceUpdate) -> InstanceSpec 
     }
     if let Some(text) = description {
         spec.set_description(&text);
+    }
+    spec.container = container.or(spec.container);
+    if let Some(image) = image {
+        spec.set_image(&image);
     }
     if let Some(tags) = tags {
         spec.set_tags(tags);

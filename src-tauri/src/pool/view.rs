@@ -827,13 +827,14 @@ impl LivePoolView {
 }
 
 /// Returns a copy of the instance that is safe to persist. A service member's user data can contain its
-/// stack's passwords, and only the hosts need it.
+/// stack's passwords, as can a container's settings, and only the hosts need them.
 fn without_passwords(instance: &Instance) -> Instance {
     let mut instance = instance.clone();
     let is_member = instance.spec.placement.service.is_some();
     if let Some(first_boot) = instance.spec.first_boot.as_mut().filter(|_| is_member) {
         first_boot.user_data = None;
     }
+    instance.spec.container = None;
     instance
 }
 

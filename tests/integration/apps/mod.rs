@@ -3,16 +3,12 @@
 mod long {
     use std::fs;
     use std::path::PathBuf;
-    use std::time::Duration;
 
-    use support::{DebianRecipe, Process, TestError, run, wait_until};
+    use support::{DebianRecipe, Process};
 
-    use crate::cli_guides::lan::{Lan, VIRTUAL_IP};
+    use crate::cli_guides::lan::{Lan, REGISTRY, VIRTUAL_IP};
     use crate::lab::cloud_image::{CLOUD_RECIPE, build_bootable_image};
 
-    /// On the desktop.
-    const REGISTRY: &str = "198.19.7.254:5000";
-    const TIMEOUT: Duration = Duration::from_secs(600);
     const START_DB: &str = r#"set -e
 [ -e /data/PG_VERSION ] || echo "$PGPASSWORD" | { cat >/dev/shm/password; initdb -N -A password --pwfile /dev/shm/password /data; sync; }
 echo 'host all all all password' >/data/pg_hba.conf
@@ -41,12 +37,6 @@ exec postgres -D /data -h '*' -c jit=off
             fs::create_dir(home.join("shop")).expect("folder is created");
             for (name, text) in [
                 (
-                    "registry.yaml",
-                    format!(
-                        "version: 0.1\nhttp: {{addr: '{REGISTRY}'}}\nstorage: {{filesystem: {{rootdirectory: registry}}}}"
-                    ),
-                ),
-                (
                     "user-data",
                     format!(
                         "#!/bin/sh\nmkdir -p /etc/docker\necho '{{\"insecure-registries\": [\"{REGISTRY}\"]}}' >/etc/docker/daemon.json"
@@ -58,41 +48,16 @@ exec postgres -D /data -h '*' -c jit=off
             ] {
                 fs::write(home.join(name), text).expect("file is written");
             }
-            let mut serve = lan.desktop.command();
-            serve.args(["docker-registry", "serve", "registry.yaml"]);
-            let registry = Process::start("the registry", &mut serve, &home.join("registry.log"));
             Self {
-                _registry: registry.expect("registry starts"),
+                _registry: lan.start_registry(),
                 lan,
                 image,
             }
         }
 
-        fn try_shell(&self, script: &str) -> Result<String, TestError> {
-            run(self
-                .lan
-                .desktop
-                .command()
-                .args(["MILLPOND_HOST=root@atlas", "sh", "-ec", script]))
-        }
-
-        #[track_caller]
-        fn expect(&self, script: &str, text: &str) {
-            println!("$ {script}");
-            let output = self
-                .try_shell(&format!("exec 2>&1; ({script}) || echo status $?"))
-                .expect("shell runs");
-            println!("{output}");
-            let has_failed = output
-                .lines()
-                .last()
-                .is_some_and(|last| last.starts_with("status "));
-            assert!(output.contains(text) && !has_failed, "expected {text:?}");
-        }
-
         #[track_caller]
         fn cli(&self, line: &str) {
-            self.expect(&format!("millpondctl {line}"), "");
+            self.lan.expect(&format!("millpondctl {line}"), "");
         }
 
         /// Pushes an image whose `/start.sh` is `script`.
@@ -103,7 +68,8 @@ exec postgres -D /data -h '*' -c jit=off
                 "skopeo copy -q --dest-tls-verify=false tarball:{}:start.tar docker://{REGISTRY}/{name}",
                 base.display()
             );
-            self.expect(&format!("tar -cf start.tar start.sh && {copy}"), "");
+            self.lan
+                .expect(&format!("tar -cf start.tar start.sh && {copy}"), "");
         }
 
         fn release(&self, version: &str) {
@@ -113,11 +79,9 @@ exec postgres -D /data -h '*' -c jit=off
         /// Waits for the page of `version`, and adds a row, which must make `rows`.
         #[track_caller]
         fn check(&self, version: &str, rows: u32) {
-            let fetch = format!("sleep 2; curl -fsS -m 20 http://{VIRTUAL_IP}:8080/");
-            let has_page = || self.try_shell(&fetch).ok().filter(|page| page.trim() == version);
-            wait_until("the app serves its page", TIMEOUT, has_page).expect("app is up");
+            self.lan.wait_for_page(8080, version);
             let sql = "create table if not exists sold (); insert into sold default values; select 'rows', count(*) from sold";
-            self.expect(
+            self.lan.expect(
                 &format!("echo \"{sql}\" | millpondctl app exec shop web psql -qAt"),
                 &format!("rows|{rows}\n"),
             );
@@ -137,33 +101,34 @@ exec postgres -D /data -h '*' -c jit=off
         site.push_image("postgres", "");
 
         let apply = "millpondctl app apply shop --on atlas --image debian --user-data user-data --vcpus 1 --memory 1GiB --data-disk 1GiB";
-        site.expect(&format!("! {apply}"), "DB_PASSWORD has no value");
-        site.expect(
+        site.lan.expect(&format!("! {apply}"), "DB_PASSWORD has no value");
+        site.lan.expect(
             &format!("! {apply} --generate-passwords"),
             "cannot pull the images",
         );
         site.release("v1");
-        site.expect(apply, &format!("{VIRTUAL_IP}:8080"));
+        site.lan.expect(apply, &format!("{VIRTUAL_IP}:8080"));
         site.check("v1", 1);
-        site.expect("millpondctl app logs shop web | grep ^web", "v1");
-        site.expect("millpondctl app exec -tn shop web tty", "/dev/pts/");
+        site.lan.expect("millpondctl app logs shop web | grep ^web", "v1");
+        site.lan
+            .expect("millpondctl app exec -tn shop web tty", "/dev/pts/");
         check_commands_and_files(&site);
-        site.expect("millpondctl app update shop", "up to date");
+        site.lan.expect("millpondctl app update shop", "up to date");
 
         site.push_image("web", "psql -c 'delete from sold'; exit 3");
-        site.expect(
+        site.lan.expect(
             "! millpondctl app update shop",
             "web exited with status 3; the app was rolled back",
         );
         site.check("v1", 2);
-        site.expect("millpondctl app show shop", "DELETE 1");
+        site.lan.expect("millpondctl app show shop", "DELETE 1");
 
         let boot_id = "millpondctl instance exec shop cat /proc/sys/kernel/random/boot_id";
-        let before = site.try_shell(boot_id).expect("boot ID is read");
+        let before = site.lan.try_shell(boot_id).expect("boot ID is read");
         site.cli("instance migrate shop --to borea --wait");
-        site.expect(boot_id, &before);
+        site.lan.expect(boot_id, &before);
         site.release("v2");
-        site.expect("millpondctl app update shop", "succeeded");
+        site.lan.expect("millpondctl app update shop", "succeeded");
         site.check("v2", 3);
 
         site.cli("backup job set nightly --to host:cygnus --key-file key.txt");
@@ -180,29 +145,30 @@ exec postgres -D /data -h '*' -c jit=off
 
         // This needs the generated password, which has followed the instance.
         let dockerfile = format!("FROM {REGISTRY}/web\nRUN sed -i s/v2/built/ /start.sh");
-        site.expect(&format!("echo '{dockerfile}' >shop/Dockerfile"), "");
-        site.expect(
+        site.lan
+            .expect(&format!("echo '{dockerfile}' >shop/Dockerfile"), "");
+        site.lan.expect(
             "echo 'services: {web: {build: ., image: built}}' >shop/compose.override.yaml",
             "",
         );
-        site.expect(apply, "succeeded");
+        site.lan.expect(apply, "succeeded");
         site.check("built", 7);
     }
 
     fn check_commands_and_files(site: &Site) {
-        site.expect("millpondctl exec shop --user nobody --cwd /tmp --env A=b -- sh -c 'echo $(id -un) $PWD $A; exit 7' || echo $?", "nobody /tmp b\n7");
-        site.expect("millpondctl exec shop yes | head -n 1", "y");
-        site.expect("head -c 1000000 /dev/urandom >random", "");
+        site.lan.expect("millpondctl exec shop --user nobody --cwd /tmp --env A=b -- sh -c 'echo $(id -un) $PWD $A; exit 7' || echo $?", "nobody /tmp b\n7");
+        site.lan.expect("millpondctl exec shop yes | head -n 1", "y");
+        site.lan.expect("head -c 1000000 /dev/urandom >random", "");
         site.cli("instance file push random shop/tmp/new/");
         site.cli("instance file pull shop/tmp/new/random copy && cmp random copy");
         site.cli("instance file push -r shop shop:/tmp");
         site.cli("instance file pull -r shop/tmp/shop pulled && diff -r shop pulled/shop");
         // A snapshot's freeze and a session share the guest agent.
         let snapshot = "millpondctl snapshot create shop busy >&2; echo survived";
-        site.expect(
+        site.lan.expect(
             &format!("(cat random; {snapshot}) | millpondctl exec shop tail -c 9"),
             "survived",
         );
-        site.expect("millpondctl snapshot list shop --json", "frozen");
+        site.lan.expect("millpondctl snapshot list shop --json", "frozen");
     }
 }

@@ -11,6 +11,8 @@ use crate::agent_host::AgentHost;
 pub const HOST_NAMES: [&str; 3] = ["atlas", "borea", "cygnus"];
 /// An unused address on the LAN.
 pub const VIRTUAL_IP: &str = "198.19.7.200";
+/// A container registry on the desktop.
+pub const REGISTRY: &str = "198.19.7.254:5000";
 
 /// A computer with `host-runner` on its path and a home directory of its own.
 pub struct Desktop(pub TestHost);
@@ -83,6 +85,54 @@ impl Lan {
             hosts,
             desktop,
         }
+    }
+
+    pub fn try_shell(&self, script: &str) -> Result<String, support::TestError> {
+        run(self
+            .desktop
+            .command()
+            .args(["MILLPOND_HOST=root@atlas", "sh", "-ec", script]))
+    }
+
+    #[track_caller]
+    pub fn expect(&self, script: &str, text: &str) {
+        println!("$ {script}");
+        let output = self
+            .try_shell(&format!("exec 2>&1; ({script}) || echo status $?"))
+            .expect("shell runs");
+        println!("{output}");
+        let has_failed = output
+            .lines()
+            .last()
+            .is_some_and(|last| last.starts_with("status "));
+        assert!(output.contains(text) && !has_failed, "expected {text:?}");
+    }
+
+    /// Repeats a script until `text` is all that it prints.
+    #[track_caller]
+    pub fn wait_for_output(&self, script: &str, text: &str) {
+        let has_text = || {
+            self.try_shell(&format!("sleep 2; {script}"))
+                .ok()
+                .filter(|output| output.trim() == text)
+        };
+        support::wait_until(text, std::time::Duration::from_secs(600), has_text).expect(script);
+    }
+
+    #[track_caller]
+    pub fn wait_for_page(&self, port: u16, text: &str) {
+        self.wait_for_output(&format!("curl -fsS -m 20 http://{VIRTUAL_IP}:{port}/"), text);
+    }
+
+    pub fn start_registry(&self) -> support::Process {
+        let (home, mut serve) = (self.desktop.home(), self.desktop.command());
+        let settings = format!(
+            "version: 0.1\nhttp: {{addr: '{REGISTRY}'}}\nstorage: {{filesystem: {{rootdirectory: registry}}}}"
+        );
+        std::fs::write(home.join("registry.yaml"), settings).expect("file is written");
+        serve.args(["docker-registry", "serve", "registry.yaml"]);
+        support::Process::start("the registry", &mut serve, &home.join("registry.log"))
+            .expect("registry starts")
     }
 
     /// Runs one command line of `millpondctl` on the desktop, connected to `atlas`.

@@ -5,6 +5,7 @@ use std::path::Path;
 use support::{host_runner, tiny_image_state};
 
 use super::{LabOptions, run_in_lab};
+use crate::containers;
 
 /// The line that the `both-engines` script must print for each operation, on either hypervisor.
 const EXPECTED: &str = r#"edit while stopped: "lake" 1 160
@@ -52,4 +53,24 @@ fn instance_operations_match_on_both_hypervisors() {
         assert!(results.contains(&hypervisor_line), "{results}");
         assert_eq!(results.replace(&hypervisor_line, ""), EXPECTED, "{hypervisor}");
     }
+}
+
+#[test]
+fn container_goes_through_its_lifecycle_as_a_microvm() {
+    let output = tempfile::tempdir().expect("create a temporary directory");
+    let lab = LabOptions {
+        timeout_s: 2_700,
+        log: "agent.log",
+        ..LabOptions::default()
+    };
+    run_in_lab(&lab, output.path(), || {
+        let patience = ["env", "TIMEOUT_S=400", "POLL_INTERVAL_S=3"].map(Into::into);
+        let lifecycle = [
+            containers::script("lifecycle"),
+            host_runner()?,
+            containers::prepared_images()?,
+            "microvm".into(),
+        ];
+        Ok(patience.into_iter().chain(lifecycle.map(Into::into)).collect())
+    });
 }

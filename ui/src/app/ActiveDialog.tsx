@@ -33,6 +33,7 @@ const EnterMaintenanceDialog = onDemand(async () => (await import('../features/m
 const ReplaceHostDialog = onDemand(async () => (await import('../features/replacement/ReplaceHostDialog')).ReplaceHostDialog);
 const NewAppDialog = onDemand(async () => (await import('../features/instances/app/AppDialog')).NewAppDialog);
 const EditAppDialog = onDemand(async () => (await import('../features/instances/app/AppDialog')).EditAppDialog);
+const EditContainerDialog = onDemand(async () => (await import('../features/instances/container/EditContainerDialog')).EditContainerDialog);
 const AppSettingsDialog = onDemand(async () => (await import('../features/instances/app/AppSettingsDialog')).AppSettingsDialog);
 const SelfTestDialog = onDemand(async () => (await import('../features/selfTest/SelfTestDialog')).SelfTestDialog);
 const RecoverQuorumDialog = onDemand(async () => (await import('../features/replacement/RecoverQuorumDialog')).RecoverQuorumDialog);
@@ -149,6 +150,8 @@ export function ActiveDialog() {
       return <NewAppDialog {...dialog} />;
     case 'edit_app':
       return <EditAppDialog id={dialog.id} />;
+    case 'edit_container':
+      return <EditContainerDialog id={dialog.id} />;
     case 'app_settings':
       return <AppSettingsDialog id={dialog.id} />;
     case 'self_test':
@@ -259,7 +262,7 @@ export function ActiveDialog() {
     case 'what_if':
       return <CapacitySimulationDialog />;
     case 'new_instance':
-      return <NewInstanceDialog template={dialog.template} initialImage={dialog.image} />;
+      return <NewInstanceDialog template={dialog.template} initialImage={dialog.image} initialHost={dialog.host} />;
     // `PracticeApp` renders these.
     case 'practice_load':
     case 'practice_resize':

@@ -19,6 +19,7 @@ import { ActiveDialog } from './ActiveDialog';
 import { ActivePage } from './ActivePage';
 import styles from './App.module.css';
 import { Toasts } from './Toasts';
+import { useImageNameDrop } from './useImageNameDrop';
 import { useImeGuard } from './useImeGuard';
 import { useIsMapOnly } from './useIsMapOnly';
 import { useShortcuts } from './useShortcuts';
@@ -41,6 +42,7 @@ export function App({ headerActions, aside, bottomBar = <TaskDrawer idle={<Lates
   const isMapOnly = useIsMapOnly();
   useImeGuard();
   useShortcuts();
+  useImageNameDrop();
 
   useLayoutEffect(() => {
     if (!isLoaded) return;

@@ -1,6 +1,7 @@
 // Merges the hosts' reports on services into one view: members, load, scaling history and limits.
 
 import type { Image, PoolHost, PoolAutomation, ScalingEvent, ServiceScale, ServiceState, Template } from '../api/generated/contract';
+import { isPullableImage } from './containers';
 import { isCd } from './hardware';
 import type { I18n } from '../i18n/useI18n';
 import type { Pool } from './pool';
@@ -143,6 +144,6 @@ export function poolAutomationOf(pool: Pick<Pool, 'hosts'>): PoolAutomation | un
  */
 export function chooseServiceHost(hosts: Iterable<PoolHost>, source: PoolHost, image: string): PoolHost {
   const isEligible = ({ host, link, images, fetches }: PoolHost) =>
-    host?.links !== undefined && link.state === 'connected' && (fetches.includes(image) || images.some(({ name }) => name === image));
+    host?.links !== undefined && link.state === 'connected' && (isPullableImage(image) || fetches.includes(image) || images.some(({ name }) => name === image));
   return source.host?.links ? source : ([...hosts].find(isEligible) ?? source);
 }

@@ -79,6 +79,8 @@ const REQUIRED_KEYS: Readonly<Record<string, ((value: string) => readonly string
   RemainingStepKind: (kind) => [`incident.step.${kind}`],
   RemoteTargetFault: (fault) => [`backup_targets.fault.${fault}`, `backup_targets.fault.${fault}.remedy`],
   CheckKind: (kind) => [`self_test.check.${kind}`, `self_test.remedy.${kind}`],
+  ContainerState: (state) => [`container.state.${state}`],
+  RestartPolicy: (policy) => (policy === 'unknown' ? [] : [`container.restart.${policy}`]),
   ComposeProblemKind: (kind) => [`apps.problem.${kind}`],
   CheckOutcome: (outcome) => [`self_test.outcome.${outcome}`],
   SkipReason: (reason) => [`self_test.skipped.${reason}`],

@@ -13,12 +13,12 @@ export type CommandArgs<Name extends CommandName> = Extract<Command, { name: Nam
 /** The far end of a stream: an instance's serial console, its display (RFB protocol), or a shell on the host. */
 export type StreamTarget = { readonly kind: 'console' | 'screen'; readonly instance: string } | { readonly kind: 'shell' } | ContainerStream;
 
-/** The log of an app's container, or a shell in it. */
+/** The log of an app's container, or a shell in it. `instance_shell` is for an instance that is itself a container. */
 export interface ContainerStream {
   readonly kind: 'container';
   readonly instance: string;
   readonly container: string;
-  readonly view: 'logs' | 'shell';
+  readonly view: 'logs' | 'shell' | 'instance_shell';
 }
 
 /** Callbacks for a console, display or shell stream. */

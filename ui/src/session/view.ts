@@ -51,7 +51,7 @@ export type OpenDialog =
   | { readonly kind: 'recover_quorum' }
   | { readonly kind: 'self_test' }
   | { readonly kind: 'new_app'; readonly dropped?: NamedProject; readonly host?: string | undefined }
-  | { readonly kind: 'edit_app' | 'app_settings'; readonly id: string }
+  | { readonly kind: 'edit_app' | 'app_settings' | 'edit_container'; readonly id: string }
   | { readonly kind: 'leave_cluster_network'; readonly host: string }
   /** Shut down, suspend or reboot a host. */
   | { readonly kind: 'power'; readonly host: string; readonly action: PowerAction }
@@ -207,7 +207,7 @@ export type OpenDialog =
   | { readonly kind: 'import_resume'; readonly host: string; readonly id: string; readonly name: string }
   /** Import a template from a file. */
   | { readonly kind: 'template_file' }
-  | { readonly kind: 'new_instance'; readonly template: Template | undefined; readonly image?: string };
+  | { readonly kind: 'new_instance'; readonly template: Template | undefined; readonly host?: string; readonly image?: string };
 
 export interface ViewState {
   readonly route: Route;

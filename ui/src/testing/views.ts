@@ -702,6 +702,9 @@ export const VIEWS: Readonly<Record<string, View>> = {
       await waitForElement('main table code');
     },
   },
+  'new container': { scene: 'two', open: ({ session }) => showDialog(session, { kind: 'new_instance', template: undefined, image: 'nginx:1.27' }) },
+  container: { scene: 'container', open: ({ session }) => selectInstance(session, 'db', 'containers') },
+  'edit container': { scene: 'container', open: ({ session }) => showDialog(session, { kind: 'edit_container', id: findInstanceId(session, 'db') }) },
   'app update settings': { scene: 'app', open: ({ session }) => showDialog(session, { kind: 'app_settings', id: findInstanceId(session, 'shop') }) },
   'self-test': {
     scene: 'ha_enabled',

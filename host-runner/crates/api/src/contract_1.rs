@@ -256,6 +256,14 @@ impl Contract1Response for crate::SelfTest {
     fn to_contract_1(_answer: &mut Value) {}
 }
 
+impl Contract1Response for crate::ContainerLog {
+    fn to_contract_1(_answer: &mut Value) {}
+}
+
+impl Contract1Response for crate::Registry {
+    fn to_contract_1(_answer: &mut Value) {}
+}
+
 impl Contract1Response for crate::AppProject {
     fn to_contract_1(_answer: &mut Value) {}
 }
@@ -579,6 +587,8 @@ fn downgrade_error_code(code: ErrorCode) -> ErrorCode {
         | ErrorCode::SelfTestFailed
         | ErrorCode::GuestAgentFailed
         | ErrorCode::AppFailed
+        | ErrorCode::ContainerFailed
+        | ErrorCode::PullFailed
         | ErrorCode::UpsFailed
         | ErrorCode::BackupFailed
         | ErrorCode::ImportFailed

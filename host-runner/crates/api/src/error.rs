@@ -135,6 +135,11 @@ pub enum ErrorCode {
     GuestAgentFailed,
     /// An app cannot be deployed. Details: `why` and, as applicable, `service` and `app_log` (the guest's output).
     AppFailed,
+    /// A container does not work. Details: `why` (`unhealthy`, `restarting`, `exited` or `no_container`).
+    ContainerFailed,
+    /// A registry does not deliver a container image. Details: `why` (`unreachable`, `untrusted`, `denied`, `not_found`
+    /// or `rate_limited`).
+    PullFailed,
     /// The UPS cannot be read, or would shut the host down at once. Details: `why` (`unreachable`, `unknown_ups`,
     /// `access_denied`, `no_data`, `protocol` or `critical`).
     UpsFailed,
@@ -210,6 +215,7 @@ impl ErrorCode {
             | Self::SelfTestFailed
             | Self::GuestAgentFailed
             | Self::AppFailed
+            | Self::ContainerFailed
             | Self::UpsFailed
             | Self::LinkFailed
             | Self::NoNetwork
@@ -231,6 +237,7 @@ impl ErrorCode {
             | Self::Unknown => 500,
             Self::Unreachable
             | Self::DownloadFailed
+            | Self::PullFailed
             | Self::NotificationFailed
             | Self::HostKeyUnknown
             | Self::HostKeyChanged

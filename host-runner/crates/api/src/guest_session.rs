@@ -7,6 +7,8 @@ use std::collections::BTreeMap;
 use std::io;
 use std::time::Duration;
 
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
 use bytes::{Buf as _, BufMut as _, Bytes, BytesMut};
 use futures::{SinkExt as _, Stream, StreamExt as _};
 use serde::{Deserialize, Serialize};
@@ -97,6 +99,24 @@ pub enum Frame {
     Exit(u8),
     /// Kind 6.
     Error(ApiError),
+}
+
+impl Frame {
+    /// Encodes the frame for a channel that carries JSON.
+    pub fn into_base64(self) -> io::Result<String> {
+        let mut bytes = BytesMut::new();
+        FrameCodec
+            .encode(self, &mut bytes)
+            .map(|()| STANDARD.encode(bytes))
+    }
+
+    /// Reverses [`into_base64`](Self::into_base64).
+    pub fn from_base64(text: &str) -> io::Result<Self> {
+        let bytes = STANDARD.decode(text).map_err(io::Error::other)?;
+        FrameCodec
+            .decode(&mut bytes.as_slice().into())?
+            .ok_or_else(|| io::ErrorKind::UnexpectedEof.into())
+    }
 }
 
 /// Reads and writes [`Frame`]s.

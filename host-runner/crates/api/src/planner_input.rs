@@ -222,6 +222,7 @@ fn provided_features(host: &HostInfo) -> Vec<HostFeature> {
     if host.supports_firewall {
         features.extend([HostFeature::Firewall, HostFeature::UdpForwards]);
     }
+    features.extend(host.supports_containers.then_some(HostFeature::Containers));
     features
 }
 
@@ -229,6 +230,7 @@ fn required_features(spec: &InstanceSpec) -> Vec<HostFeature> {
     let mut features = hardware::required_features(spec);
     features.extend((!spec.firewall().is_default()).then_some(HostFeature::Firewall));
     features.extend((!spec.udp_ports().is_empty()).then_some(HostFeature::UdpForwards));
+    features.extend(spec.is_container().then_some(HostFeature::Containers));
     features
 }
 
@@ -267,7 +269,10 @@ pub fn needs_of(spec: &InstanceSpec, host_ids: &BTreeMap<Uuid, Uuid>) -> Require
     });
     Requirements {
         disks: disks.collect(),
-        image: spec.image().map(str::to_owned),
+        image: spec
+            .image()
+            .filter(|name| !crate::is_pullable_image(name))
+            .map(str::to_owned),
         features: required_features(spec),
         devices: spec.hardware().devices.iter().map(device_requirement).collect(),
         engine: spec.hypervisor_needed().kind(),

@@ -92,6 +92,19 @@ pub fn normalize(text: &str) -> Result<String, PemError> {
     Ok(ordered.into_iter().map(encode).collect())
 }
 
+/// Returns the certificates in DER form.
+///
+/// # Errors
+/// Fails if there is none, or one is damaged.
+pub fn certificates(text: &str) -> Result<Vec<Vec<u8>>, PemError> {
+    let blocks = parse(&compact(text))?
+        .into_iter()
+        .filter(|block| block.kind == BlockKind::Certificate);
+    Some(blocks.map(|block| block.der).collect::<Vec<_>>())
+        .filter(|all| !all.is_empty())
+        .ok_or(PemError::NoCertificate)
+}
+
 /// Removes comment lines and everything that is only layout: whitespace, invisible characters, escapes and the quote marks of mail.
 fn compact(text: &str) -> String {
     let is_comment = |line: &str| {

@@ -94,7 +94,7 @@ if [ "$way" = home ]; then
   state=${XDG_STATE_HOME:-$HOME/.local/state}/millpond
 else
   base=/
-  programs='usr/bin/host-runner usr/bin/microvm usr/lib/systemd/system/host-runner.service usr/lib/systemd/system/host-runner-guests.service
+  programs='usr/bin/host-runner usr/bin/microvm usr/bin/millpond-init usr/lib/systemd/system/host-runner.service usr/lib/systemd/system/host-runner-guests.service
     etc/systemd/system/host-runner.service etc/systemd/system/host-runner-guests.service opt/millpond/current'
   state=/var/lib/millpond
 fi

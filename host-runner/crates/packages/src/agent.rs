@@ -69,10 +69,14 @@ pub(crate) fn recommends_field() -> String {
         .join(", ")
 }
 
-/// The `host-runner` and `microvm` binaries.
+const INIT: &str = "millpond-init";
+
+/// The `host-runner`, `microvm` and `millpond-init` binaries.
 pub struct AgentBinaries {
     host_runner: Vec<u8>,
     microvm: Vec<u8>,
+    /// Earlier releases have none.
+    init: Option<Vec<u8>>,
     /// Third-party licences. Empty for a plain build directory.
     notices: Vec<u8>,
     pub(crate) manual: Manual,
@@ -91,6 +95,11 @@ impl AgentBinaries {
         Ok(Self {
             host_runner,
             microvm,
+            init: dir
+                .join(INIT)
+                .exists()
+                .then(|| read_binary(dir, INIT))
+                .transpose()?,
             notices: std::fs::read(dir.join(NOTICES)).unwrap_or_default(),
             manual: Manual::read(dir)?,
             libc,
@@ -114,7 +123,11 @@ impl AgentBinaries {
 
     /// Adds the binaries to a directory of a package.
     pub(crate) fn add_binaries<'a>(&'a self, files: FileTree<'a>, dir: &str) -> FileTree<'a> {
-        files
+        self.init
+            .iter()
+            .fold(files, |files, init| {
+                files.file(&format!("{dir}/{INIT}"), 0o755, init)
+            })
             .file(&format!("{dir}/host-runner"), 0o755, &self.host_runner)
             .link(&format!("{dir}/millpondctl"), "host-runner")
             .file(&format!("{dir}/microvm"), 0o755, &self.microvm)

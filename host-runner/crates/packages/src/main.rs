@@ -10,7 +10,7 @@ use packages::{AgentBinaries, app_package};
 #[derive(Debug, Parser)]
 #[command(name = "make-packages")]
 struct Arguments {
-    /// Directory that contains host-runner and microvm
+    /// Directory that contains host-runner, microvm and millpond-init
     #[arg(long, value_name = "DIR")]
     agent: PathBuf,
     /// Directory that contains millpond and millpond-practice.html; if omitted, only the agent package is built

@@ -8,12 +8,13 @@ use std::io;
 use api::{CloudInitSettings, ImageOrigin, InstanceSpec};
 use serde::{Deserialize, Serialize};
 
-const FORMAT_VERSION: u32 = 4;
+const FORMAT_VERSION: u32 = 5;
 /// User data is at most 64 KiB, and JSON escaping can expand each byte to six.
 pub const FILE_BYTES_MAX: u64 = 1 << 20;
 
 /// Contents of a template file. Version 2 adds the image's origin, version 3 the hardware section and
-/// other NICs than one on the pool network and one on the LAN, and version 4 tags and a description.
+/// other NICs than one on the pool network and one on the LAN, version 4 tags and a description, and version 5
+/// container images.
 #[derive(Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct TemplateFile {
@@ -36,9 +37,14 @@ impl TemplateFile {
     pub fn new(
         title: String,
         name_prefix: String,
-        spec: InstanceSpec,
+        mut spec: InstanceSpec,
         image_origin: Option<ImageOrigin>,
     ) -> Self {
+        // Any variable may hold a password.
+        spec.container
+            .iter_mut()
+            .flat_map(|settings| settings.environment.values_mut())
+            .for_each(String::clear);
         Self {
             millpond_template: lowest_version(&spec, image_origin.as_ref()),
             title,
@@ -52,7 +58,9 @@ impl TemplateFile {
 /// Returns the lowest format version that can hold a template, so that older releases can read what they
 /// understand and refuse what they would misread.
 fn lowest_version(spec: &InstanceSpec, image_origin: Option<&ImageOrigin>) -> u32 {
-    if spec.tags.is_some() || spec.description.is_some() {
+    if spec.is_container() {
+        5
+    } else if spec.tags.is_some() || spec.description.is_some() {
         4
     } else if spec.needs_hardware_support() {
         3

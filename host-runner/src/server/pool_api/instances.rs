@@ -181,6 +181,18 @@ impl PoolApi {
             if spec.placement.service.is_some() {
                 check_service_access(principal)?;
             }
+            // A pull would reach any server with the host's address and logins, and fill its disk beyond any quota.
+            if spec.is_container() && instance.is_none_or(|current| current.spec.image != spec.image) {
+                let snapshots = self.api.pool_view.snapshots().await;
+                if !snapshots
+                    .iter()
+                    .flat_map(|host| &host.images)
+                    .any(|image| image.name == spec.image)
+                {
+                    let denial = principal.denial("use a container image that the pool does not have; ask an administrator to download it");
+                    return Err(denial.with("field", "image").into());
+                }
+            }
         }
         match (principal.owner(), instance) {
             (Some(owner), _) => owner_limits::check(&owner.spec.name, change, instance)

@@ -13,7 +13,7 @@ use crate::compute::hardware_rules::complete_hardware;
 use crate::server::instance_change::InstanceChange;
 
 /// The settings that an owner may change, with everything below them. `*` is any position in a list.
-const OPEN: &str = "name image vcpus memory_mib engine first_boot note description tags firewall disks.*.size_mib \
+const OPEN: &str = "name image vcpus memory_mib engine first_boot container note description tags firewall disks.*.size_mib \
     hardware.firmware hardware.machine_type hardware.tpm hardware.cpu_model hardware.cpu_topology hardware.revision \
     hardware.os hardware.clock hardware.smbios_uuid hardware.boot_order hardware.scsi_controller hardware.windows_setup \
     hardware.disks.*.bus hardware.disks.*.image hardware.disks.*.scsi_number hardware.cd_drives.*.image \

@@ -13,11 +13,19 @@ use serde_json::{Map, Value};
 use super::principal::Principal;
 
 /// Names of the JSON fields that hold secrets, at any depth.
-const SECRET_FIELDS: [&str; 4] = ["user_data", "certificate", "secrets", "app_log"];
+const SECRET_FIELDS: [&str; 7] = [
+    "user_data",
+    "certificate",
+    "secrets",
+    "app_log",
+    "environment",
+    "entrypoint",
+    "command",
+];
 /// Names of the JSON fields about replication and migration, which concern the hosts.
 const HOST_FIELDS: [&str; 2] = ["copy", "moving"];
 /// Errors whose messages are only about the request and the caller's own instance.
-const ERRORS_SHOWN_TO_OWNERS: [ErrorCode; 16] = [
+const ERRORS_SHOWN_TO_OWNERS: [ErrorCode; 17] = [
     ErrorCode::MalformedRequest,
     ErrorCode::BodyTooLarge,
     ErrorCode::InvalidName,
@@ -31,6 +39,7 @@ const ERRORS_SHOWN_TO_OWNERS: [ErrorCode; 16] = [
     ErrorCode::WrongState,
     ErrorCode::GuestPanicked,
     ErrorCode::GuestAgentFailed,
+    ErrorCode::ContainerFailed,
     ErrorCode::TimedOut,
     ErrorCode::NotAllowed,
     ErrorCode::QuotaExceeded,

@@ -76,6 +76,7 @@ fn is_allowed(role: UserRole, (method, route): &Route) -> bool {
             "/console",
             "/screen",
             "/guest-session",
+            "/container-log",
             "/exports",
             "/app/project",
         ]);
@@ -86,6 +87,7 @@ fn is_allowed(role: UserRole, (method, route): &Route) -> bool {
         "/console",
         "/screen",
         "/guest-session",
+        "/container-log",
         "/snapshots/",
     ]) && !has_any(&["/clone"]);
     let is_managing =

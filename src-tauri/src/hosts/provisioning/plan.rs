@@ -130,6 +130,7 @@ fn system_plan(facts: &ProbeFacts, privileges: InstallPrivileges, version: &str)
         InstallMethod::Package => vec![
             "/usr/bin/host-runner".to_owned(),
             "/usr/bin/microvm".to_owned(),
+            "/usr/bin/millpond-init".to_owned(),
             "/usr/lib/systemd/system/host-runner*.service".to_owned(),
             "/var/lib/millpond".to_owned(),
         ],

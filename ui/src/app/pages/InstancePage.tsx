@@ -6,6 +6,7 @@ import { FirewallTab } from '../../features/firewall/FirewallTab';
 import { InternetAccessSection } from '../../features/ingress/IngressForwards';
 import { ContainersTab } from '../../features/instances/app/ContainersTab';
 import { ConsoleToolbar } from '../../features/instances/ConsoleToolbar';
+import { ContainerTab } from '../../features/instances/container/ContainerTab';
 import { HardwareTab } from '../../features/instances/hardware/HardwareTab';
 import { HaTab } from '../../features/instances/HaTab';
 import { InstanceFrame } from '../../features/instances/InstanceFrame';
@@ -16,6 +17,7 @@ import type { InstanceProps } from '../../features/instances/useInstance';
 import { InstanceMetrics } from '../../features/metrics/InstanceMetrics';
 import { InstanceHistory } from '../../features/tasks/InstanceHistory';
 import { useI18n } from '../../i18n/useI18n';
+import type { ContainerStream } from '../../platform/platform';
 import { useSession } from '../../session';
 import { onDemand } from '../onDemand';
 
@@ -29,9 +31,10 @@ export function InstancePage({ id, tab }: { id: string; tab: InstanceTab }) {
   const session = useSession();
   const i18n = useI18n();
   const isApp = session.pool(({ pool }) => findInstance(pool, id)?.instance.app !== undefined);
+  const isContainer = session.pool(({ pool }) => findInstance(pool, id)?.instance.container !== undefined);
   const tabs = [
     { id: 'overview', label: i18n.t('instance.tab.overview') },
-    ...(isApp || tab === 'containers' ? [{ id: 'containers', label: i18n.t('apps.containers') } as const] : []),
+    ...(isApp || isContainer || tab === 'containers' ? [{ id: 'containers', label: i18n.t(isContainer ? 'apps.container' : 'apps.containers') } as const] : []),
     { id: 'console', label: i18n.t('instance.tab.console') },
     { id: 'metrics', label: i18n.t('metrics.tab') },
     { id: 'hardware', label: i18n.t('instance.tab.hardware') },
@@ -49,10 +52,11 @@ export function InstancePage({ id, tab }: { id: string; tab: InstanceTab }) {
 function TabContent({ tab, host, instance }: InstanceProps & { tab: InstanceTab }) {
   const { practice } = useSession().platform;
   switch (tab) {
-    case 'containers':
-      return (
-        <ContainersTab host={host} instance={instance} renderTerminal={(stream, label) => <ContainerTerminal host={host} stream={stream} label={label} />} />
-      );
+    case 'containers': {
+      const renderTerminal = (stream: ContainerStream, label: string) => <ContainerTerminal host={host} stream={stream} label={label} />;
+      const props = { host, instance, renderTerminal };
+      return instance.container ? <ContainerTab {...props} status={instance.container} /> : <ContainersTab {...props} />;
+    }
     case 'console':
     case 'display':
       return (

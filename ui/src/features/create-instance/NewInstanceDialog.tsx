@@ -3,6 +3,7 @@
 import { useEffect, useMemo, useState } from 'react';
 
 import type { InstanceRequest, DefaultLogin, PoolHost, PlacementPreview, Template } from '../../api/generated/contract';
+import { ContainerFields } from '../../components/ContainerFields';
 import { RoomInOtherPool } from '../../components/RoomInOtherPool';
 import { activeVirtualIp } from '../../domain/virtualIp';
 import { BATCH_MAX } from '../../domain/batch';
@@ -24,6 +25,8 @@ import { useSession } from '../../session';
 import { useCloseDialog } from '../../session/useCloseDialog';
 import { DownloadImageButton } from './DownloadImageButton';
 import {
+  CONTAINER_OPTION,
+ resolveImage,
   usesCloudInit,
   listImageOptions,
   initialForm,
@@ -43,16 +46,22 @@ import { SaveTemplateForm } from './SaveTemplateForm';
 import { useLivePreview } from './useLivePreview';
 import { installOptionsFor } from './userData';
 
+interface NewInstanceDialogProps {
+template: Template | undefined;
+initialImage?: string | undefined;
+initialHost?: string | undefined;
+}
+
 /** Equivalent to dragging a template, but with every setting editable. Placement results update as the user types. */
-export function NewInstanceDialog({ template, initialImage }: { template: Template | undefined; initialImage?: string | undefined }) {
+export function NewInstanceDialog({ template, initialImage, initialHost }: NewInstanceDialogProps) {
   const session = useSession();
   const i18n = useI18n();
   const hosts = session.pool((state) => state.pool.hosts);
   const virtualIp = session.pool((state) => activeVirtualIp(state.pool));
   const templates = session.templates((state) => state.templates);
-  const images = listImageOptions(hosts.values(), templates);
+  const images = [...listImageOptions(hosts.values(), templates), ...(session.supports('guests') ? [{ ...CONTAINER_OPTION, title: i18n.t('container.option') }] : [])];
   const [form, setForm] = useState(() => initialForm(template, images, initialImage ?? templates[0]?.spec.image));
-  const [selectedHostId, setSelectedHostId] = useState<string | null>(null);
+  const [selectedHostId, setSelectedHostId] = useState(initialHost ?? null);
   const image = images.find(({ name }) => name === form.image);
   const supportsMicrovms = [...hosts.values()].some(({ host }) => host?.engines.includes('microvm'));
   // Include the template's storage even if no host has it; the placement results then report it as missing.
@@ -62,7 +71,7 @@ export function NewInstanceDialog({ template, initialImage }: { template: Templa
   const bestHostId = preview ? defaultHostFor(preview, hosts) : null;
   const [ids] = useState(() => Array.from({ length: BATCH_MAX }, uuidV7));
   const [isAntiAffine, setAntiAffine] = useState(false);
-  const prefix = resolveName(form) || (template?.name_prefix ?? namePrefixForImage(form.image));
+  const prefix = resolveName(form) || (template?.name_prefix ?? namePrefixForImage(resolveImage(form)));
   /** Text of the name list; undefined unless the user has switched to a list. */
   const [listText, setListText] = useState<string | undefined>(undefined);
   // Captured once, so that the displayed names stay stable. If one is taken in the meantime, creation reports it.
@@ -98,7 +107,7 @@ export function NewInstanceDialog({ template, initialImage }: { template: Templa
     session.platform.call('default_login_get', {}).then(prefillLogin, () => undefined);
   }, [session, hasCloudInit]);
 
-  const setField = (field: keyof InstanceForm) => (value: string) => setForm((current) => ({ ...current, [field]: value }));
+  const setField = (field: Exclude<keyof InstanceForm, 'container'>) => (value: string) => setForm((current) => ({ ...current, [field]: value }));
   const fieldError = (field: keyof InstanceForm) => {
     const message = validateField(field, form, image);
     return message && i18n.format(message);
@@ -167,7 +176,7 @@ export function NewInstanceDialog({ template, initialImage }: { template: Templa
         onValue={(name) => setForm((current) => withImage(current, name, images))}
         options={[...images, ...(image ? [] : [{ name: form.image, title: form.image }])].map(({ name, title }) => ({ value: name, label: title }))}
         problem={fieldError('image')}
-        hint={images.some((option) => option.is_installer) ? undefined : i18n.t('start.image.hint')}
+        hint={form.image === CONTAINER_OPTION.name || images.some((option) => option.is_installer) ? undefined : i18n.t('start.image.hint')}
       />
       {!image && template?.image_origin && form.image === template.spec.image && (
         <DownloadImageButton
@@ -178,6 +187,7 @@ export function NewInstanceDialog({ template, initialImage }: { template: Templa
           selectedHostId={selectedHostId}
         />
       )}
+{form.image === CONTAINER_OPTION.name && <ContainerFields form={form.container} onChange={(container) => setForm((current) => ({ ...current, container }))} />}
       {image?.is_installer && <GuestOsSection form={form} onChange={setForm} />}
       {request && <HardwareRequirements spec={request.spec} hosts={[...hosts.values()].filter(({ id }) => (selectedHostId ?? id) === id)} />}
       {/* A list of names can grow, and must not push the network access out of view. */}

@@ -12,6 +12,7 @@ import {
   type Template,
 } from '../../api/generated/contract';
 import { BATCH_MAX } from '../../domain/batch';
+import { ANY_CONTAINER_IMAGE, buildContainerSettings, isContainerImage, parseImageReference, toContainerForm, validateContainerForm, type ContainerForm } from '../../domain/containers';
 import { hasPoolNic, isCustomized } from '../../domain/hardware';
 import { toInstanceName } from '../../domain/instanceNames';
 import { HYPERVISOR_OPTIONS } from '../../domain/hypervisors';
@@ -41,6 +42,8 @@ interface ImageDefaults {
 /** Raw field values, as entered. */
 export interface InstanceForm extends InstallFields, GuestOsFields {
   readonly image: string;
+  /** Used if `image` is `ANY_CONTAINER_IMAGE`. */
+  readonly container: ContainerForm;
   readonly name: string;
   readonly vcpus: string;
   readonly memory: string;
@@ -90,8 +93,11 @@ export const FIELD_BOUNDS: Readonly<Record<NumberField, Bounds>> = {
 export function initialForm(template: Template | undefined, images: readonly ImageOption[], defaultImage?: string): InstanceForm {
   const spec = template?.spec;
   const formatLimit = (limit: number | undefined) => (limit === undefined ? '' : String(limit));
+  const named = spec?.image ?? defaultImage ?? '';
+  const option = isContainerImage(named) ? ANY_CONTAINER_IMAGE : named;
   const form = {
     image: '',
+container: toContainerForm({ ...spec, image: option === named ? '' : named }),
     name: '',
     vcpus: String(spec?.vcpus ?? 1),
     memory: String(spec?.memory_mib ?? 128),
@@ -110,11 +116,11 @@ export function initialForm(template: Template | undefined, images: readonly Ima
     ...toGuestOsFields(spec?.hardware),
   };
   if (spec) {
-    const image = images.find(({ name }) => name === spec.image);
+    const image = images.find(({ name }) => name === option);
     const sizes = { memory: raiseToMinimum(form.memory, image?.memory_min_mib), disk: raiseToMinimum(form.disk, image?.disk_min_mib) };
-    return { ...form, ...sizes, image: spec.image, ports: form.ports === '' && hasPoolNic(spec) ? defaultPorts(image) : form.ports };
+    return { ...form, ...sizes, image: option, ports: form.ports === '' && hasPoolNic(spec) ? defaultPorts(image) : form.ports };
   }
-  const initialImage = images.find(({ name }) => name === defaultImage) ?? images[0];
+  const initialImage = images.find(({ name }) => name === option) ?? images[0];
   return withImage(form, initialImage?.name ?? '', images);
 }
 
@@ -211,6 +217,13 @@ function boundsFor(field: NumberField, image: ImageOption | undefined): Bounds {
 /** Known properties of the image that a host builds when its first instance needs it. */
 const TINY_LINUX: ImageOption = { name: 'tiny-linux', title: 'Tiny Linux', memory_min_mib: 128, disk_min_mib: 0, has_kernel: true };
 
+/** A container image does not say what it needs. The sizes are those of the command line. */
+export const CONTAINER_OPTION: ImageOption = { ...TINY_LINUX, name: ANY_CONTAINER_IMAGE, defaults: { memory_mib: 512, disk_mib: 2048, ports: '80' } };
+
+export function resolveImage({ image, container }: InstanceForm): string {
+return image === ANY_CONTAINER_IMAGE ? (parseImageReference(container.image) ?? '') : image;
+}
+
 /** Lists every bootable image that some host has, can download or can build, sorted by name. */
 export function listImageOptions(hosts: Iterable<PoolHost>, templates: readonly Template[]): readonly ImageOption[] {
   const byName = new Map<string, ImageOption>();
@@ -225,7 +238,7 @@ export function listImageOptions(hosts: Iterable<PoolHost>, templates: readonly 
   }
   for (const host of hosts) {
     if (host.fetches.includes(TINY_LINUX.name) && !byName.has(TINY_LINUX.name)) byName.set(TINY_LINUX.name, TINY_LINUX);
-    for (const image of host.images) if (!image.is_data_cd) byName.set(image.name, image);
+    for (const image of host.images) if (!image.is_data_cd && !isContainerImage(image.name)) byName.set(image.name, image);
   }
   for (const [name, image] of byName) {
     const defaults = image.is_installer ? INSTALLER_DEFAULTS : (templateDefaults.get(name) ?? fallbackDefaults(image));
@@ -241,6 +254,8 @@ export function validateField(field: keyof InstanceForm, form: InstanceForm, ima
     case 'image':
       if (form.image === '') return { key: 'start.no_image' };
       return image ? undefined : { key: 'start.image.missing', values: { image: form.image } };
+    case 'container':
+      return form.image === ANY_CONTAINER_IMAGE ? Object.values(validateContainerForm(form.container))[0] : undefined;
     // Any input resolves to a valid name, which the form displays.
     case 'name':
     case 'engine':
@@ -302,14 +317,16 @@ export function buildRequest(form: InstanceForm, template: Template | undefined,
   const baseSpec = { ...template?.spec };
   delete baseSpec.first_boot;
   delete baseSpec.hardware;
+  delete baseSpec.container;
   return {
-    name_prefix: template?.name_prefix ?? namePrefixForImage(form.image),
+    name_prefix: template?.name_prefix ?? namePrefixForImage(resolveImage(form)),
     spec: {
       ...baseSpec,
       engine: HYPERVISOR_OPTIONS.find((engine) => engine === form.engine) ?? 'auto',
       ports: portsForAccessMode(form.audience, parsePortForwards(form.ports) ?? [], template?.spec),
       name: resolveName(form),
-      image: form.image,
+image: resolveImage(form),
+...(form.image === ANY_CONTAINER_IMAGE && { container: buildContainerSettings(form.container, template?.spec.container) }),
       vcpus: numberValue('vcpus'),
       memory_mib: numberValue('memory'),
       disks: disk.size_mib > 0 ? [disk, ...otherDisks] : [],
@@ -344,7 +361,7 @@ function buildCloudInitSettings(form: InstanceForm): CloudInitSettings {
 
 /** Derives a hostname prefix from an image name: `tiny-linux` gives `tiny`. */
 export function namePrefixForImage(image: string): string {
-  const word = image
+  const word = image.slice(image.lastIndexOf('/') + 1)
     .toLowerCase()
     .split(/[^a-z0-9]/)
     .find((part) => /[a-z]/.test(part));

@@ -1,6 +1,7 @@
 import { useState } from 'react';
 
 import type { PoolHost } from '../../api/generated/contract';
+import { isContainerImage, parseImageReference } from '../../domain/containers';
 import { toInstanceName } from '../../domain/instanceNames';
 import { isInstanceName, createHostNamer } from '../../domain/displayNames';
 import { useI18n } from '../../i18n/useI18n';
@@ -27,7 +28,7 @@ export function AddImageDialog({ source: initialSource }: { source: string }) {
     return route.page === 'host' ? route.id : ALL_HOSTS;
   });
   const sourceType = classifySource(source);
-  const name = nameInput !== '' && isInstanceName(nameInput) ? nameInput : toInstanceName(nameInput || fileStem(source));
+  const name = (isContainerImage(nameInput) ? parseImageReference(nameInput) : undefined) ?? (nameInput !== '' && isInstanceName(nameInput) ? nameInput : toInstanceName(nameInput || fileStem(source)));
   const selectedHost = eligibleHosts.find(({ id }) => id === targetId);
   const targets = selectedHost ? [selectedHost] : eligibleHosts;
   const disabledReason = [
@@ -68,7 +69,7 @@ export function AddImageDialog({ source: initialSource }: { source: string }) {
         hint={i18n.t('images.add.source.hint')}
         problem={source !== '' && !sourceType ? i18n.t('images.add.source.bad') : undefined}
       />
-      <Field label={i18n.t('images.add.name')} value={nameInput} placeholder={name} onValue={setNameInput} hint={i18n.t('images.add.name.hint')} />
+      <Field label={i18n.t('images.add.name')} value={nameInput} placeholder={name} onValue={setNameInput} hint={i18n.t(/\.(?:tar|tgz)\b/i.test(source) ? 'container.archive.hint' : 'images.add.name.hint')} />
       {sourceType === 'address' && (
         <Field
           label={i18n.t('images.add.digest')}

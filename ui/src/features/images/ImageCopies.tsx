@@ -1,6 +1,7 @@
 import type { Image, PoolHost } from '../../api/generated/contract';
 import { DataTable, type Column } from '../../components/DataTable';
 import { Link } from '../../components/Link';
+import { isPullableImage } from '../../domain/containers';
 import { createHostNamer, formatNameList } from '../../domain/displayNames';
 import { formatDateTime, formatMib } from '../../domain/format';
 import { useI18n } from '../../i18n/useI18n';
@@ -69,7 +70,7 @@ function CopyActions({ copy: { image, host, usedBy } }: { copy: StoredImage }) {
   const showError = (thrown: unknown) => showCommandError(toasts, thrown);
   return (
     <div className={styles.rowActions}>
-      {host.fetches.includes(image.name) && (
+      {(host.fetches.includes(image.name) || isPullableImage(image.name)) && (
         <Button
           small
           disabledReason={disconnectedReason}
@@ -98,7 +99,7 @@ function MissingImageNote({ image: { name, title, origin }, hosts }: { image: Im
   const session = useSession();
   const i18n = useI18n();
   const missingOn = hostsMissingImage(hosts, name);
-  if (missingOn.length === 0) return null;
+  if (missingOn.length === 0 || isPullableImage(name)) return null;
   const values = { name, hosts: formatNameList(missingOn.map(createHostNamer(i18n).within), i18n) };
   if (!origin) return <p className={styles.footnote}>{i18n.t('images.lacking', values)}</p>;
   const downloadToAll = () =>

@@ -1,6 +1,7 @@
 import { activity } from './activity';
 import { app } from './app';
 import { apps } from './apps';
+import { containers } from './containers';
 import { audit } from './audit';
 import { backupFiles } from './backupFiles';
 import { backups } from './backups';
@@ -96,6 +97,7 @@ export const en = {
   ...replacement,
   ...selfTest,
   ...apps,
+  ...containers,
   ...maintenance,
   ...updates,
   ...ups,

@@ -2,6 +2,7 @@ import type { Catalogue } from '../en';
 import { activity } from './activity';
 import { app } from './app';
 import { apps } from './apps';
+import { containers } from './containers';
 import { audit } from './audit';
 import { backupFiles } from './backupFiles';
 import { backups } from './backups';
@@ -94,6 +95,7 @@ export const zhCN: Catalogue = {
   ...replacement,
   ...selfTest,
   ...apps,
+  ...containers,
   ...maintenance,
   ...updates,
   ...ups,

@@ -47,3 +47,7 @@ export function reviewSample({ files, secrets }: AppProject): ComposeReview {
     paths: [],
   };
 }
+
+export const CONTAINER_LOG = `\u001b[31mError:\u001b[0m no password is set for the database's <superuser>.
+millpond: the process exited with status 1; restarting it in 4s
+`;

@@ -441,6 +441,12 @@ export const SCENES: Readonly<Record<string, () => PoolSnapshot>> = {
     const pool = buildPool([LOCAL_HOST], [{ number: 1, host: 1, name: 'shop', mib: 2048 }]);
     return { ...pool, instances: pool.instances.map((placed) => ({ ...placed, instance: { ...placed.instance, app: ROLLED_BACK_APP } })) };
   },
+  container: () => {
+    const pool = buildPool([LOCAL_HOST], [{ number: 1, host: 1, name: 'db', mib: 512 }]);
+    const container = { state: 'restarting', exit_status: 1, restarts: 3, problem: null, image_digest: `sha256:${'5e1f'.repeat(16)}` } as const;
+    const asContainer = (instance: Instance) => ({ ...instance, container, spec: { ...instance.spec, image: 'postgres:17' } });
+    return { ...pool, instances: pool.instances.map((placed) => ({ ...placed, instance: asContainer(placed.instance) })) };
+  },
   'snapshot-schedule': () => {
     const pool = buildPool([LOCAL_HOST], [{ number: 1, host: 1, name: 'web', mib: GIB, snapshots: SNAPSHOTS.slice(0, 1) }]);
     return { ...pool, instances: pool.instances.map((placed) => ({ ...placed, instance: withFailedSchedule(placed.instance) })) };

@@ -42,7 +42,7 @@ import { handleBackupFilesCommand, isBackupFilesCommand } from './backupFiles';
 import { isExportCommand, ScriptedExports } from './exports';
 import { applyHardware, applyPendingHardware, withoutPendingHardware } from './hardware';
 import { listMembers, previewReplacement, startReplacement } from './hostReplacement';
-import { reviewSample, ROLLED_BACK_APP, SAMPLE_APP, SAMPLE_CONTAINERS } from './apps';
+import { CONTAINER_LOG, reviewSample, ROLLED_BACK_APP, SAMPLE_APP, SAMPLE_CONTAINERS } from './apps';
 import { createSelfTest } from './selfTest';
 import { ScriptedHostUpdates } from './hostUpdates';
 import { isImportCommand, ScriptedImports } from './imports';
@@ -458,6 +458,8 @@ export class ScriptedPlatform implements Platform {
         return this.changeInstance(command.args, (instance) => ({ ...instance, app: { ...ROLLED_BACK_APP, settings: command.args.request } }));
       case 'get_app_project':
         return { ...SAMPLE_APP.project, secrets: { DB_PASSWORD: 'correct-horse', SITE_NAME: 'Pond' } };
+      case 'container_log':
+        return { text: CONTAINER_LOG.slice(command.args.after), next: CONTAINER_LOG.length };
       case 'list_app_containers':
         return SAMPLE_CONTAINERS;
       case 'list_self_tests':

@@ -184,6 +184,18 @@ impl Client {
         self.call_json(context, call).await
     }
 
+    /// Returns a container's output after a position: `GET /v1/instances/{id}/container-log`.
+    pub async fn container_log(
+        &self,
+        context: &RequestContext,
+        id: Uuid,
+        after: u64,
+    ) -> Result<crate::ContainerLog, ClientError> {
+        let call = ApiCall::new(&operations::GET_CONTAINER_LOG, "read a container's log", &[&id]);
+        self.call_json(context, call.with_query("after", Some(after)))
+            .await
+    }
+
     /// Subscribes to the events that follow the cursor `after`: `GET /v1/events`.
     ///
     /// # Errors

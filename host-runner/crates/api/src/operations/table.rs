@@ -614,6 +614,36 @@ macro_rules! tables { ($expand:ident) => {
             responses: 200, 404, 409 "The instance is not a running app, or its guest agent does not respond";
         }
 
+        // Containers
+
+        /// Returns the last MiB of a container's output, from its current or last run.
+        GET_CONTAINER_LOG: GET "/v1/instances/{id}/container-log" (id: Uuid = "Instance ID") -> ContainerLog {
+            with: peers(), roles(OPERATE), parameters::<ContainerLogQuery>(), timeout(EXTERNAL_CALL_TIMEOUT), large();
+            responses: 200, 404, 409 "The instance does not run a container image, or its guest does not respond";
+        }
+
+        /// Lists the host's settings for container registries, without passwords.
+        LIST_REGISTRIES: GET "/v1/registries" () -> [Registry] {
+            client: registries "list registries";
+            responses: 200;
+        }
+
+        /// Replaces the host's settings for a container registry.
+        ///
+        /// The name in the body is ignored. An unchanged user keeps the password if none is given.
+        SET_REGISTRY: PUT "/v1/registries/{name}" (name: &str = "Host name and optional port") body(&Registry) -> () {
+            client: set_registry "configure a registry";
+            with: audit(AuditAction::RegistryChange);
+            responses: 204 "The settings are stored", 400 "Malformed request";
+        }
+
+        /// Removes the host's settings for a container registry.
+        REMOVE_REGISTRY: DELETE "/v1/registries/{name}" (name: &str = "Host name and optional port") -> () {
+            client: remove_registry "remove a registry's settings";
+            with: audit(AuditAction::RegistryChange);
+            responses: 204 "The host has no settings for the registry";
+        }
+
         // Images and storage
 
         /// Lists the images.
@@ -641,7 +671,7 @@ macro_rules! tables { ($expand:ident) => {
             responses: 200;
         }
 
-        /// Starts creating an image from the catalogue, a URL or an instance's disk.
+        /// Starts creating an image from the catalogue, a container registry, a URL or an instance's disk.
         ///
         /// A catalogue download uses the newest build. An existing image of the same name is replaced on completion.
         /// A download of that name that is already in progress continues unchanged.

@@ -138,6 +138,8 @@ pub enum AuditAction {
     ImageCancel,
     /// Delete an image.
     ImageRemove,
+    /// Change or remove the settings of a container registry.
+    RegistryChange,
     /// Add a storage pool.
     StorageAdd,
     /// Remove a storage pool.

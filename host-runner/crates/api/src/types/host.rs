@@ -198,6 +198,11 @@ pub struct HostInfo {
     #[ts(as = "Option<bool>", optional)]
     #[schema(required = false)]
     pub supports_firewall: bool,
+    /// Whether the host can pull and run container images.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    #[ts(as = "Option<bool>", optional)]
+    #[schema(required = false)]
+    pub supports_containers: bool,
     /// Results of all `millpondctl doctor` checks.
     pub capabilities: Vec<Capability>,
     /// Agent version, such as `0.1.0`.

@@ -39,6 +39,10 @@ pub struct Image {
     #[ts(as = "Option<bool>", optional)]
     #[schema(required = false)]
     pub is_data_cd: bool,
+    /// For a container image: its digest in the registry, or that of its configuration if it came from an archive.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[ts(optional)]
+    pub container_digest: Option<String>,
     /// Whether the image is usable.
     #[serde(deserialize_with = "value_or_unknown")]
     pub state: ImageState,

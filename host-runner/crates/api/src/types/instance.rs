@@ -9,8 +9,9 @@ use uuid::Uuid;
 
 use super::forward_compat::value_or_unknown;
 use super::{
-    DiskSnapshot, FailoverRecord, Firewall, Hardware, HardwareConfig, HypervisorKind, InstanceMigration,
-    InstanceReplication, Mib, Placement, SnapshotScheduleStatus, Timestamp,
+    ContainerSettings, ContainerStatus, DiskSnapshot, FailoverRecord, Firewall, Hardware, HardwareConfig,
+    HypervisorKind, InstanceMigration, InstanceReplication, Mib, Placement, SnapshotScheduleStatus,
+    Timestamp,
 };
 use crate::ErrorCode;
 
@@ -159,8 +160,8 @@ pub struct InstanceSpec {
     /// Instance name, unique on the host. An RFC 1123 host name label: 1 to 63 characters of `a-z`, `0-9` and
     /// `-`, starting and ending with a letter or digit.
     pub name: String,
-    /// Image name. With a `hardware` section it may be empty: the instance then boots from its own disks or
-    /// CD drives.
+    /// Image name, or a container image with its tag or digest, such as `nginx:1.27`. With a `hardware` section it may
+    /// be empty: the instance then boots from its own disks or CD drives. Only a container image can be changed.
     pub image: String,
     /// Number of vCPUs, at most the host's thread count. Defaults to 1.
     #[schema(required = false)]
@@ -221,6 +222,10 @@ pub struct InstanceSpec {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[ts(optional)]
     pub description: Option<String>,
+    /// Settings for a container image. An update without this field keeps the current ones; `{}` removes them.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[ts(optional)]
+    pub container: Option<Box<ContainerSettings>>,
 }
 
 /// Maximum number of an instance's tags.
@@ -318,6 +323,7 @@ struct RawInstanceSpec {
     firewall: Option<Box<Firewall>>,
     tags: Option<Vec<String>>,
     description: Option<String>,
+    container: Option<Box<ContainerSettings>>,
     disk_mib: Option<Mib>,
     disk_limit: Option<DiskLimit>,
     network_limit: Option<NetworkLimit>,
@@ -369,6 +375,7 @@ impl TryFrom<RawInstanceSpec> for InstanceSpec {
             firewall: raw.firewall,
             tags: raw.tags,
             description: raw.description,
+            container: raw.container,
         })
     }
 }
@@ -414,6 +421,7 @@ impl InstanceSpec {
             firewall: None,
             tags: None,
             description: None,
+            container: None,
         }
     }
 
@@ -447,6 +455,28 @@ impl InstanceSpec {
     /// Returns the image's name, or `None` if the instance has no image.
     pub fn image(&self) -> Option<&str> {
         Some(self.image.as_str()).filter(|name| !name.is_empty())
+    }
+
+    /// Returns whether the image is a container image.
+    pub fn is_container(&self) -> bool {
+        super::is_container_image(&self.image)
+    }
+
+    /// Sets the image of an update. For a container, the same name selects the version that the host has now.
+    pub fn set_image(&mut self, image: &str) {
+        if self.image == image && self.is_container() {
+            let revision = self.container.get_or_insert_default().revision.get_or_insert(0);
+            *revision = revision.saturating_add(1);
+        }
+        image.clone_into(&mut self.image);
+    }
+
+    /// Returns whether this update gives a container another image, or another version of its image.
+    pub fn changes_container_image(&self, current: &Self) -> bool {
+        let revision = |spec: &Self| spec.container.as_ref().and_then(|settings| settings.revision);
+        self.is_container()
+            && current.is_container()
+            && (self.image != current.image || revision(self) > revision(current))
     }
 
     /// Returns the UDP port forwards.
@@ -817,6 +847,10 @@ pub struct Instance {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[ts(optional)]
     pub app: Option<Box<super::AppStatus>>,
+    /// The state of its container, if it runs a container image.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[ts(optional)]
+    pub container: Option<Box<ContainerStatus>>,
     /// The hardware that the instance gets at its next start. Absent if no change is pending.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[ts(optional)]

@@ -11,6 +11,7 @@ mod backup_job;
 mod backup_target;
 mod bounds;
 mod cluster_network;
+mod container;
 mod device;
 mod disk_move;
 mod disk_snapshot;
@@ -85,6 +86,10 @@ pub use bounds::{Bounds, SPEC_BOUNDS, STOP_DEADLINE_MS, SpecBounds};
 pub use cluster_network::{
     AddressReservation, ClockReading, ClusterNetworkStatus, ClusterPeer, JoinClusterNetwork,
     PeerAnnouncement, PeerAnnouncementQuery, PeerState, RemoteInstance, TombstoneSet, VirtualIpPort,
+};
+pub use container::{
+    ContainerHealthCheck, ContainerLog, ContainerLogQuery, ContainerSettings, ContainerState,
+    ContainerStatus, Registry, RestartPolicy, is_container_image, is_pullable_image,
 };
 pub use device::{DeviceBus, DeviceObstacle, DeviceRequest, HostDevice, SharedFolder, SharedFolderMount};
 pub use disk_move::{DeleteDisk, DiskMoveStatus, MoveDisk};

@@ -11,7 +11,6 @@ use api::{
 use planner::Refusal;
 use tokio::time::Instant;
 
-use super::boot::BootWatcher;
 use super::sandbox::RestoredGuest;
 use super::{TestError, task_key};
 use crate::history::RecordedTest;
@@ -207,7 +206,7 @@ impl BackupManager {
         let usual_boot_ms = (record.launch.as_ref().and_then(|launch| launch.boot_ms))
             .or_else(|| restored.manifest.last_launch()?.boot_ms);
         let timeout = boot_timeout(request, usual_boot_ms);
-        let mut watcher = BootWatcher::new(self.restore_tests.sandbox.launch(restored).await?);
+        let mut watcher = self.restore_tests.sandbox.launch(restored).await?;
         let booted = tokio::select! {
             booted = watcher.boot(timeout) => booted.map_err(TestError::from),
             displaced = self.wait_until_displaced(spec) => Err(displaced),

@@ -8,6 +8,7 @@ use tokio::time::Instant;
 
 use crate::BackupError;
 use crate::hypervisor::console::scanner::ConsoleScanner;
+use crate::hypervisor::guest_agent::GuestAgent;
 use crate::hypervisor::{Guest, GuestStatus, LOG_BYTES_MAX};
 
 const STATUS_INTERVAL: Duration = Duration::from_millis(250);
@@ -16,14 +17,16 @@ const ESCAPE: char = '\x1b';
 /// A guest that has not been powered on, or is booting.
 pub struct BootWatcher {
     guest: Box<dyn Guest>,
+    container_init: Option<GuestAgent>,
     scanner: ConsoleScanner,
     /// The last [`LOG_BYTES_MAX`] bytes of console output.
     output: Vec<u8>,
 }
 
 impl BootWatcher {
-    pub fn new(guest: Box<dyn Guest>) -> Self {
+    pub fn new(guest: Box<dyn Guest>, container_init: Option<GuestAgent>) -> Self {
         Self {
+            container_init,
             guest,
             scanner: ConsoleScanner::new(BootProgress::PoweredOn),
             output: Vec::new(),
@@ -88,6 +91,9 @@ impl BootWatcher {
             None => format!("its hypervisor exited ({})", self.guest.exit_description()),
             Some(GuestStatus::PoweredOff) => "it powered off".to_owned(),
             Some(_) => {
+                if let Some(init) = &self.container_init {
+                    return poll_container(init).await;
+                }
                 let has_agent = self.guest.has_guest_agent().await;
                 return Ok(self
                     .guest
@@ -97,6 +103,19 @@ impl BootWatcher {
             }
         };
         Err(BackupError::GuestStopped { how }.to_api())
+    }
+}
+
+/// A container has booted once its volumes are mounted and its process has started. Without a network, that process
+/// may well fail.
+async fn poll_container(init: &GuestAgent) -> Result<Option<Instant>, ApiError> {
+    match init.container_status().await {
+        Ok(api::ContainerStatus {
+            problem: Some(how), ..
+        }) => Err(BackupError::GuestStopped { how }.to_api()),
+        status => Ok(status
+            .is_ok_and(|status| status.state != api::ContainerState::Booting)
+            .then(Instant::now)),
     }
 }
 

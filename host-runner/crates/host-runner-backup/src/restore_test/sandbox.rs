@@ -8,6 +8,7 @@ use api::{ApiError, Hardware, HypervisorChoice, HypervisorRequest};
 use tokio::time::Instant;
 use uuid::Uuid;
 
+use super::boot::BootWatcher;
 use crate::BackupError;
 use crate::compute::error::InstanceError;
 use crate::compute::manager::InstanceManager;
@@ -99,7 +100,7 @@ impl Sandbox {
     }
 
     /// Creates the guest without starting its vCPUs, on the hypervisor that a restored instance would get.
-    pub async fn launch(&self, restored: &RestoredGuest) -> Result<Box<dyn Guest>, ApiError> {
+    pub async fn launch(&self, restored: &RestoredGuest) -> Result<BootWatcher, ApiError> {
         let (spec, method) = (&restored.manifest.spec, restored.boot.boot_method());
         let mut failed = Vec::new();
         let mut selected = self
@@ -109,7 +110,14 @@ impl Sandbox {
         loop {
             let (hypervisor, choice) = selected;
             let error = match self.launch_on(hypervisor, &choice, restored).await {
-                Ok(guest) => return Ok(guest),
+                Ok(guest) => {
+                    return Ok(BootWatcher::new(
+                        guest,
+                        hypervisor
+                            .container_init(restored.id)
+                            .filter(|_| spec.is_container()),
+                    ));
+                }
                 Err(error) if error.allows_fallback() => error.to_api(),
                 Err(error) => return Err(error.to_api()),
             };

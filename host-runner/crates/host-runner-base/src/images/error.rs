@@ -58,6 +58,7 @@ impl ImageError {
     pub(super) fn corrupt(name: &str, file: PathBuf, problem: String) -> Self {
         let remedy = match name {
             super::tiny::NAME => "rebuild it with `millpondctl image build-tiny`".to_owned(),
+            _ if api::is_pullable_image(name) => "download the image again".to_owned(),
             _ => "import the image again".to_owned(),
         };
         Self::Corrupt {

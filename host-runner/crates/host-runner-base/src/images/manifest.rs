@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use api::Mib;
+use api::{ContainerSettings, Mib, is_container_image};
 
 use super::ImageError;
 use super::digest::{BlobDigest, DigestAlgorithm, Sha256Hex};
@@ -17,8 +17,20 @@ const MEMORY_MIN_MIB_RANGE: std::ops::RangeInclusive<u32> = 16..=16_777_216;
 /// The naming rule, as quoted in errors.
 pub(super) const NAME_RULE: &str = "1 to 63 of a-z, 0-9 and -, starting and ending with a letter or digit";
 
-/// Returns whether `name` is a valid image name. Names are used as file names and on the kernel command line.
+/// Returns the part of a file's name that stands for an image. No image name has a `+`.
+pub(super) fn to_file_stem(name: &str) -> String {
+    name.replace('/', "+")
+}
+
+pub(super) fn from_file_stem(stem: &str) -> String {
+    stem.replace('+', "/")
+}
+
+/// Returns whether `name` is a valid image name. Names are used as file names.
 pub(super) fn is_valid_name(name: &str) -> bool {
+    if is_container_image(name) {
+        return container_image::is_valid_reference(name);
+    }
     let bytes = name.as_bytes();
     let is_label_char = |b: &u8| b.is_ascii_lowercase() || b.is_ascii_digit();
     (1..=63).contains(&bytes.len())
@@ -34,7 +46,11 @@ pub fn check_name(name: &str) -> Result<(), ImageError> {
     }
     Err(ImageError::InvalidName {
         name: name.to_owned(),
-        rule: NAME_RULE,
+        rule: if is_container_image(name) {
+            container_image::REFERENCE_RULE
+        } else {
+            NAME_RULE
+        },
     })
 }
 
@@ -103,6 +119,17 @@ pub(super) enum DeviceModel {
     Emulated,
 }
 
+/// What a container image has in addition to its kernel and initrd.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(super) struct ContainerManifest {
+    /// The digest by which container tools know the image.
+    pub(super) digest: String,
+    /// The merged layers, as an ext4 disk that all instances share.
+    pub(super) root: BlobRef,
+    pub(super) settings: ContainerSettings,
+}
+
 /// Describes the contents of an image.
 ///
 /// Contains nothing host-specific, so its digest identifies the image on every host.
@@ -132,6 +159,8 @@ pub(super) struct ImageManifest {
     pub(super) firmware: Option<ImageFirmware>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) devices: Option<DeviceModel>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) container: Option<Box<ContainerManifest>>,
     pub(super) command_line: String,
     pub(super) memory_min_mib: Mib,
     /// Build recipe and input versions. Builds with equal values produce the same image.
@@ -142,14 +171,16 @@ impl ImageManifest {
     /// The first format version.
     pub(super) const VERSION_MIN: u32 = 1;
     /// The newest format version that this agent reads.
-    const VERSION_MAX: u32 = 4;
+    const VERSION_MAX: u32 = 5;
 
     /// Returns the oldest format version that can express this manifest, so that older agents can read it
     /// whenever possible.
     pub(super) fn required_version(&self) -> u32 {
         let uses_fsverity = |blob: &BlobRef| blob.digest.algorithm() == DigestAlgorithm::Fsverity;
-        if self.is_data_cd {
+        if self.container.is_some() {
             Self::VERSION_MAX
+        } else if self.is_data_cd {
+            4
         } else if self.cd.is_some() || self.devices.is_some() {
             3
         } else if self.firmware.is_some() || self.blobs().any(uses_fsverity) {
@@ -178,6 +209,12 @@ impl ImageManifest {
         }
         if self.name != name {
             return Err(format!("the manifest belongs to image {:?}", self.name));
+        }
+        if is_container_image(name) != (self.container.is_some() && self.initrd.is_some()) {
+            return Err("a name with a tag is for a container image, and only for one".to_owned());
+        }
+        if self.to_bytes().len() as u64 > MANIFEST_BYTES_MAX {
+            return Err(format!("the manifest is larger than {MANIFEST_BYTES_MAX} bytes"));
         }
         match (&self.kernel, &self.disk) {
             (None, None) if self.cd.is_none() => {
@@ -241,7 +278,9 @@ impl ImageManifest {
     /// Returns all files of the image.
     pub(super) fn blobs(&self) -> impl Iterator<Item = &BlobRef> {
         let boot = self.kernel.iter().chain(&self.initrd);
-        boot.chain(&self.disk).chain(&self.cd)
+        boot.chain(&self.disk)
+            .chain(&self.cd)
+            .chain(self.container.iter().map(|container| &container.root))
     }
 
     /// Returns the total size of the image's files.
@@ -283,6 +322,7 @@ pub(super) mod tests {
             is_data_cd: false,
             firmware: None,
             devices: None,
+            container: None,
             command_line: "console=ttyS0".to_owned(),
             memory_min_mib: Mib(128),
             made_from: "recipe 1".to_owned(),
@@ -318,8 +358,8 @@ pub(super) mod tests {
     fn hostile_manifests_are_rejected_with_reason() {
         assert!(parse_error(|m| m["surprise"] = 1.into()).contains("unknown field"));
         assert!(
-            parse_error(|m| m["version"] = 5.into())
-                .contains("version 5 (the newest supported version is 4)")
+            parse_error(|m| m["version"] = 6.into())
+                .contains("version 6 (the newest supported version is 5)")
         );
         assert!(parse_error(|m| m["version"] = 0.into()).contains("version 0"));
         assert!(parse_error(|m| m["firmware"] = "uefi".into()).contains("firmware cannot be combined"));
@@ -362,8 +402,15 @@ pub(super) mod tests {
     }
 
     #[test]
-    fn names_must_be_hostname_labels() {
-        for good in ["a", "tiny-linux", "0", &"x".repeat(63)] {
+    fn names_must_be_hostname_labels_or_container_references() {
+        for good in [
+            "a",
+            "tiny-linux",
+            "nginx:1.27",
+            "nas.example:5000/a/b",
+            "0",
+            &"x".repeat(63),
+        ] {
             assert!(is_valid_name(good), "{good:?}");
         }
         for bad in [
@@ -373,7 +420,11 @@ pub(super) mod tests {
             "A",
             "a.b",
             "../x",
-            "a/b",
+            "a/../b:1",
+            "a+b:1",
+            "Nginx:1",
+            "a:",
+            "a@sha256:0",
             "a\0",
             "ä",
             &"x".repeat(64),

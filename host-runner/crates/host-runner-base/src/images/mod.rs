@@ -12,6 +12,7 @@ mod error;
 mod import;
 mod manifest;
 mod publish;
+mod registries;
 mod store;
 #[cfg(test)]
 mod store_tests;
@@ -30,6 +31,6 @@ pub use import::{
     join_chunks, members_in_place, parse_chunk_name, read_member, unpack_members,
 };
 pub use manifest::check_name;
-pub use store::{BaseDisk, BootFiles, BootMethod, ImageStore, KernelFiles};
+pub use store::{BaseDisk, BootFiles, BootMethod, ContainerFiles, ImageStore, KernelFiles};
 pub use transfer::ImageBundle;
 pub use versions::ImageRef;

@@ -28,7 +28,15 @@ impl ImageStore {
     /// # Errors
     /// `Busy` if another build, in this process or another, holds the lock.
     pub(super) fn stage(&self) -> Result<StagingArea, ImageError> {
-        let lock = self.paths().lock()?;
+        self.stage_under(self.paths().lock()?)
+    }
+
+    /// Like [`stage`](Self::stage), but never sleeps.
+    pub(super) fn try_stage(&self) -> Result<StagingArea, ImageError> {
+        self.stage_under(self.paths().try_lock()?.ok_or(ImageError::Busy)?)
+    }
+
+    fn stage_under(&self, lock: File) -> Result<StagingArea, ImageError> {
         let parent = &self.paths().staging;
         let dir = tempfile::Builder::new()
             .prefix("build-")

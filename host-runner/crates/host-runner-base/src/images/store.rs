@@ -9,14 +9,16 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
-use api::{Firmware, Image, ImageOrigin, ImageState, Mib, Timestamp};
+use api::{ContainerSettings, Firmware, Image, ImageOrigin, ImageState, Mib, Timestamp};
 use rustix::fs::FlockOperation;
 use serde::{Deserialize, Serialize};
 
 use super::digest::{BlobDigest, Sha256Hex};
 use super::manifest::{
-    DeviceModel, ImageFirmware, ImageManifest, MANIFEST_BYTES_MAX, check_name, is_valid_name,
+    DeviceModel, ImageFirmware, ImageManifest, MANIFEST_BYTES_MAX, check_name, from_file_stem, is_valid_name,
+    to_file_stem,
 };
+use super::registries::RegistryStore;
 use super::verifier::{BlobStatus, BlobVerifier, open_regular};
 use super::{ImageError, ImageRef};
 use crate::sys::fs::{FileError, file_error};
@@ -40,6 +42,7 @@ pub struct BootFiles {
     pub disk: Option<BaseDisk>,
     /// Installer CD. The instance's disk starts blank.
     pub cd: Option<PathBuf>,
+    pub container: Option<Box<ContainerFiles>>,
     /// Whether the boot loader on the disk or CD supports only UEFI.
     pub needs_uefi: bool,
     /// Whether the guest lacks virtio drivers and needs emulated disks and NICs.
@@ -67,7 +70,12 @@ impl BootFiles {
         let kernel = self.kernel.iter();
         let kernel = kernel.flat_map(|kernel| std::iter::once(&kernel.path).chain(&kernel.initrd));
         let disk = self.disk.iter().map(|disk| &disk.path);
-        kernel.chain(disk).chain(&self.cd).map(PathBuf::as_path)
+        let root = self.container.iter().map(|container| &container.root);
+        kernel
+            .chain(disk)
+            .chain(&self.cd)
+            .chain(root)
+            .map(PathBuf::as_path)
     }
 
     /// Overrides the firmware that was detected for the image, if `firmware` is given.
@@ -103,6 +111,16 @@ pub struct KernelFiles {
     pub command_line: String,
 }
 
+/// The parts of a container image that its guest needs besides the kernel.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct ContainerFiles {
+    /// A raw disk, to attach read-only.
+    pub root: PathBuf,
+    /// The digest by which container tools know the image.
+    pub digest: String,
+    pub settings: ContainerSettings,
+}
+
 /// The read-only raw disk of an image.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct BaseDisk {
@@ -116,6 +134,7 @@ pub struct BaseDisk {
 pub struct ImageStore {
     paths: Arc<StorePaths>,
     verifier: BlobVerifier,
+    registries: Arc<RegistryStore>,
 }
 
 const LOCK_ATTEMPTS: usize = 10;
@@ -206,12 +225,17 @@ impl ImageStore {
         Self {
             paths: Arc::new(paths),
             verifier: BlobVerifier::new(None),
+            registries: Arc::new(RegistryStore::new(state_dir)),
         }
     }
 
     /// Returns the directory for downloads and uploads that await import.
     pub fn downloads_dir(&self) -> PathBuf {
         self.paths.staging.with_file_name("downloads")
+    }
+
+    pub fn registries(&self) -> &RegistryStore {
+        &self.registries
     }
 
     pub(super) fn paths(&self) -> &StorePaths {
@@ -330,6 +354,7 @@ impl ImageStore {
             has_kernel: stored.manifest.kernel.is_some(),
             is_installer: stored.manifest.cd.is_some() && !stored.manifest.is_data_cd,
             is_data_cd: stored.manifest.is_data_cd,
+            container_digest: stored.manifest.container.map(|container| container.digest),
             state: if problem.is_none() {
                 ImageState::Ready
             } else {
@@ -343,7 +368,7 @@ impl ImageStore {
 
     fn origin_file(&self, name: &str) -> StateFile<OriginRecord> {
         StateFile::new(
-            self.paths.origins.join(format!("{name}.json")),
+            self.paths.origins.join(to_file_stem(name) + ".json"),
             1,
             OnCorruption::Discard,
         )
@@ -389,6 +414,13 @@ impl ImageStore {
                 size: stored.manifest.disk_min(),
             }),
             cd: stored.manifest.cd.as_ref().map(|blob| path(&blob.digest)),
+            container: stored.manifest.container.map(|container| {
+                Box::new(ContainerFiles {
+                    root: path(&container.root.digest),
+                    digest: container.digest,
+                    settings: container.settings,
+                })
+            }),
             needs_emulated_devices: stored.manifest.devices == Some(DeviceModel::Emulated),
             needs_uefi: stored.manifest.firmware == Some(ImageFirmware::Uefi),
             memory_min: stored.manifest.memory_min_mib,
@@ -402,6 +434,19 @@ impl ImageStore {
         let stored = self.load_current(name).ok()?;
         self.verify_blobs(&stored).ok()?;
         Some((stored.manifest.made_from, stored.written_at))
+    }
+
+    /// Returns the intact container image that was stored last.
+    pub(super) fn newest_container_image(&self) -> Option<StoredImage> {
+        let images = self
+            .paths
+            .manifest_names()
+            .ok()?
+            .into_iter()
+            .filter_map(|name| self.load_current(&name).ok());
+        images
+            .filter(|image| image.manifest.container.is_some() && self.verify_blobs(image).is_ok())
+            .max_by_key(|image| image.written_at)
     }
 
     /// Reads and validates the manifest of the current version of an image.
@@ -484,6 +529,7 @@ fn corrupt_entry(name: &str, problem: &str, remedy: &str) -> Image {
         has_kernel: false,
         is_installer: false,
         is_data_cd: false,
+        container_digest: None,
         state: ImageState::Corrupt,
         problem: Some(format!("{problem}; {remedy}")),
         origin: None,
@@ -507,7 +553,7 @@ pub(super) fn read_manifest_file(path: &Path) -> io::Result<(Vec<u8>, Timestamp)
 
 impl StorePaths {
     pub(super) fn manifest_path(&self, name: &str) -> PathBuf {
-        self.manifests.join(format!("{name}.json"))
+        self.manifests.join(to_file_stem(name) + ".json")
     }
 
     /// Takes the store's write lock.
@@ -554,8 +600,8 @@ impl StorePaths {
         Ok(names
             .iter()
             .filter_map(|name| name.strip_suffix(".json"))
+            .map(from_file_stem)
             .filter(|name| is_valid_name(name))
-            .map(str::to_owned)
             .collect())
     }
 

@@ -112,7 +112,10 @@ impl ImageStore {
                 return Err(ImageError::corrupt(&manifest.name, from, problem));
             }
         }
-        if self.lookup_blocking(&manifest.name).is_ok() && !self.is_current(&manifest) {
+        // Retained versions are pruned, so the tags that an instance goes through do not pile up beside its replica.
+        let is_unlisted =
+            api::is_pullable_image(&manifest.name) || self.lookup_blocking(&manifest.name).is_ok();
+        if is_unlisted && !self.is_current(&manifest) {
             self.retain(&manifest, &staging.write_manifest(&manifest)?)?;
             return self.paths().remove_unreferenced_blobs();
         }

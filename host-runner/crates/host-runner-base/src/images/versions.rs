@@ -17,7 +17,7 @@ use super::manifest::{BlobRef, ImageManifest};
 use super::publish::sync_dir;
 use super::store::{StoredImage, file_names, read_manifest_file};
 use super::{ImageError, ImageStore};
-use crate::state::db::InstanceRecord;
+use crate::state::db::{InstanceRecord, SnapshotRecord};
 use crate::state::manifest::InstanceManifest;
 
 const MANIFEST_FILE: &str = "manifest.json";
@@ -50,7 +50,7 @@ impl From<&InstanceManifest> for ImageRef {
 
 impl ImageRef {
     /// Key of an instance's binding to a version in [`InstanceRecord::hardware`]. The other keys are hypervisor names.
-    pub const HARDWARE_KEY: &str = "image";
+    pub const HARDWARE_KEY: &str = crate::state::db::IMAGE_BINDING_KEY;
 
     /// Refers to the version with this digest, or to the current image if the digest is absent or invalid.
     pub fn new(name: &str, digest: Option<&str>) -> Self {
@@ -58,6 +58,14 @@ impl ImageRef {
             name: name.to_owned(),
             digest: digest.and_then(|digest| digest.to_owned().try_into().ok()),
         }
+    }
+
+    /// Returns the versions that a rollback to any of these snapshots needs.
+    pub fn of_snapshots(snapshots: &[SnapshotRecord]) -> impl Iterator<Item = Self> {
+        let images = snapshots
+            .iter()
+            .filter_map(|snapshot| snapshot.container_image.as_ref());
+        images.map(|(name, binding)| Self::new(name, binding["digest"].as_str()))
     }
 
     pub fn name(&self) -> &str {

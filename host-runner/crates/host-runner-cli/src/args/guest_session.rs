@@ -18,11 +18,11 @@ pub struct InstanceExecArgs {
     #[arg(value_name = "NAME")]
     pub name: String,
 
-    /// User to run the command as [default: root]
+    /// User to run the command as [default: root, or a container's user]
     #[arg(long, value_name = "NAME")]
     pub user: Option<String>,
 
-    /// Working directory [default: the user's home]
+    /// Working directory [default: the user's home, or a container's directory]
     #[arg(long, value_name = "PATH")]
     pub cwd: Option<String>,
 

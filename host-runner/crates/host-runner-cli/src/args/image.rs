@@ -28,7 +28,7 @@ pub enum ImageCommand {
         #[command(flatten)]
         output: JsonArgs,
     },
-    /// Have a host download a catalogue image or a URL; an image of the same name is replaced
+    /// Have a host download a catalogue image, a container image or a URL; an image of the same name is replaced
     Download {
         #[command(flatten)]
         image: NewImageArgs,
@@ -43,7 +43,7 @@ pub enum ImageCommand {
     Upload {
         #[command(flatten)]
         image: NewImageArgs,
-        /// File in any format that `image import` reads
+        /// File in any format that `image import` reads; for a name with a tag, a `docker save` or OCI archive
         #[arg(value_name = "FILE")]
         file: PathBuf,
         /// SHA-256 or SHA-512 of the file, in hex

@@ -373,7 +373,7 @@ pub struct InstanceCreateArgs {
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..=100))]
     pub count: Option<u32>,
 
-    /// Image on the host or in the catalogue, such as debian-13
+    /// Image on the host or in the catalogue, such as debian-13, or a container image, such as nginx:1.27
     #[arg(long, value_name = "NAME", required_unless_present = "template")]
     pub image: Option<String>,
 
@@ -449,6 +449,9 @@ pub struct InstanceCreateArgs {
 
     #[command(flatten)]
     pub output: JsonArgs,
+
+    #[command(flatten)]
+    pub container: Box<super::ContainerArgs>,
 }
 
 /// Options of `instance create` for Windows guests.

@@ -7,6 +7,7 @@ mod backup;
 mod backup_job;
 mod backup_target;
 mod class;
+mod container;
 #[cfg(test)]
 mod coverage;
 mod device;
@@ -75,6 +76,7 @@ pub use backup_target::{
     BackupTargetCommand, OffsiteCommand, SetOffsiteArgs, SetS3TargetArgs, SetSftpTargetArgs,
 };
 pub use class::{ClassAddArgs, ClassCommand};
+pub use container::{ContainerArgs, ContainerCommand, ContainerSetArgs, RegistryCommand};
 pub use device::{DeviceCommand, FolderCommand};
 pub use firewall::{FirewallCommand, FirewallEdit, FirewallSubjectArgs};
 pub use guest_session::{FileCommand, GuestPath, InstanceExecArgs, TerminalArgs};
@@ -343,6 +345,16 @@ pub enum Command {
     App {
         #[command(subcommand)]
         command: AppCommand,
+    },
+    /// Manage instances that run a container image; `instance create --image nginx:1.27` creates one
+    Container {
+        #[command(subcommand)]
+        command: ContainerCommand,
+    },
+    /// Manage logins, CAs and mirrors for container registries
+    Registry {
+        #[command(subcommand)]
+        command: RegistryCommand,
     },
     /// Manage stacks (related services, such as a database with a standby)
     Stack {

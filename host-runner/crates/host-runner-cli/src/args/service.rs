@@ -169,7 +169,7 @@ pub struct ScaleArgs {
 
 /// Options of `service update`.
 #[derive(Debug, Args)]
-#[command(group(ArgGroup::new("change").required(true).multiple(true).args(["image", "vcpus", "memory"])))]
+#[command(group(ArgGroup::new("change").required(true).multiple(true).args(["image", "vcpus", "memory"]).args(super::ContainerArgs::ids())))]
 pub struct ServiceUpdateArgs {
     #[command(flatten)]
     pub service: ServiceNameArgs,
@@ -188,6 +188,9 @@ pub struct ServiceUpdateArgs {
 
     #[command(flatten)]
     pub wait: WaitArgs,
+
+    #[command(flatten)]
+    pub container: Box<super::ContainerArgs>,
 }
 
 /// Names one service.

@@ -254,6 +254,19 @@ async fn download(
     finish(agent, args, kind, &before, state, waiter).await
 }
 
+/// Has a host pull a container image, and waits for it.
+pub(super) async fn pull(agent: &AgentClient, name: &str, waiter: Waiter) -> Result<(), CommandError> {
+    let before = KnownTasks::fetch(agent).await?;
+    let started = agent
+        .client
+        .download_image(&agent.context, name, &DownloadImage::default())
+        .await;
+    started.map_err(|err| agent.wrap_error(err))?;
+    let is_pull = |task: &Task| task.kind == TaskKind::ImageDownload && task.target.name == name;
+    waiter.new_task(agent, &before, is_pull).await?;
+    Ok(())
+}
+
 /// Sends a file in chunks, and returns the state of the import after the last one.
 async fn upload(
     agent: &AgentClient,

@@ -10,6 +10,7 @@ mod backup_target;
 mod class;
 mod client;
 mod connect;
+mod container_settings;
 mod device;
 mod doctor;
 mod executions;
@@ -45,6 +46,7 @@ mod receive;
 mod recovery_key;
 mod recovery_report;
 mod recycle_bin;
+mod registry;
 mod remote;
 mod replica;
 mod replication;
@@ -193,6 +195,8 @@ async fn dispatch(cli: Cli, agent: Agent) -> ExitCode {
         Command::Device { command } => Box::pin(device::run(&cli.common, command)).await,
         Command::Folder { command } => folder::run(&cli.common, command),
         Command::Update { command } => Box::pin(update::run(&cli.common, command)).await,
+        Command::Container { command } => Box::pin(instance::container::run(&cli.common, command)).await,
+        Command::Registry { command } => Box::pin(registry::run(&cli.common, command)).await,
         Command::Ups { command } => Box::pin(ups::run(&cli.common, command)).await,
         Command::User { command } => Box::pin(user::run(&cli.common, command)).await,
         Command::Token { command } => token::run(&cli.common, command).await,

@@ -35,9 +35,20 @@ pub async fn run(common: &CommonArgs, command: ServiceCommand) -> Result<ExitCod
         ServiceCommand::Update(args) => {
             let (agent, service) = locate(common, &args.service).await?;
             let mut spec = service.spec.clone();
-            spec.member.image = args.image.unwrap_or(spec.member.image);
+            if let Some(image) = &args.image {
+                // A host would otherwise use whichever version of the tag it has.
+                for host in agent
+                    .hosts()
+                    .iter()
+                    .filter(|_| api::is_pullable_image(image) && *image == spec.member.image)
+                {
+                    Box::pin(super::image::pull(host, image, Waiter::new(None))).await?;
+                }
+                spec.member.set_image(image);
+            }
             spec.member.vcpus = args.vcpus.unwrap_or(spec.member.vcpus);
             spec.member.memory_mib = args.memory.unwrap_or(spec.member.memory_mib);
+            super::container_settings::ContainerChange::read(*args.container)?.apply(&mut spec.member);
             let waiter = Waiter::if_requested(args.wait);
             Box::pin(service_change::set(&agent, Some(&service), spec, waiter)).await?;
         }

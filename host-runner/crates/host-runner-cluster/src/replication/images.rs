@@ -108,7 +108,11 @@ impl ReplicationManager {
             Ok::<Vec<ImageRef>, InstanceError>(
                 replicas
                     .chain(deleted)
-                    .map(|entry| ImageRef::from(&entry))
+                    .flat_map(|entry| {
+                        ImageRef::of_snapshots(&entry.snapshots)
+                            .chain([(&entry).into()])
+                            .collect::<Vec<_>>()
+                    })
                     .collect(),
             )
         });
@@ -117,7 +121,13 @@ impl ReplicationManager {
         // least one list.
         let registry = &self.instances.registry;
         registry
-            .read(|records| in_use.extend(records.values().map(ImageRef::from)))
+            .read(|records| {
+                in_use.extend(
+                    records
+                        .values()
+                        .flat_map(|record| ImageRef::of_snapshots(&record.snapshots).chain([record.into()])),
+                )
+            })
             .await;
         let images = Arc::clone(&self.instances.admission.images);
         let store = Arc::clone(&images);

@@ -80,7 +80,7 @@ impl ReplicationManager {
                 ..MigrationReadiness::default()
             });
         }
-        let source_launch = match self.register_incoming(id, &request, mirror).await? {
+        let source_launch = match Box::pin(self.register_incoming(id, &request, mirror)).await? {
             Ok(source_launch) => source_launch,
             Err(obstacle) => return incompatible(obstacle),
         };

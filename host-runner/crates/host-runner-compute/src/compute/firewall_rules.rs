@@ -6,17 +6,20 @@ use crate::compute::error::InstanceError;
 use crate::network::guest_tap_names;
 use crate::state::db::InstanceRecord;
 
-/// Fills in the firewall rules, UDP port forwards, tags and description of an update that lacks them, and drops empty
-/// ones. A client that predates them sends specs without them, which must not open an instance's firewall.
+/// Fills in the firewall rules, UDP port forwards, texts and container settings of an update that lacks them, and drops
+/// empty ones. A client that predates them sends specs without them, which must not open an instance's firewall.
 pub fn complete_omitted_fields(spec: &mut InstanceSpec, current: Option<&InstanceSpec>) {
     if let Some(current) = current {
         spec.firewall = spec.firewall.take().or_else(|| current.firewall.clone());
         spec.udp_ports = spec.udp_ports.take().or_else(|| current.udp_ports.clone());
         spec.tags = spec.tags.take().or_else(|| current.tags.clone());
         spec.description = spec.description.take().or_else(|| current.description.clone());
+        spec.container = spec.container.take().or_else(|| current.container.clone());
     }
     spec.firewall.take_if(|firewall| firewall.is_default());
     spec.udp_ports.take_if(|ports| ports.is_empty());
+    spec.container
+        .take_if(|settings| **settings == api::ContainerSettings::default());
     spec.tags.take_if(|tags| tags.is_empty());
     spec.description.take_if(|text| text.is_empty());
 }

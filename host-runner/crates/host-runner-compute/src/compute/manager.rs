@@ -115,7 +115,10 @@ impl InstanceManager {
         check_id(id)?;
         // The instance being updated, or else the one being cloned.
         let origin = match (self.registry.get(id).await, &disk_sources) {
-            (None, Some((source, _))) => self.registry.get(source.instance).await,
+            (None, Some((source, _))) => self.registry.get(source.instance).await.map(|mut origin| {
+                origin.restore_container_image(source.snapshot);
+                origin
+            }),
             (current, _) => current,
         };
         // A service member's settings were validated with its service, possibly by an earlier version.
@@ -131,8 +134,10 @@ impl InstanceManager {
         validation::check_create(&body)?;
         self.check_new_cds(&body.spec, origin_spec).await?;
         let image = match &origin {
-            Some(origin) => self.admission.image_of(origin).await,
-            None => ImageRef::from(&body.spec.image),
+            Some(origin) if !body.spec.changes_container_image(&origin.spec) => {
+                self.admission.image_of(origin).await
+            }
+            _ => ImageRef::from(&body.spec.image),
         };
         let mut inputs = self.admission.inputs_with_image(&body.spec, image).await?;
         if origin.is_none() {
@@ -154,6 +159,7 @@ impl InstanceManager {
                     Some(current) => self.decide_update(current, &body, records, &inputs),
                     None => {
                         let mut record = self.admit_new(id, &body, caller, records, &inputs)?;
+                        record.set_container_image(origin.as_ref().and_then(InstanceRecord::container_image));
                         let cloned_app = origin.as_ref().and_then(|origin| origin.intent.app.as_ref());
                         record.intent.app = cloned_app.map(|app| app.for_copy());
                         Ok(UpsertAction::Insert(record))
@@ -346,7 +352,10 @@ impl InstanceManager {
                 return Err(InstanceError::Migrating);
             }
             for (field, is_unchanged) in [
-                ("image", body.spec.image == current.spec.image),
+                (
+                    "image",
+                    body.spec.image == current.spec.image || body.spec.changes_container_image(&current.spec),
+                ),
                 // A service finds its stateful members by name, and would replace a renamed one.
                 (
                     "name",
@@ -410,6 +419,13 @@ impl InstanceManager {
             record.intent.pending_hardware = None;
         }
         check_pending_hardware(&record)?;
+        if body.spec.changes_container_image(&current.spec) {
+            if current.active_migration().is_some() {
+                return Err(InstanceError::Migrating);
+            }
+            // The reconciler pulls the new image if necessary, and binds it.
+            record.unbind_container_image();
+        }
         if record.spec.disks != current.spec.disks && record.intent.disks_before.is_none() {
             record.intent.disks_before = Some(current.spec.disks.clone());
         }

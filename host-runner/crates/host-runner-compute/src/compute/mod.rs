@@ -2,6 +2,7 @@
 //! [`reconciler`] makes the host match it.
 
 pub mod admission;
+mod container_log;
 mod disk_deletion;
 pub mod disk_move;
 pub mod disk_move_error;

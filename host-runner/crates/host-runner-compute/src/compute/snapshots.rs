@@ -109,7 +109,8 @@ impl InstanceManager {
         caller: UnixUser,
     ) -> Result<(CreateOutcome, Instance), InstanceError> {
         let source = self.registry.get(id).await;
-        let source = source.ok_or(InstanceError::NotFound { id })?;
+        let mut source = source.ok_or(InstanceError::NotFound { id })?;
+        source.restore_container_image(snapshot);
         check_not_moving_disk(&source)?;
         let layers = snapshot_layers(&source, snapshot)?.to_vec();
         let spec = spec_of_copy(source.spec, body.name);

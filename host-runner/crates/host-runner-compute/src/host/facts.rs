@@ -104,6 +104,7 @@ impl HostProbe {
             wakes_on: wake_on_lan_macs(),
             hardware: Some(Box::new(hardware)),
             supports_firewall: true,
+            supports_containers: crate::images::tiny::supports_containers(),
             capabilities,
             agent_version: env!("CARGO_PKG_VERSION").to_owned(),
             api_version: API_VERSION.to_owned(),

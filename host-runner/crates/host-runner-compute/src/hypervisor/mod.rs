@@ -137,6 +137,8 @@ pub struct TapDevice {
 
 /// Device name of the cloud-init seed disk.
 pub const CLOUD_INIT_DISK: &str = "first-boot";
+/// Device name of a container's image.
+const CONTAINER_DISK: &str = "container";
 
 /// Virtual hardware chosen for a launch.
 #[derive(Debug, Clone, Default, PartialEq)]
@@ -177,7 +179,7 @@ pub struct LaunchConfig {
     pub boot: BootFiles,
     /// The instance's disks.
     pub disks: Vec<GuestDisk>,
-    /// Read-only cloud-init seed disk.
+    /// Read-only seed disk, for cloud-init or the init of a container.
     pub cloud_init_disk: Option<SeedDisk>,
     /// Network interfaces.
     pub nics: Vec<GuestNic>,
@@ -202,6 +204,22 @@ pub struct LaunchConfig {
     pub memory_file: Option<PathBuf>,
     /// Service membership.
     pub membership: ServiceMembership,
+}
+
+impl LaunchConfig {
+    /// Returns the raw disks that follow the instance's own, with their device names.
+    fn read_only_disks(&self) -> impl Iterator<Item = (&'static str, &Path)> {
+        let seed = self
+            .cloud_init_disk
+            .iter()
+            .map(|disk| (CLOUD_INIT_DISK, disk.path.as_path()));
+        seed.chain(
+            self.boot
+                .container
+                .iter()
+                .map(|container| (CONTAINER_DISK, container.root.as_path())),
+        )
+    }
 }
 
 /// Status reported by the guest. Untrusted: display it, but never rely on it.
@@ -271,6 +289,11 @@ pub trait Hypervisor: Send + Sync + std::fmt::Debug {
     /// Returns the client for the guest's agent, or `None` if the guest has no channel for one.
     fn guest_agent(&self, _id: Uuid) -> Option<guest_agent::GuestAgent> {
         None
+    }
+
+    /// Returns the client for the init of a guest that runs a container.
+    fn container_init(&self, id: Uuid) -> Option<guest_agent::GuestAgent> {
+        self.guest_agent(id)
     }
 
     /// Returns why the instance's last guest exited. Meaningful only while no guest is running.
@@ -447,6 +470,7 @@ pub(crate) mod tests {
                 }),
                 disk: None,
                 cd: None,
+                container: None,
                 needs_emulated_devices: false,
                 needs_uefi: false,
                 memory_min: Mib(64),

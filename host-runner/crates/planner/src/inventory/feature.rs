@@ -16,6 +16,8 @@ pub enum HostFeature {
     Firewall,
     /// An agent that supports UDP port forwards.
     UdpForwards,
+    /// An agent that can run container images.
+    Containers,
     /// UEFI firmware.
     Uefi,
     /// UEFI firmware with Secure Boot.
@@ -42,6 +44,7 @@ impl HostFeature {
             Self::HardwareSettings | Self::Firewall | Self::UdpForwards => {
                 "which the host's agent does not support: update the agent"
             }
+            Self::Containers => "which takes a current agent on Debian or Ubuntu",
             Self::Uefi | Self::SecureBoot => "which the host lacks: install ovmf",
             Self::Tpm => "which the host cannot emulate: install swtpm",
             Self::CpuModel { .. } => "which the host does not support",
@@ -56,6 +59,7 @@ impl fmt::Display for HostFeature {
             Self::HardwareSettings => f.write_str("hardware settings"),
             Self::Firewall => f.write_str("firewall rules"),
             Self::UdpForwards => f.write_str("UDP port forwards"),
+            Self::Containers => f.write_str("support for container images"),
             Self::Uefi => f.write_str("UEFI firmware"),
             Self::SecureBoot => f.write_str("Secure Boot firmware"),
             Self::Tpm => f.write_str("a TPM"),

@@ -49,6 +49,19 @@ pub fn derive(class: &ClassSettings, time_zone: Option<String>) -> (InstanceSpec
         };
     }
 
+    if let Some(container) = &mut spec.container {
+        let count = container.environment.len();
+        container
+            .environment
+            .retain(|_, value| class.keep_user_data && !value.contains("PRIVATE KEY"));
+        let withheld = if class.keep_user_data {
+            WithheldSetting::PrivateKey
+        } else {
+            WithheldSetting::UserData
+        };
+        note_if(container.environment.len() < count, withheld);
+    }
+
     // Every instance can reach open ports, and in user-mode networking also those on the host's loopback.
     note_if(
         !spec.ports.is_empty() || !spec.udp_ports().is_empty(),

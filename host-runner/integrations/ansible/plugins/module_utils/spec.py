@@ -88,7 +88,8 @@ def _merge_cloud_init(current: Json, given: Json) -> Json:
 
 def _check_fixed_members(current: Json, wanted: Json) -> None:
     """Refuses what the agent would refuse, so that check mode reports it and no guest is stopped in vain."""
-    fixed = [("image", current["image"], wanted["image"])]
+    is_container = all(":" in spec["image"] or "/" in spec["image"] for spec in (current, wanted))
+    fixed = [] if is_container else [("image", current["image"], wanted["image"])]
     for name in ["user", "time_zone", "user_data"]:
         fixed.append((f"cloud_init.{name}", current.get("first_boot", {}).get(name), wanted.get("first_boot", {}).get(name)))
     for option, before, after in fixed:

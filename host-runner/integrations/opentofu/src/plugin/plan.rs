@@ -38,9 +38,13 @@ impl Plan {
         };
         let state = planned(prior != Some(&planned(false)));
         let replaced_by = (schema.0.iter())
-            .filter(|attribute| attribute.forces_replacement)
+            .filter(|attribute| {
+                prior.is_some_and(|prior| {
+                    let values = [prior, &state].map(|object| object.get(attribute.name));
+                    values[0] != values[1] && values.into_iter().any(attribute.forces_replacement)
+                })
+            })
             .map(|attribute| attribute.name)
-            .filter(|name| prior.is_some_and(|prior| prior.get(name) != state.get(name)))
             .collect();
         Self { state, replaced_by }
     }

@@ -44,7 +44,8 @@ pub struct Attribute {
     kind: Type,
     description: &'static str,
     pub(super) source: Source,
-    pub(super) forces_replacement: bool,
+    /// Whether a change from or to this value replaces the resource.
+    pub(super) forces_replacement: fn(&Value) -> bool,
     is_sensitive: bool,
 }
 
@@ -56,7 +57,7 @@ impl Attribute {
             kind,
             description,
             source: Source::Optional,
-            forces_replacement: false,
+            forces_replacement: |_| false,
             is_sensitive: false,
         }
     }
@@ -97,8 +98,12 @@ impl Attribute {
         self.with_source(Source::Expected(Value::Array(Vec::new())))
     }
 
-    pub fn forces_replacement(mut self) -> Self {
-        self.forces_replacement = true;
+    pub fn forces_replacement(self) -> Self {
+        self.forces_replacement_if(|_| true)
+    }
+
+    pub fn forces_replacement_if(mut self, condition: fn(&Value) -> bool) -> Self {
+        self.forces_replacement = condition;
         self
     }
 

@@ -20,7 +20,7 @@ use crate::pool::{Located, Pool, choose_host, find_one};
 
 const KIND: &str = "instance";
 /// The attributes that an agent changes only while the instance is stopped.
-const OFFLINE_ATTRIBUTES: [&str; 5] = ["name", "vcpus", "memory_mib", "hypervisor", "ssh_keys"];
+const OFFLINE_ATTRIBUTES: [&str; 6] = ["name", "image", "vcpus", "memory_mib", "hypervisor", "ssh_keys"];
 
 #[derive(Debug, Default, Clone, Serialize, Deserialize)]
 #[serde(default)]
@@ -80,7 +80,9 @@ impl Resource for InstanceResource {
         let guest = Guest::attributes()
             .into_iter()
             .map(|attribute| match attribute.name {
-                "image" => attribute.forces_replacement(),
+                // A container keeps its volumes.
+                "image" => attribute
+                    .forces_replacement_if(|image| !image.as_str().is_some_and(api::is_container_image)),
                 // They only affect the first boot, so leaving them out is no reason to lose the disks.
                 "user" | "time_zone" | "user_data" => attribute.retained().forces_replacement(),
                 _ => attribute,
@@ -392,6 +394,18 @@ mod tests {
             prior,
             &Object::from_typed(config).unwrap(),
         )
+    }
+
+    #[test]
+    fn container_changes_its_image_in_place() {
+        let config = |image| json!({"name": "db", "image": image, "memory_mib": 128});
+        let prior = plan(None, &config("postgres:16.3")).state;
+        assert!(
+            plan(Some(&prior), &config("postgres:16.4"))
+                .replaced_by
+                .is_empty()
+        );
+        assert_eq!(plan(Some(&prior), &config("debian-13")).replaced_by, ["image"]);
     }
 
     #[test]

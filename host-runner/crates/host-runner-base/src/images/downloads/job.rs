@@ -4,7 +4,7 @@ use std::io;
 use std::ops::ControlFlow;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::time::{Duration, SystemTime};
+use std::time::SystemTime;
 
 use api::client::Backoff;
 use api::{ApiError, DownloadImage, DownloadStep, ErrorCode, ImageOrigin, Mib, VIRTIO_WIN_IMAGE};
@@ -14,8 +14,13 @@ use catalogue::{
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
+use super::container::ContainerJob;
 use super::upload::{self, UploadState};
-use super::{DownloadManager, DownloadResult, cancelled_error, io_api_error, virtio_win};
+use super::{
+    DownloadManager, DownloadResult, RETRY_BACKOFF, SPACE_CHECK_INTERVAL_BYTES, STORE_BUSY_RETRY_INTERVAL,
+    cancelled_error, io_api_error, virtio_win,
+};
+use crate::images::import::ContainerSource;
 use crate::images::{
     BootFiles, DiskFormat, DiskImport, DiskSource, ImageError, ImportError, ImportRequest, check_free_space,
     check_name, import, tiny,
@@ -23,10 +28,6 @@ use crate::images::{
 use crate::storage::disks::{Disk, DiskFile, LayerFormat};
 use crate::storage::volume::PinnedVolume;
 
-/// Initial and maximum delay before retrying after a network error.
-const RETRY_BACKOFF: (Duration, Duration) = (Duration::from_secs(2), Duration::from_secs(60));
-/// Retry interval while another build holds the image store's lock.
-const STORE_BUSY_RETRY_INTERVAL: Duration = Duration::from_secs(1);
 /// Minimum guest memory for an image that is not in the catalogue.
 const DEFAULT_MEMORY_MIN: Mib = Mib(256);
 
@@ -84,6 +85,7 @@ pub(super) struct DownloadJob {
     source: Option<BuildSource>,
     disk: Option<InstanceDisk>,
     builds_tiny: bool,
+    pulls: bool,
     cancel: CancellationToken,
     upload: watch::Receiver<UploadState>,
 }
@@ -122,7 +124,18 @@ impl DownloadJob {
             }
             request => request,
         };
+        let pulls = api::is_pullable_image(image)
+            && matches!(request, DownloadRequest::Fetch(fetch) if fetch.address.is_none());
+        if image.contains('@') && !pulls {
+            let rule = "a tag, because only a registry can vouch for a digest";
+            return Err(ImageError::InvalidName {
+                name: image.to_owned(),
+                rule,
+            }
+            .to_api());
+        }
         let (title, source, disk) = match request {
+            DownloadRequest::Fetch(request) if pulls => (&request.title, None, None),
             DownloadRequest::BuildTiny => (&Some(tiny::TITLE.to_owned()), None, None),
             DownloadRequest::Upload { title } => (title, None, None),
             DownloadRequest::CopyDisk { disk, title } => (title, None, Some(disk.clone())),
@@ -140,6 +153,7 @@ impl DownloadJob {
             source,
             disk,
             builds_tiny: matches!(request, DownloadRequest::BuildTiny),
+            pulls,
             cancel,
             upload,
             downloads,
@@ -158,6 +172,20 @@ impl DownloadJob {
         if self.builds_tiny {
             return self.build_tiny().await;
         }
+        let container = ContainerJob {
+            downloads: &self.downloads,
+            image: &self.image,
+            title: &self.title,
+            cancel: &self.cancel,
+        };
+        if self.pulls {
+            // An upload takes over, as it does from any fetch.
+            let mut upload = self.upload.clone();
+            tokio::select! {
+                pulled = container.pull() => return pulled,
+                () = upload::wait_for_start(&mut upload), if !self.image.contains('@') => {}
+            }
+        }
         let ReceivedFile {
             file,
             version,
@@ -166,6 +194,11 @@ impl DownloadJob {
             () = self.cancel.cancelled() => return Err(cancelled_error()),
             received = self.receive_file() => received?,
         };
+        if api::is_container_image(&self.image) {
+            let imported = container.import(ContainerSource::Archive(file.clone())).await;
+            remove_temp_file(&file);
+            return imported;
+        }
         let result = self.import(|| self.file_import_request(&file, &version)).await;
         if let (Ok(()), Some(origin)) = (&result, origin) {
             self.downloads.images.record_origin(&self.image, origin);
@@ -321,8 +354,7 @@ impl DownloadJob {
 
     /// Returns the path of the partially fetched file.
     fn partial_path(&self) -> PathBuf {
-        let dir = self.downloads.images.downloads_dir();
-        dir.join(format!("{}.part", self.image))
+        self.downloads.temporary_path(&self.image, "part")
     }
 
     /// Obtains the file by fetching it or from an upload. An upload pauses the fetch, which resumes if the
@@ -593,9 +625,6 @@ fn resolve_source(
 fn invalid_digest_error(error: ParseDigestError) -> ApiError {
     ApiError::new(ErrorCode::MalformedRequest, error.to_string()).with("field", "digest")
 }
-
-/// Number of bytes received between free-space checks.
-const SPACE_CHECK_INTERVAL_BYTES: u64 = 64 << 20;
 
 fn modified_time(file: &DiskFile) -> Option<SystemTime> {
     std::fs::metadata(&file.path).ok()?.modified().ok()

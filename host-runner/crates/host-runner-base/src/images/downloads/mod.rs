@@ -4,6 +4,7 @@
 //! while an instance is waiting for it. A fetch requested by a user runs to completion and resumes after an
 //! agent restart. Received data stays on disk until it has been imported, so nothing is fetched twice.
 
+mod container;
 mod job;
 mod pending;
 mod status;
@@ -15,6 +16,7 @@ use std::collections::BTreeMap;
 use std::io;
 use std::path::PathBuf;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
 
 use api::{ApiError, DownloadImage, DownloadStep, ErrorCode, EventBody, ImageDownload, UploadChunk};
 use catalogue::Catalogue;
@@ -26,6 +28,7 @@ pub use self::job::InstanceDisk;
 use self::job::{DownloadJob, DownloadRequest};
 use self::status::DownloadStatus;
 use self::upload::UploadState;
+use crate::images::manifest::to_file_stem;
 use crate::images::{ImageStore, tiny};
 use crate::state::events::EventLog;
 use crate::state::tasks::{TaskKey, TaskLog, TaskOutcome};
@@ -35,6 +38,12 @@ use crate::sys::steady_clock::file_expiry_time;
 const CONCURRENT_TRANSFERS_MAX: usize = 2;
 /// Maximum number of tracked downloads, including queued and failed ones.
 const DOWNLOADS_MAX: usize = 64;
+/// Initial and maximum delay before retrying after a network error.
+const RETRY_BACKOFF: (Duration, Duration) = (Duration::from_secs(2), Duration::from_secs(60));
+/// Retry interval while another build holds the image store's lock.
+const STORE_BUSY_RETRY_INTERVAL: Duration = Duration::from_secs(1);
+/// Number of bytes received between free-space checks.
+const SPACE_CHECK_INTERVAL_BYTES: u64 = 64 << 20;
 
 type DownloadResult = Result<(), ApiError>;
 
@@ -125,7 +134,9 @@ impl DownloadManager {
 
     /// Returns whether a missing image can be downloaded or built on demand.
     pub fn can_provide(&self, image: &str) -> bool {
-        self.catalogue().entry(image).is_some() || self.buildable_images().iter().any(|name| name == image)
+        api::is_pullable_image(image)
+            || self.catalogue().entry(image).is_some()
+            || self.buildable_images().iter().any(|name| name == image)
     }
 
     /// Returns all downloads, sorted by image name.
@@ -207,7 +218,7 @@ impl DownloadManager {
         let dir = self.images.downloads_dir();
         // The directory does not exist before the first download.
         crate::sys::fs::create_private_dir(&dir).map_err(|error| error.to_api())?;
-        let file = dir.join(format!("{image}.handed"));
+        let file = self.temporary_path(image, "handed");
         {
             let mut entries = self.lock_entries();
             if chunk.at > 0 && !entries.get(image).is_some_and(DownloadEntry::is_active) {
@@ -274,6 +285,10 @@ impl DownloadManager {
     ) -> Result<&'a mut DownloadEntry, ApiError> {
         let is_active = entries.get(image).is_some_and(DownloadEntry::is_active);
         if !is_active {
+            if entries.len() >= DOWNLOADS_MAX {
+                // Every mistyped container image leaves a failure behind. The task log still has them.
+                entries.retain(|_, download| download.is_active());
+            }
             if entries.len() >= DOWNLOADS_MAX {
                 let message = format!(
                     "this host has reached its limit of {DOWNLOADS_MAX} image downloads; wait for some to finish"
@@ -356,6 +371,12 @@ impl DownloadManager {
     /// Returns the digest that the uploader supplied, if any.
     fn upload_digest(&self, image: &str) -> Option<String> {
         self.lock_entries().get(image)?.upload_digest.clone()
+    }
+
+    fn temporary_path(&self, image: &str, extension: &str) -> PathBuf {
+        self.images
+            .downloads_dir()
+            .join(format!("{}.{extension}", to_file_stem(image)))
     }
 
     fn lock_entries(&self) -> MutexGuard<'_, BTreeMap<String, DownloadEntry>> {

@@ -5,6 +5,7 @@ use std::time::{Duration, SystemTime};
 
 use api::DownloadImage;
 
+use crate::images::manifest::{from_file_stem, to_file_stem};
 use crate::sys::fs::file_error;
 use crate::sys::state_file::{OnCorruption, StateFile};
 
@@ -15,7 +16,7 @@ const REQUEST_FILE_SUFFIX: &str = ".json";
 
 fn request_file(dir: &Path, image: &str) -> StateFile<DownloadImage> {
     StateFile::new(
-        dir.join(format!("{image}{REQUEST_FILE_SUFFIX}")),
+        dir.join(to_file_stem(image) + REQUEST_FILE_SUFFIX),
         1,
         OnCorruption::Discard,
     )
@@ -51,7 +52,7 @@ pub(super) fn prune_stale(dir: &Path, now: SystemTime) {
             .ok()
             .and_then(|modified| now.duration_since(modified).ok());
         if age.is_some_and(|age| age > RETENTION_PERIOD)
-            && let Err(error) = std::fs::remove_file(&path)
+            && let Err(error) = std::fs::remove_file(&path).or_else(|_| std::fs::remove_dir_all(&path))
         {
             tracing::warn!(path = %path.display(), %error, "cannot remove a stale download file");
         }
@@ -63,7 +64,7 @@ pub(super) fn load_all(dir: &Path) -> Vec<(String, DownloadImage)> {
     let entries = std::fs::read_dir(dir).into_iter().flatten().flatten();
     let request = |entry: std::fs::DirEntry| {
         let name = entry.file_name();
-        let image = name.to_str()?.strip_suffix(REQUEST_FILE_SUFFIX)?.to_owned();
+        let image = from_file_stem(name.to_str()?.strip_suffix(REQUEST_FILE_SUFFIX)?);
         let request = request_file(dir, &image).load_or_log()?;
         Some((image, request))
     };

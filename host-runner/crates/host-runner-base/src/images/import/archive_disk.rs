@@ -39,6 +39,14 @@ pub(super) fn is_metadata(name: &str) -> bool {
 ///
 /// A blank data disk counts as a disk: an archive with two is rejected, so that neither is dropped silently.
 pub(super) fn select(archive: &FileSlice, members: Vec<DiskInput>) -> Result<DiskInput, ImportError> {
+    let has = |name| members.iter().any(|member| member.slice().name() == name);
+    if has("oci-layout") || (has("manifest.json") && has("repositories")) {
+        return Err(invalid_input(
+            archive.name(),
+            "a container image",
+            "upload it under a name with a tag, such as localhost/shop:1",
+        ));
+    }
     let (mut disks, mut cds, mut referenced) = (Vec::new(), Vec::new(), Vec::new());
     for member in members {
         let slice = member.slice();

@@ -65,6 +65,8 @@ pub enum ImportError {
     /// `qemu-img` failed on the disk.
     #[error("{QEMU_IMG} cannot read {disk}: {reason}")]
     ConversionFailed { disk: String, reason: String },
+    #[error(transparent)]
+    Container(container_image::ContainerImageError),
     /// The progress callback cancelled the import.
     #[error("the import was cancelled")]
     Cancelled,
@@ -106,7 +108,7 @@ impl ImportError {
             Self::Store(ImageError::DiskFull { .. }) => {
                 Some("free some space, or choose another directory with --state-dir")
             }
-            Self::InvalidMetadata(_) | Self::Cancelled | Self::Store(_) => None,
+            Self::InvalidMetadata(_) | Self::Container(_) | Self::Cancelled | Self::Store(_) => None,
         }
     }
 }
@@ -114,8 +116,10 @@ impl ImportError {
 impl ImportError {
     /// Converts the error to its API representation.
     pub fn to_api(&self) -> ApiError {
-        if let Self::Store(error) = self {
-            return error.to_api();
+        match self {
+            Self::Store(error) => return error.to_api(),
+            Self::Container(error) => return error.to_api(),
+            _ => {}
         }
         let mut message = self.to_string();
         if let Some(cause) = self.source() {

@@ -8,6 +8,7 @@ mod archive;
 mod archive_disk;
 mod boot_sector;
 mod chunks;
+mod container;
 mod decompress;
 mod disk;
 mod disk_copier;
@@ -45,6 +46,7 @@ use super::publish::StagingArea;
 use super::verifier::open_regular;
 
 pub use self::chunks::{chunk_name, join_chunks, parse_chunk_name};
+pub(super) use self::container::{ContainerSource, import_container};
 pub use self::disk_copier::DiskCopier;
 pub use self::error::ImportError;
 pub use self::file_slice::{FileSlice, RangeCallback, RemoteFile};
@@ -130,6 +132,15 @@ pub fn import(
     on_progress: ImportCallback<'_>,
 ) -> Result<Image, ImportError> {
     check_name(&request.name)?;
+    if api::is_container_image(&request.name) {
+        let remedy =
+            "add a container image with `millpondctl image upload`, or give a disk a name without : and /";
+        return Err(invalid_input(
+            &request.name,
+            "the name of a container image",
+            remedy,
+        ));
+    }
     match (&request.kernel, &request.initrd, &request.disk) {
         (None, _, None) => return Err(ImportError::NothingToBoot),
         (None, Some(_), Some(_)) => return Err(ImportError::InitrdWithoutKernel),
@@ -168,6 +179,7 @@ pub fn import(
         initrd,
         disk,
         cd,
+        container: None,
         is_data_cd: requirements.is_data_cd,
         firmware: requirements.needs_uefi.then_some(ImageFirmware::Uefi),
         devices: requirements.is_windows.then_some(DeviceModel::Emulated),

@@ -79,7 +79,11 @@ impl BuildTinyError {
 
     /// Converts the error to its API representation, with the remedy appended to the message.
     pub fn to_api(&self) -> ApiError {
-        let mut message = format!("cannot build Tiny Linux: {self}");
+        self.to_api_for("Tiny Linux")
+    }
+
+    pub(in crate::images) fn to_api_for(&self, product: &str) -> ApiError {
+        let mut message = format!("cannot build {product}: {self}");
         if let Some(remedy) = self.remedy() {
             message.push_str("; ");
             message.push_str(remedy);

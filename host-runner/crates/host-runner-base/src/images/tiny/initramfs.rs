@@ -86,13 +86,35 @@ pub(super) fn write<W: Write>(
 ) -> io::Result<W> {
     let nodes = build_nodes(busybox, applets, modules);
     // Level 6 takes a tenth of the time of the best level, and the kernel unpacks both equally fast.
-    let mut archive = GzEncoder::new(out, Compression::new(6));
+    write_nodes(GzEncoder::new(out, Compression::new(6)), &nodes)?.finish()
+}
+
+/// Writes an archive in which `programs`, given by path, replace the init of `BusyBox`. It is not compressed, which
+/// boots faster.
+pub(super) fn write_with_init(
+    out: impl Write,
+    busybox: Vec<u8>,
+    applets: &[String],
+    modules: Vec<KernelModule>,
+    programs: Vec<(String, Vec<u8>)>,
+) -> io::Result<()> {
+    let mut nodes = build_nodes(busybox, applets, modules);
+    for (path, content) in programs {
+        nodes.extend(
+            path.match_indices('/')
+                .map(|(end, _)| (path[..end].to_owned(), CpioNode::Directory)),
+        );
+        nodes.insert(path, CpioNode::File { mode: 0o755, content });
+    }
+    write_nodes(out, &nodes).map(drop)
+}
+
+fn write_nodes<W: Write>(mut archive: W, nodes: &BTreeMap<String, CpioNode>) -> io::Result<W> {
     for (inode, (path, node)) in nodes.iter().enumerate() {
         let inode = u32::try_from(inode).map_err(io::Error::other)?;
         write_node(&mut archive, inode + 1, path, node)?;
     }
-    trailer(&mut archive)?;
-    archive.finish()
+    trailer(archive)
 }
 
 /// Returns all entries by path. A directory sorts before its contents.

@@ -8,6 +8,7 @@
 
 mod busybox;
 mod command;
+mod container_runtime;
 mod error;
 mod initramfs;
 mod modules;
@@ -27,6 +28,8 @@ use super::store::timestamp;
 use super::{ImageError, ImageStore};
 
 pub use command::run_command;
+pub(super) use container_runtime::ContainerRuntime;
+pub use container_runtime::supports_containers;
 pub use error::BuildTinyError;
 
 /// Name of the image that [`build`] produces.
@@ -43,7 +46,7 @@ pub fn can_build() -> bool {
 }
 
 /// Debian 12's kernel boots with 72 MiB; the rest is headroom for newer, larger kernels.
-const MEMORY_MIN: Mib = Mib(128);
+pub const MEMORY_MIN: Mib = Mib(128);
 
 /// Disables console output, which is slow under emulation, and the kernel's self-tests and timer checks for
 /// real hardware. Together these account for a fifth of the boot time. `millpond.asks=1` declares that the
@@ -66,8 +69,8 @@ impl BuildInputs {
     }
 
     /// Describes the recipe and input versions. Equal descriptions mean identical images.
-    fn description(&self) -> String {
-        let mut parts = vec![recipe_fingerprint()];
+    fn description(&self, recipe: String) -> String {
+        let mut parts = vec![recipe];
         parts.extend(
             self.kernel
                 .iter()
@@ -159,7 +162,7 @@ pub async fn build(
             return Ok(existing);
         }
     };
-    let made_from = inputs.description();
+    let made_from = inputs.description(recipe_fingerprint());
     if previous.is_some_and(|(previous, _)| previous == made_from)
         && let Some(existing) = existing_image(store).await?
     {
@@ -168,16 +171,16 @@ pub async fn build(
     }
     let mut staging = store.stage()?;
     let mut made_from = made_from;
-    let contents = match collect_contents(&staging, &inputs, progress).await {
+    let contents = match collect_contents(staging.dir(), &inputs, &[], progress).await {
         // Stale lists refer to packages that the mirror no longer has.
         Err(BuildTinyError::CommandFailed { .. }) if may_refresh => {
             progress("refreshing the apt package lists");
             packages::refresh_lists().await?;
             let inputs = BuildInputs::resolve().await?;
-            made_from = inputs.description();
+            made_from = inputs.description(recipe_fingerprint());
             drop(staging);
             staging = store.stage()?;
-            collect_contents(&staging, &inputs, progress).await?
+            collect_contents(staging.dir(), &inputs, &[], progress).await?
         }
         collected => collected?,
     };
@@ -203,8 +206,9 @@ struct ImageContents {
 
 /// Downloads and unpacks the packages in the staging directory, and selects the files that the guest needs.
 async fn collect_contents(
-    staging: &StagingArea,
+    dir: &Path,
     inputs: &BuildInputs,
+    extra_modules: &[&str],
     progress: &mut (dyn FnMut(&str) + Send),
 ) -> Result<ImageContents, BuildTinyError> {
     let packages = inputs.packages_to_fetch();
@@ -213,7 +217,7 @@ async fn collect_contents(
         "downloading and unpacking {} (nothing is installed)",
         names.join(", ")
     ));
-    let unpacked = staging.dir().join("unpacked");
+    let unpacked = dir.join("unpacked");
     packages::download_and_unpack(&packages, &unpacked).await?;
 
     progress("selecting kernel modules for virtual devices");
@@ -223,7 +227,7 @@ async fn collect_contents(
     };
     let (release, tree) = find_module_tree(&unpacked)?.ok_or_else(|| missing("modules"))?;
     let kernel = find_kernel(&unpacked, &release).ok_or_else(|| missing("kernel"))?;
-    let modules = modules::select(&tree, &release).await?;
+    let modules = modules::select(&tree, &release, extra_modules).await?;
     let (busybox, applets) = busybox::load(&inputs.busybox, &unpacked).await?;
     Ok(ImageContents {
         kernel,
@@ -277,6 +281,7 @@ fn publish(staging: StagingArea, contents: ImageContents, made_from: String) -> 
         is_data_cd: false,
         firmware: None,
         devices: None,
+        container: None,
         command_line: COMMAND_LINE.to_owned(),
         memory_min_mib: MEMORY_MIN,
         made_from,

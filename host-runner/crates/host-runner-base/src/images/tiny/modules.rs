@@ -35,7 +35,11 @@ pub(super) struct KernelModule {
 }
 
 /// Returns the modules to load, dependencies first. `tree` is the kernel's directory under `lib/modules`.
-pub(super) async fn select(tree: &Path, release: &str) -> Result<Vec<KernelModule>, BuildTinyError> {
+pub(super) async fn select(
+    tree: &Path,
+    release: &str,
+    extra: &[&str],
+) -> Result<Vec<KernelModule>, BuildTinyError> {
     let builtin = read_builtin(tree)?;
     let files = index_modules(&tree.join("kernel"))?;
     let mut contents: HashMap<String, Vec<u8>> = HashMap::new();
@@ -43,6 +47,7 @@ pub(super) async fn select(tree: &Path, release: &str) -> Result<Vec<KernelModul
     let mut pending: VecDeque<String> = REQUIRED_MODULES
         .iter()
         .chain(&OPTIONAL_MODULES)
+        .chain(extra)
         .map(|&n| n.to_owned())
         .collect();
     while let Some(name) = pending.pop_front() {
@@ -64,7 +69,7 @@ pub(super) async fn select(tree: &Path, release: &str) -> Result<Vec<KernelModul
         depends.insert(name.clone(), dependencies);
         contents.insert(name, content);
     }
-    Ok(load_order(&depends)
+    Ok(load_order(&depends, extra)
         .into_iter()
         .filter_map(|name| {
             contents
@@ -76,7 +81,7 @@ pub(super) async fn select(tree: &Path, release: &str) -> Result<Vec<KernelModul
 
 /// Sorts the modules topologically, visiting the roots in the order listed above. A module in a cycle appears
 /// once.
-fn load_order(depends: &HashMap<String, Vec<String>>) -> Vec<String> {
+fn load_order(depends: &HashMap<String, Vec<String>>, extra: &[&str]) -> Vec<String> {
     fn visit(
         name: &str,
         depends: &HashMap<String, Vec<String>>,
@@ -96,7 +101,7 @@ fn load_order(depends: &HashMap<String, Vec<String>>) -> Vec<String> {
         order.push(name.to_owned());
     }
     let (mut visited, mut order) = (HashSet::new(), Vec::new());
-    for name in REQUIRED_MODULES.iter().chain(&OPTIONAL_MODULES) {
+    for name in REQUIRED_MODULES.iter().chain(&OPTIONAL_MODULES).chain(extra) {
         visit(name, depends, &mut visited, &mut order);
     }
     order
@@ -208,18 +213,21 @@ mod tests {
 
     #[test]
     fn modules_load_once_after_their_dependencies() {
-        let order = load_order(&depends(&[
-            ("virtio_pci", &["virtio", "virtio_ring"]),
-            ("virtio_ring", &["virtio"]),
-            ("virtio", &[]),
-            ("virtio_blk", &["virtio", "virtio_ring"]),
-        ]));
+        let order = load_order(
+            &depends(&[
+                ("virtio_pci", &["virtio", "virtio_ring"]),
+                ("virtio_ring", &["virtio"]),
+                ("virtio", &[]),
+                ("virtio_blk", &["virtio", "virtio_ring"]),
+            ]),
+            &[],
+        );
         assert_eq!(order, ["virtio", "virtio_ring", "virtio_pci", "virtio_blk"]);
     }
 
     #[test]
     fn dependency_cycle_terminates() {
-        let order = load_order(&depends(&[("virtio_pci", &["a"]), ("a", &["virtio_pci"])]));
+        let order = load_order(&depends(&[("virtio_pci", &["a"]), ("a", &["virtio_pci"])]), &[]);
         assert_eq!(order, ["a", "virtio_pci"]);
     }
 
@@ -255,7 +263,7 @@ mod tests {
         let builtin =
             "kernel/virtio/virtio_pci.ko\nkernel/virtio_blk.ko\nkernel/evdev.ko\nkernel/button.ko\n";
         let complete = tree(&[("virtio_net.ko", b"\0depends=\0")], builtin);
-        let selected = select(complete.path(), "6.1").await.unwrap();
+        let selected = select(complete.path(), "6.1", &[]).await.unwrap();
         assert_eq!(
             selected
                 .iter()
@@ -265,7 +273,7 @@ mod tests {
         );
 
         let incomplete = tree(&[("virtio_net.ko", b"\0depends=failover\0")], builtin);
-        let err = select(incomplete.path(), "6.1").await.unwrap_err();
+        let err = select(incomplete.path(), "6.1", &[]).await.unwrap_err();
         assert_eq!(err.to_string(), "kernel 6.1 has no module failover");
     }
 

@@ -4,6 +4,7 @@
 //! connection is enough, since the agent is the only writer and serves reads from memory.
 
 mod app;
+mod container;
 mod corruption;
 mod disk_move;
 mod mirror;
@@ -24,6 +25,7 @@ use sqlx::{ConnectOptions as _, Connection as _};
 use uuid::Uuid;
 
 pub use app::{AppRecord, Deployment, DeploymentCause, DeploymentStep};
+pub use container::IMAGE_BINDING_KEY;
 pub use disk_move::{DiskMove, DiskMovePhase};
 pub use mirror::{Mirror, MirrorPhase};
 pub use record::{

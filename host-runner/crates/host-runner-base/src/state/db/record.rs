@@ -405,6 +405,9 @@ pub struct LaunchRecord {
     /// The guest's most recent status message.
     #[serde(default)]
     pub guest_status: Option<String>,
+    /// What the init of a container has last reported.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub container: Option<Box<api::ContainerStatus>>,
     /// Progress of the first boot, or its outcome in an earlier run. `None` if unknown.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub first_boot: Option<FirstBootProgress>,
@@ -476,6 +479,9 @@ pub struct SnapshotRecord {
     /// The instance's shape at the time, for a user snapshot with memory.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub shape: Option<HardwareShape>,
+    /// The name and the binding of the container image that wrote the disks.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub container_image: Option<(String, serde_json::Value)>,
     /// For a scheduled snapshot, identifies the guest's last launch before it by its start time, which is the Unix
     /// epoch if there was none. Older agents omit it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -538,6 +544,7 @@ impl SnapshotRecord {
             is_replicated: false,
             with_memory: false,
             shape: None,
+            container_image: None,
             after_launch: None,
         }
     }
@@ -918,6 +925,7 @@ impl InstanceRecord {
             left_of: self.intent.orphan_of.clone(),
             reset_to: self.intent.reinstalled_as,
             reset_of: self.intent.reinstalled_from.map(|origin| origin.id),
+            container: self.container_status().map(Box::new),
             app: self.intent.app.as_ref().map(|app| Box::new(app.to_api())),
             snapshot_schedule: (self.intent.snapshot_job.as_ref()).map(|job| Box::new(job.to_api())),
             pending_hardware: self.intent.pending_hardware.clone(),

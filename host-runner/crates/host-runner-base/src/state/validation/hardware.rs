@@ -21,7 +21,7 @@ pub struct HardwareViolation {
     pub problem: String,
 }
 
-fn require(
+pub(super) fn require(
     condition: bool,
     field: &'static str,
     problem: impl FnOnce() -> String,

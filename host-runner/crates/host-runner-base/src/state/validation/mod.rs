@@ -1,6 +1,7 @@
 //! Validates instance specs and other request bodies before admission. All functions are pure; the limits
 //! come from [the API contract](api::SPEC_BOUNDS).
 
+mod container;
 pub mod devices;
 mod firewall;
 mod hardware;
@@ -339,6 +340,7 @@ pub fn check_create(body: &CreateInstance) -> Result<(), ValidationError> {
     hardware::check(spec)?;
     devices::check(spec.hardware())?;
     windows_setup::check(spec)?;
+    container::check(spec)?;
     check_ports(spec, Transport::Tcp)?;
     check_ports(spec, Transport::Udp)?;
     check_firewall(spec.firewall())?;
@@ -362,8 +364,16 @@ pub fn check_create(body: &CreateInstance) -> Result<(), ValidationError> {
 }
 
 fn check_image_names(spec: &InstanceSpec) -> Result<(), ValidationError> {
-    // Without a hardware section, an empty name is more likely an unset variable in a script.
-    if spec.image().is_some() || spec.hardware.is_none() {
+    if spec.is_container() {
+        if !container_image::is_valid_reference(&spec.image) {
+            return Err(ValidationError::InvalidName {
+                field: "image",
+                given: spec.image.clone(),
+                rule: container_image::REFERENCE_RULE,
+            });
+        }
+    } else if spec.image().is_some() || spec.hardware.is_none() {
+        // Without a hardware section, an empty name is more likely an unset variable in a script.
         check_label("image", &spec.image)?;
     }
     let hardware = spec.hardware();

@@ -16,6 +16,7 @@ use uuid::Uuid;
 use super::placement::rank_hosts;
 use crate::args::{CommonArgs, InstanceCreateArgs};
 use crate::commands::client::{AgentClient, RequestError};
+use crate::commands::container_settings::ContainerChange;
 use crate::commands::instances::Located;
 use crate::commands::output::{OnHost, print_json};
 use crate::commands::wait::Waiter;
@@ -27,6 +28,9 @@ pub(in crate::commands) const USER_DATA_BYTES_MAX: u64 = 1 << 20;
 const DEFAULT_DISK_MIN: Mib = Mib(256);
 /// Smallest default memory size for an image that is not in the catalogue.
 const DEFAULT_MEMORY_MIN: Mib = Mib(128);
+/// A container image does not say what it needs.
+const CONTAINER_MEMORY: Mib = Mib(512);
+const CONTAINER_DISK: Mib = Mib(2048);
 
 pub(super) async fn run(common: &CommonArgs, args: InstanceCreateArgs) -> Result<(), CommandError> {
     let agent = AgentClient::connect(common, &args.target).await?;
@@ -220,11 +224,17 @@ pub(super) async fn build_spec(
             ports: Vec::new(),
             ..api::windows_spec(&name, &image_name, drivers, setup)
         }
+    } else if api::is_container_image(&image_name) {
+        InstanceSpec {
+            disks: vec![DiskSpec::new(CONTAINER_DISK)],
+            ..InstanceSpec::new(name, image_name, 1, CONTAINER_MEMORY)
+        }
     } else {
         let mut spec = InstanceSpec::new(name, image_name, 1, default_memory(image, catalogue_image));
         spec.disks = vec![DiskSpec::new(default_disk_size(image, catalogue_image))];
         spec
     };
+    ContainerChange::read(*args.container)?.apply(&mut spec);
     spec.vcpus = args.vcpus.map_or(spec.vcpus, |vcpus| vcpus.max(vcpus_min));
     spec.memory_mib = args.memory.unwrap_or(spec.memory_mib);
     if !args.disks.is_empty() {

@@ -3,6 +3,7 @@
 mod batch;
 mod clone;
 mod console;
+pub(super) mod container;
 mod create;
 mod exec;
 mod file;

@@ -46,6 +46,18 @@ pub(super) fn format_details(Located { agent, instance }: &Located) -> String {
         row("ERROR", failure.message.clone());
     }
     row("IMAGE", spec.image.clone());
+    if let Some(container) = &instance.container {
+        row("DIGEST", container.image_digest.clone().unwrap_or_default());
+        row("CONTAINER", wire_name(container.state));
+        row(
+            "EXIT STATUS",
+            container
+                .exit_status
+                .map(|status| status.to_string())
+                .unwrap_or_default(),
+        );
+        row("RESTARTS", container.restarts.to_string());
+    }
     if let Some(hypervisor) = &instance.engine {
         let mode = if hypervisor.accelerated { "KVM" } else { "emulated" };
         row("HYPERVISOR", format!("{} ({mode})", wire_name(hypervisor.kind)));

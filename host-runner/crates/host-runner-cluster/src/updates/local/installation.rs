@@ -25,9 +25,13 @@ impl Installation {
         let bin_dir = binary.parent()?.to_owned();
         let format = format_in(&bin_dir)?;
         let programs = [bin_dir.join("host-runner"), bin_dir.join("microvm")];
+        let init = Some(bin_dir.join(api::container_init::PROGRAM)).filter(|init| init.exists());
         let is_protected = rustix::process::geteuid().is_root()
             && programs.contains(&binary)
-            && programs.iter().all(|program| only_root_can_modify(program));
+            && programs
+                .iter()
+                .chain(&init)
+                .all(|program| only_root_can_modify(program));
         is_protected.then_some(Self { format, bin_dir })
     }
 

@@ -18,6 +18,10 @@ pub enum ExportError {
          export it for libvirt, which includes the kernel"
     )]
     NoBootLoader,
+    #[error(
+        "cannot export a container as a VM; run its image elsewhere, and copy its volumes with `instance exec` and tar"
+    )]
+    Container,
     #[error("the instance is already being exported; wait for that task, or cancel it")]
     InProgress,
     #[error(
@@ -48,6 +52,7 @@ impl ExportError {
             Self::Invalid { field, .. } => with_code(ErrorCode::MalformedRequest).with("field", *field),
             Self::NoSuchFile => with_code(ErrorCode::MalformedRequest).with("field", "file"),
             Self::NoBootLoader => with_code(ErrorCode::ExportFailed).with("why", "no_boot_loader"),
+            Self::Container => with_code(ErrorCode::ExportFailed).with("why", "container"),
             Self::InProgress => with_code(ErrorCode::ExportFailed).with("why", "in_progress"),
             Self::DiskChanged => with_code(ErrorCode::ExportFailed).with("why", "disk_changed"),
             Self::NotFound { id } => with_code(ErrorCode::TaskNotFound).with("id", id.to_string()),

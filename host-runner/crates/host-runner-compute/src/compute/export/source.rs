@@ -51,6 +51,9 @@ impl ExportSource {
         snapshot: Option<Uuid>,
     ) -> Result<Self, ExportError> {
         let record = exportable_record(instances, id, snapshot).await?;
+        if record.spec.is_container() {
+            return Err(ExportError::Container);
+        }
         let boot = images
             .describe(instances.admission.image_of(&record).await)
             .await?;

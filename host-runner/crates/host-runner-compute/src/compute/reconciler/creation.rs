@@ -7,7 +7,8 @@ use api::{ApiError, ErrorCode, TaskKind, TaskStepKind};
 use tokio::sync::{Notify, watch};
 use tokio_util::sync::CancellationToken;
 
-use super::ReconcilerContext;
+use super::disk_steps::next_step;
+use super::{ObservedGuest, ReconcilerContext};
 use crate::compute::error::InstanceError;
 use crate::compute::recycle_bin::reclaim_space;
 use crate::compute::start_checks::bind;
@@ -73,17 +74,27 @@ impl CreationJob<'_> {
         let boot = match resolved {
             Ok(boot) => Some(boot),
             Err(error) if !spec.disks.is_empty() && !files.is_staged(id) => return Err(error),
+            Err(error) if self.record.awaits_container_image() => return Err(error),
             Err(_) => None,
         };
         if let Some(boot) = &boot
+            && self.record.container_digest().is_none()
             && ImageRef::from(self.record) != ImageRef::new(&spec.image, Some(&boot.digest))
         {
             let bound = self
                 .context
                 .registry
-                .update(id, |record| bind(record, boot))
+                .update(id, |record| {
+                    if record.spec.image == spec.image {
+                        bind(record, boot);
+                    }
+                })
                 .await;
             bound.map_err(|error| error.to_api())?;
+        }
+        // A container that changes its image keeps its disks.
+        if spec.is_container() && files.is_provisioned(id) {
+            return Ok(());
         }
         let mut disks = NewDisks::from_image(&spec.disks, boot.as_ref());
         if !files.is_staged(id) {
@@ -176,14 +187,23 @@ impl CreationJob<'_> {
         }
     }
 
-    /// Completes when the instance is deleted or the agent shuts down.
+    fn is_overtaken_by(&self, current: &InstanceRecord) -> bool {
+        // A container that waits for another image has its disks, and their snapshots and rollbacks must not wait too.
+        let has_disk_work = self.context.files.is_provisioned(current.id)
+            && next_step(current, ObservedGuest::Absent, false).is_some();
+        current.intent.deleting
+            || current.spec.image != self.record.spec.image
+            || (current.awaits_container_image() && has_disk_work)
+    }
+
+    /// Completes when a later request overtakes the job, or the agent shuts down.
     async fn cancelled(&self) {
         loop {
             tokio::select! {
                 () = self.cancel.cancelled() => return,
                 () = self.wake_up.notified() => {
                     let current = self.context.registry.get(self.record.id).await;
-                    if current.is_none_or(|record| record.intent.deleting) {
+                    if current.is_none_or(|record| self.is_overtaken_by(&record)) {
                         return;
                     }
                 }

@@ -209,6 +209,7 @@ pub async fn perform(
             tracing::info!(snapshot = %id, "rolled the disks back");
             let done = |record: &mut InstanceRecord| {
                 record.intent.rollback_to = None;
+                record.restore_container_image(id);
                 if let Some(replication) = &mut record.intent.replication {
                     // Otherwise a failover would undo the rollback.
                     replication.is_due = true;
@@ -457,6 +458,7 @@ fn record_snapshot_result(record: &mut InstanceRecord, id: Uuid, result: Result<
     if result.is_err() && record.snapshots.iter().any(is_this_user_snapshot) {
         record.intent.rollback_to = None;
     }
+    let container_image = record.container_image();
     let Some(snapshot) = record
         .snapshots
         .iter_mut()
@@ -464,6 +466,7 @@ fn record_snapshot_result(record: &mut InstanceRecord, id: Uuid, result: Result<
     else {
         return;
     };
+    snapshot.container_image = container_image;
     let SnapshotRecord { info, layers, .. } = snapshot;
     info.taken_at = clock::now();
     match result {

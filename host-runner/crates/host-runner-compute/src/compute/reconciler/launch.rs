@@ -182,11 +182,11 @@ impl GuestLauncher<'_> {
             requested: record.spec.hardware().clone(),
             cd_media: CdMedia::resolve(context, record).await.files,
             peer_cpu_models: context.start_checks.facts.peer_cpu_models(),
-            boot,
             disks: guest_disks(context, record).await.map_err(LaunchFailure::Setup)?,
-            cloud_init_disk: cloud_init_disk(context, record)
+            cloud_init_disk: seed_disk(context, record, &boot)
                 .await
                 .map_err(LaunchFailure::Setup)?,
+            boot,
             nics: network.nics(record, choice.accelerated),
             hardware: record
                 .hardware
@@ -330,6 +330,7 @@ async fn record_launch(
         progress: resumed.map_or(BootProgress::PoweredOn, |launch| launch.progress),
         boot_ms: resumed.and_then(|launch| launch.boot_ms),
         guest_status: resumed.and_then(|launch| launch.guest_status.clone()),
+        container: resumed.and_then(|launch| launch.container.clone()),
         first_boot: match resumed {
             Some(launch) => launch.first_boot.clone(),
             None => first_boot_progress(record, order),
@@ -384,20 +385,24 @@ fn first_boot_progress(record: &InstanceRecord, order: &LaunchConfig) -> Option<
     previous_progress.filter(|progress| progress.has_ended)
 }
 
-async fn cloud_init_disk(
+async fn seed_disk(
     context: &ReconcilerContext,
     record: &InstanceRecord,
+    boot: &BootFiles,
 ) -> Result<Option<SeedDisk>, ApiError> {
     let (dir, record) = (context.files.state_dir(record.id), record.clone());
     let guest_agent = match context.downloads.catalogue().entry(&record.spec.image) {
         Some(_) => GuestAgentPolicy::Install,
         None => GuestAgentPolicy::Skip,
     };
-    let built =
-        tokio::task::spawn_blocking(move || cloud_init::ensure_seed_disk(&dir, &record, guest_agent)).await;
+    let container = boot.container.clone();
+    let built = tokio::task::spawn_blocking(move || match container {
+        Some(image) => super::container::write_seed_disk(&dir, &record, *image).map(Some),
+        None => cloud_init::ensure_seed_disk(&dir, &record, guest_agent).map_err(|error| error.to_api()),
+    });
     built
+        .await
         .map_err(|error| ApiError::new(ErrorCode::Internal, error.to_string()))?
-        .map_err(|error| error.to_api())
 }
 
 /// Extracts the kernel from the instance's disk for direct kernel boot. This runs at every launch, because

@@ -5,6 +5,7 @@
 //! decisions are made by the pure [`decide`] function; the workers observe and act.
 
 mod boot_order;
+mod container;
 mod creation;
 mod decide;
 mod disk_move;
@@ -43,6 +44,7 @@ pub use decide::{
 };
 
 pub use self::boot_order::BootOrder;
+pub use self::container::LAST_LOG_FILE;
 pub use self::io_readings::{IoReading, IoReadings};
 pub use self::port_forwards::check_port_change;
 pub use self::reset_backoff::ResetStreak;
@@ -199,10 +201,12 @@ impl Reconciler {
     /// Returns the client for the agent in a running guest, or `None` if the guest has no channel for one.
     pub fn guest_agent(&self, record: &InstanceRecord) -> Option<GuestAgent> {
         let launch = record.launch.as_ref().filter(|launch| !launch.ended)?;
-        self.context
-            .hypervisors
-            .get(launch.hypervisor.kind)
-            .guest_agent(record.id)
+        let hypervisor = self.context.hypervisors.get(launch.hypervisor.kind);
+        if record.spec.is_container() {
+            hypervisor.container_init(record.id)
+        } else {
+            hypervisor.guest_agent(record.id)
+        }
     }
 
     /// Waits for all workers to exit. The cancellation token must have fired.

@@ -10,6 +10,7 @@ use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 use uuid::Uuid;
 
+use super::container::{self, ContainerWatcher};
 use super::creation::CreationJob;
 use super::disk_move::{self, DiskMover, MoveProgress};
 use super::disk_steps::{self, Compaction, DiskStep, DiskStepError};
@@ -63,6 +64,7 @@ pub struct InstanceWorker {
     console: Option<Arc<ConsoleHub>>,
     /// Boot progress detected on the console. Only new progress wakes the worker.
     boot_progress: Option<watch::Receiver<BootObservation>>,
+    container: Option<ContainerWatcher>,
     stop: StopProgress,
     resets: ResetStreak,
     cgroup: CgroupTracker,
@@ -116,6 +118,7 @@ impl InstanceWorker {
             guest: None,
             console: None,
             boot_progress: None,
+            container: None,
             stop: StopProgress::default(),
             resets: ResetStreak::default(),
             cgroup: CgroupTracker::default(),
@@ -163,7 +166,7 @@ impl InstanceWorker {
             return PassOutcome::Removed;
         };
         self.sync_manifest(&record).await;
-        let (observed, record) = match self.observe(record).await {
+        let (mut observed, record) = match self.observe(record).await {
             Ok(observed) => observed,
             Err(error) => {
                 // The guest's state is unknown, so do nothing. Above all, it must not be started twice.
@@ -196,6 +199,8 @@ impl InstanceWorker {
         if let Some(delay) = self.reconcile_settings(&record, observed.guest).await {
             return PassOutcome::Requeue(delay);
         }
+        // The disk steps above do not need the image.
+        observed.files_ready &= !record.awaits_container_image();
         let now = self.clock_origin.elapsed();
         let mut decision = decide_clean_exit(&self.context, &record, &observed, now)
             .unwrap_or_else(|| decide(&record.intent, &observed, now));
@@ -463,6 +468,7 @@ impl InstanceWorker {
             },
         };
         let mut record = record;
+        self.follow_container(status, &mut record).await;
         if let Some(status) = status {
             self.has_observed_guest = true;
             if let Some(guest) = &self.guest {
@@ -504,6 +510,23 @@ impl InstanceWorker {
         Ok((observed, record))
     }
 
+    /// Watches the container of a running guest, and records its status. The last one may arrive with the guest's exit.
+    async fn follow_container(&mut self, guest: Option<GuestStatus>, record: &mut InstanceRecord) {
+        if record.spec.is_container() && guest == Some(GuestStatus::Running) && self.container.is_none() {
+            let (init, dir) = (
+                self.hypervisor(record).container_init(self.id),
+                self.context.files.state_dir(self.id),
+            );
+            self.container = init.map(|init| ContainerWatcher::start(init, &dir, Arc::clone(&self.wake_up)));
+        }
+        if let Some(status) = self.container.as_ref().and_then(ContainerWatcher::status)
+            && record.record_container_status(&status)
+        {
+            let apply = |record: &mut InstanceRecord| _ = record.record_container_status(&status);
+            self.context.registry.record_observed(self.id, apply).await;
+        }
+    }
+
     /// Returns the hypervisor of the last launch. A guest stays on it until it exits, even if another would
     /// be chosen now.
     fn hypervisor(&self, record: &InstanceRecord) -> &dyn Hypervisor {
@@ -522,7 +545,7 @@ impl InstanceWorker {
             // The last console lines explain the exit. They are complete once the process has exited.
             let _in_time = tokio::time::timeout(CONSOLE_DRAIN_TIMEOUT, console.closed()).await;
         }
-        self.boot_progress = None;
+        (self.boot_progress, self.container) = (None, None);
         self.stop = StopProgress::default();
         self.powered_on_at = None;
         self.port_forwarder = PortForwarder::default();
@@ -594,10 +617,16 @@ impl InstanceWorker {
             .as_ref()
             .map(|guest| guest.report())
             .unwrap_or_default();
-        let milestone = BootObservation::or_ready(milestone, report.ready_at);
+        let milestone = match &self.container {
+            Some(container) => Some(container.boot_progress()),
+            None => BootObservation::or_ready(milestone, report.ready_at),
+        };
         let boot_ms = milestone.and_then(|milestone| self.boot_ms(milestone));
         let is_serving = match &record.launch {
-            Some(launch) if observed.guest == ObservedGuest::Alive(GuestStatus::Running) => {
+            Some(launch)
+                if observed.guest == ObservedGuest::Alive(GuestStatus::Running)
+                    && self.container.is_none() =>
+            {
                 readiness_probe::accepts_connections(launch, clock::now()).await
             }
             _ => false,
@@ -607,10 +636,16 @@ impl InstanceWorker {
             .as_ref()
             .and_then(|console| console.first_boot_result());
         let problem = self.current_problem(decision.state, record);
+        let has_container_failed =
+            decision.state == RunState::Stopped && container::problem(record, decision.state).is_some();
         let apply = |current: &mut InstanceRecord| {
             // If the desired state changed during this pass, leave the run state to the next one.
             if current.intent == record.intent {
-                current.status.state = decision.state;
+                current.status.state = if has_container_failed {
+                    RunState::Failed
+                } else {
+                    decision.state
+                };
                 if decision.state != RunState::Failed {
                     current.status.failure.clone_from(&problem);
                 }
@@ -664,7 +699,9 @@ impl InstanceWorker {
             (error.code, message)
         } else {
             let error = self.guest_problem(state).map(|error| error.to_api());
-            let error = error.or_else(|| self.settings_warning(state, record))?;
+            let error = error
+                .or_else(|| container::problem(record, state))
+                .or_else(|| self.settings_warning(state, record))?;
             (error.code, error.message)
         };
         Some(Failure {
@@ -723,6 +760,7 @@ impl InstanceWorker {
             ReconcileStep::PowerOn => self.power_on(record).await?,
             ReconcileStep::Resume => self.resume(record).await?,
             ReconcileStep::PressPowerButton | ReconcileStep::Quit | ReconcileStep::Kill => {
+                self.container.iter().for_each(ContainerWatcher::expect_stop);
                 if let Some(guest) = &mut self.guest {
                     let result = self.stop.perform(step, guest.as_mut(), now).await;
                     result.map_err(|error| error.to_api())?;

@@ -22,10 +22,11 @@ pub fn bind(record: &mut InstanceRecord, boot: &BootFiles) {
     if record.spec.image().is_none() {
         return;
     }
-    record.hardware.insert(
-        ImageRef::HARDWARE_KEY.to_owned(),
-        json!({ "digest": boot.digest }),
-    );
+    let mut binding = json!({ "digest": boot.digest });
+    if let Some(container) = &boot.container {
+        binding["container_digest"] = container.digest.as_str().into();
+    }
+    record.hardware.insert(ImageRef::HARDWARE_KEY.to_owned(), binding);
 }
 
 impl AdmissionController {
@@ -33,8 +34,12 @@ impl AdmissionController {
     /// binding.
     pub async fn image_of(&self, record: &InstanceRecord) -> ImageRef {
         let image = ImageRef::from(record);
-        // An unbound instance that is being created is still waiting for its download.
-        if image.is_bound() || record.spec.image().is_none() || record.status.state == RunState::Creating {
+        // An unbound container, or instance that is being created, is still waiting for its download.
+        if image.is_bound()
+            || record.spec.image().is_none()
+            || record.spec.is_container()
+            || record.status.state == RunState::Creating
+        {
             return image;
         }
         let (images, files, record) = (Arc::clone(&self.images), self.files.clone(), record.clone());

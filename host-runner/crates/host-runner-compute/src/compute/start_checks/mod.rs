@@ -504,6 +504,9 @@ impl AdmissionInputs {
                 refusals,
             });
         }
+        if spec.is_container() {
+            validation::check_memory_for_image(spec, crate::images::tiny::MEMORY_MIN)?;
+        }
         if let Some(pending_image) = &self.pending_image {
             validation::check_memory_for_image(spec, pending_image.memory_min_mib)?;
             // The image's disk size is unknown until it has been downloaded.

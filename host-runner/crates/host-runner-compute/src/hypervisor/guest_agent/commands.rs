@@ -133,6 +133,6 @@ impl GuestAgent {
     }
 }
 
-fn decode(base64: &Value) -> Result<Vec<u8>, GuestAgentError> {
+pub(super) fn decode(base64: &Value) -> Result<Vec<u8>, GuestAgentError> {
     (STANDARD.decode(base64.as_str().unwrap_or_default())).map_err(|_| GuestAgentError::BadResponse)
 }

@@ -28,6 +28,7 @@ static CHANNELS: Mutex<Vec<Weak<Channel>>> = Mutex::new(Vec::new());
 #[derive(Debug)]
 struct Channel {
     socket: PathBuf,
+    vsock_port: Option<u32>,
     turn: Arc<Semaphore>,
     sessions: Arc<Semaphore>,
     /// Absent during a call, so that a failed one leaves no response for the next.
@@ -40,12 +41,22 @@ pub struct GuestAgent(Arc<Channel>);
 
 impl GuestAgent {
     pub fn at(socket: &Path) -> Self {
+        Self::shared(socket, None)
+    }
+
+    /// `socket` is the host's end of a microVM's vsock.
+    pub fn at_vsock(socket: &Path, port: u32) -> Self {
+        Self::shared(socket, Some(port))
+    }
+
+    fn shared(socket: &Path, vsock_port: Option<u32>) -> Self {
         let mut channels = lock(&CHANNELS);
         channels.retain(|channel| channel.strong_count() > 0);
         let existing = (channels.iter().filter_map(Weak::upgrade)).find(|channel| channel.socket == socket);
         Self(existing.unwrap_or_else(|| {
             let channel = Arc::new(Channel {
                 socket: socket.to_owned(),
+                vsock_port,
                 turn: Arc::new(Semaphore::new(1)),
                 sessions: Arc::new(Semaphore::new(SESSIONS_MAX)),
                 idle: Mutex::new(None),
@@ -82,7 +93,7 @@ impl GuestAgent {
         let idle = lock(&self.0.idle).take();
         let connection = match idle {
             Some(connection) => connection,
-            None => within(sync_timeout, Connection::open(&self.0.socket)).await?,
+            None => within(sync_timeout, Connection::open(&self.0)).await?,
         };
         Ok(Turn {
             connection,
@@ -121,8 +132,19 @@ struct Connection(BufReader<UnixStream>);
 
 impl Connection {
     /// Connects, and skips the responses that earlier clients have left unread, including those to their syncs.
-    async fn open(socket: &Path) -> Result<Self, GuestAgentError> {
-        let mut connection = Self(BufReader::new(UnixStream::connect(socket).await?));
+    async fn open(channel: &Channel) -> Result<Self, GuestAgentError> {
+        let mut connection = Self(BufReader::new(UnixStream::connect(&channel.socket).await?));
+        if let Some(port) = channel.vsock_port {
+            connection
+                .0
+                .write_all(format!("CONNECT {port}\n").as_bytes())
+                .await?;
+            // The VMM closes the connection if nothing listens yet.
+            connection
+                .read_line()
+                .await
+                .map_err(|_| GuestAgentError::NotResponding)?;
+        }
         let id: u32 = rand::random();
         connection.0.write_u8(SYNC_DELIMITER).await?;
         connection

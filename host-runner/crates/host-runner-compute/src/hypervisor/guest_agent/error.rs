@@ -6,7 +6,7 @@ use api::{ApiError, ErrorCode};
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum GuestAgentError {
     #[error(
-        "the instance has no channel for a guest agent, which needs QEMU and an image with a boot loader; use SSH or the console"
+        "the instance has no channel for a guest agent, which needs a container image, or QEMU and an image with a boot loader; use SSH or the console"
     )]
     NoChannel,
     #[error(

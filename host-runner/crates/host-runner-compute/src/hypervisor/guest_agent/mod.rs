@@ -1,4 +1,5 @@
-//! Client for `qemu-guest-agent`, which freezes a guest's file systems, runs commands and copies files.
+//! Client for `qemu-guest-agent`, which freezes a guest's file systems, runs commands and copies files. The init
+//! of a container speaks the same protocol.
 //!
 //! The guest agent runs inside the guest, so its responses are untrusted: each has a size limit and a timeout.
 //!
@@ -6,6 +7,7 @@
 
 mod commands;
 mod connection;
+mod container;
 mod error;
 mod freeze;
 mod relay;

@@ -26,8 +26,8 @@ use super::error::GuestAgentError;
 /// The guest hangs up on a command whose lease was not renewed for one to two times this long.
 const LEASE: Duration = Duration::from_secs(if cfg!(test) { 4 } else { 90 });
 const START_TIMEOUT: Duration = Duration::from_secs(60);
-const POLL_INTERVAL_MIN: Duration = Duration::from_millis(1);
-const POLL_INTERVAL_MAX: Duration = Duration::from_millis(200);
+pub(super) const POLL_INTERVAL_MIN: Duration = Duration::from_millis(1);
+pub(super) const POLL_INTERVAL_MAX: Duration = Duration::from_millis(200);
 /// Each stream has at most one event pending.
 const EVENT_BYTES_MAX: usize = 64;
 

@@ -25,14 +25,15 @@ const CLIENT_TIMEOUT: Duration = Duration::from_secs(30);
 #[derive(Debug)]
 pub struct GuestSession {
     agent: GuestAgent,
+    is_container: bool,
     _permit: OwnedSemaphorePermit,
 }
 
 impl GuestSession {
     pub async fn open(agent: GuestAgent) -> Result<Self, GuestAgentError> {
         let permit = agent.admit_session()?;
-        agent.call("guest-ping", json!({})).await?;
         Ok(Self {
+            is_container: agent.call("guest-ping", json!({})).await? == api::container_init::GREETING,
             agent,
             _permit: permit,
         })
@@ -48,7 +49,7 @@ impl GuestSession {
                 input,
                 output,
             };
-            let last = Box::pin(job.run())
+            let last = Box::pin(job.run(self.is_container))
                 .await
                 .map_or_else(|error| Frame::Error(error.into()), Frame::Exit);
             let _client_may_be_gone = job.output.send(last).await;
@@ -90,12 +91,21 @@ struct Job<'a> {
 }
 
 impl Job<'_> {
-    async fn run(&mut self) -> Result<u8, GuestAgentError> {
+    async fn run(&mut self, is_container: bool) -> Result<u8, GuestAgentError> {
         let Ok(Some(Frame::Request(request))) = timeout(CLIENT_TIMEOUT, self.input.recv()).await else {
             return Err(GuestAgentError::InvalidRequest(
                 "the first frame must be the request",
             ));
         };
+        if is_container {
+            if let GuestRequest::Exec(command) = &request {
+                check_command(command).map_err(GuestAgentError::InvalidRequest)?;
+            }
+            return self
+                .agent
+                .run_container_session(request, &mut self.input, &self.output)
+                .await;
+        }
         let command = match &request {
             GuestRequest::Pull { path } => return self.pull(path).await,
             GuestRequest::Push { path, mode } => GuestCommand::new(&[

@@ -43,6 +43,7 @@ use self::prerequisites::{PASST, check_prerequisites, find_binaries};
 pub use self::saved_states::SavedStateCache;
 use self::saved_states::SavedStateKey;
 use self::vm_config::{API_SOCKET, CONFIG_FILE, EXIT_RECORD_FILE};
+use super::guest_agent::GuestAgent;
 use super::process::{self, ProcessHandle, SpawnOptions};
 use super::{
     Guest, GuestExitReason, GuestUser, Hypervisor, HypervisorDescriptor, HypervisorError, LOG_BYTES_MAX,
@@ -459,6 +460,13 @@ impl Hypervisor for MicrovmDriver {
         format!("{}\n{}", half(&self.console_tail(id)), half(&vmm_log))
             .trim()
             .to_owned()
+    }
+
+    fn container_init(&self, id: Uuid) -> Option<GuestAgent> {
+        let socket = self.runtime_file(id, vm_config::VSOCK_SOCKET);
+        socket
+            .exists()
+            .then(|| GuestAgent::at_vsock(&socket, api::container_init::VSOCK_PORT))
     }
 
     fn exit_reason(&self, id: Uuid) -> GuestExitReason {

@@ -10,7 +10,7 @@ use microvm_api::{
 };
 
 use super::notify::NOTIFY_PORT;
-use crate::hypervisor::{CLOCK_PARAMETERS, CLOUD_INIT_DISK, GuestNic, LaunchConfig, ServiceMembership};
+use crate::hypervisor::{CLOCK_PARAMETERS, GuestNic, LaunchConfig, ServiceMembership};
 use crate::images::KernelFiles;
 use crate::state::device_name::device_name;
 use crate::storage::disks::LayerFormat;
@@ -68,9 +68,9 @@ pub fn build_vm_config(config: &LaunchConfig, kernel: &KernelFiles) -> VmConfig 
             limit: disk_rate_limits(disk.limit),
         })
     });
-    let cloud_init_disk = config.cloud_init_disk.iter().map(|disk| DiskConfig {
-        id: CLOUD_INIT_DISK.to_owned(),
-        path: disk.path.clone(),
+    let read_only_disks = config.read_only_disks().map(|(name, path)| DiskConfig {
+        id: name.to_owned(),
+        path: path.to_owned(),
         format: DiskFormat::Raw,
         read_only: true,
         direct: false,
@@ -97,7 +97,7 @@ pub fn build_vm_config(config: &LaunchConfig, kernel: &KernelFiles) -> VmConfig 
     // Saturate; the VMM then rejects the count with a specific error.
     let vcpus = u8::try_from(config.vcpus).unwrap_or(u8::MAX);
     VmConfig {
-        disks: disks.chain(cloud_init_disk).collect(),
+        disks: disks.chain(read_only_disks).collect(),
         networks: networks.collect(),
         // Each VMM has a private vsock, so all guests can use the same CID.
         vsock: Some(VsockConfig {

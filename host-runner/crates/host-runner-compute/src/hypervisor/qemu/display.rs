@@ -20,10 +20,11 @@ pub fn has_display(config: &LaunchConfig) -> bool {
     config.boot.kernel.is_none()
 }
 
-/// Returns whether the guest may run a guest agent, which takes a full OS with VirtIO drivers. A guest whose
-/// spec names its OS may get the drivers after it is installed.
+/// Returns whether the guest may run a guest agent, which takes a container's init or a full OS with VirtIO drivers.
+/// A guest whose spec names its OS may get the drivers after it is installed.
 pub fn may_have_agent(config: &LaunchConfig) -> bool {
-    has_display(config) && (!config.boot.needs_emulated_devices || config.requested.os.is_some())
+    config.boot.container.is_some()
+        || (has_display(config) && (!config.boot.needs_emulated_devices || config.requested.os.is_some()))
 }
 
 /// Returns whether the guest gets a clipboard, which blocks live migration and memory snapshots. Those
@@ -53,7 +54,7 @@ pub fn add_devices(line: &mut CommandLine, config: &LaunchConfig, supports_clipb
         add_display(line);
     }
     if may_have_agent(config) {
-        add_guest_agent(line);
+        add_guest_agent(line, config);
         if supports_clipboard && wants_clipboard(config) {
             add_clipboard(line);
         }
@@ -70,8 +71,10 @@ fn add_display(line: &mut CommandLine) {
 }
 
 /// Adds the virtio-serial port under the name that the QEMU guest agent expects.
-fn add_guest_agent(line: &mut CommandLine) {
-    line.device(SERIAL_ID, &format!("virtio-serial-pci,id={SERIAL_ID}"));
+fn add_guest_agent(line: &mut CommandLine, config: &LaunchConfig) {
+    // The guest sets up two queues for each possible port while it boots.
+    let ports = config.boot.container.as_ref().map_or("", |_| ",max_ports=2");
+    line.device(SERIAL_ID, &format!("virtio-serial-pci,id={SERIAL_ID}{ports}"));
     line.option(
         "-chardev",
         format!("socket,id={GUEST_AGENT_ID},path={GUEST_AGENT_SOCKET},server=on,wait=off"),

@@ -12,7 +12,7 @@ use super::drive_ports::{DrivePort, DrivePorts};
 use super::machine_type::Chipset;
 use super::pci_slots::PciDevice;
 use super::rbd_nodes;
-use crate::hypervisor::{CLOUD_INIT_DISK, LaunchConfig};
+use crate::hypervisor::LaunchConfig;
 use crate::state::device_name::device_name;
 use crate::storage::volume::DiskBackend;
 
@@ -45,12 +45,7 @@ pub fn pci_devices(config: &LaunchConfig) -> Vec<PciDevice> {
         .map(|(index, _)| device("disk", index))
         .chain((0..ports.scsi_controller_count()).map(|index| device(SCSI, index)))
         .chain((0..sata_controllers).map(|index| device(SATA, index)))
-        .chain(
-            config
-                .cloud_init_disk
-                .iter()
-                .map(|_| PciDevice::new(CLOUD_INIT_DISK)),
-        )
+        .chain(config.read_only_disks().map(|(name, _)| PciDevice::new(name)))
         .collect()
 }
 
@@ -119,13 +114,10 @@ pub fn add_drives(line: &mut CommandLine, config: &LaunchConfig, has_iothread: b
         );
         line.option("-device", format!("ide-cd{drive}{bus}{boot},id={id}"));
     }
-    if let Some(disk) = &config.cloud_init_disk {
+    for (name, path) in config.read_only_disks() {
         // Read-only, so that even a compromised guest cannot modify it.
-        add_read_only_node(line, CLOUD_INIT_DISK, &disk.path);
-        line.device(
-            CLOUD_INIT_DISK,
-            &format!("virtio-blk-pci,drive={CLOUD_INIT_DISK}"),
-        );
+        add_read_only_node(line, name, path);
+        line.device(name, &format!("virtio-blk-pci,drive={name}"));
     }
 }
 

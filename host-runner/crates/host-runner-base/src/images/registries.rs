@@ -1,0 +1,66 @@
+//! The host's settings for container registries, in `STATE/registries.json`.
+
+use std::path::Path;
+use std::sync::{Mutex, PoisonError};
+
+use api::{ApiError, ErrorCode, Registry};
+use serde::{Deserialize, Serialize};
+
+use crate::sys::state_file::{OnCorruption, StateFile};
+
+const REGISTRIES_MAX: usize = 64;
+
+#[derive(Debug, Default, Serialize, Deserialize)]
+struct StoredRegistries {
+    registries: Vec<Registry>,
+}
+
+/// Every call reads or writes the file.
+#[derive(Debug)]
+pub struct RegistryStore {
+    file: StateFile<StoredRegistries>,
+    writer: Mutex<()>,
+}
+
+impl RegistryStore {
+    pub(super) fn new(state_dir: &Path) -> Self {
+        Self {
+            file: StateFile::new(state_dir.join("registries.json"), 1, OnCorruption::SetAside),
+            writer: Mutex::default(),
+        }
+    }
+
+    /// Returns the settings with their passwords, sorted by name.
+    pub fn list(&self) -> Result<Vec<Registry>, ApiError> {
+        Ok(self
+            .file
+            .load()
+            .map_err(|error| error.to_api())?
+            .unwrap_or_default()
+            .registries)
+    }
+
+    /// Replaces a registry's settings, or removes them. An unchanged user keeps the password if none is given.
+    pub fn set(&self, name: &str, settings: Option<Registry>) -> Result<(), ApiError> {
+        let invalid = |problem| ApiError::new(ErrorCode::MalformedRequest, problem);
+        let _writer = self.writer.lock().unwrap_or_else(PoisonError::into_inner);
+        let (mut previous, mut registries): (Vec<_>, Vec<_>) =
+            self.list()?.into_iter().partition(|other| other.name == name);
+        if let Some(mut registry) = settings {
+            let previous = previous.pop_if(|previous| previous.user == registry.user);
+            registry.password = registry.password.or_else(|| previous?.password);
+            name.clone_into(&mut registry.name);
+            container_image::check_registry(&registry).map_err(invalid)?;
+            if registries.len() >= REGISTRIES_MAX {
+                return Err(invalid(format!(
+                    "a host can have settings for at most {REGISTRIES_MAX} registries; remove one"
+                )));
+            }
+            registries.push(registry);
+            registries.sort_by(|a, b| a.name.cmp(&b.name));
+        }
+        self.file
+            .save(&StoredRegistries { registries })
+            .map_err(|error| error.to_api())
+    }
+}

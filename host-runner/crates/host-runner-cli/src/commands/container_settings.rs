@@ -1,0 +1,79 @@
+//! Applies the options for container images to a spec.
+
+use std::collections::BTreeMap;
+
+use api::{ContainerHealthCheck, ContainerSettings, ErrorCode, InstanceSpec};
+
+use super::client::RequestError;
+use super::{refusal, text_file};
+use crate::args::ContainerArgs;
+
+/// The options, with their files read.
+pub(super) struct ContainerChange {
+    settings: ContainerSettings,
+    unset: Vec<String>,
+}
+
+impl ContainerChange {
+    pub(super) fn read(args: ContainerArgs) -> Result<Self, RequestError> {
+        let invalid = |problem| refusal(ErrorCode::MalformedRequest, problem);
+        let file = args
+            .env_file
+            .map(|path| text_file::read(&path, 2 * ContainerSettings::BYTES_MAX as u64))
+            .transpose()?;
+        let lines = file
+            .iter()
+            .flat_map(|text| text.split(['\n', '\r']))
+            .map(str::trim_start);
+        let lines = lines.filter(|line| !line.is_empty() && !line.starts_with('#'));
+        let split = |line: String| {
+            shlex::split(&line).ok_or_else(|| invalid("--command has an unclosed quote".to_owned()))
+        };
+        let default_check = ContainerHealthCheck::default();
+        let settings = ContainerSettings {
+            entrypoint: args
+                .entrypoint
+                .map(|program| Vec::from_iter(Some(program).filter(|program| !program.is_empty()))),
+            command: args.command.map(split).transpose()?,
+            environment: variables(lines.chain(args.env.iter().map(String::as_str))).map_err(invalid)?,
+            user: args.run_as,
+            directory: args.workdir,
+            stop_signal: args.stop_signal,
+            health_check: args.health_cmd.map(|line| ContainerHealthCheck {
+                command: if line.is_empty() {
+                    Vec::new()
+                } else {
+                    vec!["/bin/sh".to_owned(), "-c".to_owned(), line]
+                },
+                interval_s: args.health_interval.unwrap_or(default_check.interval_s),
+                ..default_check
+            }),
+            restart: args.restart_policy.map(Into::into),
+            volumes: args.volume.into_iter().collect(),
+            revision: None,
+        };
+        Ok(Self {
+            settings,
+            unset: args.unset_env,
+        })
+    }
+
+    /// Leaves a spec without settings if it gets none, as older agents require.
+    pub(super) fn apply(&self, spec: &mut InstanceSpec) {
+        let current = spec.container.as_deref().cloned().unwrap_or_default();
+        let mut settings = self.settings.clone().over(current.clone());
+        settings.environment.retain(|name, _| !self.unset.contains(name));
+        if settings != current {
+            spec.container = Some(Box::new(settings));
+        }
+    }
+}
+
+fn variables<'a>(lines: impl Iterator<Item = &'a str>) -> Result<BTreeMap<String, String>, String> {
+    let variable = |line: &str| match line.split_once('=') {
+        Some((name, value)) => Ok((name.to_owned(), value.to_owned())),
+        None => (std::env::var(line).map(|value| (line.to_owned(), value)))
+            .map_err(|_| format!("{line:?} is neither NAME=VALUE nor a variable of your environment")),
+    };
+    lines.map(variable).collect()
+}

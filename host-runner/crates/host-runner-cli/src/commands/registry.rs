@@ -1,0 +1,87 @@
+//! `registry`: the hosts' logins, CAs and mirrors for container registries.
+
+use std::path::PathBuf;
+use std::process::ExitCode;
+
+use api::Registry;
+
+use super::client::AgentClient;
+use super::hosts::{flatten, require_all};
+use super::output::{OnHost, print_json};
+use super::table::{Align, Table};
+use super::{CommandError, print, print_notice, text_file};
+use crate::args::{CommonArgs, RegistryCommand};
+
+const FILE_BYTES_MAX: u64 = 64 << 10;
+
+/// Runs a `registry` subcommand.
+pub async fn run(common: &CommonArgs, command: RegistryCommand) -> Result<ExitCode, CommandError> {
+    match command {
+        RegistryCommand::List { target, output } => {
+            let agent = AgentClient::connect(common, &target).await?;
+            let fetch = async |host: &AgentClient| host.client.registries(&host.context).await;
+            print_registries(&flatten(agent.on_each_host(fetch).await?), output.json)?;
+        }
+        RegistryCommand::Set(args) => {
+            let read = |file: Option<PathBuf>| {
+                file.map(|file| text_file::read(&file, FILE_BYTES_MAX))
+                    .transpose()
+            };
+            let registry = Registry {
+                name: args.registry.name,
+                user: args.user,
+                password: read(args.password_file)?
+                    .map(|text| text.trim_end_matches(['\r', '\n']).to_owned()),
+                ca_certificate: read(args.ca_file)?,
+                plain_http: args.plain_http,
+                mirrors: args.mirrors,
+            };
+            let agent = AgentClient::connect(common, &args.registry.target).await?;
+            let set = async |host: &AgentClient| {
+                host.client
+                    .set_registry(&host.context, &registry.name, &registry)
+                    .await
+            };
+            require_all(agent.try_each_host(set).await?)?;
+            print_notice(&format!(
+                "saved the settings for {}; repeat this after you add or replace a host",
+                registry.name
+            ));
+        }
+        RegistryCommand::Remove(args) => {
+            let agent = AgentClient::connect(common, &args.target).await?;
+            let remove =
+                async |host: &AgentClient| host.client.remove_registry(&host.context, &args.name).await;
+            require_all(agent.try_each_host(remove).await?)?;
+        }
+    }
+    Ok(ExitCode::SUCCESS)
+}
+
+fn print_registries(registries: &[(AgentClient, Registry)], is_json: bool) -> Result<(), CommandError> {
+    if is_json {
+        return print_json(
+            &registries
+                .iter()
+                .map(|(host, registry)| OnHost::new(host, registry))
+                .collect::<Vec<_>>(),
+        );
+    }
+    let mut table = Table::new(0, &[Align::Left; 5]);
+    table.row(["HOST", "REGISTRY", "USER", "TLS", "MIRRORS"]);
+    for (host, registry) in registries {
+        let tls = match (registry.plain_http, &registry.ca_certificate) {
+            (true, _) => "no",
+            (false, Some(_)) => "private CA",
+            (false, None) => "yes",
+        };
+        table.row([
+            host.host_name(),
+            &registry.name,
+            registry.user.as_deref().unwrap_or("-"),
+            tls,
+            &registry.mirrors.join(", "),
+        ]);
+    }
+    Ok(print(&table.to_string())?)
+}

@@ -1,0 +1,169 @@
+//! Assembles the container's root directory.
+//!
+//! ```text
+//! DISK/layers/DIGEST/{upper,work}   on the first disk: what the container has written outside its volumes
+//! DISK/volumes/PATH                 a volume, with `/` in its path written as `%2F`
+//! ```
+
+use std::fs;
+use std::io;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+
+use api::container_init::ROOT_DIRECTORY;
+use nix::sched::{CloneFlags, unshare};
+use rustix::mount::mount_bind_recursive;
+
+use crate::boot::{list, mount};
+use crate::context::Context as _;
+use crate::disks::Disks;
+use crate::state::Container;
+
+pub const ROOT: &str = "/container";
+const VOLUMES: &str = "volumes";
+const MEMORY: &str = "/memory";
+
+pub fn assemble(disks: &Disks, container: &Container) -> io::Result<()> {
+    let (config, log) = (&container.config, &container.log);
+    let mut stores = disks.mount_writable(log)?;
+    if stores.len() != config.disk_count {
+        return Err(io::Error::other(
+            "cannot find all disks: a container's disks must be on the VirtIO bus",
+        ));
+    }
+    if stores.is_empty() {
+        mount("tmpfs", MEMORY, "tmpfs", "")?;
+        stores.push(MEMORY.into());
+        if !config.settings.volumes.is_empty() {
+            log.note("the instance has no disk, so its volumes are in memory and are lost when it stops");
+        }
+    }
+    mount(&disks.image, "/image", "ext4", "ro")?;
+    let layers = stores[0].join("layers");
+    let (layer, mut old_layers) = (
+        layers.join(config.image_digest.replace(':', "-")),
+        list(layers, ""),
+    );
+    old_layers.retain(|other| *other != layer);
+    ["upper", "work"]
+        .iter()
+        .try_for_each(|name| fs::create_dir_all(layer.join(name)))
+        .cannot("create the writable layer")?;
+    let options = format!(
+        "lowerdir=/image/{ROOT_DIRECTORY},upperdir={0}/upper,workdir={0}/work",
+        layer.display()
+    );
+    mount("overlay", ROOT, "overlay", &options)?;
+    // A volume stays mounted even if a new image no longer declares it, so that its data never seems lost.
+    let mut volumes = config.settings.volumes.clone();
+    for (store, disk) in stores.iter().zip(0..) {
+        volumes.extend(
+            list(store.join(VOLUMES), "")
+                .iter()
+                .map(|volume| (volume_path(volume), disk)),
+        );
+    }
+    for (path, disk) in volumes {
+        let store = stores
+            .get(usize::from(disk))
+            .ok_or_else(|| io::Error::other(format!("the instance has no disk {disk}")));
+        store
+            .and_then(|store| mount_volume(&path, store, &old_layers))
+            .cannot(format_args!("mount the volume {path}"))?;
+    }
+    old_layers
+        .iter()
+        .try_for_each(fs::remove_dir_all)
+        .cannot("delete the previous image's writable layer")?;
+    mount_system_files().cannot("prepare the container's root")?;
+    container.update(|state| state.is_mounted = true);
+    Ok(())
+}
+
+/// Runs `work` on a thread whose root is the container's, so that symbolic links mean what they mean there.
+pub fn inside<T: Send>(work: impl FnOnce() -> io::Result<T> + Send) -> io::Result<T> {
+    on_own_thread(|| {
+        unshare(CloneFlags::CLONE_FS)?;
+        std::os::unix::fs::chroot(ROOT)?;
+        std::env::set_current_dir("/")?;
+        work()
+    })
+}
+
+/// Runs `work` on a thread whose namespaces it may change.
+pub fn on_own_thread<T: Send>(work: impl FnOnce() -> io::Result<T> + Send) -> io::Result<T> {
+    std::thread::scope(|scope| {
+        let thread = std::thread::Builder::new().spawn_scoped(scope, work)?;
+        thread.join().map_err(|_| io::Error::other("a thread panicked"))?
+    })
+}
+
+fn volume_directory(store: &Path, path: &str) -> PathBuf {
+    store
+        .join(VOLUMES)
+        .join(path.trim_matches('/').replace('%', "%25").replace('/', "%2F"))
+}
+
+fn volume_path(directory: &Path) -> String {
+    format!("/{}", directory.file_name().unwrap_or_default().display())
+        .replace("%2F", "/")
+        .replace("%25", "%")
+}
+
+/// A new volume starts with what the container has at its path, and with what it wrote there under the previous image.
+fn mount_volume(path: &str, store: &Path, old_layers: &[PathBuf]) -> io::Result<()> {
+    // In a layer, a character device marks a deleted file.
+    const SEED: &str = r#"set -e; volume=$0 partial=${0%/*}.partial
+rm -rf "$partial"; mkdir -p "${volume%/*}"; cp -a "$1" "$partial"; shift
+for old; do [ ! -d "$old" ] || { cp -a "$old/." "$partial"; find "$partial" -type c -exec rm {} +; }; done
+sync; mv "$partial" "$volume""#;
+    let (target, volume) = (inside(|| directory_at(path))?, volume_directory(store, path));
+    if !volume.exists() {
+        let relative = target.strip_prefix(ROOT).map_err(io::Error::other)?;
+        let written = old_layers.iter().map(|layer| layer.join("upper").join(relative));
+        let seeded = Command::new("/bin/sh")
+            .args(["-c", SEED])
+            .args([&volume, &target])
+            .args(written)
+            .output()?;
+        if !seeded.status.success() {
+            return Err(io::Error::other(String::from_utf8_lossy(&seeded.stderr)));
+        }
+    }
+    Ok(mount_bind_recursive(volume, target)?)
+}
+
+fn mount_system_files() -> io::Result<()> {
+    let mounts = inside(|| {
+        let mut mounts = vec![
+            ("/dev".into(), directory_at("/dev")?),
+            ("/sys".into(), directory_at("/sys")?),
+        ];
+        directory_at("/proc")?;
+        let etc = directory_at("/etc")?;
+        for name in ["hostname", "hosts", "resolv.conf"] {
+            let file = Path::new("/etc").join(name);
+            if file.is_symlink() {
+                fs::remove_file(&file)?;
+            }
+            if !file.exists() {
+                fs::write(&file, "")?;
+            }
+            mounts.push((file, etc.join(name)));
+        }
+        Ok(mounts)
+    })?;
+    Ok(mounts
+        .into_iter()
+        .try_for_each(|(source, target)| mount_bind_recursive(source, target))?)
+}
+
+/// Creates a directory from [`inside`], and returns its path from outside.
+fn directory_at(path: &str) -> io::Result<PathBuf> {
+    fs::create_dir_all(path)?;
+    Ok(Path::new(ROOT).join(
+        fs::canonicalize(path)?
+            .strip_prefix("/")
+            .map_err(io::Error::other)?,
+    ))
+}

@@ -1,0 +1,243 @@
+//! The guest's side of [guest sessions](api::guest_session). They need no shell or other program in the image.
+
+use std::collections::BTreeMap;
+use std::fs::File;
+use std::io::{self, Read as _, Write as _};
+use std::os::fd::OwnedFd;
+use std::process::Stdio;
+use std::sync::mpsc::{Receiver, SyncSender, TryRecvError, TrySendError, sync_channel};
+use std::sync::{Arc, Weak};
+use std::thread::{self, JoinHandle};
+use std::time::{Duration, Instant};
+
+use api::client::ssh::TerminalSize;
+use api::container_init::{SessionPoll, SessionReply};
+use api::guest_session::{Frame, GuestCommand, GuestRequest};
+use api::{ApiError, ErrorCode};
+use nix::sys::signal::Signal;
+use rustix::event::{PollFd, PollFlags, Timespec, poll};
+use rustix::pty::OpenptFlags;
+use rustix::termios::Winsize;
+
+use crate::state::Container;
+use crate::{files, process, root};
+
+/// After a migration or a crash of the agent, nobody else would end a session.
+const LEASE: Duration = Duration::from_secs(90);
+const MOUNT_TIMEOUT: Duration = Duration::from_secs(60);
+const HANGUP_TIMEOUT: Duration = Duration::from_secs(5);
+const EXIT_POLL_INTERVAL: Duration = Duration::from_millis(20);
+const DRAIN_TIMEOUT: Timespec = Timespec {
+    tv_sec: 1,
+    tv_nsec: 0,
+};
+const CHUNK_BYTES: usize = 64 << 10;
+const END_OF_TRANSMISSION: u8 = 4;
+
+#[derive(Default)]
+pub struct Sessions(BTreeMap<u64, Session>);
+
+struct Session {
+    input: SyncSender<Frame>,
+    /// Input that the job is not ready for.
+    waiting: Option<Frame>,
+    output: Receiver<Frame>,
+    polled_at: Instant,
+    /// The job hangs up on its command when this is dropped.
+    _client: Arc<()>,
+}
+
+impl Sessions {
+    pub fn poll(&mut self, container: &'static Container, poll: &SessionPoll) -> io::Result<SessionReply> {
+        let mut input = poll.input.as_deref().map(Frame::from_base64).transpose()?;
+        if let Some(Frame::Request(request)) = input.take_if(|frame| matches!(frame, Frame::Request(_))) {
+            self.0.insert(poll.id, Session::start(container, request)?);
+        }
+        let ended = || io::Error::other("the session has ended");
+        let session = self.0.get_mut(&poll.id).ok_or_else(ended)?;
+        session.polled_at = Instant::now();
+        if let Some(frame) = session.waiting.take().or(input)
+            && let Err(TrySendError::Full(frame)) = session.input.try_send(frame)
+        {
+            session.waiting = Some(frame);
+        }
+        let output = match poll.wants_output.then(|| session.output.try_recv()) {
+            Some(Ok(frame)) => Some(frame.into_base64()?),
+            Some(Err(TryRecvError::Disconnected)) => return Err(ended()),
+            Some(Err(TryRecvError::Empty)) | None => None,
+        };
+        Ok(SessionReply {
+            output,
+            wants_input: session.waiting.is_none(),
+        })
+    }
+
+    pub fn close(&mut self, id: u64) {
+        self.0.remove(&id);
+    }
+
+    pub fn close_abandoned(&mut self) {
+        self.0.retain(|_, session| session.polled_at.elapsed() < LEASE);
+    }
+}
+
+impl Session {
+    fn start(container: &'static Container, request: GuestRequest) -> io::Result<Self> {
+        let ((input, from_host), (to_host, output), client) =
+            (sync_channel(1), sync_channel(1), Arc::new(()));
+        let presence = Arc::downgrade(&client);
+        thread::Builder::new().spawn(move || {
+            let result = match request {
+                _ if !container.wait_for(MOUNT_TIMEOUT, |state| state.is_mounted) => {
+                    Err(io::Error::other("the container has not started"))
+                }
+                GuestRequest::Exec(command) => exec(container, command, from_host, &to_host, &presence),
+                GuestRequest::Push { path, mode } => {
+                    root::inside(move || files::replace(&path, mode, &from_host)).map(|()| 0)
+                }
+                GuestRequest::Pull { path } => root::inside(|| files::open(&path))
+                    .and_then(|file| send_all(file, false, &to_host, &presence))
+                    .map(|()| 0),
+            };
+            let failure = |error: io::Error| {
+                Frame::Error(ApiError::new(ErrorCode::GuestAgentFailed, error.to_string()))
+            };
+            let _client_may_be_gone = to_host.send(result.map_or_else(failure, Frame::Exit));
+        })?;
+        Ok(Self {
+            input,
+            waiting: None,
+            output,
+            polled_at: Instant::now(),
+            _client: client,
+        })
+    }
+}
+
+fn exec(
+    container: &Container,
+    command: GuestCommand,
+    input: Receiver<Frame>,
+    output: &SyncSender<Frame>,
+    client: &Weak<()>,
+) -> io::Result<u8> {
+    let has_terminal = command.terminal.is_some();
+    let Streams {
+        child: streams,
+        stdin,
+        outputs,
+    } = command.terminal.map_or_else(Streams::pipes, Streams::terminal)?;
+    thread::Builder::new().spawn(move || receive_all(&input, stdin, has_terminal))?;
+    let mut running = Some(Arc::new(()));
+    let senders = outputs.into_iter().zip([false, true]).map(|(source, is_stderr)| {
+        let (output, writer) = (
+            output.clone(),
+            running.as_ref().map(Arc::downgrade).unwrap_or_default(),
+        );
+        thread::Builder::new().spawn(move || send_all(source, is_stderr, &output, &writer))
+    });
+    let senders: Vec<_> = senders.collect::<Result<_, _>>()?;
+    let namespace = container.state().process.clone().map(|(_, namespace)| namespace);
+    let mut child = process::spawn(container, command, namespace.as_deref(), streams)?;
+    // The child is reaped at once, even with output left to send: the container cannot exit before that.
+    while client.strong_count() > 0 {
+        let exit = child.try_wait()?;
+        running.take_if(|_| exit.is_some());
+        if let Some(status) = exit
+            && senders.iter().all(JoinHandle::is_finished)
+        {
+            return Ok(process::status_number(status));
+        }
+        thread::sleep(EXIT_POLL_INTERVAL);
+    }
+    let mut signal_if_running = |signal| {
+        child
+            .try_wait()
+            .map(|exit| exit.is_none().then(|| process::signal_group(&child, signal)))
+    };
+    if signal_if_running(Signal::SIGHUP)?.is_some() {
+        thread::sleep(HANGUP_TIMEOUT);
+        signal_if_running(Signal::SIGKILL)?;
+    }
+    child.wait().map(process::status_number)
+}
+
+/// Both ends of a command's standard streams.
+struct Streams {
+    child: [Stdio; 3],
+    stdin: File,
+    outputs: Vec<File>,
+}
+
+impl Streams {
+    fn pipes() -> io::Result<Self> {
+        let (stdin, stdout, stderr) = (io::pipe()?, io::pipe()?, io::pipe()?);
+        Ok(Self {
+            child: [stdin.0.into(), stdout.1.into(), stderr.1.into()],
+            stdin: OwnedFd::from(stdin.1).into(),
+            outputs: [stdout.0, stderr.0].map(|pipe| OwnedFd::from(pipe).into()).into(),
+        })
+    }
+
+    fn terminal(size: TerminalSize) -> io::Result<Self> {
+        let flags = OpenptFlags::RDWR | OpenptFlags::NOCTTY | OpenptFlags::CLOEXEC;
+        let controller = File::from(rustix::pty::openpt(flags)?);
+        rustix::pty::unlockpt(&controller)?;
+        resize(&controller, size)?;
+        let open = || rustix::pty::ioctl_tiocgptpeer(&controller, flags).map(Stdio::from);
+        Ok(Self {
+            child: [open()?, open()?, open()?],
+            stdin: controller.try_clone()?,
+            outputs: vec![controller],
+        })
+    }
+}
+
+fn resize(terminal: &File, size: TerminalSize) -> io::Result<()> {
+    let size = Winsize {
+        ws_row: size.rows.try_into().unwrap_or(u16::MAX),
+        ws_col: size.cols.try_into().unwrap_or(u16::MAX),
+        ws_xpixel: 0,
+        ws_ypixel: 0,
+    };
+    Ok(rustix::termios::tcsetwinsize(terminal, size)?)
+}
+
+/// Sends until the end, or until a pause after `writer` is gone: a background process may keep a pipe open forever.
+fn send_all(
+    mut source: File,
+    is_stderr: bool,
+    output: &SyncSender<Frame>,
+    writer: &Weak<()>,
+) -> io::Result<()> {
+    let (frame, mut buffer) = (
+        if is_stderr { Frame::Stderr } else { Frame::Stdout },
+        vec![0; CHUNK_BYTES],
+    );
+    loop {
+        let is_gone = writer.strong_count() == 0;
+        let is_readable = poll(&mut [PollFd::new(&source, PollFlags::IN)], Some(&DRAIN_TIMEOUT))? > 0;
+        match is_readable.then(|| source.read(&mut buffer)).transpose()? {
+            None if !is_gone => {}
+            None | Some(0) => return Ok(()),
+            Some(count) => output
+                .send(frame(buffer[..count].to_vec().into()))
+                .map_err(io::Error::other)?,
+        }
+    }
+}
+
+fn receive_all(input: &Receiver<Frame>, mut stdin: File, is_terminal: bool) -> io::Result<()> {
+    for frame in input {
+        match frame {
+            Frame::Stdin(data) if !data.is_empty() => stdin.write_all(&data)?,
+            Frame::Stdin(_) if is_terminal => stdin.write_all(&[END_OF_TRANSMISSION])?,
+            Frame::Stdin(_) => return Ok(()),
+            Frame::Resize(size) if is_terminal => resize(&stdin, size)?,
+            _ => {}
+        }
+    }
+    // The client is gone. The command must get the hangup before it could take its input for complete.
+    thread::sleep(HANGUP_TIMEOUT * 2);
+    Ok(())
+}

@@ -1,0 +1,55 @@
+//! Endpoints for containers' logs and for the settings of container registries.
+
+use api::{ApiError, ContainerLog, ContainerLogQuery, ErrorCode, Registry};
+use axum::extract::State;
+use axum::http::StatusCode;
+
+use super::ApiState;
+use super::contract::JsonResponse;
+use super::error::ErrorResponse;
+use super::extract::{JsonBody, PathId, PathText, QueryParams};
+
+pub async fn log(
+    State(api): State<ApiState>,
+    PathId(id): PathId,
+    QueryParams(query): QueryParams<ContainerLogQuery>,
+) -> Result<JsonResponse<ContainerLog>, ErrorResponse> {
+    Ok(JsonResponse(
+        api.instances.container_log(id, query.after.unwrap_or(0)).await?,
+    ))
+}
+
+pub async fn list_registries(
+    State(api): State<ApiState>,
+) -> Result<JsonResponse<Vec<Registry>>, ErrorResponse> {
+    let registries = api.images.registries().list()?.into_iter();
+    Ok(JsonResponse(
+        registries
+            .map(|registry| Registry {
+                password: None,
+                ..registry
+            })
+            .collect(),
+    ))
+}
+
+pub async fn set_registry(
+    State(api): State<ApiState>,
+    PathText(name): PathText,
+    JsonBody(registry): JsonBody<Registry>,
+) -> Result<StatusCode, ErrorResponse> {
+    store(api, name, Some(registry)).await
+}
+
+pub async fn remove_registry(
+    State(api): State<ApiState>,
+    PathText(name): PathText,
+) -> Result<StatusCode, ErrorResponse> {
+    store(api, name, None).await
+}
+
+async fn store(api: ApiState, name: String, registry: Option<Registry>) -> Result<StatusCode, ErrorResponse> {
+    let stored = tokio::task::spawn_blocking(move || api.images.registries().set(&name, registry)).await;
+    stored.map_err(|error| ApiError::new(ErrorCode::Internal, error.to_string()))??;
+    Ok(StatusCode::NO_CONTENT)
+}

@@ -1,0 +1,113 @@
+//! Container images as instance images, with a real registry.
+
+use std::path::{Path, PathBuf};
+use std::process::Command;
+
+use support::{TestError, TestHost, cache_dir, host_runner, run};
+
+pub fn script(name: &str) -> PathBuf {
+    Path::new(env!("CARGO_MANIFEST_DIR"))
+        .join("containers")
+        .join(name)
+}
+
+/// Returns the directory that the script `prepare` describes.
+pub fn prepared_images() -> Result<PathBuf, TestError> {
+    let dir = cache_dir("containers")?;
+    run(Command::new(script("prepare")).arg(host_runner()?).arg(&dir)).map(|_| dir)
+}
+
+#[test]
+fn container_goes_through_its_lifecycle_on_qemu() -> Result<(), TestError> {
+    let (host, arguments) = (
+        TestHost::new()?,
+        [script("lifecycle"), host_runner()?, prepared_images()?],
+    );
+    run(host.command("bash").args(arguments).arg("qemu")).map(drop)
+}
+
+mod long {
+    use super::*;
+    use crate::cli_guides::lan::{Lan, REGISTRY, VIRTUAL_IP};
+
+    fn pool_with_registry() -> (support::Process, Lan) {
+        let (prepared, lan) = (prepared_images().expect("images are built"), Lan::new());
+        let registry = lan.start_registry();
+        for host in &lan.hosts {
+            run(Command::new("cp")
+                .arg("-rn")
+                .arg(prepared.join("images"))
+                .arg(host.agent.state_dir()))
+            .expect("kernel is copied");
+        }
+        lan.expect(
+            "millpondctl host add root@borea --wait; millpondctl host add root@cygnus --wait",
+            "",
+        );
+        lan.expect(&format!("millpondctl pool set --virtual-ip {VIRTUAL_IP}; millpondctl registry set {REGISTRY} --plain-http"), "");
+        let layout = prepared.join("layout");
+        lan.expect(&format!("for tag in 1 2; do skopeo copy -q --dest-tls-verify=false oci:{}:$tag docker://{REGISTRY}/web:$tag; done", layout.display()), "");
+        let options = "--on atlas --hypervisor qemu --memory 128MiB --disk 32MiB --port 8080:80 --open";
+        lan.expect(
+            &format!("millpondctl instance create web --image {REGISTRY}/web:1 {options}"),
+            "",
+        );
+        lan.wait_for_page(8080, "hello 1");
+        (registry, lan)
+    }
+
+    #[test]
+    fn container_keeps_its_image_and_volume_through_migration_restore_and_failover() {
+        let (registry, lan) = pool_with_registry();
+        let cli = |line: &str| lan.expect(&format!("millpondctl {line}"), "");
+        let check = |starts: &str| {
+            lan.wait_for_page(8080, "hello 2");
+            lan.expect(
+                "millpondctl exec web -- sh -c 'sync; echo $(cat /data/starts).'",
+                starts,
+            );
+        };
+        cli("replication enable web --to borea --wait");
+        cli(&format!("container set web --image {REGISTRY}/web:2 --restart"));
+        // From here on, the image has to travel with the instance.
+        drop(registry);
+        check("seeded 1 2.");
+        cli("instance migrate web --to borea --wait");
+        check("seeded 1 2.");
+        lan.expect("millpondctl container logs web", "pid 1");
+
+        cli("backup job set nightly --to host:cygnus --key-file key.txt");
+        cli("backup job run nightly --wait");
+        lan.expect(
+            "millpondctl backup test run web --wait; millpondctl backup test list --json",
+            "boot_ms",
+        );
+        cli("exec web rm /data/starts");
+        cli("backup restore web --replace --on cygnus --wait");
+        check("seeded 1 2 2.");
+
+        cli("ha enable --wait");
+        cli("replication enable web --to atlas --sync --failover --wait");
+        lan.hosts[2].netns.cut_power().expect("power is cut");
+        check("seeded 1 2 2 2.");
+    }
+
+    #[test]
+    fn service_of_containers_rolls_out_an_update_and_wakes_from_zero() {
+        let (_registry, lan) = pool_with_registry();
+        let cli = |line: &str| lan.expect(&format!("millpondctl {line}"), "");
+        cli("service create site --like web --member-port 80 --port 8081 --min 2 --max 2 --wait");
+        lan.wait_for_page(8081, "hello 1");
+        cli(&format!(
+            "service update site --image {REGISTRY}/web:2 --command goodbye --wait"
+        ));
+        let fetch = format!("curl -fsS -m 120 http://{VIRTUAL_IP}:8081/");
+        lan.expect(
+            &format!("for _ in 1 2 3 4; do {fetch}; done | uniq -c"),
+            "4 goodbye 2",
+        );
+        cli("service scale site --min 0 --max 1 --idle-s 10");
+        lan.wait_for_output("millpondctl instance list | grep -c site- || true", "0");
+        lan.expect(&fetch, "goodbye 2");
+    }
+}
