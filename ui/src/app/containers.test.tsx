@@ -37,7 +37,10 @@ it('shows the log of a failing container as text, and changes its image only on 
   const [id = ''] = session.pool.getState().pool.places.keys();
   act(() => session.view.getState().navigate({ page: 'instance', id, tab: 'containers' }));
   expect(await screen.findByText(/^Error: no password is set for the database's <superuser>/)).toBeVisible();
-  for (const [label, text] of [['Run as', 'web'], ['Container image', '.1']] as const) {
+  for (const [label, text] of [
+    ['Run as', 'web'],
+    ['Container image', '.1'],
+  ] as const) {
     await user.click(screen.getByLabelText('Edit container'));
     await user.type(await screen.findByLabelText(label), `${text}{Enter}`);
   }

@@ -234,7 +234,7 @@ struct RunConfig {
     user: Option<String>,
     working_dir: Option<String>,
     stop_signal: Option<String>,
-    volumes: Option<BTreeMap<String, IgnoredAny>>,
+    volumes: Option<BTreeMap<String, Option<IgnoredAny>>>,
     healthcheck: Option<Healthcheck>,
 }
 

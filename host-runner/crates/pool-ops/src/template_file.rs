@@ -232,7 +232,7 @@ mod tests {
     fn invalid_file_is_rejected_with_reason() {
         assert_eq!(parse_error(r#"{"machines": []}"#), "not a Millpond template file");
         assert!(
-            parse_error(&SAMPLE_FILE.replace("_template\": 1", "_template\": 5"))
+            parse_error(&SAMPLE_FILE.replace("_template\": 1", "_template\": 6"))
                 .contains("a newer version of Millpond")
         );
         let wrong_type = parse_error(&SAMPLE_FILE.replace("\"vcpus\": 2", "\"vcpus\": \"many\""));

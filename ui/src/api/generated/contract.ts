@@ -318,7 +318,7 @@ path: string, } } | { "name": "file_upload_cancel", "args": { id: string, } } | 
 /**
  * Name of the image on the host.
  */
-image: string, path: string, } } | { "name": "image_download_cancel", "args": { machine: string, image: string, } } | { "name": "default_login_get", "args": Record<symbol, never> } | { "name": "recycle_bin_restore", "args": { machine: string, instance: string, 
+image: string, path: string, } } | { "name": "image_download_cancel", "args": { machine: string, image: string, } } | { "name": "container_log", "args": { host: string, id: string, after: number, } } | { "name": "default_login_get", "args": Record<symbol, never> } | { "name": "recycle_bin_restore", "args": { machine: string, instance: string, 
 /**
  * If absent, the instance keeps its old name.
  */
@@ -347,7 +347,7 @@ instance: string | null, range: MetricsRange, style: ChartStyle, } };
 /**
  * Result type of each command, keyed by the command's name. Used only to generate TypeScript.
  */
-export type AppCommandResults = { window_open: InitialState, pool_get: PoolSnapshot, templates_list: Array<Template>, template_save: Template, template_remove: null, template_export: SavedFile, template_read: Template, placement_preview: PlacementPreview, placement_reserve: Array<ReserveViolation>, instance_create: Instance, batch_preview: BatchPreview, batch_create: BatchOutcome, instance_act: Instance | null, instance_snapshot: Instance, group_firewalls_list: Array<GroupFirewall>, group_firewall_set: SavedGroupFirewall, host_storage: string | null, host_backups: BackupActionResult, backups_find: Array<BackupInfo>, host_add: AddHostOutcome, host_remove: null, host_drain_set: PoolHost, maintenance_enter: null, maintenance_exit: null, host_reconnect: LoginChallenge | null, login_answer: AddHostOutcome | null, agent_install: AddHostOutcome | null, agent_install_cancel: boolean, agent_upgrade: AddHostOutcome | null, agent_uninstall: UninstallOutcome, host_suggest: Array<HostSuggestion>, host_power_set: null, pool_members_list: Array<PoolMember>, quorum_recover: Task, host_wake: null, cluster_network_join: Array<HostOutcome>, service_set: null, service_scale: null, service_certificate_set: null, service_schedule_set: null, service_budget_set: null, service_roll_out: null, service_roll_back: null, compose_built_in: Array<NamedProject>, compose_read: NamedProject, compose_review: ComposeReview, compose_app_create: Instance, compose_app_deploy: Instance, stack_templates: Array<StackTemplate>, stack_plan: StackPlan, stack_start: StackPlan, stack_kubeconfig: string, stack_secrets: Array<Role>, ingress_enable: null, ingress_ports_set: null, ingress_disable: null, ha_enable: null, ha_disable: null, automation_set: null, tokens_list: Array<PoolToken>, token_create: CreatedToken, token_revoke: null, users_list: UserDirectory, users_save: Array<SavedUser>, user_secret_issue: SavedUser, user_remove: null, roster_decode: RosterFile, class_preview: ClassPreview, student_enroll: Enrollment, qr_encode: Array<QrSymbol>, instance_migrate: Instance, replica_promote: null, plan_apply: string, migrations_apply: string, plan_control: null, cluster_network_leave: null, host_log: Array<LogLine>, notifications_set: Array<HostOutcome>, notifications_test: Array<HostOutcome>, tasks_list: TaskList, incidents_list: Array<Incident>, instance_history_get: InstanceHistory, task_control: null, backup_session_open: BackupSession, backup_session_get: BackupSession, backup_session_close: null, backup_session_list: BackupListing, backup_download_start: BackupDownload, backup_download_step: BackupSaveProgress, backup_download_discard: null, export_start: null, export_step: ExportProgress, export_discard: null, import_scan: Array<SourceVm>, import_key_get: ImportKey, import_files_list: LocalVmFiles, import_upload: ImportUpload, import_upload_discard: null, import_place: Array<PlacementPreview>, import_start: Task, import_request_get: StartImport | null, host_audit: AuditPage, host_site_set: null, user_key_authorize: null, port_tunnel_open: PortTunnel, file_upload: FileUpload, file_upload_cancel: boolean, recycle_bin_list: Array<RecycleBinItem>, instance_update: Instance, hardware_set: Instance, image_upload: null, image_download_cancel: null, default_login_get: DefaultLogin, recycle_bin_restore: Instance, activity_list: ActivityPage, plan_generate: GeneratedPlan, plan_check: PlanValidity, recovery_check: HostFailureReport, recovery_report: Array<HostRecovery>, pools_list: Array<PoolSummary>, pools_place: Array<PoolPlacement>, pool_create: string, pool_rename: null, pool_forget: null, pool_move_start: Task, inventory_save: SavedFile, settings_set: Settings, release_check: ReleaseInfo, metrics_listeners_list: MetricsListeners, metrics_listeners_set: Array<HostOutcome>, metrics_charts: Array<MetricsChart>, };
+export type AppCommandResults = { window_open: InitialState, pool_get: PoolSnapshot, templates_list: Array<Template>, template_save: Template, template_remove: null, template_export: SavedFile, template_read: Template, placement_preview: PlacementPreview, placement_reserve: Array<ReserveViolation>, instance_create: Instance, batch_preview: BatchPreview, batch_create: BatchOutcome, instance_act: Instance | null, instance_snapshot: Instance, group_firewalls_list: Array<GroupFirewall>, group_firewall_set: SavedGroupFirewall, host_storage: string | null, host_backups: BackupActionResult, backups_find: Array<BackupInfo>, host_add: AddHostOutcome, host_remove: null, host_drain_set: PoolHost, maintenance_enter: null, maintenance_exit: null, host_reconnect: LoginChallenge | null, login_answer: AddHostOutcome | null, agent_install: AddHostOutcome | null, agent_install_cancel: boolean, agent_upgrade: AddHostOutcome | null, agent_uninstall: UninstallOutcome, host_suggest: Array<HostSuggestion>, host_power_set: null, pool_members_list: Array<PoolMember>, quorum_recover: Task, host_wake: null, cluster_network_join: Array<HostOutcome>, service_set: null, service_scale: null, service_certificate_set: null, service_schedule_set: null, service_budget_set: null, service_roll_out: null, service_roll_back: null, compose_built_in: Array<NamedProject>, compose_read: NamedProject, compose_review: ComposeReview, compose_app_create: Instance, compose_app_deploy: Instance, stack_templates: Array<StackTemplate>, stack_plan: StackPlan, stack_start: StackPlan, stack_kubeconfig: string, stack_secrets: Array<Role>, ingress_enable: null, ingress_ports_set: null, ingress_disable: null, ha_enable: null, ha_disable: null, automation_set: null, tokens_list: Array<PoolToken>, token_create: CreatedToken, token_revoke: null, users_list: UserDirectory, users_save: Array<SavedUser>, user_secret_issue: SavedUser, user_remove: null, roster_decode: RosterFile, class_preview: ClassPreview, student_enroll: Enrollment, qr_encode: Array<QrSymbol>, instance_migrate: Instance, replica_promote: null, plan_apply: string, migrations_apply: string, plan_control: null, cluster_network_leave: null, host_log: Array<LogLine>, notifications_set: Array<HostOutcome>, notifications_test: Array<HostOutcome>, tasks_list: TaskList, incidents_list: Array<Incident>, instance_history_get: InstanceHistory, task_control: null, backup_session_open: BackupSession, backup_session_get: BackupSession, backup_session_close: null, backup_session_list: BackupListing, backup_download_start: BackupDownload, backup_download_step: BackupSaveProgress, backup_download_discard: null, export_start: null, export_step: ExportProgress, export_discard: null, import_scan: Array<SourceVm>, import_key_get: ImportKey, import_files_list: LocalVmFiles, import_upload: ImportUpload, import_upload_discard: null, import_place: Array<PlacementPreview>, import_start: Task, import_request_get: StartImport | null, host_audit: AuditPage, host_site_set: null, user_key_authorize: null, port_tunnel_open: PortTunnel, file_upload: FileUpload, file_upload_cancel: boolean, recycle_bin_list: Array<RecycleBinItem>, instance_update: Instance, hardware_set: Instance, image_upload: null, image_download_cancel: null, container_log: ContainerLog, default_login_get: DefaultLogin, recycle_bin_restore: Instance, activity_list: ActivityPage, plan_generate: GeneratedPlan, plan_check: PlanValidity, recovery_check: HostFailureReport, recovery_report: Array<HostRecovery>, pools_list: Array<PoolSummary>, pools_place: Array<PoolPlacement>, pool_create: string, pool_rename: null, pool_forget: null, pool_move_start: Task, inventory_save: SavedFile, settings_set: Settings, release_check: ReleaseInfo, metrics_listeners_list: MetricsListeners, metrics_listeners_set: Array<HostOutcome>, metrics_charts: Array<MetricsChart>, };
 
 /**
  * A container of an app, as the guest reports it.
@@ -479,7 +479,7 @@ keyring?: string, };
 /**
  * An operation recorded in the audit log.
  */
-export type AuditAction = "instance_set" | "instance_start" | "instance_stop" | "instance_restart" | "instance_reset" | "instance_delete" | "console_open" | "screen_open" | "guest_session_open" | "app_deploy" | "app_read" | "app_update" | "app_configure" | "console_login" | "firewall_set" | "firewall_merge" | "snapshot_take" | "snapshot_delete" | "snapshot_revert" | "snapshot_clone" | "snapshot_schedule_set" | "snapshot_schedule_disable" | "copy_keep" | "copy_end" | "instance_move" | "move_cancel" | "pool_move_start" | "pool_move_abandon" | "pool_arrival_open" | "pool_arrival_abort" | "copy_start" | "copy_remove" | "backups_keep" | "backups_end" | "backups_run" | "backups_key" | "backups_find" | "backups_restore" | "backup_browse" | "backup_download" | "backups_check" | "backups_remove_damaged" | "backup_expiry_set" | "restore_point_pin" | "restore_point_delete" | "backup_job_set" | "backup_job_delete" | "backup_job_run" | "backup_jobs_merge" | "backup_target_set" | "backup_target_delete" | "backup_target_test" | "backup_targets_exchange" | "offsite_copy_set" | "restore_test_start" | "restore_test_schedule" | "plan_begin" | "plan_steer" | "plan_end" | "deleted_restore" | "deleted_remove" | "image_fetch" | "image_cancel" | "image_remove" | "storage_add" | "storage_remove" | "storage_key_replace" | "host_change" | "door_open" | "door_close" | "host_power" | "rolling_update_start" | "host_update" | "ups_set" | "ups_disable" | "host_link" | "host_unlink" | "pool_join" | "member_add" | "member_remove" | "host_replace" | "quorum_recover" | "self_test_start" | "failover_drill" | "notifications_set" | "notifications_test" | "notifications_read" | "metrics_listener_enable" | "metrics_listener_disable" | "failover_begin" | "failover_end" | "upkeep_set" | "token_create" | "token_revoke" | "users_set" | "user_remove" | "user_secret" | "users_merge" | "service_set" | "service_scale" | "service_end" | "stack_set" | "stack_end" | "export_start" | "export_delete" | "task_delete" | "task_retry" | "import_scan" | "import_start" | "unknown";
+export type AuditAction = "instance_set" | "instance_start" | "instance_stop" | "instance_restart" | "instance_reset" | "instance_delete" | "console_open" | "screen_open" | "guest_session_open" | "app_deploy" | "app_read" | "app_update" | "app_configure" | "console_login" | "firewall_set" | "firewall_merge" | "snapshot_take" | "snapshot_delete" | "snapshot_revert" | "snapshot_clone" | "snapshot_schedule_set" | "snapshot_schedule_disable" | "copy_keep" | "copy_end" | "instance_move" | "move_cancel" | "pool_move_start" | "pool_move_abandon" | "pool_arrival_open" | "pool_arrival_abort" | "copy_start" | "copy_remove" | "backups_keep" | "backups_end" | "backups_run" | "backups_key" | "backups_find" | "backups_restore" | "backup_browse" | "backup_download" | "backups_check" | "backups_remove_damaged" | "backup_expiry_set" | "restore_point_pin" | "restore_point_delete" | "backup_job_set" | "backup_job_delete" | "backup_job_run" | "backup_jobs_merge" | "backup_target_set" | "backup_target_delete" | "backup_target_test" | "backup_targets_exchange" | "offsite_copy_set" | "restore_test_start" | "restore_test_schedule" | "plan_begin" | "plan_steer" | "plan_end" | "deleted_restore" | "deleted_remove" | "image_fetch" | "image_cancel" | "image_remove" | "registry_change" | "storage_add" | "storage_remove" | "storage_key_replace" | "host_change" | "door_open" | "door_close" | "host_power" | "rolling_update_start" | "host_update" | "ups_set" | "ups_disable" | "host_link" | "host_unlink" | "pool_join" | "member_add" | "member_remove" | "host_replace" | "quorum_recover" | "self_test_start" | "failover_drill" | "notifications_set" | "notifications_test" | "notifications_read" | "metrics_listener_enable" | "metrics_listener_disable" | "failover_begin" | "failover_end" | "upkeep_set" | "token_create" | "token_revoke" | "users_set" | "user_remove" | "user_secret" | "users_merge" | "service_set" | "service_scale" | "service_end" | "stack_set" | "stack_end" | "export_start" | "export_delete" | "task_delete" | "task_retry" | "import_scan" | "import_start" | "unknown";
 
 /**
  * An entry in a host's audit log.
@@ -1591,6 +1591,120 @@ user: string,
 password: string, };
 
 /**
+ * A command that tells whether a container works.
+ */
+export type ContainerHealthCheck = { 
+/**
+ * The program and its arguments. An empty list disables the check.
+ */
+command: Array<string>, 
+/**
+ * Seconds between checks, once the container has become healthy.
+ */
+interval_s: number, 
+/**
+ * Seconds after which a check counts as failed.
+ */
+timeout_s: number, 
+/**
+ * Seconds after the start during which failures do not count.
+ */
+start_period_s: number, 
+/**
+ * Consecutive failures that make the container unhealthy.
+ */
+retries: number, };
+
+/**
+ * Recent output of a container.
+ */
+export type ContainerLog = { 
+/**
+ * Standard output and standard error, merged.
+ */
+text: string, 
+/**
+ * Pass this as `after` to get what follows.
+ */
+next: number, };
+
+/**
+ * How a container runs. Each setting overrides that of the image.
+ */
+export type ContainerSettings = { 
+/**
+ * The program and its first arguments. Setting it also discards the image's command.
+ */
+entrypoint?: Array<string>, 
+/**
+ * Arguments that follow the entrypoint.
+ */
+command?: Array<string>, 
+/**
+ * Variables, in addition to those of the image. Like the commands, they count as secrets.
+ */
+environment?: { [key in string]: string }, 
+/**
+ * `USER` or `USER:GROUP`, by name or number.
+ */
+user?: string, 
+/**
+ * Working directory.
+ */
+directory?: string, 
+/**
+ * The signal that asks the process to stop, such as `SIGQUIT`.
+ */
+stop_signal?: string, 
+/**
+ * Replaces the image's health check.
+ */
+health_check?: ContainerHealthCheck, 
+/**
+ * Defaults to `on_failure`.
+ */
+restart?: RestartPolicy, 
+/**
+ * Directories that survive a change of image, in addition to those that the image declares. Each has the index of
+ * the disk on which it is created.
+ */
+volumes?: { [key in string]: number }, 
+/**
+ * Raise this number to move the instance to the version of its image that the host has now.
+ */
+revision?: number, };
+
+/**
+ * State of a container's process.
+ */
+export type ContainerState = "booting" | "starting" | "running" | "healthy" | "unhealthy" | "restarting" | "exited" | "stopped" | "unknown";
+
+/**
+ * The container of an instance, in its current or last run.
+ */
+export type ContainerStatus = { 
+/**
+ * State of the process.
+ */
+state: ContainerState, 
+/**
+ * Status of its last exit, or 128 plus the number of the signal that ended it.
+ */
+exit_status: number | null, 
+/**
+ * Number of restarts since the instance started.
+ */
+restarts: number, 
+/**
+ * Why the container could not start or was killed.
+ */
+problem: string | null, 
+/**
+ * Digest of the container image that the instance is bound to. Absent until it has been pulled.
+ */
+image_digest: string | null, };
+
+/**
  * Division of the vCPUs. The number of cores per socket follows from the spec's `vcpus`.
  */
 export type CpuTopology = { 
@@ -1926,7 +2040,7 @@ error: ApiError | null, };
  *
  * Agent, connection and desktop errors share one enum, so that the UI translates them in one place.
  */
-export type ErrorCode = "malformed_request" | "body_too_large" | "invalid_name" | "out_of_range" | "no_such_endpoint" | "instance_not_found" | "snapshot_not_found" | "task_not_found" | "backup_session_not_found" | "image_not_found" | "image_corrupt" | "image_in_use" | "no_image" | "download_failed" | "name_taken" | "stale_generation" | "conflicting_spec" | "wrong_state" | "insufficient_memory" | "insufficient_disk" | "too_many_vcpus" | "no_engine" | "placement_rule" | "engine_failed" | "guest_panicked" | "port_taken" | "disk_full" | "events_lost" | "timed_out" | "internal" | "unreachable" | "host_key_unknown" | "host_key_changed" | "authentication_failed" | "passphrase_needed" | "bad_local_file" | "agent_missing" | "version_mismatch" | "protocol_violation" | "machine_not_found" | "machine_known" | "another_agent" | "storage_lost" | "storage_unfit" | "storage_in_use" | "ceph_failed" | "mount_failed" | "disk_move_failed" | "notification_failed" | "power_failed" | "update_failed" | "replacement_failed" | "self_test_failed" | "guest_agent_failed" | "app_failed" | "ups_failed" | "link_failed" | "no_network" | "copy_failed" | "backup_failed" | "import_failed" | "export_failed" | "may_run_elsewhere" | "not_allowed" | "user_not_found" | "quota_exceeded" | "storage" | "cancelled" | "unknown";
+export type ErrorCode = "malformed_request" | "body_too_large" | "invalid_name" | "out_of_range" | "no_such_endpoint" | "instance_not_found" | "snapshot_not_found" | "task_not_found" | "backup_session_not_found" | "image_not_found" | "image_corrupt" | "image_in_use" | "no_image" | "download_failed" | "name_taken" | "stale_generation" | "conflicting_spec" | "wrong_state" | "insufficient_memory" | "insufficient_disk" | "too_many_vcpus" | "no_engine" | "placement_rule" | "engine_failed" | "guest_panicked" | "port_taken" | "disk_full" | "events_lost" | "timed_out" | "internal" | "unreachable" | "host_key_unknown" | "host_key_changed" | "authentication_failed" | "passphrase_needed" | "bad_local_file" | "agent_missing" | "version_mismatch" | "protocol_violation" | "machine_not_found" | "machine_known" | "another_agent" | "storage_lost" | "storage_unfit" | "storage_in_use" | "ceph_failed" | "mount_failed" | "disk_move_failed" | "notification_failed" | "power_failed" | "update_failed" | "replacement_failed" | "self_test_failed" | "guest_agent_failed" | "app_failed" | "container_failed" | "pull_failed" | "ups_failed" | "link_failed" | "no_network" | "copy_failed" | "backup_failed" | "import_failed" | "export_failed" | "may_run_elsewhere" | "not_allowed" | "user_not_found" | "quota_exceeded" | "storage" | "cancelled" | "unknown";
 
 /**
  * A position in a host's event stream.
@@ -2564,7 +2678,7 @@ disks_at_stake: DisksAtStake, };
 /**
  * Something that a host provides to any number of instances, or not at all.
  */
-export type HostFeature = { "kind": "hardware_settings" } | { "kind": "firewall" } | { "kind": "udp_forwards" } | { "kind": "uefi" } | { "kind": "secure_boot" } | { "kind": "tpm" } | { "kind": "cpu_model", 
+export type HostFeature = { "kind": "hardware_settings" } | { "kind": "firewall" } | { "kind": "udp_forwards" } | { "kind": "containers" } | { "kind": "uefi" } | { "kind": "secure_boot" } | { "kind": "tpm" } | { "kind": "cpu_model", 
 /**
  * Name of the model.
  */
@@ -2692,6 +2806,10 @@ hardware?: HardwareSupport,
  * also requires pool networking.
  */
 supports_firewall?: boolean, 
+/**
+ * Whether the host can pull and run container images.
+ */
+supports_containers?: boolean, 
 /**
  * Results of all `millpondctl doctor` checks.
  */
@@ -3043,6 +3161,10 @@ is_installer?: boolean,
  * instance can be created from it. Absent means false.
  */
 is_data_cd?: boolean, 
+/**
+ * For a container image: its digest in the registry, or that of its configuration if it came from an archive.
+ */
+container_digest?: string, 
 /**
  * Whether the image is usable.
  */
@@ -3656,6 +3778,10 @@ snapshot_schedule?: SnapshotScheduleStatus,
  */
 app?: AppStatus, 
 /**
+ * The state of its container, if it runs a container image.
+ */
+container?: ContainerStatus, 
+/**
  * The hardware that the instance gets at its next start. Absent if no change is pending.
  */
 pending_hardware?: HardwareConfig, 
@@ -3947,8 +4073,8 @@ export type InstanceSpec = {
  */
 name: string, 
 /**
- * Image name. With a `hardware` section it may be empty: the instance then boots from its own disks or
- * CD drives.
+ * Image name, or a container image with its tag or digest, such as `nginx:1.27`. With a `hardware` section it may
+ * be empty: the instance then boots from its own disks or CD drives. Only a container image can be changed.
  */
 image: string, 
 /**
@@ -4015,7 +4141,11 @@ tags?: Array<string>,
  * Plain text of at most 4,000 characters, on any number of lines. An update without this field keeps the
  * current text; `""` removes it.
  */
-description?: string, };
+description?: string, 
+/**
+ * Settings for a container image. An update without this field keeps the current ones; `{}` removes them.
+ */
+container?: ContainerSettings, };
 
 /**
  * A finished task and the host that ran it.
@@ -4074,6 +4204,10 @@ note?: string,
  * A longer text; an empty string clears it.
  */
 description?: string, tags?: Array<string>, 
+/**
+ * Another container image, or the same for the version that the host has now.
+ */
+image?: string, container?: ContainerSettings, 
 /**
  * Name of the instance's group; an empty string clears it.
  */
@@ -6337,6 +6471,11 @@ failure: string,
  * Number of instances that could not be placed after that failure.
  */
 stranded: number, };
+
+/**
+ * When a container's process is started again after it has exited. Otherwise the instance stops.
+ */
+export type RestartPolicy = "always" | "on_failure" | "never" | "unknown";
 
 /**
  * A backup, with its place in the order of backups and its retention.

@@ -26,7 +26,7 @@ import { useCloseDialog } from '../../session/useCloseDialog';
 import { DownloadImageButton } from './DownloadImageButton';
 import {
   CONTAINER_OPTION,
- resolveImage,
+  resolveImage,
   usesCloudInit,
   listImageOptions,
   initialForm,
@@ -47,9 +47,9 @@ import { useLivePreview } from './useLivePreview';
 import { installOptionsFor } from './userData';
 
 interface NewInstanceDialogProps {
-template: Template | undefined;
-initialImage?: string | undefined;
-initialHost?: string | undefined;
+  template: Template | undefined;
+  initialImage?: string | undefined;
+  initialHost?: string | undefined;
 }
 
 /** Equivalent to dragging a template, but with every setting editable. Placement results update as the user types. */
@@ -59,7 +59,10 @@ export function NewInstanceDialog({ template, initialImage, initialHost }: NewIn
   const hosts = session.pool((state) => state.pool.hosts);
   const virtualIp = session.pool((state) => activeVirtualIp(state.pool));
   const templates = session.templates((state) => state.templates);
-  const images = [...listImageOptions(hosts.values(), templates), ...(session.supports('guests') ? [{ ...CONTAINER_OPTION, title: i18n.t('container.option') }] : [])];
+  const images = [
+    ...listImageOptions(hosts.values(), templates),
+    ...(session.supports('guests') ? [{ ...CONTAINER_OPTION, title: i18n.t('container.option') }] : []),
+  ];
   const [form, setForm] = useState(() => initialForm(template, images, initialImage ?? templates[0]?.spec.image));
   const [selectedHostId, setSelectedHostId] = useState(initialHost ?? null);
   const image = images.find(({ name }) => name === form.image);
@@ -187,7 +190,9 @@ export function NewInstanceDialog({ template, initialImage, initialHost }: NewIn
           selectedHostId={selectedHostId}
         />
       )}
-{form.image === CONTAINER_OPTION.name && <ContainerFields form={form.container} onChange={(container) => setForm((current) => ({ ...current, container }))} />}
+      {form.image === CONTAINER_OPTION.name && (
+        <ContainerFields form={form.container} onChange={(container) => setForm((current) => ({ ...current, container }))} />
+      )}
       {image?.is_installer && <GuestOsSection form={form} onChange={setForm} />}
       {request && <HardwareRequirements spec={request.spec} hosts={[...hosts.values()].filter(({ id }) => (selectedHostId ?? id) === id)} />}
       {/* A list of names can grow, and must not push the network access out of view. */}

@@ -12,7 +12,15 @@ import {
   type Template,
 } from '../../api/generated/contract';
 import { BATCH_MAX } from '../../domain/batch';
-import { ANY_CONTAINER_IMAGE, buildContainerSettings, isContainerImage, parseImageReference, toContainerForm, validateContainerForm, type ContainerForm } from '../../domain/containers';
+import {
+  ANY_CONTAINER_IMAGE,
+  buildContainerSettings,
+  isContainerImage,
+  parseImageReference,
+  toContainerForm,
+  validateContainerForm,
+  type ContainerForm,
+} from '../../domain/containers';
 import { hasPoolNic, isCustomized } from '../../domain/hardware';
 import { toInstanceName } from '../../domain/instanceNames';
 import { HYPERVISOR_OPTIONS } from '../../domain/hypervisors';
@@ -97,7 +105,7 @@ export function initialForm(template: Template | undefined, images: readonly Ima
   const option = isContainerImage(named) ? ANY_CONTAINER_IMAGE : named;
   const form = {
     image: '',
-container: toContainerForm({ ...spec, image: option === named ? '' : named }),
+    container: toContainerForm({ ...spec, image: option === named ? '' : named }),
     name: '',
     vcpus: String(spec?.vcpus ?? 1),
     memory: String(spec?.memory_mib ?? 128),
@@ -221,7 +229,7 @@ const TINY_LINUX: ImageOption = { name: 'tiny-linux', title: 'Tiny Linux', memor
 export const CONTAINER_OPTION: ImageOption = { ...TINY_LINUX, name: ANY_CONTAINER_IMAGE, defaults: { memory_mib: 512, disk_mib: 2048, ports: '80' } };
 
 export function resolveImage({ image, container }: InstanceForm): string {
-return image === ANY_CONTAINER_IMAGE ? (parseImageReference(container.image) ?? '') : image;
+  return image === ANY_CONTAINER_IMAGE ? (parseImageReference(container.image) ?? '') : image;
 }
 
 /** Lists every bootable image that some host has, can download or can build, sorted by name. */
@@ -325,8 +333,8 @@ export function buildRequest(form: InstanceForm, template: Template | undefined,
       engine: HYPERVISOR_OPTIONS.find((engine) => engine === form.engine) ?? 'auto',
       ports: portsForAccessMode(form.audience, parsePortForwards(form.ports) ?? [], template?.spec),
       name: resolveName(form),
-image: resolveImage(form),
-...(form.image === ANY_CONTAINER_IMAGE && { container: buildContainerSettings(form.container, template?.spec.container) }),
+      image: resolveImage(form),
+      ...(form.image === ANY_CONTAINER_IMAGE && { container: buildContainerSettings(form.container, template?.spec.container) }),
       vcpus: numberValue('vcpus'),
       memory_mib: numberValue('memory'),
       disks: disk.size_mib > 0 ? [disk, ...otherDisks] : [],
@@ -361,7 +369,8 @@ function buildCloudInitSettings(form: InstanceForm): CloudInitSettings {
 
 /** Derives a hostname prefix from an image name: `tiny-linux` gives `tiny`. */
 export function namePrefixForImage(image: string): string {
-  const word = image.slice(image.lastIndexOf('/') + 1)
+  const word = image
+    .slice(image.lastIndexOf('/') + 1)
     .toLowerCase()
     .split(/[^a-z0-9]/)
     .find((part) => /[a-z]/.test(part));

@@ -28,7 +28,9 @@ export function AddImageDialog({ source: initialSource }: { source: string }) {
     return route.page === 'host' ? route.id : ALL_HOSTS;
   });
   const sourceType = classifySource(source);
-  const name = (isContainerImage(nameInput) ? parseImageReference(nameInput) : undefined) ?? (nameInput !== '' && isInstanceName(nameInput) ? nameInput : toInstanceName(nameInput || fileStem(source)));
+  const name =
+    (isContainerImage(nameInput) ? parseImageReference(nameInput) : undefined) ??
+    (nameInput !== '' && isInstanceName(nameInput) ? nameInput : toInstanceName(nameInput || fileStem(source)));
   const selectedHost = eligibleHosts.find(({ id }) => id === targetId);
   const targets = selectedHost ? [selectedHost] : eligibleHosts;
   const disabledReason = [
@@ -69,7 +71,13 @@ export function AddImageDialog({ source: initialSource }: { source: string }) {
         hint={i18n.t('images.add.source.hint')}
         problem={source !== '' && !sourceType ? i18n.t('images.add.source.bad') : undefined}
       />
-      <Field label={i18n.t('images.add.name')} value={nameInput} placeholder={name} onValue={setNameInput} hint={i18n.t(/\.(?:tar|tgz)\b/i.test(source) ? 'container.archive.hint' : 'images.add.name.hint')} />
+      <Field
+        label={i18n.t('images.add.name')}
+        value={nameInput}
+        placeholder={name}
+        onValue={setNameInput}
+        hint={i18n.t(/\.(?:tar|tgz)\b/i.test(source) ? 'container.archive.hint' : 'images.add.name.hint')}
+      />
       {sourceType === 'address' && (
         <Field
           label={i18n.t('images.add.digest')}

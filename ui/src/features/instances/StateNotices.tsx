@@ -84,7 +84,13 @@ function FailureNotice({ instance }: { instance: Instance }) {
     <Card title={i18n.t(hasFailed ? 'instance.failed' : 'instance.state')} padded>
       <div>
         <Notice tone={hasFailed ? 'no' : 'warn'}>
-          <b>{i18n.t(failure.code === 'container_failed' || failure.code === 'pull_failed' ? `error.${failure.code}` : `failure.${failureKind(failure.code, instance.state)}`)}</b>
+          <b>
+            {i18n.t(
+              failure.code === 'container_failed' || failure.code === 'pull_failed'
+                ? `error.${failure.code}`
+                : `failure.${failureKind(failure.code, instance.state)}`,
+            )}
+          </b>
           {/* The agent's message is in English only. */}
           {i18n.locale.startsWith('en') ? <p>{toSentence(failure.message)}</p> : <Disclosure title={i18n.t('details.technical')}>{failure.message}</Disclosure>}
         </Notice>

@@ -53,7 +53,12 @@ function startActions({ templates, stacks, instances, imports, view }: Session, 
       };
     }),
     { ...titled(i18n, 'import.open.palette', 'palette.also.import'), icon: 'import', needs: 'import', run: imports.open },
-    { ...titled(i18n, 'container.new.palette'), icon: 'plus', needs: 'guests', run: () => openDialog({ kind: 'new_instance', template: undefined, image: ANY_CONTAINER_IMAGE }) },
+    {
+      ...titled(i18n, 'container.new.palette'),
+      icon: 'plus',
+      needs: 'guests',
+      run: () => openDialog({ kind: 'new_instance', template: undefined, image: ANY_CONTAINER_IMAGE }),
+    },
     { ...titled(i18n, 'apps.new.palette'), icon: 'plus', needs: 'guests', run: () => openDialog({ kind: 'new_app' }) },
     { ...titled(i18n, 'templates.import'), icon: 'down', needs: 'images', run: () => openDialog({ kind: 'template_file' }) },
     { ...titled(i18n, 'recycle_bin.title', 'palette.also.deleted'), icon: 'bin', needs: 'recycle_bin', run: () => openDialog({ kind: 'recycle_bin' }) },

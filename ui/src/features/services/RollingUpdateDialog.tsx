@@ -37,7 +37,7 @@ function RollingUpdateForm({ reported: { service, host }, spec }: { reported: Re
   const minMemoryMib = images.find(({ name }) => name === image)?.memory_min_mib ?? 1;
   const [vcpuCount, memoryMib] = [parseBoundedInteger(vcpus, 1, MAX_VCPUS), parseSizeMib(memory)];
   const errors = {
-image: image === undefined ? i18n.t('container.image.bad') : undefined,
+    image: image === undefined ? i18n.t('container.image.bad') : undefined,
     vcpus: vcpuCount === undefined ? i18n.t('services.number', { min: 1, max: MAX_VCPUS }) : undefined,
     memory: memoryMib === undefined || memoryMib < minMemoryMib ? i18n.t('services.roll.memory', { min: minMemoryMib }) : undefined,
   };
@@ -54,20 +54,28 @@ image: image === undefined ? i18n.t('container.image.bad') : undefined,
       subtitle={i18n.t('services.roll.line')}
       closeLabel={i18n.t('dialog.close')}
       cancelLabel={i18n.t('dialog.cancel')}
-      submit={{ label: i18n.t('services.roll.yes'), disabledReason: errors.image ?? errors.vcpus ?? errors.memory ?? (isUnchanged ? i18n.t('services.roll.same') : undefined) }}
+      submit={{
+        label: i18n.t('services.roll.yes'),
+        disabledReason: errors.image ?? errors.vcpus ?? errors.memory ?? (isUnchanged ? i18n.t('services.roll.same') : undefined),
+      }}
       busyLabel={isBusy ? i18n.t('dialog.working') : undefined}
       onClose={close}
       onSubmit={() => {
-        if (image !== undefined && vcpuCount !== undefined && memoryMib !== undefined && !isBusy) void handleSubmit({ image, vcpus: vcpuCount, memory_mib: memoryMib });
+        if (image !== undefined && vcpuCount !== undefined && memoryMib !== undefined && !isBusy)
+          void handleSubmit({ image, vcpus: vcpuCount, memory_mib: memoryMib });
       }}
     >
-{isContainerImage(spec.image) ? <Field label={i18n.t('container.image')} value={imageInput} onValue={setImage} problem={errors.image} /> : <Select
-        label={i18n.t('start.image')}
-value={imageInput}
-        options={images.map(({ name, title }) => ({ value: name, label: title }))}
-        onValue={setImage}
-        hint={i18n.t('services.roll.image.hint')}
-      />}
+      {isContainerImage(spec.image) ? (
+        <Field label={i18n.t('container.image')} value={imageInput} onValue={setImage} problem={errors.image} />
+      ) : (
+        <Select
+          label={i18n.t('start.image')}
+          value={imageInput}
+          options={images.map(({ name, title }) => ({ value: name, label: title }))}
+          onValue={setImage}
+          hint={i18n.t('services.roll.image.hint')}
+        />
+      )}
       <Field label={i18n.t('start.vcpus')} value={vcpus} onValue={setVcpus} inputMode="numeric" problem={errors.vcpus} />
       <Field label={i18n.t('start.memory')} value={memory} onValue={setMemory} inputMode="numeric" problem={errors.memory} />
     </FormDialog>

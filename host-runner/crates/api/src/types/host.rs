@@ -105,6 +105,7 @@ pub struct Capability {
 /// Properties of a host. Changes are published within seconds as a `host_changed` event.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema, TS)]
 #[schema(as = HostFacts)]
+#[expect(clippy::struct_excessive_bools, reason = "independent members of the API")]
 pub struct HostInfo {
     /// Stable host ID, generated when the agent first starts.
     pub id: Uuid,

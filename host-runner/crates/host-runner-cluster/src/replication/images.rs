@@ -126,7 +126,7 @@ impl ReplicationManager {
                     records
                         .values()
                         .flat_map(|record| ImageRef::of_snapshots(&record.snapshots).chain([record.into()])),
-                )
+                );
             })
             .await;
         let images = Arc::clone(&self.instances.admission.images);

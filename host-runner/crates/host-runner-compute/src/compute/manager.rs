@@ -18,8 +18,8 @@ use uuid::Uuid;
 use crate::compute::disk_move_error::DiskMoveError;
 use crate::compute::firewall_rules::{check_enforceable, complete_omitted_fields};
 use crate::compute::hardware_rules::{
-    check_disk_images_unchanged, check_macs_free, check_not_tied_to_host, check_pending_hardware,
-    complete_hardware, replace_spec,
+    can_apply_online, check_disk_images_unchanged, check_macs_free, check_not_tied_to_host,
+    check_pending_hardware, complete_hardware, replace_spec,
 };
 use crate::compute::reconciler::{Reconciler, check_port_change};
 use crate::compute::recycle_bin::RecycleBin;
@@ -383,20 +383,7 @@ impl InstanceManager {
                 check_not_moving_disk(current)?;
                 inputs.check_pools_available(&body.spec)?;
             }
-            // Only these fields can change while the guest runs. Placement, autostart and the texts do not
-            // affect the guest, and disks, port forwards and firewall rules are changed online.
-            let can_apply_online = InstanceSpec {
-                placement: current.spec.placement.clone(),
-                autostart: current.spec.autostart,
-                disks: current.spec.disks.clone(),
-                note: current.spec.note.clone(),
-                tags: current.spec.tags.clone(),
-                description: current.spec.description.clone(),
-                ports: current.spec.ports.clone(),
-                udp_ports: current.spec.udp_ports.clone(),
-                firewall: current.spec.firewall.clone(),
-                ..body.spec.clone()
-            } == current.spec;
+            let can_apply_online = can_apply_online(&current.spec, &body.spec);
             if !can_apply_online && current.memory_allocated() > Mib::ZERO {
                 return Err(wrong_state(current, "change"));
             }

@@ -37,7 +37,8 @@ export function ContainersTab({ host, instance, renderTerminal }: ContainersTabP
   }, [terminal]);
   if (!app) return <p>{i18n.t('error.app_failed.not_an_app')}</p>;
   const forwards = listPortRows({ hosts }, host, instance).filter(({ transport }) => transport === 'tcp');
-  const titleOf = ({ view, container }: Pick<ContainerStream, 'view' | 'container'>) => i18n.t(view === 'logs' ? 'apps.logs.of' : 'apps.shell.of', { container });
+  const titleOf = ({ view, container }: Pick<ContainerStream, 'view' | 'container'>) =>
+    i18n.t(view === 'logs' ? 'apps.logs.of' : 'apps.shell.of', { container });
   const columns: readonly Column<AppContainer>[] = [
     { id: 'service', label: i18n.t('apps.container'), width: 150, cell: ({ service }) => <b>{service}</b> },
     { id: 'state', label: i18n.t('apps.state'), width: 200, cell: (container) => <ContainerStatus {...container} /> },

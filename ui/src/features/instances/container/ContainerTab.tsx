@@ -66,7 +66,15 @@ export function ContainerTab({ host, instance, status, renderTerminal }: Contain
         </Facts>
       </Card>
       {shell && (
-        <Card title={shellTitle} padded actions={<Button small onClick={() => setShell(undefined)}>{i18n.t('dialog.close')}</Button>}>
+        <Card
+          title={shellTitle}
+          padded
+          actions={
+            <Button small onClick={() => setShell(undefined)}>
+              {i18n.t('dialog.close')}
+            </Button>
+          }
+        >
           <div className={styles.terminal}>{renderTerminal(shell, shellTitle)}</div>
         </Card>
       )}

@@ -34,7 +34,9 @@ function EditContainerForm({ host, instance }: InstanceProps) {
       disabledReason={problem && i18n.format(problem)}
     >
       <ContainerFields form={form} onChange={setForm} />
-      {image === initial.image && hasOtherVersion({ host, instance }) && <Checkbox label={i18n.t('container.version.take')} checked={takesVersion} onCheck={setTakesVersion} />}
+      {image === initial.image && hasOtherVersion({ host, instance }) && (
+        <Checkbox label={i18n.t('container.version.take')} checked={takesVersion} onCheck={setTakesVersion} />
+      )}
       {changesImage && <Notice tone="warn">{i18n.t('container.image.change')}</Notice>}
     </ChangeDialog>
   );

@@ -75,7 +75,7 @@ impl ContainerJob<'_> {
             .await
             {
                 Err(error) if error.is_retryable() => {
-                    downloads.update_status(image, |status| status.set_waiting(error.to_api()))
+                    downloads.update_status(image, |status| status.set_waiting(error.to_api()));
                 }
                 result => return result.map_err(|error| error.to_api()),
             }
@@ -112,7 +112,7 @@ impl ContainerJob<'_> {
         let importing = spawn_blocking_thread(move || {
             import_container(staging, names, source, runtime, &mut |progress| {
                 downloads.update_status(&image, |status| {
-                    status.set_progress(progress.done, progress.total)
+                    status.set_progress(progress.done, progress.total);
                 });
                 if cancel.is_cancelled() {
                     ControlFlow::Break(())
