@@ -261,13 +261,13 @@ lab: ## Run a command on the lab host, which emulates hardware virtualization: m
 	$(CARGO) build --locked -p host-runner -p microvm -p millpond-init --bins
 	exec tests/lab/run-in-lab -- $(CMD)
 
-bench: ## Run the benchmarks; each result is a line `bench NAME VALUE UNIT`: make bench [SUITE=app|containers|ha|images|import|moves|net|pool|practice|machines|microvm|qemu|services]
+bench: ## Run the benchmarks; each result is a line `bench NAME VALUE UNIT`: make bench [SUITE=app|backup|containers|ha|images|import|moves|net|pool|practice|machines|microvm|qemu|services]
 	tests/setup.sh bench
 	case '$(SUITE)' in
-		all) suites=(app containers ha images import moves net pool practice machines microvm qemu services) ;;
-		app|containers|ha|images|import|moves|net|pool|practice|machines|microvm|qemu|services) suites=('$(SUITE)') ;;
+		all) suites=(app backup containers ha images import moves net pool practice machines microvm qemu services) ;;
+		app|backup|containers|ha|images|import|moves|net|pool|practice|machines|microvm|qemu|services) suites=('$(SUITE)') ;;
 		vmm) suites=(microvm) ;; # former name of the suite
-		*) echo 'make bench: unknown suite $(SUITE); expected one of: app, containers, ha, images, import, moves, net, pool, practice, machines, microvm, qemu, services, all' >&2; exit 2 ;;
+		*) echo 'make bench: unknown suite $(SUITE); expected one of: app, backup, containers, ha, images, import, moves, net, pool, practice, machines, microvm, qemu, services, all' >&2; exit 2 ;;
 	esac
 	[ '$(SUITE)' = practice ] || $(CARGO) build --locked --release -p host-runner -p microvm -p millpond-init -p millpond -p tests --bins --examples
 	for suite in "$${suites[@]}"; do
@@ -277,6 +277,9 @@ bench: ## Run the benchmarks; each result is a line `bench NAME VALUE UNIT`: mak
 			continue
 		fi
 		case $$suite in
+			backup) for run in '800 backup_io_per_changed_byte_at_a_tenth' '8192 backup_io_per_changed_byte'; do
+				tests/bench/backup-io $(abspath $(BUILT)/release/host-runner $(BUILT)/bench-containers) $$run
+			done ;;
 			containers) tests/containers/bench $(BUILT)/release/host-runner $(BUILT)/bench-containers ;;
 			*) $(BUILT)/release/bench-$$suite ;;
 		esac

@@ -19,6 +19,7 @@ use crate::cluster::service_registry::ServiceRegistry;
 use crate::cluster::view::PoolView;
 use crate::compute::export::ExportManager;
 use crate::compute::fencing::{LeaseManager, watchdog};
+use crate::compute::lending::MemoryLender;
 use crate::compute::manager::{CONCURRENT_WRITES_MAX, InstanceManager};
 use crate::compute::metrics::{UsageMonitor, run_sampling_loop};
 use crate::compute::rbd_upkeep::run_rbd_upkeep;
@@ -244,6 +245,7 @@ async fn start(
         task_log: Arc::clone(&task_log),
         released_ports: ReleasedPorts::default(),
         io_readings: IoReadings::default(),
+        lender: MemoryLender::default(),
         permits: Arc::clone(&leases),
         limits: CgroupManager::detect(),
         boot_id,

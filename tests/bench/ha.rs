@@ -44,7 +44,9 @@ use api::RunState;
 use crate::agent_host::AgentHost;
 use crate::chaos::faults::Fault;
 use crate::chaos::writes::Protection;
-use crate::failover::{create_protected_instance, set_link_state, start_ha_pool, wait_for_instance};
+use crate::failover::{
+    create_protected_instance, form_ha_pool_with, set_link_state, start_ha_pool, wait_for_instance,
+};
 use crate::ledger::{LedgerPool, OWNER, REPLICA, can_fail_over};
 use crate::qemu_mirror::QemuMirror;
 use crate::seeds::env_number;
@@ -58,12 +60,14 @@ const FAILURE_ROUNDS: u64 = 5;
 const WRITE_ROUNDS: u64 = 9;
 
 /// The measurements, each named after its main figure.
-const MEASUREMENTS: [&str; 7] = [
+const MEASUREMENTS: [&str; 9] = [
     "agent_idle_cpu_percent",
     "failover_s",
+    "failover_fast_s",
     "sync_stall_s",
     "sync_write_vs_qemu_mirror",
     "double_runs",
+    "fast_double_runs",
     "sync_acknowledged_writes_lost",
     "ceph_acknowledged_writes_lost",
 ];
@@ -78,10 +82,12 @@ async fn main() {
     for name in names {
         match name {
             "agent_idle_cpu_percent" => report_idle_cpu().await,
-            "failover_s" => report_failover_time().await,
+            "failover_s" => report_failover_time("failover", false).await,
+            "failover_fast_s" => report_failover_time("failover_fast", true).await,
             "sync_stall_s" => report_stall().await,
             "sync_write_vs_qemu_mirror" => report_write_cost().await,
-            "double_runs" => report_double_runs().await,
+            "double_runs" => report_double_runs("", false).await,
+            "fast_double_runs" => report_double_runs("fast_", true).await,
             "sync_acknowledged_writes_lost" => report_lost_writes("sync", Protection::Synchronous, 50),
             "ceph_acknowledged_writes_lost" => report_lost_writes("ceph", Protection::Ceph, 10),
             _ => panic!("unknown figure {name}; expected one of {MEASUREMENTS:?}"),
@@ -101,10 +107,11 @@ async fn vary_failure_time() {
     tokio::time::sleep(planner::ha::HEARTBEAT_INTERVAL.mul_f64(rand::random())).await;
 }
 
-async fn report_failover_time() {
+async fn report_failover_time(figure: &str, is_fast: bool) {
     let mut seconds = Vec::new();
     for round in 0..env_number("ROUNDS", FAILURE_ROUNDS) {
-        let ([atlas, borea, _cygnus], _switch) = start_ha_pool().await;
+        let ([atlas, borea, _cygnus], _switch) =
+            form_ha_pool_with(std::array::from_fn(|_| AgentHost::new()), is_fast).await;
         let instance = create_protected_instance(&atlas, &borea, "web-1").await;
         vary_failure_time().await;
         let failed_at = Instant::now();
@@ -118,8 +125,8 @@ async fn report_failover_time() {
         seconds.push(duration.as_secs_f64());
     }
     let (median, worst) = median_and_worst(seconds);
-    println!("bench failover_s {median:.1} s");
-    println!("bench failover_worst_s {worst:.1} s");
+    println!("bench {figure}_s {median:.1} s");
+    println!("bench {figure}_worst_s {worst:.1} s");
 }
 
 /// Prints the longest time for which a guest's write was held when its replica's host lost power.
@@ -180,12 +187,12 @@ async fn report_write_cost() {
     }
 }
 
-async fn report_double_runs() {
-    let outcome = chaos::run(10).await;
-    println!("bench fault_schedules {} schedules", outcome.schedules);
-    println!("bench double_runs {} schedules", outcome.double_runs);
-    println!("bench late_stamps {} schedules", outcome.late_stamps);
-    println!("bench needless_stops {} guests", outcome.needless_stops);
+async fn report_double_runs(prefix: &str, is_fast: bool) {
+    let outcome = chaos::run(10, is_fast).await;
+    println!("bench {prefix}fault_schedules {} schedules", outcome.schedules);
+    println!("bench {prefix}double_runs {} schedules", outcome.double_runs);
+    println!("bench {prefix}late_stamps {} schedules", outcome.late_stamps);
+    println!("bench {prefix}needless_stops {} guests", outcome.needless_stops);
 }
 
 fn report_lost_writes(prefix: &str, protection: Protection, default_schedules: u64) {

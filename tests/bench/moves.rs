@@ -50,7 +50,7 @@ const STREAM_PORT: u16 = 7000;
 const OBSERVATION_TIME: Duration = Duration::from_secs(5);
 const MIB: u64 = 1 << 20;
 /// Amount of data on the disk for the offline migration.
-const FILE_MIB: u32 = 256;
+const FILE_MIB: u32 = 2048;
 
 #[tokio::main]
 async fn main() -> BenchResult<()> {
@@ -106,13 +106,17 @@ async fn bench_offline_migration(from: &AgentHost, to: &AgentHost) -> BenchResul
     let with_disk = |spec: &mut InstanceSpec| spec.disks = vec![DiskSpec::new(Mib(FILE_MIB * 2))];
     let instance = from.create_instance_with("files-1", with_disk).await;
     from.wait_until_ready(instance).await;
-    let written = run_in_guest(
-        &mut from.shell(instance).await,
-        &format!("dd {write} of=/data/large 2>&1; sync"),
-    )
-    .await;
-    if !written.contains(&format!("{FILE_MIB}+0 records out")) {
-        return Err(written.into());
+    let mut shell = from.shell(instance).await;
+    // In parts, because each command has a deadline.
+    for part in 0..FILE_MIB / 128 {
+        let written = run_in_guest(
+            &mut shell,
+            &format!("dd if=/dev/urandom bs=1M count=128 of=/data/{part} 2>&1; sync"),
+        )
+        .await;
+        if !written.contains("128+0 records out") {
+            return Err(written.into());
+        }
     }
     from.client
         .stop(&from.context, instance, &StopInstance::graceful())
@@ -141,7 +145,7 @@ async fn bench_offline_migration(from: &AgentHost, to: &AgentHost) -> BenchResul
     run(from
         .netns
         .command("sh")
-        .args(["-ec", &format!("dd {write} of={large} 2>&1")]))?;
+        .args(["-ec", &format!("dd {write} of={large} conv=fsync 2>&1")]))?;
     // Write to a real disk on the destination, as the migration does.
     let destination_dir = tempfile::tempdir()?;
     std::fs::set_permissions(destination_dir.path(), Permissions::from_mode(0o777))?;

@@ -5,6 +5,8 @@ use std::process::Command;
 
 use support::{TestError, TestHost, cache_dir, host_runner, run};
 
+use crate::cli_guides::lan::{Lan, REGISTRY, VIRTUAL_IP};
+
 pub fn script(name: &str) -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR"))
         .join("containers")
@@ -15,6 +17,38 @@ pub fn script(name: &str) -> PathBuf {
 pub fn prepared_images() -> Result<PathBuf, TestError> {
     let dir = cache_dir("containers")?;
     run(Command::new(script("prepare")).arg(host_runner()?).arg(&dir)).map(|_| dir)
+}
+
+/// Returns three hosts, with the container `web` on the first.
+pub fn pool_with_registry() -> (support::Process, Lan) {
+    let (prepared, lan) = (prepared_images().expect("images are built"), Lan::new());
+    let registry = lan.start_registry();
+    for host in &lan.hosts {
+        run(Command::new("cp")
+            .arg("-rn")
+            .arg(prepared.join("images"))
+            .arg(host.agent.state_dir()))
+        .expect("kernel is copied");
+    }
+    lan.expect(
+        "millpondctl host add root@borea --wait; millpondctl host add root@cygnus --wait",
+        "",
+    );
+    lan.expect(
+        &format!(
+            "millpondctl pool set --virtual-ip {VIRTUAL_IP}; millpondctl registry set {REGISTRY} --plain-http"
+        ),
+        "",
+    );
+    let layout = prepared.join("layout");
+    lan.expect(&format!("for tag in 1 2; do skopeo copy -q --dest-tls-verify=false oci:{}:$tag docker://{REGISTRY}/web:$tag; done", layout.display()), "");
+    let options = "--on atlas --hypervisor qemu --memory 128MiB --disk 32MiB --port 8080:80 --open";
+    lan.expect(
+        &format!("millpondctl instance create web --image {REGISTRY}/web:1 {options}"),
+        "",
+    );
+    lan.wait_for_page(8080, "hello 1");
+    (registry, lan)
 }
 
 #[test]
@@ -28,33 +62,6 @@ fn container_goes_through_its_lifecycle_on_qemu() -> Result<(), TestError> {
 
 mod long {
     use super::*;
-    use crate::cli_guides::lan::{Lan, REGISTRY, VIRTUAL_IP};
-
-    fn pool_with_registry() -> (support::Process, Lan) {
-        let (prepared, lan) = (prepared_images().expect("images are built"), Lan::new());
-        let registry = lan.start_registry();
-        for host in &lan.hosts {
-            run(Command::new("cp")
-                .arg("-rn")
-                .arg(prepared.join("images"))
-                .arg(host.agent.state_dir()))
-            .expect("kernel is copied");
-        }
-        lan.expect(
-            "millpondctl host add root@borea --wait; millpondctl host add root@cygnus --wait",
-            "",
-        );
-        lan.expect(&format!("millpondctl pool set --virtual-ip {VIRTUAL_IP}; millpondctl registry set {REGISTRY} --plain-http"), "");
-        let layout = prepared.join("layout");
-        lan.expect(&format!("for tag in 1 2; do skopeo copy -q --dest-tls-verify=false oci:{}:$tag docker://{REGISTRY}/web:$tag; done", layout.display()), "");
-        let options = "--on atlas --hypervisor qemu --memory 128MiB --disk 32MiB --port 8080:80 --open";
-        lan.expect(
-            &format!("millpondctl instance create web --image {REGISTRY}/web:1 {options}"),
-            "",
-        );
-        lan.wait_for_page(8080, "hello 1");
-        (registry, lan)
-    }
 
     #[test]
     fn container_keeps_its_image_and_volume_through_migration_restore_and_failover() {
@@ -79,7 +86,7 @@ mod long {
         cli("backup job set nightly --to host:cygnus --key-file key.txt");
         cli("backup job run nightly --wait");
         lan.expect(
-            "millpondctl backup test run web --wait; millpondctl backup test list --json",
+            "millpondctl backup test run web; millpondctl backup test list --json",
             "boot_ms",
         );
         cli("exec web rm /data/starts");

@@ -33,6 +33,14 @@ pub async fn start_ha_pool<const HOST_COUNT: usize>() -> ([AgentHost; HOST_COUNT
 pub async fn form_ha_pool<const HOST_COUNT: usize>(
     hosts: [AgentHost; HOST_COUNT],
 ) -> ([AgentHost; HOST_COUNT], TestHost) {
+    form_ha_pool_with(hosts, false).await
+}
+
+/// Like [`form_ha_pool`], optionally with fast failover.
+pub async fn form_ha_pool_with<const HOST_COUNT: usize>(
+    hosts: [AgentHost; HOST_COUNT],
+    is_fast: bool,
+) -> ([AgentHost; HOST_COUNT], TestHost) {
     let host_refs: Vec<&AgentHost> = hosts.iter().collect();
     let switch = TestHost::new().expect("switch is created");
     switch
@@ -44,6 +52,15 @@ pub async fn form_ha_pool<const HOST_COUNT: usize>(
         voter_ids.push(wait_for_peers(host, HOST_COUNT - 1).await.id);
     }
     voter_ids.truncate(3);
+    let settings = SetPoolAutomation {
+        fast_failover: Some(is_fast),
+        ..SetPoolAutomation::default()
+    };
+    hosts[0]
+        .client
+        .set_pool_automation(&hosts[0].context, &settings)
+        .await
+        .expect("the pace of failover is set");
     let enabled = host_refs[0]
         .client
         .enable_ha(&host_refs[0].context, voter_ids)

@@ -36,6 +36,7 @@ mod desktop_app;
 mod desktop_user;
 mod disaster_recovery;
 mod disk_moves;
+mod elastic;
 mod failover;
 mod firewall_rules;
 mod firewalls;

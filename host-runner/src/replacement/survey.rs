@@ -78,7 +78,8 @@ impl PoolSurvey {
     pub fn replica_hosts(&self, owner: Uuid, instance: &Instance, leaving: Uuid) -> Vec<Uuid> {
         let hosts = self.snapshots.iter().map(|snapshot| &snapshot.host);
         let hosts = hosts.filter(|host| {
-            ![owner, leaving].contains(&host.id) && host.memory_offered_mib >= instance.spec.memory_mib
+            ![owner, leaving].contains(&host.id)
+                && host.memory_offered_mib >= instance.spec.guaranteed_memory()
         });
         let mut hosts: Vec<Uuid> = hosts.map(|host| host.id).collect();
         hosts.sort_by_key(|host| *host != self.local);

@@ -47,6 +47,7 @@ mod name_claims;
 mod negotiation;
 mod notifications;
 mod openapi;
+mod overcommit;
 mod ownership;
 mod plans;
 mod pool_api;

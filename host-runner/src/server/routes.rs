@@ -8,9 +8,9 @@ use super::{
     ApiState, apps, audit, backup_files, backup_jobs, backup_targets, backups, cluster_network, console,
     containers, downloads, events, exports, firewall, guest_session, ha, handlers, hardware, history,
     host_replacement, hosted_backups, live_migration, log, membership, metrics, mirrors, name_claims,
-    notifications, openapi, ownership, plans, pool_moves, power, prometheus, replication, restore_points,
-    restore_tests, screen, self_test, services, snapshots, stacks, storage_pools, tasks, tokens, updates,
-    ups, users, vm_imports,
+    notifications, openapi, overcommit, ownership, plans, pool_moves, power, prometheus, replication,
+    restore_points, restore_tests, screen, self_test, services, snapshots, stacks, storage_pools, tasks,
+    tokens, updates, ups, users, vm_imports,
 };
 
 pub type Route = (&'static Operation, MethodRouter<ApiState>);
@@ -72,6 +72,8 @@ pub fn for_administrators() -> Vec<Route> {
         OPEN_CONSOLE => console::open,
         OPEN_SCREEN => screen::open,
         OPEN_GUEST_SESSION => guest_session::open,
+        SET_OVERCOMMIT => overcommit::set,
+        LIST_SIZING_ADVICE => overcommit::sizing_advice,
         SET_HARDWARE => hardware::set,
         DISCARD_PENDING_HARDWARE => hardware::discard_pending,
         DELETE_DISK => hardware::delete_disk,

@@ -55,7 +55,12 @@ pub async fn remove(
     State(api): State<ApiState>,
     PathText(name): PathText,
 ) -> Result<StatusCode, ErrorResponse> {
-    let work = |instances: Arc<InstanceManager>| async move { instances.remove_storage(&name).await };
-    run_write(&api, work).await?;
+    let work =
+        |instances: Arc<InstanceManager>| async move { instances.remove_storage(&name).await.map(|()| name) };
+    let name = run_write(&api, work).await?;
+    api.instances
+        .admission
+        .facts
+        .update_overcommit(|settings| _ = settings.thin.remove(&name))?;
     Ok(StatusCode::NO_CONTENT)
 }

@@ -31,6 +31,12 @@ pub(crate) async fn apply(
     if spec == current.spec {
         return Ok(current);
     }
+    if let Some(config) = current.live_resize(&spec).filter(|_| !is_restart_requested) {
+        return client
+            .set_hardware(context, instance, &config)
+            .await
+            .map_err(agent_error);
+    }
     let needs_restart = current.wanted_running
         && (is_restart_requested || requires_restart(&current.spec, &spec, current.takes_disks));
     if needs_restart {

@@ -283,6 +283,8 @@ fn load_is_averaged_over_five_minutes_in_threads() {
         let instance_usage = InstanceUsage {
             cpu_percent: percent * 2.0,
             memory_mib: Mib(100),
+            guest_memory_mib: None,
+            loan: None,
         };
         view.record_loads(id(1), at(second), &host, &[(id(100), instance_usage)]);
     }
@@ -409,7 +411,7 @@ proptest! {
         arbitrary.spec.memory_mib = Mib(memory);
         arbitrary.spec.disks = vec![DiskSpec::new(Mib(disk))];
         let mut view = single_host_view(host, reported_usage.clone(), vec![arbitrary]);
-        let measured = InstanceUsage { cpu_percent: load, memory_mib: Mib(1) };
+        let measured = InstanceUsage { cpu_percent: load, memory_mib: Mib(1), guest_memory_mib: None, loan: None };
         view.record_loads(id(1), now(), &reported_usage, &[(id(100), measured)]);
         let inventory = view.inventory(now(), HistoryDepth::Full);
         prop_assert!(inventory.check().is_ok());

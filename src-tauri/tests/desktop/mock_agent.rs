@@ -115,6 +115,7 @@ pub fn host_info(name: &str, number: u128) -> HostInfo {
         wakes_on: Vec::new(),
         supports_firewall: false,
         supports_containers: false,
+        overcommit: None,
         hardware: None,
         capabilities: Vec::new(),
         agent_version: "0.1.0".into(),
@@ -129,6 +130,7 @@ pub fn host_usage(memory_free_mib: u32) -> HostUsage {
         memory_used_mib: Mib(1024),
         memory_promised_mib: Mib(7168 - memory_free_mib),
         memory_free_mib: Mib(memory_free_mib),
+        memory_shared_mib: None,
         disk_total_mib: Mib(100_000),
         disk_promised_mib: Mib::ZERO,
         disk_free_mib: Mib(100_000),
@@ -286,6 +288,8 @@ impl MockAgent {
                 let usage = InstanceUsage {
                     cpu_percent,
                     memory_mib: Mib(100),
+                    guest_memory_mib: None,
+                    loan: None,
                 };
                 (*id, usage)
             });

@@ -161,6 +161,8 @@ fn apply_step(view: &mut LivePoolView, step: Step) {
                 let usage = InstanceUsage {
                     cpu_percent: f64::from(load % 100),
                     memory_mib: Mib(load),
+                    guest_memory_mib: None,
+                    loan: None,
                 };
                 (id(instance), usage)
             });
@@ -350,6 +352,8 @@ async fn usage_of_many_instances_is_pushed_completely_in_chunks() {
         let usage = InstanceUsage {
             cpu_percent: 50.0,
             memory_mib: Mib(100),
+            guest_memory_mib: None,
+            loan: None,
         };
         (Uuid::from_u128(*id), usage)
     });

@@ -24,7 +24,7 @@ use uuid::Uuid;
 use self::faults::Fault;
 use self::stamps::StampMonitor;
 use crate::agent_host::{AgentHost, BOOT_TIMEOUT};
-use crate::failover::{form_ha_pool, protect_instance};
+use crate::failover::{form_ha_pool_with, protect_instance};
 use crate::guest_console::run_in_guest;
 use crate::seeds::env_number;
 
@@ -126,8 +126,8 @@ struct ChaosPool {
 }
 
 impl ChaosPool {
-    async fn new() -> Self {
-        let (pool, switch) = form_ha_pool(std::array::from_fn(|_| faults::start_host())).await;
+    async fn new(is_fast: bool) -> Self {
+        let (pool, switch) = form_ha_pool_with(std::array::from_fn(|_| faults::start_host()), is_fast).await;
         let with_disks =
             |spec: &mut InstanceSpec| spec.disks = [64, 1].map(|size| DiskSpec::new(Mib(size))).into();
         let protected_id = pool[0].create_instance_with("guarded", with_disks).await;
@@ -278,17 +278,17 @@ impl ChaosPool {
 }
 
 /// Runs `SEEDS` schedules (by default `default_seeds`) on one pool, starting at seed `FROM`. Stops after the
-/// first schedule that violates an invariant.
-pub async fn run(default_seeds: u64) -> ChaosStats {
+/// first schedule that violates an invariant. Fast failover accepts needless stops.
+pub async fn run(default_seeds: u64, is_fast: bool) -> ChaosStats {
     let (from, seeds) = (env_number("FROM", 1), env_number("SEEDS", default_seeds));
-    let (mut chaos, mut stats) = (ChaosPool::new().await, ChaosStats::default());
+    let (mut chaos, mut stats) = (ChaosPool::new(is_fast).await, ChaosStats::default());
     let mut owner = chaos.wait_until_healthy().await;
     for seed in from..from.saturating_add(seeds) {
         let schedule = generate_schedule(seed);
         eprintln!("seed {seed}, instance on host {owner}: {schedule:?}");
         owner = chaos.run_schedule(schedule, owner, &mut stats).await;
         eprintln!("totals: {stats:?}");
-        if stats.double_runs + stats.needless_stops > 0 {
+        if stats.double_runs > 0 || (stats.needless_stops > 0 && !is_fast) {
             eprintln!("{}", chaos.logs());
             break;
         }
@@ -298,16 +298,22 @@ pub async fn run(default_seeds: u64) -> ChaosStats {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn protected_instance_never_runs_twice_and_always_recovers() {
-    let stats = run(1).await;
+    let stats = run(1, false).await;
     assert_eq!((stats.double_runs, stats.needless_stops), (0, 0));
 }
 
 mod long {
     #[tokio::test(flavor = "multi_thread")]
+    async fn fast_failover_never_runs_an_instance_twice() {
+        let stats = super::run(4, true).await;
+        assert!(stats.double_runs == 0 && stats.failovers > 0, "{stats:?}");
+    }
+
+    #[tokio::test(flavor = "multi_thread")]
     async fn host_that_lost_its_etcd_data_rejoins_and_votes() {
         use super::{ChaosPool, ChaosStats, Fault, ScheduledFault};
 
-        let (mut chaos, mut stats) = (ChaosPool::new().await, ChaosStats::default());
+        let (mut chaos, mut stats) = (ChaosPool::new(false).await, ChaosStats::default());
         let owner = chaos.wait_until_healthy().await;
         // Unless the second host votes again, the first loses quorum while the third is off.
         for (fault, host_offset) in [(Fault::EtcdDataLost, 1), (Fault::PowerLoss, 2)] {

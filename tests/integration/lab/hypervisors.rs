@@ -74,3 +74,21 @@ fn container_goes_through_its_lifecycle_as_a_microvm() {
         Ok(patience.into_iter().chain(lifecycle.map(Into::into)).collect())
     });
 }
+
+#[test]
+fn host_loses_no_guest_when_all_claim_their_maximum_memory() {
+    let output = tempfile::tempdir().expect("create a temporary directory");
+    let lab = LabOptions {
+        timeout_s: 2_700,
+        memory_mib: 2_048,
+        log: "agent.log",
+        ..LabOptions::default()
+    };
+    run_in_lab(&lab, output.path(), || {
+        let patience = ["env", "TIMEOUT_S=600", "POLL_INTERVAL_S=5"].map(Into::into);
+        Ok(patience
+            .into_iter()
+            .chain(crate::elastic::script_command("overload")?.map(Into::into))
+            .collect())
+    });
+}

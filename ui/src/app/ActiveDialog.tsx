@@ -9,6 +9,7 @@ const AddHostDialog = onDemand(async () => (await import('../features/hosts/AddH
 const UninstallDialog = onDemand(async () => (await import('../features/hosts/UninstallDialog')).UninstallDialog);
 const RemoveHostDialog = onDemand(async () => (await import('../features/hosts/RemoveHostDialog')).RemoveHostDialog);
 const AddStorageDialog = onDemand(async () => (await import('../features/storage/AddStorageDialog')).AddStorageDialog);
+const OvercommitDialog = onDemand(async () => (await import('../features/capacity/OvercommitDialog')).OvercommitDialog);
 const ReplaceCephKeyDialog = onDemand(async () => (await import('../features/storage/ReplaceCephKeyDialog')).ReplaceCephKeyDialog);
 const BackupDialogs = onDemand(async () => (await import('../features/backups/BackupDialogs')).BackupDialogs);
 const EditInstanceDialog = onDemand(async () => (await import('../features/instances/EditInstanceDialog')).EditInstanceDialog);
@@ -175,6 +176,8 @@ export function ActiveDialog() {
       return <BackupDialogs dialog={dialog} />;
     case 'add_storage':
       return <AddStorageDialog hostId={dialog.host} />;
+    case 'overcommit':
+      return <OvercommitDialog hostId={dialog.host} />;
     case 'replace_ceph_key':
       return <ReplaceCephKeyDialog storageId={dialog.storage} user={dialog.user} />;
     case 'edit_user':

@@ -73,12 +73,25 @@ function ToastCard({ toast }: { toast: Toast }) {
       {body.kind !== 'said' && <Icon name="warning" />}
       <ToastMessage toast={toast} />
       {action && <Button onClick={action.run}>{i18n.format(action.label)}</Button>}
+      {body.kind === 'error' && body.error.code === 'insufficient_disk' && <ThinProvisioningOffer hostName={body.host} onAccept={() => dismiss(toast.id)} />}
       <IconButton icon="close" label={i18n.t('toast.dismiss')} onClick={() => dismiss(toast.id)} />
       {action && <i className={styles.time} style={{ animationDuration: `${String(toast.durationMs)}ms` }} />}
     </div>
   );
   // Errors go inside the open dialog so that they are seen; status messages stay out of its way.
   return dialogSlot && body.kind !== 'said' ? createPortal(card, dialogSlot) : card;
+}
+
+function ThinProvisioningOffer({ hostName, onAccept }: { hostName: string | null; onAccept: () => void }) {
+  const { pool, view } = useSession();
+  const i18n = useI18n();
+  const hostId = pool((state) => [...state.pool.hosts.values()].find(({ name, host }) => name === hostName && host?.overcommit)?.id);
+  if (hostId === undefined) return null;
+  const open = () => {
+    onAccept();
+    view.getState().openDialog({ kind: 'overcommit', host: hostId });
+  };
+  return <Button onClick={open}>{i18n.t('overcommit.thin.open')}</Button>;
 }
 
 function ToastMessage({ toast: { body } }: { toast: Toast }) {

@@ -33,7 +33,7 @@ export type Remedy =
   | { readonly kind: 'open_page'; readonly page: RemedyPage }
   | { readonly kind: 'open_host' | 'replace_host' | 'fail_over' | 'simulate_failure'; readonly host: string }
   | { readonly kind: 'set_up_backups' }
-  | { readonly kind: 'open_instance'; readonly instance: string }
+  | { readonly kind: 'open_instance' | 'migrate'; readonly instance: string }
   | { readonly kind: 'open_incident'; readonly incident: string }
   | { readonly kind: 'open_service'; readonly service: ServiceState }
   | { readonly kind: 'delete_orphans' | 'replicate'; readonly ids: readonly string[] }
@@ -281,20 +281,26 @@ function hostProblemAlerts(host: PoolHost, i18n: I18n): AttentionItem[] {
   // A storage's state arrives with the usage figures, up to a minute before the health report names it.
   const lostStorage = listStoragePools(host)
     .filter(({ state }) => state === 'lost')
-    .map(({ name }): { id: string; title: Message; description: Message; isShared?: boolean } => ({
+    .map(({ name }): { id: string; title: Message; description: Message; isShared?: boolean; instanceToMigrate?: string } => ({
       id: name,
       title: { key: 'problem.storage_lost', values: { storage: name } },
       description: { key: 'problem.storage_lost.line' },
     }));
   const problems = new Map([...lostStorage, ...urgentProblems(listHostProblems(host, i18n.locale))].map((problem) => [problem.id, problem]));
-  return [...problems.values()].map(({ id, title, description, isShared = false }) => {
+  return [...problems.values()].map(({ id, title, description, isShared = false, instanceToMigrate: instance }) => {
     const page = PAGE_BY_PROBLEM[title.key];
     return {
       id: isShared ? `problem ${id}` : `problem ${host.id} ${id}`,
       tone: 'warn',
       title: isShared ? i18n.format(title) : i18n.t('health.notification', { host: createHostNamer(i18n).title(host), problem: i18n.format(title) }),
       detail: i18n.format(description),
-      remedies: [page ? { kind: 'open_page', page } : { kind: 'open_host', host: host.id }],
+      remedies:
+        instance === undefined
+          ? [page ? { kind: 'open_page', page } : { kind: 'open_host', host: host.id }]
+          : [
+              { kind: 'migrate', instance },
+              { kind: 'open_instance', instance },
+            ],
     };
   });
 }

@@ -1,6 +1,7 @@
 // A host's memory allocation and free disk space.
 
 import type { HostUsage, Instance, PoolHost } from '../api/generated/contract';
+import { reservedMib } from './elastic';
 import { holdsMemory, phaseOf } from './lifecycle';
 
 /** Upper limit of the low disk space threshold, which is otherwise 5% of the disk. */
@@ -33,6 +34,6 @@ export function allocatedMemoryMib({ link, usage }: PoolHost, instances: readonl
   if (link.state === 'connected') return reported;
   return Math.min(
     reported,
-    instances.reduce((sum, instance) => sum + (holdsMemory(phaseOf(instance)) ? instance.spec.memory_mib : 0), 0),
+    instances.reduce((sum, instance) => sum + (holdsMemory(phaseOf(instance)) ? reservedMib(instance) : 0), 0),
   );
 }

@@ -30,7 +30,7 @@ export function toContainerForm({ image, container }: Pick<InstanceSpec, 'image'
   const variables = Object.entries(container?.environment ?? {});
   return {
     image,
-    environment: variables.map(([name, value = '']) => `${name}=${showValue(value)}`).join('\n'),
+    environment: variables.map(([name, value]) => `${name}=${showValue(value)}`).join('\n'),
     volumes: Object.keys(container?.volumes ?? {}).join('\n'),
     entrypoint: joinWords(container?.entrypoint),
     command: joinWords(container?.command),
@@ -57,7 +57,7 @@ export function buildContainerSettings(form: ContainerForm, current: ContainerSe
     if (form[field] === joinWords(current[field])) return current[field];
     return form[field].trim() === '' ? undefined : splitWords(form[field]);
   };
-  const stored = new Map(Object.entries(current.environment ?? {}).map(([name, value = '']) => [`${name}=${showValue(value)}`, value]));
+  const stored = new Map(Object.entries(current.environment ?? {}).map(([name, value]) => [`${name}=${showValue(value)}`, value]));
   const variable = (line: string) => [line.slice(0, line.indexOf('=')), stored.get(line) ?? line.slice(line.indexOf('=') + 1)] as const;
   const settings = {
     ...current,

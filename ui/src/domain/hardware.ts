@@ -4,7 +4,19 @@ import type { CdDrive, Hardware, HardwareConfig, Image, Instance, InstanceSpec, 
 import type { Message } from './message';
 
 /** The parts of the hardware that exist at most once. */
-export type SinglePart = 'processor' | 'memory' | 'firmware' | 'machine' | 'tpm' | 'scsi' | 'os' | 'clock' | 'boot_order' | 'smbios' | 'windows_setup';
+export type SinglePart =
+  | 'processor'
+  | 'memory'
+  | 'hotplug'
+  | 'firmware'
+  | 'machine'
+  | 'tpm'
+  | 'scsi'
+  | 'os'
+  | 'clock'
+  | 'boot_order'
+  | 'smbios'
+  | 'windows_setup';
 
 /** The parts that are entries of a list. USB and PCI devices share one list. */
 export type ListPart = 'disk' | 'cd' | 'nic' | 'usb' | 'pci' | 'folder';

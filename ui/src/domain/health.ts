@@ -21,6 +21,8 @@ export interface HostProblem {
   readonly instance?: string;
   /** Id of the instance to stop on this host to resolve the problem. */
   readonly instanceToStop?: string;
+  /** Id of the instance whose migration would resolve the problem. */
+  readonly instanceToMigrate?: string;
 }
 
 /** A host's problems, most urgent first. Empty for a disconnected host, whose state is unknown. */
@@ -220,6 +222,11 @@ function describeProblem(problem: Problem, locale: string): HostProblem {
       return {
         ...createProblem(problem.id, { key: 'problem.instance_failed', values: { name: problem.name } }, { key: 'problem.instance_failed.line' }),
         instance: problem.id,
+      };
+    case 'memory_shortage':
+      return {
+        ...createProblem(`${kind} ${problem.id}`, { key: 'problem.memory_shortage', values: { name: problem.name } }, { key: 'problem.memory_shortage.line' }),
+        instanceToMigrate: problem.id,
       };
     case 'ledger_damaged':
       return createProblem(kind, { key: 'problem.ledger_damaged' }, { key: 'problem.ledger_damaged.line', values: { count: problem.instances } });

@@ -2,6 +2,7 @@
 
 import type { PoolHost } from '../api/generated/contract';
 import type { I18n } from '../i18n/useI18n';
+import { reservedMib } from './elastic';
 import { formatMib } from './format';
 import { holdsMemory, phaseOf } from './lifecycle';
 import { findInstance, type Pool } from './pool';
@@ -33,7 +34,7 @@ export function loadDistributionAfter(pool: Pool, migrations: readonly FeasibleM
       [to, 1],
     ] as const) {
       const { mib, threads: busyThreads } = deltas.get(hostId) ?? { mib: 0, threads: 0 };
-      deltas.set(hostId, { mib: mib + sign * instance.spec.memory_mib, threads: busyThreads + sign * threads });
+      deltas.set(hostId, { mib: mib + sign * reservedMib(instance), threads: busyThreads + sign * threads });
     }
   }
   const loads = [...pool.hosts.values()].flatMap((host) => hostLoad(host, deltas.get(host.id)) ?? []);

@@ -3,6 +3,7 @@
 import type { HostInfo, Instance, InstanceMigration, PoolHost } from '../api/generated/contract';
 import type { I18n } from '../i18n/useI18n';
 import { findMissingCephStorage } from './cephDisks';
+import { reservedMib } from './elastic';
 import { hasPassthrough } from './hardware';
 import { totalDiskMib } from './limits';
 import { describeMissingClusterNetwork } from './clusterNetwork';
@@ -46,7 +47,7 @@ function createReplicaAllocator(pool: Pool) {
   const reservedDisk = new Map<string, number>();
   const reservedMemory = new Map<string, number>();
   const pairKey = (sourceId: string, destination: PoolHost) => `${sourceId} ${destination.id}`;
-  const requiredMemory = ({ spec }: Instance, destination: PoolHost) => spec.memory_mib + (destination.host?.instance_overhead_mib ?? 0);
+  const requiredMemory = (instance: Instance, destination: PoolHost) => reservedMib(instance) + (destination.host?.instance_overhead_mib ?? 0);
   const freeDisk = ({ id, usage }: PoolHost) => (usage?.disk_available_mib ?? usage?.disk_free_mib ?? 0) - (reservedDisk.get(id) ?? 0);
   const freeMemory = (sourceId: string, destination: PoolHost) =>
     (destination.usage?.memory_free_mib ?? 0) - (reservedMemory.get(pairKey(sourceId, destination)) ?? 0);

@@ -1,6 +1,7 @@
 // Tracks free host capacity through simulated migrations, and adjusts placement previews to match.
 
 import type { Instance, PlacementPreview, Refusal, PlacementResult } from '../api/generated/contract';
+import { reservedMib } from './elastic';
 import { holdsMemory, phaseOf } from './lifecycle';
 import { findInstance, NO_INSTANCES, type Pool } from './pool';
 import type { FeasibleMigration } from './simulation';
@@ -71,7 +72,7 @@ export function previewAfterMigrations(
     if (!affectedHosts.has(result.machine)) return result;
     const otherRefusals = result.refusals.filter(({ reason }) => !CAPACITY_REFUSALS.has(reason));
     const { instance } = located;
-    const refusal = checkCapacity(tracker.on(result.machine), instance, instance.spec.memory_mib);
+    const refusal = checkCapacity(tracker.on(result.machine), instance, reservedMib(instance));
     return { ...result, refusals: refusal ? [...otherRefusals, refusal] : otherRefusals };
   });
   return { verdicts: results, best: pickBestHost(results, preview.best) };
@@ -104,7 +105,7 @@ function checkCapacity(capacity: Readonly<HostCapacity>, instance: Instance, mem
 }
 
 function usedMemoryMib(instance: Instance): number {
-  return holdsMemory(phaseOf(instance)) ? instance.spec.memory_mib : 0;
+  return holdsMemory(phaseOf(instance)) ? reservedMib(instance) : 0;
 }
 
 /** The size of the disks on the host's default storage. Other storage pools have their own capacity. */

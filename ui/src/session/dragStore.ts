@@ -3,6 +3,7 @@
 import { create, type StoreApi, type UseBoundStore } from 'zustand';
 
 import type { InstanceRequest, PlacementPreview, ReserveViolation, StackTemplate, Template, PlacementResult } from '../api/generated/contract';
+import { guaranteedMib } from '../domain/elastic';
 import { previewHostFor, type StackPreviewResult, type StackPlacement } from '../domain/stacks';
 import type { DropTarget, HostExclusion } from '../domain/placement';
 
@@ -95,5 +96,5 @@ export function selectStackPreview({ survey, target }: Pick<DragState, 'survey' 
 
 /** Memory required by the dragged instance, in MiB; 0 for a stack or if nothing is being dragged. */
 export function selectDraggedMemoryMib({ lifted }: Pick<DragState, 'lifted'>): number {
-  return lifted?.kind === 'instance' ? lifted.request.spec.memory_mib : 0;
+  return lifted?.kind === 'instance' ? guaranteedMib(lifted.request.spec) : 0;
 }

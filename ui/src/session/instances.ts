@@ -1,5 +1,6 @@
 import type { ErrorCode, InstanceBatch, Instance, InstanceAction, InstanceRequest } from '../api/generated/contract';
 import { losesData } from '../domain/actions';
+import { guaranteedMib } from '../domain/elastic';
 import { uuidV7 } from '../domain/uuid';
 import { CommandRefused, type Platform } from '../platform';
 import type { DragStore } from './dragStore';
@@ -64,7 +65,7 @@ export function createInstanceActions({ platform, toasts, view, drag, showList, 
         id,
         host: host ?? '',
         name: request.spec.name || request.name_prefix,
-        memoryMib: request.spec.memory_mib,
+        memoryMib: guaranteedMib(request.spec),
       };
       drag.setState((state) => ({ landings: [...state.landings, pendingDrop] }));
       const suspendedHostName = host && getSuspendedHostName(host);

@@ -179,6 +179,7 @@ export type OpenDialog =
   /** Add storage to a host. Without `host`, the dialog asks for one. */
   | { readonly kind: 'add_storage'; readonly host?: string }
   /** Replace the key of the cephx user `user` for the storage with this ID. */
+  | { readonly kind: 'overcommit'; readonly host: string }
   | { readonly kind: 'replace_ceph_key'; readonly storage: string; readonly user: string }
   /** Edit one subject of an instance's settings: by default, its name and note. */
   | { readonly kind: 'edit_instance'; readonly id: string; readonly subject?: InstanceEditSubject }

@@ -702,6 +702,17 @@ export const VIEWS: Readonly<Record<string, View>> = {
       await waitForElement('main table code');
     },
   },
+  'right-sizing': { scene: 'elastic' },
+  'elastic hardware': { scene: 'elastic', open: ({ session }) => selectInstance(session, 'db', 'hardware') },
+  'memory guarantee': {
+    scene: 'elastic',
+    open: ({ session }) => showDialog(session, { kind: 'edit_hardware', id: findInstanceId(session, 'db'), target: { part: 'memory' } }),
+  },
+  'hot-plug': {
+    scene: 'elastic',
+    open: ({ session }) => showDialog(session, { kind: 'edit_hardware', id: findInstanceId(session, 'db'), target: { part: 'hotplug' } }),
+  },
+  overcommitment: { scene: 'elastic', open: ({ session }) => showDialog(session, { kind: 'overcommit', host: session.pool.getState().pool.order[0] ?? '' }) },
   'new container': { scene: 'two', open: ({ session }) => showDialog(session, { kind: 'new_instance', template: undefined, image: 'nginx:1.27' }) },
   container: { scene: 'container', open: ({ session }) => selectInstance(session, 'db', 'containers') },
   'edit container': { scene: 'container', open: ({ session }) => showDialog(session, { kind: 'edit_container', id: findInstanceId(session, 'db') }) },

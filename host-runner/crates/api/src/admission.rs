@@ -27,11 +27,11 @@ pub fn resource_needs(
     allocated_disks: &[DiskSpec],
 ) -> Requirements {
     let additional = InstanceSpec {
-        memory_mib: spec.memory_mib.saturating_sub(allocated_memory),
         placement: Placement::default(),
         ..spec.clone()
     };
     let mut needs = needs_of(&additional, &BTreeMap::new());
+    needs.memory_mib = needs.memory_mib.saturating_sub(allocated_memory);
     // The only rule left requires tap networking. Its absence is reported at launch, where the cause is known.
     needs.affinities.clear();
     for (disk, allocated) in needs.disks.iter_mut().zip(allocated_disks) {

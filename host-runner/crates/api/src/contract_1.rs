@@ -260,6 +260,10 @@ impl Contract1Response for crate::ContainerLog {
     fn to_contract_1(_answer: &mut Value) {}
 }
 
+impl Contract1Response for crate::SizingAdvice {
+    fn to_contract_1(_answer: &mut Value) {}
+}
+
 impl Contract1Response for crate::Registry {
     fn to_contract_1(_answer: &mut Value) {}
 }

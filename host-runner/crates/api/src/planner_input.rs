@@ -76,7 +76,7 @@ pub fn reachable_host(
             memory_mib: host.memory_total_mib.saturating_sub(host.memory_offered_mib),
         },
         instance_overhead_mib: host.instance_overhead_mib,
-        storages: usage.map(storages).unwrap_or_default(),
+        storages: usage.map(|usage| storages(host, usage)).unwrap_or_default(),
         reported: usage.map(|usage| ReportedCapacity {
             memory_free_mib: usage.memory_free_mib,
             disk_free_mib: (usage.storages.iter())
@@ -120,9 +120,9 @@ fn tags(host: &HostInfo) -> Vec<String> {
 }
 
 /// Returns the default storage pool and the additional ones, which hold only disks that name them.
-fn storages(usage: &HostUsage) -> Vec<Storage> {
+fn storages(host: &HostInfo, usage: &HostUsage) -> Vec<Storage> {
     let default_storage = |capacity_mib| Storage::new(DEFAULT_STORAGE, capacity_mib);
-    if usage.storages.is_empty() {
+    if usage.storages.is_empty() && host.thin_provisioning(DEFAULT_STORAGE).is_none() {
         // Use the whole file system. The free space that the agent reports already excludes other files and
         // the owner's reserve.
         return vec![default_storage(usage.disk_total_mib)];
@@ -170,6 +170,7 @@ pub fn placed_instance(
         machine: Some(host),
         activity: activity(instance),
         needs: Requirements {
+            memory_mib: instance.spec.reserved_memory(instance.loan()),
             mobility: match needs.mobility {
                 Mobility::Live if !supports_live_migration(instance) => Mobility::Cold,
                 other => other,
@@ -222,6 +223,7 @@ fn provided_features(host: &HostInfo) -> Vec<HostFeature> {
     if host.supports_firewall {
         features.extend([HostFeature::Firewall, HostFeature::UdpForwards]);
     }
+    features.extend(host.overcommit.is_some().then_some(HostFeature::Elasticity));
     features.extend(host.supports_containers.then_some(HostFeature::Containers));
     features
 }
@@ -230,6 +232,11 @@ fn required_features(spec: &InstanceSpec) -> Vec<HostFeature> {
     let mut features = hardware::required_features(spec);
     features.extend((!spec.firewall().is_default()).then_some(HostFeature::Firewall));
     features.extend((!spec.udp_ports().is_empty()).then_some(HostFeature::UdpForwards));
+    features.extend(
+        spec.hardware()
+            .has_elastic_settings()
+            .then_some(HostFeature::Elasticity),
+    );
     features.extend(spec.is_container().then_some(HostFeature::Containers));
     features
 }
@@ -294,7 +301,7 @@ pub fn needs_of(spec: &InstanceSpec, host_ids: &BTreeMap<Uuid, Uuid>) -> Require
         } else {
             placement.mobility
         },
-        ..Requirements::new(spec.vcpus.clamp(1, VCPUS_MAX), spec.memory_mib)
+        ..Requirements::new(spec.vcpus.clamp(1, VCPUS_MAX), spec.guaranteed_memory())
     }
 }
 

@@ -145,3 +145,21 @@ pub fn on_power_button(action: impl Fn() + Copy + Send + 'static) -> io::Result<
     }
     Ok(())
 }
+
+/// Starts hot-plugged vCPUs, for as long as the guest can get more.
+pub fn bring_vcpus_online() {
+    const DIR: &str = "/sys/devices/system/cpu";
+    let first_offline = || {
+        fs::read_to_string(format!("{DIR}/offline"))
+            .ok()?
+            .split(['-', ',', '\n'])
+            .next()?
+            .parse::<u32>()
+            .ok()
+    };
+    while let Some(number) = first_offline() {
+        if fs::write(format!("{DIR}/cpu{number}/online"), "1").is_err() {
+            std::thread::sleep(std::time::Duration::from_secs(2));
+        }
+    }
+}

@@ -54,6 +54,7 @@ fn run_guest() -> io::Result<()> {
     boot::start_network(&container.config.hostname)?;
     boot::on_power_button(|| container.request_stop())?;
     thread::spawn(|| container.log.copy_to_console());
+    thread::spawn(boot::bring_vcpus_online);
     thread::spawn(|| channel::serve(container));
     let result = root::assemble(&disks, container).and_then(|()| {
         thread::spawn(move || disks.grow_with_devices(&container.log));

@@ -18,6 +18,8 @@ mod deprecated;
 pub mod forecast;
 pub mod ha;
 pub mod inventory;
+#[doc(hidden)]
+pub mod lending;
 pub mod placement;
 pub mod plans;
 mod refusal;

@@ -14,7 +14,7 @@ pub const FILE_BYTES_MAX: u64 = 1 << 20;
 
 /// Contents of a template file. Version 2 adds the image's origin, version 3 the hardware section and
 /// other NICs than one on the pool network and one on the LAN, version 4 tags and a description, and version 5
-/// container images.
+/// container images and elastic sizing.
 #[derive(Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct TemplateFile {
@@ -58,7 +58,7 @@ impl TemplateFile {
 /// Returns the lowest format version that can hold a template, so that older releases can read what they
 /// understand and refuse what they would misread.
 fn lowest_version(spec: &InstanceSpec, image_origin: Option<&ImageOrigin>) -> u32 {
-    if spec.is_container() {
+    if spec.is_container() || spec.hardware().has_elastic_settings() {
         5
     } else if spec.tags.is_some() || spec.description.is_some() {
         4

@@ -31,6 +31,8 @@ pub(crate) struct Draft {
     pub threads_per_core: u64,
     pub cpu_model: Option<String>,
     pub memory_bytes: u64,
+    pub guaranteed_memory_mib: Option<u64>,
+    pub share_pages: Option<bool>,
     pub firmware: Firmware,
     /// `None` if the source is not QEMU, so that either chipset is new to the guest.
     pub chipset: Option<Chipset>,
@@ -77,6 +79,8 @@ impl Draft {
             threads_per_core: 1,
             cpu_model: None,
             memory_bytes: 0,
+            guaranteed_memory_mib: None,
+            share_pages: None,
             firmware: Firmware::Bios,
             chipset: None,
             clock: None,
@@ -198,6 +202,10 @@ impl Draft {
             tpm: self.has_tpm,
             cpu_model: self.cpu_model.take(),
             cpu_topology: self.propose_topology(vcpus),
+            guaranteed_memory_mib: (self.guaranteed_memory_mib)
+                .and_then(|size| Some(Mib(size.try_into().ok()?).max(Hardware::GUARANTEED_MEMORY_MIN)))
+                .filter(|size| size.0 < memory_mib),
+            share_pages: self.share_pages,
             os: self.os,
             clock: self.clock,
             smbios_uuid: self.smbios_uuid.filter(|uuid| !uuid.is_nil()),

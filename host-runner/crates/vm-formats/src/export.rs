@@ -72,6 +72,11 @@ fn topology(spec: &InstanceSpec) -> (u32, u32, u32) {
     let (sockets, threads) = spec
         .hardware()
         .cpu_topology
+        // With hot-plug, the last socket may be incomplete.
+        .filter(|cpu| {
+            spec.vcpus
+                .is_multiple_of(cpu.sockets.saturating_mul(cpu.threads_per_core))
+        })
         .map_or((1, 1), |cpu| (cpu.sockets, cpu.threads_per_core));
     (
         sockets,

@@ -16,7 +16,7 @@ const DEFAULT_MEMORY_MIB: u64 = 512;
 
 /// Keys that are bookkeeping, tune only the Proxmox VE host, or ask for what every instance has.
 const IRRELEVANT_KEYS: &str = "meta digest parent onboot protection template tags keyboard tablet agent hotplug \
-    balloon shares cpuunits migrate_speed migrate_downtime vmstatestorage autostart rng0 serial0 allow-ksm";
+    shares cpuunits migrate_speed migrate_downtime vmstatestorage autostart rng0 serial0";
 const CLOUD_INIT_KEYS: &str = "ciuser cipassword citype ciupgrade cicustom sshkeys nameserver searchdomain";
 
 /// Reads a VM's current configuration. `fallback_name` is used if it has no name.
@@ -157,6 +157,12 @@ fn read_resources(config: &mut Config, draft: &mut Draft) -> Result<(), FormatEr
         .unwrap_or(DEFAULT_MEMORY_MIB)
         .saturating_mul(1 << 20);
     memory.omit_rest("", draft);
+    // 0 turns the balloon off.
+    draft.guaranteed_memory_mib = config.take_number("balloon")?.filter(|size| *size > 0);
+    draft.share_pages = config
+        .take("allow-ksm")
+        .is_some_and(|value| value == "0")
+        .then_some(false);
     Ok(())
 }
 

@@ -31,7 +31,7 @@ use crate::host::{FsUsage, HostInfoCache, fs_usage};
 use crate::network::PoolNetwork;
 use crate::notifications::Notifier;
 use crate::replication::ReplicationManager;
-use crate::state::registry::InstanceRegistry;
+use crate::state::registry::{InstanceRecords, InstanceRegistry};
 use crate::storage::pools::{StoragePools, StorageStatus};
 use crate::sys::clock::now;
 use crate::sys::log_buffer::errors_in_last_day;
@@ -190,6 +190,7 @@ impl HealthMonitor {
                 unavailable_pools: unavailable_pools(&pools, &mut unavailable_since, Instant::now()),
                 ceph: pools.iter().filter_map(ceph_problem).collect(),
                 failed_instances: self.failed_instances().await,
+                memory_shortages: self.registry.read(memory_shortages).await,
                 network: latest(&mut network),
                 backups: (self.backups.as_ref()).map_or(Vec::new(), |backups| {
                     [backups.problems(), backups.restore_test_problems()].concat()
@@ -257,6 +258,18 @@ impl HealthMonitor {
             })
             .await
     }
+}
+
+fn memory_shortages(records: &InstanceRecords) -> Vec<Problem> {
+    let short = records
+        .values()
+        .filter(|record| record.loan().is_some_and(|loan| loan.is_short));
+    short
+        .map(|record| Problem::MemoryShortage {
+            id: record.id,
+            name: record.spec.name.clone(),
+        })
+        .collect()
 }
 
 /// Returns whether two readings appear to be of the same file system, allowing for small writes between them.

@@ -24,6 +24,7 @@ pub(super) struct HealthObservations<'a> {
     pub(super) unavailable_pools: Vec<String>,
     pub(super) ceph: Vec<Problem>,
     pub(super) failed_instances: Vec<(Uuid, String)>,
+    pub(super) memory_shortages: Vec<Problem>,
     pub(super) network: Vec<Problem>,
     pub(super) backups: Vec<Problem>,
     /// Unreachable hosts of the pool, if this host is the one responsible for reporting them.
@@ -78,6 +79,7 @@ pub(super) fn evaluate(observations: &HealthObservations<'_>) -> Vec<Problem> {
     );
     let failed = observations.failed_instances.iter().cloned();
     problems.extend(failed.map(|(id, name)| Problem::InstanceFailed { id, name }));
+    problems.extend(observations.memory_shortages.iter().cloned());
     problems.extend(observations.network.iter().cloned());
     problems.extend(observations.replication.iter().cloned());
     problems.extend(observations.backups.iter().cloned());
@@ -161,6 +163,7 @@ mod tests {
             ceph: Vec::new(),
             failed_instances: Vec::new(),
             network: Vec::new(),
+            memory_shortages: Vec::new(),
             backups: Vec::new(),
             unreachable_hosts: Vec::new(),
             replication: Vec::new(),

@@ -2,6 +2,7 @@
 //!
 //! ```text
 //! STATE/history/ID/metrics-1*.bin    the metrics archive
+//!                  demand-1*.bin     the evidence for right-sizing
 //!                  journal.json      the events, and the tasks that other hosts ran
 //! ```
 //!

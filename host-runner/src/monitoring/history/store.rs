@@ -96,10 +96,11 @@ impl HistoryStore {
         history: InstanceHistory,
         metrics_since: Option<Timestamp>,
     ) -> Result<HistoryTransfer, FileError> {
+        let demand = MetricsArchive::of_demand(&self.dir(id)).export(metrics_since)?;
         Ok(HistoryTransfer {
             created_at,
             history,
-            metrics: BASE64_STANDARD.encode(self.archive(id).export(metrics_since)?),
+            metrics: BASE64_STANDARD.encode([self.archive(id).export(metrics_since)?, demand].concat()),
         })
     }
 
@@ -115,6 +116,7 @@ impl HistoryStore {
         let metrics = metrics.map_err(file_error("add metrics to", &self.dir(id)))?;
         let add = |journal: &mut Journal| journal::merge(&mut journal.history, transfer.history);
         self.update(id, transfer.created_at, add)?;
+        MetricsArchive::of_demand(&self.dir(id)).import(&metrics, now)?;
         self.archive(id).import(&metrics, now)
     }
 

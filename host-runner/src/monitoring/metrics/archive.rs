@@ -57,8 +57,6 @@ impl Ring {
     const WEEK: Self = Self::new(Self::DAY.end(), 168, 60 * 60);
     const MONTH: Self = Self::new(Self::WEEK.end(), 180, 4 * 60 * 60);
 
-    const ALL: [Self; 4] = [Self::HOUR, Self::DAY, Self::WEEK, Self::MONTH];
-
     const fn new(first_slot: u32, slots: u32, step_s: u32) -> Self {
         Self {
             first_slot,
@@ -278,6 +276,8 @@ fn write_slot(file: &File, content: &mut Vec<u8>, ring: Ring, slot: &Slot) -> io
 pub struct MetricsArchive {
     path: PathBuf,
     displaced_path: PathBuf,
+    /// The rings in use, each with the number that identifies it in an export.
+    rings: &'static [(u8, Ring)],
 }
 
 impl MetricsArchive {
@@ -286,6 +286,17 @@ impl MetricsArchive {
         Self {
             path: dir.join(FILE_NAME),
             displaced_path: dir.join(DISPLACED_FILE_NAME),
+            rings: &[(0, Ring::HOUR), (1, Ring::DAY), (2, Ring::WEEK), (3, Ring::MONTH)],
+        }
+    }
+
+    /// Refers to the month of an instance's demand, which does not depend on its size: CPU usage in percent of one vCPU,
+    /// and memory without the guest's caches.
+    pub fn of_demand(dir: &Path) -> Self {
+        Self {
+            path: dir.join("demand-1.bin"),
+            displaced_path: dir.join("demand-1-displaced.bin"),
+            rings: &[(4, Ring::MONTH)],
         }
     }
 
@@ -325,7 +336,7 @@ impl MetricsArchive {
     /// Adds samples that ended at `now` to every range.
     pub(super) fn record(&self, samples: &[Sample], now: Timestamp) -> Result<(), FileError> {
         self.write(|writer| {
-            Ring::ALL.into_iter().try_for_each(|ring| {
+            self.rings.iter().try_for_each(|&(_, ring)| {
                 let mut slot = writer.content.slot(ring, ring.step_at(now));
                 slot.add(samples);
                 writer.put(ring, &slot)
@@ -333,11 +344,11 @@ impl MetricsArchive {
         })
     }
 
-    /// Returns the slots that cover the time from `since` on, or all slots, each after its ring's index as one byte.
+    /// Returns the slots that cover the time from `since` on, or all slots, each after its ring's number as one byte.
     pub fn export(&self, since: Option<Timestamp>) -> Result<Vec<u8>, FileError> {
         let content = self.content()?;
         let mut exported = Vec::new();
-        for (index, ring) in (0..).zip(Ring::ALL) {
+        for &(index, ring) in self.rings {
             let first_step = since.map_or(0, |since| ring.step_at(since));
             for file in [&content.current, &content.displaced] {
                 let slots = file.chunks_exact(SLOT_BYTES as usize).take(ring.end() as usize);
@@ -362,7 +373,10 @@ impl MetricsArchive {
             .chunks_exact(1 + SLOT_BYTES as usize)
             .filter_map(|record| {
                 let (index, bytes) = record.split_first()?;
-                Some((*Ring::ALL.get(usize::from(*index))?, decode_any(bytes)?))
+                Some((
+                    self.rings.iter().find(|(number, _)| number == index)?.1,
+                    decode_any(bytes)?,
+                ))
             });
         self.write(|writer| {
             slots
@@ -585,7 +599,7 @@ mod tests {
         copy.import(&stale, at(30)).unwrap();
         source.record(&cpu(30.0, 10), at(60)).unwrap();
         let recent = source.export(Some(at(60))).unwrap();
-        assert_eq!(recent.len(), Ring::ALL.len() * (1 + SLOT_BYTES as usize));
+        assert_eq!(recent.len(), MetricsRange::ALL.len() * (1 + SLOT_BYTES as usize));
         copy.import(&recent, at(60)).unwrap();
         copy.record(&cpu(40.0, 10), at(90)).unwrap();
         copy.import(&stale, at(90)).unwrap();

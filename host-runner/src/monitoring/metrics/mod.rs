@@ -3,6 +3,7 @@
 mod archive;
 mod counters;
 mod recorder;
+pub mod right_sizing;
 mod sample;
 
 pub use archive::{MetricsArchive, histories_dir};

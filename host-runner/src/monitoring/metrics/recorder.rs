@@ -5,13 +5,14 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use api::{Metric, Mib};
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 use uuid::Uuid;
 
 use super::archive::{MetricsArchive, histories_dir};
 use super::counters::{Counters, UsageCounters};
-use super::sample::Reading;
+use super::sample::{Reading, Sample};
 use crate::compute::manager::InstanceManager;
 use crate::compute::reconciler::IoReading;
 use crate::host::{ProcessSampler, UsageSampler};
@@ -70,6 +71,8 @@ struct RunningGuest {
     id: Uuid,
     pid: u32,
     vcpus: u32,
+    /// The memory that the guest reports as used.
+    used_memory: Option<Mib>,
     dir: PathBuf,
     /// `None` with user-mode networking.
     taps: Option<Vec<String>>,
@@ -82,10 +85,36 @@ impl RunningGuest {
             id: record.id,
             pid: record.runtime.pid?,
             vcpus: record.spec.vcpus,
+            used_memory: record
+                .runtime
+                .usage
+                .as_ref()
+                .and_then(|usage| usage.guest_memory_mib),
             dir: histories_dir(instances.files.agent_state_dir()).join(record.id.to_string()),
             taps: guest_tap_names(record),
             io: instances.reconciler.io_reading(record.id),
         })
+    }
+
+    fn record_demand(&self, reading: &Reading) {
+        let cpu = (
+            Metric::Cpu,
+            reading.cpu_percent.min(100.0) * f64::from(self.vcpus),
+        );
+        let values = self
+            .used_memory
+            .map(|used| (Metric::Memory, f64::from(used.0)))
+            .into_iter()
+            .chain([cpu]);
+        let samples: Vec<Sample> = values
+            .map(|(metric, value)| Sample {
+                metric,
+                value,
+                duration: SAMPLE_INTERVAL,
+            })
+            .collect();
+        // The archive beside it fails for the same reasons, and logs them.
+        let _recorded = MetricsArchive::of_demand(&self.dir).record(&samples, clock::now());
     }
 
     /// Returns `None` if the guest has exited or cannot be inspected.
@@ -139,6 +168,7 @@ impl Recorder {
                 .unwrap_or_else(|| (ProcessSampler::new(guest.pid), ArchiveWriter::new(&guest.dir)));
             if let Some(reading) = guest.read(&mut sampler) {
                 writer.push(reading);
+                guest.record_demand(&reading);
                 counters.insert(guest.id, to_counters(sampler.cpu_time(), &reading));
                 self.guests.insert(key, (sampler, writer));
             }

@@ -136,6 +136,8 @@ enum Denial {
         "add a device or shared folder of a host, or make a shared folder writable; ask an administrator"
     )]
     Passthrough,
+    #[error("turn on page sharing, which lets a guest probe the memory of others; ask an administrator")]
+    PageSharing,
     #[error(
         "discard or replace pending changes to a LAN interface, device or shared folder; restart the instance to apply them, or ask an administrator"
     )]
@@ -155,7 +157,7 @@ impl Denial {
         let error = principal.denial(self);
         match self {
             Self::LanInterface => error.with("field", "networks"),
-            Self::Passthrough | Self::PendingChange => error.with("field", "hardware"),
+            Self::Passthrough | Self::PageSharing | Self::PendingChange => error.with("field", "hardware"),
             Self::PrivilegedPort(port) | Self::ReservedPort(port) => {
                 error.with("field", "ports").with("port", u32::from(*port))
             }
@@ -186,6 +188,10 @@ fn check_spec(
 fn check_hardware(spec: &InstanceSpec, granted: Option<&InstanceSpec>) -> Result<(), Denial> {
     if !(0..spec.networks.len()).all(|index| is_lan_access_granted(spec, granted, index)) {
         return Err(Denial::LanInterface);
+    }
+    let shares_pages = |spec: &InstanceSpec| spec.hardware().share_pages == Some(true);
+    if shares_pages(spec) && !granted.is_some_and(shares_pages) {
+        return Err(Denial::PageSharing);
     }
     if !is_passthrough_granted(spec, granted) {
         return Err(Denial::Passthrough);
@@ -336,6 +342,9 @@ mod tests {
             )
         };
         let check = |requested, granted| check_spec(&requested, granted, &ReservedPorts::default());
+        let sharing = spec("hardware", &json!({"share_pages": true}));
+        assert_eq!(check(sharing.clone(), None), Err(Denial::PageSharing));
+        assert_eq!(check(sharing.clone(), Some(&sharing)), Ok(()));
         let (reader, writer) = (hardware(1, true), hardware(1, false));
         assert_eq!(check(hardware(1, true), Some(&reader)), Ok(()));
         assert_eq!(check(hardware(0, true), Some(&writer)), Ok(()));

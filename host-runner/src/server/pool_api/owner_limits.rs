@@ -17,7 +17,7 @@ const OPEN: &str = "name image vcpus memory_mib engine first_boot container note
     hardware.firmware hardware.machine_type hardware.tpm hardware.cpu_model hardware.cpu_topology hardware.revision \
     hardware.os hardware.clock hardware.smbios_uuid hardware.boot_order hardware.scsi_controller hardware.windows_setup \
     hardware.disks.*.bus hardware.disks.*.image hardware.disks.*.scsi_number hardware.cd_drives.*.image \
-    hardware.nics.*.model hardware.nics.*.pci_address";
+    hardware.nics.*.model hardware.nics.*.pci_address hardware.hotplug";
 /// The settings that confine an instance. An owner may set one, but cannot change or lift it afterwards.
 const CONFINING: &str =
     "disks.*.limit networks.*.limit hardware.nics.*.disconnected hardware.nics.*.isolated_network";

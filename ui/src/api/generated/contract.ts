@@ -2440,6 +2440,19 @@ revision?: number,
  */
 cpu_topology?: CpuTopology, 
 /**
+ * Lets vCPUs be added, and memory be added and removed, while the guest runs.
+ */
+hotplug?: Hotplug, 
+/**
+ * The memory that a host reserves, at least 128 MiB. It lends the rest of `memory_mib` while it can spare it. By
+ * default, all memory is guaranteed. Hot-plugged memory is guaranteed in addition.
+ */
+guaranteed_memory_mib?: Mib, 
+/**
+ * Whether a host with page sharing may merge the guest's pages. Defaults to `true` unless the instance is in a group.
+ */
+share_pages?: boolean, 
+/**
  * Guest operating system, which sets the defaults for the clock, the disk bus and the NIC model.
  */
 os?: GuestOs, 
@@ -2678,7 +2691,7 @@ disks_at_stake: DisksAtStake, };
 /**
  * Something that a host provides to any number of instances, or not at all.
  */
-export type HostFeature = { "kind": "hardware_settings" } | { "kind": "firewall" } | { "kind": "udp_forwards" } | { "kind": "containers" } | { "kind": "uefi" } | { "kind": "secure_boot" } | { "kind": "tpm" } | { "kind": "cpu_model", 
+export type HostFeature = { "kind": "hardware_settings" } | { "kind": "firewall" } | { "kind": "udp_forwards" } | { "kind": "containers" } | { "kind": "elasticity" } | { "kind": "uefi" } | { "kind": "secure_boot" } | { "kind": "tpm" } | { "kind": "cpu_model", 
 /**
  * Name of the model.
  */
@@ -2810,6 +2823,10 @@ supports_firewall?: boolean,
  * Whether the host can pull and run container images.
  */
 supports_containers?: boolean, 
+/**
+ * Page sharing and thin provisioning. Absent if the agent supports neither these nor elastic instances.
+ */
+overcommit?: Overcommit, 
 /**
  * Results of all `millpondctl doctor` checks.
  */
@@ -3050,6 +3067,10 @@ memory_promised_mib: Mib,
  */
 memory_free_mib: Mib, 
 /**
+ * Memory that page sharing saves. Absent if that is off.
+ */
+memory_shared_mib?: Mib, 
+/**
  * Size of the file system that holds the instances' disks.
  */
 disk_total_mib: Mib, 
@@ -3073,6 +3094,23 @@ storages?: Array<Storage>,
  * Host uptime, in seconds.
  */
 uptime_s: number, };
+
+/**
+ * The range within which an instance can be resized while it runs.
+ */
+export type Hotplug = { 
+/**
+ * Highest number of vCPUs, at most 240.
+ */
+vcpus_max: number, 
+/**
+ * The memory that the guest boots with. It needs a virtio-mem driver to see the rest.
+ */
+memory_min_mib: Mib, 
+/**
+ * Largest memory size, at most 256 GiB. This and `memory_mib` exceed `memory_min_mib` by multiples of 128 MiB.
+ */
+memory_max_mib: Mib, };
 
 /**
  * The hypervisor selected for an instance.
@@ -4229,7 +4267,15 @@ cpu_percent: number,
 /**
  * Resident memory of the hypervisor process.
  */
-memory_mib: Mib, };
+memory_mib: Mib, 
+/**
+ * Memory in use without caches, if the guest's balloon driver reports it.
+ */
+guest_memory_mib?: Mib, 
+/**
+ * Present if the spec has `guaranteed_memory_mib`.
+ */
+loan?: MemoryLoan, };
 
 /**
  * The restore tests of a backup job, as one host sees them.
@@ -4455,6 +4501,27 @@ to: string, };
 export type MemberUpdate = { image: string, vcpus: number, memory_mib: Mib, };
 
 /**
+ * The state of a running guest that has a guarantee below its memory size.
+ */
+export type MemoryLoan = { 
+/**
+ * The memory that the guest may use now, including its guarantee.
+ */
+granted_mib: Mib, 
+/**
+ * The memory that it uses, with room to grow.
+ */
+wanted_mib: Mib, 
+/**
+ * Whether it has needed more than the host could lend for two minutes.
+ */
+is_short: boolean, 
+/**
+ * Whether its balloon has not responded for three minutes. Admission then counts its whole memory.
+ */
+lacks_balloon: boolean, };
+
+/**
  * A recorded quantity. Directions are from the point of view of the instance or host.
  */
 export type Metric = "cpu" | "memory" | "disk_read" | "disk_write" | "network_in" | "network_out" | "unknown";
@@ -4568,7 +4635,7 @@ export type MigrationPhase = "copying" | "carrying" | "stopping" | "handing_over
 /**
  * Why a plan migrates an instance.
  */
-export type MigrationReason = "even" | "overload" | "emptied" | "room" | "rule" | "unknown";
+export type MigrationReason = "even" | "overload" | "emptied" | "room" | "rule" | "memory" | "unknown";
 
 /**
  * A variable that the project uses, and that has no value.
@@ -4910,6 +4977,19 @@ place: BackupLocation, };
  * Other virtualization or container software found on a host.
  */
 export type OtherRuntime = "proxmox" | "libvirt" | "incus" | "lxd" | "xen" | "virtualbox" | "docker";
+
+/**
+ * A host's settings for overcommitment. Body of `PUT /v1/overcommit`.
+ */
+export type Overcommit = { 
+/**
+ * Whether the kernel merges identical pages of guests (KSM).
+ */
+page_sharing: boolean, 
+/**
+ * The thin-provisioned storage pools by name. The host's local disk is `default`.
+ */
+thin: { [key in string]: ThinProvisioning }, };
 
 /**
  * The public keys and endpoints that peers need to connect to a host on the cluster network.
@@ -5313,7 +5393,11 @@ save_power: boolean,
  * Virtual IP, which one of the available hosts holds at any time. Services and open port forwards are
  * reachable at this address.
  */
-address?: string, };
+address?: string, 
+/**
+ * Whether HA fails over after 10 seconds instead of 22. A stall of 5 seconds then stops a host's protected instances.
+ */
+fast_failover?: boolean, };
 
 /**
  * The difference between two versions of the pool view. Hosts keep their order and new ones are appended;
@@ -5816,7 +5900,15 @@ checks: Array<string>, } | { "kind": "memory_pressure",
 /**
  * Percentage of the last five minutes spent stalled, rounded to a multiple of ten.
  */
-stalled_percent: number, } | { "kind": "clock_unset" } | { "kind": "clock_skew", 
+stalled_percent: number, } | { "kind": "memory_shortage", 
+/**
+ * Instance ID.
+ */
+id: string, 
+/**
+ * Instance name.
+ */
+name: string, } | { "kind": "clock_unset" } | { "kind": "clock_skew", 
 /**
  * The difference, rounded to ten seconds.
  */
@@ -7442,6 +7534,10 @@ balance?: boolean,
  */
 save_power?: boolean, 
 /**
+ * Whether HA fails over after 10 seconds instead of 22.
+ */
+fast_failover?: boolean, 
+/**
  * Virtual IPv4 address of the pool. An empty string removes it.
  */
 address?: string, };
@@ -7599,6 +7695,35 @@ spread: boolean,
  * Whether a host sends traffic to other sites only while its own site has no healthy member.
  */
 nearest_first: boolean, };
+
+/**
+ * A better size for an instance, judging by its last 30 days.
+ */
+export type SizingAdvice = { 
+/**
+ * Instance ID.
+ */
+instance: string, 
+/**
+ * Recommended number of vCPUs.
+ */
+vcpus: number, 
+/**
+ * Recommended memory size.
+ */
+memory_mib: Mib, 
+/**
+ * Number of days for which the instance was measured.
+ */
+days: number, 
+/**
+ * The CPU usage that 95% of its four-hour periods stayed below; 100 is one vCPU.
+ */
+cpu_peak_percent: number, 
+/**
+ * The most memory that the guest used, without caches. Absent if it does not report that.
+ */
+memory_peak_mib: Mib | null, };
 
 /**
  * Why a check does not apply.
@@ -8282,6 +8407,19 @@ export type TermName = "cpu_left" | "memory_left" | "disk_left" | "evenness" | "
 export type ThemeChoice = "system" | "light" | "dark";
 
 /**
+ * Lets the disks in a storage pool be larger in total than its space.
+ */
+export type ThinProvisioning = { 
+/**
+ * Limit on the total size of the disks, in percent of the space for them: 100 to 2,000.
+ */
+ratio_percent: number, 
+/**
+ * With less actual free space than this, no more is overcommitted.
+ */
+reserve_mib: Mib, };
+
+/**
  * A point in time, serialized as RFC 3339 in UTC, such as `2026-01-31T08:05:00Z`.
  */
 export type Timestamp = string;
@@ -8590,6 +8728,8 @@ edition?: string, };
 export type WithheldSetting = "user_data" | "private_key" | "port_forwards" | "networks" | "shared_folders" | "devices";
 
 export type Command = AppCommand
+  | { name: "set_overcommit", args: { host: string, request: Overcommit } }
+  | { name: "list_sizing_advice", args: { host: string } }
   | { name: "get_ups", args: { host: string } }
   | { name: "set_ups", args: { host: string, request: SetUps } }
   | { name: "disable_ups", args: { host: string } }
@@ -8619,6 +8759,8 @@ export type Command = AppCommand
   | { name: "delete_stack", args: { host: string, name: string } };
 
 export type CommandResults = AppCommandResults & {
+  set_overcommit: HostInfo,
+  list_sizing_advice: Array<SizingAdvice>,
   get_ups: UpsStatus,
   set_ups: UpsStatus,
   disable_ups: null,

@@ -281,7 +281,7 @@ disks_at_stake: DisksAtStake, };
 /**
  * Something that a host provides to any number of instances, or not at all.
  */
-export type HostFeature = { "kind": "hardware_settings" } | { "kind": "firewall" } | { "kind": "udp_forwards" } | { "kind": "containers" } | { "kind": "uefi" } | { "kind": "secure_boot" } | { "kind": "tpm" } | { "kind": "cpu_model", 
+export type HostFeature = { "kind": "hardware_settings" } | { "kind": "firewall" } | { "kind": "udp_forwards" } | { "kind": "containers" } | { "kind": "elasticity" } | { "kind": "uefi" } | { "kind": "secure_boot" } | { "kind": "tpm" } | { "kind": "cpu_model", 
 /**
  * Name of the model.
  */

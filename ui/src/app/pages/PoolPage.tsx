@@ -1,6 +1,7 @@
 import { FIRST_POOL } from '../../domain/pools';
 import type { PoolPanel } from '../../domain/route';
 import { AttentionCard } from '../../features/attention/AttentionCard';
+import { RightSizingCard } from '../../features/capacity/RightSizingCard';
 import { MapCard } from '../../features/map/MapCard';
 import { PoolActions } from '../../features/overview/PoolActions';
 import { PoolSummary } from '../../features/overview/PoolSummary';
@@ -76,6 +77,7 @@ function DetailsPanel({ panel }: { panel: PoolPanel | undefined }) {
             <FirstRunGuide />
             <LatestPlanCard />
             <AttentionCard />
+            <RightSizingCard />
             <HelpCard />
           </>
         )}

@@ -4,6 +4,7 @@ import { useRef, useState } from 'react';
 
 import type { Instance, InstanceAction } from '../../api/generated/contract';
 import { actionDisabledReason } from '../../domain/actions';
+import { reservedMib } from '../../domain/elastic';
 import { findPendingMigrations } from '../../domain/planExecution';
 import { totalDiskMib } from '../../domain/limits';
 import type { Message } from '../../domain/message';
@@ -182,7 +183,7 @@ function ActionSummary({ action, eligible, excluded }: { action: InstanceAction;
       subset.map(({ instance }) => formatNameWithNote(instance.spec)),
       i18n,
     );
-  const memory = eligible.reduce((total, { instance }) => total + instance.spec.memory_mib, 0);
+  const memory = eligible.reduce((total, { instance }) => total + reservedMib(instance), 0);
   const diskless = action === 'start' ? [] : eligible.filter(({ instance }) => totalDiskMib(instance.spec) === 0);
   const unrecoverable = destroysInstance(action) ? eligible.filter(({ host }) => !pool.hosts.get(host)?.keeps_deleted) : [];
   const lossKey = session.supports('recycle_bin') ? 'bulk.delete.lost' : 'practice.delete';

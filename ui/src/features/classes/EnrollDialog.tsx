@@ -42,6 +42,8 @@ export function EnrollDialog({ existing }: { existing: SchoolClass | undefined }
   const [roster, setRoster] = useState(() => rosterOfUnequipped(existing));
   const [templateId, setTemplateId] = useState<string>();
   const [keepsUserData, setKeepsUserData] = useState(false);
+  const [sharesPages, setSharesPages] = useState<boolean>();
+  const canSharePages = session.pool(({ pool }) => [...pool.hosts.values()].some(({ host }) => host?.overcommit?.page_sharing));
   const [endDay, setEndDay] = useState(() => toDayInput(existing && classEnd(existing)));
   const [isSubmitted, setSubmitted] = useState(false);
   const bulk = useBulkRun<Student>();
@@ -50,7 +52,7 @@ export function EnrollDialog({ existing }: { existing: SchoolClass | undefined }
   const template = templates.find(({ value }) => value === templateId) ?? templates[0];
   const settings: ClassSettings | undefined = template && {
     name: name.trim(),
-    template: template.spec,
+    template: sharesPages === undefined ? template.spec : { ...template.spec, hardware: { ...template.spec.hardware, share_pages: sharesPages } },
     keep_user_data: keepsUserData,
     ends_at: endOfDay(endDay) ?? null,
   };
@@ -143,6 +145,14 @@ export function EnrollDialog({ existing }: { existing: SchoolClass | undefined }
             <EndDateField day={endDay} onDay={setEndDay} isInvalid={isEndInvalid} />
           </div>
           <UserDataChoice userData={template?.spec.first_boot?.user_data} plan={plan} isKept={keepsUserData} onKept={setKeepsUserData} />
+          {canSharePages && (
+            <Checkbox
+              label={i18n.t('overcommit.share')}
+              hint={i18n.t('overcommit.share.risk')}
+              checked={settings?.template.hardware?.share_pages === true}
+              onCheck={setSharesPages}
+            />
+          )}
           <RosterField text={roster} onText={setRoster} problem={rosterProblem} />
           {plan && <StudentList plan={plan} />}
         </>

@@ -5,6 +5,7 @@ import { useEffect, useMemo, useState } from 'react';
 import type { InstanceRequest, DefaultLogin, PoolHost, PlacementPreview, Template } from '../../api/generated/contract';
 import { ContainerFields } from '../../components/ContainerFields';
 import { RoomInOtherPool } from '../../components/RoomInOtherPool';
+import { guaranteedMib } from '../../domain/elastic';
 import { activeVirtualIp } from '../../domain/virtualIp';
 import { BATCH_MAX } from '../../domain/batch';
 import { parseNameList, noteForName, numberedNames } from '../../domain/instanceNames';
@@ -352,7 +353,7 @@ function HostPicker({ hosts, preview, bestHostId, request, selectedHostId, onSel
       </label>
       {preview?.verdicts.map((result) => {
         const freeMib = hosts.get(result.machine)?.usage?.memory_free_mib ?? 0;
-        const remainingMib = Math.max(0, freeMib - (request?.spec.memory_mib ?? 0));
+        const remainingMib = Math.max(0, freeMib - (request ? guaranteedMib(request.spec) : 0));
         const name = getHostTitle(result.machine);
         const host = hosts.get(result.machine);
         const inlineName = host ? namer.within(host) : name;

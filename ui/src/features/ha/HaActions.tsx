@@ -3,9 +3,12 @@ import { checkHaAvailability } from '../../domain/highAvailability';
 import { findLostQuorum } from '../../domain/hostReplacement';
 import type { Pool } from '../../domain/pool';
 import type { ReplicationEntry } from '../../domain/replicas';
+import { poolAutomationOf } from '../../domain/services';
 import { useI18n } from '../../i18n/useI18n';
 import { Button } from '../../primitives/Button';
+import { Switch } from '../../primitives/Switch';
 import { useSession } from '../../session';
+import { showCommandError } from '../../session/instances';
 import { useRestrictions } from '../../session/usePractice';
 
 /** The HA page's action bar: replaces hosts, enables or disables HA, and sets up replication. */
@@ -17,6 +20,7 @@ export function HaActions({ pool, entries }: { pool: Pool; entries: readonly Rep
   return (
     <>
       <IfSupported feature="host_agents">
+        {availability === 'ready' && <FastFailoverSwitch pool={pool} />}
         {findLostQuorum(pool) ? (
           <Button onClick={() => openDialog({ kind: 'recover_quorum' })}>{i18n.t('recover.open')}</Button>
         ) : (
@@ -46,5 +50,22 @@ export function HaActions({ pool, entries }: { pool: Pool; entries: readonly Rep
         {i18n.t('replication.enable')}
       </Button>
     </>
+  );
+}
+
+function FastFailoverSwitch({ pool }: { pool: Pool }) {
+  const { platform, toasts } = useSession();
+  const i18n = useI18n();
+  const set = async (isOn: boolean) => {
+    await platform.call('automation_set', { change: { fast_failover: isOn } });
+    if (isOn) toasts.getState().show({ kind: 'said', message: { key: 'ha.fast.hint' } });
+  };
+  return (
+    <Switch
+      label={i18n.t('ha.fast')}
+      title={i18n.t('ha.fast.hint')}
+      checked={poolAutomationOf(pool)?.fast_failover === true}
+      onChange={(isOn) => void set(isOn).catch((thrown: unknown) => showCommandError(toasts, thrown))}
+    />
   );
 }

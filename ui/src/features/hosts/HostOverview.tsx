@@ -8,6 +8,7 @@ import { ConnectionCard } from './ConnectionCard';
 import { HealthCard } from './HealthCard';
 import { InstancesCard } from './InstancesCard';
 import { ManualFailoverCard } from './ManualFailoverCard';
+import { OvercommitCard } from './OvercommitCard';
 import { PlannedDowntimeCard } from './PlannedDowntimeCard';
 import { ProblemsCard } from './ProblemsCard';
 import { ResourceTiles } from './ResourceTiles';
@@ -48,6 +49,7 @@ export function HostOverview({ host, failback, maintenance, gateway, failureImpa
             <IfSupported feature="recovery_report">{failureImpact}</IfSupported>
             <IfSupported feature="host_agents">
               <HealthCard host={host} />
+              {!isGateway && <OvercommitCard host={host} />}
             </IfSupported>
           </>
         }

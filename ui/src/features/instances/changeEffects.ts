@@ -17,6 +17,8 @@ const LIVE_MEMBERS: readonly string[] = [
 
 /** Whether a running instance must restart to apply an update. Disks grow live, and some instances can hot-plug one. */
 export function needsRestart(change: InstanceUpdate, { spec, takes_disks: canHotPlug = false }: Pick<Instance, 'spec' | 'takes_disks'>): boolean {
+  const isResize = Object.keys(change).every((member) => member === 'vcpus' || member === 'memory_mib');
+  if (isResize && spec.hardware?.hotplug) return (change.vcpus ?? spec.vcpus) < spec.vcpus;
   const addsDisk = (change.disks_mib?.length ?? 0) > spec.disks.length;
   return Object.keys(change).some((member) => !LIVE_MEMBERS.includes(member)) || (addsDisk && !canHotPlug);
 }

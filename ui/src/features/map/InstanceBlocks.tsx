@@ -5,6 +5,7 @@ import { useShallow } from 'zustand/react/shallow';
 
 import type { Instance } from '../../api/generated/contract';
 import { INSTANCE_ACTIONS, actionDisabledReason } from '../../domain/actions';
+import { reservedMib } from '../../domain/elastic';
 import { holdsMemory, isTransitional, cpuLoadLevel, phaseOf } from '../../domain/lifecycle';
 import { totalDiskMib } from '../../domain/limits';
 import { isMigrating } from '../../domain/migration';
@@ -39,7 +40,7 @@ interface InstanceBlocksProps {
 /** Gap between the tank's border and its blocks, for each scale. */
 const INSET_PX = { hero: 12, roomy: 7, cosy: 7, snug: 5, dense: 4 } as const;
 
-/** Lays out a host's instances as blocks sized by memory. */
+/** Lays out a host's instances as blocks sized by their reserved memory. */
 export const InstanceBlocks = memo(function InstanceBlocks(props: InstanceBlocksProps) {
   const { instances, hostId, hostName, allocatableMib, height, scale } = props;
   const session = useSession();
@@ -81,7 +82,7 @@ export const InstanceBlocks = memo(function InstanceBlocks(props: InstanceBlocks
     const items = labelled.map(({ instance }, rank) => ({
       id: instance.id,
       rank,
-      memoryMib: instance.spec.memory_mib,
+      memoryMib: reservedMib(instance),
       holdsMemory: holdsMemory(phaseOf(instance)),
     }));
     const layOut = (subset: readonly BlockSpec[]) => layoutTank(subset, area, allocatableMib, scale.block, maxBlockWidth);
@@ -208,7 +209,14 @@ const InstanceBlock = memo(function InstanceBlock(props: InstanceBlockProps) {
   const load = phase === 'ready' && instance.usage ? cpuLoadLevel(instance.usage.cpu_percent, instance.spec.vcpus) : undefined;
   const { name, memory_mib: memory } = instance.spec;
   const description = i18n.t('map.block', { name: formatNameWithNote(instance.spec), phase: i18n.t(`phase.${phase}`), memory, host: hostName });
-  const ariaLabel = load ? i18n.t('map.block.load', { block: description, load: i18n.t(`load.${load}`) }) : description;
+  const [reserved, used] = [reservedMib(instance), instance.usage?.guest_memory_mib];
+  const ariaLabel = [
+    load ? i18n.t('map.block.load', { block: description, load: i18n.t(`load.${load}`) }) : description,
+    reserved < memory && i18n.t('elastic.guaranteed', { size: reserved }),
+    used !== undefined && i18n.t('elastic.used', { size: used }),
+  ]
+    .filter(Boolean)
+    .join(' · ');
   const fitsLabel = width >= LABEL_MIN_SIZE_PX.width && height >= LABEL_MIN_SIZE_PX.height;
   const fitsSecondLine = width >= SECOND_LINE_MIN_SIZE_PX.width && height >= SECOND_LINE_MIN_SIZE_PX.height;
 
@@ -255,6 +263,9 @@ const InstanceBlock = memo(function InstanceBlock(props: InstanceBlockProps) {
           </b>
           {fitsSecondLine && <small>{i18n.t(`phase.${phase}`)}</small>}
         </span>
+      )}
+      {used !== undefined && fitsLabel && (
+        <i className={styles.used} data-borrowing={used > reserved} style={{ scale: `${String(Math.min(1, used / reserved))} 1` }} />
       )}
       {(phase === 'failed' || stranded) && <Icon name="warning" size={fitsLabel ? 14 : 10} />}
       {load && !stranded && fitsLabel && width >= LOAD_INDICATOR_MIN_WIDTH_PX && <LoadIndicator load={load} />}

@@ -1,6 +1,7 @@
 import { useMemo } from 'react';
 
 import type { Move, PlanReport } from '../../api/generated/contract';
+import { reservedMib } from '../../domain/elastic';
 import { listPlanExecutions } from '../../domain/planExecution';
 import { holdsMemory, phaseOf } from '../../domain/lifecycle';
 import { assessFailureImpact, plannedMigrations } from '../../domain/plans';
@@ -60,7 +61,7 @@ export function usePlannedChanges(hostId: string): PlannedChanges {
     if (incoming.length + outgoing.length + stranded.size === 0) return NO_CHANGES;
     const memoryOf = (id: string) => {
       const instance = findInstance(pool, id)?.instance;
-      return { memoryMib: instance?.spec.memory_mib ?? 0, holdsMemory: instance !== undefined && holdsMemory(phaseOf(instance)) };
+      return { memoryMib: instance ? reservedMib(instance) : 0, holdsMemory: instance !== undefined && holdsMemory(phaseOf(instance)) };
     };
     const totalAllocatedMib = (subset: typeof migrations) =>
       subset.reduce((sum, { instance }) => sum + (memoryOf(instance).holdsMemory ? memoryOf(instance).memoryMib : 0), 0);

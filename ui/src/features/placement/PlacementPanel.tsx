@@ -1,4 +1,5 @@
 import type { PoolHost, PlacementPreview, ScoreTerm, TermName, PlacementResult } from '../../api/generated/contract';
+import { guaranteedMib } from '../../domain/elastic';
 import { compareLoadToMean, compareScores, resourceLoads, roundingRemainder, roundScore, roundTerms, type ResourceLoad } from '../../domain/placementScore';
 import { formatList, formatMib, formatPartOfTotal, formatScore, formatPercent, formatScoreDelta, formatWeight } from '../../domain/format';
 import { createHostNamer, templateDisplayTitle } from '../../domain/displayNames';
@@ -43,11 +44,11 @@ export function PlacementPanel() {
             <RefusalList host={host} result={result} />
           ) : (
             <>
-              <ComparisonSummary preview={preview} hostId={host.id} neededMib={lifted.request.spec.memory_mib} />
+              <ComparisonSummary preview={preview} hostId={host.id} neededMib={guaranteedMib(lifted.request.spec)} />
               {!lifted.source && <ClusterNetworkWarning hostId={host.id} />}
               <FailoverReserveWarning hostId={host.id} />
               {/* A score means something only beside another. */}
-              {preview.verdicts.length > 1 && <ScoreTable preview={preview} host={host} result={result} neededMib={lifted.request.spec.memory_mib} />}
+              {preview.verdicts.length > 1 && <ScoreTable preview={preview} host={host} result={result} neededMib={guaranteedMib(lifted.request.spec)} />}
             </>
           )}
         </>

@@ -132,6 +132,12 @@ function RowMenu({ location }: { location: StorageLocation }) {
     const disabledReason = host.link.state === 'connected' ? undefined : i18n.t('blocked.link');
     return [{ label: i18n.t('storage.remove', { host: hostName }), isDanger: true, disabledReason, run: () => void remove(host.id, hostName, storage.name) }];
   });
-  const actions = [...keyActions, ...removals];
+  const thinActions = location.mounts
+    .filter(({ host }) => host.host?.overcommit && host.link.state === 'connected')
+    .map(({ host }): MenuAction => ({
+      label: i18n.t('overcommit.thin.host', { host: createHostNamer(i18n).within(host) }),
+      run: () => session.view.getState().openDialog({ kind: 'overcommit', host: host.id }),
+    }));
+  const actions = [...thinActions, ...keyActions, ...removals];
   return actions.length > 0 && <MenuButton compact label={i18n.t('hosts.actions', { name: locationTitle(location, i18n) })} actions={actions} />;
 }

@@ -1,5 +1,6 @@
 import type { PlacementPreview, Template } from '../../api/generated/contract';
 import { createHostNamer, templateDisplayTitle } from '../../domain/displayNames';
+import { guaranteedMib } from '../../domain/elastic';
 import { placementFitOf, describePlacementResult } from '../../domain/placement';
 import { compareScores } from '../../domain/placementScore';
 import { useI18n } from '../../i18n/useI18n';
@@ -24,7 +25,7 @@ export function TemplateMenu({ menu, onClose }: { menu: TemplateMenuState; onClo
   const hostItems = preview.verdicts.map((result): MenuItem => {
     const host = pool.hosts.get(result.machine);
     const name = host ? namer.title(host) : result.machine;
-    const remainingMib = Math.max(0, (host?.usage?.memory_free_mib ?? 0) - template.spec.memory_mib);
+    const remainingMib = Math.max(0, (host?.usage?.memory_free_mib ?? 0) - guaranteedMib(template.spec));
     const fit = placementFitOf(result, preview.best);
     const comparison = fit === 'best' ? compareScores(preview, result.machine) : undefined;
     const reason = comparison?.kind === 'ahead' ? comparison.reasons[0] : undefined;

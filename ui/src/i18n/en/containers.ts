@@ -1,4 +1,4 @@
-/** Messages for Compose containers and the guest agent. */
+/** Messages for container images. */
 export const containers = {
   'container.option': 'Container image…',
   'container.new.palette': 'New container…',

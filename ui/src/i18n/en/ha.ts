@@ -47,6 +47,8 @@ export const ha = {
   'ha.unknown': 'The HA state is unknown to this app version.',
   'ha.two':
     'Automatic failover is unavailable: with {{count}} voting hosts, a host failure would break quorum. Join another host to the cluster network; it becomes a voting host automatically.',
+  'ha.fast': 'Fast failover',
+  'ha.fast.hint': 'Failover starts after 10 seconds instead of 22. A stall of 5 seconds in the network or on the disks then restarts protected instances.',
   'ha.disable': 'Disable HA…',
   'ha.disable.ask': 'Disable high availability?',
   'ha.disable.line': 'If a host fails, its instances stay down until you start them from their replicas. Replication continues.',

@@ -2,6 +2,7 @@ import { activity } from './activity';
 import { app } from './app';
 import { apps } from './apps';
 import { containers } from './containers';
+import { elastic } from './elastic';
 import { audit } from './audit';
 import { backupFiles } from './backupFiles';
 import { backups } from './backups';
@@ -98,6 +99,7 @@ export const en = {
   ...selfTest,
   ...apps,
   ...containers,
+  ...elastic,
   ...maintenance,
   ...updates,
   ...ups,

@@ -1,7 +1,7 @@
 import type { InWords } from '../en';
 import type { containers as english } from '../en/containers';
 
-/** Messages for Compose containers and the guest agent. */
+/** Messages for container images. */
 export const containers: InWords<typeof english> = {
   'container.option': '容器镜像…',
   'container.new.palette': '新建容器…',

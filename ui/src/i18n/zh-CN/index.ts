@@ -3,6 +3,7 @@ import { activity } from './activity';
 import { app } from './app';
 import { apps } from './apps';
 import { containers } from './containers';
+import { elastic } from './elastic';
 import { audit } from './audit';
 import { backupFiles } from './backupFiles';
 import { backups } from './backups';
@@ -96,6 +97,7 @@ export const zhCN: Catalogue = {
   ...selfTest,
   ...apps,
   ...containers,
+  ...elastic,
   ...maintenance,
   ...updates,
   ...ups,

@@ -30,6 +30,7 @@ import type {
   Storage,
   Template,
 } from '../../api/generated/contract';
+import { withElasticInstances } from './elastic';
 import { firewallScene } from './firewall';
 import { FULL_SUPPORT, withVariedHardware } from './hardware';
 import { withInfrastructure } from './infrastructure';
@@ -441,6 +442,16 @@ export const SCENES: Readonly<Record<string, () => PoolSnapshot>> = {
     const pool = buildPool([LOCAL_HOST], [{ number: 1, host: 1, name: 'shop', mib: 2048 }]);
     return { ...pool, instances: pool.instances.map((placed) => ({ ...placed, instance: { ...placed.instance, app: ROLLED_BACK_APP } })) };
   },
+  elastic: () =>
+    withElasticInstances(
+      buildPool(
+        [LOCAL_HOST],
+        [
+          { number: 1, host: 1, name: 'db', mib: 2048, vcpus: 1 },
+          { number: 2, host: 1, name: 'wiki', mib: 8192, vcpus: 4 },
+        ],
+      ),
+    ),
   container: () => {
     const pool = buildPool([LOCAL_HOST], [{ number: 1, host: 1, name: 'db', mib: 512 }]);
     const container = { state: 'restarting', exit_status: 1, restarts: 3, problem: null, image_digest: `sha256:${'5e1f'.repeat(16)}` } as const;

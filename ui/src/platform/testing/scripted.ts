@@ -39,6 +39,7 @@ import { ScriptedBackupTargets } from './backupTargets';
 import { BACKUP_STATUS, DAMAGED_REPOSITORY, listBackupRecords, listStoredBackups, LOST_HOST_BACKUPS } from './backups';
 import { previewBatch } from './batch';
 import { handleBackupFilesCommand, isBackupFilesCommand } from './backupFiles';
+import { listSizingAdvice } from './elastic';
 import { isExportCommand, ScriptedExports } from './exports';
 import { applyHardware, applyPendingHardware, withoutPendingHardware } from './hardware';
 import { listMembers, previewReplacement, startReplacement } from './hostReplacement';
@@ -458,6 +459,15 @@ export class ScriptedPlatform implements Platform {
         return this.changeInstance(command.args, (instance) => ({ ...instance, app: { ...ROLLED_BACK_APP, settings: command.args.request } }));
       case 'get_app_project':
         return { ...SAMPLE_APP.project, secrets: { DB_PASSWORD: 'correct-horse', SITE_NAME: 'Pond' } };
+      case 'list_sizing_advice':
+        return listSizingAdvice(this.pool);
+      case 'set_overcommit': {
+        const hosts = this.pool.machines
+          .filter(({ id }) => id === command.args.host)
+          .map(({ host, ...rest }) => ({ ...rest, host: host && { ...host, overcommit: command.args.request } }));
+        this.updatePool({ hosts });
+        return hosts[0]?.host;
+      }
       case 'container_log':
         return { text: CONTAINER_LOG.slice(command.args.after), next: CONTAINER_LOG.length };
       case 'list_app_containers':

@@ -20,6 +20,19 @@ macro_rules! tables { ($expand:ident) => {
             responses: 200, 400 "Malformed request";
         }
 
+        /// Replaces the host's settings for page sharing and thin provisioning.
+        SET_OVERCOMMIT: PUT "/v1/overcommit" () body(&Overcommit) -> HostInfo {
+            client: set_overcommit "change page sharing or thin provisioning" desktop;
+            with: audit(AuditAction::HostChange);
+            responses: 200, 409 "The host cannot share pages", 422 "A storage pool does not exist, or a ratio is out of range";
+        }
+
+        /// Lists the instances whose history shows too many or too few resources.
+        LIST_SIZING_ADVICE: GET "/v1/right-sizing" () -> [SizingAdvice] {
+            client: sizing_advice "get right-sizing advice" desktop;
+            responses: 200;
+        }
+
         /// Returns the host's resource usage.
         GET_USAGE: GET "/v1/usage" () -> HostUsage {
             client: usage "get resource usage";

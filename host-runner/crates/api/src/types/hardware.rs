@@ -5,7 +5,10 @@ use ts_rs::TS;
 use utoipa::ToSchema;
 use uuid::Uuid;
 
-use super::{Bounds, DeviceRequest, InstanceSpec, Mib, NetworkSpec, SharedFolderMount, WindowsSetup};
+use super::{
+    Bounds, DeviceRequest, Hotplug, InstanceSpec, MemoryLoan, Mib, NetworkSpec, SharedFolderMount,
+    WindowsSetup,
+};
 
 /// Virtual hardware of an instance. Every field is optional: by default the image and the host decide. An
 /// instance that sets any field runs on QEMU.
@@ -39,6 +42,19 @@ pub struct Hardware {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[ts(optional)]
     pub cpu_topology: Option<CpuTopology>,
+    /// Lets vCPUs be added, and memory be added and removed, while the guest runs.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[ts(optional)]
+    pub hotplug: Option<Hotplug>,
+    /// The memory that a host reserves, at least 128 MiB. It lends the rest of `memory_mib` while it can spare it. By
+    /// default, all memory is guaranteed. Hot-plugged memory is guaranteed in addition.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[ts(optional)]
+    pub guaranteed_memory_mib: Option<Mib>,
+    /// Whether a host with page sharing may merge the guest's pages. Defaults to `true` unless the instance is in a group.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[ts(optional)]
+    pub share_pages: Option<bool>,
     /// Guest operating system, which sets the defaults for the clock, the disk bus and the NIC model.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[ts(optional)]
@@ -95,6 +111,19 @@ impl Hardware {
     pub const DEVICES: Bounds = Bounds { min: 0, max: 8 };
     /// Allowed number of shared folders.
     pub const SHARED_FOLDERS: Bounds = Bounds { min: 0, max: 4 };
+    /// Smallest value of `guaranteed_memory_mib`.
+    pub const GUARANTEED_MEMORY_MIN: Mib = Mib(128);
+
+    /// Returns whether any setting needs an agent that reports [`Overcommit`].
+    pub fn has_elastic_settings(&self) -> bool {
+        self.hotplug.is_some() || self.guaranteed_memory_mib.is_some() || self.share_pages.is_some()
+    }
+
+    /// Returns the part of `memory` that is hot-plugged.
+    pub fn hotplugged_memory(&self, memory: Mib) -> Mib {
+        self.hotplug
+            .map_or(Mib::ZERO, |hotplug| memory.saturating_sub(hotplug.memory_min_mib))
+    }
 
     /// Returns whether no field is set.
     pub fn is_default(&self) -> bool {
@@ -441,6 +470,25 @@ impl InstanceSpec {
         self.hardware.get_or_insert_default()
     }
 
+    /// Returns the memory that a host reserves for the running instance.
+    pub fn guaranteed_memory(&self) -> Mib {
+        let hardware = self.hardware();
+        // The balloon takes only boot memory, and hot-plugged memory is unusable until the guest has brought it online.
+        let plugged = hardware.hotplugged_memory(self.memory_mib);
+        (hardware.guaranteed_memory_mib).map_or(self.memory_mib, |size| {
+            size.saturating_add(plugged).min(self.memory_mib)
+        })
+    }
+
+    /// Returns the memory that admission counts for a guest with this loan.
+    pub fn reserved_memory(&self, loan: Option<MemoryLoan>) -> Mib {
+        if loan.is_some_and(|loan| loan.lacks_balloon) {
+            self.memory_mib
+        } else {
+            self.guaranteed_memory()
+        }
+    }
+
     /// Returns the parts of the spec that the guest sees as hardware.
     pub fn hardware_config(&self) -> HardwareConfig {
         HardwareConfig {
@@ -449,6 +497,12 @@ impl InstanceSpec {
             networks: self.networks.clone(),
             hardware: self.hardware().clone(),
         }
+    }
+
+    /// Returns whether `config` differs only by a size that a running guest can reach through hot-plug.
+    pub fn can_resize_live(&self, config: &HardwareConfig) -> bool {
+        let is_same_otherwise = config.hardware == *self.hardware() && config.networks == self.networks;
+        is_same_otherwise && config.hardware.hotplug.is_some() && config.vcpus >= self.vcpus
     }
 
     /// Returns the spec with its hardware replaced.

@@ -68,6 +68,13 @@ pub enum Problem {
         /// Percentage of the last five minutes spent stalled, rounded to a multiple of ten.
         stalled_percent: u32,
     },
+    /// An instance needs more memory than its guarantee, and the host cannot lend it.
+    MemoryShortage {
+        /// Instance ID.
+        id: Uuid,
+        /// Instance name.
+        name: String,
+    },
     /// The host's clock is not synchronized.
     ClockUnset,
     /// The host's clock differs from those of most other hosts.
@@ -257,7 +264,9 @@ impl Problem {
             | Self::ReplicationFailing { host: name, .. }
             | Self::ReplicationLate { host: name, .. }
             | Self::StorageLost { storage: name } => name.clone(),
-            Self::InstanceFailed { id, .. } | Self::RestoreTestFailed { id, .. } => id.to_string(),
+            Self::InstanceFailed { id, .. }
+            | Self::MemoryShortage { id, .. }
+            | Self::RestoreTestFailed { id, .. } => id.to_string(),
             Self::HaUnavailable { cause, .. } => format!("{cause:?}"),
             Self::MemoryPressure { .. }
             | Self::ClockUnset

@@ -9,8 +9,8 @@ use uuid::Uuid;
 
 use super::forward_compat::values_or_unknown;
 use super::{
-    ClusterNetworkStatus, HaStatus, HardwareSupport, Health, HypervisorKind, IngressStatus, Mib,
-    PoolMembership, ServiceState, Storage, Timestamp, VirtualIpStatus,
+    ClusterNetworkStatus, HaStatus, HardwareSupport, Health, HypervisorKind, IngressStatus, Mib, Overcommit,
+    PoolMembership, ServiceState, Storage, ThinProvisioning, Timestamp, VirtualIpStatus,
 };
 
 /// How instances on a host are connected to the network.
@@ -204,12 +204,31 @@ pub struct HostInfo {
     #[ts(as = "Option<bool>", optional)]
     #[schema(required = false)]
     pub supports_containers: bool,
+    /// Page sharing and thin provisioning. Absent if the agent supports neither these nor elastic instances.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[ts(optional)]
+    pub overcommit: Option<Overcommit>,
     /// Results of all `millpondctl doctor` checks.
     pub capabilities: Vec<Capability>,
     /// Agent version, such as `0.1.0`.
     pub agent_version: String,
     /// API version; see [`API_VERSION`](super::API_VERSION).
     pub api_version: String,
+}
+
+impl HostInfo {
+    /// Returns whether the host's pool has fast failover enabled.
+    pub fn has_fast_failover(&self) -> bool {
+        self.pool
+            .as_ref()
+            .and_then(|pool| pool.upkeep)
+            .is_some_and(|settings| settings.fast_failover)
+    }
+
+    /// Returns the settings of a storage pool, if it is thin-provisioned.
+    pub fn thin_provisioning(&self, storage: &str) -> Option<ThinProvisioning> {
+        self.overcommit.as_ref()?.thin.get(storage).copied()
+    }
 }
 
 /// Body of `PATCH /v1/host`. Absent fields are left unchanged.
@@ -255,6 +274,10 @@ pub struct HostUsage {
     /// Memory that can be allocated to one more instance, after deducting the hypervisor overhead of all
     /// instances including that one.
     pub memory_free_mib: Mib,
+    /// Memory that page sharing saves. Absent if that is off.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[ts(optional)]
+    pub memory_shared_mib: Option<Mib>,
     /// Size of the file system that holds the instances' disks.
     pub disk_total_mib: Mib,
     /// Disk space allocated to instances.

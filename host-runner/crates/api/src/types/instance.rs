@@ -705,6 +705,14 @@ pub struct InstanceUsage {
     pub cpu_percent: f64,
     /// Resident memory of the hypervisor process.
     pub memory_mib: Mib,
+    /// Memory in use without caches, if the guest's balloon driver reports it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[ts(optional)]
+    pub guest_memory_mib: Option<Mib>,
+    /// Present if the spec has `guaranteed_memory_mib`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[ts(optional)]
+    pub loan: Option<super::MemoryLoan>,
 }
 
 #[expect(
@@ -880,6 +888,35 @@ pub struct Instance {
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     #[ts(as = "Option<bool>", optional)]
     pub has_outdated_cpu: bool,
+}
+
+impl Instance {
+    /// Returns the request that turns the running instance into `spec`, if hot-plug can do that. Other pending changes stay.
+    pub fn live_resize(&self, spec: &InstanceSpec) -> Option<super::HardwareConfig> {
+        let config = spec.hardware_config();
+        let is_live = self.state == RunState::Running
+            && self.spec.can_resize_live(&config)
+            && self.spec.with_hardware_config(config.clone()) == *spec;
+        let rest = self.pending_hardware.as_deref().cloned().unwrap_or(config);
+        (is_live && rest.hardware.hotplug == spec.hardware().hotplug).then_some(super::HardwareConfig {
+            vcpus: spec.vcpus,
+            memory_mib: spec.memory_mib,
+            ..rest
+        })
+    }
+
+    /// Returns the memory that the running guest needs beyond what is reserved for it.
+    pub fn borrowed_memory(&self) -> Mib {
+        self.loan().map_or(Mib::ZERO, |loan| {
+            loan.wanted_mib
+                .saturating_sub(self.spec.reserved_memory(Some(loan)))
+        })
+    }
+
+    /// Returns the memory that the host lends to the running guest, if it has a guarantee.
+    pub fn loan(&self) -> Option<super::MemoryLoan> {
+        self.usage.as_ref()?.loan
+    }
 }
 
 /// Body of `POST /v1/instances/{id}/reset`.

@@ -16,6 +16,7 @@ mod device;
 mod disk_move;
 mod disk_snapshot;
 mod download;
+mod elastic;
 mod event;
 mod firewall;
 mod forward_compat;
@@ -100,6 +101,7 @@ pub use disk_snapshot::{
 pub use download::{
     CHUNK_BYTES_MAX, CatalogueImage, DownloadImage, DownloadStep, ImageDownload, UploadChunk,
 };
+pub use elastic::{Hotplug, MemoryLoan, Overcommit, SizingAdvice, ThinProvisioning};
 pub use event::{Event, EventBody, EventCursor, HostSnapshot};
 pub use firewall::{
     FIREWALL_COMMENT_CHARS_MAX, FIREWALL_GROUPS_MAX, FIREWALL_PORT_RANGES_MAX, FIREWALL_RULES_MAX, Firewall,

@@ -76,6 +76,8 @@ pub enum MigrationReason {
     Room,
     /// An affinity or anti-affinity rule was violated.
     Rule,
+    /// The source host could not lend the instance enough memory.
+    Memory,
     /// A value added in a newer version.
     #[serde(other)]
     Unknown,

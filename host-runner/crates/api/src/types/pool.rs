@@ -81,6 +81,11 @@ pub struct PoolAutomation {
     #[ts(as = "Option<String>", optional)]
     #[schema(value_type = Option<String>, format = "ipv4")]
     pub address: Option<Ipv4Addr>,
+    /// Whether HA fails over after 10 seconds instead of 22. A stall of 5 seconds then stops a host's protected instances.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    #[ts(as = "Option<bool>", optional)]
+    #[schema(required = false)]
+    pub fast_failover: bool,
 }
 
 /// Status of the pool's virtual IP on a host.
@@ -107,6 +112,10 @@ pub struct SetPoolAutomation {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[ts(optional)]
     pub save_power: Option<bool>,
+    /// Whether HA fails over after 10 seconds instead of 22.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[ts(optional)]
+    pub fast_failover: Option<bool>,
     /// Virtual IPv4 address of the pool. An empty string removes it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[ts(optional)]

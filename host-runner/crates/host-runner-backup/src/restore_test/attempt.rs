@@ -233,9 +233,23 @@ impl BackupManager {
     /// the test is yet to fill.
     async fn admit_test(&self, spec: &InstanceSpec, disk: Mib) -> Result<(), TestError> {
         let capacity = self.instances.admission.capacity().await;
-        let free = capacity
+        let mut free = capacity
             .map_err(|error| TestError::Postponed(error.to_api()))?
             .free();
+        let borrowed = |record: &crate::state::db::InstanceRecord| {
+            Some(
+                record
+                    .loan()?
+                    .wanted_mib
+                    .saturating_sub(record.memory_allocated()),
+            )
+        };
+        let lent = self
+            .instances
+            .registry
+            .read(|records| records.values().filter_map(borrowed).sum())
+            .await;
+        free.memory = free.memory.saturating_sub(lent);
         let refusal = if self.host_info.current().draining == Some(true) {
             Refusal::Draining
         } else if spec.memory_mib > free.memory {

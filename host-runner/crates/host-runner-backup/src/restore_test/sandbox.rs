@@ -271,6 +271,9 @@ fn isolated_hardware(hardware: &Hardware, instance: Uuid) -> Hardware {
         devices: Vec::new(),
         shared_folders: Vec::new(),
         windows_setup: None,
+        // No worker would bring hot-plugged memory online.
+        hotplug: None,
+        cpu_topology: hardware.cpu_topology.filter(|_| hardware.hotplug.is_none()),
         ..hardware.clone()
     }
 }

@@ -143,6 +143,7 @@ mod tests {
             memory_used_mib: Mib::ZERO,
             memory_promised_mib: Mib::ZERO,
             memory_free_mib: Mib::ZERO,
+            memory_shared_mib: None,
             disk_total_mib: Mib::ZERO,
             disk_promised_mib: Mib::ZERO,
             disk_free_mib: Mib::ZERO,
@@ -203,7 +204,9 @@ mod tests {
                 Uuid::nil(),
                 api::InstanceUsage {
                     cpu_percent: 1.0,
-                    memory_mib: api::Mib(1)
+                    memory_mib: api::Mib(1),
+                    guest_memory_mib: None,
+                    loan: None
                 }
             );
             8000

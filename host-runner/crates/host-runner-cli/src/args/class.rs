@@ -43,6 +43,10 @@ pub struct ClassAddArgs {
     #[arg(long)]
     pub keep_user_data: bool,
 
+    /// Let hosts with page sharing merge the instances' memory; students can then probe that of other guests
+    #[arg(long)]
+    pub share_pages: bool,
+
     /// Last day of the new students' access, such as 2027-01-31
     #[arg(long, value_name = "DATE", value_parser = parse_end)]
     pub until: Option<Clearable<Timestamp>>,

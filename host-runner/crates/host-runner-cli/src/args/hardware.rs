@@ -18,8 +18,8 @@ pub enum HardwareCommand {
     },
     /// Change an instance's hardware
     ///
-    /// A running guest gets other CDs and NIC link states immediately. Other changes are pending until the
-    /// instance is stopped or restarted.
+    /// A running guest gets other CDs, NIC link states and, with `hotplug`, another size immediately. Other changes
+    /// are pending until the instance is stopped or restarted.
     Set(HardwareSetArgs),
     /// Discard an instance's pending changes
     Discard(HardwareInstanceArgs),

@@ -6,6 +6,7 @@ mod app;
 mod backup;
 mod backup_job;
 mod backup_target;
+mod capacity;
 mod class;
 mod container;
 #[cfg(test)]
@@ -75,6 +76,7 @@ pub use backup_job::{
 pub use backup_target::{
     BackupTargetCommand, OffsiteCommand, SetOffsiteArgs, SetS3TargetArgs, SetSftpTargetArgs,
 };
+pub use capacity::CapacityCommand;
 pub use class::{ClassAddArgs, ClassCommand};
 pub use container::{ContainerArgs, ContainerCommand, ContainerSetArgs, RegistryCommand};
 pub use device::{DeviceCommand, FolderCommand};
@@ -355,6 +357,11 @@ pub enum Command {
     Registry {
         #[command(subcommand)]
         command: RegistryCommand,
+    },
+    /// Fit more instances on the hosts: page sharing, thin provisioning and right-sizing
+    Capacity {
+        #[command(subcommand)]
+        command: CapacityCommand,
     },
     /// Manage stacks (related services, such as a database with a standby)
     Stack {

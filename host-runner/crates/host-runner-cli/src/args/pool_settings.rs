@@ -34,6 +34,10 @@ pub struct PoolSetArgs {
     #[arg(long, group = "settings", value_name = "on|off", value_parser = BoolishValueParser::new(), hide_possible_values = true)]
     pub power_saving: Option<bool>,
 
+    /// Whether HA fails over after 10 seconds instead of 22; for wired networks and SSDs
+    #[arg(long, group = "settings", value_name = "on|off", value_parser = BoolishValueParser::new(), hide_possible_values = true)]
+    pub fast_failover: Option<bool>,
+
     /// IPv4 address on the hosts' network at which services are reachable, or `none`
     #[arg(long, group = "settings", value_name = "ADDRESS", value_parser = NonEmptyStringValueParser::new())]
     pub virtual_ip: Option<String>,

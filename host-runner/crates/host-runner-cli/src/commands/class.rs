@@ -36,7 +36,7 @@ pub async fn run(
     let roster = read_roster(&args.roster)?;
     let agent = AgentClient::connect(common, &args.target).await?;
     let hosts = candidate_hosts(&agent, true).await?;
-    let template = match &args.template {
+    let mut template = match &args.template {
         Some(path) => read_template(path, &hosts)?,
         None => {
             agent
@@ -46,6 +46,9 @@ pub async fn run(
                 .spec
         }
     };
+    if args.share_pages {
+        template.hardware_mut().share_pages = Some(true);
+    }
     let class = ClassSettings {
         name: args.name,
         template,

@@ -289,7 +289,13 @@ fn entry_label(address: Option<&SshAddress>) -> String {
     address.map_or_else(|| "local host".to_owned(), ToString::to_string)
 }
 
-fn wrap_error(host: &str, err: ClientError) -> RequestError {
+fn wrap_error(host: &str, mut err: ClientError) -> RequestError {
+    if let ClientError::Refused { error, .. } = &mut err
+        && let Some(api::DetailValue::Text(remedy)) = error.details.get("remedy")
+        && !error.message.contains(remedy)
+    {
+        error.message = format!("{}; {remedy}", error.message);
+    }
     RequestError::Agent {
         host: host.to_owned(),
         hint: ssh_hint(&err),

@@ -43,8 +43,11 @@ pub async fn run(common: &CommonArgs, command: HardwareCommand) -> Result<ExitCo
                 .set_hardware(&agent.context, instance.id, &config)
                 .await;
             let updated = updated.map_err(|err| agent.wrap_error(err))?;
-            let name = updated.spec.name;
-            print_notice(&match updated.pending_hardware {
+            let name = &updated.spec.name;
+            print_notice(&match &updated.pending_hardware {
+                Some(pending) if updated.spec.can_resize_live(pending) => format!(
+                    "{name} is releasing memory; `millpondctl hardware show {name}` shows when it is done"
+                ),
                 Some(_) => format!(
                     "{name} has pending changes; apply them with `millpondctl instance restart {name}`"
                 ),

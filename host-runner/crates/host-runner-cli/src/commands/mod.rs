@@ -7,6 +7,7 @@ mod backup_job;
 mod backup_restore;
 mod backup_retention;
 mod backup_target;
+mod capacity;
 mod class;
 mod client;
 mod connect;
@@ -196,6 +197,7 @@ async fn dispatch(cli: Cli, agent: Agent) -> ExitCode {
         Command::Folder { command } => folder::run(&cli.common, command),
         Command::Update { command } => Box::pin(update::run(&cli.common, command)).await,
         Command::Container { command } => Box::pin(instance::container::run(&cli.common, command)).await,
+        Command::Capacity { command } => Box::pin(capacity::run(&cli.common, command)).await,
         Command::Registry { command } => Box::pin(registry::run(&cli.common, command)).await,
         Command::Ups { command } => Box::pin(ups::run(&cli.common, command)).await,
         Command::User { command } => Box::pin(user::run(&cli.common, command)).await,

@@ -3,6 +3,7 @@
 //! ```text
 //! epoch/HOST           incremented by other hosts to fence HOST; voids what it owned under the old epoch
 //! beat/HOST            heartbeat, writable only under HOST's current epoch; `client` if HOST cannot vote
+//! delay/HOST           failover delay in seconds; applies only to the heartbeat of the same revision
 //! instance/INSTANCE    an HA-protected instance and its owner
 //! ```
 
@@ -40,6 +41,17 @@ pub fn parse_cluster_state(contents: &StoreContents) -> ClusterState {
                     state.client_only_hosts.insert(id);
                 }
             }
+            "delay" => {
+                if let Ok(value) = entry.value.parse().map(std::time::Duration::from_secs) {
+                    state.failover_delays.insert(
+                        id,
+                        Versioned {
+                            value,
+                            revision: entry.revision,
+                        },
+                    );
+                }
+            }
             "instance" => {
                 let revision = entry.revision;
                 if let Ok(value) = serde_json::from_str(&entry.value) {
@@ -62,6 +74,11 @@ pub fn epoch_key(host: Uuid) -> String {
 /// Returns the key of a host's heartbeat.
 pub fn heartbeat_key(host: Uuid) -> String {
     format!("beat/{host}")
+}
+
+/// Returns the key of the failover delay that a host announces.
+pub fn delay_key(host: Uuid) -> String {
+    format!("delay/{host}")
 }
 
 /// Returns the key of an instance's HA entry.

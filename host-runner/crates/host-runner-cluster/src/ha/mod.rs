@@ -11,6 +11,7 @@
 
 mod cluster_state;
 mod handover;
+mod pace;
 mod quorum_heartbeat;
 mod sync_state;
 mod voters;

@@ -8,20 +8,27 @@ use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
 
-use planner::ha::{HEARTBEAT_INTERVAL, HaOwner, HeartbeatTracker, LEASE_DURATION};
+use planner::ha::{
+    FAST_HEARTBEAT_INTERVAL, HEARTBEAT_INTERVAL, HaOwner, HeartbeatTracker, fast_failover_delay,
+};
 use tokio_util::sync::CancellationToken;
 use uuid::Uuid;
 
 use super::HaManager;
 use super::cluster_state::{
-    CLIENT_ONLY, ClusterState, HaInstance, epoch_key, heartbeat_key, instance_key, parse_cluster_state,
+    CLIENT_ONLY, ClusterState, HaInstance, delay_key, epoch_key, heartbeat_key, instance_key,
+    parse_cluster_state,
 };
+use super::pace::{Pace, PaceWrite};
 use crate::cluster::etcd::{EtcdClient, StoreError, StoreStatus, TxnCondition, TxnWrite};
 use crate::compute::fencing::clock;
 use crate::sys::periodic::BackgroundTask;
 
 /// Delay before the next heartbeat after an error or an epoch change.
 const HEARTBEAT_RETRY_DELAY: Duration = Duration::from_millis(500);
+
+/// How long an exiting agent waits for its last heartbeat.
+const LAST_HEARTBEAT_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Result of the latest heartbeat.
 #[derive(Debug, Clone)]
@@ -52,6 +59,7 @@ pub struct HeartbeatAck {
     pub local: HaOwner,
     /// Expiry of the leases that this heartbeat grants.
     pub lease_expiry: Duration,
+    sent_at: Duration,
     /// When the response arrived.
     pub read_at: Duration,
 }
@@ -107,6 +115,8 @@ impl HeartbeatAck {
 #[derive(Debug, Default)]
 struct HeartbeatSession {
     epoch: Option<u64>,
+    epoch_revision: i64,
+    pace: Pace,
     tracker: HeartbeatTracker,
     has_connected: bool,
     has_lost_quorum: bool,
@@ -119,16 +129,34 @@ impl HaManager {
             let mut session = HeartbeatSession::default();
             loop {
                 let delay = tokio::select! {
-                    () = cancel.cancelled() => return,
-                    delay = self.heartbeat_once(&mut session) => delay,
+                    () = cancel.cancelled() => break,
+                    delay = self.heartbeat_once(&mut session, self.is_fast()) => delay,
                 };
                 tokio::select! {
-                    () = cancel.cancelled() => return,
+                    () = cancel.cancelled() => break,
                     () = tokio::time::sleep(delay) => {}
                     never = self.observe_between_heartbeats(&mut session.tracker) => match never {},
                 }
             }
+            if self.is_fast() {
+                // A short lease may not outlast a restart of the agent.
+                let _in_time =
+                    tokio::time::timeout(LAST_HEARTBEAT_TIMEOUT, self.heartbeat_once(&mut session, false))
+                        .await;
+            }
         })
+    }
+
+    fn is_fast(&self) -> bool {
+        self.host_info.current().has_fast_failover()
+    }
+
+    fn heartbeat_interval(&self) -> Duration {
+        if self.is_fast() {
+            FAST_HEARTBEAT_INTERVAL
+        } else {
+            HEARTBEAT_INTERVAL
+        }
     }
 
     /// Reads the other hosts' heartbeats halfway to this host's next one, if they have instances to fail over.
@@ -139,14 +167,14 @@ impl HaManager {
         let latest = self.heartbeat.borrow().clone();
         match latest {
             HeartbeatStatus::Acknowledged(ack) if ack.has_remote_instances() => {
-                observe_after(HEARTBEAT_INTERVAL / 2, &ack.gateway, tracker).await
+                observe_after(self.heartbeat_interval() / 2, &ack.gateway, tracker).await
             }
             _ => std::future::pending().await,
         }
     }
 
     /// Runs one heartbeat cycle and returns the delay until the next.
-    async fn heartbeat_once(&self, session: &mut HeartbeatSession) -> Duration {
+    async fn heartbeat_once(&self, session: &mut HeartbeatSession, is_fast: bool) -> Duration {
         if self.is_paused() || self.is_in_drill() {
             session.tracker = HeartbeatTracker::default();
             return HEARTBEAT_INTERVAL;
@@ -168,13 +196,14 @@ impl HaManager {
                 return HEARTBEAT_INTERVAL;
             }
         };
-        match self.send_heartbeat(&gateway, session).await {
+        match self.send_heartbeat(&gateway, session, is_fast).await {
             Ok(Some(ack)) => {
                 // Measure from the send time, as the lease does, so that a slow response shortens the delay.
-                let round_trip = (ack.read_at + LEASE_DURATION).saturating_sub(ack.lease_expiry);
+                let round_trip = ack.read_at.saturating_sub(ack.sent_at);
                 let delay = session
                     .tracker
                     .next_read_delay(ack.read_at)
+                    .min(self.heartbeat_interval())
                     .saturating_sub(round_trip);
                 self.leases.renew(ack.lease_expiry, |id| ack.covers(id));
                 (session.has_connected, session.has_lost_quorum) = (true, false);
@@ -202,9 +231,10 @@ impl HaManager {
         &self,
         gateway: &Arc<EtcdClient>,
         session: &mut HeartbeatSession,
+        is_fast: bool,
     ) -> Result<Option<HeartbeatAck>, StoreError> {
         let host = self.replication.host_id();
-        let (epoch_key, key) = (epoch_key(host), heartbeat_key(host));
+        let (epoch_key, key, delay_key) = (epoch_key(host), heartbeat_key(host), delay_key(host));
         let value = if self.store.is_client_only() {
             CLIENT_ONLY
         } else {
@@ -212,8 +242,19 @@ impl HaManager {
         };
         let heartbeat = TxnWrite::Put(&key, value.to_owned());
         let sent_at = clock::now().ok_or(StoreError::NoClock)?;
+        let (lease_expiry, pace_write) = session.pace.next(is_fast, sent_at);
         let (is_accepted, contents) = if let Some(epoch) = session.epoch.map(|epoch| epoch.to_string()) {
-            let (conditions, writes) = ([TxnCondition::Equals(&epoch_key, &epoch)], [heartbeat]);
+            let (mut conditions, mut writes) =
+                (vec![TxnCondition::Equals(&epoch_key, &epoch)], vec![heartbeat]);
+            match pace_write {
+                PaceWrite::Nothing => {}
+                PaceWrite::Retract => writes.push(TxnWrite::Put(&epoch_key, epoch.clone())),
+                PaceWrite::Announce => {
+                    let delay = fast_failover_delay(self.leases.has_watchdog());
+                    conditions.push(TxnCondition::Unchanged(&epoch_key, session.epoch_revision));
+                    writes.push(TxnWrite::Put(&delay_key, delay.as_secs().to_string()));
+                }
+            }
             tokio::select! {
                 response = gateway.transact(&conditions, &writes) => response?,
                 // If the etcd leader fails, its last heartbeat would otherwise be seen only after the election.
@@ -231,12 +272,17 @@ impl HaManager {
         session.tracker.observe(&state, read_at);
         let epoch = session.epoch.filter(|_| is_accepted);
         session.epoch = state.epochs.get(&host).copied();
+        session.epoch_revision = contents.get(&epoch_key).map_or(0, |entry| entry.revision);
+        if is_accepted {
+            session.pace.acknowledge(pace_write);
+        }
         Ok(epoch.map(|epoch| HeartbeatAck {
             gateway: Arc::clone(gateway),
             state: Arc::new(state),
             tracker: session.tracker.clone(),
             local: HaOwner { host, epoch },
-            lease_expiry: sent_at + LEASE_DURATION,
+            lease_expiry,
+            sent_at,
             read_at,
         }))
     }

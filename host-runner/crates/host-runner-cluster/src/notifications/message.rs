@@ -156,6 +156,7 @@ fn summary(problem: &Problem) -> String {
                 sanitize(storage)
             )
         }
+        Problem::MemoryShortage { name, .. } => format!("instance {} is short of memory", sanitize(name)),
         Problem::MemoryPressure { .. } => "memory pressure is high".to_owned(),
         Problem::ClockUnset => "the clock is not synchronized".to_owned(),
         Problem::ClockSkew { .. } => "the clock differs from the other hosts' clocks".to_owned(),
@@ -218,6 +219,7 @@ pub fn describe_problem(problem: &Problem) -> String {
         Problem::CephUnhealthy { checks, .. } => {
             format!("{}. Run `ceph health detail` on a Ceph node.", sanitize(&checks.join("; ")))
         }
+        Problem::MemoryShortage { .. } => "The host cannot lend it more. Migrate it, or raise its guaranteed memory.".to_owned(),
         Problem::MemoryPressure { stalled_percent } => {
             format!("Processes are stalled on memory {stalled_percent}% of the time. Stop or migrate an instance.")
         }

@@ -100,7 +100,7 @@ impl ReplicationManager {
             if is_synchronous {
                 self.check_mirror_host(record.id, &record.spec, host).await?;
             }
-            Ok::<_, ReplicationError>(peer.host.memory_offered_mib >= record.spec.memory_mib)
+            Ok::<_, ReplicationError>(peer.host.memory_offered_mib >= record.spec.guaranteed_memory())
         };
         let checks = (candidates.iter()).map(|host| tokio::time::timeout(PEER_TIMEOUT, can_store(*host)));
         let mut checked = candidates.iter().zip(futures::future::join_all(checks).await);

@@ -76,6 +76,35 @@ async fn has_hardware_support(peer: &Client) -> Result<bool, ClientError> {
     Ok(snapshot.host.hardware.is_some())
 }
 
+/// Checks that the destination, which admits only the guarantee, also has the borrowed memory that the guest uses.
+async fn check_can_lend(peer: &Client, record: &InstanceRecord) -> Result<(), ReplicationError> {
+    let wanted = record.loan().map(|loan| loan.wanted_mib);
+    let Some(needed_mib) = wanted.filter(|wanted| *wanted > record.spec.guaranteed_memory()) else {
+        return Ok(());
+    };
+    // Another pool shows nothing of itself.
+    let Ok(snapshot) = peer.snapshot(&RequestContext::generate()).await else {
+        return Ok(());
+    };
+    let free_mib = snapshot.usage.memory_free_mib.saturating_sub(
+        snapshot
+            .instances
+            .iter()
+            .map(api::Instance::borrowed_memory)
+            .sum(),
+    );
+    if needed_mib <= free_mib {
+        return Ok(());
+    }
+    let refusal = planner::Refusal::InsufficientMemory { needed_mib, free_mib };
+    let message = format!(
+        "with the memory that it has borrowed, the instance {refusal} on the destination; choose another host, or stop it first"
+    );
+    Err(ReplicationError::Refused(api::ApiError::of_refusal(
+        &refusal, message,
+    )))
+}
+
 impl ReplicationManager {
     /// Returns why the guest could not keep using its LAN address on `destination`, if it has one.
     async fn lan_obstacle(
@@ -145,6 +174,7 @@ impl ReplicationManager {
         if record.has_tuned_hardware() && !has_hardware_support(&client).await? {
             return unsupported("the destination's agent is too old for the guest's virtual hardware");
         }
+        check_can_lend(&client, record).await?;
         let request = self.build_prepare_request(record, layers).await?;
         let context = RequestContext::generate();
         let readiness = match mirror {

@@ -550,6 +550,9 @@ fn write_chunk_blocking(
     let is_complete = bytes.is_empty() && chunk.at == chunk.total;
     let write_data = || -> io::Result<()> {
         file.write_all_at(bytes, chunk.at)?;
+        // Starts the writeback, which then overlaps the transfer instead of following it.
+        let length = std::num::NonZeroU64::new(bytes.len() as u64);
+        let _advisory = rustix::fs::fadvise(&file, chunk.at, length, rustix::fs::Advice::DontNeed);
         if is_complete {
             file.set_len(chunk.total)?;
             file.sync_all()?;

@@ -311,9 +311,13 @@ impl ReplicationManager {
         let is_peer = record
             .active_migration()
             .is_none_or(|migration| migration.arrival.is_none());
+        let lacks_support = |host: api::HostInfo| {
+            host.hardware.is_none()
+                || (host.overcommit.is_none() && record.spec.hardware().has_elastic_settings())
+        };
         if is_peer
             && (needs_support || has_newer_sidecars)
-            && client.snapshot(&context).await?.host.hardware.is_none()
+            && lacks_support(client.snapshot(&context).await?.host)
         {
             // An older agent would store the replica, and later start it with other hardware or not at all. A
             // replica can do without the state of a TPM that is turned off, but a migration would destroy it.

@@ -191,6 +191,7 @@ pub(super) mod tests {
                 memory_used_mib: Mib::ZERO,
                 memory_promised_mib: Mib::ZERO,
                 memory_free_mib: memory,
+                memory_shared_mib: None,
                 disk_total_mib: disk,
                 disk_promised_mib: Mib::ZERO,
                 disk_free_mib: disk,

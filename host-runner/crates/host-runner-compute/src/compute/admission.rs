@@ -4,7 +4,7 @@
 //! placement preview in the desktop app matches the host's decision.
 
 use api::admission::FreeCapacity;
-use api::{ApiError, HostInfo, HypervisorRequest, Mib, Storage, StorageState};
+use api::{ApiError, HostInfo, HypervisorRequest, Mib, Storage, StorageState, ThinProvisioning};
 use planner::Refusal;
 
 use crate::hypervisor::MemoryOverheads;
@@ -46,15 +46,35 @@ impl MemoryLimits {
     }
 }
 
+/// Returns the total size of the disks that thin provisioning allows, or 0 if it is off or has reached its reserve.
+pub fn thin_capacity(thin: Option<ThinProvisioning>, available: Mib, occupied: Mib) -> Mib {
+    thin.filter(|thin| available > thin.reserve_mib)
+        .map_or(Mib::ZERO, |thin| {
+            let space = available
+                .saturating_sub(thin.reserve_mib)
+                .saturating_add(occupied);
+            Mib(u32::try_from(u64::from(space.0) * u64::from(thin.ratio_percent) / 100).unwrap_or(u32::MAX))
+        })
+}
+
 /// Returns the additional storage pools with their allocated and free space.
-pub fn storage_usage(records: &InstanceRecords, status: &[StorageStatus]) -> Vec<Storage> {
+pub fn storage_usage(records: &InstanceRecords, status: &[StorageStatus], facts: &HostInfo) -> Vec<Storage> {
     let usage_of = |status: &StorageStatus| {
         let allocated: Mib = (records.values())
             .map(|record| record.disk_allocated_on(Some(&status.name)))
             .sum();
         let unwritten = allocated.saturating_sub(status.space.occupied);
         let free = if status.problem.is_none() {
-            status.space.available.saturating_sub(unwritten)
+            let thin = thin_capacity(
+                facts.thin_provisioning(&status.name),
+                status.space.available,
+                status.space.occupied,
+            );
+            status
+                .space
+                .available
+                .saturating_sub(unwritten)
+                .max(thin.saturating_sub(allocated))
         } else {
             Mib::ZERO
         };
@@ -139,7 +159,7 @@ pub fn compute_capacity<'a>(
 }
 
 /// Returns the memory overhead of the hypervisor that runs the instance, or that will run it.
-fn hypervisor_overhead(overheads: MemoryOverheads, record: &InstanceRecord) -> Mib {
+pub(super) fn hypervisor_overhead(overheads: MemoryOverheads, record: &InstanceRecord) -> Mib {
     match &record.launch {
         Some(launch) if !launch.ended => overheads.for_kind(launch.hypervisor.kind),
         Some(_) | None => overheads.for_request(record.spec.hypervisor_needed()),
@@ -154,7 +174,14 @@ pub fn refusal_error(name: &str, refusals: &[Refusal]) -> Option<ApiError> {
     let first = refusals.first()?;
     let reasons: Vec<String> = refusals.iter().map(ToString::to_string).collect();
     let message = format!("cannot run {name} on this host: {}", reasons.join("; "));
-    Some(ApiError::of_refusal(first, message))
+    let error = ApiError::of_refusal(first, message);
+    let storage = match first {
+        Refusal::InsufficientDisk { .. } => api::planner_input::DEFAULT_STORAGE,
+        Refusal::StorageFull { storage, .. } => storage,
+        _ => return Some(error),
+    };
+    let remedy = format!("free some space, or use thin provisioning: `millpondctl capacity thin {storage}`");
+    Some(error.with("remedy", remedy))
 }
 
 #[cfg(test)]

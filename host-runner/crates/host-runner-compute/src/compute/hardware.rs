@@ -11,7 +11,7 @@ use crate::compute::hardware_rules::{
     with_live_changes,
 };
 use crate::compute::manager::{InstanceError, InstanceManager, wrong_state};
-use crate::compute::start_checks::check_fits_host;
+use crate::compute::start_checks::{check_can_grow, check_fits_host};
 use crate::images::ImageError;
 use crate::state::db::InstanceRecord;
 
@@ -47,7 +47,7 @@ impl InstanceManager {
             } else {
                 requested.clone()
             };
-            if !is_running || effective != requested {
+            if !is_running || effective != requested || effective.vcpus > current.spec.vcpus {
                 check_fits_host(id, &requested, records, &inputs)?;
             }
             let mut record = current.clone();
@@ -55,6 +55,9 @@ impl InstanceManager {
             if effective != current.spec {
                 record.generation = record.generation.saturating_add(1);
                 replace_spec(&mut record, effective, || self.new_mac(records));
+            }
+            if record.memory_allocated() > current.memory_allocated() {
+                check_can_grow(&record, records, &inputs)?;
             }
             Ok((record != *current).then_some(record))
         })

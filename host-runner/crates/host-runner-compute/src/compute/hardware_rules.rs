@@ -121,8 +121,22 @@ pub fn can_apply_online(current: &InstanceSpec, requested: &InstanceSpec) -> boo
     rest == *current
 }
 
-/// Returns the current spec with those parts of `requested` that the running guest can take over: CDs and
-/// link states. If devices are removed, the remaining ones change positions, so nothing is applied to them.
+/// Takes over growth within the hot-plug range, and a new guarantee. A smaller memory size stays pending until the guest has
+/// released the difference.
+fn take_live_size(live: &mut HardwareConfig, requested: &HardwareConfig) {
+    let wanted = &requested.hardware;
+    if wanted.hotplug.is_some() && wanted.hotplug == live.hardware.hotplug {
+        live.vcpus = live.vcpus.max(requested.vcpus);
+        live.memory_mib = live.memory_mib.max(requested.memory_mib);
+    }
+    if live.hardware.guaranteed_memory_mib.is_some() && wanted.guaranteed_memory_mib.is_some() {
+        live.hardware.guaranteed_memory_mib = wanted.guaranteed_memory_mib;
+    }
+    live.hardware.share_pages = wanted.share_pages;
+}
+
+/// Returns the current spec with those parts of `requested` that the running guest can take over: CDs,
+/// link states and sizes. If devices are removed, the remaining ones change positions, so nothing is applied to them.
 pub fn with_live_changes(
     current: &InstanceRecord,
     requested: &HardwareConfig,
@@ -133,6 +147,9 @@ pub fn with_live_changes(
         return spec.clone();
     }
     let (mut live, wanted) = (spec.hardware_config(), &requested.hardware);
+    if current.status.state == api::RunState::Running {
+        take_live_size(&mut live, requested);
+    }
     let image_drive = has_image_cd.then(|| CdDrive {
         image: Some(spec.image.clone()),
     });

@@ -1,5 +1,5 @@
 //! Samples the resource usage of the host and its guests every two seconds and publishes it as events. The
-//! same loop detects changes to the image store.
+//! same loop lends spare memory and detects changes to the image store.
 
 use std::collections::HashMap;
 use std::path::Path;
@@ -11,6 +11,7 @@ use tokio_util::sync::CancellationToken;
 use uuid::Uuid;
 
 use crate::compute::admission::Capacity;
+use crate::compute::lending::shared_memory;
 use crate::compute::manager::{InstanceError, InstanceManager};
 use crate::host::{HostError, HostSample, ProcessSampler, UsageSampler};
 use crate::state::events::EventLog;
@@ -55,7 +56,8 @@ impl UsageMonitor {
         let capacity = instances.admission.capacity().await?;
         let storages = instances.admission.storage_usage().await;
         let sample = self.latest.lock().unwrap_or_else(PoisonError::into_inner).clone();
-        Ok(host_usage(&sample, capacity, storages))
+        let shared = shared_memory(&instances.admission.facts.current());
+        Ok(host_usage(&sample, capacity, storages, shared))
     }
 
     /// Returns the usage that the sampling loop published last. Unlike [`current`](Self::current), this touches
@@ -78,13 +80,19 @@ impl UsageMonitor {
     }
 }
 
-fn host_usage(sample: &HostSample, capacity: Capacity, storages: Vec<Storage>) -> HostUsage {
+fn host_usage(
+    sample: &HostSample,
+    capacity: Capacity,
+    storages: Vec<Storage>,
+    shared: Option<api::Mib>,
+) -> HostUsage {
     HostUsage {
         sampled_at: sample.sampled_at,
         cpu_percent: sample.cpu_percent,
         memory_used_mib: sample.memory_used,
         memory_promised_mib: capacity.memory_allocated,
         memory_free_mib: capacity.memory_free,
+        memory_shared_mib: shared,
         disk_total_mib: sample.disk_total,
         disk_promised_mib: capacity.disk_allocated,
         disk_free_mib: capacity.disk_free,
@@ -113,11 +121,12 @@ pub async fn run_sampling_loop(
             let samples = sample_guests(&mut samplers, running);
             (samplers, samples, monitor.refresh())
         });
-        let Ok((returned_samplers, samples, host_result)) = work.await else {
+        let Ok((returned_samplers, mut samples, host_result)) = work.await else {
             tracing::error!("usage sampling task failed; sampling has stopped");
             return;
         };
         samplers = returned_samplers;
+        instances.reconciler.lend_memory(&mut samples).await;
         instances.registry.update_usage(&samples).await;
         if let Err(error) = host_result {
             tracing::warn!(

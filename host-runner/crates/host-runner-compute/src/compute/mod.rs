@@ -14,6 +14,7 @@ pub mod firewall_rules;
 mod hardware;
 pub mod hardware_rules;
 mod imported;
+pub mod lending;
 pub mod manager;
 pub mod metrics;
 pub mod rbd_upkeep;

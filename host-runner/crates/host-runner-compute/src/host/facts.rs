@@ -24,6 +24,7 @@ use crate::images::ImageStore;
 use crate::network::NetworkStatus;
 use crate::sys::fs::{FileError, file_error};
 use crate::sys::power::wake_on_lan_macs;
+use crate::sys::state_file::{OnCorruption, StateFile};
 
 /// Minimum amount of memory reserved for the host itself.
 const MIN_HOST_RESERVE: Mib = Mib(512);
@@ -105,6 +106,7 @@ impl HostProbe {
             hardware: Some(Box::new(hardware)),
             supports_firewall: true,
             supports_containers: crate::images::tiny::supports_containers(),
+            overcommit: Some(self.overcommit_file().load_or_log().unwrap_or_default()),
             capabilities,
             agent_version: env!("CARGO_PKG_VERSION").to_owned(),
             api_version: API_VERSION.to_owned(),
@@ -158,6 +160,14 @@ impl HostProbe {
                 None
             }
         }
+    }
+
+    pub(super) fn overcommit_file(&self) -> StateFile<api::Overcommit> {
+        StateFile::new(
+            self.settings.state_dir.join("overcommit.json"),
+            1,
+            OnCorruption::SetAside,
+        )
     }
 
     fn is_draining(&self) -> bool {

@@ -8,13 +8,13 @@ use std::time::Duration;
 
 use api::{
     ApiError, ClusterConfig, ClusterNetworkStatus, ErrorCode, EventBody, HaStatus, Health, HostInfo,
-    IngressStatus, Notifications, PoolMember, ServiceState, VirtualIpStatus,
+    IngressStatus, Notifications, Overcommit, PoolMember, ServiceState, VirtualIpStatus,
 };
 use tokio_util::sync::CancellationToken;
 use uuid::Uuid;
 
 use super::peer_cpu_models::PeerCpuModels;
-use super::{HostError, HostProbe, cluster_config};
+use super::{HostError, HostProbe, cluster_config, page_sharing};
 use crate::images::ImageStore;
 use crate::state::events::EventLog;
 use crate::state::tombstones::Tombstones;
@@ -34,7 +34,7 @@ pub struct HostInfoCache {
     latest: RwLock<Arc<HostInfo>>,
     peer_cpu_models: PeerCpuModels,
     tombstones: Arc<Tombstones>,
-    /// Serializes updates to the cluster configuration.
+    /// Serializes updates to the cluster configuration and the host's settings.
     config_lock: Mutex<()>,
 }
 
@@ -57,6 +57,17 @@ impl HostInfoCache {
         events: Arc<EventLog>,
     ) -> Result<Self, HostError> {
         let initial = probe.facts(&images).await?;
+        if initial
+            .overcommit
+            .as_ref()
+            .is_some_and(|settings| settings.page_sharing)
+            && let Err(error) = page_sharing::set_running(true)
+        {
+            tracing::error!(
+                error = &error as &dyn std::error::Error,
+                "cannot start page sharing"
+            );
+        }
         Ok(Self {
             peer_cpu_models: PeerCpuModels::load(probe.state_dir()),
             tombstones: Arc::new(Tombstones::open(probe.state_dir())),
@@ -77,6 +88,32 @@ impl HostInfoCache {
     pub fn set_draining(&self, draining: bool) -> Result<Arc<HostInfo>, HostError> {
         self.probe.set_draining(draining)?;
         self.store_probed(self.probe.refresh(&self.current())?);
+        Ok(self.current())
+    }
+
+    /// Applies and persists a change of the settings for overcommitment, and returns the updated facts.
+    pub fn update_overcommit(&self, change: impl FnOnce(&mut Overcommit)) -> Result<Arc<HostInfo>, ApiError> {
+        let _guard = self.config_lock.lock().unwrap_or_else(PoisonError::into_inner);
+        let previous = self.current().overcommit.clone().unwrap_or_default();
+        let mut settings = previous.clone();
+        change(&mut settings);
+        if settings.page_sharing != previous.page_sharing {
+            page_sharing::set_running(settings.page_sharing).map_err(|error| {
+                let message =
+                    format!("page sharing needs a kernel with KSM and an agent that runs as root: {error}");
+                ApiError::new(ErrorCode::WrongState, message)
+            })?;
+        }
+        if settings != previous {
+            self.probe
+                .overcommit_file()
+                .save_with_version(&settings)
+                .map_err(|error| error.to_api())?;
+            self.update(|latest| HostInfo {
+                overcommit: Some(settings),
+                ..latest.clone()
+            });
+        }
         Ok(self.current())
     }
 
@@ -261,6 +298,7 @@ impl HostInfoCache {
     fn store_probed(&self, probed: HostInfo) {
         self.update(|latest| HostInfo {
             health: latest.health.clone(),
+            overcommit: latest.overcommit.clone(),
             links: latest.links.clone(),
             failover: latest.failover.clone(),
             services: latest.services.clone(),

@@ -159,6 +159,8 @@ impl ProcessSampler {
         Ok(Some(InstanceUsage {
             cpu_percent,
             memory_mib,
+            guest_memory_mib: None,
+            loan: None,
         }))
     }
 

@@ -113,6 +113,15 @@ impl NewDisks {
         Self::with_sources(disks, base)
     }
 
+    /// Returns the total size of the images that the disks start from. Thin-provisioned disks can be far larger.
+    pub fn image_size(&self) -> Mib {
+        let sizes = self.disks.iter().filter_map(|disk| match &disk.source {
+            NewDiskSource::Image(path) => Some(path.metadata().ok()?.len()),
+            _ => None,
+        });
+        Mib::ceil_from_bytes(sizes.sum())
+    }
+
     /// Describes disks that are initialized from `sources`, in order. Any remaining disks are blank.
     pub fn with_sources(disks: &[DiskSpec], sources: impl IntoIterator<Item = NewDiskSource>) -> Self {
         let mut sources = sources.into_iter();

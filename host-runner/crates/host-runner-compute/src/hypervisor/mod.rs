@@ -9,6 +9,7 @@ pub mod console;
 mod descriptor;
 mod disk_full;
 pub mod disk_mirror;
+pub mod elastic;
 mod error;
 pub mod firmware_state;
 pub mod guest_agent;
@@ -207,6 +208,17 @@ pub struct LaunchConfig {
 }
 
 impl LaunchConfig {
+    /// Returns the most vCPUs that the guest can get while it runs. The number of its devices' queues follows from this.
+    fn vcpus_max(&self) -> u32 {
+        self.requested.hotplug.map_or(self.vcpus, |range| range.vcpus_max)
+    }
+
+    /// Returns the memory that is not hot-plugged.
+    fn boot_memory(&self) -> Mib {
+        self.memory
+            .saturating_sub(self.requested.hotplugged_memory(self.memory))
+    }
+
     /// Returns the raw disks that follow the instance's own, with their device names.
     fn read_only_disks(&self) -> impl Iterator<Item = (&'static str, &Path)> {
         let seed = self
@@ -399,6 +411,11 @@ pub trait Guest: Send + Sync + std::fmt::Debug {
 
     /// Returns the hypervisor's disk mirroring, if it has any.
     fn disk_mirror(&mut self) -> Option<&mut dyn disk_mirror::DiskMirror> {
+        None
+    }
+
+    /// Returns the control over the guest's size, if the hypervisor has one and is connected.
+    fn elastic(&mut self) -> Option<&mut dyn elastic::ElasticGuest> {
         None
     }
 

@@ -162,6 +162,8 @@ pub struct SpawnOptions<'a> {
     pub stderr: &'a Path,
     /// The cgroup to run in.
     pub cgroup: &'a GuestCgroup,
+    /// Whether to turn off transparent huge pages for the process.
+    pub forbids_huge_pages: bool,
 }
 
 /// Like [`spawn_detached`], but the child also holds the lock at `lock_path`, where its PID is recorded.
@@ -215,7 +217,7 @@ pub fn spawn_detached(
         .stdin(stdin)
         .stdout(Stdio::null())
         .stderr(Stdio::from(stderr));
-    configure_pre_exec(&mut command, options.cgroup.open_procs_files(), inherited_fds);
+    configure_pre_exec(&mut command, options, inherited_fds);
     let child = command.spawn().map_err(|err| HypervisorError::Spawn {
         hypervisor: options.hypervisor,
         program: program.display().to_string(),
@@ -239,13 +241,17 @@ pub fn spawn_detached(
     unsafe_code,
     reason = "std has no safe way to start a session, join cgroups or keep descriptors between fork and exec"
 )]
-fn configure_pre_exec(command: &mut Command, cgroup_procs: Vec<OwnedFd>, inherited: Vec<OwnedFd>) {
+fn configure_pre_exec(command: &mut Command, options: &SpawnOptions<'_>, inherited: Vec<OwnedFd>) {
+    let (cgroup_procs, forbids_huge_pages) = (options.cgroup.open_procs_files(), options.forbids_huge_pages);
     // SAFETY: the closure runs between fork and exec, where only async-signal-safe calls are allowed.
-    // `setsid`, `write` and `fcntl` qualify: rustix issues the system calls directly, without locking or
+    // `setsid`, `prctl`, `write` and `fcntl` qualify: rustix issues the system calls directly, without locking or
     // allocating, and its error is a plain integer.
     unsafe {
         command.pre_exec(move || {
             rustix::process::setsid()?;
+            if forbids_huge_pages {
+                rustix::thread::disable_transparent_huge_pages(true)?;
+            }
             for cgroup in &cgroup_procs {
                 // The parent checks the result, since it can log a failure.
                 let _checked_by_parent = rustix::io::write(cgroup, b"0");

@@ -71,6 +71,8 @@ pub struct ClusterState<T> {
     pub epochs: BTreeMap<Uuid, u64>,
     /// The revision of each host's latest heartbeat.
     pub heartbeats: BTreeMap<Uuid, i64>,
+    /// The failover delay that each host has announced last.
+    pub failover_delays: BTreeMap<Uuid, Versioned<std::time::Duration>>,
     /// Hosts that cannot be voting members.
     pub client_only_hosts: BTreeSet<Uuid>,
     /// The HA-protected instances.

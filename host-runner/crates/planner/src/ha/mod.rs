@@ -13,6 +13,9 @@
 //! where K is the time to kill a guest whose lease has expired, and r is the clock rate error (at most 8%,
 //! while chrony slews a clock). That leaves 7 s for K: the agent's guard process needs 1 s, and the watchdog
 //! behind it 6 s.
+//!
+//! With fast failover, a host takes shorter leases and announces the matching delay with each heartbeat. The others need
+//! no setting of their own, and one that ignores the announcement merely waits longer.
 
 mod cluster_state;
 mod voting;
@@ -33,6 +36,10 @@ pub const FAILOVER_DELAY: Duration = Duration::from_secs(22);
 /// How long an instance may run after a heartbeat was sent. etcd recovers from a leader failure within 6 s
 /// (measured).
 pub const LEASE_DURATION: Duration = Duration::from_secs(12);
+/// Replaces [`HEARTBEAT_INTERVAL`] with fast failover.
+pub const FAST_HEARTBEAT_INTERVAL: Duration = Duration::from_secs(1);
+/// Replaces [`LEASE_DURATION`] with fast failover.
+pub const FAST_LEASE_DURATION: Duration = Duration::from_secs(6);
 /// How long a host may miss heartbeats before the others increment its epoch.
 pub const UNREACHABLE_TIMEOUT: Duration = Duration::from_secs(8);
 /// Replaces [`FAILOVER_DELAY`] for a host whose heartbeat has not been seen to advance: after a power failure
@@ -44,6 +51,11 @@ const LEADER_STAGGER: Duration = Duration::from_secs(4);
 /// A longer gap between reads of the cluster store restarts the measurement of missed heartbeats.
 const READ_GAP_MAX: Duration = Duration::from_secs(5);
 
+/// Returns the failover delay that [`FAST_LEASE_DURATION`] allows. K is 2.7 s, or 6.4 s if a watchdog must have its turn.
+pub const fn fast_failover_delay(has_watchdog: bool) -> Duration {
+    Duration::from_secs(if has_watchdog { 14 } else { 10 })
+}
+
 /// A host's latest heartbeat, as observed by another host.
 #[derive(Debug, Clone, Copy)]
 struct ObservedHeartbeat {
@@ -52,6 +64,17 @@ struct ObservedHeartbeat {
     observed_at: Duration,
     /// Whether an earlier revision was observed before this one.
     has_advanced: bool,
+    /// The failover delay that came with this revision.
+    delay: Duration,
+}
+
+/// Returns the delay that was written together with the host's latest heartbeat.
+fn announced_delay<T>(state: &ClusterState<T>, host: Uuid) -> Duration {
+    let announced = state
+        .failover_delays
+        .get(&host)
+        .filter(|delay| state.heartbeats.get(&host) == Some(&delay.revision));
+    announced.map_or(FAILOVER_DELAY, |delay| delay.value)
 }
 
 /// Tracks every host's heartbeats on this host's clock.
@@ -86,6 +109,7 @@ impl HeartbeatTracker {
                 revision: *revision,
                 observed_at: now,
                 has_advanced: false,
+                delay: announced_delay(state, *host),
             };
             let last = self.heartbeats.entry(*host).or_insert(fresh);
             let has_advanced = last.has_advanced || last.revision != *revision;
@@ -113,6 +137,7 @@ impl HeartbeatTracker {
                     revision: *revision,
                     observed_at: now,
                     has_advanced: true,
+                    delay: announced_delay(observed, *host),
                 };
             }
         }
@@ -143,8 +168,10 @@ impl HeartbeatTracker {
 
     /// Returns the delay until the next read, which is shorter around the time a failover is due.
     pub fn next_read_delay(&self, now: Duration) -> Duration {
-        let is_due = |host| self.age(host, now).abs_diff(FAILOVER_DELAY) <= 2 * HEARTBEAT_INTERVAL;
-        if self.heartbeats.keys().copied().any(is_due) {
+        let is_due = |last: &ObservedHeartbeat| {
+            now.saturating_sub(last.observed_at).abs_diff(last.delay) <= 2 * HEARTBEAT_INTERVAL
+        };
+        if self.heartbeats.values().any(is_due) {
             HEARTBEAT_INTERVAL / 8
         } else {
             HEARTBEAT_INTERVAL
@@ -153,15 +180,11 @@ impl HeartbeatTracker {
 
     /// Returns how long to wait before failing over a host's instances.
     pub fn failover_delay(&self, host: Uuid) -> Duration {
-        let has_advanced = self
+        let last = self
             .heartbeats
             .get(&host)
-            .is_some_and(|heartbeat| heartbeat.has_advanced);
-        if has_advanced {
-            FAILOVER_DELAY
-        } else {
-            BOOT_GRACE_PERIOD
-        }
+            .filter(|heartbeat| heartbeat.has_advanced);
+        last.map_or(BOOT_GRACE_PERIOD, |heartbeat| heartbeat.delay)
     }
 }
 

@@ -614,3 +614,30 @@ fn synchronous_instance_goes_only_to_a_host_with_all_its_writes() {
     // The replica's host fails too, and the former owner returns.
     assert_eq!(choose_next_owner(&failed_over, &state, &[owner.host]), None);
 }
+
+#[test]
+fn fast_failover_applies_only_to_the_heartbeat_that_announced_it() {
+    let (host, mut tracker) = (Uuid::from_u128(1), HeartbeatTracker::default());
+    for (revision, expected_s) in [(1, 300), (2, 22), (3, 10), (4, 22)] {
+        let mut state = cluster_state(&[(1, revision)], &[]);
+        state.failover_delays.insert(
+            host,
+            Versioned {
+                value: fast_failover_delay(false),
+                revision: 3,
+            },
+        );
+        tracker.observe(&state, second(revision.unsigned_abs()));
+        assert_eq!(tracker.failover_delay(host), second(expected_s));
+    }
+}
+
+#[test]
+fn fast_failover_leaves_time_to_fence_with_the_worst_clocks() {
+    for (has_watchdog, kill_s) in [(false, 1), (true, 6)] {
+        assert!(
+            fast_failover_delay(has_watchdog)
+                >= (FAST_LEASE_DURATION.div_f64(0.92) + second(kill_s)).mul_f64(1.08)
+        );
+    }
+}

@@ -18,6 +18,8 @@ pub enum HostFeature {
     UdpForwards,
     /// An agent that can run container images.
     Containers,
+    /// An agent that supports hot-plug, memory guarantees and page sharing.
+    Elasticity,
     /// UEFI firmware.
     Uefi,
     /// UEFI firmware with Secure Boot.
@@ -41,7 +43,7 @@ impl HostFeature {
     /// Returns a clause that says why a host lacks the feature, or how to add it.
     pub(crate) fn remedy(&self) -> &'static str {
         match self {
-            Self::HardwareSettings | Self::Firewall | Self::UdpForwards => {
+            Self::HardwareSettings | Self::Firewall | Self::UdpForwards | Self::Elasticity => {
                 "which the host's agent does not support: update the agent"
             }
             Self::Containers => "which takes a current agent on Debian or Ubuntu",
@@ -60,6 +62,7 @@ impl fmt::Display for HostFeature {
             Self::Firewall => f.write_str("firewall rules"),
             Self::UdpForwards => f.write_str("UDP port forwards"),
             Self::Containers => f.write_str("support for container images"),
+            Self::Elasticity => f.write_str("elastic sizing"),
             Self::Uefi => f.write_str("UEFI firmware"),
             Self::SecureBoot => f.write_str("Secure Boot firmware"),
             Self::Tpm => f.write_str("a TPM"),

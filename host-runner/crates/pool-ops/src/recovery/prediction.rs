@@ -209,8 +209,14 @@ impl<'a> HostFailure<'a> {
         if let Some(gap) = self.ha_gap(replication) {
             return (RecoveryOutcome::ManualFailover { host }, data_loss, Some(gap));
         }
+        // Hosts do not report whether they have a watchdog, so assume the longer delay.
+        let delay = if failed.info.has_fast_failover() {
+            planner::ha::fast_failover_delay(true)
+        } else {
+            FAILOVER_DELAY
+        };
         // The others see the last heartbeat up to one interval after it was sent.
-        let back_after_s = back_after_s(FAILOVER_DELAY + HEARTBEAT_INTERVAL, instance);
+        let back_after_s = back_after_s(delay + HEARTBEAT_INTERVAL, instance);
         let is_on_qemu = (instance.engine.as_ref()).is_some_and(|engine| engine.kind == HypervisorKind::Qemu);
         let could_be_synchronous =
             !replication.is_synchronous() && is_on_qemu && !disks.iter().any(is_shared);

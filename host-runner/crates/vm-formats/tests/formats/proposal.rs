@@ -140,3 +140,19 @@ fn any_name_becomes_an_instance_name() {
     }
     assert_eq!(instance_name(&format!("{} b", "a".repeat(62))), "a".repeat(62));
 }
+
+#[test]
+fn balloon_below_the_memory_size_becomes_the_guarantee() {
+    for (balloon, guaranteed) in [
+        (1024, Some(1024)),
+        (32, Some(128)),
+        (0, None),
+        (4096, None),
+        (1_u64 << 40, None),
+    ] {
+        let config = format!("memory: 4096\nballoon: {balloon}\nallow-ksm: 0");
+        let spec = proxmox::read(config.as_bytes(), "db").unwrap().spec;
+        assert_eq!(spec.hardware().guaranteed_memory_mib, guaranteed.map(api::Mib));
+        assert_eq!(spec.hardware().share_pages, Some(false));
+    }
+}

@@ -271,6 +271,15 @@ impl InstanceResource {
     /// Changes the spec, and shuts the instance down first if the change needs that.
     async fn change_spec(&self, pool: &Pool) -> Result<()> {
         let mut found = self.require(pool).await?;
+        let (agent, current) = (&found.host.agent, &found.instance);
+        let mut wanted = current.spec.clone();
+        self.write_to(&mut wanted);
+        // Only growth is certain to be complete when the request returns.
+        let grows = wanted != current.spec && wanted.memory_mib >= current.spec.memory_mib;
+        if let Some(config) = current.live_resize(&wanted).filter(|_| self.running && grows) {
+            let resized = agent.client.set_hardware(&agent.context, current.id, &config);
+            return agent.check(resized.await).map(drop);
+        }
         if !self.running || self.needs_shutdown(&found.instance.spec) {
             found = self.set_power_state(pool, false).await?;
         }

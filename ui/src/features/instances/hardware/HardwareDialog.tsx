@@ -13,7 +13,8 @@ import { NicEditor } from './NicEditor';
 import { DeviceForm, FolderForm } from './PassthroughForms';
 import { ProcessorEditor } from './ProcessorEditor';
 import { listRows, type HardwareRow } from './rows';
-import { CdForm, ChoiceForm, MemoryForm, SmbiosForm, TpmForm } from './SettingForms';
+import { CdForm, ChoiceForm, SmbiosForm, TpmForm } from './SettingForms';
+import { HotplugForm, MemoryForm } from './SizeForms';
 
 type Dialog = Extract<OpenDialog, { kind: 'add_hardware' | 'edit_hardware' | 'remove_hardware' }>;
 
@@ -43,6 +44,8 @@ function PartForm({ part, ...props }: PartFormProps & Pick<HardwareTarget, 'part
       return <ProcessorEditor {...props} />;
     case 'memory':
       return <MemoryForm {...props} />;
+    case 'hotplug':
+      return <HotplugForm {...props} />;
     case 'tpm':
       return <TpmForm {...props} />;
     case 'smbios':

@@ -1,7 +1,8 @@
 import type { ReactNode } from 'react';
 
 import type { HardwareConfig } from '../../../api/generated/contract';
-import { hardwareDisabledReason } from '../../../domain/hardware';
+import { isLiveResize } from '../../../domain/elastic';
+import { currentHardware, hardwareDisabledReason } from '../../../domain/hardware';
 import type { Message } from '../../../domain/message';
 import { useI18n } from '../../../i18n/useI18n';
 import { FormDialog } from '../../../primitives/FormDialog';
@@ -42,7 +43,13 @@ export function HardwareForm({ context, title, submitLabel, changed, isLive = fa
   return (
     <FormDialog
       title={title}
-      subtitle={i18n.t(!instance.wanted_running ? 'change.line' : isLive ? 'change.line.now' : 'hardware.line.pending')}
+      subtitle={i18n.t(
+        !instance.wanted_running
+          ? 'change.line'
+          : isLive || (isChanged && isLiveResize(currentHardware(instance), changed))
+            ? 'change.line.now'
+            : 'hardware.line.pending',
+      )}
       closeLabel={i18n.t('dialog.close')}
       cancelLabel={i18n.t('dialog.cancel')}
       submit={{ label: submitLabel, isDanger, disabledReason: reason && i18n.format(reason) }}

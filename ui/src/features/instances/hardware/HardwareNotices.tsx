@@ -1,7 +1,8 @@
 // Notices about hardware that waits for the user: pending changes, a better CPU model, and NICs without a link.
 
 import { actionDisabledReason } from '../../../domain/actions';
-import { hardwareDisabledReason, isOffline, nextHardware } from '../../../domain/hardware';
+import { isLiveResize } from '../../../domain/elastic';
+import { currentHardware, hardwareDisabledReason, isOffline, nextHardware } from '../../../domain/hardware';
 import { useI18n } from '../../../i18n/useI18n';
 import { Button } from '../../../primitives/Button';
 import { Actions, Notice } from '../../../primitives/Panel';
@@ -22,7 +23,8 @@ export function PendingNotice({ host, instance }: InstanceProps) {
     <Notice tone="warn">
       <div className={styles.banner}>
         <p role="status">
-          <b>{i18n.t('hardware.pending')}</b> {i18n.t('hardware.pending.line')}
+          <b>{i18n.t('hardware.pending')}</b>{' '}
+          {i18n.t(isLiveResize(currentHardware(instance), instance.pending_hardware) ? 'elastic.releasing' : 'hardware.pending.line')}
         </p>
         <Actions>
           <Button

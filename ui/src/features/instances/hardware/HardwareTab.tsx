@@ -19,6 +19,7 @@ import { DEVICE_PARTS, listRows, OPTION_PARTS } from './rows';
 const ICONS: Readonly<Record<HardwareTarget['part'], IconName>> = {
   processor: 'chip',
   memory: 'memory',
+  hotplug: 'bolt',
   firmware: 'settings',
   machine: 'host',
   tpm: 'shield',

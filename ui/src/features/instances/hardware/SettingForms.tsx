@@ -2,13 +2,11 @@
 
 import { useState } from 'react';
 
-import { SPEC_BOUNDS, VIRTIO_WIN_IMAGE } from '../../../api/generated/contract';
+import { VIRTIO_WIN_IMAGE } from '../../../api/generated/contract';
 import { isCd, listCdDrives } from '../../../domain/hardware';
-import { parseSizeMib } from '../../../domain/userInput';
 import { parseUuid } from '../../../domain/uuid';
 import { useI18n } from '../../../i18n/useI18n';
 import { Field, Select } from '../../../primitives/Field';
-import { isWithin } from '../bounds';
 import { choiceFor, type ChoicePart } from './choices';
 import { withCd, withHardware } from './edits';
 import { HardwareForm, type PartFormProps } from './HardwareForm';
@@ -25,25 +23,6 @@ export function ChoiceForm({ part, ...props }: PartFormProps & { part: ChoicePar
         onValue={setValue}
         options={choice.options}
         hint={i18n.t(`hardware.hint.${part}`)}
-      />
-    </HardwareForm>
-  );
-}
-
-export function MemoryForm(props: PartFormProps) {
-  const i18n = useI18n();
-  const { config } = props.context;
-  const [text, setText] = useState(String(config.memory_mib));
-  const size = parseSizeMib(text);
-  const changed = isWithin(size, SPEC_BOUNDS.memory_mib) ? { ...config, memory_mib: size } : undefined;
-  return (
-    <HardwareForm {...props} changed={changed}>
-      <Field
-        label={i18n.t('start.memory')}
-        value={text}
-        onValue={setText}
-        hint={i18n.join(i18n.t('start.size.is', { size: size ?? 0 }), i18n.t('change.memory.hint'))}
-        problem={changed ? undefined : i18n.t('start.size.bad', { ...SPEC_BOUNDS.memory_mib })}
       />
     </HardwareForm>
   );

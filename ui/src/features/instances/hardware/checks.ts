@@ -1,6 +1,7 @@
 // What a hardware change cannot do, and what it puts at risk. The host validates again; these checks explain earlier.
 
 import type { HardwareConfig } from '../../../api/generated/contract';
+import { fitsHotplugRange } from '../../../domain/elastic';
 import { attachmentOf, hasPoolNic, isCustomized, listCdDrives, listMissingSupport, listNics } from '../../../domain/hardware';
 import { limitsNetwork } from '../../../domain/limits';
 import type { Message } from '../../../domain/message';
@@ -18,6 +19,7 @@ function keysWhere(conditions: Partial<Record<MessageKey, boolean>>): Message[] 
 function listConflicts({ host, instance: { spec }, image }: HardwareContext, config: HardwareConfig): readonly Message[] {
   const { hardware } = config;
   const ideDisks = (hardware.disks ?? []).filter(({ bus }) => bus === 'ide').length;
+  const { hotplug: range } = hardware;
   const needsQemu = isCustomized(hardware);
   return [
     ...keysWhere({
@@ -28,6 +30,9 @@ function listConflicts({ host, instance: { spec }, image }: HardwareContext, con
       'hardware.conflict.ide': ideDisks > 0 && machineFamily(hardware) !== 'i440fx',
       'hardware.conflict.ide_full': ideDisks > 0 && ideDisks + listCdDrives(hardware, image).length > IDE_DEVICES_MAX,
     }),
+    ...(range && !fitsHotplugRange(config)
+      ? [{ key: 'elastic.range.outside' as const, values: { vcpus: range.vcpus_max, min: range.memory_min_mib, max: range.memory_max_mib } }]
+      : []),
     ...listMissingSupport(hardware, host),
   ];
 }

@@ -2,6 +2,7 @@
 
 import type { BootDevice, DeviceRequest, HostDevice } from '../../../api/generated/contract';
 import { createHostNamer } from '../../../domain/displayNames';
+import { guaranteedMib } from '../../../domain/elastic';
 import { formatMib } from '../../../domain/format';
 import { attachmentOf, currentHardware, listCdDrives, listNics, type HardwareTarget, type ListPart, type Nic, type SinglePart } from '../../../domain/hardware';
 import { describeDiskLimit, describeNetworkLimit } from '../../../domain/limits';
@@ -32,6 +33,7 @@ export interface HardwareRow extends Omit<Part, 'value'> {
 export const DEVICE_PARTS: readonly HardwareTarget['part'][] = [
   'processor',
   'memory',
+  'hotplug',
   'firmware',
   'machine',
   'tpm',
@@ -54,7 +56,7 @@ export function bootDeviceName({ kind, index }: BootDevice, i18n: I18n): string 
 function listSingleParts(context: HardwareContext, i18n: I18n): readonly Part[] {
   const { instance, config } = context;
   const { hardware } = config;
-  const { cpu_topology: topology, windows_setup: setup } = hardware;
+  const { cpu_topology: topology, windows_setup: setup, hotplug } = hardware;
   const single = (part: SinglePart, value: string, note?: string): Part => ({ target: { part }, name: i18n.t(`hardware.part.${part}`), value, note });
   const chosen = (part: SinglePart & ChoicePart, note?: string) => {
     const { value, options } = choiceFor(context, part, 0, i18n);
@@ -67,16 +69,25 @@ function listSingleParts(context: HardwareContext, i18n: I18n): readonly Part[] 
     topology &&
       i18n.t('hardware.topology', {
         sockets: topology.sockets,
-        cores: config.vcpus / topology.sockets / topology.threads_per_core,
+        cores: (hotplug?.vcpus_max ?? config.vcpus) / topology.sockets / topology.threads_per_core,
         threads: topology.threads_per_core,
       }),
     hardware.cpu_model,
   );
   const bootOrder = (hardware.boot_order ?? defaultBootOrder(context, hardware)).map((device) => bootDeviceName(device, i18n)).join(' → ');
+  const loan = instance.usage?.loan;
+  const memory = joinDetails(
+    formatMib(config.memory_mib, i18n.locale),
+    hardware.guaranteed_memory_mib !== undefined && i18n.t('elastic.guaranteed', { size: guaranteedMib(config) }),
+  );
+  const range = hotplug
+    ? i18n.t('elastic.range', { vcpus: hotplug.vcpus_max, min: hotplug.memory_min_mib, max: hotplug.memory_max_mib })
+    : i18n.t('elastic.off');
   const hasScsi = hardware.scsi_controller !== undefined || hardware.disks?.some(({ bus }) => bus === 'scsi') === true;
   return [
     single('processor', processor, startedWith(instance.cpu_model, hardware.cpu_model)),
-    single('memory', formatMib(config.memory_mib, i18n.locale)),
+    single('memory', memory, loan && (loan.lacks_balloon ? i18n.t('elastic.no_balloon') : i18n.t('elastic.granted', { size: loan.granted_mib }))),
+    ...(context.host.host?.overcommit ? [single('hotplug', range)] : []),
     chosen('firmware'),
     chosen('machine', startedWith(instance.machine_type, hardware.machine_type)),
     ...(hardware.tpm === true ? [single('tpm', i18n.t('hardware.tpm.value'))] : []),

@@ -9,8 +9,8 @@ use super::subprocess::BuildCommand;
 
 /// Modules for the network, the disk and the power button.
 const REQUIRED_MODULES: [&str; 5] = ["virtio_pci", "virtio_blk", "virtio_net", "evdev", "button"];
-/// Included if the kernel has them: virtio without PCI, entropy from the host and the memory balloon.
-const OPTIONAL_MODULES: [&str; 3] = ["virtio_mmio", "virtio_rng", "virtio_balloon"];
+/// Included if the kernel has them: virtio without PCI, entropy from the host, the balloon and memory hot-plug.
+const OPTIONAL_MODULES: [&str; 4] = ["virtio_mmio", "virtio_rng", "virtio_balloon", "virtio_mem"];
 
 /// Returns the input for the recipe fingerprint, so that any change to the module lists triggers a rebuild.
 pub(super) fn fingerprint_input() -> Vec<u8> {

@@ -503,6 +503,15 @@ pub struct HardwareShape {
 }
 
 impl HardwareShape {
+    fn fits(&self, spec: &InstanceSpec) -> bool {
+        let mut current = Self::from_spec(spec);
+        if spec.hardware().hotplug.is_some() {
+            // The resumed guest plugs the memory that was added since.
+            current.memory_mib = current.memory_mib.min(self.memory_mib);
+        }
+        *self == current
+    }
+
     /// Extracts the shape from a spec.
     pub fn from_spec(spec: &InstanceSpec) -> Self {
         let mut hardware = spec.hardware().clone();
@@ -512,6 +521,9 @@ impl HardwareShape {
         for nic in &mut hardware.nics {
             nic.disconnected = false;
         }
+        // Only the presence of a guarantee changes the balloon device.
+        hardware.guaranteed_memory_mib = hardware.guaranteed_memory_mib.and(Some(Mib::ZERO));
+        hardware.share_pages = None;
         hardware.normalize();
         Self {
             hardware: Some(Box::new(hardware)).filter(|hardware| !hardware.is_default()),
@@ -564,11 +576,7 @@ impl SnapshotRecord {
 
     /// Returns whether the snapshot has guest memory that can be resumed under `spec`.
     pub fn can_resume_with(&self, spec: &InstanceSpec) -> bool {
-        self.info.memory_mib.is_some()
-            && self
-                .shape
-                .as_ref()
-                .is_none_or(|saved| *saved == HardwareShape::from_spec(spec))
+        self.info.memory_mib.is_some() && self.shape.as_ref().is_none_or(|saved| saved.fits(spec))
     }
 
     /// Returns whether the snapshot still has to be taken.
@@ -707,7 +715,12 @@ impl InstanceRecord {
         }
     }
 
-    /// Returns the memory allocated to the instance: all of it while the instance is admitted to run or its
+    /// Returns the memory that the host lends to the running guest, if it has a guarantee.
+    pub fn loan(&self) -> Option<api::MemoryLoan> {
+        self.runtime.usage.as_ref()?.loan
+    }
+
+    /// Returns the memory allocated to the instance: its guarantee while the instance is admitted to run or its
     /// guest may be running, otherwise none.
     ///
     /// An instance that was shut down for a migration keeps its allocation until the destination commits,
@@ -720,7 +733,7 @@ impl InstanceRecord {
             || may_restart_here
             || self.may_be_running()
         {
-            self.spec.memory_mib
+            self.spec.reserved_memory(self.loan())
         } else {
             Mib::ZERO
         }

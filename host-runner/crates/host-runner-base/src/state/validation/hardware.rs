@@ -149,7 +149,7 @@ fn check_cpu(spec: &InstanceSpec) -> Result<(), HardwareViolation> {
         "hardware.cpu_topology",
         || "expected at least one socket, and 1 or 2 threads per core".to_owned(),
     )?;
-    let vcpus = spec.vcpus;
+    let vcpus = hardware.hotplug.map_or(spec.vcpus, |range| range.vcpus_max);
     require(
         vcpus.is_multiple_of(sockets.saturating_mul(threads_per_core)),
         "hardware.cpu_topology",

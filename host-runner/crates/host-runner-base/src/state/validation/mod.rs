@@ -3,6 +3,7 @@
 
 mod container;
 pub mod devices;
+mod elastic;
 mod firewall;
 mod hardware;
 mod networks;
@@ -337,6 +338,7 @@ pub fn check_create(body: &CreateInstance) -> Result<(), ValidationError> {
     check_range("memory_mib", spec.memory_mib.0, SPEC_BOUNDS.memory_mib)?;
     check_disks(&spec.disks)?;
     networks::check(spec)?;
+    elastic::check(spec)?;
     hardware::check(spec)?;
     devices::check(spec.hardware())?;
     windows_setup::check(spec)?;
@@ -524,6 +526,14 @@ fn check_first_boot(settings: &CloudInitSettings) -> Result<(), ValidationError>
 
 /// Checks that the instance has at least the memory that its image needs to boot.
 pub fn check_memory_for_image(spec: &InstanceSpec, memory_min: Mib) -> Result<(), ValidationError> {
+    if let Some(range) = spec.hardware().hotplug {
+        check_at_least(
+            "hardware.hotplug.memory_min_mib",
+            range.memory_min_mib,
+            memory_min,
+            SPEC_BOUNDS.memory_mib,
+        )?;
+    }
     check_at_least("memory_mib", spec.memory_mib, memory_min, SPEC_BOUNDS.memory_mib)
 }
 

@@ -273,14 +273,14 @@ fn extent_at(image: &Image, offset: u64, max_length: u64) -> io::Result<(ExtentS
     })
 }
 
-/// Merges two adjacent layers into a new file at `path`, which is an overlay on `backing`.
+/// Merges adjacent layers into a new file at `path`, which is an overlay on `backing`.
 pub fn merge(
-    pair: &[DiskFile],
+    layers: &[DiskFile],
     backing: &[DiskFile],
     path: &Path,
     on_progress: ProgressCallback<'_>,
 ) -> Result<(), SparseCopyError> {
-    let source = open(pair).map_err(SparseCopyError::Read)?;
+    let source = open(layers).map_err(SparseCopyError::Read)?;
     let name = backing.first().map(|file| (file.name(), file.format));
     let created = match name {
         Some((name, format)) => create_overlay(path, (&name, format), source.size()),

@@ -28,6 +28,7 @@
 
 mod header;
 mod image;
+mod merge_policy;
 mod mirror;
 mod relocate;
 mod removal;
@@ -44,6 +45,7 @@ use uuid::Uuid;
 
 use self::header::Qcow2Header;
 pub use self::image::{DiskReader, HoleFinder, Qcow2Writer};
+use self::merge_policy::Urgency;
 pub use self::relocate::has_pins;
 use crate::state::device_name::device_name;
 use crate::sys::fs::{FileError, file_error, remove_file_if_exists, rename, sync_dir};
@@ -60,7 +62,7 @@ const _: () = assert!(
     "a chain must hold all layers that are in use at once, and a few that await compaction"
 );
 /// Chain length above which compaction also rewrites large layers.
-const LONG_CHAIN_THRESHOLD: usize = 8;
+const LONG_CHAIN_THRESHOLD: usize = 16;
 /// File name prefixes of frozen layers and of image disks.
 const IMMUTABLE_PREFIXES: [&str; 2] = ["layer-", "image-"];
 /// Name prefix of the temporary directory behind a [`PinnedChain`].
@@ -514,50 +516,52 @@ impl Disk {
             self.commit(overlays, raw, on_progress)?;
             return Ok(true);
         }
-        let used_blocks = |file: &DiskFile| fs::metadata(&file.path).map_or(0, |metadata| metadata.blocks());
-        // Rewriting a large layer to absorb a small one only pays off once the chain is long.
         let is_long = chain.len() > LONG_CHAIN_THRESHOLD;
-        let pairs = chain.windows(2).enumerate().skip(usize::from(!offline));
-        let cheapest = pairs
-            .filter_map(|(index, pair)| match pair {
-                // Merging a shared layer frees no space, but keeps the chain below its maximum length.
-                [upper, lower]
-                    if lower.format == LayerFormat::Qcow2
-                        && (is_exclusive(lower) || is_long)
-                        && !retained.contains(&lower.name())
-                        && !is_branch_point(upper, lower) =>
-                {
-                    let (upper, lower) = (used_blocks(upper), used_blocks(lower));
-                    (is_long || lower <= upper.saturating_mul(4)).then_some((upper + lower, index))
-                }
-                _ => None,
-            })
-            .min();
-        let Some((_, index)) = cheapest else {
+        let to_layer = |(index, file): (usize, &DiskFile)| merge_policy::Layer {
+            used_bytes: fs::metadata(&file.path).map_or(0, |metadata| metadata.blocks().saturating_mul(512)),
+            can_merge_up: index > usize::from(!offline) && file.format == LayerFormat::Qcow2
+// Merging a shared layer frees no space, but keeps the chain below its maximum length.
+&& (is_exclusive(file) || is_long) && !retained.contains(&file.name()) && !is_branch_point(&chain[index - 1], file),
+        };
+        let urgency = if is_long {
+            Urgency::Shorten
+        } else if offline {
+            Urgency::Tidy
+        } else {
+            Urgency::Batch
+        };
+        let Some(range) = merge_policy::choose(
+            &chain.iter().enumerate().map(to_layer).collect::<Vec<_>>(),
+            urgency,
+        ) else {
             return Ok(false);
         };
-        let (pair, backing) = chain.get(index..).unwrap_or_default().split_at(2);
-        self.merge(pair, backing, on_progress).map(|()| true)
+        self.merge(&chain[range.clone()], &chain[range.end..], on_progress)
+            .map(|()| true)
     }
 
-    /// Merges two adjacent layers into a new file under the upper layer's name. A name identifies a point in
+    /// Merges adjacent layers into a new file under the uppermost layer's name. A name identifies a point in
     /// time, so it stays valid when the file behind it changes.
     fn merge(
         &self,
-        pair: &[DiskFile],
+        layers: &[DiskFile],
         backing: &[DiskFile],
         on_progress: ProgressCallback<'_>,
     ) -> Result<(), FileError> {
-        let [upper, lower] = pair else { return Ok(()) };
+        let [upper, lower @ ..] = layers else {
+            return Ok(());
+        };
         let partial = self.dir.join(format!("{}{PARTIAL_SUFFIX}", upper.name()));
-        let merged = image::merge(pair, backing, &partial, on_progress)
+        let merged = image::merge(layers, backing, &partial, on_progress)
             .map_err(|error| copy_error(error, upper, &partial));
         let installed = merged.and_then(|()| {
             let _lock = self.lock_dir()?;
             ensure_unchanged(upper)?;
             rename(&partial, &upper.path)?;
             sync_dir(&self.dir)?;
-            remove_file_if_exists(&lower.path)
+            lower
+                .iter()
+                .try_for_each(|file| remove_file_if_exists(&file.path))
         });
         if installed.is_err() {
             let _removed = fs::remove_file(&partial);

@@ -295,3 +295,18 @@ fn hole_finder_skips_only_zeroes() {
         fixture.disk.freeze_top().unwrap();
     }
 }
+
+#[test]
+fn batch_of_layers_with_different_sizes_is_merged_at_once() {
+    let mut fixture = DiskFixture::new(1);
+    for round in 0..9 {
+        fixture.expected.resize((4 + round / 3) * MIB, 0);
+        fixture.disk.grow(fixture.expected.len() as u64).unwrap();
+        fixture.write();
+        fixture.disk.freeze_top().unwrap();
+    }
+    let retained = BTreeSet::new();
+    assert!(fixture.disk.compact(&retained, false, &mut keep_going).unwrap());
+    assert_eq!(fixture.file_count(), 3);
+    assert!(fixture.contents() == fixture.expected);
+}

@@ -74,6 +74,12 @@ pub(super) async fn update(
     if request.spec == instance.spec {
         return Ok(instance.clone());
     }
+    if let Some(config) = instance.live_resize(&request.spec) {
+        return client
+            .set_hardware(context, instance.id, &config)
+            .await
+            .map_err(|err| agent.wrap_error(err));
+    }
     let restart = match (client.create(context, instance.id, &request).await, restart) {
         (Err(err), Some(restart)) if instance.wanted_running && needs_shutdown(&err) => restart,
         (result, _) => return result.map_err(|err| agent.wrap_error(err)),

@@ -63,7 +63,7 @@ pub(super) fn format_details(Located { agent, instance }: &Located) -> String {
         row("HYPERVISOR", format!("{} ({mode})", wire_name(hypervisor.kind)));
     }
     row("VCPUS", spec.vcpus.to_string());
-    row("MEMORY", spec.memory_mib.to_string());
+    row("MEMORY", describe_memory(instance));
     for (index, disk) in spec.disks.iter().enumerate() {
         let storage = disk.storage.as_ref().map(|name| format!(" on {name}"));
         let detached = if spec.hardware().disk(index).detached {
@@ -117,4 +117,14 @@ pub(super) fn format_details(Located { agent, instance }: &Located) -> String {
     row("ORPHAN OF", instance.left_of.clone().unwrap_or_default());
     row("CREATED", format!("{:.0}", instance.created_at.0));
     table.to_string()
+}
+
+fn describe_memory(instance: &api::Instance) -> String {
+    let (size, guaranteed) = (instance.spec.memory_mib, instance.spec.guaranteed_memory());
+    match instance.loan() {
+        _ if guaranteed == size => size.to_string(),
+        Some(loan) if loan.lacks_balloon => format!("{size} (counts in full: the balloon does not respond)"),
+        Some(loan) => format!("{size} ({guaranteed} guaranteed, {} granted)", loan.granted_mib),
+        None => format!("{size} ({guaranteed} guaranteed)"),
+    }
 }

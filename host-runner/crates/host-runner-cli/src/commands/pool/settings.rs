@@ -58,6 +58,7 @@ pub(super) async fn status(common: &CommonArgs, args: &PoolQueryArgs) -> Result<
             .as_ref()
             .map_or("disabled", |ha| describe_state(ha.state)),
     ]);
+    table.row(["Fast failover", on_or_off(automation.fast_failover)]);
     table.row(["Automatic rebalancing", on_or_off(automation.balance)]);
     table.row(["Power saving", on_or_off(automation.save_power)]);
     table.row(["Virtual IP", virtual_ip.as_str()]);
@@ -72,6 +73,7 @@ pub(super) async fn set(common: &CommonArgs, args: PoolSetArgs) -> Result<(), Co
     let settings = SetPoolAutomation {
         balance: args.auto_rebalance,
         save_power: args.power_saving,
+        fast_failover: args.fast_failover,
         address: (args.virtual_ip).map(|address| if address == "none" { String::new() } else { address }),
     };
     let changed = agent.client.set_pool_automation(&agent.context, &settings).await;

@@ -74,6 +74,8 @@ pub struct EtcdConfig<'a> {
     pub number: u32,
     /// The certificates of all hosts that may connect, in DER format.
     pub trusted_certificates: Vec<Vec<u8>>,
+    /// Whether an election must fit into the leases of fast failover.
+    pub elects_quickly: bool,
 }
 
 /// The members that etcd starts with if it has no data, as `name=url` entries.
@@ -224,6 +226,8 @@ fn build_arguments(dir: &Path, config: &EtcdConfig<'_>, trust_bundle: &str) -> V
     let peer_address = peer_url(address);
     let initial_arguments = dir.join(config.generation.to_string()).join(INITIAL_CLUSTER_FILE);
     let initial_arguments = fs::read_to_string(initial_arguments).unwrap_or_default();
+    // Measured with the longer timeout: a failed leader is replaced within 6 s, and a slow disk triggers no election.
+    let election_timeout_ms = if config.elects_quickly { 1_000 } else { 2_500 };
     let mut arguments = vec![
         format!("--name={}", member_name(config.number)),
         format!("--data-dir={DATA_DIR}"),
@@ -235,9 +239,8 @@ fn build_arguments(dir: &Path, config: &EtcdConfig<'_>, trust_bundle: &str) -> V
         format!("--listen-peer-urls={peer_address}"),
         format!("--advertise-client-urls={client_url}"),
         format!("--listen-client-urls={client_url}"),
-        // Measured: a failed leader is replaced within 6 s, and a slow disk triggers no election.
-        "--heartbeat-interval=250".to_owned(),
-        "--election-timeout=2500".to_owned(),
+        format!("--heartbeat-interval={}", election_timeout_ms / 10),
+        format!("--election-timeout={election_timeout_ms}"),
         "--client-cert-auth".to_owned(),
         format!("--trusted-ca-file={trust_bundle}"),
         "--cert-file=own.pem".to_owned(),

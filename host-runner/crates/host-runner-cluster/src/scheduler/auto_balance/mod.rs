@@ -7,6 +7,7 @@
 //! its reason, and undo it.
 
 pub mod address_conflict;
+mod memory_relief;
 mod power_saving;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -75,6 +76,7 @@ impl AutoBalancer {
                 balance: request.balance.unwrap_or(previous.balance),
                 save_power: request.save_power.unwrap_or(previous.save_power),
                 address: address.unwrap_or(previous.address),
+                fast_failover: request.fast_failover.unwrap_or(previous.fast_failover),
             };
             if settings == previous {
                 return config.clone();
@@ -123,7 +125,9 @@ impl AutoBalancer {
             return;
         }
         // Planning on the async runtime is acceptable: it takes milliseconds for a small pool.
-        if let Some(request) = plan_rebalancing(&snapshots, &state.history, now_s) {
+        if let Some(request) = memory_relief::plan(&automation_inventory(&snapshots), &snapshots, now_s) {
+            self.start_plan(request, "relieving a shortage of memory");
+        } else if let Some(request) = plan_rebalancing(&snapshots, &state.history, now_s) {
             self.start_plan(request, "rebalancing the load");
         }
     }
@@ -232,6 +236,7 @@ fn host_loads(snapshots: &[HostSnapshot]) -> Vec<HostLoad> {
 /// no more.
 fn automation_inventory(snapshots: &[HostSnapshot]) -> Inventory {
     let mut inventory = inventory(snapshots, |snapshot| !snapshot.host.portable);
+    memory_relief::reserve_loans(&mut inventory, snapshots);
     // An instance with a LAN NIC restarts if its destination is on another LAN, which only its own host can tell.
     let has_lan_nic = |instance: &&Instance| instance.spec.networks.iter().any(|nic| nic.lan.is_some());
     let instances = snapshots.iter().flat_map(|snapshot| &snapshot.instances);
@@ -308,6 +313,38 @@ pub(crate) mod tests {
         let planned = automation_inventory(&[host_snapshot(1, 96.0, &instances)]).instances;
         let mobility: Vec<_> = planned.iter().map(|instance| instance.needs.mobility).collect();
         assert_eq!(mobility, [Mobility::Live, Mobility::Fixed]);
+    }
+
+    #[test]
+    fn instance_that_is_short_of_memory_goes_where_no_loan_is_in_the_way() {
+        let host = |id, wanted_mib, is_short| {
+            let mut instance = running_instance(10 + id, 5.0);
+            instance.spec.memory_mib = api::Mib(12_000);
+            instance.spec.hardware_mut().guaranteed_memory_mib = Some(api::Mib(512));
+            let wanted_mib = api::Mib(wanted_mib);
+            instance.usage.as_mut().unwrap().loan = Some(api::MemoryLoan {
+                granted_mib: api::Mib(512),
+                wanted_mib,
+                is_short,
+                lacks_balloon: false,
+            });
+            let mut snapshot = host_snapshot(id, 5.0, &[instance]);
+            (snapshot.host.hardware, snapshot.host.overcommit) =
+                (Some(Box::default()), Some(api::Overcommit::default()));
+            snapshot
+        };
+        let destination = |hosts: &[HostSnapshot]| {
+            Some(
+                memory_relief::plan(&automation_inventory(hosts), hosts, 0)?.steps[0].moves[0]
+                    .to
+                    .as_u128(),
+            )
+        };
+        let hosts = [host(1, 6000, true), host(2, 9000, false), host(3, 1000, false)];
+        assert_eq!(
+            [&hosts[..], &hosts[..2], &hosts[1..]].map(destination),
+            [Some(3), None, None]
+        );
     }
 
     #[test]

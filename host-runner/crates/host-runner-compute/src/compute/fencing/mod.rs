@@ -170,6 +170,11 @@ impl LeaseManager {
         }
     }
 
+    /// Returns whether a watchdog backs up the guards.
+    pub fn has_watchdog(&self) -> bool {
+        self.watchdog.is_enabled()
+    }
+
     /// Returns whether a guard killed the instance's last guest.
     pub fn was_fenced(&self, id: Uuid) -> bool {
         self.path(id, "ended").exists()

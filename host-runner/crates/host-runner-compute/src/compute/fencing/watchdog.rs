@@ -119,9 +119,13 @@ impl WatchdogSupervisor {
         }
     }
 
+    pub(super) fn is_enabled(&self) -> bool {
+        self.kind != WatchdogKind::Disabled
+    }
+
     /// Starts the process unless it is running. It exits on its own once no HA-protected guest remains.
     pub async fn ensure_running(&self) {
-        if self.kind == WatchdogKind::Disabled || self.process.is_running() {
+        if !self.is_enabled() || self.process.is_running() {
             return;
         }
         let started = match self.kind.find_device().await {

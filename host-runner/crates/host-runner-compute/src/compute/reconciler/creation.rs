@@ -106,7 +106,7 @@ impl CreationJob<'_> {
             reclaim_space(
                 &self.context.recycle_bin,
                 &self.context.start_checks,
-                spec.disk_mib_on(None),
+                spec.disk_mib_on(None).min(disks.image_size()),
             )
             .await;
         }

@@ -1,11 +1,12 @@
-//! Keeps a guest's hardware in step with its spec: CDs and link states while it runs, and pending changes once
-//! it has exited.
+//! Keeps a guest's hardware in step with its spec: CDs, link states and size while it runs, and pending changes
+//! once it has exited.
 
 use std::path::PathBuf;
 
 use api::{ApiError, CdDrive};
 
 use super::ReconcilerContext;
+use super::elastic::LiveSize;
 use crate::compute::error::InstanceError;
 use crate::compute::hardware_rules::replace_spec;
 use crate::hypervisor::Guest;
@@ -81,6 +82,7 @@ pub struct LiveHardware {
     /// Whether the guest has all CDs of `cd_drives`.
     has_cds: bool,
     cd_drives: Option<Vec<CdDrive>>,
+    size: LiveSize,
     problem: Option<ApiError>,
 }
 
@@ -90,7 +92,7 @@ impl LiveHardware {
         self.problem.as_ref()
     }
 
-    /// Applies the spec's link states, CDs and USB devices. What fails is reported as a problem and retried on the next call.
+    /// Applies the spec's link states, CDs, USB devices and size. What fails is reported as a problem and retried.
     pub async fn sync(
         &mut self,
         context: &ReconcilerContext,
@@ -105,7 +107,8 @@ impl LiveHardware {
         }
         let cds = self.sync_cds(context, record, guest).await;
         let usb = super::passthrough::sync_usb(context, record, guest).await;
-        self.problem = links.and(cds).and(usb).err();
+        let size = Box::pin(self.size.sync(context, record, guest)).await;
+        self.problem = links.and(cds).and(usb).and(size).err();
     }
 
     /// Unplugs the disconnected NICs of a guest whose vCPUs are about to run.

@@ -10,7 +10,7 @@ use super::guest_network::GuestNetwork;
 use super::hardware::CdMedia;
 use super::network_fallback::{self, NetworkFallback};
 use super::{ReconcilerContext, ports};
-use crate::hypervisor::cgroups::{CgroupLimits, CgroupTracker, GuestCgroup};
+use crate::hypervisor::cgroups::{CgroupTracker, GuestCgroup};
 use crate::hypervisor::cloud_init::{self, GuestAgentPolicy, SeedDisk};
 use crate::hypervisor::{
     FailedHypervisor, Guest, GuestDisk, Hypervisor, HypervisorError, LaunchConfig, ServiceMembership,
@@ -164,11 +164,7 @@ impl GuestLauncher<'_> {
         boot: BootFiles,
     ) -> Result<Option<Box<dyn Guest>>, LaunchFailure> {
         let (context, record) = (self.context, self.record);
-        let overhead = (hypervisor.descriptor().memory_overhead)(choice.accelerated);
-        // Any disk can move to Ceph while the guest runs.
-        let ceph_disks = record.spec.disks.len() * usize::from(context.files.storages().has_ceph());
-        let budget = CgroupLimits::new(record.spec.vcpus, record.spec.memory_mib, overhead)
-            .with_ceph_disks(ceph_disks);
+        let budget = context.guest_limits(record, Some(&choice), record.spec.memory_mib);
         let network = GuestNetwork::allocate(context, record).await;
         let mut network = network.map_err(LaunchFailure::Setup)?;
         let mut order = LaunchConfig {

@@ -10,6 +10,7 @@ mod creation;
 mod decide;
 mod disk_move;
 mod disk_steps;
+mod elastic;
 mod failure;
 mod guest_network;
 mod hardware;
@@ -31,6 +32,7 @@ mod worker;
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
+use api::{HypervisorChoice, InstanceUsage, Mib};
 use tokio::net::UnixStream;
 use tokio::sync::{Notify, Semaphore, watch};
 use tokio_util::sync::CancellationToken;
@@ -51,18 +53,19 @@ pub use self::reset_backoff::ResetStreak;
 pub use self::stop::{StopOutcome, stop_guest};
 use self::worker::InstanceWorker;
 use crate::compute::fencing::LeaseManager;
+use crate::compute::lending::{Enforcement, HostMemory, MemoryLender};
 use crate::compute::recycle_bin::RecycleBin;
 use crate::compute::start_checks::AdmissionController;
-use crate::hypervisor::cgroups::CgroupManager;
+use crate::hypervisor::cgroups::{CgroupLimits, CgroupManager};
 use crate::hypervisor::console::ConsoleHub;
 use crate::hypervisor::guest_agent::GuestAgent;
 use crate::hypervisor::instance_dir::InstanceFiles;
-use crate::hypervisor::{HypervisorError, Hypervisors};
+use crate::hypervisor::{HypervisorError, Hypervisors, describe};
 use crate::images::ImageStore;
 use crate::images::downloads::DownloadManager;
 use crate::network::PoolNetwork;
 use crate::state::db::InstanceRecord;
-use crate::state::registry::InstanceRegistry;
+use crate::state::registry::{InstanceRecords, InstanceRegistry};
 use crate::state::tasks::TaskLog;
 
 /// Maximum number of disks that are copied concurrently.
@@ -91,6 +94,7 @@ pub struct ReconcilerContext {
     pub released_ports: ReleasedPorts,
     /// The guests' I/O counters, for the metrics history.
     pub io_readings: IoReadings,
+    pub lender: MemoryLender,
     pub network: Arc<PoolNetwork>,
     /// Permission from the cluster to run HA-protected instances on this host.
     pub permits: Arc<LeaseManager>,
@@ -108,6 +112,41 @@ pub struct ReconcilerContext {
     pub storage_copy_slots: Semaphore,
     /// Limits concurrent hypervisor launches.
     pub launch_slots: Semaphore,
+}
+
+impl ReconcilerContext {
+    /// Returns the cgroup limits for the instance's guest with this much memory.
+    fn guest_limits(
+        &self,
+        record: &InstanceRecord,
+        hypervisor: Option<&HypervisorChoice>,
+        memory: Mib,
+    ) -> CgroupLimits {
+        let overhead = hypervisor.map_or(Mib::ZERO, |choice| {
+            (describe(choice.kind).memory_overhead)(choice.accelerated)
+        });
+        // Any disk can move to Ceph while the guest runs.
+        let ceph_disks = record.spec.disks.len() * usize::from(self.files.storages().has_ceph());
+        CgroupLimits::new(record.spec.vcpus, memory, overhead).with_ceph_disks(ceph_disks)
+    }
+
+    fn running_limits(&self, record: &InstanceRecord, memory: Mib) -> CgroupLimits {
+        self.guest_limits(
+            record,
+            record.launch.as_ref().map(|launch| &launch.hypervisor),
+            memory,
+        )
+    }
+
+    /// Confines a borrower. Its worker cannot do that, because a throttled hypervisor may keep it waiting.
+    fn enforce(&self, record: &InstanceRecord, measures: Enforcement) {
+        let Some(pid) = record.runtime.pid else { return };
+        self.limits
+            .find(record.id, Some(pid))
+            .throttle_above(self.running_limits(record, measures.ceiling));
+        let score = if measures.exceeds_guarantee { "1000" } else { "0" };
+        let _may_have_exited = std::fs::write(format!("/proc/{pid}/oom_score_adj"), score);
+    }
 }
 
 /// Spawns and tracks the instance workers.
@@ -171,6 +210,31 @@ impl Reconciler {
                 wake_ups.remove(&id);
                 return;
             }
+        }
+    }
+
+    /// Divides the spare memory anew, and adds the result to the guests' usage samples.
+    pub(super) async fn lend_memory(self: &Arc<Self>, samples: &mut [(Uuid, InstanceUsage)]) {
+        let context = Arc::clone(&self.context);
+        let host = HostMemory::measure(&context.start_checks.facts.current());
+        let lend = |records: &InstanceRecords| -> Vec<_> {
+            let decided = context
+                .lender
+                .lend(records, samples, host, std::time::Instant::now());
+            decided
+                .into_iter()
+                .filter_map(|measures| Some((records.get(&measures.id)?.clone(), measures)))
+                .collect()
+        };
+        let (borrowers, this) = (context.registry.read(lend).await, Arc::clone(self));
+        let enforced = tokio::task::spawn_blocking(move || {
+            for (record, measures) in borrowers {
+                context.enforce(&record, measures);
+                this.wake(record.id);
+            }
+        });
+        if let Err(error) = enforced.await {
+            tracing::warn!(%error, "cannot enforce the memory grants");
         }
     }
 

@@ -27,6 +27,7 @@ use super::{
     Consoles, LastLaunch, ObservedGuest, ObservedState, ReconcileDecision, ReconcileStep, ReconcilerContext,
     StopProgress, decide, readiness_probe,
 };
+use crate::compute::lending::{HostMemory, has_overdue_loans};
 use crate::hypervisor::cgroups::CgroupTracker;
 use crate::hypervisor::console::replay::ReplayBuffer;
 use crate::hypervisor::console::{BootObservation, ConsoleHub};
@@ -37,6 +38,8 @@ use crate::sys::clock;
 
 /// Delay when it is unclear whether the guest is running: an exiting process may briefly keep its lock.
 const EXIT_RECHECK_DELAY: Duration = Duration::from_millis(500);
+/// How long a launch waits for other guests to return lent memory. A guest that refuses must not block a failover.
+const RECLAIM_TIMEOUT: Duration = Duration::from_secs(20);
 /// Delay after a failed step.
 const RETRY_DELAY: Duration = Duration::from_secs(2);
 
@@ -73,6 +76,8 @@ pub struct InstanceWorker {
     rbd_access: RbdAccess,
     /// Why the instance cannot start yet.
     start_blocker: Option<ApiError>,
+    /// Since when the launch waits for lent memory.
+    reclaiming_since: Option<Instant>,
     /// Whether this worker has launched or attached to a guest, and so would have observed its exit.
     has_observed_guest: bool,
     /// When this worker started the vCPUs; `None` if a previous agent did.
@@ -126,6 +131,7 @@ impl InstanceWorker {
             live_hardware: LiveHardware::default(),
             rbd_access: RbdAccess::default(),
             start_blocker: None,
+            reclaiming_since: None,
             has_observed_guest: false,
             powered_on_at: None,
             written_manifest: None,
@@ -210,6 +216,7 @@ impl InstanceWorker {
             decision = ReconcileDecision::start_blocked();
         } else if decision.step != ReconcileStep::Launch {
             self.context.boot_order.withdraw(self.id);
+            self.reclaiming_since = None;
         } else if let Some(wait) = self.postpone_launch(&record, obstacle).await {
             decision = wait;
         }
@@ -276,11 +283,24 @@ impl InstanceWorker {
             self.start_blocker = Some(blocker.unwrap_or_else(ownership_check_pending));
         } else if let Some(remaining) = self.context.boot_order.remaining_wait(self.id) {
             wait.requeue_after = remaining;
-        } else {
-            let refusal = self.context.start_checks.admit(record).await.err()?;
+        } else if let Err(refusal) = self.context.start_checks.admit(record).await {
             self.start_blocker = Some(refusal.to_api());
+        } else {
+            wait.requeue_after = self.awaits_lent_memory().await.then_some(EXIT_RECHECK_DELAY)?;
         }
         Some(wait)
+    }
+
+    /// Returns whether to give other guests more time to return the memory that this one has been guaranteed.
+    async fn awaits_lent_memory(&mut self) -> bool {
+        let host = HostMemory::measure(&self.context.start_checks.facts.current());
+        let is_overdue = self
+            .context
+            .registry
+            .read(|records| has_overdue_loans(records, host))
+            .await;
+        let since = *self.reclaiming_since.get_or_insert_with(Instant::now);
+        is_overdue && since.elapsed() < RECLAIM_TIMEOUT
     }
 
     /// Secures the disks on Ceph. An incoming guest that could not be fenced must not be handed over.
@@ -541,6 +561,7 @@ impl InstanceWorker {
     async fn detach_guest(&mut self) -> bool {
         self.consoles.remove(self.id);
         self.context.io_readings.remove(self.id);
+        self.context.lender.remove(self.id);
         if let Some(console) = self.console.take() {
             // The last console lines explain the exit. They are complete once the process has exited.
             let _in_time = tokio::time::timeout(CONSOLE_DRAIN_TIMEOUT, console.closed()).await;

@@ -11,6 +11,7 @@ use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::sync::Arc;
 
+use api::planner_input::DEFAULT_STORAGE;
 use api::{CatalogueImage, HostInfo, HypervisorKind, HypervisorRequest, Image, InstanceSpec, Mib, Storage};
 use planner::Refusal;
 use uuid::Uuid;
@@ -246,7 +247,7 @@ impl AdmissionController {
     pub async fn storage_usage(&self) -> Vec<Storage> {
         let pools = self.files.storage_statuses();
         self.registry
-            .read(|records| admission::storage_usage(records, &pools))
+            .read(|records| admission::storage_usage(records, &pools, &self.facts.current()))
             .await
     }
 
@@ -308,6 +309,25 @@ pub fn check_can_start(
         devices::check_devices_free(id, spec, records, &support.devices)?;
     }
     check_ports_free(id, spec, records)
+}
+
+/// Checks that the host can reserve more memory for a running instance. Pure.
+pub fn check_can_grow(
+    grown: &InstanceRecord,
+    records: &InstanceRecords,
+    inputs: &AdmissionInputs,
+) -> Result<(), InstanceError> {
+    let others = records.values().filter(|other| other.id != grown.id);
+    let free_mib =
+        capacity_with_quarantined(others, &inputs.facts, &inputs.usage, HypervisorRequest::Qemu).memory_free;
+    let needed_mib = grown.memory_allocated();
+    if needed_mib <= free_mib {
+        return Ok(());
+    }
+    Err(InstanceError::Refused {
+        name: grown.spec.name.clone(),
+        refusals: vec![Refusal::InsufficientMemory { needed_mib, free_mib }],
+    })
 }
 
 /// Checks that an instance could ever run on this host. A stopped instance is allocated no memory, so this
@@ -407,6 +427,7 @@ impl AdmissionInputs {
     }
 
     /// Checks that `needed` can be allocated for a disk move on a storage pool, or on the default one for `None`.
+    /// The disk may be full, so a thin-provisioned pool must really have the space.
     pub fn check_space_on(
         &self,
         storage: Option<&str>,
@@ -419,8 +440,11 @@ impl AdmissionInputs {
             let name = storage.to_owned();
             let pool = pool.ok_or(DiskMoveError::NoSuchStorage { name })?;
             pool.ensure_available()?;
-            let usage = admission::storage_usage(records, std::slice::from_ref(pool));
-            usage.iter().map(|usage| usage.free_mib).sum()
+            let usage = admission::storage_usage(records, std::slice::from_ref(pool), &self.facts);
+            usage
+                .iter()
+                .map(|usage| usage.free_mib.min(usage.available_mib))
+                .sum()
         } else {
             capacity_with_quarantined(
                 records.values(),
@@ -429,6 +453,12 @@ impl AdmissionInputs {
                 HypervisorRequest::Auto,
             )
             .disk_free
+            .min(
+                self.usage
+                    .disk
+                    .available
+                    .saturating_add(self.usage.disk.reclaimable),
+            )
         };
         if needed <= free {
             return Ok(());
@@ -478,7 +508,7 @@ impl AdmissionInputs {
             None => &[],
         };
         let needs = api::admission::resource_needs(spec, Mib::ZERO, allocated_disks);
-        let storage_pools = admission::storage_usage(records, &self.usage.storage_pools);
+        let storage_pools = admission::storage_usage(records, &self.usage.storage_pools, &self.facts);
         let (images, downloadable_images) = (&self.images, &self.downloadable_images);
         let mut refusals = api::admission::refusals(
             &needs,
@@ -539,6 +569,18 @@ fn capacity_with_quarantined<'a>(
 ) -> Capacity {
     let mut capacity =
         admission::compute_capacity(records, MemoryLimits::from_facts(facts), usage.disk, hypervisor);
+    let (thin, disk) = (facts.thin_provisioning(DEFAULT_STORAGE), usage.disk);
+    let thin_capacity = admission::thin_capacity(
+        thin,
+        disk.available.saturating_add(disk.reclaimable),
+        disk.occupied,
+    );
+    let thin_capacity = disk
+        .allocatable
+        .map_or(thin_capacity, |limit| limit.min(thin_capacity));
+    capacity.disk_free = capacity
+        .disk_free
+        .max(thin_capacity.saturating_sub(capacity.disk_allocated));
     capacity.memory_allocated = capacity.memory_allocated.saturating_add(usage.quarantined_memory);
     capacity.memory_free = capacity.memory_free.saturating_sub(usage.quarantined_memory);
     capacity.disk_allocated = capacity.disk_allocated.saturating_add(usage.quarantined_disk);

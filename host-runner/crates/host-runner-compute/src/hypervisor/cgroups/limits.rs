@@ -76,10 +76,14 @@ impl CgroupLimits {
         self
     }
 
+    pub(super) fn memory_bytes(self) -> u64 {
+        self.memory_mib << 20
+    }
+
     /// Returns the settings for one controller.
     pub fn settings(self, controller: CgroupController, version: CgroupVersion) -> Vec<CgroupSetting> {
         let quota_us = (self.vcpus + EXTRA_CPUS) * CPU_PERIOD_US;
-        let bytes = self.memory_mib << 20;
+        let bytes = self.memory_bytes();
         match (controller, version) {
             // Under contention, CPU time is proportional to the number of vCPUs.
             (CgroupController::Cpu, CgroupVersion::V2) => vec![

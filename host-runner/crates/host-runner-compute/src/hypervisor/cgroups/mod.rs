@@ -162,6 +162,29 @@ impl GuestCgroup {
         files.map(OwnedFd::from).collect()
     }
 
+    /// Changes the limits of a running guest.
+    pub fn set_limits(&self, limits: CgroupLimits) {
+        for (version, dir) in &self.dirs {
+            for controller in CgroupController::ALL {
+                if limits
+                    .settings(controller, *version)
+                    .iter()
+                    .any(|setting| dir.join(setting.file).exists())
+                {
+                    apply_limits(dir, controller, *version, limits);
+                }
+            }
+        }
+    }
+
+    /// Has the kernel swap out or throttle the processes above the memory of `limits`, but not kill them. Only cgroup v2
+    /// can do that. Blocks while the kernel reclaims memory.
+    pub fn throttle_above(&self, limits: CgroupLimits) {
+        for (_, dir) in &self.dirs {
+            let _if_supported = fs::write(dir.join("memory.high"), limits.memory_bytes().to_string());
+        }
+    }
+
     /// Returns whether the process is a member in every hierarchy.
     pub fn contains(&self, pid: u32) -> bool {
         let pid = pid.to_string();

@@ -234,6 +234,7 @@ impl MicrovmDriver {
             working_dir: &runtime_dir,
             stderr: &runtime_dir.join(STDERR_FILE),
             cgroup: &config.cgroup,
+            forbids_huge_pages: false,
         };
         let mut process = process::spawn_with_lock(&options, &self.files.lock_path(config.id), Vec::new())?;
         let Some(listener) = listener else {

@@ -261,6 +261,7 @@ pub async fn start_passt(
         working_dir: dir,
         stderr: &log,
         cgroup,
+        forbids_huge_pages: false,
     };
     let mut process = process::spawn_detached(&options, Stdio::null(), vec![connection])?;
     // Record it immediately: passt keeps running if the agent crashes during its startup.

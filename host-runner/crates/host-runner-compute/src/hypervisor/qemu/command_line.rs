@@ -14,7 +14,7 @@ use super::hardware::PinnedHardware;
 use super::machine_type::Chipset;
 use super::pci_slots::PciDevice;
 use super::probe::RunAs;
-use super::{boot_order, cpu, display, drives, guest_os, host_devices, hotplug, nics};
+use super::{boot_order, cpu, display, drives, elastic, guest_os, host_devices, hotplug, nics};
 use crate::hypervisor::{CLOCK_PARAMETERS, LaunchConfig};
 
 /// The main QMP socket.
@@ -30,6 +30,9 @@ pub const VNC_SOCKET: &str = "screen.sock";
 pub const GUEST_AGENT_SOCKET: &str = "agent.sock";
 /// ID of the guest agent's chardev.
 pub const GUEST_AGENT_ID: &str = "agent";
+
+/// Has Linux bring hot-plugged memory online, and keep as much of it removable as it can afford.
+const HOTPLUG_PARAMETERS: &str = " memhp_default_state=online memory_hotplug.online_policy=auto-movable";
 
 /// Size of the TCG translation cache. QEMU's default is up to 1 GiB, but a larger cache does not speed up
 /// boot.
@@ -114,6 +117,7 @@ pub fn pci_devices(config: &LaunchConfig) -> Vec<PciDevice> {
         .chain(display::pci_devices(config))
         .chain(hotplug::pci_device(config))
         .chain(host_devices::slot_names(config).map(PciDevice::new))
+        .chain(elastic::pci_device(config))
         .collect()
 }
 
@@ -137,7 +141,7 @@ pub fn arguments(
     line.option("-machine", machine);
     line.option("-accel", accelerator.argument());
     cpu::add_cpus(&mut line, config, accelerator);
-    line.option("-m", format!("size={}M", config.memory.0));
+    elastic::add_memory(&mut line, config);
     line.option("-display", "none");
     cpu::add_clock(&mut line, config, accelerator);
     add_firmware_settings(&mut line, config);
@@ -158,14 +162,7 @@ pub fn arguments(
     nics::add_nics(&mut line, config);
     line.option("-object", "rng-builtin,id=rng");
     line.device("rng", "virtio-rng-pci,rng=rng");
-    // The balloon is never inflated; free page reporting returns unused memory to the host. A PCI device of
-    // the host may access any page, so all of them stay pinned.
-    if config.passthrough.pci.is_empty() {
-        line.device(
-            "balloon",
-            "virtio-balloon-pci,free-page-reporting=on,deflate-on-oom=on",
-        );
-    }
+    elastic::add_balloon(&mut line, config);
     drives::add_drives(&mut line, config, host.has_iothread, &host.io_modes);
     display::add_devices(&mut line, config, host.supports_clipboard);
     hotplug::add_root_ports(&mut line, config);
@@ -242,7 +239,11 @@ fn add_kernel(line: &mut CommandLine, config: &LaunchConfig, accelerator: Accele
         // Without kvm-clock the TSC is the guest's clocksource, so keep its watchdog.
         Accelerator::Tcg => "",
     };
-    let command_line = format!("{clock} {} millpond.name={}", kernel.command_line, config.name);
+    let hotplug = config.requested.hotplug.map_or("", |_| HOTPLUG_PARAMETERS);
+    let command_line = format!(
+        "{clock}{hotplug} {} millpond.name={}",
+        kernel.command_line, config.name
+    );
     line.option("-append", command_line.trim_start());
 }
 
@@ -362,7 +363,7 @@ mod tests {
             [
                 "virtio-net-pci,netdev=net,romfile=,mac=52:00:00:00:00:01,addr=0x1",
                 "virtio-rng-pci,rng=rng,addr=0x2",
-                "virtio-balloon-pci,free-page-reporting=on,deflate-on-oom=on,addr=0x3",
+                "virtio-balloon-pci,id=balloon,free-page-reporting=on,deflate-on-oom=on,addr=0x3",
                 "virtio-blk-pci,drive=disk,bootindex=0,addr=0x4",
                 "ide-cd,drive=cd,bus=ide.5,bootindex=100,id=cd",
                 "VGA,addr=0x5",

@@ -1,6 +1,6 @@
 //! QEMU's arguments for the guest's vCPUs and clock.
 
-use api::CpuTopology;
+use api::{CpuTopology, Hotplug};
 
 use super::arguments::CommandLine;
 use super::command_line::Accelerator;
@@ -31,16 +31,25 @@ pub fn add_cpus(line: &mut CommandLine, config: &LaunchConfig, accelerator: Acce
         sockets: 1,
         threads_per_core: 1,
     });
-    let vcpus = config.vcpus;
+    let vcpus = match config.requested.hotplug {
+        Some(Hotplug { vcpus_max, .. }) => {
+            // The default is one queue per vCPU at launch, which may differ on the destination of a migration.
+            for property in ["virtio-blk-device.num-queues", "virtio-scsi-device.num_queues"] {
+                line.option("-global", format!("{property}={vcpus_max}"));
+            }
+            format!("{},maxcpus={vcpus_max}", config.vcpus)
+        }
+        None => config.vcpus.to_string(),
+    };
     let smp = match config.requested.cpu_topology.or(one_socket) {
         Some(CpuTopology {
             sockets,
             threads_per_core: threads,
         }) => {
-            let cores = vcpus / sockets.saturating_mul(threads).max(1);
+            let cores = config.vcpus_max() / sockets.saturating_mul(threads).max(1);
             format!("{vcpus},sockets={sockets},cores={cores},threads={threads}")
         }
-        None => vcpus.to_string(),
+        None => vcpus,
     };
     line.option("-smp", smp);
 }

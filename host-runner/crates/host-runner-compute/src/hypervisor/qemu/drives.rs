@@ -153,7 +153,7 @@ fn add_scsi_controller(line: &mut CommandLine, config: &LaunchConfig, name: &str
 fn virtio_properties(line: &CommandLine, config: &LaunchConfig, queues: &str, has_iothread: bool) -> String {
     let properties = [
         has_iothread.then(|| format!(",iothread={IOTHREAD_ID}")),
-        (line.hardware.is_tuned).then(|| format!(",{queues}={}", config.vcpus)),
+        (line.hardware.is_tuned).then(|| format!(",{queues}={}", config.vcpus_max())),
     ];
     properties.into_iter().flatten().collect()
 }

@@ -16,6 +16,7 @@ mod display;
 mod doctor;
 mod drive_ports;
 mod drives;
+mod elastic;
 mod fd_sets;
 mod guest_os;
 mod guest_pause;
@@ -404,6 +405,8 @@ impl Hypervisor for QemuDriver {
             working_dir: socket_dir,
             stderr: &self.stderr_path(config.id),
             cgroup: &config.cgroup,
+            // khugepaged would fill the holes that the balloon makes.
+            forbids_huge_pages: config.requested.guaranteed_memory_mib.is_some(),
         };
         let root_ports = hotplug::root_port_count(config);
         record_free_root_ports(&runtime_dir, root_ports)?;
@@ -742,6 +745,10 @@ impl Guest for QemuGuest {
         self.pause_marker.clear()?;
         let result = self.qmp().await?.stop().await;
         self.disconnect_on_timeout(result)
+    }
+
+    fn elastic(&mut self) -> Option<&mut dyn super::elastic::ElasticGuest> {
+        Some(self.qmp.as_mut()?)
     }
 
     fn disk_mirror(&mut self) -> Option<&mut dyn super::disk_mirror::DiskMirror> {

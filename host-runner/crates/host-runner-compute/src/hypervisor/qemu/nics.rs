@@ -46,7 +46,7 @@ fn driver(model: NicModel) -> &'static str {
 pub fn queue_pairs(config: &LaunchConfig, hardware: &PinnedHardware, index: usize) -> u32 {
     let has_tap = config.nics.get(index).is_some_and(|nic| nic.tap.is_some());
     if hardware.is_tuned && has_tap && model(config, index) == NicModel::Virtio {
-        config.vcpus.min(QUEUE_PAIRS_MAX)
+        config.vcpus_max().min(QUEUE_PAIRS_MAX)
     } else {
         1
     }

@@ -114,6 +114,7 @@ impl Tpm {
             working_dir: &self.dir.join(TPM_DIR),
             stderr: log,
             cgroup,
+            forbids_huge_pages: false,
         };
         process::spawn_with_lock(&options, &self.dir.join(TPM_LOCK_FILE), vec![self.socket])
     }

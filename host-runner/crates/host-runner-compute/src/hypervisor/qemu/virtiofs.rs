@@ -62,7 +62,10 @@ pub fn start_daemons(
         // The daemons read and write the guest's memory directly.
         line.option(
             "-object",
-            format!("memory-backend-memfd,id=ram,size={}M,share=on", config.memory.0),
+            format!(
+                "memory-backend-memfd,id=ram,size={}M,share=on",
+                config.boot_memory().0
+            ),
         );
         line.option("-machine", "memory-backend=ram");
     }
@@ -120,6 +123,7 @@ fn start_daemon(
         working_dir: Path::new("/"),
         stderr: &mount_point.with_extension("log"),
         cgroup: &config.cgroup,
+        forbids_huge_pages: false,
     };
     process::spawn_detached(&options, Stdio::null(), vec![listener.into()])?;
     Ok(connection.into())

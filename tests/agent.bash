@@ -1,4 +1,4 @@
-# Runs an agent for the scripts in this directory. They set `host_runner`; logs go to $OUT, if that is set.
+# Runs an agent for a test script. The script sets `host_runner`; logs go to $OUT, if that is set.
 work=$(mktemp -d /tmp/mp-XXXXXX)
 chmod 755 "$work"
 logs=${OUT:-$work} state=$work/state timeout_s=${TIMEOUT_S:-120}

@@ -1,0 +1,56 @@
+//! Arguments of `millpondctl capacity`.
+
+use api::Mib;
+use clap::Subcommand;
+
+use super::size::parse_size;
+use super::{JsonArgs, TargetArgs};
+
+/// Subcommands of `capacity`.
+#[derive(Debug, Subcommand)]
+pub enum CapacityCommand {
+    /// Show each host's guaranteed memory, page sharing and thin provisioning
+    Show {
+        #[command(flatten)]
+        target: TargetArgs,
+        #[command(flatten)]
+        output: JsonArgs,
+    },
+    /// Merge identical memory pages of a host's guests (KSM)
+    ///
+    /// By timing its writes, a guest can learn whether another has a page with given contents. Instances in a group,
+    /// which includes those of users, take part only with `hardware set NAME share_pages=true`.
+    SharePages {
+        #[command(flatten)]
+        target: TargetArgs,
+        /// Stop merging
+        #[arg(long)]
+        off: bool,
+    },
+    /// Let the disks in a storage be larger in total than its space
+    ///
+    /// If the storage fills up, the guests that write to it pause until there is space again.
+    Thin {
+        #[command(flatten)]
+        target: TargetArgs,
+        /// Name of the storage; `default` is the host's local disk
+        #[arg(value_name = "STORAGE", default_value = "default")]
+        storage: String,
+        /// Limit on the total size of the disks, in percent of the space
+        #[arg(long, value_name = "PERCENT", default_value_t = 200)]
+        ratio: u32,
+        /// Overcommit no further with less free space than this
+        #[arg(long, value_name = "SIZE", value_parser = parse_size, default_value = "10GiB")]
+        reserve: Mib,
+        /// Reserve the full size of new disks again
+        #[arg(long, conflicts_with_all = ["ratio", "reserve"])]
+        off: bool,
+    },
+    /// List the instances whose last 30 days show too many or too few resources
+    RightSizing {
+        #[command(flatten)]
+        target: TargetArgs,
+        #[command(flatten)]
+        output: JsonArgs,
+    },
+}
