@@ -26,7 +26,7 @@ mod long {
     use crate::containers::pool_with_registry;
     use crate::lab::cloud_image::{CLOUD_RECIPE, build_bootable_image};
 
-    /// `make bench SUITE=density` prints this test's figures.
+    /// Prints `density_vs_reserved`.
     #[test]
     fn debian_guests_take_turns_at_memory_that_would_hold_half_of_them() -> Result<(), TestError> {
         let (host, image) = (TestHost::new()?, build_bootable_image(&CLOUD_RECIPE)?);

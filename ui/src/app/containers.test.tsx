@@ -41,7 +41,7 @@ it('shows the log of a failing container as text, and changes its image only on 
     ['Run as', 'web'],
     ['Container image', '.1'],
   ] as const) {
-    await user.click(screen.getByLabelText('Edit container'));
+    await user.click(screen.getByRole('button', { name: 'Edit container' }));
     await user.type(await screen.findByLabelText(label), `${text}{Enter}`);
   }
   const updates = platform.commands.flatMap((command) => (command.name === 'instance_update' ? [command.args.change] : []));

@@ -60,7 +60,7 @@ export const app = {
   'legend.title': 'Map legend',
   'legend.tank': 'Each tank is a host, scaled by its memory: four times the memory is twice the height.',
   'legend.water': 'The water level shows the memory allocated to running instances.',
-  'legend.block': 'Each block is an instance, sized by its memory. The smallest are enlarged to stay visible.',
+  'legend.block': 'Each block is an instance, sized by its guaranteed memory; a bar shows the part in use. The smallest are enlarged.',
   'legend.load': 'Marks on a block show its CPU load: low, medium or high.',
   'legend.hollow': 'A hollow block is a stopped instance, with no memory allocated.',
   'legend.failed': 'A flagged block is a failed instance. Open it to see the cause.',

@@ -61,7 +61,7 @@ export const app: InWords<typeof english> = {
   'legend.title': '图例',
   'legend.tank': '每个水箱代表一台主机，大小取决于内存：内存为 4 倍时，高度为 2 倍。',
   'legend.water': '水位表示已分配给运行中实例的内存。',
-  'legend.block': '每个方块代表一个实例，大小取决于内存。过小的方块会放大显示。',
+  'legend.block': '每个方块代表一个实例，大小取决于保证内存，底部横条表示已用部分。过小的方块会放大显示。',
   'legend.load': '方块上的刻度表示 CPU 负载：低、中、高。',
   'legend.hollow': '空心方块表示已停止的实例，未分配内存。',
   'legend.failed': '带标记的方块表示故障实例，打开可查看原因。',

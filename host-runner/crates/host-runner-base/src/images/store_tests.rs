@@ -142,7 +142,7 @@ async fn unreadable_manifest_affects_only_its_image() {
 #[tokio::test]
 async fn invalid_and_path_traversing_names_are_rejected() {
     let (_state, store) = open();
-    for name in ["../tiny", "a/b", "a\0b", "Tiny", "a\n"] {
+    for name in ["../tiny", "a/../b", "a\0b", "Tiny", "a\n"] {
         let error = store.resolve(name).await.unwrap_err().to_api();
         assert_eq!(error.code, ErrorCode::InvalidName, "{name:?}");
     }

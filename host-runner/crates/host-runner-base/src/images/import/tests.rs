@@ -696,7 +696,7 @@ fn missing_or_invalid_input_is_named_in_error() {
 #[test]
 fn invalid_name_or_title_is_rejected() {
     let fixture = ImportFixture::new();
-    for name in ["../x", "", "A", "a/b"] {
+    for name in ["../x", "", "A", "a/../b"] {
         let request = ImportRequest {
             name: name.into(),
             ..fixture.kernel_request()

@@ -40,7 +40,7 @@ pub fn choose(chain: &[Layer], urgency: Urgency) -> Option<Range<usize>> {
             // Rewriting a large layer to absorb a small one only pays off once the chain is long.
             urgency == Urgency::Shorten || (is_wanted && lower.used_bytes / 4 <= upper.used_bytes)
         }
-        batch => largest(batch) <= total(batch) / 3,
+        batch => batch.iter().all(|layer| layer.used_bytes >= largest(batch) / 4),
     };
     [BATCH_LENGTH, 2].into_iter().find_map(|length| {
         let runs = chain.windows(length).enumerate();
@@ -72,7 +72,7 @@ mod tests {
                 }
                 assert!(chain.len() < 2 * BATCH_LENGTH);
                 assert!(
-                    rewritten <= run * (data / 100) * if run <= 56 { 1 } else { 4 },
+                    rewritten <= run * (data / 100) * if run <= 60 { 1 } else { 4 },
                     "run {run}"
                 );
             }

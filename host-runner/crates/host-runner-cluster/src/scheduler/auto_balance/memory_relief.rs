@@ -4,8 +4,8 @@ use api::{
     ExecutePlan, HostSnapshot, Instance, MigrationReason, PlanStep, PlannedMigration, PlannedMigrationState,
 };
 use planner::Pool;
-use planner::inventory::{HostState, Inventory, Mobility};
-use planner::placement::{PlacementRequest, Policy, choose_host};
+use planner::inventory::{Inventory, Mobility};
+use planner::placement::{PlacementRequest, Policy, best_hosts};
 
 /// Counts the loans that guests use as reserved, so that no automatic plan causes a shortage.
 pub(super) fn reserve_loans(inventory: &mut Inventory, snapshots: &[HostSnapshot]) {
@@ -35,17 +35,15 @@ pub(super) fn plan(inventory: &Inventory, snapshots: &[HostSnapshot], now_s: i64
     let migrate = |instance: &Instance| {
         let entry = inventory.instances.iter().find(|entry| entry.id == instance.id)?;
         let from = entry.machine.filter(|_| entry.needs.mobility == Mobility::Live)?;
-        let mut pool = Pool::new(inventory, now_s).ok()?;
-        pool.set_host_state(pool.host_by_id(from)?, HostState::Draining);
-        let to = choose_host(
-            &PlacementRequest::of(&pool, pool.instance_by_id(instance.id)?),
-            &Policy::default(),
-        )?;
+        let pool = Pool::new(inventory, now_s).ok()?;
+        let request = PlacementRequest::of(&pool, pool.instance_by_id(instance.id)?);
+        // Its own host may rank first.
+        let hosts = best_hosts(&request, &Policy::default(), 2).into_iter();
         Some(PlannedMigration {
             instance: instance.id,
             name: instance.spec.name.clone(),
             from,
-            to: Some(pool.host(to).id).filter(|to| *to != from)?,
+            to: hosts.map(|host| pool.host(host).id).find(|to| *to != from)?,
             state: PlannedMigrationState::Waiting,
             problem: None,
             why: Some(MigrationReason::Memory),
