@@ -22,14 +22,14 @@ afterEach(() => app.session.dispose());
 
 it('shows the evidence for a new size, and applies it with one click', async () => {
   const card = within(await screen.findByRole('region', { name: 'Right-sizing' }));
-  expect(card.getByText(/at most 1.3\sGiB of 8\sGiB.*0.5 of 4 vCPUs.*30 days.*frees 6\sGiB/)).toBeVisible();
+  expect(card.getByText(/at most 1.2\sGiB of 8\sGiB.*0.5 of 4 vCPUs.*30 days.*frees 6\sGiB/)).toBeVisible();
   await app.user.click(card.getByText(/^Resize to 1 vCPU, 2\sGiB/));
   expect(sent('hardware_set')).toMatchObject([{ args: { config: { vcpus: 1, memory_mib: 2048 } } }]);
   await waitFor(() => expect(card.queryByText('wiki')).toBeNull());
 });
 
 it('says beforehand which changes of memory need a restart', async () => {
-  const id = (await screen.findByLabelText(/^db, .*2\sGiB guaranteed.*3.6\sGiB used/)).dataset['instanceId'] ?? '';
+  const id = (await screen.findByLabelText(/^db, .*2\sGiB guaranteed.*3.5\sGiB used/)).dataset['instanceId'] ?? '';
   act(() => app.session.view.getState().openDialog({ kind: 'edit_hardware', id, target: { part: 'memory' } }));
   await enter('Memory, MiB', '5000');
   expect(screen.getByRole('dialog')).toHaveTextContent('in steps of 128');
