@@ -86,7 +86,7 @@ mod long {
         cli("backup job set nightly --to host:cygnus --key-file key.txt");
         cli("backup job run nightly --wait");
         lan.expect(
-            "millpondctl backup test run web; millpondctl backup test list --json",
+            "millpondctl backup test run web; millpondctl backup test list web --json",
             "boot_ms",
         );
         cli("exec web rm /data/starts");
