@@ -47,7 +47,10 @@ mod long {
                 &format!("millpondctl exec web -- sh -c '{state}'"),
                 &format!("2 {} {starts}.", memory_mib / 128),
             );
-            lan.wait_for_output("millpondctl instance show web --json", "guest_memory_mib");
+            lan.wait_for_output(
+                "millpondctl instance show web --json | grep -c guest_memory_mib",
+                "1",
+            );
         };
         cli(
             "hardware set web memory_mib=256 guaranteed_memory_mib=192 hotplug.vcpus_max=4 hotplug.memory_min_mib=256 hotplug.memory_max_mib=1024",
@@ -65,7 +68,10 @@ mod long {
         cli("replication enable web --to atlas --sync --failover --wait");
         cli("instance edit web --memory 512MiB");
         check(512, 2);
-        lan.wait_for_output("millpondctl replica list --json", r#""memory_mib": 512"#);
+        lan.wait_for_output(
+            "millpondctl replica list --json | grep -c 'memory_mib.: 512'",
+            "1",
+        );
         lan.hosts[1].netns.cut_power().expect("power is cut");
         check(512, 3);
     }
