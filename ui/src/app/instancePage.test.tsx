@@ -171,6 +171,7 @@ it('detaches a disk, and deletes it only once the instance has stopped', async (
   const dialog = within(await screen.findByRole('dialog'));
   expect(dialog.getByRole('button', { name: 'Delete disk' })).toHaveAttribute('aria-disabled', 'true');
   become({ spec, state: 'stopped', wanted_running: false });
+  await waitFor(() => expect(dialog.getByRole('button', { name: 'Delete disk' })).not.toHaveAttribute('aria-disabled', 'true'));
   await user.click(dialog.getByRole('button', { name: 'Delete disk' }));
   expect(argsOf('delete_disk')).toMatchObject([{ request: { disk: 1 } }]);
 });

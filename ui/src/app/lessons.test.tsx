@@ -57,6 +57,7 @@ async function openLessons() {
     await user.click(await button(`Start lesson: ${title}`));
     await user.click(panel().getByRole('radio', { name: /^Yes, because/ }));
     await user.click(panel().getByRole('button', { name: 'Submit prediction' }));
+    await waitFor(() => expect(panel().getAllByRole('heading', { level: 3 })).toContain(document.activeElement));
   };
   const solve = async () => {
     migrate('small-1', 'borea');

@@ -11,6 +11,7 @@ import type { Instance, PoolHost } from '../api/generated/contract';
 import { listUnreplicatedInstances } from '../domain/pool';
 import { initI18n } from '../i18n';
 import type { Session } from '../session';
+import { nextFrame } from '../testing/nextFrame';
 import { openScene } from '../testing/openScene';
 
 let session: Session;
@@ -33,6 +34,7 @@ async function setupWithWebServer(scene: string, name: string) {
     host.host ? { ...host, host: { ...host.host, addresses: [`192.168.50.${String(11 + index)}`] } } : host,
   );
   act(() => app.platform.updatePool({ hosts, instances: [{ machine: placed.machine, instance }] }));
+  await nextFrame();
   return { ...app, instance, machine: placed.machine };
 }
 
@@ -50,6 +52,7 @@ it('offers the previous replica while the one on the new host is incomplete', as
   const { machine: replicaHost = '', taken_at: takenAt = '' } = instance.copy ?? {};
   const copy = { machine: 'another host', every_minutes: 15, previous: { machine: replicaHost, taken_at: takenAt } };
   act(() => platform.updatePool({ instances: [{ machine: host, instance: { ...instance, copy } }] }));
+  await nextFrame();
   act(() => session.view.getState().openDialog({ kind: 'manual_failover', host }));
   expect(within(await screen.findByRole('dialog')).getByText(/^web starts on borea /)).toBeInTheDocument();
 });

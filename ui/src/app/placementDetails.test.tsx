@@ -8,6 +8,7 @@ import { changeLanguage, initI18n } from '../i18n';
 import { en } from '../i18n/en';
 import { fixtureId, buildPool } from '../platform/testing/scenes';
 import type { Session } from '../session';
+import { nextFrame } from '../testing/nextFrame';
 import { openScene } from '../testing/openScene';
 
 let session: Session;
@@ -47,6 +48,7 @@ describe('hypervisor memory overhead', () => {
     if (!host?.usage) throw new Error('the scene has no host with usage data');
     const usage = { ...host.usage, memory_free_mib: host.usage.memory_free_mib - 336 };
     act(() => platform.updatePool({ hosts: [{ ...host, usage }] }));
+    await nextFrame();
     return user;
   }
 

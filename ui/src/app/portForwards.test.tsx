@@ -10,6 +10,7 @@ import { initI18n } from '../i18n';
 import { CommandRefused } from '../platform';
 import { buildInstance, buildPool, fixtureId } from '../platform/testing/scenes';
 import type { Session } from '../session';
+import { nextFrame } from '../testing/nextFrame';
 import { openScene } from '../testing/openScene';
 
 let session: Session;
@@ -86,6 +87,7 @@ it('edits one port forward in place and removes another', async () => {
   expect(form.getByRole('button', { name: 'Save' })).toHaveAttribute('aria-disabled', 'true');
   await user.selectOptions(form.getByLabelText('Access'), 'private');
   await user.click(form.getByRole('button', { name: 'Save' }));
+  await nextFrame();
   const confirmation = await chooseForPort(22, 'Remove port forward…');
   expect(confirmation.getByText(/^File upload needs this port forward/)).toBeVisible();
   await user.click(confirmation.getByRole('button', { name: 'Remove port forward' }));

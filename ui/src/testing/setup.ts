@@ -2,7 +2,7 @@
 
 import '@testing-library/jest-dom/vitest';
 import { cleanup, configure } from '@testing-library/react';
-import { afterEach } from 'vitest';
+import { afterEach, vi } from 'vitest';
 
 afterEach(cleanup);
 afterEach(() => sessionStorage.clear());
@@ -25,6 +25,17 @@ window.getComputedStyle = (element) => {
   computedStyles.set(key, style);
   return style;
 };
+
+// Pool updates and focus changes wait for a frame. With long frames, a test that does not wait for them fails on any computer,
+// and not only on a fast one.
+const FRAME_MS = 250;
+window.requestAnimationFrame = (callback) => window.setTimeout(() => callback(performance.now()), FRAME_MS);
+window.cancelAnimationFrame = (frame) => window.clearTimeout(frame);
+
+// The real terminal needs a browser. It loads lazily, so it would fail only the tests that happen to show a console for long enough.
+vi.mock('../features/console/terminal', () => ({
+  openTerminal: () => Object.fromEntries(['write', 'clear', 'setDarkTheme', 'setFontSize', 'focus', 'dispose', 'paste'].map((name) => [name, vi.fn()])),
+}));
 
 // jsdom implements none of these.
 window.matchMedia = (query) =>

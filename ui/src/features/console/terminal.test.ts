@@ -3,6 +3,8 @@ import { afterEach, expect, it, vi } from 'vitest';
 
 import { openTerminal } from './terminal';
 
+vi.unmock('./terminal');
+
 // xterm.js requests a canvas context on import, which jsdom does not implement.
 vi.hoisted(() => {
   HTMLCanvasElement.prototype.getContext = () => null;
