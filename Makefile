@@ -165,14 +165,17 @@ test: ## Run the checks and all tests except the long ones, as CI does
 	wait $$!
 	$(MAKE) --no-print-directory practice
 	$(call CHECK_WITH,$(BUILD_TESTED))
-	status=0
-	echo '== UI: unit tests'
-	$(RUN_TESTS) npm --prefix ui run --silent test || status=1
-	echo '== UI: browser tests against the real backend'
-	$(RUN_TESTS) npm --prefix tests/e2e run --silent test || status=1
-	echo '== Rust: unit and integration tests, and drift checks of generated files'
-	$(RUN_TESTS) $(NEXTEST) $(TESTED)
-	exit $$status
+	# Every suite runs. The end of a failed one's output is repeated last, where it is not buried under the later suites.
+	log=$(BUILT)/suite.log failures=''
+	run_suite() {
+		echo "== $$1"
+		$(RUN_TESTS) "$${@:2}" 2>&1 | tee "$$log" || failures+="== Failed: $$1"$$'\n'"$$(tail -n 50 "$$log")"$$'\n'
+	}
+	run_suite 'UI: unit tests' npm --prefix ui run --silent test
+	run_suite 'UI: browser tests against the real backend' npm --prefix tests/e2e run --silent test
+	run_suite 'Rust: unit and integration tests, and drift checks of generated files' $(NEXTEST) $(TESTED)
+	printf %s "$$failures"
+	[ -z "$$failures" ]
 
 test-long: practice ## Run the tests that `make test` omits (hours): most tests with guests, large matrices, the optimal solver and the lab
 	tests/setup.sh test-long
