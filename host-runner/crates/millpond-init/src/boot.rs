@@ -15,6 +15,8 @@ use rustix::process::{Resource, Rlimit};
 use crate::context::Context as _;
 
 const DHCP_TIMEOUT: Duration = Duration::from_secs(10);
+/// The kernel reports a part of its free pages every two seconds.
+const PAGE_REPORTING_TIME: Duration = Duration::from_secs(15);
 const OPEN_FILES_MAX: u64 = 1 << 20;
 
 /// Mounts a file system on a directory, which is created if necessary.
@@ -99,6 +101,18 @@ pub fn load_drivers() -> io::Result<()> {
         fs::remove_file(path)?;
     }
     Ok(())
+}
+
+/// Has the kernel report free blocks of 32 KiB to the host for a while.
+///
+/// By default it reports blocks of 2 MiB, and only while 64 MiB are free. That keeps a busy guest in huge pages, but misses
+/// what unpacking the kernel and the initramfs has left behind.
+pub fn return_boot_memory() -> io::Result<()> {
+    const ORDER: &str = "/sys/module/page_reporting/parameters/page_reporting_order";
+    let default = fs::read(ORDER)?;
+    fs::write(ORDER, "3")?;
+    thread::sleep(PAGE_REPORTING_TIME);
+    fs::write(ORDER, default)
 }
 
 pub fn start_network(hostname: &str) -> io::Result<()> {

@@ -54,6 +54,9 @@ fn run_guest() -> io::Result<()> {
     boot::start_network(&container.config.hostname)?;
     boot::on_power_button(|| container.request_stop())?;
     thread::spawn(|| container.log.copy_to_console());
+    if boot::is_microvm() {
+        thread::spawn(boot::return_boot_memory);
+    }
     thread::spawn(boot::bring_vcpus_online);
     thread::spawn(|| channel::serve(container));
     let result = root::assemble(&disks, container).and_then(|()| {

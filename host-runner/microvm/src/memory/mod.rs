@@ -21,6 +21,7 @@ use vm_memory::{
 };
 
 pub use self::page_tracker::PageTracker;
+pub(crate) use self::private::keep_discarded;
 
 /// Guest memory. Its bitmap tracks writes by devices; writes by vCPUs are in KVM's dirty log.
 pub type GuestMemory = GuestMemoryMmap<PageTracker>;
@@ -362,6 +363,30 @@ mod tests {
             }
             assert_eq!(memory.read_obj::<u8>(GuestAddress(0)).unwrap(), 9);
         }
+    }
+
+    #[test]
+    fn partly_discarded_huge_page_stays_split_until_it_is_discarded_whole() {
+        if !std::path::Path::new("/sys/kernel/mm/transparent_hugepage").exists() {
+            eprintln!("skipped: this host has no transparent huge pages");
+            return;
+        }
+        let memory = create(64, MemoryBacking::Private).unwrap();
+        let region = memory.iter().next().unwrap();
+        let is_split = || {
+            let mappings = std::fs::read_to_string("/proc/self/smaps").unwrap();
+            let [start, end] = [8 << 20, 10 << 20].map(|offset| region.as_ptr().addr() + offset);
+            let rest = mappings
+                .split(&format!("{start:x}-{end:x} "))
+                .nth(1)
+                .unwrap_or_default();
+            let flags = rest.lines().find(|line| line.starts_with("VmFlags"));
+            flags.is_some_and(|flags| flags.contains(" nh"))
+        };
+        keep_discarded(region, 6 << 20..9 << 20);
+        assert!(is_split());
+        keep_discarded(region, 8 << 20..10 << 20);
+        assert!(!is_split());
     }
 
     /// Returns a file of four pages and one byte, all set to 1.

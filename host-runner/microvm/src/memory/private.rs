@@ -3,6 +3,7 @@
 
 use std::fs::File;
 use std::io;
+use std::ops::Range;
 use std::os::fd::AsRawFd as _;
 use std::ptr::null_mut;
 
@@ -65,6 +66,33 @@ pub(super) fn disable_huge_pages(region: &MmapRegion<PageTracker>, length: usize
         // SAFETY: the range is within the region's mapping, as checked above, and its contents do not change.
         unsafe {
             libc::madvise(region.as_ptr().cast(), length, libc::MADV_NOHUGEPAGE);
+        }
+    }
+}
+
+/// Keeps khugepaged from filling a discarded part of a huge page again. Such a page stays split until it is discarded whole.
+///
+/// `range` is relative to the region. This is only advice, so failures are ignored.
+pub fn keep_discarded(region: &MmapRegion<PageTracker>, range: Range<usize>) {
+    let page_start = |offset: usize| offset.min(region.size()) / HUGE_PAGE_SIZE * HUGE_PAGE_SIZE;
+    let advise = |start: usize, end: usize, advice| {
+        if start < end && end <= region.size() {
+            // SAFETY: the range is within the region's mapping, as checked above, and its contents do not change.
+            unsafe { libc::madvise(region.as_ptr().add(start).cast(), end - start, advice) };
+        }
+    };
+    advise(
+        page_start(range.start),
+        page_start(range.end),
+        libc::MADV_HUGEPAGE,
+    );
+    for edge in [range.start, range.end] {
+        if !edge.is_multiple_of(HUGE_PAGE_SIZE) {
+            advise(
+                page_start(edge),
+                page_start(edge) + HUGE_PAGE_SIZE,
+                libc::MADV_NOHUGEPAGE,
+            );
         }
     }
 }

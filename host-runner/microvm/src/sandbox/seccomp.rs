@@ -210,6 +210,11 @@ impl Allowlist {
         self.allow_if(libc::SYS_mmap, vec![arg_bits_clear(2, libc::PROT_EXEC)])?;
         self.allow_if(libc::SYS_mprotect, vec![arg_bits_clear(2, libc::PROT_EXEC)])?;
         self.allow_one_of(libc::SYS_madvise, 2, &[libc::MADV_DONTNEED, libc::MADV_FREE])?;
+        self.allow_one_of(
+            libc::SYS_madvise,
+            2,
+            &[libc::MADV_HUGEPAGE, libc::MADV_NOHUGEPAGE],
+        )?;
         self.allow_one_of(libc::SYS_madvise, 2, &MADV_GUARD)?;
         self.allow_one_of(libc::SYS_rt_sigaction, 0, &[libc::SIGABRT])?;
         self.allow_one_of(libc::SYS_tgkill, 2, &[libc::SIGABRT])?;

@@ -18,8 +18,10 @@ use crate::images::manifest::{ContainerManifest, ImageManifest};
 use crate::images::publish::StagingArea;
 use crate::images::tiny::{ContainerRuntime, MEMORY_MIN};
 
-/// That of Tiny Linux, with a reboot after a panic. Huge pages would keep free memory from returning to the host.
-const COMMAND_LINE: &str = "console=ttyS0 quiet cryptomgr.notests no_timer_check random.trust_cpu=on panic=1 transparent_hugepage=madvise";
+/// That of Tiny Linux, with a reboot after a panic. Huge pages would keep free memory from returning to the host,
+/// and the files of tracefs take 9 MiB before Linux 6.7.
+const COMMAND_LINE: &str = "console=ttyS0 quiet cryptomgr.notests no_timer_check random.trust_cpu=on panic=1 \
+    transparent_hugepage=madvise initcall_blacklist=tracer_init_tracefs";
 /// Progress is reported, and free space checked, after this many pieces of at most 256 KiB.
 const PIECES_PER_REPORT: u32 = 128;
 

@@ -34,6 +34,7 @@ pub fn discard(memory: &GuestMemory, range: &Range<u64>) -> u64 {
                     (usize::try_from(start - base), usize::try_from(end - start))
                 {
                     region.bitmap().mark_dirty(offset, length);
+                    memory::keep_discarded(region, offset..offset + length);
                 }
                 discarded += end - start;
             }
