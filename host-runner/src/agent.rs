@@ -99,7 +99,7 @@ pub async fn run(config: AgentConfig) -> Result<(), AgentError> {
     let on_stop = async {
         stop.cancelled().await;
         state_lock.set_shutdown_requested(true);
-        let release = tokio::time::timeout(HA_RELEASE_TIMEOUT, agent.ha.release_instances());
+        let release = tokio::time::timeout(HA_RELEASE_TIMEOUT, agent.ha.release_instances_on_exit());
         let (released, is_shutting_down) = tokio::join!(release, host::is_shutting_down());
         if released.is_err() {
             tracing::warn!(

@@ -46,6 +46,8 @@ use crate::sys::periodic::BackgroundTask;
 
 /// How long HA stays paused on this host after its instances are released.
 const RELEASE_PAUSE: Duration = Duration::from_secs(60);
+/// With less of the lease left, an instance is protected after the next heartbeat. Its guard could otherwise kill it at once.
+const FIRST_LEASE_MIN: Duration = Duration::from_secs(4);
 /// How long a drill withholds heartbeats: well beyond the delay after which the other hosts fail over.
 const DRILL_DURATION: Duration = Duration::from_secs(40);
 /// Maximum writes, each with its condition, in one etcd transaction. Source: etcd.io, `--max-txn-ops`.
@@ -67,6 +69,7 @@ pub struct HaManager {
     problems: watch::Sender<Vec<Problem>>,
     /// The time until which this host sends no heartbeats and protects no instances.
     paused_until: Mutex<Option<Duration>>,
+    heartbeats_ended: CancellationToken,
     /// The time until which this host sends no heartbeats, as if it had lost its network.
     drill_until: Mutex<Option<Duration>>,
     /// Serializes changes to the set of HA-protected instances.
@@ -96,6 +99,7 @@ impl HaManager {
             unreachable_hosts: watch::Sender::default(),
             problems: watch::Sender::default(),
             paused_until: Mutex::default(),
+            heartbeats_ended: CancellationToken::new(),
             drill_until: Mutex::default(),
             update_lock: tokio::sync::Mutex::default(),
         }
@@ -326,7 +330,8 @@ impl HaManager {
             HaAction::Protect => {
                 // Start the guard first: once the instance is registered, its guest must stop when the lease
                 // expires.
-                if let Some(pid) = record.runtime.pid {
+                let has_time = clock::now().is_some_and(|now| now + FIRST_LEASE_MIN <= ack.lease_expiry);
+                if let Some(pid) = record.runtime.pid.filter(|_| has_time) {
                     let guard_started = match self.leases.extend(id, ack.lease_expiry) {
                         Ok(()) => self.leases.ensure_guard(id, pid).await,
                         failure => failure,

@@ -24,8 +24,10 @@ use crate::cluster::etcd::{EtcdClient, StoreError, StoreStatus, TxnCondition, Tx
 use crate::compute::fencing::clock;
 use crate::sys::periodic::BackgroundTask;
 
-/// Delay before the next heartbeat after an error or an epoch change.
+/// Delay before the next heartbeat after an error.
 const HEARTBEAT_RETRY_DELAY: Duration = Duration::from_millis(500);
+/// Delay between the steps towards an agent's first heartbeat, while the leases of its predecessor run out.
+const STARTUP_DELAY: Duration = Duration::from_millis(200);
 
 /// How long an exiting agent waits for its last heartbeat.
 const LAST_HEARTBEAT_TIMEOUT: Duration = Duration::from_secs(1);
@@ -126,6 +128,7 @@ impl HaManager {
     /// Sends heartbeats and renews leases until cancelled. Waits for nothing but the cluster store.
     pub fn run_heartbeat(self: Arc<Self>, cancel: CancellationToken) -> BackgroundTask {
         Box::pin(async move {
+            let _ended = self.heartbeats_ended.drop_guard_ref();
             let mut session = HeartbeatSession::default();
             loop {
                 let delay = tokio::select! {
@@ -145,6 +148,12 @@ impl HaManager {
                         .await;
             }
         })
+    }
+
+    /// Releases the instances after the last heartbeat, whose long leases matter if the release fails.
+    pub async fn release_instances_on_exit(&self) {
+        self.heartbeats_ended.cancelled().await;
+        self.release_instances().await;
     }
 
     fn is_fast(&self) -> bool {
@@ -192,8 +201,9 @@ impl HaManager {
                 return HEARTBEAT_INTERVAL;
             }
             StoreStatus::Unknown(problem) => {
+                let delay = problem.as_ref().map_or(STARTUP_DELAY, |_| HEARTBEAT_INTERVAL);
                 self.heartbeat.send_replace(HeartbeatStatus::Connecting(problem));
-                return HEARTBEAT_INTERVAL;
+                return delay;
             }
         };
         match self.send_heartbeat(&gateway, session, is_fast).await {
@@ -211,7 +221,7 @@ impl HaManager {
                 delay
             }
             // This host has just learned its epoch.
-            Ok(None) => HEARTBEAT_RETRY_DELAY,
+            Ok(None) => STARTUP_DELAY,
             Err(error) => {
                 let message = error.to_api().message;
                 session.has_lost_quorum = session.has_connected;

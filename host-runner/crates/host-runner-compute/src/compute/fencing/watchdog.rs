@@ -255,10 +255,18 @@ fn read_leases(dir: &Path) -> Vec<(Uuid, Duration)> {
 }
 
 #[expect(unsafe_code, reason = "setting the watchdog timeout requires an ioctl")]
-fn set_timeout(device: &File, mut seconds: i32) -> Result<(), Errno> {
+fn set_timeout(device: &File, requested: i32) -> Result<(), Errno> {
+    let mut seconds = requested;
     // SAFETY: `WDIOC_SETTIMEOUT` reads an int and writes the effective timeout back to it, and `seconds`
     // outlives the call. A device that is not a watchdog rejects the unknown request.
-    unsafe { ioctl(device, Updater::<WDIOC_SETTIMEOUT, i32>::new(&mut seconds)) }
+    unsafe { ioctl(device, Updater::<WDIOC_SETTIMEOUT, i32>::new(&mut seconds)) }?;
+    if seconds > requested {
+        tracing::warn!(
+            seconds,
+            "this watchdog may reboot the host too late for a failover; use softdog"
+        );
+    }
+    Ok(())
 }
 
 #[cfg(test)]
