@@ -40,7 +40,10 @@ pub fn choose(chain: &[Layer], urgency: Urgency) -> Option<Range<usize>> {
             // Rewriting a large layer to absorb a small one only pays off once the chain is long.
             urgency == Urgency::Shorten || (is_wanted && lower.used_bytes / 4 <= upper.used_bytes)
         }
-        batch => batch.iter().all(|layer| layer.used_bytes >= largest(batch) / 4),
+        // A chain gets that long if its batches fail for lack of space or time.
+        batch => {
+            urgency != Urgency::Shorten && batch.iter().all(|layer| layer.used_bytes >= largest(batch) / 4)
+        }
     };
     [BATCH_LENGTH, 2].into_iter().find_map(|length| {
         let runs = chain.windows(length).enumerate();
@@ -54,6 +57,16 @@ pub fn choose(chain: &[Layer], urgency: Urgency) -> Option<Range<usize>> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn long_chain_falls_back_from_a_batch_to_the_smallest_pair() {
+        let chain = [9, 9, 5, 6, 9, 9, 9, 9, 1000].map(|gib: u64| Layer {
+            used_bytes: gib << 30,
+            can_merge_up: true,
+        });
+        assert_eq!(choose(&chain, Urgency::Batch), Some(0..8));
+        assert_eq!(choose(&chain, Urgency::Shorten), Some(2..4));
+    }
 
     #[test]
     fn year_of_backups_rewrites_each_change_a_few_times_at_any_disk_size() {
