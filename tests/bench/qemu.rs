@@ -13,8 +13,8 @@ use std::process::{Command, Stdio};
 
 use support::{host_runner, run, tiny_image_state};
 
-/// Two CPUs, so that QEMU's threads can perform I/O while the guest computes, as on hardware.
-const LAB_OPTIONS: [&str; 6] = ["-c", "2", "-m", "4096", "-t", "1200"];
+/// With one CPU, time is the sum of the guest's and the host's work. With two, it varies twofold between rounds.
+const LAB_OPTIONS: [&str; 4] = ["-m", "4096", "-t", "1800"];
 
 /// Each figure with the measurements that it is the geometric mean of.
 const FIGURES: [(&str, [&str; 2]); 2] = [
@@ -23,7 +23,7 @@ const FIGURES: [(&str, [&str; 2]); 2] = [
 ];
 
 /// Init script. Serves iperf3, and answers each connection to port 7000 with the read and write IOPS of the
-/// second disk.
+/// second disk. A connection to port 7001 changes a twentieth of its data.
 const INIT: &str = r#"#!/bin/sh
 mount -t devtmpfs dev /dev
 mount -t proc proc /proc
@@ -33,18 +33,24 @@ mkdir -p /tools
 until mount -t ext4 -o ro /dev/vda /tools; do sleep 0.1; done
 for folder in dev proc; do mount --bind /$folder /tools/$folder; done
 mount -t tmpfs tmp /tools/tmp
-# Allocate the whole disk, so that no read is answered from a hole.
+# Allocate the part that is measured, so that no read is answered from a hole.
 yes | head -c 1048576 > /block
-while cat /block; do :; done 2> /dev/null | dd of=/dev/vdb bs=1M iflag=fullblock oflag=direct 2> /dev/null
+while cat /block; do :; done 2> /dev/null | dd of=/dev/vdb bs=1M count=128 iflag=fullblock oflag=direct 2> /dev/null
 cat > /measure <<'SCRIPT'
 #!/bin/sh
 iops() {
-  chroot /tools /usr/bin/fio --name=bench --filename=/dev/vdb --rw=$1 --bs=4k --direct=1 --ioengine=libaio --iodepth=16 \
-    --ramp_time=1 --runtime=4 --time_based --fdatasync=$2 --output-format=terse --terse-version=3 | cut -d';' -f$3
+  chroot /tools /usr/bin/fio --name=bench --filename=/dev/vdb --size=128M --rw=$1 --bs=4k --direct=1 --ioengine=libaio --iodepth=16 \
+    --number_ios=2048 --randseed=$RANDOM --fdatasync=$2 --output-format=terse --terse-version=3 | cut -d';' -f$3
 }
 echo $(iops randread 0 8) $(iops randwrite 64 49)
 SCRIPT
-chmod +x /measure
+cat > /change <<'SCRIPT'
+#!/bin/sh
+for _ in 1 2 3 4 5 6; do dd if=/block of=/dev/vdb bs=1M seek=$((RANDOM % 128)) oflag=direct 2> /dev/null; done
+echo
+SCRIPT
+chmod +x /measure /change
+nc -ll -p 7001 -e /change &
 ip link set eth0 up
 if [ -n "$address" ]; then ip address add $address dev eth0; else udhcpc -i eth0 -s /etc/udhcpc.script; fi
 chroot /tools /usr/bin/iperf3 --server > /dev/null &

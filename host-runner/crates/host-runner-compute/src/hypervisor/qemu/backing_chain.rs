@@ -11,6 +11,7 @@ use serde::de::IgnoredAny;
 use serde_json::json;
 
 use super::block_nodes;
+use super::disk_tuning::DiskTuning;
 use super::qmp::{DISK_COMMAND_TIMEOUT, Qmp, require_node};
 use crate::hypervisor::HypervisorError;
 use crate::storage::disks::DiskFile;
@@ -44,12 +45,13 @@ impl Qmp {
         &mut self,
         disk: &str,
         backing: &[DiskFile],
+        tuning: DiskTuning,
     ) -> Result<(), HypervisorError> {
         let nodes = self.query_block_nodes(OPERATION).await?;
         let (active, _) = require_node(OPERATION, disk, block_nodes::active_layer(&nodes, disk))?;
         let name = block_nodes::backing_name(&active.name);
         let result = async {
-            self.add_backing_chain(&name, backing).await?;
+            self.add_backing_chain(&name, backing, tuning).await?;
             self.set_backing(&active.name, &name).await
         };
         let result = result.await;
@@ -66,6 +68,7 @@ impl Qmp {
         &mut self,
         name: &str,
         backing: &[DiskFile],
+        tuning: DiskTuning,
     ) -> Result<(), HypervisorError> {
         let mut files = Vec::new();
         for layer in backing {
@@ -73,6 +76,7 @@ impl Qmp {
             files.push((
                 layer.format,
                 self.add_fd(OPERATION, name, None, file.as_fd()).await?,
+                tuning.backing_mode(&file),
             ));
         }
         let mut node = block_nodes::backing_node_from_fdsets(&files);

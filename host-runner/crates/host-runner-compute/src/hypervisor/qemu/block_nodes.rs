@@ -16,7 +16,7 @@ use std::cmp::Reverse;
 use serde::Deserialize;
 use serde_json::{Value, json};
 
-use super::disk_tuning::IoMode;
+use super::disk_tuning::{AioEngine, IoMode};
 use super::rbd_nodes;
 use crate::hypervisor::GuestDisk;
 use crate::storage::disks::{DiskFile, LayerFormat};
@@ -73,13 +73,13 @@ fn active_layer_node(files: &[DiskFile], fdset: i64, mode: IoMode) -> Option<Val
         "driver": top.format.as_str(), "discard": "unmap", "detect-zeroes": "unmap", "file": fdset_node(fdset, mode),
     });
     if top.format == LayerFormat::Qcow2 {
-        node["backing"] = backing_node(backing);
+        node["backing"] = backing_node(backing, mode.for_backing());
     }
     Some(node)
 }
 
 /// Returns a read-only backing chain, uppermost file first.
-pub fn backing_node(files: &[DiskFile]) -> Value {
+pub fn backing_node(files: &[DiskFile], mode: IoMode) -> Value {
     let Some((file, backing)) = files.split_first() else {
         return Value::Null;
     };
@@ -87,8 +87,9 @@ pub fn backing_node(files: &[DiskFile]) -> Value {
         "driver": file.format.as_str(), "read-only": true,
         "file": { "driver": "file", "filename": file.path.to_string_lossy(), "read-only": true },
     });
+    set_io_mode(&mut node["file"], mode);
     if file.format == LayerFormat::Qcow2 {
-        node["backing"] = backing_node(backing);
+        node["backing"] = backing_node(backing, mode);
     }
     node
 }
@@ -116,12 +117,11 @@ fn file_node_name(layer: &str) -> String {
 }
 
 /// Returns a read-only backing chain whose files are in the given fd sets, uppermost first.
-pub fn backing_node_from_fdsets(files: &[(LayerFormat, i64)]) -> Value {
-    let Some(((format, fdset), backing)) = files.split_first() else {
+pub fn backing_node_from_fdsets(files: &[(LayerFormat, i64, IoMode)]) -> Value {
+    let Some(((format, fdset, mode), backing)) = files.split_first() else {
         return Value::Null;
     };
-    let mut node =
-        json!({ "driver": format.as_str(), "read-only": true, "file": fdset_node(*fdset, IoMode::Buffered) });
+    let mut node = json!({ "driver": format.as_str(), "read-only": true, "file": fdset_node(*fdset, *mode) });
     node["file"]["read-only"] = true.into();
     if *format == LayerFormat::Qcow2 {
         node["backing"] = backing_node_from_fdsets(backing);
@@ -137,12 +137,20 @@ pub fn fdset_node(fdset: i64, mode: IoMode) -> Value {
     let mut node = json!({
         "driver": "file", "filename": format!("/dev/fdset/{fdset}"), "discard": "unmap", "locking": "off",
     });
-    // Set on the format node, the cache mode would be inherited by the backing files.
-    if let IoMode::Direct(engine) = mode {
-        node["cache"] = json!({ "direct": true });
-        node["aio"] = json!(engine);
-    }
+    set_io_mode(&mut node, mode);
     node
+}
+
+/// Takes the protocol node. Set on the format node, the cache mode would be inherited by the backing files.
+fn set_io_mode(node: &mut Value, mode: IoMode) {
+    match mode {
+        IoMode::Buffered => {}
+        IoMode::BufferedIoUring => node["aio"] = json!(AioEngine::IoUring),
+        IoMode::Direct(engine) => {
+            node["cache"] = json!({ "direct": true });
+            node["aio"] = json!(engine);
+        }
+    }
 }
 
 /// Returns the node name of a disk's layer with the given sequence number.
@@ -271,6 +279,22 @@ mod tests {
 
     fn active_and_next(nodes: &[BlockNode]) -> Option<(&str, String)> {
         active_layer(nodes, "disk").map(|(node, next)| (node.name.as_str(), next))
+    }
+
+    #[test]
+    fn backing_files_stay_in_the_page_cache_and_never_use_native_aio() {
+        let chain = ["top", "middle", "base"].map(|name| DiskFile {
+            path: name.into(),
+            format: LayerFormat::Qcow2,
+        });
+        for (engine, expected) in [
+            (AioEngine::IoUring, json!("io_uring")),
+            (AioEngine::Native, Value::Null),
+        ] {
+            let node = active_layer_node(&chain, 0, IoMode::Direct(engine)).unwrap();
+            let base = &node["backing"]["backing"]["file"];
+            assert_eq!((&base["aio"], &base["cache"]), (&expected, &Value::Null));
+        }
     }
 
     #[test]

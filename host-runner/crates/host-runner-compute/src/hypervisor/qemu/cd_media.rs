@@ -12,6 +12,7 @@ use serde_json::json;
 use sha2::{Digest as _, Sha256};
 
 use super::block_nodes;
+use super::disk_tuning::IoMode;
 use super::drives::cd_drive_id;
 use super::migration::command_error;
 use super::qmp::{DISK_COMMAND_TIMEOUT, Qmp};
@@ -114,7 +115,7 @@ impl Qmp {
     async fn add_medium(&mut self, name: &str, path: &Path) -> Result<(), HypervisorError> {
         let file = File::open(path).map_err(file_error("open", path))?;
         let fdset = self.add_fd(OPERATION, name, None, file.as_fd()).await?;
-        let mut node = block_nodes::backing_node_from_fdsets(&[(LayerFormat::Raw, fdset)]);
+        let mut node = block_nodes::backing_node_from_fdsets(&[(LayerFormat::Raw, fdset, IoMode::Buffered)]);
         node["node-name"] = name.into();
         let added = self.execute(OPERATION, "blockdev-add", node).await;
         // The node has its own duplicate of the descriptor.

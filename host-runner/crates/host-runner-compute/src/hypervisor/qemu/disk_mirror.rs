@@ -77,7 +77,7 @@ impl Qmp {
                 let (top, backing) = chain.split_first().ok_or_else(no_layers)?;
                 let backing_name = (!backing.is_empty()).then(|| block_nodes::backing_name(name));
                 if let Some(backing_name) = &backing_name {
-                    self.add_backing_chain(backing_name, backing).await?;
+                    self.add_backing_chain(backing_name, backing, tuning).await?;
                 }
                 let (fdset, mode) = self.add_fdset(OPERATION, name, top, tuning).await?;
                 let mut node = json!({

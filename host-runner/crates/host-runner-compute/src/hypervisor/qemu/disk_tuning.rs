@@ -1,7 +1,7 @@
 //! Chooses how QEMU performs disk I/O on this host. The guest cannot detect any of it, so it may differ
 //! between starts and between the two ends of a live migration.
 
-use std::os::fd::OwnedFd;
+use std::os::fd::{AsFd, OwnedFd};
 use std::path::Path;
 
 use rustix::fs::{OFlags, fcntl_setfl, fstat, fstatfs};
@@ -42,8 +42,20 @@ pub enum IoMode {
     /// Through the host's page cache.
     #[default]
     Buffered,
+    /// Likewise, but a read of cached data completes without a worker thread.
+    BufferedIoUring,
     /// With `O_DIRECT`.
     Direct(AioEngine),
+}
+
+impl IoMode {
+    /// Returns the mode for the backing files of an active layer that has this mode.
+    pub fn for_backing(self) -> Self {
+        match self {
+            Self::Direct(AioEngine::IoUring) => Self::BufferedIoUring,
+            _ => Self::Buffered,
+        }
+    }
 }
 
 /// The I/O settings of one QEMU process. The default is what earlier releases used.
@@ -79,6 +91,12 @@ impl DiskTuning {
         serde_json::from_slice(&bytes).unwrap_or_default()
     }
 
+    /// Chooses the mode of a backing file.
+    pub fn backing_mode(self, file: impl AsFd) -> IoMode {
+        let engine = self.aio.filter(|_| is_on_tuned_file_system(file));
+        engine.map_or(IoMode::Buffered, IoMode::Direct).for_backing()
+    }
+
     /// Chooses the mode of a writable layer and applies it to the layer's descriptors. From version 9.1,
     /// QEMU takes a descriptor from an fd set only if its `O_DIRECT` flag matches the node's.
     pub fn apply(self, descriptors: &[OwnedFd; 2], format: LayerFormat) -> IoMode {
@@ -95,8 +113,11 @@ impl DiskTuning {
 
 fn suits_direct_io(file: &OwnedFd, format: LayerFormat) -> bool {
     let is_aligned = || fstat(file).is_ok_and(|status| status.st_size % ALIGNMENT_MAX == 0);
+    is_on_tuned_file_system(file) && (format != LayerFormat::Raw || is_aligned())
+}
+
+fn is_on_tuned_file_system(file: impl AsFd) -> bool {
     fstatfs(file).is_ok_and(|status| DIRECT_IO_FILE_SYSTEMS.contains(&i128::from(status.f_type)))
-        && (format != LayerFormat::Raw || is_aligned())
 }
 
 fn read_sysctl(name: &str) -> Option<u64> {

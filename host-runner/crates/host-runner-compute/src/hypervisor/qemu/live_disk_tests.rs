@@ -140,7 +140,10 @@ mod long {
             let overlay = LiveSnapshot::Overlay(create_overlay(path, self.size).await);
             let (disks, backing) = ([(DISK.to_owned(), overlay)], [self.base.clone()]);
             self.qmp.snapshot_disks(&disks, self.tuning).await.unwrap();
-            self.qmp.reopen_backing_chain(DISK, &backing).await.unwrap();
+            self.qmp
+                .reopen_backing_chain(DISK, &backing, self.tuning)
+                .await
+                .unwrap();
         }
 
         async fn active_layer(&mut self) -> String {

@@ -816,8 +816,12 @@ impl Guest for QemuGuest {
         index: usize,
         backing: &[DiskFile],
     ) -> Result<(), HypervisorError> {
-        let disk = device_name("disk", index);
-        let result = self.qmp().await?.reopen_backing_chain(&disk, backing).await;
+        let (disk, tuning) = (device_name("disk", index), self.disk_tuning);
+        let result = self
+            .qmp()
+            .await?
+            .reopen_backing_chain(&disk, backing, tuning)
+            .await;
         self.disconnect_on_timeout(result)
     }
 

@@ -10,6 +10,7 @@ use tokio::net::UnixStream;
 use tokio::process::{Child, Command};
 
 use super::block_nodes::backing_node;
+use super::disk_tuning::IoMode;
 use super::migration::command_error;
 use crate::hypervisor::HypervisorError;
 use crate::hypervisor::process::{kill_on_agent_exit, sanitize};
@@ -44,7 +45,7 @@ impl NbdExport {
         let (top, backing) = chain.split_first().ok_or(io::ErrorKind::NotFound)?;
         // Locking is off because an incoming live migration opens the same file, and only reads it.
         let image = json!({
-            "driver": "qcow2", "backing": backing_node(backing),
+            "driver": "qcow2", "backing": backing_node(backing, IoMode::Buffered),
             "file": { "driver": "file", "filename": top.path.to_string_lossy(), "locking": "off" },
         });
         let dir = private_temp_dir()?;
