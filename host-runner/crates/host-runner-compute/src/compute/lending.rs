@@ -37,8 +37,9 @@ pub struct BalloonReading {
 #[derive(Debug, Clone, Copy)]
 pub struct HostMemory {
     pub limits: MemoryLimits,
-    /// What can be occupied before the host itself runs short. Negative if it is short.
-    pub available_mib: i64,
+    pub available: Mib,
+    /// What the host keeps for its own programs.
+    pub reserve: Mib,
     /// What page sharing saves.
     pub shared: Mib,
 }
@@ -46,11 +47,10 @@ pub struct HostMemory {
 impl HostMemory {
     pub(super) fn measure(facts: &HostInfo) -> Self {
         let limits = MemoryLimits::from_facts(facts);
-        let reserve = facts.memory_total_mib.saturating_sub(limits.usable);
         Self {
             limits,
-            available_mib: i64::from(crate::host::available_memory().unwrap_or(limits.usable).0)
-                - i64::from(reserve.0 / 2),
+            available: crate::host::available_memory().unwrap_or(limits.usable),
+            reserve: facts.memory_total_mib.saturating_sub(limits.usable),
             shared: shared_memory(facts).unwrap_or(Mib::ZERO),
         }
     }
@@ -181,7 +181,7 @@ impl MemoryLender {
                 sampled.push((*id, usage, occupied));
             }
         }
-        let grants = borrowers.iter().zip(lending::grant(&borrowers, spare));
+        let grants = borrowers.iter().zip(spare.grant(&borrowers));
         let enforcements = grants
             .zip(sampled)
             .map(|((borrower, granted), (id, usage, occupied))| {
@@ -204,8 +204,26 @@ fn occupied_memory(record: &InstanceRecord, usage: &InstanceUsage, limits: Memor
     usage.memory_mib.saturating_sub(overhead).saturating_sub(overhead)
 }
 
-/// Returns the memory that is left if every admitted guest fills its guarantee. The guests now occupy `resident`.
-fn spare_memory(records: &InstanceRecords, resident: Mib, host: HostMemory) -> Mib {
+/// The memory that is left if every admitted guest fills its guarantee.
+///
+/// The estimate drifts as guests fill their grants, and taking back memory that is in use ends programs in the guest. Such
+/// loans therefore have a higher limit.
+#[derive(Debug, Clone, Copy)]
+struct SpareMemory {
+    for_new_loans: Mib,
+    for_used_loans: Mib,
+}
+
+impl SpareMemory {
+    fn grant(self, borrowers: &[Borrower]) -> Vec<Mib> {
+        let used_loan = |guest: &Borrower| guest.needed().min(guest.held).saturating_sub(guest.guaranteed);
+        let used: Mib = borrowers.iter().map(used_loan).sum();
+        lending::grant(borrowers, used.min(self.for_used_loans).max(self.for_new_loans))
+    }
+}
+
+/// The guests now occupy `resident`.
+fn spare_memory(records: &InstanceRecords, resident: Mib, host: HostMemory) -> SpareMemory {
     let signed = |size: Mib| i64::from(size.0);
     let admitted = || {
         records
@@ -219,10 +237,17 @@ fn spare_memory(records: &InstanceRecords, resident: Mib, host: HostMemory) -> M
             .sum(),
     );
     // Other programs may take more than the host's reserve. A merged page counts as resident in each guest.
-    let actual = host.available_mib + signed(resident.saturating_sub(host.shared));
-    let capacity = (signed(host.limits.usable).min(actual) - overhead).min(signed(host.limits.allocatable));
-    // Any write separates a merged page again, so half of the saving stays in reserve.
-    Mib(u32::try_from(capacity - guaranteed + signed(host.shared) / 2).unwrap_or(0))
+    let actual = signed(host.available) + signed(resident.saturating_sub(host.shared));
+    let leaving = |margin: i64| {
+        let capacity =
+            (signed(host.limits.usable).min(actual - margin) - overhead).min(signed(host.limits.allocatable));
+        // Any write separates a merged page again, so half of the saving stays in reserve.
+        Mib(u32::try_from(capacity - guaranteed + signed(host.shared) / 2).unwrap_or(0))
+    };
+    SpareMemory {
+        for_new_loans: leaving(signed(host.reserve) / 2),
+        for_used_loans: leaving(signed(host.reserve) / 8),
+    }
 }
 
 /// Returns whether guests still occupy loans that are now guaranteed to others.
@@ -235,7 +260,8 @@ pub(super) fn has_overdue_loans(records: &InstanceRecords, host: HostMemory) -> 
     let loans = (running().filter(|(_, usage)| usage.loan.is_some())).map(|(record, usage)| {
         occupied_memory(record, usage, host.limits).saturating_sub(record.spec.guaranteed_memory())
     });
-    loans.sum::<Mib>() > spare_memory(records, running().map(|(_, usage)| usage.memory_mib).sum(), host)
+    loans.sum::<Mib>()
+        > spare_memory(records, running().map(|(_, usage)| usage.memory_mib).sum(), host).for_used_loans
 }
 
 #[cfg(test)]
@@ -249,6 +275,17 @@ mod tests {
             held: Mib(held),
             used: Mib(used),
             is_reporting: true,
+        }
+    }
+
+    #[test]
+    fn used_loan_outlasts_a_dip_in_spare_memory_but_not_a_shortage() {
+        for (used, spare, granted) in [(1000, 640, 1024), (100, 640, 896), (1000, 320, 768)] {
+            let spare = SpareMemory {
+                for_new_loans: Mib(spare),
+                for_used_loans: Mib(spare + 192),
+            };
+            assert_eq!(spare.grant(&[borrower(1024, used)]), [Mib(granted)]);
         }
     }
 
