@@ -23,10 +23,10 @@ export function ContainerFields({ form, onChange }: { form: ContainerForm; onCha
   return (
     <>
       <Field {...bind('image')} suggestions={[...stored]} />
-      <TextArea isCode {...bind('environment')} />
+      <TextArea isCode rows={4} {...bind('environment')} />
       <Disclosure title={i18n.t('container.more')} startsOpen={hasOverrides}>
         <Stack>
-          <TextArea isCode {...bind('volumes')} />
+          <TextArea isCode rows={2} {...bind('volumes')} />
           <Field {...bind('command')} />
           <Field {...bind('entrypoint')} />
           <Field {...bind('user')} />

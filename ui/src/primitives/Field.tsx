@@ -60,17 +60,18 @@ interface TextAreaProps {
   problem?: string | undefined;
   /** Styles the text as code: whitespace is significant and lines do not wrap. */
   isCode?: boolean;
+  rows?: number;
 }
 
 /** A labelled multi-line text input. */
-export function TextArea({ label, value, onValue, hint, problem, isCode = false }: TextAreaProps) {
+export function TextArea({ label, value, onValue, hint, problem, isCode = false, rows = isCode ? 10 : 6 }: TextAreaProps) {
   const id = useId();
   return (
     <div className={styles.field}>
       <label htmlFor={id}>{label}</label>
       <textarea
         id={id}
-        rows={isCode ? 10 : 6}
+        rows={rows}
         data-code={isCode}
         value={value}
         spellCheck={false}

@@ -3,7 +3,8 @@
 import { useState } from 'react';
 
 import { SPEC_BOUNDS } from '../../../api/generated/contract';
-import { GUARANTEED_MIN_MIB, HOTPLUG_LIMITS } from '../../../domain/elastic';
+import { GUARANTEED_MIN_MIB, HOTPLUG_LIMITS, isLiveResize } from '../../../domain/elastic';
+import { currentHardware } from '../../../domain/hardware';
 import { parseInteger, parseSizeMib } from '../../../domain/userInput';
 import { useI18n } from '../../../i18n/useI18n';
 import { Checkbox, Field } from '../../../primitives/Field';
@@ -32,7 +33,7 @@ export function MemoryForm(props: PartFormProps) {
       ? undefined
       : { ...withHardware(config, { guaranteed_memory_mib: guarantee.size, share_pages: sharesPages }), memory_mib: memory.size };
   return (
-    <HardwareForm {...props} changed={changed}>
+    <HardwareForm {...props} changed={changed} isLive={config.hardware.hotplug !== undefined && isLiveResize(currentHardware(instance), changed ?? config)}>
       <Field
         label={i18n.t('start.memory')}
         {...memory.field}
