@@ -250,6 +250,32 @@ mod long {
     use super::*;
 
     #[tokio::test(flavor = "multi_thread")]
+    async fn layers_of_a_running_guest_are_merged_between_backups() {
+        let (backup_dir, host) = (
+            tempfile::tempdir().expect("temporary directory is created"),
+            AgentHost::new(),
+        );
+        let with_disk = |spec: &mut InstanceSpec| spec.disks = vec![DiskSpec::new(Mib(64))];
+        let id = host.create_instance_with("web-1", with_disk).await;
+        host.wait_until_ready(id).await;
+        let key = (host.client.recovery_key(&host.context).await).expect("recovery key is generated");
+        let config = daily_backup_config(backup_dir.path(), &key);
+        (host.client.enable_backups(&host.context, &config).await).expect("backups are enabled");
+        let mut taken_at = wait_for_backup(&host, id, None).await;
+        for _ in 0..5 {
+            (host.client.run_backups(&host.context).await).expect("backup starts");
+            taken_at = wait_for_backup(&host, id, Some(taken_at)).await;
+        }
+        let dir = host.agent.state_dir().join(format!("instances/{id}"));
+        let merged = wait_until_async("the layers are merged", BOOT_TIMEOUT, async || {
+            let files = std::fs::read_dir(&dir).ok()?.flatten();
+            let layers = files.filter(|file| file.file_name().to_string_lossy().starts_with("layer-"));
+            (layers.count() <= 4).then_some(())
+        });
+        merged.await.expect("compaction follows the backup");
+    }
+
+    #[tokio::test(flavor = "multi_thread")]
     async fn restore_survives_an_agent_crash_and_rolls_back_on_failure() {
         let (backup_dir, mut atlas) = (
             tempfile::tempdir().expect("temporary directory is created"),

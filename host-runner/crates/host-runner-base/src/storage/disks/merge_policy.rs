@@ -7,6 +7,8 @@ use std::ops::Range;
 
 /// The number of similar layers that are merged at once.
 const BATCH_LENGTH: usize = 8;
+/// A chain gets longer than this if its batches fail for lack of space or time. A pair may still succeed.
+const BATCHED_CHAIN_MAX: usize = 19;
 /// Merging this little costs less than reading through one more layer.
 const NEGLIGIBLE_BYTES: u64 = 4 << 20;
 
@@ -40,17 +42,21 @@ pub fn choose(chain: &[Layer], urgency: Urgency) -> Option<Range<usize>> {
             // Rewriting a large layer to absorb a small one only pays off once the chain is long.
             urgency == Urgency::Shorten || (is_wanted && lower.used_bytes / 4 <= upper.used_bytes)
         }
-        // A chain gets that long if its batches fail for lack of space or time.
         batch => {
-            urgency != Urgency::Shorten && batch.iter().all(|layer| layer.used_bytes >= largest(batch) / 4)
+            chain.len() <= BATCHED_CHAIN_MAX
+                && batch.iter().all(|layer| layer.used_bytes >= largest(batch) / 4)
         }
     };
     [BATCH_LENGTH, 2].into_iter().find_map(|length| {
         let runs = chain.windows(length).enumerate();
-        let due = runs
+        let mut due = runs
             .filter(|(_, layers)| layers.iter().skip(1).all(|layer| layer.can_merge_up) && is_due(layers));
-        due.min_by_key(|(_, layers)| total(layers))
-            .map(|(start, _)| start..start + length)
+        let chosen = match length {
+            // The oldest, so that no small layer is left between two merged batches.
+            BATCH_LENGTH => due.next_back(),
+            _ => due.min_by_key(|(_, layers)| total(layers)),
+        };
+        chosen.map(|(start, _)| start..start + length)
     })
 }
 
@@ -60,12 +66,13 @@ mod tests {
 
     #[test]
     fn long_chain_falls_back_from_a_batch_to_the_smallest_pair() {
-        let chain = [9, 9, 5, 6, 9, 9, 9, 9, 1000].map(|gib: u64| Layer {
-            used_bytes: gib << 30,
+        let mut chain = [Layer {
+            used_bytes: 9 << 30,
             can_merge_up: true,
-        });
-        assert_eq!(choose(&chain, Urgency::Batch), Some(0..8));
-        assert_eq!(choose(&chain, Urgency::Shorten), Some(2..4));
+        }; BATCHED_CHAIN_MAX + 1];
+        chain[2].used_bytes = 5 << 30;
+        assert_eq!(choose(&chain[1..], Urgency::Shorten), Some(11..19));
+        assert_eq!(choose(&chain, Urgency::Shorten), Some(1..3));
     }
 
     #[test]

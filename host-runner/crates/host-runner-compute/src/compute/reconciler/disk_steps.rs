@@ -15,6 +15,7 @@ use crate::hypervisor::firmware_state::{self, FirmwareState};
 use crate::hypervisor::instance_dir::InstanceFiles;
 use crate::hypervisor::{Guest, GuestDisk, GuestStatus};
 use crate::state::db::{DiskMovePhase, InstanceRecord, SnapshotRecord};
+use crate::storage::disks::has_pins;
 use crate::storage::volume::{LiveSnapshot, RunningGuest, Volume};
 use crate::sys::blocking::{BlockingTask, spawn_blocking_thread};
 use crate::sys::clock;
@@ -499,6 +500,8 @@ pub async fn run_disk_io<T: Send + 'static>(
 /// Background task that merges disk layers, whether or not the guest is running.
 #[derive(Debug)]
 pub struct Compaction {
+    /// The directory of a running instance, if a backup or a transfer had pinned its layers at the start.
+    pinned_dir: Option<PathBuf>,
     task: BlockingTask<()>,
     cancel: CancellationToken,
 }
@@ -540,9 +543,19 @@ impl Compaction {
             }
         };
         Some(Self {
+            pinned_dir: Some(files.state_dir(id)).filter(|dir| !offline && has_pins(dir)),
             task: spawn_blocking_thread(work),
             cancel,
         })
+    }
+
+    pub fn found_pins(&self) -> bool {
+        self.pinned_dir.is_some()
+    }
+
+    /// Returns whether another compaction could merge layers that this one found pinned.
+    pub fn has_outlived_pins(&self) -> bool {
+        self.pinned_dir.as_deref().is_some_and(|dir| !has_pins(dir))
     }
 
     pub fn is_finished(&self) -> bool {

@@ -38,6 +38,8 @@ use crate::sys::clock;
 
 /// Delay when it is unclear whether the guest is running: an exiting process may briefly keep its lock.
 const EXIT_RECHECK_DELAY: Duration = Duration::from_millis(500);
+/// Compaction must fit between two backups or replications, each of which pins the layers.
+const PIN_RECHECK_DELAY: Duration = Duration::from_secs(1);
 /// How long a launch waits for other guests to return lent memory. A guest that refuses must not block a failover.
 const RECLAIM_TIMEOUT: Duration = Duration::from_secs(20);
 /// Delay after a failed step.
@@ -227,13 +229,15 @@ impl InstanceWorker {
         self.update_status(&record, &observed, decision).await;
         if decision.step == ReconcileStep::Idle {
             self.read_io_counters(observed.guest).await;
+            self.start_compaction(&record, &observed);
             // A helper process can briefly outlive the guest (networking exits last), so removing the cgroup
             // may need a retry.
-            self.start_compaction(&record, &observed);
             let cgroup_remains =
                 observed.guest == ObservedGuest::Absent && !self.cgroup.remove(&self.context.limits, self.id);
             return PassOutcome::Requeue(if cgroup_remains {
                 EXIT_RECHECK_DELAY
+            } else if self.compaction.as_ref().is_some_and(Compaction::found_pins) {
+                decision.requeue_after.min(PIN_RECHECK_DELAY)
             } else {
                 decision.requeue_after
             });
@@ -433,9 +437,15 @@ impl InstanceWorker {
             .as_ref()
             .is_some_and(|compaction| !compaction.is_finished());
         let is_busy = is_busy || disk_move::has_work(&self.context, record);
-        if is_busy || !observed.files_ready || !std::mem::take(&mut self.compaction_due) {
+        let is_unpinned = || {
+            self.compaction
+                .as_ref()
+                .is_some_and(Compaction::has_outlived_pins)
+        };
+        if is_busy || !observed.files_ready || !(self.compaction_due || is_unpinned()) {
             return;
         }
+        self.compaction_due = false;
         if record.spec.disks.is_empty() || record.is_incoming() {
             return;
         }
