@@ -89,7 +89,7 @@ mod long {
             "millpondctl backup test run web; millpondctl backup test list web --json",
             "boot_ms",
         );
-        cli("exec web rm /data/starts");
+        cli("instance delete web --yes");
         cli("backup restore web --replace --on cygnus --wait");
         check("seeded 1 2 2.");
 

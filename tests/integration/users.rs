@@ -49,7 +49,11 @@ pub async fn sign_in(agent: &Client, student: &SavedUser) -> Client {
 }
 
 async fn create_stopped(client: &Client, student: &SavedUser, name: &str) -> Result<(), ErrorCode> {
-    let mut spec = InstanceSpec::new(name, "tiny-linux", 1, Mib(128));
+    create_from(client, student, name, "tiny-linux").await
+}
+
+async fn create_from(client: &Client, student: &SavedUser, name: &str, image: &str) -> Result<(), ErrorCode> {
+    let mut spec = InstanceSpec::new(name, image, 1, Mib(128));
     spec.placement.group = Some(student.user.group.clone());
     let request = CreateInstance {
         generation: 1,
@@ -83,6 +87,12 @@ async fn student_cannot_see_touch_or_reach_anothers_instance() {
     let context = &atlas.context;
     for host in [&atlas, &borea] {
         let client = sign_in(&host.client, &mei).await;
+        let pulled = create_from(&client, &mei, "mei-web", "localhost/absent:1").await;
+        assert_eq!(
+            pulled,
+            Err(ErrorCode::NotAllowed),
+            "only administrators add container images"
+        );
         let listed = client
             .pool_instances(context)
             .await
