@@ -264,15 +264,15 @@ lab: ## Run a command on the lab host, which emulates hardware virtualization: m
 	$(CARGO) build --locked -p host-runner -p microvm -p millpond-init --bins
 	exec tests/lab/run-in-lab -- $(CMD)
 
-bench: ## Run the benchmarks; each result is a line `bench NAME VALUE UNIT`: make bench [SUITE=app|backup|containers|ha|images|import|moves|net|pool|practice|machines|microvm|qemu|services]
+bench: ## Run the benchmarks; each result is a line `bench NAME VALUE UNIT`: make bench [SUITE=app|backup|containers|density|ha|images|import|moves|net|pool|practice|machines|microvm|qemu|services]
 	tests/setup.sh bench
 	case '$(SUITE)' in
-		all) suites=(app backup containers ha images import moves net pool practice machines microvm qemu services) ;;
-		app|backup|containers|ha|images|import|moves|net|pool|practice|machines|microvm|qemu|services) suites=('$(SUITE)') ;;
+		all) suites=(app backup containers density ha images import moves net pool practice machines microvm qemu services) ;;
+		app|backup|containers|density|ha|images|import|moves|net|pool|practice|machines|microvm|qemu|services) suites=('$(SUITE)') ;;
 		vmm) suites=(microvm) ;; # former name of the suite
-		*) echo 'make bench: unknown suite $(SUITE); expected one of: app, backup, containers, ha, images, import, moves, net, pool, practice, machines, microvm, qemu, services, all' >&2; exit 2 ;;
+		*) echo 'make bench: unknown suite $(SUITE); expected one of: app, backup, containers, density, ha, images, import, moves, net, pool, practice, machines, microvm, qemu, services, all' >&2; exit 2 ;;
 	esac
-	[ '$(SUITE)' = practice ] || $(CARGO) build --locked --release -p host-runner -p microvm -p millpond-init -p millpond -p tests --bins --examples
+	[[ '$(SUITE)' == @(density|practice) ]] || $(CARGO) build --locked --release -p host-runner -p microvm -p millpond-init -p millpond -p tests --bins --examples
 	for suite in "$${suites[@]}"; do
 		if [ $$suite = practice ]; then
 			$(MAKE) --no-print-directory practice
@@ -284,6 +284,12 @@ bench: ## Run the benchmarks; each result is a line `bench NAME VALUE UNIT`: mak
 				tests/bench/backup-io $(abspath $(BUILT)/release/host-runner $(BUILT)/bench-containers) $$run
 			done ;;
 			containers) tests/containers/bench $(BUILT)/release/host-runner $(BUILT)/bench-containers ;;
+			density) (tests/setup.sh test-long && $(BUILD_TESTED) && $(CARGO) test $(TESTED) --test integration -- --nocapture elastic::long::debian_guests | grep '^bench ') ;;
+			net)
+				# The lab's kernel has WireGuard, but no network from which to build Tiny Linux.
+				$(BUILT)/release/host-runner image build-tiny --state-dir $(BUILT)/tests/tiny-image
+				tests/lab/run-in-lab -t 1200 -o $(BUILT)/bench-net -- sh -c '$(BUILT)/release/bench-net > $$OUT/results' >&2
+				cat $(BUILT)/bench-net/results ;;
 			*) $(BUILT)/release/bench-$$suite ;;
 		esac
 		case $$suite in app) (cd tests/e2e && node bench/run.mjs) ;; esac

@@ -284,6 +284,7 @@ mod tests {
     #[test]
     fn backing_files_stay_in_the_page_cache_and_never_use_native_aio() {
         let chain = ["top", "middle", "base"].map(|name| DiskFile {
+            virtual_size: 1 << 20,
             path: name.into(),
             format: LayerFormat::Qcow2,
         });
