@@ -144,7 +144,7 @@ it('shows why an instance failed over and how old its replica was', async () => 
   act(() => platform.updatePool({ instances: [{ machine: host, instance }] }));
   session.view.getState().navigate({ page: 'instance', id: instance.id });
   expect(await screen.findByText(/^Failed over to this host 12 min.* because atlas was unreachable\. The replica was taken 21 min/)).toBeVisible();
-  expect(screen.getByText('The last 8 min 38 s of writes were lost.')).toBeVisible();
+  expect(await screen.findByText('The last 8 min 38 s of writes were lost.')).toBeVisible();
 });
 
 it('offers cleanup and failback when a failed host is back online', async () => {

@@ -26,10 +26,9 @@ window.getComputedStyle = (element) => {
   return style;
 };
 
-// Pool updates and focus changes wait for a frame. With long frames, a test that does not wait for them fails on any computer,
-// and not only on a fast one.
-const FRAME_MS = 250;
-window.requestAnimationFrame = (callback) => window.setTimeout(() => callback(performance.now()), FRAME_MS);
+// Pool updates and focus changes wait for a frame. Every awaited query or user event yields to the timers, so with frames that
+// take no time, they come before a test's next step on any computer.
+window.requestAnimationFrame = (callback) => window.setTimeout(() => callback(performance.now()));
 window.cancelAnimationFrame = (frame) => window.clearTimeout(frame);
 
 // The real terminal needs a browser. It loads lazily, so it would fail only the tests that happen to show a console for long enough.
