@@ -17,13 +17,15 @@ VERSION = $(shell sed -n 's/^version = "\(.*\)"/\1/p' Cargo.toml)
 APP := -p host-runner -p microvm -p millpond-init -p millpond --bin host-runner --bin microvm --bin millpond-init --bin millpond --no-default-features --features millpond/window \
 	--config profile.dev.package.planner.opt-level=0 --config profile.dev.package.practice.opt-level=0
 # What `make test` builds: everything except the optimal solver, which alone takes 15 minutes. `make test-long` tests it.
-TESTED := --locked --workspace --no-default-features --features millpond/window,millpond/dev-server
+TESTED := --locked --workspace --no-default-features --features millpond/window,millpond/web-console,millpond/dev-server
 # Builds the practice pool's WebAssembly module, which the UI embeds.
 BUILD_WASM := CARGO='$(CARGO)' host-runner/crates/practice/build-wasm.sh
 # Target of the agent's binaries: glibc 2.28 and newer.
 OLDEST := x86_64-unknown-linux-gnu.2.28
+# Adds the agent's programs for ARM hosts to those for x86-64.
+BUILD_ARM := host-runner/crates/packages/build-for-arm.sh $(BUILT)/packages/programs/arm64
 # What `make release-check` runs, in this order.
-GATE := test package package-windows opentofu-provider test-install test-long soak test-real-hosts
+GATE := test package package-windows opentofu-provider test-install test-long soak test-arm-host test-real-hosts
 # The OpenTofu provider is a workspace of its own.
 PROVIDER_DIR := host-runner/integrations/opentofu
 PROVIDER := --locked --manifest-path $(PROVIDER_DIR)/Cargo.toml --target-dir $(BUILT)/opentofu
@@ -40,7 +42,7 @@ SECONDS ?= 60
 # For `make lab`: the command to run on the lab host.
 CMD ?= $(BUILT)/debug/host-runner --state-dir /run/state --runtime-dir /run/agent doctor
 
-.PHONY: help setup run practice package package-windows opentofu-provider dev demo gallery test test-long test-opentofu test-install test-real-hosts soak release-check check format chaos sequences lab bench fuzz clean
+.PHONY: help setup run practice package package-windows opentofu-provider dev demo gallery test test-long test-opentofu test-install test-arm-host test-real-hosts soak release-check check format chaos sequences lab bench fuzz clean
 
 # Runs tests, reports skipped ones, and fails on leaked processes. Most tests spend half their time waiting for guests and timeouts.
 RUN_TESTS = $(BUILT)/debug/run-tests
@@ -50,9 +52,10 @@ NEXTEST = $(CARGO) nextest run --no-fail-fast --test-threads $$((2 * $$(nproc)))
 # The agent and the VMM must also run on older hosts, so they link against an old glibc. They are built without the optimal solver,
 # which is not used there and would double the build time.
 define PROGRAMS_OF_AGENT
-PATH="$$(realpath $(BUILT))/zig/bin:$$PATH" $(CARGO) zigbuild --locked --release --target $(OLDEST) -p host-runner -p microvm -p millpond-init --bins --no-default-features
+PATH="$$(realpath $(BUILT))/zig/bin:$$PATH" $(CARGO) zigbuild --locked --release --target $(OLDEST) -p host-runner -p microvm -p millpond-init -p millpond --bins \
+	--no-default-features --features millpond/web-console
 mkdir -p $(BUILT)/packages/programs
-for program in host-runner microvm millpond-init; do
+for program in host-runner microvm millpond-init millpond-web; do
 	strip -o "$(BUILT)/packages/programs/$$program" "$(BUILT)/x86_64-unknown-linux-gnu/release/$$program"
 done
 node host-runner/crates/packages/notices.mjs $(BUILT)/packages/programs/third-party.txt
@@ -119,9 +122,10 @@ dev: ## Serve the UI in a browser with hot reload; with a simulated pool: make d
 	[ -n '$(SCENE)' ] || $(CARGO) build --locked $(APP) --features millpond/dev-server --bin millpond-dev-server
 	exec node ui/dev.js $(SCENE)
 
-package: practice ## Build the Debian packages of the app and the agent in target/packages
+package: practice ## Build the Debian packages of the app and of the agent, which is also built for ARM, in target/packages
 	tests/setup.sh package
 	$(PROGRAMS_OF_AGENT)
+	$(BUILD_ARM)
 	$(CARGO) build --locked --release -p packages -p millpond --bins --no-default-features --features millpond/window
 	strip -o $(BUILT)/packages/programs/millpond $(BUILT)/release/millpond
 	cp target/practice/millpond-practice.html $(BUILT)/packages/programs
@@ -130,10 +134,11 @@ package: practice ## Build the Debian packages of the app and the agent in targe
 package-windows: practice ## Cross-build the Windows installer in target/packages
 	tests/setup.sh package-windows
 	$(PROGRAMS_OF_AGENT)
+	$(BUILD_ARM)
 	host-runner/crates/packages/build-for-windows.sh
 	programs=$$(realpath $(BUILT))/packages/windows
 	mkdir -p "$$programs/agent"
-	cp -r $(BUILT)/packages/programs/{host-runner,microvm,millpond-init,man,third-party.txt} "$$programs/agent"
+	cp -r $(BUILT)/packages/programs/{host-runner,microvm,millpond-init,millpond-web,arm64,man,third-party.txt} "$$programs/agent"
 	cp LICENSE "$$programs/LICENSE.txt"
 	cp target/practice/millpond-practice.html "$$programs"
 	release=$(BUILT)/x86_64-pc-windows-gnu/release
@@ -194,7 +199,12 @@ test-install: ## Install the committed programs with `cargo install --git` into 
 	trap 'rm -rf "$$root"' EXIT
 	$(CARGO) install --locked --debug --git "file://$$PWD" --rev "$$(git rev-parse HEAD)" --root "$$root" \
 		--target-dir $(BUILT)/install host-runner microvm millpond-init millpond
-	for program in host-runner microvm millpond-init millpond; do "$$root/bin/$$program" --version; done
+	for program in host-runner microvm millpond-init millpond-web millpond; do "$$root/bin/$$program" --version; done
+
+test-arm-host: package ## Add an emulated ARM host to a pool as a witness, fail over, and boot a guest on it
+	tests/setup.sh test-long
+	$(BUILD_TESTED)
+	PROGRAMS=$$(realpath $(BUILT))/packages/programs $(RUN_IGNORED) arm::
 
 test-real-hosts: package ## Take a pool of emulated hosts through an update, power cuts and a total loss (hours): make test-real-hosts [STEPS=ups,restore] [HOLD=1]
 	tests/setup.sh test-long
@@ -203,7 +213,7 @@ test-real-hosts: package ## Take a pool of emulated hosts through an update, pow
 	export PACKAGE=$$(realpath $(BUILT))/packages/millpond-agent_$(VERSION)_amd64.deb RELEASED_PACKAGE=$$(realpath $(BUILT))/released/millpond-agent.deb
 	$(RUN_IGNORED) real_hosts::
 
-soak: ## Run a pool through a simulated year, and fail if anything keeps growing or expires: make soak [DAYS=365]
+soak: practice ## Run a pool through a simulated year, and fail if anything keeps growing or expires: make soak [DAYS=365]
 	tests/setup.sh test
 	tests/setup.sh package
 	$(PROGRAMS_OF_AGENT)

@@ -1,4 +1,4 @@
-//! Builds the UI before the desktop app, because Tauri embeds the contents of `ui/dist`.
+//! Builds the UI before the desktop app, because Tauri and the web console embed the contents of `ui/dist`.
 //!
 //! `MILLPOND_SKIP_UI_BUILD=1` uses the existing `ui/dist`, or writes a placeholder page if there is none.
 
@@ -12,7 +12,7 @@ fn main() {
     println!("cargo:rerun-if-changed=src/history/migrations");
     println!("cargo:rerun-if-changed=build.rs");
     println!("cargo:rerun-if-env-changed={SKIP_UI_BUILD_VAR}");
-    if std::env::var_os("CARGO_FEATURE_WINDOW").is_none() {
+    if std::env::var_os("CARGO_FEATURE_WINDOW").is_none() && !cfg!(feature = "web-console") {
         return;
     }
     let ui = PathBuf::from("../ui");
@@ -38,8 +38,33 @@ fn main() {
         watch_practice_module();
         build_ui(&ui);
     }
+    if cfg!(feature = "web-console")
+        && let Err(error) = list_ui_files(&ui.join("dist"))
+    {
+        fail(&format!("cannot embed the UI: {error}"));
+    }
     #[cfg(feature = "window")]
     tauri_build::build();
+}
+
+/// Copies the built UI, which another build may replace, and writes an expression that includes its files.
+fn list_ui_files(dist: &Path) -> std::io::Result<()> {
+    let out = PathBuf::from(std::env::var_os("OUT_DIR").unwrap_or_default());
+    let (mut entries, mut pending) = (Vec::new(), vec![String::new()]);
+    while let Some(name) = pending.pop() {
+        let path = dist.join(name.trim_start_matches('/'));
+        if path.is_dir() {
+            for entry in path.read_dir()? {
+                pending.push(format!("{name}/{}", entry?.file_name().display()));
+            }
+            pending.sort();
+        } else {
+            let copy = format!("ui-file-{}", entries.len());
+            std::fs::copy(path, out.join(&copy))?;
+            entries.push(format!("({name:?}, include_bytes!({copy:?}))"));
+        }
+    }
+    std::fs::write(out.join("ui_files.rs"), format!("&[{}]", entries.join(",\n")))
 }
 
 /// The UI embeds the practice pool's WebAssembly module once `make practice` has built it.

@@ -71,6 +71,7 @@ missing_packages() {
   fi
   if [[ $goal = package* ]]; then
     has strip || echo binutils
+    has aarch64-linux-gnu-strip || echo binutils-aarch64-linux-gnu
     python3 -c 'import ensurepip, venv' 2>/dev/null || echo python3-venv
     [ "$goal" = package ] && return
     has x86_64-w64-mingw32-gcc || echo gcc-mingw-w64-x86-64
@@ -142,6 +143,13 @@ missing_packages() {
   has valgrind || echo valgrind
   # A NUT server with a simulated UPS.
   [ -x /lib/nut/dummy-ups ] || echo nut-server
+  # An ACME certificate authority.
+  has pebble || echo pebble
+  # Emulated ARM hosts and guests, and what builds their disks.
+  has qemu-system-aarch64 || echo qemu-system-arm
+  [ -d /usr/share/AAVMF ] || echo qemu-efi-aarch64
+  [ -e /usr/lib/binfmt.d/qemu-aarch64.conf ] || echo qemu-user-static
+  has sfdisk || echo fdisk
   # The real clients of the integrations.
   has prometheus || echo prometheus
   has ansible-playbook || echo ansible-core
@@ -276,6 +284,19 @@ if [[ $goal = package* ]] && [ "$(cat "$ZIG/made-of" 2>/dev/null)" != "$ZIG_PACK
   # shellcheck disable=SC2086 # two words
   "$ZIG/bin/pip" install --quiet --disable-pip-version-check $ZIG_PACKAGES
   echo "$ZIG_PACKAGES" >"$ZIG/made-of"
+fi
+
+# A standard library works only with its own compiler, so conda-forge supplies both where rustup cannot download the target.
+readonly ARM=aarch64-unknown-linux-gnu RUST_ARM=${CARGO_TARGET_DIR:-target}/tools/rust-arm
+if [[ $goal = package* ]] && [ ! -d "$RUST_ARM/lib/rustlib/$ARM" ] && [ ! -d "$(rustc --print target-libdir --target $ARM)" ]; then
+  say "installing Rust's ARM target: rustup target add $ARM"
+  if ! timeout 300 rustup target add $ARM; then
+    has micromamba || stop "cannot install Rust's standard library for $ARM" 'install it with rustup, or install micromamba, and try again'
+    say "installing Rust from conda-forge into $RUST_ARM with micromamba"
+    mkdir -p "$(dirname "$RUST_ARM")"
+    micromamba create --yes --quiet --no-deps --prefix "$(realpath -m "$RUST_ARM")" --channel conda-forge \
+      rust{,-std-$ARM,-std-x86_64-unknown-linux-gnu}=1.94.0
+  fi
 fi
 
 # The S3 server of the backup tests. `rclone serve s3` needs rclone 1.65, which is newer than that of Debian 12.

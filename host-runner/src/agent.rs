@@ -13,6 +13,7 @@ use tokio_util::task::TaskTracker;
 use uuid::Uuid;
 
 use crate::backup::{BackupBrowser, BackupManager};
+use crate::certificates::CertificateManager;
 use crate::cluster::etcd::ClusterStore;
 use crate::cluster::mesh::ClusterNetwork;
 use crate::cluster::service_registry::ServiceRegistry;
@@ -69,6 +70,7 @@ use crate::updates::{HostUpdater, UpdateCoordinator};
 use crate::ups::UpsMonitor;
 use crate::users::UserManager;
 use crate::vm_import::VmImporter;
+use crate::web_console::WebConsole;
 
 /// Time that background tasks get at shutdown to finish their current step.
 const TASK_SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(10);
@@ -388,6 +390,11 @@ fn build_api_state(
         backup_browser: BackupBrowser::new(&backups, tasks, stop),
         backups,
         users,
+        web_console: WebConsole::new(&mesh),
+        certificates: Arc::new(CertificateManager {
+            mesh: Arc::clone(&mesh),
+            services: service_registry,
+        }),
         vm_imports: VmImporter::open(&instances, tasks, stop),
         plan_executor,
         auto_balancer: Arc::new(auto_balancer),
@@ -429,7 +436,12 @@ fn spawn_background_tasks(
     let health = health.with_sources(&api.backups, &api.ha, &api.replication);
     tasks.spawn(Arc::clone(&api.instances.task_log).run(stop.clone()));
     let health = health.with_peer_clocks(&api.cluster_network, tasks, stop);
-    tasks.spawn(health.with_ups(&api.ups).run(stop.clone()));
+    tasks.spawn(
+        health
+            .with_ups(&api.ups)
+            .with_certificates(&api.certificates)
+            .run(stop.clone()),
+    );
     tasks.spawn(Arc::clone(&api.history).run(stop.clone()));
     let incidents = IncidentRecorder {
         log: Arc::clone(&api.incidents),
@@ -475,6 +487,9 @@ fn spawn_background_tasks(
     tasks.spawn(Arc::clone(&api.backups).run_restore_tests(stop.clone()));
     tasks.spawn(Arc::clone(&api.users).run_gossip(stop.clone()));
     tasks.spawn(Arc::clone(&api.users).run_expiry(stop.clone()));
+    tasks.spawn(Arc::clone(&api.cluster_network).run_record_gossip(stop.clone()));
+    tasks.spawn(Arc::clone(&api.certificates).run(stop.clone()));
+    tasks.spawn(Arc::clone(&api.web_console).run(config.paths.clone(), stop.clone()));
     tasks.spawn(Arc::clone(&api.vm_imports).run());
     tasks.spawn(Arc::clone(&api.auto_balancer).run(stop.clone()));
     if config.manages_pool_network() || rustix::process::geteuid().is_root() {

@@ -12,11 +12,13 @@
 
 pub mod agent;
 mod apps;
+mod certificates;
 pub mod cli;
 mod monitoring;
 mod replacement;
 mod self_test;
 pub mod server;
+mod web_console;
 
 use host_runner_backup as backup;
 pub use host_runner_base::{images, network, state, storage, sys};

@@ -13,15 +13,15 @@ use tokio_util::task::TaskTracker;
 use uuid::Uuid;
 
 use crate::clock;
-use crate::cluster::membership;
 use crate::cluster::plans::RecentPlans;
+use crate::cluster::{membership, shared_records};
 use crate::contract::{HostAddress, InitialState, Settings};
 use crate::error::{AppError, error_chain};
 use crate::history::recorder::Recorder;
 use crate::history::{History, HistoryError, SavedHost, USAGE_RETENTION};
 use crate::hosts::port_tunnels::PortTunnels;
-use crate::hosts::provisioning;
 use crate::hosts::{DialCredentials, Dialer, HostSessions, LocalAgent, SystemDialer};
+use crate::hosts::{ServingHost, provisioning};
 use crate::instances::pending_creates::PendingCreates;
 use crate::pool::{LOAD_BUCKET_S, Pool};
 use crate::pools::{FIRST_POOL, Pools};
@@ -60,17 +60,28 @@ impl App {
 
     /// Starts the backends of all pools in `data_dir`, and returns that of the first, which leads to the others.
     pub async fn start(data_dir: &Path, dial: Arc<dyn Dialer>) -> Result<Arc<Self>, HistoryError> {
-        Box::pin(Pools::start(data_dir, dial)).await
+        Box::pin(Pools::start(data_dir, dial, None)).await
     }
 
-    /// Starts a session with each saved host of one pool. The first pool always includes the local host, and lists
+    /// Starts the backend of a web console.
+    pub async fn start_on_host(data_dir: &Path, host: &Arc<ServingHost>) -> Result<Arc<Self>, HistoryError> {
+        Box::pin(Pools::start(
+            data_dir,
+            Arc::<ServingHost>::clone(host),
+            Some(Arc::clone(host)),
+        ))
+        .await
+    }
+
+    /// Starts a session with each saved host of one pool. A desktop's first pool includes the local host, and lists
     /// it first.
     pub(crate) async fn start_pool(
         pools: &Arc<Pools>,
         pool_id: Uuid,
         history: History,
     ) -> Result<Arc<Self>, HistoryError> {
-        let saved = if pool_id == FIRST_POOL {
+        let is_desktop = pools.serving_host.is_none();
+        let saved = if is_desktop && pool_id == FIRST_POOL {
             load_saved_hosts(&history).await?
         } else {
             history.hosts().await?
@@ -102,18 +113,23 @@ impl App {
             stop: stop.clone(),
         });
         app.tasks.spawn(recorder_task.run(stop.clone()));
+        let sharing = shared_records::run_sync_loop(Arc::downgrade(&app));
         app.tasks.spawn(async move {
             tokio::select! {
                 () = stop.cancelled() => {}
                 () = pool.push_changes() => {}
+                () = sharing => {}
             }
         });
-        app.tasks
-            .spawn(images::run_relay_loop(Arc::downgrade(&app), app.stop.clone()));
-        app.tasks
-            .spawn(membership::run_sync_loop(Arc::downgrade(&app), app.stop.clone()));
+        // The hosts that a web console reaches are all on the cluster network, and need no relay.
+        if is_desktop {
+            app.tasks
+                .spawn(images::run_relay_loop(Arc::downgrade(&app), app.stop.clone()));
+            app.tasks
+                .spawn(membership::run_sync_loop(Arc::downgrade(&app), app.stop.clone()));
+        }
         // Instance names are unique only within a pool.
-        if pool_id == FIRST_POOL {
+        if is_desktop && pool_id == FIRST_POOL {
             app.tasks
                 .spawn(ssh_aliases::run_sync_loop(Arc::downgrade(&app), app.stop.clone()));
         }
@@ -168,6 +184,11 @@ impl App {
         &self.pools
     }
 
+    /// Returns the host that this backend runs on, if it is that of a web console.
+    pub(crate) fn serving_host(&self) -> Option<&ServingHost> {
+        self.pools.serving_host.as_deref()
+    }
+
     pub(crate) fn pool_id(&self) -> Uuid {
         self.pool_id
     }
@@ -202,7 +223,7 @@ impl App {
     /// Returns the state that the UI renders first. Falls back to the default settings if the stored ones
     /// cannot be read.
     pub async fn initial_state(&self) -> InitialState {
-        let settings = self.pools.settings.settings().await.unwrap_or_else(|error| {
+        let settings = shared_records::settings(self).await.unwrap_or_else(|error| {
             tracing::warn!(
                 error = error_chain(&error),
                 "cannot read settings; using defaults"

@@ -93,6 +93,10 @@ pub enum AppError {
     CannotForgetFirstPool,
     #[error("a pool's users cannot work with other pools; sign in with a link from `millpond login-link`")]
     OtherPoolsNotAllowed,
+    #[error(
+        "this needs SSH or your computer's files, which the web console does not have; use the desktop app or millpondctl"
+    )]
+    NeedsDesktop,
     #[error("an instance cannot move to this computer, which has no SSH address; choose another host")]
     MoveToThisComputer,
     /// One of the two hosts has refused a move between pools.
@@ -256,6 +260,7 @@ impl AppError {
             Self::UnknownPool | Self::CannotForgetFirstPool | Self::PoolNameTaken { .. } => {
                 self.with_code(ErrorCode::WrongState).with("why", "pools")
             }
+            Self::NeedsDesktop => self.with_code(ErrorCode::NotAllowed).with("why", "needs_desktop"),
             Self::OtherPoolsNotAllowed => self.with_code(ErrorCode::NotAllowed).with("why", "pools"),
             Self::MoveToThisComputer => self.with_code(ErrorCode::CopyFailed).with("why", "pools"),
             Self::Kubeconfig(error) => error.to_api(),

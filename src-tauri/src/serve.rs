@@ -7,8 +7,7 @@ use std::sync::Arc;
 use std::time::SystemTime;
 
 use axum::Router;
-use axum::http::{StatusCode, Uri, header};
-use axum::response::IntoResponse as _;
+use axum::http::Uri;
 use clap::Args;
 use millpond::app::App;
 use millpond::http::{
@@ -139,24 +138,9 @@ pub fn print_login_link(data_dir: &Path) -> Result<(), BoxError> {
 fn embedded_ui_files() -> Router {
     let assets: Arc<dyn tauri::Assets<tauri::Wry>> = window::context().assets.into();
     Router::new().fallback(move |uri: Uri| async move {
-        let path = if uri.path() == "/" {
-            "/index.html"
-        } else {
-            uri.path()
-        };
-        let Some(content) = assets.get(&AssetKey::from(path)) else {
-            return StatusCode::NOT_FOUND.into_response();
-        };
-        // The build names each file in `assets` after its content.
-        let caching = if path.starts_with("/assets/") {
-            "max-age=31536000, immutable"
-        } else {
-            "no-cache"
-        };
-        let headers = [
-            (header::CONTENT_TYPE, MimeType::parse(&content, path)),
-            (header::CACHE_CONTROL, caching.to_owned()),
-        ];
-        (headers, content.into_owned()).into_response()
+        millpond::http::ui_file_response(&uri, |path| {
+            let content = assets.get(&AssetKey::from(path))?;
+            Some((MimeType::parse(&content, path), content.into_owned().into()))
+        })
     })
 }

@@ -117,6 +117,7 @@ async fn time_join_s() -> BenchResult<f64> {
         proposal: question.id,
         plan: 0,
         password: None,
+        witness: false,
     };
     let joined = call_app(&app, Command::AgentInstall { confirmation: answer }).await?;
     let elapsed = start.elapsed().as_secs_f64();

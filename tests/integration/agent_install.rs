@@ -117,6 +117,7 @@ async fn confirm_install(
         proposal: proposal.id,
         plan,
         password: password.map(str::to_owned),
+        witness: false,
     };
     let command = Command::AgentInstall { confirmation };
     user.invoke("install", command).await

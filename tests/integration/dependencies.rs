@@ -88,6 +88,7 @@ const ALLOWED_DEPENDENCIES: [(&str, &[&str]); 22] = [
             "host-runner-cli",
             "host-runner-cluster",
             "host-runner-compute",
+            "http-client",
             "planner",
             "pool-ops",
         ],

@@ -5,7 +5,7 @@ use std::time::Duration;
 use api::{BootProgress, Instance, InstanceSpec, Mib, RunState};
 use millpond::contract::{
     AddHostOutcome, AddHostRequest, BackupAction, Command, ConnectionState, HostAddress, InstanceAction,
-    InstanceRequest, LoginCredentials, PlacedInstance, PoolHost, PoolSnapshot,
+    InstanceRequest, LoginCredentials, PlacedInstance, PoolHost, PoolSnapshot, Template,
 };
 use support::{
     AgentOptions, AgentProcess, ExecTarget, KeyKind, SshClientHome, SshKey, SshServer, SshServerOptions,
@@ -147,6 +147,36 @@ async fn add_and_accept(user: &DesktopUser, remote: &RemoteHost) -> PoolHost {
     };
     assert!(is_connected(&host), "{:?}", host.connection);
     host
+}
+
+#[tokio::test]
+async fn two_desktops_share_their_templates() {
+    let agent = AgentProcess::start(ExecTarget::Local, AgentOptions::default()).expect("agent starts");
+    let (first, second) = (
+        DesktopUser::with_local_agent(&agent).await,
+        DesktopUser::with_local_agent(&agent).await,
+    );
+    let save = Command::TemplateSave {
+        title: "Shop".to_owned(),
+        request: tiny_linux_request(),
+    };
+    let saved: Template = first.invoke("save", save).await.expect("template is saved");
+    let wait_for = async |user: &DesktopUser, is_listed: bool| {
+        let check = async || {
+            let templates: Vec<Template> = user.invoke("list", Command::TemplatesList {}).await.ok()?;
+            (templates.iter().any(|template| template.id == saved.id) == is_listed).then_some(())
+        };
+        support::wait_until_async("the change", REQUEST_TIMEOUT, check)
+            .await
+            .expect("the other desktop sees it");
+    };
+    wait_for(&second, true).await;
+    let remove = Command::TemplateRemove { id: saved.id.clone() };
+    second
+        .invoke::<()>("remove", remove)
+        .await
+        .expect("template is removed");
+    wait_for(&first, false).await;
 }
 
 #[tokio::test]

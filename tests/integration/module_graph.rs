@@ -37,6 +37,8 @@ const DOMAINS: [(&str, &[&str]); 4] = [
         "src",
         &[
             "apps",
+            "certificates",
+            "web_console",
             "replacement",
             "self_test",
             "monitoring",

@@ -9,7 +9,7 @@ import { fileURLToPath } from 'node:url';
 
 const [target, product] = process.argv.slice(2);
 const root = join(dirname(fileURLToPath(import.meta.url)), '../../..');
-const PLATFORMS = product === 'practice' ? ['wasm32-unknown-unknown'] : ['x86_64-unknown-linux-gnu', 'x86_64-pc-windows-gnu'];
+const PLATFORMS = product === 'practice' ? ['wasm32-unknown-unknown'] : ['x86_64-unknown-linux-gnu', 'aarch64-unknown-linux-gnu', 'x86_64-pc-windows-gnu'];
 const PROGRAMS = product === 'practice' ? ['practice'] : ['host-runner', 'microvm', 'millpond-init', 'millpond'];
 const IS_LICENCE = /^(licen[cs]e|copying|copyright|notice|unlicense)/i;
 

@@ -1,6 +1,6 @@
 namespace: millpond
 name: pool
-version: 0.2.1
+version: 0.3.0
 description: Dynamic inventory and instance module for a Millpond pool of KVM hosts
 readme: README.md
 authors: [The Millpond authors]

@@ -447,8 +447,15 @@ impl Step<'_> {
     }
 
     async fn remove(&self, old: Uuid) -> Attempt {
-        // Marked first, because a desktop app would add a host that is merely removed back within seconds.
         let (client, context) = (&self.coordinator.local_client, RequestContext::generate());
+        let console = client.web_console(&context).await?.settings;
+        if let Some(mut settings) = console.filter(|settings| settings.hosts.contains(&old)) {
+            let new = self.coordinator.replication.host_id();
+            settings.hosts.retain(|host| ![old, new].contains(host));
+            settings.hosts.push(new);
+            client.enable_web_console(&context, &settings).await?;
+        }
+        // Marked first, because a desktop app would add a host that is merely removed back within seconds.
         let mut pool = client.pool(&context).await?;
         if let Some(member) = pool
             .members

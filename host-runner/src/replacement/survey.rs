@@ -79,7 +79,7 @@ impl PoolSurvey {
         let hosts = self.snapshots.iter().map(|snapshot| &snapshot.host);
         let hosts = hosts.filter(|host| {
             ![owner, leaving].contains(&host.id)
-                && host.memory_offered_mib >= instance.spec.guaranteed_memory()
+                && host.could_run(instance.architecture, instance.spec.guaranteed_memory())
         });
         let mut hosts: Vec<Uuid> = hosts.map(|host| host.id).collect();
         hosts.sort_by_key(|host| *host != self.local);

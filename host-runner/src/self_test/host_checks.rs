@@ -24,6 +24,10 @@ const SYNC_LATENCY_US_MAX: u32 = 50_000;
 /// Runs the checks. Returns a guest on QEMU that stays for the checks between hosts, if one boots.
 pub async fn run<'a>(recorder: &Recorder, host: &'a Agent, info: &HostInfo) -> Option<Guest<'a>> {
     let check = |kind| recorder.check(host.id, kind, None);
+    if info.witness {
+        check(CheckKind::Qemu).skip(SkipReason::Witness);
+        return None;
+    }
     if info.draining == Some(true) {
         check(CheckKind::Qemu).skip(SkipReason::Maintenance);
         return None;

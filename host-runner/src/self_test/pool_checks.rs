@@ -59,7 +59,9 @@ pub async fn run(
     )
     .await;
     let residents: Vec<Guest> = residents.into_iter().flatten().collect();
-    let (routes, mut traveller) = (pairs(&residents), None);
+    let is_alike = |a: &Guest, b: &Guest| a.instance.architecture == b.instance.architecture;
+    let (mut routes, mut traveller) = (pairs(&residents), None);
+    routes.retain(|(from, to)| is_alike(from, to));
     for (done, (from, to)) in routes.iter().enumerate() {
         on_progress(u8::try_from(50 + 40 * done / routes.len()).unwrap_or(u8::MAX));
         let check = recorder.check(from.host.id, CheckKind::Migration, Some(&to.host.name));
@@ -70,7 +72,7 @@ pub async fn run(
         .find(|resident| Some(resident.host.id) == drill_host)
         && let Some(other) = residents
             .iter()
-            .find(|resident| resident.host.id != failing.host.id)
+            .find(|resident| resident.host.id != failing.host.id && is_alike(resident, failing))
     {
         on_progress(90);
         let check = recorder.check(failing.host.id, CheckKind::Failover, Some(&other.host.name));

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use api::{ApiError, CatalogueImage, DownloadImage, ErrorCode, ImageDownload, UploadChunk};
+use api::{ApiError, CatalogueImage, DownloadImage, ErrorCode, ImageDownload, ImageFromUpload, UploadChunk};
 use axum::Extension;
 use axum::extract::State;
 use axum::http::StatusCode;
@@ -79,6 +79,31 @@ pub async fn upload_chunk(
         StatusCode::ACCEPTED,
         JsonResponse(result.map_err(ImageError::Interrupted)??),
     ))
+}
+
+pub async fn create_from_upload(
+    State(api): State<ApiState>,
+    PathText(image): PathText,
+    JsonBody(request): JsonBody<ImageFromUpload>,
+) -> Result<(StatusCode, JsonResponse<ImageDownload>), ErrorResponse> {
+    let file = api
+        .vm_imports
+        .complete_file(request.upload, &request.file)
+        .await?;
+    let file = file.ok_or_else(|| {
+        ApiError::new(
+            ErrorCode::ConflictingSpec,
+            "the file has not been uploaded completely",
+        )
+    })?;
+    let (downloads, login) = (Arc::clone(&api.downloads), requester::current());
+    let result = tokio::task::spawn_blocking(move || {
+        requester::sync_scope(login, || downloads.receive_file(&image, &file))
+    })
+    .await;
+    let status = result.map_err(ImageError::Interrupted)??;
+    api.vm_imports.delete_upload(request.upload).await?;
+    Ok((StatusCode::ACCEPTED, JsonResponse(status)))
 }
 
 pub async fn cancel(State(api): State<ApiState>, PathText(image): PathText) -> StatusCode {

@@ -111,6 +111,26 @@ pub async fn update_host(
     Ok(JsonResponse(HostInfo::clone(&info)))
 }
 
+pub async fn enable_witness(State(api): State<ApiState>) -> JsonResult<HostInfo> {
+    let instances = api.instances.registry.read(std::collections::BTreeMap::len).await;
+    let replicas = api.replication.replicas.list().len();
+    if instances + replicas > 0 {
+        let message = format!(
+            "cannot make the host a witness: it has {instances} instances and {replicas} replicas; move them to other hosts"
+        );
+        return Err(ApiError::new(ErrorCode::WrongState, message)
+            .with("why", "witness_not_empty")
+            .into());
+    }
+    let info = api.instances.admission.facts.set_witness(true).await?;
+    Ok(JsonResponse(HostInfo::clone(&info)))
+}
+
+pub async fn disable_witness(State(api): State<ApiState>) -> JsonResult<HostInfo> {
+    let info = api.instances.admission.facts.set_witness(false).await?;
+    Ok(JsonResponse(HostInfo::clone(&info)))
+}
+
 pub async fn usage(State(api): State<ApiState>) -> JsonResult<HostUsage> {
     Ok(JsonResponse(api.usage.current(&api.instances).await?))
 }

@@ -57,6 +57,7 @@ mod preconditions;
 mod prometheus;
 mod query;
 mod quotas;
+mod records;
 mod replication;
 mod request_id;
 mod restore_points;
@@ -75,6 +76,7 @@ mod upgrade;
 mod ups;
 mod users;
 mod vm_imports;
+mod web_console;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -94,6 +96,7 @@ use self::forwarding::ForwardingTarget;
 use self::query::OperationIndex;
 use self::routes::Route;
 use crate::backup::{BackupBrowser, BackupManager};
+use crate::certificates::CertificateManager;
 use crate::cluster::mesh::{ClusterNetwork, PeerRouters};
 use crate::cluster::view::PoolView;
 use crate::compute::export::ExportManager;
@@ -119,6 +122,7 @@ use crate::updates::UpdateCoordinator;
 use crate::ups::UpsMonitor;
 use crate::users::UserManager;
 use crate::vm_import::VmImporter;
+use crate::web_console::WebConsole;
 
 pub use self::prometheus::metrics_router;
 pub use crate::sys::socket::{AgentSocket, SocketAccess, SocketError};
@@ -152,6 +156,8 @@ pub struct ApiState {
     pub backups: Arc<BackupManager>,
     pub backup_browser: Arc<BackupBrowser>,
     pub users: Arc<UserManager>,
+    pub web_console: Arc<WebConsole>,
+    pub certificates: Arc<CertificateManager>,
     pub vm_imports: Arc<VmImporter>,
     pub plan_executor: Arc<PlanExecutor>,
     pub pool_view: Arc<PoolView>,

@@ -30,6 +30,7 @@ pub async fn set(
 pub async fn remove(State(api): State<ApiState>, PathId(id): PathId) -> Result<StatusCode, ErrorResponse> {
     api.users.registry.remove(id, trusted_now())?;
     api.users.announce().await;
+    api.users.delete_credentials(id).await;
     Ok(StatusCode::NO_CONTENT)
 }
 
@@ -39,6 +40,7 @@ pub async fn issue_secret(
 ) -> Result<Json<SavedUser>, ErrorResponse> {
     let saved = api.users.registry.issue_secret(id, trusted_now())?;
     api.users.announce().await;
+    api.users.delete_credentials(id).await;
     Ok(Json(saved))
 }
 

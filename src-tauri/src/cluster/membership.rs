@@ -169,7 +169,7 @@ fn find_replaced(config: &ClusterConfig, host: &PoolHost) -> Option<Uuid> {
 
 fn joining_host(agent_id: Uuid, host: &PoolHost) -> JoiningHost {
     let address = match &host.address {
-        HostAddress::Local => None,
+        HostAddress::Local | HostAddress::Member { .. } => None,
         ssh @ HostAddress::Ssh { .. } => {
             Some(display_address(ssh).chars().take(POOL_TEXT_CHARS_MAX).collect())
         }

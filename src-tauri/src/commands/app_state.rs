@@ -5,7 +5,7 @@ use std::sync::Arc;
 use uuid::Uuid;
 
 use crate::app::App;
-use crate::cluster::membership;
+use crate::cluster::{membership, shared_records};
 use crate::contract::{ActivityPage, HostAddress, LoginChallenge, LoginCredentials, Settings};
 use crate::error::AppError;
 use crate::hosts::{self, DialCredentials, releases};
@@ -86,12 +86,23 @@ pub(super) async fn save_settings(app: &App, settings: Settings) -> Result<Setti
     if let Some(size) = settings.console_text_px {
         AppError::check_range("console_text_px", size, CONSOLE_TEXT_PX_MIN, CONSOLE_TEXT_PX_MAX)?;
     }
-    // All pools share the settings, and the SSH aliases are those of the first.
+    shared_records::share_settings(app, &settings).await?;
+    // Each browser keeps the rest for itself.
+    if app.serving_host().is_some() {
+        return Ok(settings);
+    }
+    // All pools share the other settings, and the SSH aliases are those of the first.
     let app = &app.pools().get(FIRST_POOL)?;
     let previous = app.history().settings().await.unwrap_or_default();
     if settings.ssh_aliases != previous.ssh_aliases {
         ssh_aliases::set_enabled(app, settings.ssh_aliases).await?;
     }
-    app.history().set_settings(&settings).await?;
+    // What is stored here of the shared settings is only the default of a pool that has none.
+    let stored = Settings {
+        placement: previous.placement,
+        import_servers: previous.import_servers,
+        ..settings.clone()
+    };
+    app.history().set_settings(&stored).await?;
     Ok(settings)
 }

@@ -43,7 +43,11 @@ pub(crate) async fn dispatch_for(
     // Before the command runs, because it may remove the host or the instance.
     let subject = command.subject();
     let (host, instance) = subject.names(app);
-    let result = command.run(app, &context).instrument(span.clone()).await;
+    let result = if subject.needs_desktop && app.serving_host().is_some() {
+        Err(AppError::NeedsDesktop)
+    } else {
+        command.run(app, &context).instrument(span.clone()).await
+    };
     match result {
         Ok(result) => {
             span.in_scope(|| tracing::debug!("command completed"));

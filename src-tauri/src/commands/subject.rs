@@ -12,6 +12,8 @@ pub(super) struct Subject {
     pub(super) is_write: bool,
     /// Whether it reads or changes pools other than the one that it is sent to.
     pub(super) spans_pools: bool,
+    /// Whether it uses SSH, or the files or ports of this computer, so that the web console must refuse it.
+    pub(super) needs_desktop: bool,
     host: Option<Uuid>,
     instance: Option<Uuid>,
     /// For a host or an instance that does not exist yet.
@@ -39,6 +41,11 @@ pub(super) fn across_pools() -> Subject {
 }
 
 impl Subject {
+    pub(super) fn on_desktop(mut self) -> Self {
+        self.needs_desktop = true;
+        self
+    }
+
     pub(super) fn on(mut self, host: impl Into<Option<Uuid>>) -> Self {
         self.host = host.into();
         self

@@ -132,13 +132,13 @@ commands! { |app, context|
     TemplateRemove { id: String } -> (), write() => app.history().delete_template(&id).await?;
 
     /// Exports a custom template to a file.
-    TemplateExport { id: String } -> SavedFile, write() => template_files::export(app, &id).await?;
+    TemplateExport { id: String } -> SavedFile, write().on_desktop() => template_files::export(app, &id).await?;
 
     /// Reads a template from a file. The result has no id and is not added to the template list.
     TemplateRead {
         /// Path on this computer.
         path: String,
-    } -> Template, read() => template_files::read(&path).await?;
+    } -> Template, read().on_desktop() => template_files::read(&path).await?;
 
     /// Returns the placement result for each host, and the best host.
     PlacementPreview {
@@ -148,7 +148,7 @@ commands! { |app, context|
         #[serde(rename = "moves", default)]
         #[ts(as = "Option<bool>", optional)]
         is_migration: bool,
-    } -> PlacementPreview, read() => instances::preview(app, &request, is_migration).await?;
+    } -> PlacementPreview, read() => instances::preview(app, &request, is_migration.then_some(&**app)).await?;
 
     /// Lists the hosts on which the instance would use capacity reserved for failover. Slower than
     /// [`PlacementPreview`](Self::PlacementPreview).
@@ -214,12 +214,12 @@ commands! { |app, context|
 
     /// Connects to a host and adds it to the pool.
     #[serde(alias = "machine_add")]
-    HostAdd { request: AddHostRequest } -> AddHostOutcome, write().at(&request.address)
+    HostAdd { request: AddHostRequest } -> AddHostOutcome, write().on_desktop().at(&request.address)
         => hosts::add(app, request).await?;
 
     /// Removes a host from this desktop's pool. Nothing changes on the host.
     #[serde(alias = "machine_remove")]
-    HostRemove { #[serde(rename = "machine")] host: Uuid } -> (), write().on(*host) => remove_host(app, host).await?;
+    HostRemove { #[serde(rename = "machine")] host: Uuid } -> (), write().on_desktop().on(*host) => remove_host(app, host).await?;
 
     /// Sets whether a host is draining, and returns the host. A draining host gets no new instances but keeps
     /// its existing ones.
@@ -280,17 +280,17 @@ commands! { |app, context|
     /// Upgrades a host's agent to the version bundled with this app. First returns an [`InstallProposal`] to
     /// confirm.
     #[serde(alias = "machine_upgrade")]
-    AgentUpgrade { #[serde(rename = "machine")] host: Uuid } -> Option<AddHostOutcome>, write().on(*host)
+    AgentUpgrade { #[serde(rename = "machine")] host: Uuid } -> Option<AddHostOutcome>, write().on_desktop().on(*host)
         => hosts::upgrade(app, host).await?;
 
     /// Uninstalls the agent and everything installed for it, and removes the host from the pool.
     #[serde(alias = "machine_leave")]
-    AgentUninstall { request: UninstallRequest } -> UninstallOutcome, write().on(request.host)
+    AgentUninstall { request: UninstallRequest } -> UninstallOutcome, write().on_desktop().on(request.host)
         => uninstall::uninstall_agent(app, request).await?;
 
     /// Lists hosts that could be added.
     #[serde(alias = "machine_suggest")]
-    HostSuggest {} -> Vec<HostSuggestion>, read() => discovery::suggest_hosts(app).await;
+    HostSuggest {} -> Vec<HostSuggestion>, read().on_desktop() => discovery::suggest_hosts(app).await;
 
     /// Powers off, suspends or restarts a host.
     #[serde(alias = "machine_switch")]
@@ -312,7 +312,7 @@ commands! { |app, context|
     /// Joins hosts to the cluster network, so that their instances can reach each other. Returns the outcome
     /// for each host.
     #[serde(alias = "machines_link")]
-    ClusterNetworkJoin { #[serde(rename = "machines")] hosts: Vec<Uuid> } -> Vec<HostOutcome>, write()
+    ClusterNetworkJoin { #[serde(rename = "machines")] hosts: Vec<Uuid> } -> Vec<HostOutcome>, write().on_desktop()
         => mesh::join_cluster_network(app, context, &hosts).await;
 
     /// Creates a service: a group of instances (members) that share a workload.
@@ -422,7 +422,7 @@ commands! { |app, context|
     /// Turns a host with a public IP address into an ingress gateway. The host forwards ports to the pool and
     /// stops being a member of it.
     #[serde(alias = "door_open")]
-    IngressEnable { #[serde(rename = "machine")] host: Uuid } -> (), write()
+    IngressEnable { #[serde(rename = "machine")] host: Uuid } -> (), write().on_desktop()
         => ingress::enable(app, context, host).await?;
 
     /// Sets the ports that an ingress gateway forwards.
@@ -433,7 +433,7 @@ commands! { |app, context|
         gateway: Uuid,
         /// Replaces the existing ports.
         ports: Vec<IngressPort>,
-    } -> (), write() => ingress::set_ports(app, context, gateway, ports).await?;
+    } -> (), write().on_desktop() => ingress::set_ports(app, context, gateway, ports).await?;
 
     /// Disables an ingress gateway.
     #[serde(alias = "door_close")]
@@ -441,7 +441,7 @@ commands! { |app, context|
         /// Agent id of the gateway.
         #[serde(rename = "door")]
         gateway: Uuid,
-    } -> (), write() => ingress::disable(app, context, gateway).await?;
+    } -> (), write().on_desktop() => ingress::disable(app, context, gateway).await?;
 
     /// Enables high availability (HA), which restarts the instances of a failed host on other hosts. The
     /// cluster store runs on at least three hosts of the cluster network.
@@ -522,7 +522,7 @@ commands! { |app, context|
 
     /// Removes a host from the cluster network.
     #[serde(alias = "machine_unlink")]
-    ClusterNetworkLeave { #[serde(rename = "machine")] host: Uuid } -> (), write().on(*host)
+    ClusterNetworkLeave { #[serde(rename = "machine")] host: Uuid } -> (), write().on_desktop().on(*host)
         => mesh::leave_cluster_network(app, context, host).await?;
 
     /// Returns the most recent lines of a host's agent log.
@@ -586,7 +586,7 @@ commands! { |app, context|
 
     /// Saves to the Downloads folder for about a second. Repeat it until the result has a path.
     BackupDownloadStep { session: BackupSessionRef, download: api::BackupDownload }
-        -> api::BackupSaveProgress, read().on(session.host)
+        -> api::BackupSaveProgress, read().on_desktop().on(session.host)
         => backup_files::step(app, context, session, download).await?;
 
     /// Deletes an unfinished download.
@@ -594,15 +594,15 @@ commands! { |app, context|
         => backup_files::discard(app, context, session, download).await?;
 
     /// Starts exporting an instance to a folder on this computer.
-    ExportStart { host: Uuid, target: ExportTarget, request: api::StartExport } -> (), read().on(*host)
+    ExportStart { host: Uuid, target: ExportTarget, request: api::StartExport } -> (), read().on_desktop().on(*host)
         => export::start(app, context, host, &target, &request).await?;
 
     /// Advances an export for about a second. Repeat it until the files are saved.
-    ExportStep { host: Uuid, target: ExportTarget } -> api::ExportProgress, read().on(*host)
+    ExportStep { host: Uuid, target: ExportTarget } -> api::ExportProgress, read().on_desktop().on(*host)
         => export::step(app, context, host, &target).await?;
 
     /// Deletes an unfinished export from the host and from the folder.
-    ExportDiscard { host: Uuid, target: ExportTarget } -> (), read().on(*host)
+    ExportDiscard { host: Uuid, target: ExportTarget } -> (), read().on_desktop().on(*host)
         => export::discard(app, context, host, &target).await?;
 
     /// Lists the VMs of an import source, which `host` reads.
@@ -613,10 +613,10 @@ commands! { |app, context|
     ImportKeyGet { host: Uuid } -> api::ImportKey, read().on(*host) => vm_import::key(app, context, host).await?;
 
     /// Lists the VM files in a folder, or beside a file, on this computer.
-    ImportFilesList { path: String } -> LocalVmFiles, read() => vm_import::local_files::list(&path).await?;
+    ImportFilesList { path: String } -> LocalVmFiles, read().on_desktop() => vm_import::local_files::list(&path).await?;
 
     /// Uploads the next part of some files to a host, for about a second. Repeat it until the upload is complete.
-    ImportUpload { host: Uuid, folder: String, files: Vec<String> } -> ImportUpload, read().on(*host)
+    ImportUpload { host: Uuid, folder: String, files: Vec<String> } -> ImportUpload, read().on_desktop().on(*host)
         => vm_import::upload::step(app, context, host, &folder, &files).await?;
 
     /// Deletes uploaded files. Running imports keep theirs until they end.
@@ -660,11 +660,11 @@ commands! { |app, context|
         /// A host that the user is logged in to.
         #[serde(rename = "machine")]
         host: Uuid,
-    } -> (), read().on(*host) => hosts::authorize_key(app.hosts(), host).await?;
+    } -> (), read().on_desktop().on(*host) => hosts::authorize_key(app.hosts(), host).await?;
 
     /// Makes a forwarded port of an instance reachable from this computer.
     #[serde(alias = "port_open")]
-    PortTunnelOpen { instance: Uuid, #[serde(rename = "guest")] guest_port: u16 } -> PortTunnel, read()
+    PortTunnelOpen { instance: Uuid, #[serde(rename = "guest")] guest_port: u16 } -> PortTunnel, read().on_desktop()
         => port_tunnels::open(app, instance, guest_port).await?;
 
     /// Starts uploading a file to the login user's home directory in an instance. Progress is reported by
@@ -674,7 +674,7 @@ commands! { |app, context|
         instance: Uuid,
         /// Path on this computer.
         path: String,
-    } -> FileUpload, read() => uploads::start(app, instance, &path).await?;
+    } -> FileUpload, read().on_desktop() => uploads::start(app, instance, &path).await?;
 
     /// Cancels a file upload. Returns whether it was still in progress.
     #[serde(alias = "file_send_cancel")]
@@ -707,7 +707,7 @@ commands! { |app, context|
         /// Name of the image on the host.
         image: String,
         path: String,
-    } -> (), write().on(*host) => images::upload_local_file(app, host, &image, &path).await?;
+    } -> (), write().on_desktop().on(*host) => images::upload_local_file(app, host, &image, &path).await?;
 
     /// Cancels a download, or clears the error of a failed one.
     ImageDownloadCancel { #[serde(rename = "machine")] host: Uuid, image: String } -> (), write().on(*host)
@@ -720,7 +720,7 @@ commands! { |app, context|
     /// Returns the default login for new instances: the local user and their SSH keys. Generates a key if the
     /// user has none.
     #[serde(alias = "own_login_get")]
-    DefaultLoginGet {} -> DefaultLogin, read() => default_login::local_login().await?;
+    DefaultLoginGet {} -> DefaultLogin, read() => default_login::local_login(app).await?;
 
     /// Restores a deleted instance, in the stopped state.
     #[serde(alias = "deleted_restore")]
@@ -777,7 +777,7 @@ commands! { |app, context|
         -> api::Task, across_pools() => across::start_move(app, context, (host, instance), &target).await?;
 
     /// Writes the pool's inventory to a file that `millpondctl plan` can read.
-    InventorySave {} -> SavedFile, write() => scheduling::save_inventory(app).await?;
+    InventorySave {} -> SavedFile, write().on_desktop() => scheduling::save_inventory(app).await?;
 
     /// Replaces the UI settings, which [`WindowOpen`](Self::WindowOpen) returns.
     SettingsSet { settings: Settings } -> Settings, write() => save_settings(app, settings).await?;

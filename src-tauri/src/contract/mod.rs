@@ -4,6 +4,7 @@
 //! [`UiEvent`]s. TypeScript versions of these types are generated into `ui/src/api/generated`; a test fails
 //! if they are out of date.
 
+mod account;
 mod backups;
 mod batch;
 mod command;
@@ -18,6 +19,9 @@ mod tasks;
 mod users;
 mod vm_import;
 
+pub use account::{
+    AccountChange, AccountOverview, Challenge, PasskeySummary, SignInOptions, SignInProof, TotpSetup,
+};
 pub use api::BackupRetention;
 pub use backups::{BackupAction, BackupActionResult, BackupSessionRef, RestoredPool};
 pub use batch::{BatchOutcome, BatchPreview, InstanceBatch};
@@ -44,7 +48,9 @@ pub use pool_view::{
     PoolHost, PoolSnapshot, ReleaseInfo, Settings, Template, ThemeChoice, UiEvent, UploadOutcome, ViewMode,
 };
 pub use pools::{PoolMoveTarget, PoolPlacement, PoolPlacementHost, PoolSummary};
-pub use portal::{PortalAction, PortalOverview, SessionGrant, SessionScope};
+pub use portal::{
+    PortalAction, PortalImage, PortalInstance, PortalOverview, PortalSize, SessionGrant, SessionScope,
+};
 pub use prometheus::{HostMetricsListener, MetricsListeners};
 pub use provisioning::{
     HostProbe, HostSuggestion, InstallConfirmation, InstallMethod, InstallPlan, InstallPrivileges,

@@ -30,6 +30,8 @@ pub enum HostAddress {
         /// Path of a private key file.
         identity_file: Option<String>,
     },
+    /// A member of the pool, through the agent of the host that serves the web console.
+    Member { id: Uuid },
 }
 
 /// State of the desktop app's connection to a host.
@@ -335,6 +337,8 @@ pub enum UiEvent {
     /// and it replaces any events that a slow subscriber missed.
     #[serde(rename = "read_again")]
     Resync,
+    /// Another desktop or web console has changed the templates or the pool's settings.
+    SharedRecords,
     /// The pool view changed.
     Pool {
         #[serde(rename = "change")]

@@ -1,6 +1,6 @@
 //! Contract types for signing a browser in, and for the portal: the page of users who are not administrators.
 
-use api::{QuotaUsage, User};
+use api::{Mib, QuotaUsage, User};
 use serde::{Deserialize, Serialize};
 use ts_rs::TS;
 use uuid::Uuid;
@@ -47,6 +47,10 @@ pub enum PortalAction {
     Restart,
     /// Replaces the instance with one that has a fresh disk and a new ID.
     Reinstall,
+    /// Restarts a running instance if that is the only way.
+    Resize {
+        size: PortalSize,
+    },
     TakeSnapshot {
         name: String,
     },
@@ -56,4 +60,33 @@ pub enum PortalAction {
     DeleteSnapshot {
         snapshot: Uuid,
     },
+}
+
+/// An image that an owner can create instances from.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, TS)]
+pub struct PortalImage {
+    pub name: String,
+    pub title: String,
+    /// The suggested size.
+    pub size: PortalSize,
+    /// Whether its instances get the user's login by cloud-init.
+    pub has_cloud_init: bool,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, TS)]
+pub struct PortalSize {
+    pub vcpus: u32,
+    pub memory_mib: Mib,
+    /// Of the first disk; 0 for none.
+    pub disk_mib: Mib,
+}
+
+/// Body of `POST /api/portal/instances/{id}`, which creates an instance.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, TS)]
+#[serde(deny_unknown_fields)]
+pub struct PortalInstance {
+    pub name: String,
+    pub image: String,
+    pub size: PortalSize,
+    pub ssh_keys: Vec<String>,
 }

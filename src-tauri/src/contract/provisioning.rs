@@ -92,6 +92,9 @@ pub struct InstallPlan {
     pub paths: Vec<String>,
     /// Distribution packages that are needed to run guests and are not installed yet.
     pub packages: Vec<String>,
+    /// Those of them that a witness needs too.
+    #[serde(default)]
+    pub witness_packages: Vec<String>,
     /// Whether the agent will start at boot.
     #[serde(rename = "starts_with_machine")]
     pub starts_at_boot: bool,
@@ -123,6 +126,10 @@ pub struct InstallConfirmation {
     pub plan: u32,
     /// The login password, if `sudo` requires one.
     pub password: Option<String>,
+    /// Whether the host becomes a witness, which runs no instances.
+    #[serde(default)]
+    #[ts(as = "Option<bool>", optional)]
+    pub witness: bool,
 }
 
 /// Where a suggested host was found.

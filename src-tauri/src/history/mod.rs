@@ -11,6 +11,7 @@ mod import_requests;
 mod locations;
 pub mod recorder;
 mod settings;
+mod shared_records;
 mod templates;
 mod usage;
 

@@ -1,46 +1,32 @@
-//! Storage for the user's custom templates.
+//! Storage for the pool's custom templates.
 
-use super::{History, HistoryError, cannot};
+use api::PoolRecord;
+
+use super::{History, HistoryError};
 use crate::contract::Template;
+
+const PREFIX: &str = "shared/templates/";
 
 impl History {
     /// Returns the custom templates, oldest first. A template from another app version that cannot be parsed
     /// is skipped but not deleted.
     pub async fn templates(&self) -> Result<Vec<Template>, HistoryError> {
-        let rows: Vec<String> = sqlx::query_scalar("SELECT value FROM templates ORDER BY rowid")
-            .fetch_all(&self.pool)
-            .await
-            .map_err(cannot("read the templates"))?;
-        Ok(rows
+        Ok(self
+            .shared_records(PREFIX)
+            .await?
             .iter()
-            .filter_map(|row| serde_json::from_str(row).ok())
+            .filter_map(PoolRecord::parse)
             .collect())
     }
 
     /// Saves a template. Replacing a template with the same id preserves its position in the list.
     pub async fn save_template(&self, template: &Template) -> Result<(), HistoryError> {
-        let value = serde_json::to_string(template).map_err(|err| HistoryError::Encode {
-            subject: "a template",
-            err,
-        })?;
-        sqlx::query(
-            "INSERT INTO templates (id, value) VALUES (?1, ?2) ON CONFLICT (id) DO UPDATE SET value = ?2",
-        )
-        .bind(&template.id)
-        .bind(value)
-        .execute(&self.pool)
-        .await
-        .map_err(cannot("save a template"))?;
-        Ok(())
+        self.edit_shared_record(&format!("{PREFIX}{}", template.id), template)
+            .await
     }
 
-    /// Deletes a template. Does nothing for an unknown id.
+    /// Deletes a template.
     pub async fn delete_template(&self, id: &str) -> Result<(), HistoryError> {
-        sqlx::query("DELETE FROM templates WHERE id = ?")
-            .bind(id)
-            .execute(&self.pool)
-            .await
-            .map_err(cannot("delete a template"))?;
-        Ok(())
+        self.edit_shared_record(&format!("{PREFIX}{id}"), &()).await
     }
 }

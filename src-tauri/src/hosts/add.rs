@@ -199,11 +199,13 @@ pub(crate) async fn confirm_install(
         proposal,
         plan,
         password,
+        witness,
     } = confirmation;
     validate_text("password", password.as_deref())?;
     let consent = InstallConsent {
         plan: usize::try_from(plan).unwrap_or(usize::MAX),
         password: password.map(Zeroizing::new),
+        is_witness: witness,
     };
     app.hosts()
         .pending_prompts
@@ -339,7 +341,7 @@ async fn register_host(
 /// Returns the SSH host name, or `None` for this computer.
 fn ssh_host(address: &HostAddress) -> Option<&str> {
     match address {
-        HostAddress::Local => None,
+        HostAddress::Local | HostAddress::Member { .. } => None,
         HostAddress::Ssh { host, .. } => Some(host),
     }
 }
@@ -370,6 +372,7 @@ fn check_duplicate_address(hosts: &HostSessions, address: &HostAddress) -> Resul
 pub(crate) fn display_address(address: &HostAddress) -> String {
     match address {
         HostAddress::Local => "this computer".to_owned(),
+        HostAddress::Member { .. } => "the cluster network".to_owned(),
         HostAddress::Ssh { host, user, port, .. } => {
             let user = user.as_ref().map(|user| format!("{user}@")).unwrap_or_default();
             let port = port.map(|port| format!(":{port}")).unwrap_or_default();

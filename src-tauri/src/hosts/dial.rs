@@ -107,6 +107,8 @@ pub enum ConnectionError {
          early when the shell is not interactive"
     )]
     SlowLoginShell { address: String },
+    #[error("the desktop app reaches hosts by SSH, and the web console over the cluster network")]
+    UnusableAddress,
     /// The SSH connection closed.
     #[error("{0}")]
     Closed(ApiError),
@@ -121,7 +123,10 @@ impl ConnectionError {
         match self {
             Self::Ssh(err) => err.needs_user_action(),
             Self::Client(err) => err.needs_user_action(),
-            Self::DuplicateHost(_) | Self::InOtherPool | Self::AgentChanged { .. } => true,
+            Self::DuplicateHost(_)
+            | Self::InOtherPool
+            | Self::UnusableAddress
+            | Self::AgentChanged { .. } => true,
             Self::Local(_)
             | Self::SlowLoginShell { .. }
             | Self::Closed(_)
@@ -157,6 +162,7 @@ impl ConnectionError {
             Self::SlowLoginShell { address } => ApiError::new(ErrorCode::TimedOut, self.to_string())
                 .with("why", "login_shell")
                 .with("address", address.as_str()),
+            Self::UnusableAddress => ApiError::new(ErrorCode::MalformedRequest, self.to_string()),
             Self::Closed(error) => error.clone(),
             Self::EventsLostRepeatedly { .. } => ApiError::new(ErrorCode::EventsLost, self.to_string()),
         }
@@ -226,6 +232,7 @@ impl Dialer for SystemDialer {
         credentials: &DialCredentials,
     ) -> Result<AgentConnection, ConnectionError> {
         match address {
+            HostAddress::Member { .. } => Err(ConnectionError::UnusableAddress),
             HostAddress::Local => Ok(AgentConnection {
                 client: self.local.connect().await?,
                 closed: futures::future::pending().boxed(),

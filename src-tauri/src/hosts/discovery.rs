@@ -30,7 +30,7 @@ pub(crate) async fn suggest_hosts(app: &App) -> Vec<HostSuggestion> {
         .iter()
         .filter_map(|pool_host| match &pool_host.address {
             HostAddress::Ssh { host, .. } => Some(host.as_str()),
-            HostAddress::Local => None,
+            HostAddress::Local | HostAddress::Member { .. } => None,
         })
         .collect();
     let mut suggestions = Vec::new();

@@ -13,6 +13,7 @@ pub(crate) mod port_tunnels;
 mod prompts;
 pub mod provisioning;
 pub(crate) mod releases;
+mod serving_host;
 mod session;
 pub mod streams;
 mod task;
@@ -32,6 +33,7 @@ pub use dial::{AgentConnection, ConnectionError, DialCredentials, Dialer, SshAcc
 #[cfg(target_os = "linux")]
 pub use local::LocalAgentPaths;
 pub use local::{BINARY_ENV_VAR, LocalAgent, LocalAgentError, SOCKET_ENV_VAR};
+pub use serving_host::ServingHost;
 pub use session::{STABLE_CONNECTION_DURATION, SessionAction, SessionInput, SessionPhase, SessionState};
 pub use task::EstablishedConnection;
 
@@ -170,6 +172,9 @@ impl HostSessions {
     /// # Errors
     /// Fails like [`client`](Self::client), and also if the host is this computer.
     pub fn ssh_access(&self, id: Uuid) -> Result<SshAccess, AppError> {
+        if matches!(self.address(id)?, HostAddress::Member { .. }) {
+            return Err(AppError::NeedsDesktop);
+        }
         self.active_connection(id)?
             .ssh_access
             .ok_or(AppError::CannotRemoveLocalHost)

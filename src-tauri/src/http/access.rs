@@ -16,6 +16,8 @@ pub const DEFAULT_SESSION_HOURS: u16 = 12;
 /// authenticates nobody.
 pub struct ServerAccess {
     pub(super) public_url: Option<PublicUrl>,
+    /// Whether the server answers under any name, and only over TLS.
+    pub(super) has_any_name: bool,
     /// The sessions of the full console.
     pub(super) sessions: Sessions<Session>,
     pub(super) user_sessions: Sessions<UserSession>,
@@ -28,10 +30,20 @@ impl ServerAccess {
     pub fn new(login_links: LoginLinks, session_hours: u16, public_url: Option<PublicUrl>) -> Self {
         Self {
             public_url,
+            has_any_name: false,
             sessions: Sessions::new(),
             user_sessions: Sessions::new(),
             login_links,
             session_lifetime: Duration::from_secs(u64::from(session_hours) * 3600),
+        }
+    }
+
+    /// The agents decide when the web console's sessions end. This server only caches them, for a day at a time.
+    #[cfg(feature = "web-console")]
+    pub(super) fn for_web_console(data_dir: &std::path::Path) -> Self {
+        Self {
+            has_any_name: true,
+            ..Self::new(LoginLinks::new(data_dir), 24, None)
         }
     }
 

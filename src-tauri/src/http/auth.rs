@@ -30,7 +30,12 @@ pub(super) async fn require_same_origin(
     request: Request,
     next: Next,
 ) -> Response {
-    if let Err(reason) = origin::check(access.public_url.as_ref(), request.headers()) {
+    let checked = if access.has_any_name {
+        origin::check_under_any_name(request.headers())
+    } else {
+        origin::check(access.public_url.as_ref(), request.headers())
+    };
+    if let Err(reason) = checked {
         tracing::warn!(reason, path = request.uri().path(), "rejected request");
         return Rejection::ForeignOrigin(reason).into_response();
     }
@@ -90,7 +95,7 @@ pub(super) async fn logout(Extension(session): Extension<Session>) -> StatusCode
     StatusCode::NO_CONTENT
 }
 
-fn bearer_token(headers: &HeaderMap) -> Option<&str> {
+pub(super) fn bearer_token(headers: &HeaderMap) -> Option<&str> {
     let header_text = |name| headers.get(name)?.to_str().ok();
     let in_header = header_text(header::AUTHORIZATION).and_then(|value| value.strip_prefix("Bearer "));
     in_header.or_else(|| {

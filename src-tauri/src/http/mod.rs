@@ -6,6 +6,7 @@
 //! - `/api/console/{machine}/{instance}`, `/api/screen/{machine}/{instance}` and `/api/shell/{machine}` are
 //!   WebSockets.
 //! - `POST /api/downloads` returns a ticket, with which `GET /api/downloads/{ticket}` sends a file from a backup.
+//! - `POST /api/uploads/{host}/{upload}/{file}` takes a chunk of a file.
 //! - `/api/portal` has the only routes that a user without the admin role can reach.
 //! - All other paths serve the UI's files.
 //!
@@ -27,6 +28,7 @@ mod login_links;
 mod origin;
 mod pool_selection;
 mod portal;
+mod portal_images;
 mod rejection;
 mod secret;
 mod self_signed;
@@ -36,7 +38,11 @@ mod sign_in;
 mod streams;
 mod throttle;
 mod tls;
+mod ui_files;
+mod uploads;
 mod user_pool;
+#[cfg(feature = "web-console")]
+pub mod web_console;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -52,6 +58,7 @@ pub use login_links::{LOGIN_LINK_LIFETIME, LoginLinks};
 pub use origin::{InvalidPublicUrl, PublicUrl};
 pub use server_url::{record_server_url, server_url};
 pub use tls::{CertificateSource, ServerCertificate, TlsError};
+pub use ui_files::ui_file_response;
 
 use self::downloads::Downloads;
 use self::sign_in::SignIn;
@@ -65,11 +72,14 @@ const DRAIN_TIMEOUT: Duration = Duration::from_secs(5);
 pub fn router(app: Arc<App>, ui_files: Router, access: ServerAccess) -> Router {
     let access = Arc::new(access);
     let sign_in = Arc::new(SignIn::new(Arc::clone(&app), Arc::clone(&access)));
+    let api = session_routes(app, &access).route("/login", post(sign_in::login).with_state(sign_in));
+    with_api(ui_files, api, access)
+}
+
+/// Returns the routes below `/api` that need a session or a ticket.
+fn session_routes(app: Arc<App>, access: &Arc<ServerAccess>) -> Router {
     let downloads = Downloads::new();
-    let portal = portal::router().layer(from_fn_with_state(
-        Arc::clone(&access),
-        auth::require_user_session,
-    ));
+    let portal = portal::router().layer(from_fn_with_state(Arc::clone(access), auth::require_user_session));
     let console = Router::new()
         .route("/call", post(call::call))
         .route("/events", get(events::events))
@@ -84,21 +94,26 @@ pub fn router(app: Arc<App>, ui_files: Router, access: ServerAccess) -> Router {
             "/downloads",
             post(downloads::issue_ticket).with_state(Arc::clone(&downloads)),
         )
+        .route(
+            "/uploads/{host}/{upload}/{file}",
+            post(uploads::upload_chunk).layer(DefaultBodyLimit::max(api::CHUNK_BYTES_MAX)),
+        )
         .route("/logout", post(auth::logout))
         .fallback(call::no_such_endpoint)
         .layer(from_fn_with_state(Arc::clone(&app), pool_selection::select_pool))
         .layer(from_fn_with_state(
-            Arc::clone(&access),
+            Arc::clone(access),
             auth::require_console_session,
         ))
         .with_state(app);
-    let api = console
-        .nest("/portal", portal)
-        .route("/login", post(sign_in::login).with_state(sign_in))
-        .route(
-            "/downloads/{ticket}",
-            get(downloads::download).with_state(downloads),
-        )
+    console.nest("/portal", portal).route(
+        "/downloads/{ticket}",
+        get(downloads::download).with_state(downloads),
+    )
+}
+
+fn with_api(ui_files: Router, api: Router, access: Arc<ServerAccess>) -> Router {
+    let api = api
         .layer(DefaultBodyLimit::max(api::BODY_BYTES_MAX))
         .layer(map_response(auth::forbid_caching));
     ui_files
@@ -108,7 +123,10 @@ pub fn router(app: Arc<App>, ui_files: Router, access: ServerAccess) -> Router {
 
 /// Serves `app` until Ctrl-C or SIGTERM, and then shuts it down.
 pub async fn serve(listener: Listener, app: Arc<App>, ui_files: Router, access: ServerAccess) {
-    let router = router(Arc::clone(&app), ui_files, access);
+    serve_router(listener, &app, router(Arc::clone(&app), ui_files, access)).await;
+}
+
+async fn serve_router(listener: Listener, app: &App, router: Router) {
     let stopped = async {
         shutdown_signal().await;
         app.shut_down().await;

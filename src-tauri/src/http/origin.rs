@@ -79,6 +79,19 @@ pub(super) fn check(public_url: Option<&PublicUrl>, headers: &HeaderMap) -> Resu
     }
 }
 
+/// Like [`check`], for a server that has many addresses. TLS stops DNS rebinding, because the certificate does not match.
+pub(super) fn check_under_any_name(headers: &HeaderMap) -> Result<(), &'static str> {
+    let host = headers
+        .get(header::HOST)
+        .ok_or("the request has no valid Host header")?;
+    match headers.get(header::ORIGIN) {
+        Some(origin) if origin.as_bytes().strip_prefix(b"https://") != Some(host.as_bytes()) => {
+            Err("cross-origin requests are not allowed")
+        }
+        _ => Ok(()),
+    }
+}
+
 fn is_loopback(host: &str) -> bool {
     matches!(host, "127.0.0.1" | "localhost" | "[::1]")
 }

@@ -4,7 +4,7 @@
 
 use std::sync::Arc;
 
-use api::client::{Client, ClientError, RequestContext};
+use api::client::{Client, RequestContext};
 use api::{ApiError, ErrorCode, Instance, StopInstance, TakeSnapshot};
 use axum::extract::Path;
 use axum::extract::rejection::JsonRejection;
@@ -18,12 +18,14 @@ use tokio::sync::Semaphore;
 use uuid::Uuid;
 
 use super::call::{error_response, no_such_endpoint};
+use super::portal_images::new_instance;
 use super::rejection::Rejection;
 use super::sessions::Session;
 use super::streams;
 use super::user_pool::{UserError, UserPool};
 use crate::commands::malformed_request;
-use crate::contract::{CommandError, PortalAction};
+use crate::contract::{CommandError, InstanceUpdate, PortalAction, PortalInstance};
+use crate::instances::update;
 
 /// A user's further requests wait, so that one user cannot occupy an agent.
 const REQUESTS_PER_USER_MAX: usize = 4;
@@ -62,6 +64,9 @@ impl AsRef<Session> for UserSession {
 pub(super) fn router() -> Router {
     Router::new()
         .route("/overview", get(overview))
+        .route("/images", get(images))
+        .route("/instances/{instance}", post(create))
+        .route("/instances/{instance}/delete", post(delete))
         .route("/instances/{instance}/actions", post(act))
         .route("/instances/{instance}/console-login", get(console_login))
         .route("/instances/{instance}/console", get(console))
@@ -73,6 +78,40 @@ pub(super) fn router() -> Router {
 async fn overview(Extension(user): Extension<UserSession>) -> Response {
     let context = &RequestContext::generate();
     user.respond(context, user.pool.overview(context)).await
+}
+
+async fn images(Extension(user): Extension<UserSession>) -> Response {
+    let request = async { user.pool.any_client().await.map(|_| user.pool.images()) };
+    user.respond(&RequestContext::generate(), Box::pin(request)).await
+}
+
+/// The agents choose the host, and apply the quota.
+async fn create(
+    Extension(user): Extension<UserSession>,
+    Path(id): Path<Uuid>,
+    Json(instance): Json<PortalInstance>,
+) -> Response {
+    let context = &RequestContext::generate();
+    let request = async {
+        let (client, owner) = user.pool.any_client().await?;
+        Ok(client
+            .create(context, id, &new_instance(instance, &owner, &user.pool.images()))
+            .await?)
+    };
+    user.respond(context, Box::pin(request)).await
+}
+
+async fn delete(Extension(user): Extension<UserSession>, Path(instance): Path<Uuid>) -> Response {
+    let context = &RequestContext::generate();
+    let request = async {
+        Ok(user
+            .pool
+            .client_for(context, instance)
+            .await?
+            .delete(context, instance)
+            .await?)
+    };
+    user.respond(context, Box::pin(request)).await
 }
 
 /// Responds with the changed instance, or with its replacement after a reinstall.
@@ -88,7 +127,7 @@ async fn act(
     let context = &RequestContext::generate();
     let request = async {
         let client = user.pool.client_for(context, instance).await?;
-        Ok(perform(&client, context, instance, action).await?)
+        perform(&client, context, instance, action).await
     };
     user.respond(context, Box::pin(request)).await
 }
@@ -98,13 +137,28 @@ async fn perform(
     context: &RequestContext,
     id: Uuid,
     action: PortalAction,
-) -> Result<Instance, ClientError> {
-    match action {
+) -> Result<Instance, UserError> {
+    let result = match action {
         PortalAction::Start => client.start(context, id).await,
         PortalAction::Stop => client.stop(context, id, &StopInstance::graceful()).await,
         PortalAction::ForceStop => client.stop(context, id, &StopInstance::force()).await,
         PortalAction::Restart => client.restart(context, id, &StopInstance::graceful()).await,
         PortalAction::Reinstall => client.reinstall(context, id, Uuid::now_v7()).await,
+        PortalAction::Resize { size } => {
+            let change = InstanceUpdate {
+                vcpus: Some(size.vcpus),
+                memory_mib: Some(size.memory_mib),
+                disks_mib: (size.disk_mib.0 > 0).then(|| vec![size.disk_mib]),
+                ..InstanceUpdate::default()
+            };
+            // A task of its own, so that closing the page does not leave the instance stopped.
+            let (client, context) = (client.clone(), context.clone());
+            let resize =
+                tokio::spawn(
+                    async move { Box::pin(update::send(&client, &context, id, change, &|| ())).await },
+                );
+            return Ok(resize.await.map_err(|_| UserError::Unreachable)??);
+        }
         PortalAction::TakeSnapshot { name } => {
             let request = TakeSnapshot {
                 name,
@@ -115,7 +169,8 @@ async fn perform(
         }
         PortalAction::RollBack { snapshot } => client.revert(context, id, snapshot).await,
         PortalAction::DeleteSnapshot { snapshot } => client.delete_snapshot(context, id, snapshot).await,
-    }
+    };
+    Ok(result?)
 }
 
 async fn console_login(Extension(user): Extension<UserSession>, Path(instance): Path<Uuid>) -> Response {

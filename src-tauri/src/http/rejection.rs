@@ -24,7 +24,7 @@ pub(super) enum Rejection {
     UnknownKey,
     #[error("the user's access has ended")]
     Expired,
-    #[error("too many wrong access keys came from this address")]
+    #[error("too many failed sign-ins came from this address")]
     Throttled,
     #[error("no host is reachable to check the access key")]
     PoolUnreachable,
@@ -42,6 +42,16 @@ impl From<UserError> for Rejection {
 }
 
 impl Rejection {
+    /// Rewords the rejection of a session's token, which the agents take for an access key.
+    #[cfg(feature = "web-console")]
+    pub(super) fn for_session(self) -> Self {
+        if self == Self::UnknownKey {
+            Self::NoSession
+        } else {
+            self
+        }
+    }
+
     /// Returns the status, the detail `why` by which the UI chooses its text, and the remedy.
     fn describe(self) -> (StatusCode, &'static str, &'static str) {
         const NEW_LINK: &str =

@@ -4,20 +4,13 @@
 
 use std::io::Write as _;
 use std::path::{Path, PathBuf};
-use std::time::Duration;
 use std::{fs, io};
 
-use jiff::{SignedDuration, Timestamp};
-use rcgen::{CertificateParams, DnType, ExtendedKeyUsagePurpose, IsCa, KeyPair};
+use http_client::self_signed::{RENEWAL_AGE_S, generate};
+use jiff::Timestamp;
 
 use super::tls::TlsError;
 use crate::history::create_private_dir;
-
-/// Apple's systems reject a server certificate that is valid for more than 825 days.
-const LIFETIME: SignedDuration = SignedDuration::from_hours(820 * 24);
-const RENEWAL_AGE: SignedDuration = SignedDuration::from_hours(790 * 24);
-/// Allows for clients whose clock is behind.
-const BACKDATING: SignedDuration = SignedDuration::from_hours(48);
 
 /// Starts the file's first line, a comment. Unlike the modification time, it survives copying.
 const CREATED_PREFIX: &str = "# Created ";
@@ -33,8 +26,11 @@ pub(super) fn ensure(data_dir: &Path, host: &str, now: Timestamp) -> Result<Path
         Err(err) if err.kind() == io::ErrorKind::NotFound => None,
         Err(err) => return Err(TlsError::Read(path, err)),
     };
-    if created.is_none_or(|created| now.duration_since(created) >= RENEWAL_AGE) {
-        let text = generate(host, now)?;
+    if created.is_none_or(|created| now.duration_since(created).as_secs() >= RENEWAL_AGE_S) {
+        let text = format!(
+            "{CREATED_PREFIX}{now}\n{}",
+            generate(vec![host.to_owned()], now.as_second())?
+        );
         store(&directory, &path, &text).map_err(|err| TlsError::Store(directory, err))?;
     }
     Ok(path)
@@ -42,21 +38,6 @@ pub(super) fn ensure(data_dir: &Path, host: &str, now: Timestamp) -> Result<Path
 
 fn creation_time(text: &str) -> Option<Timestamp> {
     text.lines().next()?.strip_prefix(CREATED_PREFIX)?.parse().ok()
-}
-
-fn generate(host: &str, now: Timestamp) -> Result<String, rcgen::Error> {
-    let mut params = CertificateParams::new([host.to_owned()])?;
-    params.distinguished_name.push(DnType::CommonName, "Millpond");
-    // Whoever trusts this certificate must not thereby trust its key for other sites.
-    params.is_ca = IsCa::ExplicitNoCa;
-    params.extended_key_usages = vec![ExtendedKeyUsagePurpose::ServerAuth];
-    let to_date =
-        |at: Timestamp| rcgen::date_time_ymd(1970, 1, 1) + Duration::from_secs(at.as_second().unsigned_abs());
-    params.not_before = to_date(now - BACKDATING);
-    params.not_after = to_date(now + LIFETIME);
-    let key = KeyPair::generate()?;
-    let (certificate, key) = (params.self_signed(&key)?.pem(), key.serialize_pem());
-    Ok(format!("{CREATED_PREFIX}{now}\n{certificate}{key}"))
 }
 
 /// Replaces the file atomically. Only its owner can read it.

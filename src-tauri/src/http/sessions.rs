@@ -92,7 +92,19 @@ impl<S: AsRef<Session> + Clone> Sessions<S> {
         now: Duration,
         build: impl FnOnce(Session, Option<&S>) -> S,
     ) -> String {
-        let (token, started_at) = (secret::generate(), Instant::now());
+        self.start_with(secret::generate(), user, lifetime, now, build)
+    }
+
+    /// Like [`start`](Self::start), with a given token.
+    pub(super) fn start_with(
+        &self,
+        token: String,
+        user: Option<Uuid>,
+        lifetime: Option<Duration>,
+        now: Duration,
+        build: impl FnOnce(Session, Option<&S>) -> S,
+    ) -> String {
+        let started_at = Instant::now();
         let session = Session {
             expiry: lifetime.map(|lifetime| Expiry {
                 monotonic: started_at + lifetime,
@@ -104,6 +116,9 @@ impl<S: AsRef<Session> + Clone> Sessions<S> {
         };
         let mut entries = self.lock();
         entries.retain(|_, entry| entry.session.as_ref().check_active(now));
+        if entries.contains_key(&secret::digest(&token)) {
+            return token;
+        }
         let siblings = || entries.values().filter(|entry| entry.user == user);
         let oldest = siblings().min_by_key(|entry| entry.started_at);
         let oldest = oldest.map(|entry| &entry.session);

@@ -22,7 +22,7 @@ use crate::app::App;
 use crate::contract::{SessionGrant, SessionScope};
 
 /// Far above the length of any key, and below what an agent accepts in a header.
-const KEY_BYTES_MAX: usize = 256;
+pub(super) const KEY_BYTES_MAX: usize = 256;
 /// Further keys wait, so that sign-ins cannot use up an agent's connections.
 const CONCURRENT_CHECKS_MAX: usize = 16;
 
@@ -85,14 +85,29 @@ impl SignIn {
         if !is_charged && !self.key_filter.may_be_valid(&self.app, key, now).await {
             return Err(Rejection::Throttled);
         }
-        let result = Box::pin(self.redeem_key(key)).await;
+        let result = Box::pin(self.redeem_key(key, super::secret::generate())).await;
         if is_charged && !matches!(result, Err(Rejection::UnknownKey)) {
             self.throttle.refund(peer);
         }
         result
     }
 
-    async fn redeem_key(&self, key: &str) -> Result<SessionGrant, Rejection> {
+    /// Takes up a session of the web console, whose token the agents accept like its user's key.
+    #[cfg(feature = "web-console")]
+    pub(super) async fn resume(&self, token: &str) -> Result<(), Rejection> {
+        let now = crate::clock::uptime();
+        if self.access.sessions.find(token, now).is_none()
+            && self.access.user_sessions.find(token, now).is_none()
+        {
+            self.redeem_key(token, token.to_owned())
+                .await
+                .map_err(Rejection::for_session)?;
+        }
+        Ok(())
+    }
+
+    /// Starts the session with `token` for the user who has `key`.
+    async fn redeem_key(&self, key: &str, token: String) -> Result<SessionGrant, Rejection> {
         if key.len() > KEY_BYTES_MAX {
             return Err(Rejection::UnknownKey);
         }
@@ -112,7 +127,7 @@ impl SignIn {
             let token = self
                 .access
                 .sessions
-                .start(owner, lifetime, now, |mut session, _| {
+                .start_with(token, owner, lifetime, now, |mut session, _| {
                     session.user_name = Some(user.spec.name.clone());
                     admin_watch::spawn(&self.app, pool, &groups, session.clone());
                     session
@@ -120,10 +135,12 @@ impl SignIn {
             (token, SessionScope::Console)
         } else {
             let token =
-                (self.access.user_sessions).start(owner, lifetime, now, |session, sibling| UserSession {
-                    session,
-                    pool,
-                    limits: sibling.map(|other| Arc::clone(&other.limits)).unwrap_or_default(),
+                (self.access.user_sessions).start_with(token, owner, lifetime, now, |session, sibling| {
+                    UserSession {
+                        session,
+                        pool,
+                        limits: sibling.map(|other| Arc::clone(&other.limits)).unwrap_or_default(),
+                    }
                 });
             (token, SessionScope::Portal)
         };

@@ -1,4 +1,4 @@
-//! Counts failed sign-ins by client address.
+//! Counts failed sign-ins by client address, or by user.
 
 use std::collections::HashMap;
 use std::sync::{Mutex, MutexGuard, PoisonError};
@@ -14,8 +14,18 @@ pub(super) const FAILURE_WINDOW: Duration = Duration::from_secs(60);
 /// Further addresses count as over their limit.
 const PEERS_MAX: usize = 4096;
 
-#[derive(Debug, Default)]
-pub(super) struct Throttle(Mutex<HashMap<Peer, Window>>);
+#[derive(Debug)]
+pub(super) struct Throttle<K = Peer> {
+    failures_max: u32,
+    window: Duration,
+    windows: Mutex<HashMap<K, Window>>,
+}
+
+impl Default for Throttle {
+    fn default() -> Self {
+        Self::new(FAILURES_MAX, FAILURE_WINDOW)
+    }
+}
 
 #[derive(Debug)]
 struct Window {
@@ -23,12 +33,20 @@ struct Window {
     failures: u32,
 }
 
-impl Throttle {
+impl<K: Copy + Eq + std::hash::Hash> Throttle<K> {
+    pub(super) fn new(failures_max: u32, window: Duration) -> Self {
+        Self {
+            failures_max,
+            window,
+            windows: Mutex::default(),
+        }
+    }
+
     /// Counts an attempt as failed, unless `peer` is at its limit, and returns whether it was counted. Counting
     /// before the outcome is known covers concurrent attempts.
-    pub(super) fn charge(&self, peer: Peer, now: Instant) -> bool {
+    pub(super) fn charge(&self, peer: K, now: Instant) -> bool {
         let mut windows = self.lock();
-        windows.retain(|_, window| now.duration_since(window.started_at) < FAILURE_WINDOW);
+        windows.retain(|_, window| now.duration_since(window.started_at) < self.window);
         if windows.len() >= PEERS_MAX && !windows.contains_key(&peer) {
             return false;
         }
@@ -36,20 +54,20 @@ impl Throttle {
             started_at: now,
             failures: 0,
         });
-        let is_allowed = window.failures < FAILURES_MAX;
+        let is_allowed = window.failures < self.failures_max;
         window.failures += u32::from(is_allowed);
         is_allowed
     }
 
     /// Takes back the charge for an attempt that succeeded.
-    pub(super) fn refund(&self, peer: Peer) {
+    pub(super) fn refund(&self, peer: K) {
         if let Some(window) = self.lock().get_mut(&peer) {
             window.failures = window.failures.saturating_sub(1);
         }
     }
 
-    fn lock(&self) -> MutexGuard<'_, HashMap<Peer, Window>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    fn lock(&self) -> MutexGuard<'_, HashMap<K, Window>> {
+        self.windows.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

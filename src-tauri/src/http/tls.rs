@@ -10,7 +10,6 @@ use jiff::Timestamp;
 use rustls::ServerConfig;
 use rustls::pki_types::pem::PemObject as _;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
-use sha2::{Digest as _, Sha256};
 use tokio_rustls::TlsAcceptor;
 
 use super::self_signed;
@@ -26,6 +25,8 @@ pub enum CertificateSource {
     Files(Vec<PathBuf>),
     /// A certificate for `host`, a DNS name or an IP address, that is generated and kept in `data_dir`.
     SelfSigned { data_dir: PathBuf, host: String },
+    /// The PEM text that the hosts of a web console share.
+    Pool(tokio::sync::watch::Receiver<String>),
 }
 
 /// Why the server has no usable certificate.
@@ -90,9 +91,12 @@ impl ServerCertificate {
 
     /// Returns the SHA-256 fingerprint, in the notation of browsers and OpenSSL.
     pub fn fingerprint(&self) -> String {
-        let digest = self.lock().chain.first().map(Sha256::digest);
-        let bytes = digest.into_iter().flatten().map(|byte| format!("{byte:02X}"));
-        bytes.collect::<Vec<_>>().join(":")
+        let current = self.lock();
+        current
+            .chain
+            .first()
+            .map(|leaf| http_client::self_signed::fingerprint(leaf))
+            .unwrap_or_default()
     }
 
     pub(super) fn acceptor(&self) -> TlsAcceptor {
@@ -128,17 +132,21 @@ impl CertificateSource {
         let paths = match self {
             Self::Files(paths) => paths.clone(),
             Self::SelfSigned { data_dir, host } => vec![self_signed::ensure(data_dir, host, now)?],
+            Self::Pool(text) => return parse(&text.borrow(), "the pool's records".to_owned()),
         };
         let texts: Result<Vec<_>, _> = paths.iter().map(|path| read_text(path)).collect();
         let names: Vec<_> = paths.iter().map(|path| path.display().to_string()).collect();
-        let files = names.join(" and ");
-        match pem::normalize(&texts?.join("\n")) {
-            Ok(text) => configure(text.as_bytes()).map_err(|reason| TlsError::Unsupported {
-                files,
-                reason: reason.to_string(),
-            }),
-            Err(err) => Err(TlsError::Pem { files, err }),
-        }
+        parse(&texts?.join("\n"), names.join(" and "))
+    }
+}
+
+fn parse(text: &str, files: String) -> Result<LoadedCertificate, TlsError> {
+    match pem::normalize(text) {
+        Ok(text) => configure(text.as_bytes()).map_err(|reason| TlsError::Unsupported {
+            files,
+            reason: reason.to_string(),
+        }),
+        Err(err) => Err(TlsError::Pem { files, err }),
     }
 }
 

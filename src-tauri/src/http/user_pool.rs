@@ -14,7 +14,7 @@ use zeroize::Zeroizing;
 
 use crate::app::App;
 use crate::cluster::membership::connected_memberships;
-use crate::contract::{ConnectionState, PlacedInstance, PortalOverview};
+use crate::contract::{ConnectionState, PlacedInstance, PortalImage, PortalOverview};
 use crate::hosts::streams::{self, ConsoleStream};
 
 /// Why a request in a user's name failed.
@@ -182,6 +182,21 @@ impl UserPool {
             Ok(client)
         };
         first_success(&self.ask(&HostGroup::all(&self.app), find).await).cloned()
+    }
+
+    /// Returns the user, and a client for the largest group of hosts that knows them.
+    pub(super) async fn any_client(&self) -> Result<(Client, User), UserError> {
+        let mut groups = HostGroup::all(&self.app);
+        groups.sort_by_key(|group| std::cmp::Reverse(group.0.len()));
+        let me = |client: Client| async move {
+            Ok((client.clone(), client.me(&RequestContext::generate()).await?.user))
+        };
+        first_success(&self.ask(&groups, me).await).cloned()
+    }
+
+    /// Lists the pool's images, all of which the agents let an owner use.
+    pub(super) fn images(&self) -> Vec<PortalImage> {
+        super::portal_images::list(self.app.pool())
     }
 
     /// Buffers a console or screen that the user has opened.

@@ -44,7 +44,7 @@ pub(crate) async fn create(
         Ok(hosts) => hosts,
         Err(failure) => return Ok(BatchOutcome::Refused { failure }),
     };
-    let request = default_login::apply(&common_request(batch)).await?;
+    let request = default_login::apply(app, &common_request(batch)).await?;
     let (request, hosts) = (&request, &hosts);
     let create = |index: usize| async move {
         let request = with_name_and_note(request, batch.names.get(index), batch.notes.get(index));

@@ -45,19 +45,40 @@ const RECONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 pub(crate) async fn preview(
     app: &App,
     request: &InstanceRequest,
-    is_migration: bool,
+    migrates_from: Option<&App>,
 ) -> Result<PlacementPreview, AppError> {
     let policy = placement_policy(app).await?;
     let inventory = scheduling::current_inventory(app, HistoryDepth::LastHour);
     let host_ids = app.pool().read(LivePoolView::host_ids_by_agent);
     let mut needs = api::planner_input::needs_of(&request.spec, &host_ids);
-    needs.image.take_if(|_| is_migration);
+    if let Some(source) = migrates_from {
+        needs.image = None;
+        require_own_architecture(source, &request.spec, &mut needs);
+    }
     Ok(placement_preview(&inventory, &needs, &policy)?)
+}
+
+/// Adds the architecture of the existing instance that has this spec.
+fn require_own_architecture(app: &App, spec: &InstanceSpec, needs: &mut planner::inventory::Requirements) {
+    let found = app.pool().read(|view| {
+        Some(
+            view.instances_by_id()
+                .find(|placed| placed.instance.spec.name == spec.name)?
+                .instance
+                .architecture,
+        )
+    });
+    if let Some(architecture) = found {
+        api::planner_input::require_architecture(needs, architecture);
+    }
 }
 
 /// Returns the placement policy from the user's settings.
 pub(crate) async fn placement_policy(app: &App) -> Result<Policy, AppError> {
-    Ok(app.pools().settings.settings().await?.placement.into())
+    Ok(crate::cluster::shared_records::settings(app)
+        .await?
+        .placement
+        .into())
 }
 
 pub(crate) fn spec_with_name(request: &InstanceRequest, name: String) -> InstanceSpec {
@@ -101,7 +122,7 @@ pub(crate) async fn create(
     host: Option<Uuid>,
     request: &InstanceRequest,
 ) -> Result<Instance, AppError> {
-    let request = &default_login::apply(request).await?;
+    let request = &default_login::apply(app, request).await?;
     let policy = placement_policy(app).await?;
     let mut conflicts = Conflicts::default();
     let mut attempts = 0;

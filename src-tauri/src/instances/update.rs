@@ -23,32 +23,39 @@ pub(crate) async fn apply(
     change: InstanceUpdate,
 ) -> Result<Instance, AppError> {
     let client = app.hosts().client(host)?;
-    let agent_error = |err| app.agent_error(host, err);
+    let on_restart = || app.recorder().track_request(instance, context.request_id());
+    let result = send(&client, context, instance, change, &on_restart).await;
+    result.map_err(|err| app.agent_error(host, err))
+}
+
+/// Like [`apply`], with the rights of any client.
+pub(crate) async fn send(
+    client: &Client,
+    context: &RequestContext,
+    instance: Uuid,
+    change: InstanceUpdate,
+    on_restart: &(dyn Fn() + Sync),
+) -> Result<Instance, ClientError> {
     // Fetch the instance from the agent, because the pool view may be stale.
-    let mut current = client.instance(context, instance).await.map_err(agent_error)?;
+    let mut current = client.instance(context, instance).await?;
     let is_restart_requested = change.restart.unwrap_or(false);
     let spec = updated_spec(&current.spec, change.clone());
     if spec == current.spec {
         return Ok(current);
     }
     if let Some(config) = current.live_resize(&spec).filter(|_| !is_restart_requested) {
-        return client
-            .set_hardware(context, instance, &config)
-            .await
-            .map_err(agent_error);
+        return client.set_hardware(context, instance, &config).await;
     }
     let needs_restart = current.wanted_running
         && (is_restart_requested || requires_restart(&current.spec, &spec, current.takes_disks));
     if needs_restart {
         if spec.image != current.spec.image && api::is_pullable_image(&spec.image) {
-            Box::pin(pull(&client, context, &spec.image))
-                .await
-                .map_err(agent_error)?;
+            Box::pin(pull(client, context, &spec.image)).await?;
         }
-        app.recorder().track_request(instance, context.request_id());
+        on_restart();
         // Stopping applies pending hardware changes, which the update must not revert.
-        let stopped = stop_and_wait(&client, context, instance).await;
-        current = stopped.map_err(agent_error)?.unwrap_or(current);
+        let stopped = stop_and_wait(client, context, instance).await;
+        current = stopped?.unwrap_or(current);
     }
     let request = CreateInstance {
         generation: current.generation.saturating_add(1),
@@ -61,7 +68,7 @@ pub(crate) async fn apply(
         // is more useful than any error from this call.
         let _best_effort = client.start(context, instance).await;
     }
-    result.map_err(agent_error)
+    result
 }
 
 /// Has the host pull a container image that it lacks. The instance still runs, so a mistyped name causes no downtime.

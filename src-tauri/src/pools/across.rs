@@ -68,7 +68,7 @@ pub(crate) async fn place(
         .iter()
         .filter(|other| other.pool_id() != app.pool_id())
     {
-        let preview = instances::preview(other, &request, is_move).await?;
+        let preview = instances::preview(other, &request, is_move.then_some(app)).await?;
         let hosts = other.pool().read(|view| {
             let hosts = view.hosts().map(|host| PoolPlacementHost {
                 id: host.id,

@@ -19,7 +19,7 @@ use uuid::Uuid;
 use crate::app::App;
 use crate::error::AppError;
 use crate::history::{History, HistoryError};
-use crate::hosts::{Dialer, PoolBoundaries};
+use crate::hosts::{Dialer, PoolBoundaries, ServingHost};
 
 /// Id of the pool that every installation has.
 pub const FIRST_POOL: Uuid = Uuid::nil();
@@ -31,6 +31,8 @@ const POOLS_DIR: &str = "pools";
 pub struct Pools {
     data_dir: PathBuf,
     pub(crate) dialer: Arc<dyn Dialer>,
+    /// Set in the web console.
+    pub(crate) serving_host: Option<Arc<ServingHost>>,
     pub(crate) boundaries: Arc<PoolBoundaries>,
     /// The first pool's database.
     pub(crate) settings: History,
@@ -44,11 +46,16 @@ pub struct Pools {
 
 impl Pools {
     /// Starts the backends of all pools in `data_dir`, and returns that of the first.
-    pub(crate) async fn start(data_dir: &Path, dialer: Arc<dyn Dialer>) -> Result<Arc<App>, HistoryError> {
+    pub(crate) async fn start(
+        data_dir: &Path,
+        dialer: Arc<dyn Dialer>,
+        serving_host: Option<Arc<ServingHost>>,
+    ) -> Result<Arc<App>, HistoryError> {
         let history = History::open(data_dir).await?;
         let pools = Arc::new(Self {
             data_dir: data_dir.to_owned(),
             dialer,
+            serving_host,
             boundaries: Arc::default(),
             settings: history.clone(),
             first: OnceLock::new(),

@@ -41,7 +41,7 @@ pub(crate) async fn start(
     host: Uuid,
     template: StackTemplate,
 ) -> Result<StackPlan, AppError> {
-    let DefaultLogin { user, ssh_keys } = local_login().await?;
+    let DefaultLogin { user, ssh_keys } = local_login(app).await?;
     let login = CloudInitSettings {
         user,
         ssh_keys,

@@ -3,11 +3,22 @@
 use api::CloudInitSettings;
 use api::client::ssh::{self, SshOptions};
 
+use crate::app::App;
 use crate::contract::{DefaultLogin, InstanceRequest};
 use crate::error::AppError;
 
+/// The web console has no local user.
+pub(crate) const WEB_CONSOLE_LOGIN: &str = "cloud";
+
 /// Returns the login that new instances get unless the request specifies one.
-pub(crate) async fn local_login() -> Result<DefaultLogin, AppError> {
+pub(crate) async fn local_login(app: &App) -> Result<DefaultLogin, AppError> {
+    if let Some(host) = app.serving_host() {
+        let ssh_keys = host.settings.borrow().ssh_keys.clone();
+        return Ok(DefaultLogin {
+            user: WEB_CONSOLE_LOGIN.to_owned(),
+            ssh_keys,
+        });
+    }
     let options = SshOptions::from_environment();
     let home = options.home.clone().ok_or(AppError::NoHomeDir)?;
     let CloudInitSettings { user, ssh_keys, .. } = ssh::default_login(&home, &options).await?;
@@ -15,12 +26,12 @@ pub(crate) async fn local_login() -> Result<DefaultLogin, AppError> {
 }
 
 /// Returns `request` with the default login filled in, if it has cloud-init settings without a user.
-pub(crate) async fn apply(request: &InstanceRequest) -> Result<InstanceRequest, AppError> {
+pub(crate) async fn apply(app: &App, request: &InstanceRequest) -> Result<InstanceRequest, AppError> {
     let mut request = request.clone();
     if let Some(cloud_init) = &mut request.spec.first_boot
         && cloud_init.user.is_empty()
     {
-        let DefaultLogin { user, ssh_keys } = local_login().await?;
+        let DefaultLogin { user, ssh_keys } = local_login(app).await?;
         *cloud_init = CloudInitSettings {
             user,
             ssh_keys,

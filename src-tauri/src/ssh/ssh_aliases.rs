@@ -82,7 +82,7 @@ async fn write_aliases(app: &App) -> Result<(), AppError> {
         // An alias must not shadow the name by which a host is reached.
         reserved_names.extend(view.hosts.iter().filter_map(|host| match &host.address {
             HostAddress::Ssh { host: hostname, .. } => Some(hostname.clone()),
-            HostAddress::Local => None,
+            HostAddress::Local | HostAddress::Member { .. } => None,
         }));
         let text = render_config(&collect_aliases(&view), &reserved_names);
         let path = dir.join(ALIASES_FILE_NAME);
@@ -128,7 +128,7 @@ impl SshAlias {
             hostname,
             port,
             proxy_jump: match &host.address {
-                HostAddress::Local => None,
+                HostAddress::Local | HostAddress::Member { .. } => None,
                 HostAddress::Ssh {
                     host: hostname,
                     user,

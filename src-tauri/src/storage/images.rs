@@ -239,7 +239,11 @@ async fn download_locally(
     image: &str,
     progress: &RelayProgress<'_>,
 ) -> Result<(PathBuf, Option<String>), FetchError> {
-    let catalogue = Catalogue::default();
+    let architecture = app
+        .pool()
+        .read(|view| Some(view.host(progress.key.0)?.info.as_ref()?.architecture()));
+    let architecture = architecture.unwrap_or_default();
+    let catalogue = Catalogue::built_in(architecture);
     let Some(entry) = catalogue.entry(image) else {
         return Err(FetchError::InvalidUrl {
             address: image.to_owned(),
@@ -247,7 +251,11 @@ async fn download_locally(
         });
     };
     let dir = app.data_dir().join("images");
-    let file = dir.join(image);
+    let file = dir.join(if architecture.is_default() {
+        image.to_owned()
+    } else {
+        format!("{image}_{}", architecture.name())
+    });
     let file_error = |err| FetchError::File {
         path: dir.clone(),
         err,

@@ -20,7 +20,9 @@ pub(crate) async fn list(app: &App, context: &RequestContext) -> Result<UserDire
     users.sort_by(|a, b| a.spec.name.cmp(&b.spec.name));
     Ok(UserDirectory {
         users,
-        server_url: crate::http::server_url(app.data_dir()).ok(),
+        server_url: web_console_url(app, context)
+            .await
+            .or_else(|| crate::http::server_url(app.data_dir()).ok()),
     })
 }
 
@@ -110,4 +112,10 @@ fn owned_instances(app: &App, user: &User) -> Vec<(Uuid, Uuid)> {
         });
         owned.map(|placed| (placed.host, placed.instance.id)).collect()
     })
+}
+
+async fn web_console_url(app: &App, context: &RequestContext) -> Option<String> {
+    let host = *crate::cluster::pool_sync::managed_hosts(app).first()?;
+    let status = app.hosts().client(host).ok()?.web_console(context).await.ok()?;
+    status.urls.into_iter().next()
 }

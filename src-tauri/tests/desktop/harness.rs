@@ -117,7 +117,7 @@ impl Dialer for MockDialer {
                 ..credentials.clone()
             });
         let host = match address {
-            HostAddress::Local => "local",
+            HostAddress::Local | HostAddress::Member { .. } => "local",
             HostAddress::Ssh { host, .. } => host,
         };
         let hook = self

@@ -254,3 +254,35 @@ async fn schema_6_database_is_upgraded_and_backed_up() {
     );
     assert!(dir.path().join(format!("{FILE_NAME}.schema-6")).exists());
 }
+
+#[tokio::test]
+async fn templates_of_schemas_9_and_10_are_kept() {
+    for version in [9, 10] {
+        let dir = tempfile::tempdir().expect("create temp dir");
+        let options = SqliteConnectOptions::new()
+            .filename(dir.path().join(FILE_NAME))
+            .create_if_missing(true);
+        let old_database = SqlitePool::connect_with(options).await.expect("create database");
+        let mut schema = sqlx::migrate!("src/history/migrations");
+        schema.migrations.to_mut().retain(|step| step.version <= version);
+        schema.run(&old_database).await.expect("create the old schema");
+        let template = r#"{"id":"own-1","title":"网站","name_prefix":"web","catalogue":null,"spec":{"name":"","image":"debian-13","vcpus":2,"memory_mib":512}}"#;
+        sqlx::query("INSERT INTO templates VALUES ('own-1', ?)")
+            .bind(template)
+            .execute(&old_database)
+            .await
+            .expect("insert");
+        old_database.close().await;
+
+        let history = History::open(dir.path()).await.expect("open database");
+        let templates = history.templates().await.expect("read templates");
+        assert_eq!(
+            (
+                templates.len(),
+                templates[0].title.as_deref(),
+                templates[0].spec.vcpus
+            ),
+            (1, Some("网站"), 2)
+        );
+    }
+}

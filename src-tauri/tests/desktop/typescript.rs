@@ -10,7 +10,9 @@ use std::path::PathBuf;
 use api::client::{DesktopSignature, desktop_signatures};
 use api::{ErrorCode, Hardware, HostSnapshot, SPEC_BOUNDS, SpecBounds, VIRTIO_WIN_IMAGE, windows_spec};
 use millpond::contract::{
-    CommandError, CommandRequest, CommandResults, PortalAction, PortalOverview, SessionGrant, UiEvent,
+    AccountChange, AccountOverview, Challenge, CommandError, CommandRequest, CommandResults, PortalAction,
+    PortalImage, PortalInstance, PortalOverview, SessionGrant, SignInOptions, SignInProof, TotpSetup,
+    UiEvent,
 };
 use ts_rs::TypeVisitor;
 
@@ -90,6 +92,14 @@ fn generate_bindings() -> String {
     declarations.visit::<SessionGrant>();
     declarations.visit::<PortalOverview>();
     declarations.visit::<PortalAction>();
+    declarations.visit::<PortalImage>();
+    declarations.visit::<PortalInstance>();
+    declarations.visit::<SignInOptions>();
+    declarations.visit::<SignInProof>();
+    declarations.visit::<Challenge>();
+    declarations.visit::<AccountOverview>();
+    declarations.visit::<AccountChange>();
+    declarations.visit::<TotpSetup>();
     declarations.visit::<ErrorCode>();
     declarations.visit::<HostSnapshot>();
     declarations.visit::<SpecBounds>();

@@ -61,7 +61,15 @@ pub struct Lan {
 
 impl Lan {
     pub fn new() -> Self {
-        let (desktop, hosts) = (Desktop::new(), HOST_NAMES.map(start_host));
+        Self::with_arm_hosts(&[])
+    }
+
+    /// The agents of these hosts run emulated ARM guests.
+    pub fn with_arm_hosts(arm_hosts: &[&str]) -> Self {
+        let (desktop, hosts) = (
+            Desktop::new(),
+            HOST_NAMES.map(|name| start_host(name, arm_hosts.contains(&name))),
+        );
         let switch = desktop.0.act_as_switch(hosts.iter().map(|host| &host.netns));
         switch.expect("hosts are connected");
         let ssh_dir = desktop.home().join(".ssh");
@@ -160,7 +168,7 @@ impl Drop for Lan {
 }
 
 /// Starts an agent that sees `name` as its host name.
-fn start_host(name: &str) -> AgentHost {
+fn start_host(name: &str, is_arm: bool) -> AgentHost {
     let netns = TestHost::new().expect("host is created");
     let program = support::host_runner().expect("agent binary is built");
     netns.install_binary(&program).expect("binary is installed");
@@ -174,7 +182,9 @@ fn start_host(name: &str) -> AgentHost {
         .expect("wrapper is executable");
     let options = AgentOptions {
         binary: Some(wrapper),
+        with_tiny_image: !is_arm,
+        environment: Vec::from_iter(is_arm.then(|| ("HOST_RUNNER_TEST_ARCHITECTURE", "aarch64".into()))),
         ..AgentOptions::default()
     };
-    AgentHost::with_options(netns, options)
+    AgentHost::start(netns, options)
 }

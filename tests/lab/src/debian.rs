@@ -30,8 +30,7 @@ printf 'DefaultDeviceTimeoutSec=1h\nDefaultTimeoutStartSec=1h\n' >> etc/systemd/
 const DEFAULT_MIRROR: &str = "http://deb.debian.org/debian";
 /// Additions to the minimal system: boot support (the initramfs uses zstd for compression and `BusyBox` as
 /// its rescue shell), login, and D-Bus, without which nothing handles the power button.
-const BASE_PACKAGES: &str =
-    "linux-image-cloud-amd64,initramfs-tools,busybox,zstd,systemd-sysv,udev,kmod,login,dbus";
+const BASE_PACKAGES: &str = "initramfs-tools,busybox,zstd,systemd-sysv,udev,kmod,login,dbus";
 
 /// Builds the system into directory `$1` from mirror `$2`. It works on a tmpfs because dpkg syncs after every
 /// file, and in a private mount namespace so that an interrupted build leaves no mounts behind.
@@ -39,7 +38,13 @@ const BUILD_SCRIPT: &str = r#"set -eu
 root=$1/root
 mkdir -p "$root"
 mount -t tmpfs -o size=4g,mode=755 debian "$root"
-debootstrap --variant=minbase --include="$PACKAGES" "$SUITE" "$root" "$2"
+if [ "$ARCH" = arm64 ]; then
+  mountpoint -q /proc/sys/fs/binfmt_misc || mount -t binfmt_misc none /proc/sys/fs/binfmt_misc
+  [ -e /proc/sys/fs/binfmt_misc/qemu-aarch64 ] || cat /usr/lib/binfmt.d/qemu-aarch64.conf >/proc/sys/fs/binfmt_misc/register
+else
+  PACKAGES=linux-image-cloud-amd64,$PACKAGES
+fi
+debootstrap --arch="$ARCH" --variant=minbase --include="$PACKAGES" "$SUITE" "$root" "$2"
 echo "root:$PASSWORD" | chroot "$root" chpasswd
 echo "$NAME" > "$root/etc/hostname"
 echo '/dev/vda / ext4 defaults 0 1' > "$root/etc/fstab"
@@ -74,6 +79,11 @@ impl DebianRecipe {
     /// # Errors
     /// Returns [`TestError::NotRoot`] if a build is needed and the caller is not root.
     pub fn build(&self) -> Result<PathBuf, TestError> {
+        self.build_for("amd64")
+    }
+
+    /// Like [`build`](Self::build), for a Debian architecture. The script of an `arm64` recipe installs the kernel.
+    pub fn build_for(&self, architecture: &str) -> Result<PathBuf, TestError> {
         let cache = cache_dir(self.name)?;
         let _lock = lock_exclusive(&cache.join("lock"))?;
         let dir = cache.join(self.suite);
@@ -91,18 +101,19 @@ impl DebianRecipe {
             let _not_found = fs::remove_dir_all(stale);
         }
         fs::create_dir_all(&staging_dir).map_err(TestError::io("create the Debian build directory"))?;
-        self.run_build_script(&staging_dir)?;
+        self.run_build_script(&staging_dir, architecture)?;
         fs::write(staging_dir.join("recipe"), recipe).map_err(TestError::io("record the Debian recipe"))?;
         fs::rename(&staging_dir, &dir).map_err(TestError::io("rename the Debian build directory"))?;
         Ok(dir)
     }
 
-    fn run_build_script(&self, staging_dir: &Path) -> Result<(), TestError> {
+    fn run_build_script(&self, staging_dir: &Path, architecture: &str) -> Result<(), TestError> {
         let mut command = Command::new("unshare");
         command
             .args(["--mount", "sh", "-c", BUILD_SCRIPT, "debian"])
             .arg(staging_dir)
             .arg(debian_mirror())
+            .env("ARCH", architecture)
             .env("NAME", self.name)
             .env("SUITE", self.suite)
             .env("PACKAGES", format!("{BASE_PACKAGES},{}", self.packages))

@@ -340,7 +340,7 @@ impl ApiError {
                 match needed {
                     Some(HypervisorKind::Microvm) => "choose a host that can run microVMs",
                     Some(HypervisorKind::Qemu | HypervisorKind::Unknown) | None => {
-                        "install qemu-system-x86 and restart host-runner"
+                        "unless the host is a witness, install qemu-system-x86 (qemu-system-arm on ARM) and restart host-runner"
                     }
                 },
             ),

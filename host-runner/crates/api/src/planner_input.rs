@@ -16,8 +16,8 @@ use planner::inventory::{
 use uuid::Uuid;
 
 use crate::{
-    GuestOs, HostInfo, HostUsage, HypervisorKind, Image, ImageState, Instance, InstanceSpec, Mib,
-    NetworkMode, NicAttachment, RunState,
+    Architecture, GuestOs, HostInfo, HostUsage, HypervisorKind, Image, ImageState, Instance, InstanceSpec,
+    Mib, NetworkMode, NicAttachment, RunState,
 };
 
 pub(crate) use self::hardware::device_requirement;
@@ -160,6 +160,7 @@ pub fn placed_instance(
     usage: Option<UsageSeries>,
 ) -> inventory::Instance {
     let mut needs = needs_of(&instance.spec, host_ids);
+    require_architecture(&mut needs, instance.architecture);
     for disk in &mut needs.disks {
         // A migration may put the disks on the destination's default storage pool.
         disk.may_leave = true;
@@ -180,6 +181,14 @@ pub fn placed_instance(
         usage,
         moved_at_s: None,
     }
+}
+
+/// Restricts an instance to the hosts that can run the programs on its disks.
+pub fn require_architecture(needs: &mut Requirements, name: Architecture) {
+    needs
+        .features
+        .retain(|feature| !matches!(feature, HostFeature::Architecture { .. }));
+    needs.features.insert(0, HostFeature::Architecture { name });
 }
 
 /// Drops the image requirement of an instance that has disks. Migration and replication transfer the image
@@ -225,6 +234,8 @@ fn provided_features(host: &HostInfo) -> Vec<HostFeature> {
     }
     features.extend(host.overcommit.is_some().then_some(HostFeature::Elasticity));
     features.extend(host.supports_containers.then_some(HostFeature::Containers));
+    let name = host.architecture();
+    features.extend((!name.is_default()).then_some(HostFeature::Architecture { name }));
     features
 }
 

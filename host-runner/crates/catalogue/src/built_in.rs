@@ -1,19 +1,25 @@
 //! The built-in catalogue entries.
 
-use api::Mib;
+use api::{Architecture, Mib};
 
 use crate::{BuildSource, CatalogueEntry};
 
 const UBUNTU_INDEX: &str = "https://cloud-images.ubuntu.com/releases/streams/v1/index.json";
 
-/// Returns the built-in entries in display order. Each image boots with BIOS, includes cloud-init and runs on
-/// an x86-64-v2 CPU.
-pub(crate) fn built_in_entries() -> Vec<CatalogueEntry> {
+/// Returns the built-in entries in display order. Each image includes cloud-init. Those for x86-64 boot with BIOS and
+/// run on an x86-64-v2 CPU.
+pub(crate) fn built_in_entries(architecture: Architecture) -> Vec<CatalogueEntry> {
+    let machine = architecture.name();
+    let (port, firmware) = if architecture == Architecture::Aarch64 {
+        ("arm64", "uefi")
+    } else {
+        ("amd64", "bios")
+    };
     vec![
-        debian("13", "trixie"),
-        ubuntu("26.04"),
-        ubuntu("24.04"),
-        debian("12", "bookworm"),
+        debian("13", "trixie", port),
+        ubuntu("26.04", port),
+        ubuntu("24.04", port),
+        debian("12", "bookworm", port),
         CatalogueEntry {
             name: "fedora".to_owned(),
             title: "Fedora".to_owned(),
@@ -22,7 +28,7 @@ pub(crate) fn built_in_entries() -> Vec<CatalogueEntry> {
             memory_mib: Mib(2048),
             disk_mib: Mib(10 * 1024),
             source: BuildSource::Fedora {
-                index: "https://fedoraproject.org/releases.json".to_owned(),
+                index: format!("https://fedoraproject.org/releases.json#{machine}"),
             },
         },
         CatalogueEntry {
@@ -36,7 +42,7 @@ pub(crate) fn built_in_entries() -> Vec<CatalogueEntry> {
             // both forms. Images with another prefix, such as `aws_`, do not read the NoCloud disk.
             source: directory_source(
                 "https://dl-cdn.alpinelinux.org/alpine/latest-stable/releases/cloud/",
-                r"(?:generic_)?alpine-(\d[\d.]*)-x86_64-(?:bios-)?cloudinit-r(\d+)\.qcow2",
+                &format!(r"(?:generic_)?alpine-(\d[\d.]*)-{machine}-(?:{firmware}-)?cloudinit-r(\d+)\.qcow2"),
                 "*.sha512",
             ),
         },
@@ -45,8 +51,8 @@ pub(crate) fn built_in_entries() -> Vec<CatalogueEntry> {
             "AlmaLinux 9",
             "almalinux",
             directory_source(
-                "https://repo.almalinux.org/almalinux/9/cloud/x86_64/images/",
-                r"AlmaLinux-9-GenericCloud-(\d[\d.-]*)\.x86_64\.qcow2",
+                &format!("https://repo.almalinux.org/almalinux/9/cloud/{machine}/images/"),
+                &format!(r"AlmaLinux-9-GenericCloud-(\d[\d.-]*)\.{machine}\.qcow2"),
                 "CHECKSUM",
             ),
         ),
@@ -55,15 +61,15 @@ pub(crate) fn built_in_entries() -> Vec<CatalogueEntry> {
             "Rocky Linux 9",
             "rocky",
             directory_source(
-                "https://dl.rockylinux.org/pub/rocky/9/images/x86_64/",
-                r"Rocky-9-GenericCloud-Base-(\d[\d.-]*)\.x86_64\.qcow2",
+                &format!("https://dl.rockylinux.org/pub/rocky/9/images/{machine}/"),
+                &format!(r"Rocky-9-GenericCloud-Base-(\d[\d.-]*)\.{machine}\.qcow2"),
                 "CHECKSUM",
             ),
         ),
     ]
 }
 
-fn debian(version: &str, codename: &str) -> CatalogueEntry {
+fn debian(version: &str, codename: &str, port: &str) -> CatalogueEntry {
     CatalogueEntry {
         name: format!("debian-{version}"),
         title: format!("Debian {version}"),
@@ -73,12 +79,12 @@ fn debian(version: &str, codename: &str) -> CatalogueEntry {
         disk_mib: Mib(10 * 1024),
         source: BuildSource::Debian {
             folder: format!("https://cloud.debian.org/images/cloud/{codename}/"),
-            name: format!("debian-{version}-genericcloud-amd64"),
+            name: format!("debian-{version}-genericcloud-{port}"),
         },
     }
 }
 
-fn ubuntu(version: &str) -> CatalogueEntry {
+fn ubuntu(version: &str, port: &str) -> CatalogueEntry {
     CatalogueEntry {
         name: format!("ubuntu-{}", version.replace('.', "-")),
         title: format!("Ubuntu {version}"),
@@ -88,7 +94,7 @@ fn ubuntu(version: &str) -> CatalogueEntry {
         disk_mib: Mib(10 * 1024),
         source: BuildSource::SimpleStreams {
             index: UBUNTU_INDEX.to_owned(),
-            product: format!("com.ubuntu.cloud:server:{version}:amd64"),
+            product: format!("com.ubuntu.cloud:server:{version}:{port}"),
         },
     }
 }

@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use api::{CatalogueImage, Mib};
+use api::{Architecture, CatalogueImage, Mib};
 use serde::Deserialize;
 
 use crate::built_in::built_in_entries;
@@ -48,7 +48,7 @@ pub enum BuildSource {
     },
     /// Fedora's index of all releases.
     Fedora {
-        /// URL of `releases.json`.
+        /// URL of `releases.json`. A fragment such as `#aarch64` selects the architecture, which defaults to `x86_64`.
         index: String,
     },
     /// A directory of images and checksum files.
@@ -76,9 +76,9 @@ pub enum BuildSource {
 pub struct Catalogue(Vec<CatalogueEntry>);
 
 impl Default for Catalogue {
-    /// Returns the built-in catalogue.
+    /// Returns the built-in catalogue for this computer's architecture.
     fn default() -> Self {
-        Self(built_in_entries())
+        Self::built_in(Architecture::from_name(std::env::consts::ARCH))
     }
 }
 
@@ -90,6 +90,11 @@ struct CustomCatalogue {
 }
 
 impl Catalogue {
+    /// Returns the built-in catalogue. An image has the same name on every architecture.
+    pub fn built_in(architecture: Architecture) -> Self {
+        Self(built_in_entries(architecture))
+    }
+
     /// Returns the built-in catalogue extended by the entries in `file`, which replace built-in entries of
     /// the same name. A missing file adds nothing.
     ///

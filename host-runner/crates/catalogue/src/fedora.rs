@@ -6,8 +6,6 @@ use url::Url;
 use crate::newest::{file_name, version_key};
 use crate::{Build, Digest};
 
-const ARCH: &str = "x86_64";
-
 /// One downloadable file. Some entries have no checksum.
 #[derive(Debug, Deserialize)]
 pub(crate) struct Entry {
@@ -30,8 +28,7 @@ impl Entry {
 
     /// The position of the architecture in the file name varies between releases, so only the extension is matched.
     fn is_cloud_image(&self) -> bool {
-        self.arch == ARCH
-            && self.subvariant == "Cloud_Base"
+        self.subvariant == "Cloud_Base"
             && self.link.rsplit('.').next() == Some("qcow2")
             && !self.link.contains("UKI")
     }
@@ -39,7 +36,7 @@ impl Entry {
     /// Returns the release and compose, such as `44-1.7`.
     fn build_version(&self) -> String {
         let name = self.link.rsplit('/').next().unwrap_or_default();
-        let name = name.trim_end_matches(".qcow2").replace(ARCH, "");
+        let name = name.trim_end_matches(".qcow2").replace(&self.arch, "");
         let version = name.trim_matches(|character: char| !character.is_ascii_digit());
         if version.is_empty() {
             &self.version
@@ -54,14 +51,14 @@ impl Entry {
 ///
 /// The release is determined from all entries before an image is looked for. If Fedora renames its images again, the result is an error
 /// rather than an older release that still matches.
-pub(crate) fn newest_build(entries: &[Entry]) -> Result<Build, String> {
+pub(crate) fn newest_build(entries: &[Entry], arch: &str) -> Result<Build, String> {
     let release = entries.iter().filter_map(Entry::release).max();
     let release = release.ok_or("the index lists no release")?;
     let image = entries
         .iter()
-        .filter(|entry| entry.release() == Some(release) && entry.is_cloud_image())
+        .filter(|entry| entry.release() == Some(release) && entry.arch == arch && entry.is_cloud_image())
         .max_by_key(|entry| version_key(&entry.build_version()))
-        .ok_or_else(|| format!("Fedora {release} has no Cloud_Base qcow2 image for {ARCH}"))?;
+        .ok_or_else(|| format!("Fedora {release} has no Cloud_Base qcow2 image for {arch}"))?;
     let address = Url::parse(&image.link).map_err(|err| err.to_string())?;
     let digest = image.sha256.as_deref().unwrap_or_default().parse::<Digest>();
     let digest = digest.map_err(|_| format!("{} has no valid checksum", file_name(&address)))?;
@@ -75,6 +72,8 @@ pub(crate) fn newest_build(entries: &[Entry]) -> Result<Build, String> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    const ARCH: &str = "x86_64";
 
     fn entry(version: &str, subvariant: &str, file: &str) -> Entry {
         Entry {
@@ -93,7 +92,7 @@ mod tests {
     #[test]
     fn every_naming_scheme_is_recognized() {
         let mut entries = vec![fedora_39()];
-        assert_eq!(newest_build(&entries).unwrap().version, "39-1.5");
+        assert_eq!(newest_build(&entries, ARCH).unwrap().version, "39-1.5");
         entries.extend([
             entry(
                 "40",
@@ -112,7 +111,7 @@ mod tests {
                 "Fedora-Cloud-Base-Generic-41_Beta-1.2.x86_64.qcow2",
             ),
         ]);
-        let build = newest_build(&entries).unwrap();
+        let build = newest_build(&entries, ARCH).unwrap();
         assert_eq!(build.version, "40-1.14");
         assert_eq!(
             file_name(&build.address),
@@ -126,6 +125,10 @@ mod tests {
             fedora_39(),
             entry("40", "Cloud_Generic", "Fedora-Cloud-40-1.1.x86_64.qcow2"),
         ];
-        assert!(newest_build(&entries).unwrap_err().contains("Fedora 40 has no"));
+        assert!(
+            newest_build(&entries, ARCH)
+                .unwrap_err()
+                .contains("Fedora 40 has no")
+        );
     }
 }

@@ -34,9 +34,10 @@ pub async fn newest(downloader: &Downloader, source: &BuildSource) -> Result<Bui
             name,
         } => newest_from_debian(downloader, directory, name).await,
         BuildSource::Fedora { index } => {
+            let (index, arch) = index.split_once('#').unwrap_or((index, "x86_64"));
             let (address, list) = downloader.fetch_text(index).await?;
             let images: Vec<fedora::Entry> = parse_index(&address, &list)?;
-            fedora::newest_build(&images).map_err(|reason| build_not_found(&address, reason))
+            fedora::newest_build(&images, arch).map_err(|reason| build_not_found(&address, reason))
         }
         BuildSource::Folder {
             folder: directory,

@@ -1,8 +1,8 @@
 //! Disaster recovery of a whole pool.
 //!
-//! The cluster configuration, the users, the groups' firewall rules and the desktop apps' templates are stored next to the backups, encrypted with
-//! the recovery key. With them, a new host can restore all instances even if no other host and no desktop has
-//! survived.
+//! The cluster configuration, the users, the pool records, the groups' firewall rules and the desktop apps' templates
+//! are stored next to the backups, encrypted with the recovery key. With them, a new host can restore all instances
+//! even if no other host and no desktop has survived.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -11,8 +11,8 @@ use std::time::Instant;
 
 use api::membership::JoiningHost;
 use api::{
-    BackupInfo, BackupLocation, ClusterConfig, DesktopTemplates, GroupFirewall, RestoreAllResponse,
-    Timestamp, UserSet,
+    BackupInfo, BackupLocation, ClusterConfig, DesktopTemplates, GroupFirewall, PoolRecord,
+    RestoreAllResponse, Timestamp, UserSet,
 };
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
@@ -44,6 +44,8 @@ struct ClusterMetadata {
     users: UserSet,
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     group_firewalls: Vec<GroupFirewall>,
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    records: Vec<PoolRecord>,
     templates: Vec<Value>,
 }
 
@@ -138,7 +140,15 @@ impl BackupManager {
         };
         let (templates, users) = (self.templates.all(), self.users.registry.user_set());
         let groups = self.replication.cluster_network().group_firewalls.list();
-        let revision = revision(&(&pool, &users, &groups, &templates, &config.recovery_key, target));
+        let revision = revision(&(
+            &pool,
+            &users,
+            &groups,
+            &templates,
+            self.lasting_records(),
+            &config.recovery_key,
+            target,
+        ));
         if is_backing_off || lock(&self.settings).metadata_revision == revision {
             return;
         }
@@ -162,6 +172,12 @@ impl BackupManager {
         }
     }
 
+    fn lasting_records(&self) -> Vec<PoolRecord> {
+        let mut records = self.replication.cluster_network().records.list("");
+        records.retain(|record| record.expires_at.is_none());
+        records
+    }
+
     /// Returns the contents of the cluster metadata file.
     pub(super) fn encrypt_cluster_metadata(
         &self,
@@ -175,6 +191,7 @@ impl BackupManager {
             users: self.users.registry.user_set(),
             group_firewalls: self.replication.cluster_network().group_firewalls.list(),
             templates: self.templates.all(),
+            records: self.lasting_records(),
         };
         let text =
             serde_json::to_vec(&metadata).map_err(|error| BackupError::RecoveryKey(error.to_string()))?;
@@ -231,6 +248,9 @@ impl BackupManager {
             tracing::warn!(%error, "cannot store the recovered users");
         }
         let cluster = self.replication.cluster_network();
+        if let Err(error) = cluster.merge_records(recovered.records.clone()) {
+            tracing::warn!(%error, "cannot store the recovered pool records");
+        }
         let merged = (cluster.scope_group_firewalls().await)
             .and_then(|()| cluster.group_firewalls.merge(recovered.group_firewalls.clone()));
         if let Err(error) = merged {

@@ -20,7 +20,7 @@ use super::unpack::BackupContents;
 use super::{BackupError, BackupManager, ceph_placement, location_destination, lock, recovery_key};
 use crate::host::fs_usage;
 use crate::hypervisor::instance_dir::InstanceFiles;
-use crate::replication::ReplicationError;
+use crate::replication::{ReplicationError, check_kind_of_host};
 use crate::state::manifest::InstanceManifest;
 use crate::sys::blocking::spawn_blocking_thread;
 use crate::sys::clock::now;
@@ -216,6 +216,7 @@ impl BackupManager {
         self.wait_for_repository(&target).await;
         self.ensure_remote_is_reachable(&target).await?;
         let contents = BackupContents::read(&repository, backup).await?;
+        check_kind_of_host(&self.instances, &parse_manifest(&contents.offer)?)?;
         self.check_quota(restore, &contents.offer).await?;
         let on_ceph = self.choose_ceph_storages(restore, &contents.offer)?;
         let storage = self.choose_storage(restore, &contents.offer)?;

@@ -1,15 +1,18 @@
 //! HTTP client for servers outside the pool. Uses the host's proxy settings and CA certificates, and
 //! classifies failures for error messages. Also has the TLS helpers that clients and servers share.
 
+mod exchange;
 mod failure;
 pub mod pem;
 mod proxy;
+pub mod self_signed;
 
 use std::time::Duration;
 
 use reqwest::{Client, ClientBuilder};
 use url::Url;
 
+pub use exchange::Exchange;
 pub use failure::RequestFailure;
 pub use proxy::proxy_environment;
 

@@ -187,6 +187,17 @@ fn leaf_position(chain: &[&Block], key: &Block) -> Option<usize> {
     })
 }
 
+/// Returns whether the text has a private key that rustls can sign with.
+pub fn has_supported_key(text: &str) -> bool {
+    use rustls::pki_types::pem::PemObject as _;
+    PrivateKeyDer::from_pem_slice(text.as_bytes()).is_ok_and(|key| {
+        crate::crypto_provider()
+            .key_provider
+            .load_private_key(key)
+            .is_ok()
+    })
+}
+
 fn encode(Block { label, der, .. }: &Block) -> String {
     let lines: Vec<String> = der.chunks(LINE_BYTES).map(|line| STANDARD.encode(line)).collect();
     format!(

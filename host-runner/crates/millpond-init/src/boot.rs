@@ -151,7 +151,10 @@ pub fn wait_for_address(hostname: &str) -> io::Result<()> {
 /// Calls `action` at the first press.
 pub fn on_power_button(action: impl Fn() + Copy + Send + 'static) -> io::Result<()> {
     for device in list("/sys/class/input", "event") {
-        if fs::read_to_string(device.join("device/name"))?.trim() == "Power Button" {
+        if matches!(
+            fs::read_to_string(device.join("device/name"))?.trim(),
+            "Power Button" | "gpio-keys"
+        ) {
             let mut events =
                 File::open(Path::new("/dev/input").join(device.file_name().unwrap_or_default()))?;
             thread::spawn(move || events.read(&mut [0; 256]).map(|_| action()));

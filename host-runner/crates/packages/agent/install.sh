@@ -6,7 +6,8 @@
 #   METHOD   package: install the Debian package FILE · folder: unpack the archive FILE into /opt/millpond
 #            home: unpack it for this user only · start: start the installed agent
 #   LOGIN    the user who is granted access to the agent
-#   MEMORY   allocatable memory for instances, in MiB; 0 selects the agent's default, and - keeps the setting
+#   MEMORY   allocatable memory for instances, in MiB; 0 selects the agent's default, - keeps the setting, and
+#            witness makes the host one that runs no instances
 #   PACKAGE  system packages needed to run guests
 #
 # Reports progress on lines that start with "millpond".
@@ -94,7 +95,7 @@ if [ "$way" = home ]; then
   state=${XDG_STATE_HOME:-$HOME/.local/state}/millpond
 else
   base=/
-  programs='usr/bin/host-runner usr/bin/microvm usr/bin/millpond-init usr/lib/systemd/system/host-runner.service usr/lib/systemd/system/host-runner-guests.service
+  programs='usr/bin/host-runner usr/bin/microvm usr/bin/millpond-init usr/bin/millpond-web usr/lib/systemd/system/host-runner.service usr/lib/systemd/system/host-runner-guests.service
     etc/systemd/system/host-runner.service etc/systemd/system/host-runner-guests.service opt/millpond/current'
   state=/var/lib/millpond
 fi
@@ -202,7 +203,9 @@ go_back() {
 tell 'step agent'
 [ "$way" = start ] || keep
 others=/etc/systemd/system/host-runner.service.d/offer.conf
-if [ "$way" = home ] || [ "$offer" = - ]; then
+if [ "$offer" = witness ]; then
+  try mkdir -p -m 700 "$state" && try touch "$state/witness" || fail write
+elif [ "$way" = home ] || [ "$offer" = - ]; then
   :
 elif [ "$offer" -eq 0 ]; then
   rm -f "$others"

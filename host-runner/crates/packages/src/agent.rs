@@ -3,9 +3,10 @@
 use std::path::Path;
 
 use crate::debian::DebianPackage;
+use crate::libc::inspect;
 use crate::manual::Manual;
 use crate::tree::FileTree;
-use crate::{LibcVersion, PackageError, required_libc};
+use crate::{LibcVersion, PackageError, Platform, required_libc};
 
 /// Name of the agent's Debian package.
 pub const AGENT_PACKAGE: &str = "millpond-agent";
@@ -38,7 +39,7 @@ pub struct RuntimeDependency {
     pub file: &'static str,
 }
 
-/// The agent's runtime dependencies. They are only recommended: without one, functionality is reduced or the
+/// The agent's runtime dependencies on x86-64. They are only recommended: without one, functionality is reduced or the
 /// agent reports what is missing.
 pub const RUNTIME_DEPENDENCIES: [RuntimeDependency; 12] = [
     dependency("qemu-system-x86", "/usr/bin/qemu-system-x86_64"),
@@ -58,25 +59,28 @@ pub const RUNTIME_DEPENDENCIES: [RuntimeDependency; 12] = [
     dependency("zstd", "/usr/bin/zstd"),
 ];
 
-const fn dependency(package: &'static str, file: &'static str) -> RuntimeDependency {
+pub(crate) const fn dependency(package: &'static str, file: &'static str) -> RuntimeDependency {
     RuntimeDependency { package, file }
 }
 
 /// Returns the runtime dependencies as the value of a `Recommends` field.
-pub(crate) fn recommends_field() -> String {
-    RUNTIME_DEPENDENCIES
+pub(crate) fn recommends_field(platform: Platform) -> String {
+    let packages: Vec<&str> = platform
+        .dependencies()
         .map(|dependency| dependency.package)
-        .join(", ")
+        .collect();
+    packages.join(", ")
 }
 
-const INIT: &str = "millpond-init";
+/// The web console's server. It is installed with the agent, which starts it only if the pool enables it.
+pub const WEB_CONSOLE_PROGRAM: &str = "millpond-web";
+/// Earlier releases and partial builds lack these.
+const OPTIONAL_PROGRAMS: [&str; 2] = ["millpond-init", WEB_CONSOLE_PROGRAM];
 
-/// The `host-runner`, `microvm` and `millpond-init` binaries.
+/// `host-runner` and the programs that it starts.
 pub struct AgentBinaries {
-    host_runner: Vec<u8>,
-    microvm: Vec<u8>,
-    /// Earlier releases have none.
-    init: Option<Vec<u8>>,
+    programs: Vec<(&'static str, Vec<u8>)>,
+    platform: Platform,
     /// Third-party licences. Empty for a plain build directory.
     notices: Vec<u8>,
     pub(crate) manual: Manual,
@@ -87,19 +91,39 @@ impl AgentBinaries {
     /// Reads the binaries from a directory.
     ///
     /// # Errors
-    /// Fails if a binary is missing or is not an x86-64 Linux executable.
+    /// Fails if a binary is missing or is not a Linux executable.
     pub fn read(dir: &Path) -> Result<Self, PackageError> {
-        let host_runner = read_binary(dir, "host-runner")?;
-        let microvm = read_binary(dir, "microvm")?;
-        let libc = required_libc("host-runner", &host_runner)?.max(required_libc("microvm", &microvm)?);
+        Self::read_with_documents(dir, dir)
+    }
+
+    /// Reads the binaries for a platform. Those for another than the directory's own are in a subdirectory, such as
+    /// `arm64`.
+    pub fn read_for(dir: &Path, platform: Platform) -> Result<Self, PackageError> {
+        match Self::read(dir)? {
+            own if own.platform == platform => Ok(own),
+            _ => Self::read_with_documents(&dir.join(platform.name()), dir),
+        }
+    }
+
+    fn read_with_documents(bin_dir: &Path, dir: &Path) -> Result<Self, PackageError> {
+        let agent = read_binary(bin_dir, "host-runner")?;
+        let (platform, mut libc) = inspect("host-runner", &agent)?;
+        let mut programs = vec![("host-runner", agent)];
+        let optional = OPTIONAL_PROGRAMS
+            .into_iter()
+            .filter(|name| bin_dir.join(name).exists());
+        for name in (platform == Platform::Amd64)
+            .then_some("microvm")
+            .into_iter()
+            .chain(optional)
+        {
+            let program = read_binary(bin_dir, name)?;
+            libc = libc.max(required_libc(name, &program)?);
+            programs.push((name, program));
+        }
         Ok(Self {
-            host_runner,
-            microvm,
-            init: dir
-                .join(INIT)
-                .exists()
-                .then(|| read_binary(dir, INIT))
-                .transpose()?,
+            programs,
+            platform,
             notices: std::fs::read(dir.join(NOTICES)).unwrap_or_default(),
             manual: Manual::read(dir)?,
             libc,
@@ -121,16 +145,20 @@ impl AgentBinaries {
         self.libc
     }
 
+    /// Returns the platform that the binaries run on.
+    pub fn platform(&self) -> Platform {
+        self.platform
+    }
+
     /// Adds the binaries to a directory of a package.
     pub(crate) fn add_binaries<'a>(&'a self, files: FileTree<'a>, dir: &str) -> FileTree<'a> {
-        self.init
+        let add = |files: FileTree<'a>, (name, program): &'a (&str, Vec<u8>)| {
+            files.file(&format!("{dir}/{name}"), 0o755, program)
+        };
+        self.programs
             .iter()
-            .fold(files, |files, init| {
-                files.file(&format!("{dir}/{INIT}"), 0o755, init)
-            })
-            .file(&format!("{dir}/host-runner"), 0o755, &self.host_runner)
+            .fold(files, add)
             .link(&format!("{dir}/millpondctl"), "host-runner")
-            .file(&format!("{dir}/microvm"), 0o755, &self.microvm)
     }
 
     /// Adds the third-party licences, if any, to a directory of a package.
@@ -179,10 +207,11 @@ impl AgentBinaries {
              Description: Millpond agent, which runs virtual machines on this host\n \
              Hosts with this agent form a pool (cluster) that the desktop app in\n the millpond package manages over SSH.\n",
             self.libc,
-            recommends_field()
+            recommends_field(self.platform)
         );
         let package = DebianPackage {
             name: AGENT_PACKAGE,
+            platform: self.platform,
             version,
             control,
             scripts: &MAINTAINER_SCRIPTS,

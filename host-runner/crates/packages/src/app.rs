@@ -5,7 +5,7 @@ use std::path::Path;
 use crate::agent::{AgentBinaries, read_binary, recommends_field};
 use crate::debian::DebianPackage;
 use crate::tree::FileTree;
-use crate::{PackageError, required_libc};
+use crate::{PackageError, Platform, required_libc};
 
 const LICENSE: &str = include_str!("../../../../LICENSE");
 const PRACTICE_FILE: &str = "millpond-practice.html";
@@ -46,8 +46,15 @@ esac
 pub fn app_package(dir: &Path, agent: &AgentBinaries, version: &str) -> Result<Vec<u8>, PackageError> {
     let app = read_binary(dir, "millpond")?;
     let libc = required_libc("millpond", &app)?.max(agent.libc());
+    let has_arm_agent = dir.join(Platform::Arm64.name()).exists();
+    let arm_agent = has_arm_agent
+        .then(|| AgentBinaries::read_for(dir, Platform::Arm64))
+        .transpose()?;
+    let files = arm_agent.iter().fold(FileTree::default(), |files, arm| {
+        arm.add_binaries(files, "usr/lib/millpond/arm64")
+    });
     let files = agent
-        .add_binaries(FileTree::default(), "usr/lib/millpond")
+        .add_binaries(files, "usr/lib/millpond")
         .file("usr/lib/millpond/millpond", 0o755, app)
         .link("usr/bin/millpond", "../lib/millpond/millpond")
         .link("usr/bin/millpondctl", "../lib/millpond/host-runner")
@@ -76,10 +83,11 @@ pub fn app_package(dir: &Path, agent: &AgentBinaries, version: &str) -> Result<V
         "Depends: libc6 (>= {libc}), libwebkit2gtk-4.1-0 (>= 2.38)\nRecommends: openssh-client, {}\n\
          Description: virtual machine manager for a pool of KVM hosts\n Manages this computer and hosts reachable over SSH, and starts an instance\n \
          when a template is dropped onto a host.\n",
-        recommends_field()
+        recommends_field(agent.platform())
     );
     let package = DebianPackage {
         name: "millpond",
+        platform: agent.platform(),
         version,
         control,
         scripts: &[("preinst", PREINST), ("postrm", POSTRM)],

@@ -2,12 +2,14 @@
 
 use std::io;
 
+use crate::Platform;
 use crate::tree::FileTree;
 
 /// Metadata, maintainer scripts and files of a Debian package.
 pub(crate) struct DebianPackage<'a> {
     pub(crate) name: &'a str,
     pub(crate) version: &'a str,
+    pub(crate) platform: Platform,
     /// Additional lines of the control file, each terminated by a newline.
     pub(crate) control: String,
     /// Maintainer scripts such as `postinst`, as pairs of name and content.
@@ -21,13 +23,15 @@ impl DebianPackage<'_> {
         let Self {
             name,
             version,
+            platform,
             control,
             scripts,
             files,
         } = self;
         let control = format!(
-            "Package: {name}\nVersion: {version}\nArchitecture: amd64\nMaintainer: Millpond\nInstalled-Size: {}\nSection: admin\n\
+            "Package: {name}\nVersion: {version}\nArchitecture: {}\nMaintainer: Millpond\nInstalled-Size: {}\nSection: admin\n\
              Priority: optional\n{control}",
+            platform.name(),
             files.installed_size_kib()
         );
         let control_files = FileTree::default()

@@ -8,6 +8,7 @@ mod app;
 mod debian;
 mod libc;
 mod manual;
+mod platform;
 mod tree;
 mod version;
 
@@ -16,9 +17,11 @@ use std::path::PathBuf;
 
 pub use agent::{
     AGENT_PACKAGE, AgentBinaries, INSTALL_DIR, INSTALL_SCRIPT, RUNTIME_DEPENDENCIES, RuntimeDependency,
+    WEB_CONSOLE_PROGRAM,
 };
 pub use app::app_package;
 pub use libc::{LibcVersion, required_libc};
+pub use platform::{Platform, is_needed_by_witness};
 pub use version::{is_older, parse_version};
 
 /// A package could not be built.
@@ -33,8 +36,8 @@ pub enum PackageError {
         #[source]
         err: io::Error,
     },
-    /// A file is not an x86-64 Linux executable.
-    #[error("{name} is not an x86-64 Linux executable: {reason}")]
+    /// A file is not an x86-64 or ARM64 Linux executable.
+    #[error("{name} is not an x86-64 or ARM64 Linux executable: {reason}")]
     InvalidExecutable {
         /// Name of the binary.
         name: &'static str,

@@ -4,10 +4,10 @@ use std::fmt;
 use std::str::FromStr;
 
 use object::Endianness;
-use object::elf::{EM_X86_64, FileHeader64};
+use object::elf::{EM_AARCH64, EM_X86_64, FileHeader64};
 use object::read::elf::FileHeader as _;
 
-use crate::PackageError;
+use crate::{PackageError, Platform};
 
 /// A version of glibc, such as 2.28.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -36,22 +36,29 @@ impl FromStr for LibcVersion {
 /// before installation.
 ///
 /// # Errors
-/// Fails if `binary` is not an x86-64 ELF file.
+/// Fails if `binary` is not an x86-64 or ARM64 ELF file.
 pub fn required_libc(name: &'static str, binary: &[u8]) -> Result<LibcVersion, PackageError> {
-    newest_symbol_version(binary).map_err(|reason| PackageError::InvalidExecutable { name, reason })
+    inspect(name, binary).map(|(_, libc)| libc)
 }
 
-fn newest_symbol_version(binary: &[u8]) -> Result<LibcVersion, String> {
+/// Returns the platform of a binary, and its minimum glibc version.
+pub(crate) fn inspect(name: &'static str, binary: &[u8]) -> Result<(Platform, LibcVersion), PackageError> {
+    read_requirements(binary).map_err(|reason| PackageError::InvalidExecutable { name, reason })
+}
+
+fn read_requirements(binary: &[u8]) -> Result<(Platform, LibcVersion), String> {
     let to_message = |error: object::read::Error| error.to_string();
     let header = FileHeader64::<Endianness>::parse(binary).map_err(to_message)?;
     let endian = header.endian().map_err(to_message)?;
-    if header.e_machine(endian) != EM_X86_64 {
-        return Err("it was built for another CPU architecture".to_owned());
-    }
+    let platform = match header.e_machine(endian) {
+        EM_X86_64 => Platform::Amd64,
+        EM_AARCH64 => Platform::Arm64,
+        _ => return Err("it was built for another CPU architecture".to_owned()),
+    };
     let sections = header.sections(endian, binary).map_err(to_message)?;
     let mut newest = LibcVersion(2, 0);
     let Some((mut libraries, link)) = sections.gnu_verneed(endian, binary).map_err(to_message)? else {
-        return Ok(newest);
+        return Ok((platform, newest));
     };
     let strings = sections.strings(endian, binary, link).map_err(to_message)?;
     while let Some((_, mut versions)) = libraries.next().map_err(to_message)? {
@@ -63,7 +70,7 @@ fn newest_symbol_version(binary: &[u8]) -> Result<LibcVersion, String> {
             newest = newest.max(version.unwrap_or(newest));
         }
     }
-    Ok(newest)
+    Ok((platform, newest))
 }
 
 #[cfg(test)]

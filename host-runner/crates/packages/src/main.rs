@@ -4,13 +4,13 @@ use std::error::Error;
 use std::path::{Path, PathBuf};
 
 use clap::Parser;
-use packages::{AgentBinaries, app_package};
+use packages::{AgentBinaries, Platform, app_package};
 
 /// Build the Debian packages of the desktop app and the agent from compiled binaries
 #[derive(Debug, Parser)]
 #[command(name = "make-packages")]
 struct Arguments {
-    /// Directory that contains host-runner, microvm and millpond-init
+    /// Directory that contains host-runner, the programs that it starts, and optionally their ARM builds in arm64
     #[arg(long, value_name = "DIR")]
     agent: PathBuf,
     /// Directory that contains millpond and millpond-practice.html; if omitted, only the agent package is built
@@ -31,23 +31,26 @@ fn main() -> Result<(), Box<dyn Error>> {
         out,
         as_version: version,
     } = Arguments::parse();
-    let agent = AgentBinaries::read(&agent)?;
     std::fs::create_dir_all(&out)?;
-    write_package(
-        &out,
-        packages::AGENT_PACKAGE,
-        &version,
-        &agent.build_deb(&version)?,
-    )?;
+    let native = AgentBinaries::read(&agent)?;
+    let path = |name: &str, platform: Platform| out.join(format!("{name}_{version}_{}.deb", platform.name()));
+    for platform in Platform::ALL {
+        if platform == native.platform() || agent.join(platform.name()).exists() {
+            let package = AgentBinaries::read_for(&agent, platform)?.build_deb(&version)?;
+            write_package(&path(packages::AGENT_PACKAGE, platform), &package)?;
+        }
+    }
     if let Some(app) = app {
-        write_package(&out, "millpond", &version, &app_package(&app, &agent, &version)?)?;
+        write_package(
+            &path("millpond", native.platform()),
+            &app_package(&app, &native, &version)?,
+        )?;
     }
     Ok(())
 }
 
-fn write_package(out: &Path, name: &str, version: &str, package: &[u8]) -> Result<(), Box<dyn Error>> {
-    let path = out.join(format!("{name}_{version}_amd64.deb"));
-    std::fs::write(&path, package)?;
+fn write_package(path: &Path, package: &[u8]) -> Result<(), Box<dyn Error>> {
+    std::fs::write(path, package)?;
     println!("{} ({} MB)", path.display(), package.len() / 1_000_000);
     Ok(())
 }

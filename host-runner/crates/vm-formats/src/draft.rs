@@ -136,7 +136,7 @@ impl Draft {
     pub fn set_architecture(&mut self, architecture: &str) {
         if !["x86_64", "i686"].contains(&architecture) {
             let message = format!(
-                "The VM is built for {}, but the hosts run only x86 guests. Use the x86-64 edition of the guest.",
+                "The VM is built for {}, but only x86 VMs can be imported. Add the disk of an ARM VM as an image on an ARM host.",
                 excerpt(architecture)
             );
             self.notes.blocked(ImportTopic::Cpu, "arch", &message);

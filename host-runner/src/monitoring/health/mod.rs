@@ -24,6 +24,7 @@ use tokio_util::task::TaskTracker;
 use self::disks::DiskUsageTracker;
 use self::problems::{HealthObservations, ceph_problem, evaluate};
 use crate::backup::BackupManager;
+use crate::certificates::CertificateManager;
 use crate::cluster::mesh::ClusterNetwork;
 use crate::compute::start_checks::AdmissionController;
 use crate::ha::HaManager;
@@ -54,6 +55,7 @@ pub struct HealthMonitor {
     failover: Option<Arc<HaManager>>,
     replication: Option<watch::Receiver<Vec<Problem>>>,
     ups: Option<watch::Receiver<Vec<Problem>>>,
+    certificates: Option<Arc<CertificateManager>>,
     clock: Option<watch::Receiver<Vec<Problem>>>,
     state_dir: PathBuf,
 }
@@ -75,6 +77,7 @@ impl HealthMonitor {
             failover: None,
             replication: None,
             ups: None,
+            certificates: None,
             clock: None,
             state_dir: state_dir.to_owned(),
         }
@@ -101,6 +104,15 @@ impl HealthMonitor {
     pub fn with_network(self, network: &PoolNetwork) -> Self {
         Self {
             network: Some(network.addresses().problems()),
+            ..self
+        }
+    }
+
+    /// Also reports the pool's certificates that are not renewed.
+    #[must_use]
+    pub fn with_certificates(self, certificates: &Arc<CertificateManager>) -> Self {
+        Self {
+            certificates: Some(Arc::clone(certificates)),
             ..self
         }
     }
@@ -198,6 +210,11 @@ impl HealthMonitor {
                 unreachable_hosts: latest(&mut unreachable_hosts),
                 replication: [latest(&mut replication), latest(&mut voters)].concat(),
                 ups: latest(&mut ups),
+                certificates: self
+                    .certificates
+                    .iter()
+                    .flat_map(|manager| manager.problems())
+                    .collect(),
                 clock: latest(&mut clock),
                 unreadable_instances: self.registry.quarantined_rows().len(),
                 damaged_state_files,

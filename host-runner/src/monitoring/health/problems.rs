@@ -31,6 +31,7 @@ pub(super) struct HealthObservations<'a> {
     pub(super) unreachable_hosts: Vec<String>,
     pub(super) replication: Vec<Problem>,
     pub(super) ups: Vec<Problem>,
+    pub(super) certificates: Vec<Problem>,
     pub(super) clock: Vec<Problem>,
     pub(super) unreadable_instances: usize,
     /// State files that were set aside as unreadable.
@@ -83,6 +84,7 @@ pub(super) fn evaluate(observations: &HealthObservations<'_>) -> Vec<Problem> {
     problems.extend(observations.network.iter().cloned());
     problems.extend(observations.replication.iter().cloned());
     problems.extend(observations.backups.iter().cloned());
+    problems.extend(observations.certificates.iter().cloned());
     if kernel.stalled_percent >= STALLED_PERCENT_MIN {
         problems.push(Problem::MemoryPressure {
             stalled_percent: round_to_tens(kernel.stalled_percent),
@@ -168,6 +170,7 @@ mod tests {
             unreachable_hosts: Vec::new(),
             replication: Vec::new(),
             ups: Vec::new(),
+            certificates: Vec::new(),
             clock: Vec::new(),
             unreadable_instances: 0,
             damaged_state_files: Vec::new(),

@@ -204,10 +204,22 @@ impl PoolApi {
     /// Identifies the caller by a bearer credential that is known, not revoked and not expired.
     fn authenticate(&self, headers: &HeaderMap) -> Result<Principal, ErrorResponse> {
         let secret = bearer_secret(headers)?;
-        if let Some(user) = self.api.users.registry.find_by_secret(secret) {
+        let users = &self.api.users;
+        if let Some(user) = users
+            .find_by_session(secret, trusted_now())
+            .or_else(|| users.registry.find_by_secret(secret))
+        {
             if user.has_expired(trusted_now()) {
                 let error =
                     ApiError::new(ErrorCode::NotAllowed, "your access has ended").with("why", "expired");
+                return Err(ErrorResponse::with_status(StatusCode::UNAUTHORIZED, error));
+            }
+            if !secret.starts_with(api::SESSION_TOKEN_PREFIX) && users.has_credentials(user.id) {
+                let error = ApiError::new(
+                    ErrorCode::NotAllowed,
+                    "your passkey or password has replaced this secret; programs need an API token",
+                )
+                .with("why", "key_retired");
                 return Err(ErrorResponse::with_status(StatusCode::UNAUTHORIZED, error));
             }
             return Ok(Principal::User(user));

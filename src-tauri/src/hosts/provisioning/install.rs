@@ -29,6 +29,7 @@ pub(crate) struct InstallConsent {
     pub(crate) plan: usize,
     /// Password for `sudo`, if it requires one.
     pub(crate) password: Option<Zeroizing<String>>,
+    pub(crate) is_witness: bool,
 }
 
 /// Installs the agent, reporting each step and its percentage to `report`.
@@ -52,7 +53,11 @@ pub(crate) async fn install(
     if !package.is_empty() {
         upload_package(host, &dir, package, report).await?;
     }
-    let allocatable_mib = allocatable_memory_mib(&host.probe).to_string();
+    let (memory, packages) = if consent.is_witness {
+        ("witness".to_owned(), &plan.witness_packages)
+    } else {
+        (allocatable_memory_mib(&host.probe).to_string(), &plan.packages)
+    };
     let method = match plan.method {
         InstallMethod::Package => "package",
         InstallMethod::Directory => "folder",
@@ -68,9 +73,9 @@ pub(crate) async fn install(
         &digest,
         &plan.version,
         &host.user,
-        &allocatable_mib,
+        &memory,
     ];
-    let args = args.into_iter().chain(plan.packages.iter().map(String::as_str));
+    let args = args.into_iter().chain(packages.iter().map(String::as_str));
     let command = elevation.wrap_command(&format!(
         "sh {}",
         args.map(shell_quote).collect::<Vec<_>>().join(" ")

@@ -89,7 +89,8 @@ for link in /usr/local/bin/host-runner /usr/local/bin/millpondctl; do
   case $(readlink "$link") in /opt/millpond/*) try rm -f "$link" ;; esac
 done
 try rm -rf /opt/millpond /etc/systemd/system/host-runner.service /etc/systemd/system/host-runner-guests.service \
-  /etc/systemd/system/host-runner.service.d /usr/bin/host-runner /usr/bin/microvm /usr/bin/millpond-init /var/log/host-runner.log || fail write
+  /etc/systemd/system/host-runner.service.d /usr/bin/host-runner /usr/bin/microvm /usr/bin/millpond-init /usr/bin/millpond-web \
+  /var/lib/millpond-web /var/lib/private/millpond-web /var/log/host-runner.log || fail write
 [ ! -d /run/systemd/system ] || try systemctl daemon-reload
 # Running guests still need their sockets and their user.
 if [ -z "$(ls /run/host-runner/instances 2>/dev/null)" ]; then

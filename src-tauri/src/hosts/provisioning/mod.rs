@@ -8,13 +8,14 @@ mod plan;
 mod probe;
 pub(crate) mod uninstall;
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
 use api::client::ssh::{CommandOutcome, CommandProgress, SshError, SshSession};
 use api::{ApiError, ErrorCode, Mib};
 use bytes::Bytes;
-use packages::{AgentBinaries, PackageError, RUNTIME_DEPENDENCIES};
+use packages::{AgentBinaries, PackageError, Platform};
 
 pub(crate) use install::{InstallConsent, install};
 pub use plan::UnsupportedHost;
@@ -126,8 +127,9 @@ pub(crate) async fn probe_host(access: SshAccess) -> Result<ProbedHost, Provisio
         binaries_dir: binaries,
         ..
     } = access;
-    let binaries = tokio::task::spawn_blocking(move || AgentBinaries::read(&binaries));
-    let required_files = RUNTIME_DEPENDENCIES.map(|dependency| dependency.file).join(" ");
+    let dependencies = Platform::ALL.into_iter().flat_map(Platform::dependencies);
+    let required_files: BTreeSet<&str> = dependencies.map(|dependency| dependency.file).collect();
+    let required_files = Vec::from_iter(required_files).join(" ");
     let command = format!("exec sh -c 'eval \"$(cat)\"' look {required_files}");
     let mut lines = Vec::new();
     let (output, _) = run_command(
@@ -147,6 +149,8 @@ pub(crate) async fn probe_host(access: SshAccess) -> Result<ProbedHost, Provisio
         operation: "run the probe script",
         output,
     })?;
+    let platform = plan::platform(&facts)?;
+    let binaries = tokio::task::spawn_blocking(move || AgentBinaries::read_for(&binaries, platform));
     let binaries = binaries.await.map_err(interrupted)??;
     Ok(ProbedHost {
         plans: plan::install_plans(&facts, BUNDLED_AGENT_VERSION, binaries.libc())?,

@@ -1,6 +1,6 @@
 //! Chooses how to install the agent on a host, as a pure function of the probe results.
 
-use packages::{INSTALL_DIR, LibcVersion, is_older};
+use packages::{INSTALL_DIR, LibcVersion, Platform, is_needed_by_witness, is_older};
 
 use super::probe::ProbeFacts;
 use crate::contract::{InstallMethod, InstallPlan, InstallPrivileges};
@@ -15,7 +15,7 @@ pub enum UnsupportedHost {
     #[error("the host runs {system}; instances require Linux")]
     System { system: String },
     /// The CPU architecture is not supported.
-    #[error("the host's CPU architecture is {arch}; the agent requires x86_64")]
+    #[error("the host's CPU architecture is {arch}; the agent requires a 64-bit system on x86-64 or ARM")]
     Arch { arch: String },
     /// The C library is too old or is not glibc.
     #[error("the host's C library is {found}; the agent requires glibc {needed} or newer")]
@@ -61,6 +61,7 @@ pub(super) fn install_plans(
             "~/.local/state/millpond".to_owned(),
         ],
         packages: Vec::new(),
+        witness_packages: Vec::new(),
         starts_at_boot: facts.has_systemd,
     };
     // A new system-wide agent would not manage the per-user agent's instances.
@@ -86,17 +87,19 @@ pub(super) fn install_plans(
         .collect())
 }
 
-fn check_requirements(facts: &ProbeFacts, libc: LibcVersion) -> Result<(), UnsupportedHost> {
+pub(super) fn platform(facts: &ProbeFacts) -> Result<Platform, UnsupportedHost> {
     if facts.system != "Linux" {
         return Err(UnsupportedHost::System {
             system: facts.system.clone(),
         });
     }
-    if facts.arch != "x86_64" {
-        return Err(UnsupportedHost::Arch {
-            arch: facts.arch.clone(),
-        });
-    }
+    Platform::from_machine(&facts.arch).ok_or_else(|| UnsupportedHost::Arch {
+        arch: facts.arch.clone(),
+    })
+}
+
+fn check_requirements(facts: &ProbeFacts, libc: LibcVersion) -> Result<(), UnsupportedHost> {
+    platform(facts)?;
     if facts.libc.is_none_or(|installed| installed < libc) {
         return Err(UnsupportedHost::Libc {
             found: facts.libc.map_or_else(
@@ -131,6 +134,7 @@ fn system_plan(facts: &ProbeFacts, privileges: InstallPrivileges, version: &str)
             "/usr/bin/host-runner".to_owned(),
             "/usr/bin/microvm".to_owned(),
             "/usr/bin/millpond-init".to_owned(),
+            "/usr/bin/millpond-web".to_owned(),
             "/usr/lib/systemd/system/host-runner*.service".to_owned(),
             "/var/lib/millpond".to_owned(),
         ],
@@ -142,16 +146,16 @@ fn system_plan(facts: &ProbeFacts, privileges: InstallPrivileges, version: &str)
         ],
         InstallMethod::Home | InstallMethod::StartExisting => Vec::new(),
     };
+    let packages = || facts.missing_packages.iter().filter(|_| facts.is_debian).cloned();
     InstallPlan {
         method,
         privileges,
         version: version.to_owned(),
         paths,
-        packages: if facts.is_debian {
-            facts.missing_packages.clone()
-        } else {
-            Vec::new()
-        },
+        packages: packages().collect(),
+        witness_packages: packages()
+            .filter(|package| is_needed_by_witness(package))
+            .collect(),
         starts_at_boot: facts.has_systemd,
     }
 }
@@ -255,7 +259,7 @@ mod tests {
     fn unsupported_host_reports_reason() {
         for (fact, code) in [
             ("system=Darwin", "system"),
-            ("arch=aarch64", "arch"),
+            ("arch=aarch64 (32-bit system)", "arch"),
             ("libc=glibc 2.17", "libc"),
             ("libc=", "libc"),
         ] {

@@ -4,7 +4,7 @@
 use std::collections::HashMap;
 
 use api::{Mib, Timestamp};
-use packages::{LibcVersion, RUNTIME_DEPENDENCIES};
+use packages::{LibcVersion, Platform};
 
 use crate::contract::{HostProbe, OtherRuntime};
 
@@ -68,8 +68,8 @@ impl ProbeFacts {
             .iter()
             .filter_map(|memory| guest_memory_mib(memory));
         let dependency_for = |file: &&str| {
-            RUNTIME_DEPENDENCIES
-                .iter()
+            Platform::from_machine(first("arch"))?
+                .dependencies()
                 .find(|dependency| dependency.file == *file)
         };
         Some(Self {

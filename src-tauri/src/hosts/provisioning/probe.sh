@@ -5,7 +5,8 @@ tell() { printf '%s=%s\n' "$1" "$2"; }
 has() { command -v "$1" >/dev/null 2>&1; }
 
 tell system "$(uname -s)"
-tell arch "$(uname -m)"
+# A Raspberry Pi can have a 64-bit kernel under a 32-bit system.
+tell arch "$(uname -m)$([ "$(getconf LONG_BIT 2>/dev/null)" != 32 ] || echo ' (32-bit system)')"
 tell user "$(id -un)"
 tell uid "$(id -u)"
 tell now "$(date +%s)"
@@ -16,6 +17,7 @@ tell memory "$(sed -n 's/^MemTotal: *\([0-9]*\) kB$/\1/p' /proc/meminfo)"
 tell disk "$(df -Pk /var/lib 2>/dev/null | sed -n '$s/^.* \([0-9][0-9]*\)  *[0-9]*% .*$/\1/p')"
 tell home_disk "$(df -Pk "$HOME" 2>/dev/null | sed -n '$s/^.* \([0-9][0-9]*\)  *[0-9]*% .*$/\1/p')"
 ! grep -qwE 'vmx|svm' /proc/cpuinfo || tell virtualization yes
+[ "$(uname -m)" != aarch64 ] || [ ! -e /dev/kvm ] || tell virtualization yes
 [ ! -d /run/systemd/system ] || tell systemd yes
 ! { has apt-get && has dpkg; } || tell debian yes
 ! has ip || ip -o addr show scope global 2>/dev/null | sed -n 's/^[0-9]*: *\([^ ]*\) *inet6* \([^ ]*\) .*$/address=\1 \2/p'

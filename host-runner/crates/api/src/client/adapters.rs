@@ -181,6 +181,19 @@ impl Client {
         self.call_json(context, call).await
     }
 
+    /// Returns the pool records whose key starts with `prefix`, or none if they still have `known_revision`: `GET /v1/records`.
+    pub async fn records(
+        &self,
+        context: &RequestContext,
+        prefix: &str,
+        known_revision: Option<&str>,
+    ) -> Result<crate::RecordSet, ClientError> {
+        let call = ApiCall::new(&operations::LIST_RECORDS, "read the pool records", &[])
+            .with_query("prefix", Some(prefix))
+            .with_query("known", known_revision);
+        self.call_json(context, call).await
+    }
+
     /// Sends ownership claims to a peer: `POST /v1/ownership`. Idempotent.
     ///
     /// # Errors

@@ -20,6 +20,20 @@ macro_rules! tables { ($expand:ident) => {
             responses: 200, 400 "Malformed request";
         }
 
+        /// Makes the host a witness, which takes part in the pool but runs no instances. Idempotent.
+        ENABLE_WITNESS: PUT "/v1/host/witness" () -> HostInfo {
+            client: enable_witness "make the host a witness" desktop;
+            with: audit(AuditAction::HostChange);
+            responses: 200, 409 "The host has instances or replicas";
+        }
+
+        /// Lets a witness run instances again. Idempotent.
+        DISABLE_WITNESS: DELETE "/v1/host/witness" () -> HostInfo {
+            client: disable_witness "let the host run instances" desktop;
+            with: audit(AuditAction::HostChange);
+            responses: 200;
+        }
+
         /// Replaces the host's settings for page sharing and thin provisioning.
         SET_OVERCOMMIT: PUT "/v1/overcommit" () body(&Overcommit) -> HostInfo {
             client: set_overcommit "change page sharing or thin provisioning" desktop;
@@ -565,7 +579,7 @@ macro_rules! tables { ($expand:ident) => {
         /// Lists the files of an upload, with how much of each has arrived. An unknown upload has none.
         LIST_UPLOADED_FILES: GET "/v1/imports/uploads/{upload}"
             (upload: Uuid = "Upload ID, chosen by the client") -> [UploadedFile] {
-            client: uploaded_files "list uploaded files";
+            client: uploaded_files "list uploaded files" desktop;
             responses: 200;
         }
 
@@ -703,6 +717,16 @@ macro_rules! tables { ($expand:ident) => {
         UPLOAD_IMAGE_CHUNK: POST "/v1/downloads/{image}/file" (image: &str = "Image name") -> ImageDownload {
             with: id("upload_chunk"), parameters::<UploadChunk>(), raw_body("At most 8 MiB"), timeout(TRANSFER_TIMEOUT);
             responses: 202, 400 "Malformed request", 409 "Data before this chunk is missing", 507 "The disk is full";
+        }
+
+        /// Starts creating an image from a file that was uploaded like those of an import, and removes it from there.
+        ///
+        /// Unlike the chunks of an image, such an upload can be resumed for a day.
+        CREATE_IMAGE_FROM_UPLOAD: POST "/v1/downloads/{image}/upload" (image: &str = "Image name")
+            body(&ImageFromUpload) -> ImageDownload {
+            client: create_image_from_upload "create an image from an upload" desktop;
+            with: audit(AuditAction::ImageFetch);
+            responses: 202, 409 "The file is incomplete, or the image is already being created", 422 "The name is invalid";
         }
 
         /// Cancels a download, or clears a failed one.
@@ -1046,6 +1070,98 @@ macro_rules! tables { ($expand:ident) => {
             with: audit(AuditAction::UsersMerge), peers();
             responses: 204 "The users are merged";
         }
+
+        // The web console, certificates and pool records
+
+        /// Returns the web console's settings, and its state on this host.
+        GET_WEB_CONSOLE: GET "/v1/web-console" () -> WebConsoleStatus {
+            client: web_console "get the web console's status" desktop;
+            responses: 200;
+        }
+
+        /// Enables the web console for the pool, or replaces its settings. The hosts start it within seconds.
+        ENABLE_WEB_CONSOLE: PUT "/v1/web-console" () body(&WebConsoleSettings) -> WebConsoleStatus {
+            client: enable_web_console "enable the web console" desktop;
+            with: audit(AuditAction::WebConsoleSet);
+            responses: 200, 400 "A setting is invalid";
+        }
+
+        /// Stops the web console on all hosts, and ends its sessions. Idempotent.
+        DISABLE_WEB_CONSOLE: DELETE "/v1/web-console" () -> () {
+            client: disable_web_console "disable the web console" desktop;
+            with: audit(AuditAction::WebConsoleDisable);
+            responses: 204 "The web console is disabled";
+        }
+
+        /// Returns what the web console's server needs, including its private key.
+        GET_WEB_CONSOLE_CONFIG: GET "/v1/web-console/config" () -> WebConsoleConfig {
+            client: web_console_config "read the web console's configuration";
+            responses: 200, 409 "The web console is disabled";
+        }
+
+        /// Lists the sessions of the web console, newest first.
+        LIST_WEB_SESSIONS: GET "/v1/web-console/sessions" () -> [WebSession] {
+            client: web_sessions "list sessions" desktop;
+            with: large();
+            responses: 200;
+        }
+
+        /// Starts a session for a user whom the caller has authenticated.
+        START_WEB_SESSION: POST "/v1/users/{id}/sessions" (id: Uuid = "User ID") body(&SessionOrigin) -> StartedSession {
+            client: start_web_session "start a session";
+            with: audit(AuditAction::SignIn);
+            responses: 200, 403 "The user's access has ended, or the web console is disabled";
+        }
+
+        /// Ends a session on all hosts. Idempotent.
+        END_WEB_SESSION: DELETE "/v1/users/{id}/sessions/{session}" (id: Uuid = "User ID", session: Uuid = "Session ID") -> () {
+            client: end_web_session "end a session" desktop;
+            with: audit(AuditAction::SignOut);
+            responses: 204 "The session has ended";
+        }
+
+        /// Stores the pool record with a user's credentials for the web console.
+        SET_CREDENTIALS: PUT "/v1/users/{id}/credentials" (id: Uuid = "User ID") body(&PoolRecord) -> () {
+            client: set_credentials "store a user's credentials";
+            with: audit(AuditAction::CredentialsSet);
+            responses: 204 "The credentials are stored", 400 "The record belongs to another user";
+        }
+
+        /// Lists the certificates that the pool keeps for its web console and its services.
+        LIST_CERTIFICATES: GET "/v1/certificates" () -> [CertificateStatus] {
+            client: certificates "list certificates" desktop;
+            responses: 200;
+        }
+
+        /// Orders a certificate by ACME, or uploads one. It takes the place of the one in a service's spec.
+        SET_CERTIFICATE: PUT "/v1/certificates/{id}" (id: Uuid = "Service ID, or the nil UUID for the web console")
+            body(&SetCertificate) -> () {
+            client: set_certificate "set a certificate" desktop;
+            with: audit(AuditAction::CertificateSet);
+            responses: 204 "The certificate or the order is stored", 400 "A setting is invalid";
+        }
+
+        /// Deletes a certificate and stops renewing it. Idempotent.
+        REMOVE_CERTIFICATE: DELETE "/v1/certificates/{id}" (id: Uuid = "Certificate ID") -> () {
+            client: remove_certificate "remove a certificate" desktop;
+            with: audit(AuditAction::CertificateRemove);
+            responses: 204 "The certificate is deleted";
+        }
+
+        /// Returns this host's copy of the pool records, which include secrets.
+        LIST_RECORDS: GET "/v1/records" () -> RecordSet {
+            with: peers(), parameters::<RecordQuery>(), large();
+            responses: 200;
+        }
+
+        /// Merges pool records into the copies of all hosts. For each key, the higher version wins. Idempotent.
+        MERGE_RECORDS: PATCH "/v1/records" () body(&RecordSet) -> () {
+            client: merge_records "store pool records";
+            with: peers();
+            responses: 204 "The records are merged", 422 "A record is too large, or there are too many";
+        }
+
+        // Tasks
 
         /// Lists the host's tasks, newest first.
         ///

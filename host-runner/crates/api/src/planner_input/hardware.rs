@@ -2,7 +2,9 @@
 
 use planner::inventory::{Device, DeviceRequirement, HostFeature};
 
-use crate::{DeviceBus, DeviceRequest, Firmware, HardwareSupport, HostDevice, InstanceSpec};
+use crate::{
+    Architecture, DeviceBus, DeviceRequest, Firmware, Hardware, HardwareSupport, HostDevice, InstanceSpec,
+};
 
 /// CPU models that stand for whatever the host has, and so are available on every host.
 const HOST_DEPENDENT_CPU_MODELS: [&str; 2] = ["host", "max"];
@@ -35,11 +37,21 @@ pub(super) fn required_features(spec: &InstanceSpec) -> Vec<HostFeature> {
         name: folder.name.clone(),
     });
     std::iter::once(HostFeature::HardwareSettings)
+        .chain(implied_architecture(hardware).map(|name| HostFeature::Architecture { name }))
         .chain(hardware.firmware.and_then(firmware_feature))
         .chain(hardware.tpm.then_some(HostFeature::Tpm))
         .chain(cpu_model)
         .chain(folders)
         .collect()
+}
+
+/// Returns the only architecture that has this hardware, if the others do not.
+fn implied_architecture(hardware: &Hardware) -> Option<Architecture> {
+    match &hardware.machine_type {
+        Some(machine) if machine.starts_with("virt") => Some(Architecture::Aarch64),
+        Some(_) => Some(Architecture::X86_64),
+        None => hardware.needs_pc().then_some(Architecture::X86_64),
+    }
 }
 
 fn firmware_feature(firmware: Firmware) -> Option<HostFeature> {

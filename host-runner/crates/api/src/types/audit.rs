@@ -160,6 +160,20 @@ pub enum AuditAction {
     HostUpdate,
     /// Set the UPS that the host monitors.
     UpsSet,
+    /// Enabled or changed the web console.
+    WebConsoleSet,
+    /// Disabled the web console.
+    WebConsoleDisable,
+    /// Signed in to the web console.
+    SignIn,
+    /// Ended a session of the web console.
+    SignOut,
+    /// Changed a user's passkeys or password.
+    CredentialsSet,
+    /// Ordered or uploaded a certificate.
+    CertificateSet,
+    /// Removed a certificate.
+    CertificateRemove,
     /// Disable UPS monitoring.
     UpsDisable,
     /// Join the cluster network.

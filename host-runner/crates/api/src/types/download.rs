@@ -114,3 +114,12 @@ pub struct DownloadImage {
     #[ts(optional)]
     pub title: Option<String>,
 }
+
+/// Body of `POST /v1/downloads/{image}/upload`.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema, TS)]
+pub struct ImageFromUpload {
+    /// ID of an upload below `/v1/imports/uploads`.
+    pub upload: Uuid,
+    /// Name of a complete file of that upload.
+    pub file: String,
+}

@@ -20,7 +20,8 @@ pub struct Hardware {
     #[ts(optional)]
     pub firmware: Option<Firmware>,
     /// QEMU machine type: `q35` (the default), `i440fx`, or one version such as `pc-q35-7.2` or
-    /// `pc-i440fx-8.1`.
+    /// `pc-i440fx-8.1`. On ARM hosts, `virt` or a version such as `virt-7.2`. Setting it restricts the instance to the
+    /// hosts of that architecture.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[ts(optional)]
     pub machine_type: Option<String>,
@@ -105,6 +106,23 @@ pub struct Hardware {
 static DEFAULT_HARDWARE: std::sync::LazyLock<Hardware> = std::sync::LazyLock::new(Hardware::default);
 
 impl Hardware {
+    /// Returns whether the hardware has something that ARM guests cannot have: BIOS, Windows, hot-plug, or a disk
+    /// controller that their firmware cannot boot from.
+    pub fn needs_pc(&self) -> bool {
+        self.firmware == Some(Firmware::Bios)
+            || self.os == Some(GuestOs::Windows)
+            || self.hotplug.is_some()
+            || self.disks.iter().any(|disk| disk.bus == Some(DiskBus::Ide))
+            || self
+                .disks
+                .first()
+                .is_some_and(|disk| disk.bus == Some(DiskBus::Sata))
+            || matches!(
+                self.scsi_controller,
+                Some(ScsiController::Lsi | ScsiController::Pvscsi | ScsiController::Megasas)
+            )
+    }
+
     /// Allowed number of CD drives.
     pub const CD_DRIVES: Bounds = Bounds { min: 0, max: 4 };
     /// Allowed number of passed-through devices.

@@ -97,6 +97,11 @@ pub enum Problem {
         /// Name of the UPS.
         ups: String,
     },
+    /// A certificate is about to expire, or repeatedly could not be obtained.
+    CertificateNotRenewed {
+        /// Name of the service, or `web-console`.
+        name: String,
+    },
     /// The host's UPS cannot be read, so a power failure would go unnoticed.
     UpsUnreachable {
         /// Name of the UPS.
@@ -258,6 +263,7 @@ impl Problem {
             | Self::DuplicateAddress { address: name, .. }
             | Self::FilesystemDamaged { device: name }
             | Self::MachineSilent { machine: name }
+            | Self::CertificateNotRenewed { name }
             | Self::UpsOnBattery { ups: name }
             | Self::UpsUnreachable { ups: name }
             | Self::UpsShutdown { ups: name }

@@ -9,8 +9,8 @@ use uuid::Uuid;
 
 use super::forward_compat::values_or_unknown;
 use super::{
-    ClusterNetworkStatus, HaStatus, HardwareSupport, Health, HypervisorKind, IngressStatus, Mib, Overcommit,
-    PoolMembership, ServiceState, Storage, ThinProvisioning, Timestamp, VirtualIpStatus,
+    Architecture, ClusterNetworkStatus, HaStatus, HardwareSupport, Health, HypervisorKind, IngressStatus,
+    Mib, Overcommit, PoolMembership, ServiceState, Storage, ThinProvisioning, Timestamp, VirtualIpStatus,
 };
 
 /// How instances on a host are connected to the network.
@@ -204,6 +204,11 @@ pub struct HostInfo {
     #[ts(as = "Option<bool>", optional)]
     #[schema(required = false)]
     pub supports_containers: bool,
+    /// Whether the host is a witness: a member of the pool that runs no instances.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    #[ts(as = "Option<bool>", optional)]
+    #[schema(required = false)]
+    pub witness: bool,
     /// Page sharing and thin provisioning. Absent if the agent supports neither these nor elastic instances.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[ts(optional)]
@@ -217,6 +222,16 @@ pub struct HostInfo {
 }
 
 impl HostInfo {
+    /// Returns the CPU architecture of the host and its instances.
+    pub fn architecture(&self) -> Architecture {
+        Architecture::from_name(&self.arch)
+    }
+
+    /// Returns whether the host could ever run an instance of this architecture and size, as the host of its replica must.
+    pub fn could_run(&self, architecture: Architecture, memory: Mib) -> bool {
+        self.architecture() == architecture && self.memory_offered_mib >= memory
+    }
+
     /// Returns whether the host's pool has fast failover enabled.
     pub fn has_fast_failover(&self) -> bool {
         self.pool

@@ -9,9 +9,9 @@ use uuid::Uuid;
 
 use super::forward_compat::value_or_unknown;
 use super::{
-    ContainerSettings, ContainerStatus, DiskSnapshot, FailoverRecord, Firewall, Hardware, HardwareConfig,
-    HypervisorKind, InstanceMigration, InstanceReplication, Mib, Placement, SnapshotScheduleStatus,
-    Timestamp,
+    Architecture, ContainerSettings, ContainerStatus, DiskSnapshot, FailoverRecord, Firewall, Hardware,
+    HardwareConfig, HypervisorKind, InstanceMigration, InstanceReplication, Mib, Placement,
+    SnapshotScheduleStatus, Timestamp,
 };
 use crate::ErrorCode;
 
@@ -842,6 +842,11 @@ pub struct Instance {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[ts(optional)]
     pub reset_of: Option<Uuid>,
+    /// The CPU architecture, which is that of the host where the instance was created. Absent for x86-64.
+    #[serde(default, skip_serializing_if = "Architecture::is_default")]
+    #[ts(as = "Option<Architecture>", optional)]
+    #[schema(required = false)]
+    pub architecture: Architecture,
     /// Snapshots, oldest first.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[ts(as = "Option<Vec<DiskSnapshot>>", optional)]

@@ -10,6 +10,7 @@ mod backup_files;
 mod backup_job;
 mod backup_target;
 mod bounds;
+mod certificate;
 mod cluster_network;
 mod container;
 mod device;
@@ -39,6 +40,7 @@ mod plan;
 mod pool;
 mod pool_move;
 mod prometheus;
+mod record;
 mod replication;
 mod restore_point;
 mod restore_test;
@@ -55,6 +57,7 @@ mod ups;
 mod user;
 mod vm_export;
 mod vm_import;
+mod web_console;
 mod windows;
 
 pub use app::{
@@ -84,6 +87,7 @@ pub use backup_target::{
     SetRemoteTarget, SftpFolder,
 };
 pub use bounds::{Bounds, SPEC_BOUNDS, STOP_DEADLINE_MS, SpecBounds};
+pub use certificate::{AcmeOrder, CertificateStatus, SetCertificate, WEB_CONSOLE_CERTIFICATE};
 pub use cluster_network::{
     AddressReservation, ClockReading, ClusterNetworkStatus, ClusterPeer, JoinClusterNetwork,
     PeerAnnouncement, PeerAnnouncementQuery, PeerState, RemoteInstance, TombstoneSet, VirtualIpPort,
@@ -99,7 +103,7 @@ pub use disk_snapshot::{
     SCHEDULED_SNAPSHOTS_MAX, SnapshotPolicy, SnapshotScheduleStatus, TakeSnapshot,
 };
 pub use download::{
-    CHUNK_BYTES_MAX, CatalogueImage, DownloadImage, DownloadStep, ImageDownload, UploadChunk,
+    CHUNK_BYTES_MAX, CatalogueImage, DownloadImage, DownloadStep, ImageDownload, ImageFromUpload, UploadChunk,
 };
 pub use elastic::{Hotplug, MemoryLoan, Overcommit, SizingAdvice, ThinProvisioning};
 pub use event::{Event, EventBody, EventCursor, HostSnapshot};
@@ -151,6 +155,7 @@ pub use plan::{
     ExecutePlan, MigrationReason, PlanExecution, PlanExecutionState, PlanStep, PlannedMigration,
     PlannedMigrationState, SetPlanPaused,
 };
+pub use planner::inventory::Architecture;
 pub use planner::inventory::{Affinity, AffinityKind, AffinityTarget, Mobility};
 pub use planner::{HypervisorKind, ImageState, Mib};
 pub use pool::{
@@ -164,6 +169,7 @@ pub use pool_move::{
 pub use prometheus::{
     EnableMetricsListener, METRICS_PORT_DEFAULT, MetricsListenerStatus, prometheus_scrape_config,
 };
+pub use record::{PoolRecord, RECORD_BYTES_MAX, RecordQuery, RecordSet};
 pub use replication::{
     InstanceMigration, InstancePresence, InstanceReplication, MigrateInstance, MigrationChannel,
     MigrationPhase, MigrationReadiness, MissingFile, MissingFiles, OfferedFile, OfferedImage,
@@ -225,6 +231,10 @@ pub use vm_import::{
     AfterImport, CHECKPOINT_REFUSAL, ImportChunk, ImportEffect, ImportKey, ImportNote, ImportSource,
     ImportSourceKind, ImportTopic, SourceServer, SourceVm, StartImport, UploadedFile, VmFormat,
     is_checkpoint_of,
+};
+pub use web_console::{
+    OidcSettings, SESSION_TOKEN_PREFIX, SessionOrigin, SignInMethod, StartedSession, WebConsoleConfig,
+    WebConsoleSettings, WebConsoleStatus, WebSession,
 };
 pub use windows::{VIRTIO_WIN_IMAGE, WindowsSetup, windows_spec};
 

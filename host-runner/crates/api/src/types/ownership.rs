@@ -65,6 +65,12 @@ pub struct OwnershipReport {
     pub instance: Option<InstanceReport>,
     /// The instance's replica, if the host has a complete one.
     pub replica: Option<ReplicaReport>,
+    /// The host's CPU architecture.
+    #[serde(default)]
+    pub architecture: super::Architecture,
+    /// Whether the host runs no instances.
+    #[serde(default)]
+    pub is_witness: bool,
 }
 
 /// An instance on the reporting host.

@@ -157,6 +157,8 @@ pub enum SkipReason {
     OffNetwork,
     /// The agent of the host, or of the other host, predates the check.
     AgentTooOld,
+    /// The host is a witness, and runs no instances.
+    Witness,
     /// The host cannot run microVMs.
     NoMicrovm,
     /// The host's instances have no addresses of their own.

@@ -241,13 +241,15 @@ pub struct ImportChunk {
 }
 
 /// A file of an upload. `GET /v1/imports/uploads/{upload}` lists them, so that a client can resume.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema, TS)]
 pub struct UploadedFile {
     /// File name.
     pub name: String,
     /// Number of bytes received.
+    #[ts(type = "number")]
     pub received: u64,
     /// File size, in bytes.
+    #[ts(type = "number")]
     pub total: u64,
 }
 

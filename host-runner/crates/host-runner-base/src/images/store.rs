@@ -21,6 +21,7 @@ use super::manifest::{
 use super::registries::RegistryStore;
 use super::verifier::{BlobStatus, BlobVerifier, open_regular};
 use super::{ImageError, ImageRef};
+use crate::sys::architecture::is_arm;
 use crate::sys::fs::{FileError, file_error};
 use crate::sys::state_file::{OnCorruption, StateFile};
 
@@ -81,8 +82,10 @@ impl BootFiles {
     /// Overrides the firmware that was detected for the image, if `firmware` is given.
     #[must_use]
     pub fn with_firmware(self, firmware: Option<Firmware>) -> Self {
+        // ARM has no BIOS.
+        let needs_uefi = self.needs_uefi || (is_arm() && self.kernel.is_none());
         Self {
-            needs_uefi: firmware.map_or(self.needs_uefi, |firmware| firmware != Firmware::Bios),
+            needs_uefi: firmware.map_or(needs_uefi, |firmware| firmware != Firmware::Bios),
             ..self
         }
     }

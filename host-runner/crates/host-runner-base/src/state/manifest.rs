@@ -6,7 +6,7 @@
 use std::collections::BTreeMap;
 use std::path::Path;
 
-use api::{CreateInstance, InstanceSpec, Lineage, RunState, Timestamp};
+use api::{Architecture, CreateInstance, InstanceSpec, Lineage, RunState, Timestamp};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use uuid::Uuid;
@@ -17,6 +17,7 @@ use crate::state::db::{
 };
 use crate::state::mac_address::MacAddress;
 use crate::state::validation;
+use crate::sys::architecture::host_architecture;
 use crate::sys::clock::now;
 use crate::sys::fs::FileError;
 use crate::sys::state_file::{OnCorruption, StateFile};
@@ -29,6 +30,9 @@ pub struct InstanceManifest {
     pub id: Uuid,
     pub generation: u32,
     pub spec: InstanceSpec,
+    /// That of the host that wrote the manifest.
+    #[serde(default, skip_serializing_if = "Architecture::is_default")]
+    pub architecture: Architecture,
     pub created_at: Timestamp,
     #[serde(rename = "made_by")]
     pub created_by: Option<UnixUser>,
@@ -54,6 +58,7 @@ impl InstanceManifest {
             id: record.id,
             generation: record.generation,
             spec: record.spec.clone(),
+            architecture: host_architecture(),
             created_at: record.created_at,
             created_by: record.created_by.clone(),
             macs: record.macs.clone(),

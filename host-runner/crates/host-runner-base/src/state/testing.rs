@@ -92,6 +92,7 @@ pub fn facts() -> HostInfo {
         wakes_on: Vec::new(),
         supports_firewall: true,
         supports_containers: true,
+        witness: false,
         overcommit: Some(api::Overcommit::default()),
         hardware: None,
         privileged: false,

@@ -1,5 +1,7 @@
 //! Operating system helpers: files, locks, users, helper processes and paths. Nothing here knows about instances.
 
+pub mod architecture;
+pub mod arm_cores;
 pub mod blocking;
 pub mod clock;
 pub mod daemon;

@@ -38,6 +38,7 @@ const STATE_ENTRY_PREFIXES: &[&str] = &[
     "ownership.json",
     "plans.json",
     "pool.json",
+    "records.json",
     "saved-states",
     "services-needs.json",
     "services.json",
@@ -46,6 +47,7 @@ const STATE_ENTRY_PREFIXES: &[&str] = &[
     "storages.json",
     "store",
     "tasks.json",
+    "witness",
 ];
 /// File name of the API socket in the runtime directory.
 const SOCKET_NAME: &str = "api.sock";

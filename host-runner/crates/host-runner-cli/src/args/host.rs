@@ -21,13 +21,16 @@ pub enum HostCommand {
         #[command(flatten)]
         output: JsonArgs,
     },
-    /// Install this version of the agent on an x86-64 Linux host, over SSH
+    /// Install this version of the agent on an x86-64 or ARM64 Linux host, over SSH
     ///
     /// The login must be root or may use sudo, which asks for its password if it needs one. On Debian and Ubuntu, QEMU
     /// and the other programs that the agent uses are installed too. Continue with `host add`.
     Install {
         /// [ssh://][USER@]HOST[:PORT], or an alias from your SSH configuration
         address: SshAddress,
+        /// Make the host a witness, which runs no instances and needs no QEMU
+        #[arg(long)]
+        witness: bool,
     },
     /// Add a host to the pool and its cluster network
     ///
@@ -56,8 +59,11 @@ pub enum HostCommand {
         #[command(flatten)]
         host: HostNameArgs,
         /// Location of the host, such as `office`; an empty value clears it
-        #[arg(long, value_name = "TEXT")]
-        site: String,
+        #[arg(long, value_name = "TEXT", required_unless_present = "witness")]
+        site: Option<String>,
+        /// Whether the host is a witness, which takes part in the pool but runs no instances
+        #[arg(long, value_name = "BOOL")]
+        witness: Option<bool>,
     },
     /// Enter maintenance: accept no new instances, and migrate the existing ones to other hosts
     Drain(HostDrainArgs),

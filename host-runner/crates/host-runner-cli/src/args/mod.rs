@@ -53,6 +53,7 @@ mod token;
 mod update;
 mod ups;
 mod user;
+mod web_console;
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -138,6 +139,9 @@ pub use token::{TokenCommand, TokenCreateArgs, TokenListArgs, TokenPermission, T
 pub use update::{UpdateCommand, UpdateScopeArgs, UpdateStartArgs, UpdateStatusArgs, UpdateTrustArgs};
 pub use ups::{UpsCommand, UpsSetArgs, UpsStatusArgs};
 pub use user::{Clearable, RoleChoice, UserCommand, UserListArgs, UserNameArgs, UserSettingsArgs};
+pub use web_console::{
+    CertificateCommand, CertificateOwnerArgs, CertificateSetArgs, WebConsoleCommand, WebConsoleEnableArgs,
+};
 
 /// Millpond host agent: runs and manages the instances (VMs) of a host.
 ///
@@ -327,6 +331,16 @@ pub enum Command {
     Firewall {
         #[command(subcommand)]
         command: FirewallCommand,
+    },
+    /// Serve the console to browsers from the pool's hosts
+    WebConsole {
+        #[command(subcommand)]
+        command: WebConsoleCommand,
+    },
+    /// Manage the TLS certificates of the web console and of services
+    Certificate {
+        #[command(subcommand)]
+        command: CertificateCommand,
     },
     /// Serve metrics to Prometheus
     Prometheus {

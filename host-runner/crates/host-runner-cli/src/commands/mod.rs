@@ -8,6 +8,7 @@ mod backup_restore;
 mod backup_retention;
 mod backup_target;
 mod capacity;
+mod certificate;
 mod class;
 mod client;
 mod connect;
@@ -69,6 +70,7 @@ mod update;
 mod ups;
 mod user;
 mod wait;
+mod web_console;
 
 use std::error::Error;
 use std::fmt::Write as _;
@@ -185,6 +187,8 @@ async fn dispatch(cli: Cli, agent: Agent) -> ExitCode {
         Command::Import { command } => Box::pin(import::run(&cli.common, command)).await,
         Command::Firewall { command } => Box::pin(firewall::run(&cli.common, command)).await,
         Command::Metrics(args) => Box::pin(metrics::run(&cli.common, args)).await,
+        Command::WebConsole { command } => Box::pin(web_console::run(&cli.common, command)).await,
+        Command::Certificate { command } => Box::pin(certificate::run(&cli.common, command)).await,
         Command::Prometheus { command } => Box::pin(prometheus::run(&cli.common, command)).await,
         Command::Service { command } => Box::pin(service::run(&cli.common, command)).await,
         Command::SnapshotSchedule { command } => Box::pin(snapshot_schedule::run(&cli.common, command)).await,

@@ -169,7 +169,7 @@ impl AgentClient {
         Ok(group)
     }
 
-    async fn find_user(&self, name_or_id: &str) -> Result<User, RequestError> {
+    pub(super) async fn find_user(&self, name_or_id: &str) -> Result<User, RequestError> {
         let users = self.users().await?;
         let candidates = users
             .iter()

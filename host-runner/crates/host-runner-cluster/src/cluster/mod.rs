@@ -1,9 +1,11 @@
 //! Cluster plumbing: the WireGuard mesh between hosts, the etcd cluster store, and state shared by gossip.
 
+pub mod certificates;
 pub mod etcd;
 pub mod group_firewalls;
 pub mod mesh;
 pub mod pool_scope;
+pub mod records;
 pub mod removal;
 pub mod replicated;
 pub mod service_registry;

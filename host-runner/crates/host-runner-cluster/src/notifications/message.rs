@@ -163,6 +163,9 @@ fn summary(problem: &Problem) -> String {
         Problem::ClockJumped { .. } => "the clock has jumped forward".to_owned(),
         Problem::RestartPending => "a reboot is required".to_owned(),
         Problem::UpsOnBattery { ups } => format!("UPS {} is on battery", sanitize(ups)),
+        Problem::CertificateNotRenewed { name } => {
+            format!("The certificate of {} needs renewal", sanitize(name))
+        }
         Problem::UpsUnreachable { ups } => format!("UPS {} cannot be read", sanitize(ups)),
         Problem::UpsShutdown { ups } => format!("UPS {} is about to cut the power", sanitize(ups)),
         Problem::InstanceFailed { name, .. } => format!("{} has failed", sanitize(name)),
@@ -199,7 +202,11 @@ pub fn describe_problem(problem: &Problem) -> String {
         Problem::InstanceFailed { .. } | Problem::MachineSilent { .. } => summary(problem),
         _ => capitalize(&summary(problem)),
     };
-    let details = match problem {
+    format!("{heading}. {}", details(problem))
+}
+
+fn details(problem: &Problem) -> String {
+    match problem {
         Problem::Lacks { .. } => "Run `millpondctl doctor` on the host to see how to fix this.".to_owned(),
         Problem::DiskAlmostFull { free_gib, .. } => {
             format!("{free_gib} GiB free. Delete unneeded data or enlarge the disk.")
@@ -227,6 +234,7 @@ pub fn describe_problem(problem: &Problem) -> String {
         Problem::ClockJumped { .. } => "Check it with timedatectl. Tokens and end dates follow the new time after 24 hours.".to_owned(),
         Problem::RestartPending => "Reboot the host to apply an installed update.".to_owned(),
         Problem::UpsOnBattery { .. } => "The host shuts down when the battery is low.".to_owned(),
+        Problem::CertificateNotRenewed { .. } => "`millpondctl certificate list` shows its end date and the cause.".to_owned(),
         Problem::UpsUnreachable { .. } => "A power failure would go unnoticed. Check the NUT server.".to_owned(),
         Problem::UpsShutdown { .. } => {
             "The host is shutting down. Its instances start again when it boots.".to_owned()
@@ -293,8 +301,7 @@ pub fn describe_problem(problem: &Problem) -> String {
         Problem::HaVotersMissing { voters } => format!("It has {voters} of 3, so the failure of one ends the quorum. Add hosts to the pool."),
         Problem::HaVoterFailing { reason } => format!("The pool may not survive a host failure. Cause: {}.", sanitize(reason)),
         Problem::Unknown => String::new(),
-    };
-    format!("{heading}. {details}")
+    }
 }
 
 fn describe_obstacle(obstacle: HaObstacle) -> &'static str {

@@ -3,7 +3,7 @@
 
 use std::sync::Arc;
 
-use api::{ApiError, Consistency, Mib, ReplicaLocation, ReplicationConfig, RunState};
+use api::{ApiError, Architecture, Consistency, Mib, ReplicaLocation, ReplicationConfig, RunState};
 use uuid::Uuid;
 
 use super::ceph_disks::offered_ceph_disks;
@@ -26,6 +26,7 @@ use crate::state::db::{
 use crate::state::manifest::InstanceManifest;
 use crate::state::registry::UpsertAction;
 use crate::storage::disks::{Disk, exclusive_bytes};
+use crate::sys::architecture::host_architecture;
 use crate::sys::blocking::spawn_blocking_thread;
 use crate::sys::fs::{FileError, file_error, remove_file_if_exists};
 
@@ -177,6 +178,25 @@ pub fn invalid_manifest() -> ReplicationError {
     }
 }
 
+/// Checks that this host could ever run an instance, before anything of it is stored here.
+pub fn check_kind_of_host(
+    instances: &InstanceManager,
+    manifest: &crate::state::manifest::InstanceManifest,
+) -> Result<(), ReplicationError> {
+    if instances.admission.facts.current().witness {
+        let error = api::ApiError::new(
+            api::ErrorCode::WrongState,
+            "the host is a witness, which runs no instances; choose another",
+        );
+        return Err(ReplicationError::Refused(error.with("why", "witness")));
+    }
+    Ok(check_architecture(
+        &manifest.spec.name,
+        manifest.architecture,
+        host_architecture(),
+    )?)
+}
+
 /// Gathers admission inputs, counting the space that the replica already occupies as free.
 async fn admission_inputs(
     instances: &InstanceManager,
@@ -184,6 +204,7 @@ async fn admission_inputs(
     metadata: &ReplicaMetadata,
     record: &InstanceRecord,
 ) -> Result<AdmissionInputs, ReplicationError> {
+    check_kind_of_host(instances, &metadata.manifest().ok_or_else(invalid_manifest)?)?;
     let mut inputs = instances.admission.inputs_for_record(record).await?;
     if metadata.is_backup {
         // After a disaster, restoring the data matters more than space to grow. A full file system only
@@ -359,6 +380,22 @@ pub fn inherit_from_replaced(
     metadata.offer.instance =
         serde_json::to_value(InstanceManifest::from_record(&record)).map_err(|_| invalid_manifest())?;
     Ok(metadata)
+}
+
+/// Fails if the programs on an instance's disks cannot run on a host.
+pub(super) fn check_architecture(
+    name: &str,
+    instance: Architecture,
+    host: Architecture,
+) -> Result<(), InstanceError> {
+    if instance == host {
+        return Ok(());
+    }
+    let feature = planner::inventory::HostFeature::Architecture { name: instance };
+    Err(InstanceError::Refused {
+        name: name.to_owned(),
+        refusals: vec![planner::Refusal::FeatureMissing { feature }],
+    })
 }
 
 /// Checks that a replica can replace the local instance, whose disks remain on this host as a stopped

@@ -17,6 +17,7 @@ use super::ownership_exchange::PEER_TIMEOUT;
 use super::{ReplicationError, ReplicationManager, check_transferable, release_internal_snapshots};
 use crate::compute::error::InstanceError;
 use crate::state::db::{InstanceRecord, ReplicationJob};
+use crate::sys::architecture::host_architecture;
 use crate::sys::clock::now;
 
 /// Bounds of the retry backoff after a failed replication.
@@ -78,6 +79,7 @@ impl ReplicationManager {
         self.check_destination(settings.machine)?;
         if let Some(record) = self.instances.registry.get(id).await {
             self.check_reaches_ceph(&record, settings.machine).await?;
+            self.check_can_host(&record, settings.machine).await?;
         }
         if settings.is_synchronous() {
             self.check_can_mirror(id, settings.machine).await?;
@@ -100,7 +102,10 @@ impl ReplicationManager {
             if is_synchronous {
                 self.check_mirror_host(record.id, &record.spec, host).await?;
             }
-            Ok::<_, ReplicationError>(peer.host.memory_offered_mib >= record.spec.guaranteed_memory())
+            Ok::<_, ReplicationError>(
+                peer.host
+                    .could_run(host_architecture(), record.spec.guaranteed_memory()),
+            )
         };
         let checks = (candidates.iter()).map(|host| tokio::time::timeout(PEER_TIMEOUT, can_store(*host)));
         let mut checked = candidates.iter().zip(futures::future::join_all(checks).await);
@@ -399,6 +404,8 @@ fn is_due(
 /// Picks a reachable host for a replica, preferring one that already has some of the data.
 pub fn choose_replica_host(survey: &OwnershipSurvey) -> Option<Uuid> {
     let reports = survey.reports.iter();
+    let reports =
+        reports.filter(|(_, report)| !report.is_witness && report.architecture == host_architecture());
     let best = reports.min_by_key(|(_, report)| (report.instance.is_some(), report.replica.is_none()));
     best.map(|(host, _)| *host)
 }

@@ -10,6 +10,7 @@ use api::client::{Client, RequestContext};
 use api::{ApiError, Instance, MigrateInstance, MigrationPhase, StopInstance, TaskKind, Timestamp};
 use uuid::Uuid;
 
+use super::adoption::check_architecture;
 use super::live_migration_source::MigrationOutcome;
 use super::migration_handover::HandoverOutcome;
 use super::{
@@ -17,6 +18,7 @@ use super::{
 };
 use crate::compute::error::InstanceError;
 use crate::state::db::{InstanceRecord, MigrationState};
+use crate::sys::architecture::host_architecture;
 use crate::sys::clock::now;
 
 /// A pre-copy slower than this is repeated once, to reduce the data left to send during downtime.
@@ -66,12 +68,17 @@ impl ReplicationManager {
             self.check_reaches_ceph(record, request.machine).await?;
             self.check_keeps_firewall(record, request.machine).await?;
         }
-        let is_new = record.is_some_and(|record| {
+        let new = record.filter(|record| {
             record
                 .active_migration()
                 .is_none_or(|active| active.destination != request.machine)
         });
-        if is_new && self.is_draining(request.machine).await {
+        if let Some(record) = new
+            && self
+                .check_can_host(&record, request.machine)
+                .await?
+                .is_some_and(|host| host.draining == Some(true))
+        {
             let host = self.host_name(request.machine);
             return Err(ReplicationError::Draining { host });
         }
@@ -97,15 +104,44 @@ impl ReplicationManager {
         Ok(instance)
     }
 
-    /// Returns whether a host is draining. Queries it directly, because a plan's return migrations start as
-    /// soon as draining ends.
-    async fn is_draining(&self, host: Uuid) -> bool {
+    /// Fails if a host can never run the instance. Returns the host's facts, if it responds. They are fetched anew,
+    /// because a plan's return migrations start as soon as draining ends.
+    pub(super) async fn check_can_host(
+        &self,
+        record: &InstanceRecord,
+        host: Uuid,
+    ) -> Result<Option<api::HostInfo>, ReplicationError> {
         let Some(client) = self.mesh.client(host) else {
-            return false;
+            return Ok(None);
         };
         let context = RequestContext::generate();
-        let response = tokio::time::timeout(DRAIN_CHECK_TIMEOUT, client.snapshot(&context)).await;
-        matches!(response, Ok(Ok(response)) if response.host.draining == Some(true))
+        let Ok(Ok(peer)) = tokio::time::timeout(DRAIN_CHECK_TIMEOUT, client.snapshot(&context)).await else {
+            return Ok(None);
+        };
+        if peer.host.witness {
+            let message = format!(
+                "{} is a witness, which runs no instances; choose another host",
+                self.host_name(host)
+            );
+            return Err(ReplicationError::Refused(
+                api::ApiError::new(api::ErrorCode::WrongState, message).with("why", "witness"),
+            ));
+        }
+        if let Err(refusal) =
+            check_architecture(&record.spec.name, host_architecture(), peer.host.architecture())
+        {
+            let message = format!(
+                "{} cannot run {}, which needs another CPU architecture than {}",
+                self.host_name(host),
+                record.spec.name,
+                peer.host.arch
+            );
+            return Err(ReplicationError::Refused(api::ApiError {
+                message,
+                ..refusal.to_api()
+            }));
+        }
+        Ok(Some(peer.host))
     }
 
     /// Cancels a migration or clears its failure. Restarts an instance that was shut down for it.

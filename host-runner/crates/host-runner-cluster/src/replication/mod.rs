@@ -67,6 +67,7 @@ use tokio::sync::{Notify, watch};
 use tokio_util::sync::CancellationToken;
 use uuid::Uuid;
 
+pub use self::adoption::check_kind_of_host;
 pub use self::error::ReplicationError;
 pub use self::images::LocalFiles;
 pub use self::promotion::{AssignedFailover, HaCoordinator};

@@ -14,6 +14,7 @@ use uuid::Uuid;
 use super::ownership::{OwnershipSurvey, find_live_owner};
 use super::{ReplicationError, ReplicationManager, adoption};
 use crate::state::db::InstanceRecord;
+use crate::sys::architecture::host_architecture;
 use crate::sys::blocking::spawn_blocking_thread;
 use crate::sys::periodic::Periodic;
 
@@ -143,6 +144,8 @@ impl ReplicationManager {
             latest: claims.into_iter().flatten().max(),
             instance,
             replica,
+            architecture: host_architecture(),
+            is_witness: self.host_info().current().witness,
         })
     }
 
@@ -275,6 +278,6 @@ async fn fetch_legacy_report(
     Ok(OwnershipReport {
         latest: Some(claim),
         instance,
-        replica: None,
+        ..OwnershipReport::default()
     })
 }

@@ -73,7 +73,7 @@ fn owner_report(version: &DataVersion) -> OwnershipReport {
             replica_hosts: Vec::new(),
             awaits_replica: false,
         }),
-        replica: None,
+        ..OwnershipReport::default()
     }
 }
 

@@ -74,6 +74,15 @@ pub struct Backend {
     pub scales_to_zero: bool,
     /// Socket on which the activator holds requests while the service has no healthy member.
     pub activator_socket: Option<PathBuf>,
+    pub acme: Option<AcmeResponder>,
+}
+
+/// The ACME challenges that the load balancer answers by itself. Those for other domains reach the members.
+#[derive(Debug, Clone)]
+pub struct AcmeResponder {
+    pub domains: Vec<String>,
+    /// Of the pool's account key.
+    pub thumbprint: String,
 }
 
 /// A server of a backend, in HAProxy's sense.

@@ -16,6 +16,7 @@ mod load_balancer;
 mod member_health;
 mod members;
 mod placement;
+mod pool_backends;
 mod request_metrics;
 mod server_state;
 mod stacks;
@@ -40,11 +41,15 @@ use self::activator::Activator;
 use self::backend::{Backend, MemberEndpoint, local_member};
 use self::load_balancer::{BackendErrors, LoadBalancer};
 use self::member_health::MemberHealth;
+use self::pool_backends::{
+    ACME_PORT, acme_responder, add_acme_responder, web_console_backend, with_pool_certificate,
+};
 use self::request_metrics::RequestMetrics;
 use self::stacks::roles::pending_dependencies;
 use self::status::service_status;
 use self::virtual_ip::{VirtualIp, interface_addresses, vrrp_config};
 use crate::cluster::mesh::ClusterNetwork;
+use crate::cluster::records::WEB_CONSOLE_SETTINGS;
 use crate::cluster::service_registry::{ServiceError, ServiceRegistry, tombstone, validate_service};
 use crate::cluster::view::PoolView;
 use crate::compute::manager::InstanceManager;
@@ -220,7 +225,12 @@ impl ServiceManager {
         if let Some(owner) = self.mesh.virtual_ip_ports().remove(&port) {
             return Err(ServiceError::PortAssigned { port, owner });
         }
-        let owns_port = current.is_some_and(|current| current.spec.port == Some(port));
+        let answers_challenges = port == ACME_PORT && acme_responder(&self.mesh.records).is_some();
+        if answers_challenges && (!service.spec.is_http() || service.spec.certificate.is_some()) {
+            let owner = "ACME challenges".to_owned();
+            return Err(ServiceError::PortAssigned { port, owner });
+        }
+        let owns_port = answers_challenges || current.is_some_and(|current| current.spec.port == Some(port));
         if !owns_port && PortReservation::bind(port, true).is_err() {
             return Err(ServiceError::PortInUse { port });
         }
@@ -288,12 +298,18 @@ impl ServiceManager {
         metrics: &mut RequestMetrics,
         started: Instant,
     ) {
-        let (services, ingress_backends) = (self.list(), self.mesh.ingress_backends());
-        let ingress_backends: Vec<Backend> = ingress_backends
+        let records = &self.mesh.records;
+        let services: Vec<Service> = (self.list().into_iter())
+            .map(|service| with_pool_certificate(service, records))
+            .collect();
+        let (acme, web_console) = (acme_responder(records), self.web_console_backend());
+        let ingress_backends: Vec<Backend> = self
+            .mesh
+            .ingress_backends()
             .into_iter()
             .map(Backend::for_ingress_port)
             .collect();
-        if services.is_empty() && ingress_backends.is_empty() {
+        if services.is_empty() && ingress_backends.is_empty() && acme.is_none() && web_console.is_none() {
             self.mesh.set_service_ports(BTreeSet::new());
             self.load_balancer.stop().await;
             self.reconcile_virtual_ip(None).await;
@@ -306,7 +322,10 @@ impl ServiceManager {
             .collect();
         health.admit(&mut backends).await;
         health.find_primaries(&mut backends).await;
-        backends.extend(ingress_backends.iter().cloned());
+        backends.extend(ingress_backends.iter().cloned().chain(web_console));
+        if let Some(responder) = acme {
+            add_acme_responder(&mut backends, responder);
+        }
         let served = match self.activator.reconcile(&mut backends) {
             Ok(()) => self.load_balancer.serve(backends).await,
             Err(error) => Err(error.into()),
@@ -372,6 +391,15 @@ impl ServiceManager {
             }
         }
         self.host_info.set_service_states(states);
+    }
+
+    fn web_console_backend(&self) -> Option<Backend> {
+        let settings = self.mesh.records.get(WEB_CONSOLE_SETTINGS)?;
+        web_console_backend(
+            &settings,
+            &self.host_info.cluster_config().ok()?,
+            self.host_info.current().id,
+        )
     }
 
     /// Reconciles this host's candidacy for the virtual IP, if the pool has one.

@@ -7,6 +7,7 @@ mod expiry;
 mod ledger;
 pub mod quota;
 mod registry;
+mod sessions;
 
 use std::path::Path;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -18,6 +19,7 @@ use tokio_util::sync::CancellationToken;
 use uuid::Uuid;
 
 pub use self::ledger::Reservation;
+pub use self::sessions::SESSIONS_PREFIX;
 
 use self::ledger::QuotaLedger;
 use self::registry::UserRegistry;

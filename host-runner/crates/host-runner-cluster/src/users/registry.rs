@@ -109,6 +109,16 @@ impl UserRegistry {
         users.filter(|user| predicate(user)).cloned().collect()
     }
 
+    pub(super) fn record(&self, id: Uuid) -> Option<UserRecord> {
+        self.0
+            .state()
+            .set
+            .users
+            .iter()
+            .find(|record| record.user.id == id)
+            .cloned()
+    }
+
     /// Returns the user who has this secret, even after their end date.
     pub fn find_by_secret(&self, secret: &str) -> Option<User> {
         let digest = api::user_secret::digest(secret);

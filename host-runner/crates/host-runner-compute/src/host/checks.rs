@@ -7,6 +7,7 @@ use super::inspection::{DirStatus, HostInspection, KvmDevice, SshAccess, TinyIma
 use super::limits::check_limits;
 use super::proc::CpuVirtualization;
 use crate::network::NetworkStatus;
+use crate::sys::architecture::host_architecture;
 
 /// Free space below which the first instance may fill the disk.
 const LOW_SPACE_THRESHOLD: Mib = Mib(2_048);
@@ -61,6 +62,13 @@ impl HostInspection {
 
     /// Returns whether KVM acceleration is available, the finding, and the remedy.
     fn diagnose_virtualization(&self) -> (bool, String, Option<&'static str>) {
+        if host_architecture().name() != std::env::consts::ARCH {
+            return (
+                false,
+                "guests of another architecture are emulated".to_owned(),
+                None,
+            );
+        }
         let cpu = match self.cpu.virtualization {
             Some(CpuVirtualization::Vmx) => "Intel VT-x",
             Some(CpuVirtualization::Svm) => "AMD-V",
@@ -73,7 +81,10 @@ impl HostInspection {
             KvmDevice::Absent => (
                 false,
                 format!("the CPU supports {cpu}, but /dev/kvm is missing"),
-                Some("load the module: `sudo modprobe kvm_intel` or `sudo modprobe kvm_amd`"),
+                Some(match self.cpu.virtualization {
+                    Some(_) => "load the module: `sudo modprobe kvm_intel` or `sudo modprobe kvm_amd`",
+                    None => "use a kernel with KVM, and firmware that starts it at EL2",
+                }),
             ),
             KvmDevice::Denied => (
                 false,
@@ -129,6 +140,11 @@ fn check_state_dir(status: &DirStatus) -> Capability {
             format!("{path} has only {available} free, which a few instances will fill"),
             Some("free some space, or choose another directory with --state-dir"),
         ),
+        (None, Some(available)) if is_on_memory_card(&status.path) => (
+            CapabilityState::Limited,
+            format!("{path}, {available} free, is on an SD card or eMMC, which HA and instances wear out"),
+            Some("use a high-endurance card for a witness, and an SSD for a host with instances or backups"),
+        ),
         (None, Some(available)) => (CapabilityState::Ok, format!("{path}, {available} free"), None),
         (None, None) => (
             CapabilityState::Limited,
@@ -137,6 +153,12 @@ fn check_state_dir(status: &DirStatus) -> Capability {
         ),
     };
     capability(CapabilityName::StateFolder, state, finding, remedy)
+}
+
+fn is_on_memory_card(path: &std::path::Path) -> bool {
+    /// Source: Linux, `MMC_BLOCK_MAJOR`.
+    const MAJOR: u32 = 179;
+    rustix::fs::stat(path).is_ok_and(|status| rustix::fs::major(status.st_dev) == MAJOR)
 }
 
 fn check_runtime_dir(status: &DirStatus) -> Capability {

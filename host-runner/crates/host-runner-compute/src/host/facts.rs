@@ -22,6 +22,8 @@ use super::sampler::read_memory_info;
 use crate::hypervisor::{HYPERVISORS, HypervisorDescriptor, MemoryOverheads};
 use crate::images::ImageStore;
 use crate::network::NetworkStatus;
+use crate::sys::architecture::host_architecture;
+use crate::sys::arm_cores::GuestCores;
 use crate::sys::fs::{FileError, file_error};
 use crate::sys::power::wake_on_lan_macs;
 use crate::sys::state_file::{OnCorruption, StateFile};
@@ -31,6 +33,8 @@ const MIN_HOST_RESERVE: Mib = Mib(512);
 
 /// Marker file in the state directory; while it exists, the host accepts no new instances.
 const DRAINING_MARKER: &str = "draining";
+/// The same for a witness. The install script creates it too.
+const WITNESS_MARKER: &str = "witness";
 
 /// Reads this host's facts and owns the state files behind them.
 #[derive(Debug)]
@@ -60,23 +64,38 @@ impl HostProbe {
     pub async fn facts(&self, images: &ImageStore) -> Result<HostInfo, HostError> {
         let id = load_or_create_host_id(&self.settings.state_dir)?;
         let inspection = HostInspection::collect(&self.settings, images).await;
-        let capabilities = check_capabilities(&inspection);
+        let (capabilities, witness) = (self.check(&inspection), self.is_witness());
+        let cores = GuestCores::detect();
         let hypervisors = working_hypervisors(&capabilities);
         let memory_total = Mib::floor_from_bytes(read_memory_info()?.total_kib.saturating_mul(1_024));
         // In a container, the cgroup limit is the effective total.
         let memory_total =
             (inspection.limits.memory_ceiling()).map_or(memory_total, |limit| limit.min(memory_total));
-        let memory_offered_mib = allocatable_memory(memory_total, self.settings.memory_cap);
+        let memory_offered_mib = allocatable_memory(
+            memory_total,
+            witness.then_some(Mib::ZERO).or(self.settings.memory_cap),
+        );
         let hardware_virtualization = inspection.hardware_virtualization();
-        let hardware = super::hardware_support::inspect(hardware_virtualization.available).await;
+        // A witness's CPU must not limit the model that the other hosts give their guests.
+        let hardware = if witness {
+            api::HardwareSupport::default()
+        } else {
+            super::hardware_support::inspect(hardware_virtualization.available).await
+        };
         let facts = HostInfo {
             id,
             hostname: hostname()?,
             os: operating_system(),
             kernel: read_kernel_value("/proc/sys/kernel/osrelease")?,
-            arch: std::env::consts::ARCH.to_owned(),
-            cpu_model: inspection.cpu.model.clone(),
-            threads: thread_count(),
+            arch: host_architecture().name().to_owned(),
+            cpu_model: cores
+                .as_ref()
+                .map_or(&inspection.cpu.model, |cores| &cores.model)
+                .clone(),
+            threads: cores
+                .and_then(|cores| u32::try_from(cores.cpus.len()).ok())
+                .unwrap_or_else(thread_count),
+            witness,
             memory_total_mib: memory_total,
             memory_offered_mib,
             instance_overhead_mib: if memory_offered_mib == usable_memory(memory_total) {
@@ -129,8 +148,16 @@ impl HostProbe {
 
     /// Sets whether the host refuses new instances. The flag persists across agent restarts.
     pub fn set_draining(&self, draining: bool) -> Result<(), HostError> {
-        let path = self.settings.state_dir.join(DRAINING_MARKER);
-        let written = if draining {
+        self.set_marker(DRAINING_MARKER, draining)
+    }
+
+    pub(super) fn set_witness(&self, is_witness: bool) -> Result<(), HostError> {
+        self.set_marker(WITNESS_MARKER, is_witness)
+    }
+
+    fn set_marker(&self, name: &str, exists: bool) -> Result<(), HostError> {
+        let path = self.settings.state_dir.join(name);
+        let written = if exists {
             File::create(&path).and_then(|file| file.sync_all())
         } else {
             match fs::remove_file(&path) {
@@ -176,7 +203,23 @@ impl HostProbe {
 
     /// Runs the `doctor` checks without changing anything on the host.
     pub async fn doctor(&self, images: &ImageStore) -> Vec<Capability> {
-        check_capabilities(&HostInspection::collect(&self.settings, images).await)
+        self.check(&HostInspection::collect(&self.settings, images).await)
+    }
+
+    /// A witness skips the checks of what only guests need, and therefore has no hypervisor.
+    fn check(&self, inspection: &HostInspection) -> Vec<Capability> {
+        use api::CapabilityName::{HardwareVirtualization, Microvm, Qemu, TinyLinux};
+        let mut capabilities = check_capabilities(inspection);
+        if self.is_witness() {
+            capabilities.retain(|checked| {
+                !matches!(checked.name, HardwareVirtualization | Microvm | Qemu | TinyLinux)
+            });
+        }
+        capabilities
+    }
+
+    fn is_witness(&self) -> bool {
+        self.settings.state_dir.join(WITNESS_MARKER).exists()
     }
 }
 

@@ -91,6 +91,13 @@ impl HostInfoCache {
         Ok(self.current())
     }
 
+    /// Persists whether the host is a witness, and returns the updated facts.
+    pub async fn set_witness(&self, is_witness: bool) -> Result<Arc<HostInfo>, HostError> {
+        self.probe.set_witness(is_witness)?;
+        self.store_probed(self.probe.facts(&self.images).await?);
+        Ok(self.current())
+    }
+
     /// Applies and persists a change of the settings for overcommitment, and returns the updated facts.
     pub fn update_overcommit(&self, change: impl FnOnce(&mut Overcommit)) -> Result<Arc<HostInfo>, ApiError> {
         let _guard = self.config_lock.lock().unwrap_or_else(PoisonError::into_inner);

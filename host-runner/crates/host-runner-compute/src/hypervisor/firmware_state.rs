@@ -29,6 +29,10 @@ use crate::sys::lockfile;
 
 /// Size limit of a variable store or TPM state, including the padding of an imported one.
 pub const IMPORT_BYTES_MAX: u64 = 8 << 20;
+/// Size of an ARM guest's flash device.
+pub(crate) const ARM_FLASH_BYTES: u64 = 64 << 20;
+/// The part of it that the firmware uses, and that is kept. Source: EDK II, `ArmVirtPkg/VarStore.fdf.inc`.
+const ARM_VARIABLES_BYTES: u64 = 768 << 10;
 
 pub(super) const UEFI_VARIABLES_FILE: &str = "uefi-variables.raw";
 pub(super) const TPM_DIR: &str = "tpm";
@@ -306,18 +310,28 @@ fn read_stable(path: &Path) -> Result<Option<Vec<u8>>, FileError> {
     Ok(previous)
 }
 
+/// Returns how much of a flash image of this size holds variables.
+pub(super) fn used_flash_bytes(size: u64) -> u64 {
+    if size == ARM_FLASH_BYTES {
+        ARM_VARIABLES_BYTES
+    } else {
+        size
+    }
+}
+
 /// Reads a regular file, or returns `None` if it does not exist. A compromised swtpm could put a symbolic link
 /// or a FIFO in its place.
-fn read_file(path: &Path) -> Result<Option<Vec<u8>>, FileError> {
+pub(super) fn read_file(path: &Path) -> Result<Option<Vec<u8>>, FileError> {
     let read = || {
         let flags = libc::O_NOFOLLOW | libc::O_NONBLOCK;
         let file = File::options().read(true).custom_flags(flags).open(path)?;
         let metadata = file.metadata()?;
-        if !metadata.is_file() || metadata.len() > IMPORT_BYTES_MAX {
+        let length = used_flash_bytes(metadata.len());
+        if !metadata.is_file() || length > IMPORT_BYTES_MAX {
             return Err(io::Error::other("not a regular file of at most 8 MiB"));
         }
         let mut bytes = Vec::new();
-        file.take(IMPORT_BYTES_MAX).read_to_end(&mut bytes)?;
+        file.take(length).read_to_end(&mut bytes)?;
         Ok(bytes)
     };
     match read() {

@@ -22,6 +22,7 @@ use tokio::process::{Child, Command};
 
 use crate::hypervisor::cgroups::GuestCgroup;
 use crate::hypervisor::{HypervisorError, LOG_BYTES_MAX};
+use crate::sys::arm_cores::GuestCores;
 use crate::sys::fs::{file_error, remove_file_if_exists};
 use crate::sys::lockfile;
 
@@ -243,9 +244,10 @@ pub fn spawn_detached(
 )]
 fn configure_pre_exec(command: &mut Command, options: &SpawnOptions<'_>, inherited: Vec<OwnedFd>) {
     let (cgroup_procs, forbids_huge_pages) = (options.cgroup.open_procs_files(), options.forbids_huge_pages);
+    let cores = GuestCores::detect().map(|cores| cores.cpu_set());
     // SAFETY: the closure runs between fork and exec, where only async-signal-safe calls are allowed.
-    // `setsid`, `prctl`, `write` and `fcntl` qualify: rustix issues the system calls directly, without locking or
-    // allocating, and its error is a plain integer.
+    // `setsid`, `prctl`, `write`, `sched_setaffinity` and `fcntl` qualify: rustix issues the system calls directly,
+    // without locking or allocating, and its error is a plain integer.
     unsafe {
         command.pre_exec(move || {
             rustix::process::setsid()?;
@@ -255,6 +257,9 @@ fn configure_pre_exec(command: &mut Command, options: &SpawnOptions<'_>, inherit
             for cgroup in &cgroup_procs {
                 // The parent checks the result, since it can log a failure.
                 let _checked_by_parent = rustix::io::write(cgroup, b"0");
+            }
+            if let Some(cores) = &cores {
+                rustix::thread::sched_setaffinity(None, cores)?;
             }
             for inherited in &inherited {
                 // Clear close-on-exec only in this child, so that other children of the agent do not inherit

@@ -392,6 +392,19 @@ impl VmImporter {
         Ok(spawn_blocking_thread(move || workspace.uploads.list(upload)).await?)
     }
 
+    /// Returns the path of an uploaded file, if all of it has arrived.
+    pub async fn complete_file(
+        &self,
+        upload: Uuid,
+        name: &str,
+    ) -> Result<Option<std::path::PathBuf>, VmImportError> {
+        let files = self.uploaded_files(upload).await?;
+        let file = files
+            .iter()
+            .find(|file| file.name == name && file.received == file.total);
+        Ok(file.map(|file| self.workspace.uploads.folder(upload).join(&file.name)))
+    }
+
     /// Stores one chunk of an uploaded file.
     pub async fn receive_chunk(
         &self,

@@ -6,6 +6,8 @@ use serde::{Deserialize, Serialize};
 use ts_rs::TS;
 use utoipa::ToSchema;
 
+use super::Architecture;
+
 /// Something that a host provides to any number of instances, or not at all.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema, TS)]
 #[serde(tag = "kind", rename_all = "snake_case", deny_unknown_fields)]
@@ -37,9 +39,23 @@ pub enum HostFeature {
         /// Name of the folder.
         name: String,
     },
+    /// The architecture of the CPU. A host that lists none is x86-64.
+    Architecture {
+        /// The architecture.
+        name: Architecture,
+    },
 }
 
 impl HostFeature {
+    /// Returns whether a host that lists `features` provides this one.
+    pub(crate) fn is_among(&self, features: &[Self]) -> bool {
+        let is_implied = matches!(self, Self::Architecture { name } if name.is_default())
+            && !features
+                .iter()
+                .any(|feature| matches!(feature, Self::Architecture { .. }));
+        is_implied || features.contains(self)
+    }
+
     /// Returns a clause that says why a host lacks the feature, or how to add it.
     pub(crate) fn remedy(&self) -> &'static str {
         match self {
@@ -49,6 +65,7 @@ impl HostFeature {
             Self::Containers => "which takes a current agent on Debian or Ubuntu",
             Self::Uefi | Self::SecureBoot => "which the host lacks: install ovmf",
             Self::Tpm => "which the host cannot emulate: install swtpm",
+            Self::Architecture { .. } => "which the host does not have",
             Self::CpuModel { .. } => "which the host does not support",
             Self::SharedFolder { .. } => "which the host lacks: add it with `millpondctl folder add`",
         }
@@ -66,6 +83,7 @@ impl fmt::Display for HostFeature {
             Self::Uefi => f.write_str("UEFI firmware"),
             Self::SecureBoot => f.write_str("Secure Boot firmware"),
             Self::Tpm => f.write_str("a TPM"),
+            Self::Architecture { name } => write!(f, "an {name} CPU"),
             Self::CpuModel { name } => write!(f, "CPU model {name}"),
             Self::SharedFolder { name } => write!(f, "shared folder {name}"),
         }

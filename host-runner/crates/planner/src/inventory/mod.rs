@@ -4,6 +4,7 @@
 //! `millpondctl plan` reads it, and its schema is `host-runner/docs/inventory.schema.json`. To schedule
 //! against it, build a [`Pool`](crate::Pool) from it.
 
+mod architecture;
 mod clock_skew;
 mod device;
 mod feature;
@@ -16,6 +17,7 @@ mod validation;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
+pub use architecture::Architecture;
 pub use clock_skew::ClockSkew;
 pub use device::{Device, DeviceRequirement};
 pub use feature::HostFeature;

@@ -65,6 +65,7 @@ impl<'a> Survivor<'a> {
         let mut needs = resource_needs(&spec, Mib::ZERO, &[]);
         // The image is replicated with the disks.
         needs.image = None;
+        api::planner_input::require_architecture(&mut needs, instance.architecture);
         self.allocate(&spec, &needs)
     }
 

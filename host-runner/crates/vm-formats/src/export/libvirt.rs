@@ -50,8 +50,13 @@ pub fn libvirt_domain(spec: &InstanceSpec, files: &LibvirtFiles) -> String {
         xml.text("vcpu", &[], &spec.vcpus.to_string());
         write_os(xml, spec, files);
         xml.parent("features", &[], |xml| {
-            xml.empty("acpi", &[]);
-            xml.empty("apic", &[]);
+            // On ARM, the ACPI tables come from the firmware.
+            if !is_arm(spec) || firmware(spec) != Firmware::Bios {
+                xml.empty("acpi", &[]);
+            }
+            if !is_arm(spec) {
+                xml.empty("apic", &[]);
+            }
             if is_windows {
                 xml.parent("hyperv", &[], |xml| {
                     xml.empty("relaxed", &[("state", "on")]);
@@ -90,12 +95,20 @@ pub fn libvirt_domain(spec: &InstanceSpec, files: &LibvirtFiles) -> String {
     xml.finish()
 }
 
+fn is_arm(spec: &InstanceSpec) -> bool {
+    spec.hardware().machine_type.as_deref() == Some("virt")
+}
+
 fn write_os(xml: &mut XmlWriter, spec: &InstanceSpec, files: &LibvirtFiles) {
     let is_uefi = firmware(spec) != Firmware::Bios;
     let attributes: &[(&str, &str)] = if is_uefi { &[("firmware", "efi")] } else { &[] };
     xml.parent("os", attributes, |xml| {
-        let machine = if spec.hardware().is_i440fx() { "pc" } else { "q35" };
-        xml.text("type", &[("arch", "x86_64"), ("machine", machine)], "hvm");
+        let (arch, machine) = match spec.hardware() {
+            _ if is_arm(spec) => ("aarch64", "virt"),
+            hardware if hardware.is_i440fx() => ("x86_64", "pc"),
+            _ => ("x86_64", "q35"),
+        };
+        xml.text("type", &[("arch", arch), ("machine", machine)], "hvm");
         if is_uefi {
             let enabled = if firmware(spec) == Firmware::SecureBoot {
                 "yes"

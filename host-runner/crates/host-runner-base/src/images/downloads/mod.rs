@@ -249,6 +249,37 @@ impl DownloadManager {
         Ok(status)
     }
 
+    /// Starts importing a complete file in the state directory, which is moved. Blocks.
+    pub fn receive_file(
+        self: &Arc<Self>,
+        image: &str,
+        file: &std::path::Path,
+    ) -> Result<ImageDownload, ApiError> {
+        crate::sys::fs::create_private_dir(&self.images.downloads_dir()).map_err(|error| error.to_api())?;
+        let upload = {
+            let mut entries = self.lock_entries();
+            if entries.get(image).is_some_and(DownloadEntry::is_active) {
+                let message =
+                    format!("image {image} is already being created; wait for that, or choose another name");
+                return Err(ApiError::new(ErrorCode::ConflictingSpec, message));
+            }
+            let download =
+                self.get_or_start(&mut entries, image, &DownloadRequest::Upload { title: None })?;
+            download.is_requested = true;
+            download.upload.clone()
+        };
+        let target = self.temporary_path(image, "handed");
+        // The images can be on a file system of their own.
+        if let Err(err) = std::fs::rename(file, &target).or_else(|_| std::fs::copy(file, &target).map(drop)) {
+            self.cancel(image);
+            return Err(io_api_error(&target, err));
+        }
+        let entries = self.lock_entries();
+        upload.send_replace(upload::UploadState::Complete);
+        self.publish(&entries);
+        Ok(entries.get(image).ok_or_else(cancelled_error)?.status.to_api())
+    }
+
     /// Cancels an active download regardless of waiters, or clears a failed one. Returns whether the download
     /// existed.
     pub fn cancel(&self, image: &str) -> bool {

@@ -44,6 +44,7 @@ use super::digest::DigestAlgorithm;
 use super::manifest::{BlobRef, DeviceModel, ImageFirmware, ImageManifest, check_name};
 use super::publish::StagingArea;
 use super::verifier::open_regular;
+use crate::sys::architecture::is_arm;
 
 pub use self::chunks::{chunk_name, join_chunks, parse_chunk_name};
 pub(super) use self::container::{ContainerSource, import_container};
@@ -254,11 +255,18 @@ fn open_boot_file(path: &Path) -> Result<FileSlice, ImportError> {
 }
 
 /// Opens a kernel, which must be a bzImage (`HdrS` at 0x202, per the boot protocol) or an x86-64 ELF file
-/// (`e_machine` 62).
+/// (`e_machine` 62). On ARM it must be an `Image`, which may be compressed with gzip or wrapped for UEFI.
 fn open_kernel(path: &Path) -> Result<FileSlice, ImportError> {
     let file = open_boot_file(path)?;
     let head = file.read_vec(0, 0x206)?;
     let has = |offset: usize, magic: &[u8]| head.get(offset..offset + magic.len()) == Some(magic);
+    if is_arm() {
+        let is_image = has(0x38, b"ARM\x64") || has(0, b"\x1f\x8b") || has(4, b"zimg");
+        let remedy = "specify an arm64 Image (often /boot/vmlinuz-…)";
+        return is_image
+            .then_some(file)
+            .ok_or_else(|| invalid_input(path.display(), "not an ARM64 Linux kernel", remedy));
+    }
     if has(0x202, b"HdrS") || (has(0, b"\x7fELF\x02\x01") && has(18, &[62, 0])) {
         return Ok(file);
     }

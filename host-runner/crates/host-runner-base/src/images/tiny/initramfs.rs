@@ -9,6 +9,7 @@ use flate2::write::GzEncoder;
 
 use super::modules::KernelModule;
 use super::reseed;
+use crate::sys::architecture::with_serial_port;
 
 /// Path, mode and content of the guest's scripts and configuration files, in archive order.
 const FILES: [(&str, u32, &str); 13] = [
@@ -128,7 +129,7 @@ fn build_nodes(
         nodes.insert(name.to_owned(), CpioNode::Directory);
     }
     for (path, mode, content) in FILES {
-        let content = content.as_bytes().to_vec();
+        let content = with_serial_port(content).into_bytes();
         nodes.insert(path.to_owned(), CpioNode::File { mode, content });
     }
     for (path, target) in SYMLINKS {

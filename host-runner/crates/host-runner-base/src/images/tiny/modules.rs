@@ -8,7 +8,12 @@ use super::BuildTinyError;
 use super::subprocess::BuildCommand;
 
 /// Modules for the network, the disk and the power button.
-const REQUIRED_MODULES: [&str; 5] = ["virtio_pci", "virtio_blk", "virtio_net", "evdev", "button"];
+const REQUIRED_MODULES: [&str; 5] = ["virtio_pci", "virtio_blk", "virtio_net", "evdev", POWER_BUTTON];
+const POWER_BUTTON: &str = if cfg!(target_arch = "aarch64") {
+    "gpio_keys"
+} else {
+    "button"
+};
 /// Included if the kernel has them: virtio without PCI, entropy from the host, the balloon and memory hot-plug.
 const OPTIONAL_MODULES: [&str; 4] = ["virtio_mmio", "virtio_rng", "virtio_balloon", "virtio_mem"];
 

@@ -31,7 +31,11 @@ pub(super) async fn kernel_packages() -> Result<Vec<AptPackage>, BuildTinyError>
         "linux-image-generic".to_owned(),
         format!("linux-image-{arch}"),
     ];
-    for meta in &candidates {
+    // On ARM, the cloud kernel lacks the driver for the power button of a guest without firmware.
+    for meta in candidates
+        .iter()
+        .filter(|name| *name != "linux-image-cloud-arm64")
+    {
         let Some(image) = dependencies(meta)
             .await?
             .into_iter()

@@ -21,6 +21,7 @@ use uuid::Uuid;
 use super::mirror::{Mirror, MirrorPhase};
 use crate::state::mac_address::MacAddress;
 use crate::state::port_forwards::{PortForwards, Transport};
+use crate::sys::architecture::host_architecture;
 
 /// Desired state of an instance. It changes only on request, or when the guest exits on its own.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -937,6 +938,7 @@ impl InstanceRecord {
             ports_given_up: self.intent.reassigned_ports.clone(),
             left_of: self.intent.orphan_of.clone(),
             reset_to: self.intent.reinstalled_as,
+            architecture: host_architecture(),
             reset_of: self.intent.reinstalled_from.map(|origin| origin.id),
             container: self.container_status().map(Box::new),
             app: self.intent.app.as_ref().map(|app| Box::new(app.to_api())),

@@ -1,8 +1,8 @@
 //! How the entries of the gossiped stores are deleted.
 
 use api::{
-    Firewall, GroupFirewall, InstanceSpec, Mib, PoolMember, PoolToken, Service, ServiceScale, ServiceSpec,
-    Timestamp,
+    Firewall, GroupFirewall, InstanceSpec, Mib, PoolMember, PoolRecord, PoolToken, Service, ServiceScale,
+    ServiceSpec, Timestamp,
 };
 
 use super::{Deletable, FINAL_VERSION};
@@ -73,6 +73,24 @@ impl Deletable for GroupFirewall {
     fn mark_deleted(&mut self, version: u64) {
         self.firewall = Firewall::default();
         self.changed_at = to_timestamp(version).max(self.changed_at.next());
+    }
+}
+
+impl Deletable for PoolRecord {
+    fn version(&self) -> u64 {
+        u64::try_from(self.version).unwrap_or(0)
+    }
+
+    /// The deletion of a record that expires stays listed until then, and needs no lasting record.
+    fn is_deleted(&self) -> bool {
+        self.value.is_null() && self.expires_at.is_none()
+    }
+
+    fn mark_deleted(&mut self, version: u64) {
+        (self.version, self.value) = (
+            i64::try_from(version).unwrap_or(i64::MAX),
+            serde_json::Value::Null,
+        );
     }
 }
 

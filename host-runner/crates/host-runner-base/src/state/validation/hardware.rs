@@ -107,13 +107,20 @@ fn check_machine_type(hardware: &Hardware) -> Result<(), HardwareViolation> {
         (2..=3).contains(&text.split('.').count()) && text.split('.').all(is_number)
     };
     let is_valid = hardware.machine_type.as_deref().is_none_or(|name| {
-        let version = name
-            .strip_prefix("pc-q35-")
-            .or_else(|| name.strip_prefix("pc-i440fx-"));
-        matches!(name, "q35" | "i440fx") || version.is_some_and(is_version)
+        let version = ["pc-q35-", "pc-i440fx-", "virt-"]
+            .iter()
+            .find_map(|prefix| name.strip_prefix(prefix));
+        matches!(name, "q35" | "i440fx" | "virt") || version.is_some_and(is_version)
     });
     require(is_valid, "hardware.machine_type", || {
-        "expected q35, i440fx, or a version such as pc-q35-7.2 or pc-i440fx-7.2".to_owned()
+        "expected q35, i440fx, virt, or a version such as pc-q35-7.2, pc-i440fx-7.2 or virt-7.2".to_owned()
+    })?;
+    let is_virt = hardware
+        .machine_type
+        .as_deref()
+        .is_some_and(|name| name.starts_with("virt"));
+    require(!(is_virt && hardware.needs_pc()), "hardware.machine_type", || {
+        "the virt machine type supports neither BIOS, Windows, IDE disks nor hot-plug".to_owned()
     })?;
     require(
         !(hardware.firmware == Some(Firmware::SecureBoot) && hardware.is_i440fx()),

@@ -8,7 +8,7 @@ use std::process::Stdio;
 
 use api::ErrorCode;
 use api::client::ssh::shell_quote;
-use packages::{AgentBinaries, INSTALL_SCRIPT, RUNTIME_DEPENDENCIES};
+use packages::{AgentBinaries, INSTALL_SCRIPT, Platform, is_needed_by_witness};
 use sha2::{Digest as _, Sha256};
 use tokio::io::AsyncWriteExt as _;
 use tokio::process::Command;
@@ -20,7 +20,7 @@ use crate::sys::fs::file_error;
 
 const VERSION: &str = env!("CARGO_PKG_VERSION");
 
-pub(super) async fn run(address: &SshAddress) -> Result<(), CommandError> {
+pub(super) async fn run(address: &SshAddress, is_witness: bool) -> Result<(), CommandError> {
     if let Ok(agent) = AgentClient::over_ssh(address).await {
         let version = &agent.entry_info().agent_version;
         print_notice(&format!(
@@ -29,13 +29,12 @@ pub(super) async fn run(address: &SshAddress) -> Result<(), CommandError> {
         return Ok(());
     }
     let program = std::env::current_exe().map_err(file_error("find", Path::new("host-runner")))?;
-    let binaries = AgentBinaries::read(program.parent().unwrap_or(&program))?
-        .with_notices_from(Path::new("/usr/share/doc/millpond-agent"));
-    let mut probe = r#"[ "$(uname -sm)" = "Linux x86_64" ] && echo supported
+    // A Raspberry Pi can have a 64-bit kernel under a 32-bit system.
+    let mut probe = r#"[ "$(uname -s) $(getconf LONG_BIT)" != "Linux 64" ] || echo "machine=$(uname -m)"
         command -v apt-get >/dev/null && command -v dpkg >/dev/null && echo apt
         d=$(mktemp -d /tmp/millpond-join-XXXXXX) && cat >"$d/script" && echo "dir=$d" || exit"#
         .to_owned();
-    for dependency in RUNTIME_DEPENDENCIES {
+    for dependency in Platform::ALL.into_iter().flat_map(Platform::dependencies) {
         let _infallible = write!(
             probe,
             "\n[ -e {} ] || echo lacks={}",
@@ -45,13 +44,18 @@ pub(super) async fn run(address: &SshAddress) -> Result<(), CommandError> {
     let facts = run_with_input(address, &probe, INSTALL_SCRIPT.as_bytes()).await?;
     let values = |key: &'static str| facts.lines().filter_map(move |line| line.strip_prefix(key));
     let has = |fact| facts.lines().any(|line| line == fact);
-    let Some(dir) = values("dir=").next().filter(|_| has("supported")) else {
+    let Some((dir, platform)) = values("dir=")
+        .next()
+        .zip(values("machine=").find_map(Platform::from_machine))
+    else {
         return Err(refusal(
             ErrorCode::WrongState,
-            format!("{address} does not run x86-64 Linux"),
+            format!("{address} does not run 64-bit Linux on x86-64 or ARM"),
         )
         .into());
     };
+    let binaries = AgentBinaries::read_for(program.parent().unwrap_or(&program), platform)?
+        .with_notices_from(Path::new("/usr/share/doc/millpond-agent"));
     let (method, package) = if has("apt") {
         ("package", binaries.build_deb(VERSION)?)
     } else {
@@ -63,9 +67,22 @@ pub(super) async fn run(address: &SshAddress) -> Result<(), CommandError> {
     let digest = Sha256::digest(&package)
         .iter()
         .fold(String::new(), |text, byte| format!("{text}{byte:02x}"));
-    let arguments = [dir, method, &digest, VERSION]
-        .into_iter()
-        .chain(values("lacks=").filter(|_| has("apt")));
+    let packages = platform
+        .dependencies()
+        .map(|dependency| dependency.package)
+        .filter(|package| {
+            has("apt")
+                && values("lacks=").any(|lacking| lacking == *package)
+                && (!is_witness || is_needed_by_witness(package))
+        });
+    let mut arguments = vec![
+        dir,
+        method,
+        &digest,
+        VERSION,
+        if is_witness { "witness" } else { "-" },
+    ];
+    arguments.append(&mut packages.collect::<Vec<_>>());
     let status = ssh(address, "-t", include_str!("install.sh"), arguments)
         .stdout(io::stderr())
         .status()

@@ -129,3 +129,17 @@ pub(super) async fn set_site(host: &AgentClient, site: &str) -> Result<(), Reque
     print_notice(&done);
     Ok(())
 }
+
+pub(super) async fn set_witness(host: &AgentClient, is_witness: bool) -> Result<(), RequestError> {
+    let (result, role) = if is_witness {
+        (host.client.enable_witness(&host.context).await, "is a witness")
+    } else {
+        (
+            host.client.disable_witness(&host.context).await,
+            "can run instances",
+        )
+    };
+    result.map_err(|err| host.wrap_error(err))?;
+    print_notice(&format!("host {} {role}", host.host_name()));
+    Ok(())
+}

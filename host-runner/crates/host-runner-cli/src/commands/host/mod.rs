@@ -29,14 +29,20 @@ pub async fn run(common: &CommonArgs, command: HostCommand) -> Result<ExitCode, 
         HostCommand::Show { host, output } => {
             status::show(&connect_or_default(common, &host).await?, output).await?;
         }
-        HostCommand::Install { address } => Box::pin(install::run(&address)).await?,
+        HostCommand::Install { address, witness } => Box::pin(install::run(&address, witness)).await?,
         HostCommand::Add(args) => Box::pin(membership::add(common, args)).await?,
         HostCommand::Remove { host, force, confirm } => {
             membership::remove(&connect(common, &host).await?, force, confirm).await?;
         }
         HostCommand::Replace(args) => Box::pin(replace::replace(common, args)).await?,
-        HostCommand::Set { host, site } => {
-            membership::set_site(&connect(common, &host).await?, &site).await?;
+        HostCommand::Set { host, site, witness } => {
+            let host = connect(common, &host).await?;
+            if let Some(is_witness) = witness {
+                membership::set_witness(&host, is_witness).await?;
+            }
+            if let Some(site) = site {
+                membership::set_site(&host, &site).await?;
+            }
         }
         HostCommand::Drain(args) => {
             Box::pin(drain::drain(&connect(common, &args.host).await?, &args)).await?;

@@ -168,6 +168,7 @@ fn explain(reason: SkipReason) -> &'static str {
     match reason {
         SkipReason::Suspended => "the host is suspended",
         SkipReason::Maintenance => "the host is in maintenance mode",
+        SkipReason::Witness => "the host is a witness, which runs no instances",
         SkipReason::OffNetwork => "the cluster network does not reach the host; run the test there",
         SkipReason::AgentTooOld => "the host's agent is too old",
         SkipReason::NoMicrovm => "the host cannot run microVMs, which need KVM",

@@ -38,7 +38,7 @@ const DATA_DIR: &str = "data";
 const INITIAL_CLUSTER_FILE: &str = "began";
 /// Settings passed in the environment: a version that has dropped one ignores the variable, whereas it would
 /// reject a flag.
-const ENVIRONMENT: [(&str, &str); 9] = [
+const ENVIRONMENT: [(&str, &str); 10] = [
     // Since 3.5, etcd makes the path of its data absolute, and could not traverse the parents. Go takes `PWD` for the
     // working directory, and this link leads there directly. Source: pkg.go.dev/os#Getwd.
     ("PWD", "/proc/self/cwd"),
@@ -48,6 +48,8 @@ const ENVIRONMENT: [(&str, &str); 9] = [
     ("ETCD_BACKEND_BATCH_INTERVAL", "2s"),
     // Keeps a returning member from deposing a healthy leader. The default since 3.5.
     ("ETCD_PRE_VOTE", "true"),
+    // Before 3.5, etcd refuses to start on ARM without this.
+    ("ETCD_UNSUPPORTED_ARCH", "arm64"),
     ("ETCD_LOGGER", "zap"),
     // etcd logs a warning for every request to its own gateway.
     ("ETCD_LOG_LEVEL", "error"),

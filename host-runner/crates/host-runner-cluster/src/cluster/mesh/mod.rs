@@ -21,6 +21,7 @@ mod isolated_networks;
 mod keys;
 mod peer_api;
 mod peers;
+mod record_gossip;
 mod removed_hosts;
 mod same_lan;
 mod tls;
@@ -59,6 +60,7 @@ use self::peer_api::{PeerConnector, poll_announcements, serve_peers};
 use self::removed_hosts::{RemovedHost, removed_hosts};
 use self::wireguard::{PeerChange, WireGuardPeer};
 use crate::cluster::group_firewalls::GroupFirewalls;
+use crate::cluster::records::RecordStore;
 use crate::cluster::service_registry::ServiceRegistry;
 use crate::host::{HostError, HostInfoCache, LocalAddress, local_addresses, revision};
 use crate::network::{
@@ -94,6 +96,7 @@ pub struct ClusterNetwork {
     services: Arc<ServiceRegistry>,
     /// This host's copy of the groups' firewall rules.
     pub group_firewalls: GroupFirewalls,
+    pub records: RecordStore,
     /// Whether pool networking is enabled. Without it, instances have no addresses for peers to reach.
     is_enabled: bool,
     /// The instances that each peer last announced.
@@ -140,6 +143,7 @@ impl ClusterNetwork {
             events: Arc::clone(events),
             network: Arc::clone(network),
             services: Arc::clone(services),
+            records: RecordStore::open(&paths.state_dir, host_info.tombstones()),
             group_firewalls: GroupFirewalls::open(&paths.state_dir, network, host_info.tombstones())?,
             is_enabled: false,
             announced: Mutex::new(announced),

@@ -16,7 +16,9 @@ use uuid::Uuid;
 use crate::compute::error::InstanceError;
 use crate::compute::manager::check_id;
 use crate::compute::recycle_bin::reclaim_space;
-use crate::replication::adoption::{adopt_replica, check_can_run, invalid_manifest, record_from_replica};
+use crate::replication::adoption::{
+    adopt_replica, check_can_run, check_kind_of_host, invalid_manifest, record_from_replica,
+};
 use crate::replication::ownership::includes_term;
 use crate::replication::shared_storage::{CurrentDisks, set_offered_shared_disks};
 use crate::replication::{ReplicationError, ReplicationManager, check_transferable};
@@ -144,6 +146,7 @@ impl ReplicationManager {
         mut offer: ReplicaOffer,
     ) -> Result<MissingFiles, ReplicationError> {
         let manifest = serde_json::from_value(offer.instance.take()).map_err(|_| invalid_manifest())?;
+        check_kind_of_host(&self.instances, &manifest)?;
         let record = without_ties_to_pool(manifest).filter(|record| record.id == instance);
         let record = record.ok_or_else(invalid_manifest)?;
         check_transferable(&record)?;

@@ -2,14 +2,14 @@
 //!
 //! The only user-supplied text is the health check paths, which
 //! [validation](crate::cluster::service_registry::validate_service) restricts to characters that have no special
-//! meaning to HAProxy.
+//! meaning to HAProxy, and domain names.
 
 use std::fmt::{self, Display, Formatter};
 use std::path::Path;
 
 use super::listeners::{IpFamily, frontend_name};
 use super::paths::HaproxyPaths;
-use crate::services::backend::{Backend, BackendServer};
+use crate::services::backend::{AcmeResponder, Backend, BackendServer};
 use crate::services::health_check::{CONNECT_TIMEOUT, RESPONSE_TIMEOUT};
 
 /// Name prefix of the backend that carries a service's traffic.
@@ -100,6 +100,9 @@ impl HaproxyConfig<'_> {
         if backend.is_http {
             // Without this option, a reload closes keep-alive connections while a request may be in flight.
             writeln!(f, "  mode http\n  option idle-close-on-response")?;
+            if let Some(responder) = &backend.acme {
+                write_acme_responder(f, responder)?;
+            }
         } else {
             writeln!(f, "  mode tcp\n  timeout client {IDLE_TIMEOUT}")?;
         }
@@ -113,6 +116,22 @@ pub fn certificate_check(certificate: Option<&Path>) -> String {
     let tls = certificate.map(|path| format!(" ssl crt {}", path.display()));
     let tls = tls.unwrap_or_default();
     format!("global\n  {TLS_OPTIONS}\nfrontend check\n  timeout client 1s\n  bind 127.0.0.1:1{tls}\n")
+}
+
+/// The answer is the challenge's token and the account's thumbprint. Source: RFC 8555, 8.3.
+fn write_acme_responder(f: &mut Formatter<'_>, responder: &AcmeResponder) -> fmt::Result {
+    for domain in &responder.domains {
+        writeln!(f, "  acl acme_domain req.hdr(host),field(1,:) -i {domain}")?;
+    }
+    writeln!(
+        f,
+        "  acl acme_path path_reg '^/[.]well-known/acme-challenge/[-_A-Za-z0-9]+$'"
+    )?;
+    let answer = format!("%[path,field(-1,/)].{}", responder.thumbprint);
+    writeln!(
+        f,
+        "  http-request return status 200 content-type text/plain lf-string '{answer}' if acme_domain acme_path"
+    )
 }
 
 fn write_defaults(f: &mut Formatter<'_>) -> fmt::Result {

@@ -24,14 +24,18 @@ impl Installation {
         let binary = std::fs::read_link(RUNNING_BINARY).ok()?;
         let bin_dir = binary.parent()?.to_owned();
         let format = format_in(&bin_dir)?;
-        let programs = [bin_dir.join("host-runner"), bin_dir.join("microvm")];
-        let init = Some(bin_dir.join(api::container_init::PROGRAM)).filter(|init| init.exists());
+        let programs = [
+            "host-runner",
+            "microvm",
+            api::container_init::PROGRAM,
+            packages::WEB_CONSOLE_PROGRAM,
+        ]
+        .map(|name| bin_dir.join(name));
         let is_protected = rustix::process::geteuid().is_root()
             && programs.contains(&binary)
             && programs
                 .iter()
-                .chain(&init)
-                .all(|program| only_root_can_modify(program));
+                .all(|program| !program.exists() || only_root_can_modify(program));
         is_protected.then_some(Self { format, bin_dir })
     }
 

@@ -22,6 +22,8 @@ pub enum ExportError {
         "cannot export a container as a VM; run its image elsewhere, and copy its volumes with `instance exec` and tar"
     )]
     Container,
+    #[error("cannot export an ARM instance as an OVA, which describes a PC; export it for libvirt")]
+    ArmAsOva,
     #[error("the instance is already being exported; wait for that task, or cancel it")]
     InProgress,
     #[error(
@@ -53,6 +55,7 @@ impl ExportError {
             Self::NoSuchFile => with_code(ErrorCode::MalformedRequest).with("field", "file"),
             Self::NoBootLoader => with_code(ErrorCode::ExportFailed).with("why", "no_boot_loader"),
             Self::Container => with_code(ErrorCode::ExportFailed).with("why", "container"),
+            Self::ArmAsOva => with_code(ErrorCode::ExportFailed).with("why", "architecture"),
             Self::InProgress => with_code(ErrorCode::ExportFailed).with("why", "in_progress"),
             Self::DiskChanged => with_code(ErrorCode::ExportFailed).with("why", "disk_changed"),
             Self::NotFound { id } => with_code(ErrorCode::TaskNotFound).with("id", id.to_string()),

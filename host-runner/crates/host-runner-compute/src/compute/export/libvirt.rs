@@ -8,7 +8,9 @@ use vm_formats::export::{DirectKernel, LibvirtFiles, TPM_STATE_FILE, libvirt_dom
 
 use super::error::ExportError;
 use super::source::{ExportSource, ProgressFn};
+use crate::hypervisor::firmware_state::ARM_FLASH_BYTES;
 use crate::storage::disks::Qcow2Writer;
+use crate::sys::architecture::{is_arm, with_serial_port};
 use crate::sys::fs::{FileError, file_error};
 
 /// The files written so far.
@@ -60,7 +62,7 @@ pub(super) fn write(
         files.kernel = Some(DirectKernel {
             path: output.copy(&format!("{name}.kernel"), &kernel.path)?,
             initrd: initrd.transpose()?,
-            command_line: format!("{} millpond.name={name}", kernel.command_line),
+            command_line: format!("{} millpond.name={name}", with_serial_port(&kernel.command_line)),
         });
     }
     for (index, size) in source.disk_sizes().enumerate() {
@@ -79,7 +81,11 @@ pub(super) fn write(
         .as_ref()
         .filter(|_| hardware.firmware != Some(Firmware::Bios))
     {
-        files.uefi_variables = Some(output.write(&format!("{name}-vars.fd"), variables)?);
+        let mut flash = variables.clone();
+        if is_arm() {
+            flash.resize(ARM_FLASH_BYTES.try_into().unwrap_or(flash.len()), 0);
+        }
+        files.uefi_variables = Some(output.write(&format!("{name}-vars.fd"), &flash)?);
     }
     if let Some(tpm) = state.tpm.as_ref().filter(|_| hardware.tpm) {
         output.write(TPM_STATE_FILE, tpm)?;

@@ -33,6 +33,7 @@ use self::source::{ExportSource, ProgressFn};
 use crate::compute::manager::InstanceManager;
 use crate::images::ImageStore;
 use crate::state::tasks::{TaskKey, TaskOutcome, TaskSpec};
+use crate::sys::architecture::is_arm;
 use crate::sys::blocking::spawn_blocking_thread;
 use crate::sys::fs::{create_private_dir, file_error};
 
@@ -113,6 +114,9 @@ impl ExportManager {
             return Ok(existing);
         }
         check_request(&request)?;
+        if request.format == ExportFormat::Ova && is_arm() {
+            return Err(ExportError::ArmAsOva);
+        }
         let source = ExportSource::pin(&self.instances, &self.images, instance, request.snapshot).await?;
         if request.format == ExportFormat::Ova && source.kernel.is_some() {
             return Err(ExportError::NoBootLoader);

@@ -17,6 +17,7 @@ use crate::images::{BootFiles, ImageStore, KernelFiles, check_free_space};
 use crate::state::db::{InstanceRecord, SnapshotRecord};
 use crate::storage::disks::{DiskReader, HoleFinder};
 use crate::storage::volume::PinnedVolume;
+use crate::sys::architecture::is_arm;
 use crate::sys::blocking::spawn_blocking_thread;
 use crate::sys::fs::file_error;
 
@@ -224,11 +225,16 @@ fn effective_spec(record: &InstanceRecord, boot: &BootFiles, disk_count: usize) 
     } else {
         (DiskBus::Virtio, NicModel::Virtio)
     };
-    hardware.firmware.get_or_insert(if boot.needs_uefi {
-        Firmware::Uefi
-    } else {
-        Firmware::Bios
-    });
+    if is_arm() {
+        hardware.machine_type = Some("virt".to_owned());
+    }
+    hardware
+        .firmware
+        .get_or_insert(if boot.clone().with_firmware(None).needs_uefi {
+            Firmware::Uefi
+        } else {
+            Firmware::Bios
+        });
     hardware.smbios_uuid.get_or_insert(record.id);
     if boot.cd.is_some() {
         hardware.cd_drives.get_or_insert_with(|| vec![CdDrive { image }]);

@@ -32,6 +32,7 @@ use crate::hypervisor::instance_dir::CONSOLE_PASSWORD_FILE;
 use crate::state::db::InstanceRecord;
 use crate::state::mac_address::MacAddress;
 use crate::state::user_data;
+use crate::sys::architecture::with_serial_port;
 use crate::sys::fs::{FileError, file_error, rename, write_private};
 
 pub use self::validate::validate;
@@ -72,10 +73,11 @@ pub struct SeedDisk {
 /// Returns a script that prints cloud-init's result to the serial console. The script runs within
 /// cloud-init's final stage, so it waits for the result in the background.
 fn report_result_script() -> String {
+    let serial_port = with_serial_port("/dev/ttyS0");
     format!(
         "#!/bin/sh\n\
          (\n\
-         \x20 result=/run/cloud-init/result.json console=/dev/ttyS0\n\
+         \x20 result=/run/cloud-init/result.json console={serial_port}\n\
          \x20 [ -c $console ] || console=/dev/console\n\
          \x20 until [ -s $result ]; do sleep 1; done\n\
          \x20 printf '\\n{RESULT_MARKER}%s\\n' \"$(tr -d '\\n' < $result)\" > $console\n\

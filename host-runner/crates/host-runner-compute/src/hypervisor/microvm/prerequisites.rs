@@ -6,6 +6,7 @@ use std::path::{Path, PathBuf};
 use api::{CapabilityState, HardwareVirtualization, HypervisorKind};
 
 use crate::hypervisor::{HypervisorDiagnosis, HypervisorError, LaunchBlocker};
+use crate::sys::architecture::is_arm;
 use crate::sys::which::{find_in_path, is_executable};
 
 /// The VMM binary, looked up next to the agent's and then in `PATH`.
@@ -115,7 +116,7 @@ pub fn diagnose(
 
 /// Locates the binaries without checking for hardware virtualization.
 pub fn find_binaries() -> Result<MicrovmBinaries, MissingPrerequisite> {
-    if std::env::consts::ARCH != "x86_64" {
+    if is_arm() {
         return Err(MissingPrerequisite::Architecture);
     }
     // If the agent's binary was replaced while running, its path is marked as deleted, but the directory is

@@ -16,6 +16,7 @@ use super::pci_slots::PciDevice;
 use super::probe::RunAs;
 use super::{boot_order, cpu, display, drives, elastic, guest_os, host_devices, hotplug, nics};
 use crate::hypervisor::{CLOCK_PARAMETERS, LaunchConfig};
+use crate::sys::architecture::{is_arm, with_serial_port};
 
 /// The main QMP socket.
 pub const QMP_SOCKET: &str = "qmp.sock";
@@ -40,14 +41,13 @@ const TRANSLATION_CACHE_MIB: u32 = 64;
 /// QEMU's memory use excluding guest RAM and the translation cache, measured as PSS with all our devices. A
 /// connected VNC viewer adds 5 to 25 MiB, which fits within the cgroup limit.
 const BASE_OVERHEAD_MIB: u32 = 48;
+/// The two flash devices of an ARM guest, which QEMU reads into memory whole.
+const ARM_FLASH_MIB: u32 = 128;
 
 /// Returns the host memory QEMU needs on top of guest RAM.
 pub fn memory_overhead(accelerated: bool) -> Mib {
-    Mib(if accelerated {
-        BASE_OVERHEAD_MIB
-    } else {
-        BASE_OVERHEAD_MIB + TRANSLATION_CACHE_MIB
-    })
+    let cache = if accelerated { 0 } else { TRANSLATION_CACHE_MIB };
+    Mib(BASE_OVERHEAD_MIB + cache + if is_arm() { ARM_FLASH_MIB } else { 0 })
 }
 
 /// How QEMU executes guest code.
@@ -80,6 +80,7 @@ impl Accelerator {
     pub fn default_cpu(self) -> &'static str {
         match self {
             Self::Kvm => HOST_MODEL,
+            Self::Tcg if is_arm() => "cortex-a72",
             // x86-64-v2, which current distributions require. Further features only slow TCG down.
             Self::Tcg => "qemu64,+ssse3,+sse4.1,+sse4.2,+popcnt",
         }
@@ -137,8 +138,13 @@ pub fn arguments(
     // No default devices and no user configuration files.
     line.flag("-nodefaults").flag("-no-user-config");
     add_identity(&mut line, config);
-    let machine = format!("{},usb=off,vmport=off,hpet=off", hardware.machine);
-    line.option("-machine", machine);
+    let properties = match (Chipset::from_machine_type(&hardware.machine), accelerator) {
+        // KVM provides only the host's own interrupt controller. A Raspberry Pi has version 2.
+        (Chipset::Virt, Accelerator::Kvm) => "gic-version=host",
+        (Chipset::Virt, Accelerator::Tcg) => "gic-version=3",
+        (Chipset::Q35 | Chipset::I440fx, _) => "vmport=off,hpet=off",
+    };
+    line.option("-machine", format!("{},usb=off,{properties}", hardware.machine));
     line.option("-accel", accelerator.argument());
     cpu::add_cpus(&mut line, config, accelerator);
     elastic::add_memory(&mut line, config);
@@ -189,6 +195,7 @@ fn add_firmware_settings(line: &mut CommandLine, config: &LaunchConfig) {
         let device = match Chipset::requested(&config.requested) {
             Chipset::Q35 => "ICH9-LPC",
             Chipset::I440fx => "PIIX4_PM",
+            Chipset::Virt => return,
         };
         for state in ["s3", "s4"] {
             line.option("-global", format!("{device}.disable_{state}=1"));
@@ -235,14 +242,15 @@ fn add_kernel(line: &mut CommandLine, config: &LaunchConfig, accelerator: Accele
         line.option("-initrd", initrd.as_os_str());
     }
     let clock = match accelerator {
-        Accelerator::Kvm => CLOCK_PARAMETERS,
+        Accelerator::Kvm if !is_arm() => CLOCK_PARAMETERS,
         // Without kvm-clock the TSC is the guest's clocksource, so keep its watchdog.
-        Accelerator::Tcg => "",
+        Accelerator::Kvm | Accelerator::Tcg => "",
     };
     let hotplug = config.requested.hotplug.map_or("", |_| HOTPLUG_PARAMETERS);
     let command_line = format!(
         "{clock}{hotplug} {} millpond.name={}",
-        kernel.command_line, config.name
+        with_serial_port(&kernel.command_line),
+        config.name
     );
     line.option("-append", command_line.trim_start());
 }

@@ -6,6 +6,7 @@ use super::arguments::CommandLine;
 use super::command_line::Accelerator;
 use super::guest_os;
 use crate::hypervisor::LaunchConfig;
+use crate::sys::architecture::is_arm;
 
 /// Flags of a named model under KVM. QEMU must fail rather than drop a feature, which would break a migrated
 /// guest. Paravirtual spinlocks are on by default only for `host`.
@@ -16,14 +17,14 @@ const HYPER_V_ENLIGHTENMENTS: &str = "hv-relaxed,hv-vapic,hv-spinlocks=0x1fff,hv
 
 /// Adds the CPU model and topology.
 pub fn add_cpus(line: &mut CommandLine, config: &LaunchConfig, accelerator: Accelerator) {
-    let (hardware, is_kvm) = (line.hardware, accelerator == Accelerator::Kvm);
+    let (hardware, is_x86_kvm) = (line.hardware, accelerator == Accelerator::Kvm && !is_arm());
     let model = hardware.cpu_argument();
     let cpu = [
         Some(model.as_str()),
-        (is_kvm && hardware.cpu_model.is_some()).then_some(NAMED_MODEL_FLAGS),
+        (is_x86_kvm && hardware.cpu_model.is_some()).then_some(NAMED_MODEL_FLAGS),
         // OVMF distrusts the 40 address bits of a named Intel model, and then cannot map a large GPU's memory.
-        (is_kvm && !config.passthrough.pci.is_empty()).then_some("host-phys-bits=on"),
-        (is_kvm && guest_os::is_windows(config)).then_some(HYPER_V_ENLIGHTENMENTS),
+        (is_x86_kvm && !config.passthrough.pci.is_empty()).then_some("host-phys-bits=on"),
+        (is_x86_kvm && guest_os::is_windows(config)).then_some(HYPER_V_ENLIGHTENMENTS),
     ];
     line.option("-cpu", cpu.into_iter().flatten().collect::<Vec<_>>().join(","));
     // Machine types before 6.2 default to a socket per vCPU, and desktop editions of Windows use only two.

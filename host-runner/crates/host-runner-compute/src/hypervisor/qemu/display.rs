@@ -5,6 +5,7 @@ use super::command_line::{GUEST_AGENT_ID, GUEST_AGENT_SOCKET, VNC_SOCKET};
 use super::guest_os;
 use super::pci_slots::PciDevice;
 use crate::hypervisor::LaunchConfig;
+use crate::sys::architecture::is_arm;
 
 /// Names of the VGA adapter and of the USB and virtio-serial controllers, as persisted in the instance
 /// database.
@@ -61,13 +62,17 @@ pub fn add_devices(line: &mut CommandLine, config: &LaunchConfig, supports_clipb
     }
 }
 
-/// Adds a VNC display that is always shared, so no viewer can lock out the others. Input is the built-in
+/// Adds a VNC display that is always shared, so no viewer can lock out the others. Input is a
 /// keyboard and a USB tablet, because a relative mouse would drift from the viewer's pointer.
 fn add_display(line: &mut CommandLine) {
     line.option("-vnc", format!("unix:{VNC_SOCKET},share=force-shared"));
-    line.device(VGA_ID, "VGA");
+    // Under KVM on ARM, QEMU does not see what the guest writes to an emulated frame buffer.
+    line.device(VGA_ID, if is_arm() { "virtio-gpu-pci" } else { "VGA" });
     line.device(USB_ID, &format!("qemu-xhci,id={USB_ID}"));
     line.option("-device", format!("usb-tablet,bus={USB_ID}.0"));
+    if is_arm() {
+        line.option("-device", format!("usb-kbd,bus={USB_ID}.0"));
+    }
 }
 
 /// Adds the virtio-serial port under the name that the QEMU guest agent expects.

@@ -7,8 +7,9 @@ use api::{CapabilityState, Firmware};
 use tokio::process::Command;
 use tokio::time::timeout;
 
+use super::package::package;
 use super::probe::PROBE_TIMEOUT;
-use super::{QEMU_BINARY, VIRTIOFSD_INSTALL_HINT, find_virtiofsd, secure_boot, tpm, uefi};
+use super::{VIRTIOFSD_INSTALL_HINT, find_virtiofsd, secure_boot, tpm, uefi};
 use crate::hypervisor::HypervisorDiagnosis;
 
 /// The first QEMU with all the options the agent uses; it added `-action` and JSON syntax for `-object`.
@@ -25,7 +26,7 @@ enum VersionCheck {
 
 /// Checks the installed QEMU and its version.
 pub async fn diagnose() -> HypervisorDiagnosis {
-    let diagnosis = interpret(&check_version(QEMU_BINARY).await);
+    let diagnosis = interpret(&check_version(package().binary).await);
     let has_secure_boot = uefi::firmware_kinds().contains(&Firmware::SecureBoot);
     let diagnosis = with_windows_support(diagnosis, has_secure_boot, tpm::has_tpm());
     let diagnosis = with_folder_support(diagnosis, find_virtiofsd().is_some());
@@ -97,12 +98,12 @@ fn interpret(check: &VersionCheck) -> HypervisorDiagnosis {
             "upgrade the distribution",
         ),
         VersionCheck::NotInstalled => missing(
-            format!("`{QEMU_BINARY}` is not installed, so no instance can run"),
-            "install it: `sudo apt-get install qemu-system-x86`",
+            format!("`{}` is not installed, so no instance can run", package().binary),
+            package().install,
         ),
         VersionCheck::Failed(message) => missing(
-            format!("`{QEMU_BINARY}` does not run: {message}"),
-            "reinstall it: `sudo apt-get install --reinstall qemu-system-x86`",
+            format!("`{}` does not run: {message}", package().binary),
+            package().reinstall,
         ),
     }
 }

@@ -8,6 +8,8 @@
 //! second SATA       other disks, other CD drives          other disks
 //! IDE               -                                     disks, then CD drives
 //! ```
+//!
+//! On `virt`, the CD drives follow the disks on the SCSI controller.
 
 use api::{DiskBus, ScsiController};
 
@@ -95,7 +97,7 @@ impl DrivePorts {
     /// Checks that the chipset has all the ports.
     pub fn check(&self, chipset: Chipset) -> Result<(), HardwareError> {
         self.all().try_for_each(|drive| match drive {
-            DrivePort::Ide { .. } if chipset == Chipset::Q35 => Err(HardwareError::NoIdeController),
+            DrivePort::Ide { .. } if chipset != Chipset::I440fx => Err(HardwareError::NoIdeController),
             DrivePort::Ide { port } if port >= IDE_PORTS => Err(HardwareError::TooManyDrives { bus: "IDE" }),
             DrivePort::Sata { controller, port } if controller > 1 || port >= SATA_PORTS => {
                 Err(HardwareError::TooManyDrives { bus: "SATA" })
@@ -131,6 +133,7 @@ fn cd_ports(chipset: Chipset, count: usize, disks: &[DrivePort]) -> Vec<DrivePor
     let taken = disks.iter().filter(|disk| match chipset {
         Chipset::Q35 => matches!(disk, DrivePort::Sata { controller: 1, .. }),
         Chipset::I440fx => matches!(disk, DrivePort::Ide { .. }),
+        Chipset::Virt => matches!(disk, DrivePort::Scsi { .. }),
     });
     let taken = taken.count();
     let first_port = |preferred: usize, ports: usize, needed: usize| {
@@ -144,6 +147,10 @@ fn cd_ports(chipset: Chipset, count: usize, disks: &[DrivePort]) -> Vec<DrivePor
         (Chipset::Q35, _) => DrivePort::Sata {
             controller: 1,
             port: first_port(SECOND_CD_SATA_PORT, SATA_PORTS, count - 1) + index - 1,
+        },
+        (Chipset::Virt, _) => DrivePort::Scsi {
+            controller: 0,
+            target: taken + index,
         },
         (Chipset::I440fx, _) => DrivePort::Ide {
             port: first_port(FIRST_CD_IDE_PORT, IDE_PORTS, count) + index,

@@ -39,7 +39,7 @@ pub fn pci_devices(config: &LaunchConfig) -> Vec<PciDevice> {
         .filter(|(_, port)| **port == DrivePort::Virtio);
     let sata_controllers = match Chipset::requested(&config.requested) {
         Chipset::Q35 => 0,
-        Chipset::I440fx => ports.sata_controller_count(),
+        Chipset::I440fx | Chipset::Virt => ports.sata_controller_count(),
     };
     virtio
         .map(|(index, _)| device("disk", index))
@@ -112,7 +112,12 @@ pub fn add_drives(line: &mut CommandLine, config: &LaunchConfig, has_iothread: b
             bus_properties(port, chipset),
             boot_property(config, BootDeviceKind::Cd, index),
         );
-        line.option("-device", format!("ide-cd{drive}{bus}{boot},id={id}"));
+        let model = if matches!(port, DrivePort::Scsi { .. }) {
+            "scsi-cd"
+        } else {
+            "ide-cd"
+        };
+        line.option("-device", format!("{model}{drive}{bus}{boot},id={id}"));
     }
     for (name, path) in config.read_only_disks() {
         // Read-only, so that even a compromised guest cannot modify it.
@@ -130,7 +135,7 @@ fn add_sata_controllers(line: &mut CommandLine, chipset: Chipset, count: usize) 
             Chipset::Q35 => {
                 line.option("-device", format!("{device},addr={SECOND_ICH9_SATA_ADDRESS}"));
             }
-            Chipset::I440fx => line.device(&name, &device),
+            Chipset::I440fx | Chipset::Virt => line.device(&name, &device),
         }
     }
 }

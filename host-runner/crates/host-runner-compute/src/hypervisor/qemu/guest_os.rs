@@ -3,10 +3,13 @@
 use api::{ClockBase, GuestOs};
 
 use crate::hypervisor::LaunchConfig;
+use crate::sys::architecture::is_arm;
 
 /// Returns whether disks and NICs default to emulated models. The spec's `os` overrides the image.
 pub fn lacks_virtio(config: &LaunchConfig) -> bool {
     match config.requested.os {
+        // ARM's firmware cannot boot from the emulated models.
+        _ if is_arm() => false,
         Some(GuestOs::Linux) => false,
         Some(GuestOs::Windows | GuestOs::Other | GuestOs::Unknown) => true,
         None => config.boot.needs_emulated_devices,

@@ -10,6 +10,7 @@ use serde::{Deserialize, Serialize};
 use super::command_line::Accelerator;
 use super::cpu_model::{self, HOST_MODEL};
 use super::machine_type::{self, Chipset};
+use super::package::package;
 use super::pci_slots::{self, PciDevice, PciSlots};
 use crate::hypervisor::HypervisorError;
 
@@ -33,9 +34,7 @@ pub enum HardwareError {
 impl From<HardwareError> for HypervisorError {
     fn from(error: HardwareError) -> Self {
         let remedy = match error {
-            HardwareError::NoMachineType(_) => {
-                "install the distribution's QEMU package: `sudo apt-get install qemu-system-x86`"
-            }
+            HardwareError::NoMachineType(_) => package().install_hint,
             HardwareError::UnsupportedCpuModel(_) => {
                 "choose another CPU model, clear it to use the pool's default, or use another host"
             }

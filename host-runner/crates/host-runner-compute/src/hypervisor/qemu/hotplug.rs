@@ -15,7 +15,7 @@ const ROOT_PORT_COUNT: u8 = 4;
 /// Returns how many disks can be hot-plugged. That takes PCIe, a full OS that detects them, and VirtIO as the
 /// bus that a new disk would have after a restart.
 pub fn root_port_count(config: &LaunchConfig) -> u8 {
-    let is_supported = Chipset::requested(&config.requested) == Chipset::Q35
+    let is_supported = Chipset::requested(&config.requested) != Chipset::I440fx
         && display::may_have_agent(config)
         && drive_ports::disk_bus(config, config.disks.len()) == DiskBus::Virtio;
     if is_supported { ROOT_PORT_COUNT } else { 0 }

@@ -88,7 +88,7 @@ mod long {
             let (dir, size) = (tempfile::tempdir_in("/var/tmp").unwrap(), Mib(1));
             let (base, socket) = (create_base(dir.path().join("base"), size), dir.path().join("qmp"));
             let file = json!({ "driver": "file", "filename": base.path, "locking": "off" });
-            let mut qemu = Command::new(super::super::QEMU_BINARY);
+            let mut qemu = Command::new("qemu-system-x86_64");
             qemu.args("-M q35 -accel tcg -m 32 -nodefaults -display none -object iothread,id=io".split(' '))
                 .args(["-qmp", &format!("unix:{},server=on,wait=off", socket.display())])
                 .arg("-blockdev")

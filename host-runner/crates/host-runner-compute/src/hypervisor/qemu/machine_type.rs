@@ -4,6 +4,8 @@ use std::ops::RangeInclusive;
 
 use api::Hardware;
 
+use crate::sys::architecture::is_arm;
+
 /// Version for new guests, if available. Debian 12 and all later releases have it, so guests can migrate
 /// between them.
 const PREFERRED_VERSION: &str = "7.2";
@@ -15,17 +17,26 @@ pub enum Chipset {
     Q35,
     /// Conventional PCI, with an IDE controller.
     I440fx,
+    /// The ARM machine: PCIe, without a disk controller, a keyboard or VGA.
+    Virt,
 }
 
 impl Chipset {
     /// Returns the chipset of the machine type that the hardware section asks for.
     pub fn requested(hardware: &Hardware) -> Self {
-        (hardware.machine_type.as_deref()).map_or(Self::Q35, Self::from_machine_type)
+        (hardware.machine_type.as_deref()).map_or_else(Self::native, Self::from_machine_type)
+    }
+
+    /// Returns the default chipset of this host's architecture.
+    pub fn native() -> Self {
+        if is_arm() { Self::Virt } else { Self::Q35 }
     }
 
     pub fn from_machine_type(machine: &str) -> Self {
         if machine.contains(Self::I440fx.name()) || machine == Self::I440fx.alias() {
             Self::I440fx
+        } else if machine.starts_with(Self::Virt.name()) {
+            Self::Virt
         } else {
             Self::Q35
         }
@@ -35,6 +46,7 @@ impl Chipset {
         match self {
             Self::Q35 => "q35",
             Self::I440fx => "i440fx",
+            Self::Virt => "virt",
         }
     }
 
@@ -43,6 +55,7 @@ impl Chipset {
         match self {
             Self::Q35 => 1..=30,
             Self::I440fx => 2..=31,
+            Self::Virt => 1..=31,
         }
     }
 
@@ -51,13 +64,15 @@ impl Chipset {
         match self {
             Self::Q35 => "q35",
             Self::I440fx => "pc",
+            Self::Virt => "virt",
         }
     }
 
-    fn version_prefix(self) -> &'static str {
+    pub fn version_prefix(self) -> &'static str {
         match self {
             Self::Q35 => "pc-q35-",
             Self::I440fx => "pc-i440fx-",
+            Self::Virt => "virt-",
         }
     }
 

@@ -35,6 +35,7 @@ mod mirror_start;
 mod nbd_export;
 mod nic_placement;
 mod nics;
+mod package;
 mod pci_slots;
 mod platform;
 mod precopy;
@@ -77,6 +78,7 @@ use self::io_error_log::IoErrorLog;
 use self::machine_type::Chipset;
 pub use self::migration::{MigrationDestination, MigrationSource, PhaseProgress};
 pub use self::nbd_export::{NbdExport, QEMU_NBD};
+use self::package::package;
 use self::platform::PlatformDevices;
 use self::probe::QemuCapabilities;
 use self::qmp::{QemuRunState, Qmp};
@@ -103,8 +105,6 @@ use crate::storage::volume::LiveSnapshot;
 use crate::sys::blocking::spawn_blocking_thread;
 use crate::sys::fs::file_error;
 
-/// The QEMU binary, looked up in `PATH`.
-const QEMU_BINARY: &str = "qemu-system-x86_64";
 /// QEMU's log, in the runtime directory.
 const STDERR_FILE: &str = "stderr";
 /// File in the runtime directory with the number of free PCIe root ports for disk hot-plug.
@@ -126,12 +126,10 @@ pub const DESCRIPTOR: HypervisorDescriptor = HypervisorDescriptor {
     memory_overhead: command_line::memory_overhead,
     supports_network_limit: false,
     has_firmware: true,
-    install_hint: |_| QEMU_INSTALL_HINT,
+    install_hint: |_| package().install_hint,
     diagnose: |_| Box::pin(doctor::diagnose()),
     create: |files, hardware| Box::new(QemuDriver::new(files, hardware)),
 };
-
-const QEMU_INSTALL_HINT: &str = "install the qemu-system-x86 package";
 
 /// Returns the CPU models that guests can use on this host, and `+NAME` for each feature that it can add to one. Empty
 /// if QEMU does not run.
@@ -148,7 +146,7 @@ pub async fn confinement(
     let ids = unique_guest_user().map(|user| format!("{}:{}", user.uid, user.gid));
     let options = command_line::sandbox_options(ids.as_deref().map(|ids| (capabilities.run_as, ids)));
     Ok((
-        probe::find_binary().unwrap_or_else(|| QEMU_BINARY.into()),
+        probe::find_binary().unwrap_or_else(|| package().binary.into()),
         options,
     ))
 }
@@ -296,9 +294,9 @@ impl Hypervisor for QemuDriver {
 
     fn launch_blocker(&self) -> Option<LaunchBlocker> {
         probe::find_binary().is_none().then(|| LaunchBlocker {
-            reason: format!("{QEMU_BINARY} is not installed"),
-            remedy: QEMU_INSTALL_HINT,
-            remedy_without_fallback: QEMU_INSTALL_HINT,
+            reason: format!("{} is not installed", package().binary),
+            remedy: package().install_hint,
+            remedy_without_fallback: package().install_hint,
             caused_by_cpu: false,
         })
     }
@@ -400,7 +398,7 @@ impl Hypervisor for QemuDriver {
         let fds = fds.into_iter().chain(tpm_socket).chain(folder_sockets).collect();
         let options = SpawnOptions {
             hypervisor: HypervisorKind::Qemu,
-            path: Path::new(QEMU_BINARY),
+            path: Path::new(package().binary),
             arguments: &arguments,
             working_dir: socket_dir,
             stderr: &self.stderr_path(config.id),

@@ -52,7 +52,7 @@ impl NicPlacement {
             .map(|index| config.requested.nic(index).pci_address)
             .collect();
         let by_bus = || (requested.iter().flatten()).filter(|address| address.physical_slot.is_none());
-        let has_pcie = Chipset::requested(&config.requested) == Chipset::Q35;
+        let has_pcie = Chipset::requested(&config.requested) != Chipset::I440fx;
         let bridge_of = |bus: u8| {
             let slots = by_bus()
                 .filter(|address| address.bus == bus)

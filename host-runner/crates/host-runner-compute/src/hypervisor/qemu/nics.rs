@@ -14,6 +14,7 @@ use crate::hypervisor::{GuestNic, LaunchConfig};
 use crate::network::forward_listen_address;
 use crate::state::device_name::device_name;
 use crate::state::port_forwards::PortForwards;
+use crate::sys::architecture::is_arm;
 
 /// Each queue pair takes a vhost thread and two interrupt vectors, and more than this rarely helps.
 const QUEUE_PAIRS_MAX: u32 = 8;
@@ -67,6 +68,8 @@ pub fn add_nics(line: &mut CommandLine, config: &LaunchConfig) {
         let backend = backend(config, line.hardware, nic, index);
         line.option("-netdev", backend);
         let boot = match boot_order::boot_index(config, BootDeviceKind::Nic, index) {
+            // The firmware has a driver of its own.
+            Some(position) if is_arm() => format!("bootindex={position},romfile="),
             Some(position) if line.hardware.has_padded_roms => {
                 format!("bootindex={position},romsize={ROM_BYTES}")
             }

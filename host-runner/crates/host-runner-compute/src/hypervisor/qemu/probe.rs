@@ -17,15 +17,16 @@ use tokio::process::Command;
 use tokio::sync::Mutex;
 use tokio::time::timeout;
 
-use super::QEMU_BINARY;
 use super::command_line::Accelerator;
 use super::cpu_model;
 use super::disk_tuning::AioEngine;
+use super::package::package;
 use super::qmp::Qmp;
 use super::version::QemuVersion;
 use crate::hypervisor::kvm_conflict::detect_kvm_conflict;
 use crate::hypervisor::process::{kill_on_agent_exit, sanitize};
 use crate::hypervisor::{HypervisorError, LOG_BYTES_MAX};
+use crate::sys::architecture::is_arm;
 use crate::sys::which::find_in_path;
 
 /// Timeout for a capability or version probe. It normally takes 0.2 s, but 100 times longer on a busy host
@@ -91,7 +92,7 @@ pub async fn capabilities(accelerator: Accelerator) -> Result<Arc<QemuCapabiliti
     static CACHE: Mutex<Option<CachedProbe>> = Mutex::const_new(None);
     let spawn_error = |err| HypervisorError::Spawn {
         hypervisor: HypervisorKind::Qemu,
-        program: QEMU_BINARY.to_owned(),
+        program: package().binary.to_owned(),
         err,
     };
     let program = find_binary().ok_or_else(|| spawn_error(io::ErrorKind::NotFound.into()))?;
@@ -121,7 +122,7 @@ pub async fn capabilities(accelerator: Accelerator) -> Result<Arc<QemuCapabiliti
 
 /// Returns the path of the installed QEMU.
 pub fn find_binary() -> Option<PathBuf> {
-    find_in_path(QEMU_BINARY, &std::env::var_os("PATH").unwrap_or_default())
+    find_in_path(package().binary, &std::env::var_os("PATH").unwrap_or_default())
 }
 
 /// Starts QEMU with `-machine none` and queries it.
@@ -132,8 +133,9 @@ async fn probe_binary(program: &Path, accelerator: Accelerator) -> Result<QemuCa
             None => (
                 format!("{} did not report its capabilities: {cause}", program.display()),
                 format!(
-                    "check that `{} --version` works, and reinstall it: `sudo apt-get install --reinstall qemu-system-x86`",
-                    program.display()
+                    "check that `{} --version` works, and {}",
+                    program.display(),
+                    package().reinstall
                 ),
             ),
         };
@@ -203,7 +205,12 @@ impl QemuCapabilities {
             run_as: RunAs::from_options(&options),
             machine_types: machines.into_iter().flat_map(names).collect(),
             clipboard: chardevs.iter().any(|chardev| chardev.name == "qemu-vdagent"),
-            cpu_models: query_cpu_models(qmp).await?,
+            // Under KVM, an ARM guest can only have its host's CPU.
+            cpu_models: if is_arm() {
+                Vec::new()
+            } else {
+                query_cpu_models(qmp).await?
+            },
             aio_engines: try_aio_engines(qmp, program).await?,
             version: qmp.version().await?,
         })
@@ -308,7 +315,7 @@ mod tests {
     }
 
     fn write_fake_qemu(dir: &Path, script: &str) -> PathBuf {
-        let path = dir.join(QEMU_BINARY);
+        let path = dir.join(package().binary);
         std::fs::write(&path, script).unwrap();
         std::fs::set_permissions(&path, std::fs::Permissions::from_mode(0o755)).unwrap();
         path

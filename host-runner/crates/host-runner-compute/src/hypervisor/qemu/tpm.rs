@@ -16,6 +16,7 @@ use crate::hypervisor::cgroups::GuestCgroup;
 use crate::hypervisor::firmware_state::{self, TPM_DIR, TPM_LOCK_FILE};
 use crate::hypervisor::process::{self, ProcessHandle, SpawnOptions};
 use crate::hypervisor::{GuestUser, HypervisorError};
+use crate::sys::architecture::is_arm;
 use crate::sys::fs::{file_error, remove_file_if_exists, write_private};
 use crate::sys::which::find_in_path;
 
@@ -124,7 +125,8 @@ impl Tpm {
 pub fn add_tpm(line: &mut CommandLine, socket: &OwnedFd) {
     line.option("-chardev", format!("socket,id=tpm,fd={}", socket.as_raw_fd()));
     line.option("-tpmdev", "emulator,id=tpm,chardev=tpm");
-    line.option("-device", "tpm-crb,tpmdev=tpm");
+    let model = if is_arm() { "tpm-tis-device" } else { "tpm-crb" };
+    line.option("-device", format!("{model},tpmdev=tpm"));
 }
 
 /// Returns swtpm's error if QEMU failed to start because of its TPM. QEMU itself reports only a failed command.

@@ -9,15 +9,18 @@ use api::{Firmware, HypervisorKind};
 use sha2::{Digest as _, Sha256};
 
 use super::arguments::CommandLine;
+use super::machine_type::Chipset;
 use super::secure_boot;
 use super::uefi_descriptors::{self, UefiFirmware};
-use crate::hypervisor::firmware_state::UEFI_VARIABLES_FILE;
+use crate::hypervisor::firmware_state::{ARM_FLASH_BYTES, UEFI_VARIABLES_FILE, read_file};
 use crate::hypervisor::variable_store::VariableStore;
 use crate::hypervisor::{HypervisorError, LaunchConfig};
+use crate::sys::architecture::is_arm;
 use crate::sys::fs::{FileError, file_error, write_atomic};
 
 /// Remedy for missing UEFI firmware.
-pub const UEFI_INSTALL_HINT: &str = "install the ovmf package (edk2-ovmf on some distributions)";
+pub const UEFI_INSTALL_HINT: &str =
+    "install the ovmf package (edk2-ovmf on some distributions, qemu-efi-aarch64 on ARM)";
 
 /// Returns whether usable UEFI firmware is installed.
 pub fn has_uefi() -> bool {
@@ -28,16 +31,24 @@ pub fn has_uefi() -> bool {
 pub fn firmware_kinds() -> Vec<Firmware> {
     let installed = uefi_descriptors::installed();
     let uefi = [(Firmware::Uefi, false), (Firmware::SecureBoot, true)].into_iter();
-    let uefi = uefi.filter(|(_, secure_boot)| !candidates(&installed, "pc-q35-", *secure_boot).is_empty());
+    let uefi = uefi.filter(|(_, secure_boot)| {
+        !candidates(&installed, Chipset::native().version_prefix(), *secure_boot).is_empty()
+    });
     let uefi = uefi.map(|(kind, _)| kind);
-    [Firmware::Bios].into_iter().chain(uefi).collect()
+    (!is_arm())
+        .then_some(Firmware::Bios)
+        .into_iter()
+        .chain(uefi)
+        .collect()
 }
 
 /// Returns whether a new Secure Boot guest would lack Microsoft's certificates of 2023.
 pub fn has_outdated_certificates() -> bool {
     let installed = uefi_descriptors::installed();
-    (candidates(&installed, "pc-q35-", true).into_iter().next())
-        .is_some_and(secure_boot::lacks_current_certificates)
+    (candidates(&installed, Chipset::native().version_prefix(), true)
+        .into_iter()
+        .next())
+    .is_some_and(secure_boot::lacks_current_certificates)
 }
 
 /// Returns the firmware that suits a machine type, best first.
@@ -94,10 +105,7 @@ impl UefiSetup {
         dir: &Path,
     ) -> Result<Self, HypervisorError> {
         let variables = dir.join(UEFI_VARIABLES_FILE);
-        let current = match std::fs::read(&variables) {
-            Err(err) if err.kind() == std::io::ErrorKind::NotFound => None,
-            result => Some(result.map_err(file_error("read", &variables))?),
-        };
+        let current = read_file(&variables)?;
         let secure_boot = requirements.secure_boot == Some(true);
         let candidates = candidates(installed, requirements.machine, secure_boot);
         let size = current.as_ref().map(Vec::len);
@@ -147,7 +155,13 @@ impl UefiSetup {
     pub fn write_variables(&self) -> Result<(), FileError> {
         self.writes
             .iter()
-            .try_for_each(|(path, bytes)| write_atomic(path, bytes))
+            .try_for_each(|(path, bytes)| write_atomic(path, bytes))?;
+        if self.firmware.flash_size() != ARM_FLASH_BYTES {
+            return Ok(());
+        }
+        let file = std::fs::File::options().write(true).open(&self.variables);
+        file.and_then(|file| file.set_len(ARM_FLASH_BYTES))
+            .map_err(file_error("extend", &self.variables))
     }
 
     /// Adds the firmware's flash devices. QEMU merges repeated `-machine` options.

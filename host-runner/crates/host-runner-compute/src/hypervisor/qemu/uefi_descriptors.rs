@@ -9,7 +9,9 @@ use std::path::{Path, PathBuf};
 
 use serde::Deserialize;
 
+use crate::hypervisor::firmware_state::{ARM_FLASH_BYTES, used_flash_bytes};
 use crate::storage::disks::{DiskFile, DiskReader, LayerFormat};
+use crate::sys::architecture::host_architecture;
 use crate::sys::fs::{FileError, file_error};
 
 /// Descriptor directories, with the administrator's overrides first.
@@ -43,7 +45,12 @@ impl UefiFirmware {
 
     /// Returns the size of the variable store in bytes.
     pub fn variables_size(&self) -> usize {
-        usize::try_from(self.template.virtual_size).unwrap_or_default()
+        usize::try_from(used_flash_bytes(self.flash_size())).unwrap_or_default()
+    }
+
+    /// Returns the size that QEMU requires of the variable store's file.
+    pub fn flash_size(&self) -> u64 {
+        self.template.virtual_size
     }
 
     /// Returns the raw contents of the initial variable store.
@@ -109,7 +116,9 @@ impl FirmwareDescriptor {
         let open = |file: FlashFile| flash_file(file.filename, LayerFormat::from_name(&file.format)?);
         let mut targets = self.targets.into_iter();
         Some(UefiFirmware {
-            machines: targets.find(|target| target.architecture == "x86_64")?.machines,
+            machines: targets
+                .find(|target| target.architecture == host_architecture().name())?
+                .machines,
             code: open(self.mapping.executable)?,
             template: open(self.mapping.nvram_template)?,
             requires_smm: has_feature("requires-smm"),
@@ -128,7 +137,7 @@ fn flash_file(path: PathBuf, format: LayerFormat) -> Option<DiskFile> {
             u64::from_be_bytes(size)
         }
     };
-    (virtual_size <= FLASH_BYTES_MAX).then_some(DiskFile {
+    (virtual_size <= FLASH_BYTES_MAX || virtual_size == ARM_FLASH_BYTES).then_some(DiskFile {
         path,
         format,
         virtual_size,

@@ -68,6 +68,12 @@ pub(super) fn configure(command: &mut Command, sockets: Vec<OwnedFd>, cpu_time: 
     Ok(())
 }
 
+/// The `libc` crate does not define it for ARM. Source: Linux, `include/uapi/asm-generic/unistd.h`.
+#[cfg(target_arch = "aarch64")]
+const SYS_RENAMEAT: i64 = 38;
+#[cfg(not(target_arch = "aarch64"))]
+const SYS_RENAMEAT: i64 = libc::SYS_renameat;
+
 /// Builds the seccomp deny list. Denied calls fail with `EPERM`.
 fn seccomp_filter() -> Result<BpfProgram, BackendError> {
     let mut rules: BTreeMap<i64, Vec<SeccompRule>> = [
@@ -84,17 +90,24 @@ fn seccomp_filter() -> Result<BpfProgram, BackendError> {
         // inspect.
         libc::SYS_io_uring_setup,
         libc::SYS_openat2,
+        #[cfg(target_arch = "x86_64")]
         libc::SYS_creat,
+        #[cfg(target_arch = "x86_64")]
         libc::SYS_unlink,
         libc::SYS_unlinkat,
+        #[cfg(target_arch = "x86_64")]
         libc::SYS_rename,
-        libc::SYS_renameat,
+        SYS_RENAMEAT,
         libc::SYS_renameat2,
         libc::SYS_truncate,
     ]
     .map(|syscall| (syscall, Vec::new()))
     .into();
-    for (syscall, flags_arg) in [(libc::SYS_open, 1), (libc::SYS_openat, 2)] {
+    for (syscall, flags_arg) in [
+        #[cfg(target_arch = "x86_64")]
+        (libc::SYS_open, 1),
+        (libc::SYS_openat, 2),
+    ] {
         let mode = |mode: u64| {
             let mask = SeccompCmpOp::MaskedEq(ACCESS_MODE_MASK);
             let condition = SeccompCondition::new(flags_arg, SeccompCmpArgLen::Dword, mask, mode)?;

@@ -1,0 +1,128 @@
+//! Arguments of `millpondctl web-console` and `millpondctl certificate`.
+
+use std::path::PathBuf;
+
+use clap::{ArgGroup, Args, Subcommand};
+use uuid::Uuid;
+
+use super::{JsonArgs, TargetArgs, WaitArgs};
+
+/// Subcommands of `web-console`.
+#[derive(Debug, Subcommand)]
+pub enum WebConsoleCommand {
+    /// Show the console's addresses, and which hosts serve it
+    Status(PoolQueryArgs),
+    /// Serve the console from the pool's hosts, or change its settings; those that you omit stay as they are
+    ///
+    /// To sign in, add a user with `user add NAME --role admin`, and enter their secret as the access key.
+    Enable(Box<WebConsoleEnableArgs>),
+    /// Stop the console and end its sessions; users keep their passkeys and passwords
+    Disable(TargetArgs),
+    /// List the browsers that are signed in
+    Sessions(PoolQueryArgs),
+    /// End a user's sessions
+    SignOut {
+        #[command(flatten)]
+        target: TargetArgs,
+        /// Name of the user
+        user: String,
+        /// End only the session with this ID
+        #[arg(long, value_name = "ID")]
+        session: Option<Uuid>,
+    },
+}
+
+/// Options of a command that prints something that all hosts share.
+#[derive(Debug, Args)]
+pub struct PoolQueryArgs {
+    #[command(flatten)]
+    pub target: TargetArgs,
+
+    #[command(flatten)]
+    pub output: JsonArgs,
+}
+
+/// Options of `web-console enable`.
+#[derive(Debug, Args)]
+pub struct WebConsoleEnableArgs {
+    #[command(flatten)]
+    pub query: PoolQueryArgs,
+
+    /// Hosts that serve it, or `all`, which includes those that join later [default: all]
+    #[arg(long, value_name = "HOST,...", value_delimiter = ',')]
+    pub hosts: Vec<String>,
+
+    /// TCP port [default: 4170]
+    #[arg(long)]
+    pub port: Option<u16>,
+
+    /// DNS name at which users open it, which passkeys need; an empty value clears it
+    #[arg(long, value_name = "NAME")]
+    pub domain: Option<String>,
+
+    /// Hours after which a user must sign in again [default: 12]
+    #[arg(long, value_name = "HOURS")]
+    pub session_hours: Option<u16>,
+
+    /// File with the SSH public keys for instances that are created in the console
+    #[arg(long, value_name = "FILE")]
+    pub ssh_keys: Option<PathBuf>,
+
+    /// JSON file with the settings of an identity provider
+    #[arg(long, value_name = "FILE")]
+    pub oidc: Option<PathBuf>,
+
+    /// Remove the identity provider
+    #[arg(long, conflicts_with = "oidc")]
+    pub no_oidc: bool,
+}
+
+/// Subcommands of `certificate`.
+#[derive(Debug, Subcommand)]
+pub enum CertificateCommand {
+    /// List the certificates that the pool keeps
+    List(PoolQueryArgs),
+    /// Obtain and renew a certificate by ACME, or upload one
+    ///
+    /// The authority must reach port 80 of a host under each domain. Ordering accepts its terms of service.
+    Set(Box<CertificateSetArgs>),
+    /// Delete a certificate; a service returns to the one in its own settings, or to plain text
+    Remove(CertificateOwnerArgs),
+}
+
+/// Selects a certificate by what uses it.
+#[derive(Debug, Args)]
+pub struct CertificateOwnerArgs {
+    #[command(flatten)]
+    pub target: TargetArgs,
+
+    /// `web-console`, or the name or ID of a service
+    pub name: String,
+}
+
+/// Options of `certificate set`.
+#[derive(Debug, Args)]
+#[command(group = ArgGroup::new("source").required(true))]
+pub struct CertificateSetArgs {
+    #[command(flatten)]
+    pub owner: CertificateOwnerArgs,
+
+    /// DNS names to order it for
+    #[arg(long, value_name = "NAME,...", value_delimiter = ',', group = "source")]
+    pub domains: Vec<String>,
+
+    /// ACME directory of the authority [default: that of Let's Encrypt]
+    #[arg(long, value_name = "URL", conflicts_with = "file")]
+    pub directory: Option<String>,
+
+    /// PEM file with a root certificate to trust for the directory
+    #[arg(long, value_name = "FILE", requires = "directory")]
+    pub directory_ca: Option<PathBuf>,
+
+    /// PEM file with a certificate, its chain and its key
+    #[arg(long, value_name = "FILE", group = "source")]
+    pub file: Option<PathBuf>,
+
+    #[command(flatten)]
+    pub wait: WaitArgs,
+}

@@ -1,0 +1,115 @@
+//! `certificate`: lists, orders, uploads and removes the certificates of the web console and of services.
+
+use std::path::PathBuf;
+use std::process::ExitCode;
+
+use api::{AcmeOrder, CertificateStatus, ErrorCode, SetCertificate, WEB_CONSOLE_CERTIFICATE};
+use uuid::Uuid;
+
+use super::client::{AgentClient, RequestError};
+use super::lookup::find_by_name_or_id;
+use super::output::print_json;
+use super::table::{Align, Table};
+use super::wait::Waiter;
+use super::{CommandError, print, print_notice, refusal, text_file};
+use crate::args::{CertificateCommand, CertificateOwnerArgs, CertificateSetArgs, CommonArgs};
+
+const PEM_BYTES_MAX: u64 = 32 << 10;
+
+/// Runs a `certificate` subcommand.
+pub async fn run(common: &CommonArgs, command: CertificateCommand) -> Result<ExitCode, CommandError> {
+    match command {
+        CertificateCommand::List(args) => {
+            let certificates = list(&AgentClient::connect(common, &args.target).await?).await?;
+            if args.output.json {
+                print_json(&certificates)?;
+            } else {
+                print(&format_table(certificates))?;
+            }
+        }
+        CertificateCommand::Set(args) => set(common, *args).await?,
+        CertificateCommand::Remove(owner) => {
+            let (agent, id) = connect(common, &owner).await?;
+            let removed = agent.client.remove_certificate(&agent.context, id).await;
+            removed.map_err(|err| agent.wrap_error(err))?;
+            print_notice(&format!("removed the certificate of {}", owner.name));
+        }
+    }
+    Ok(ExitCode::SUCCESS)
+}
+
+async fn set(common: &CommonArgs, args: CertificateSetArgs) -> Result<(), CommandError> {
+    let read = |path: Option<PathBuf>| path.map(|path| text_file::read(&path, PEM_BYTES_MAX)).transpose();
+    let order = AcmeOrder {
+        domains: args.domains,
+        directory: args.directory,
+        directory_ca: read(args.directory_ca)?,
+    };
+    let request = SetCertificate {
+        acme: args.file.is_none().then_some(order),
+        pem: read(args.file)?,
+    };
+    let (agent, id) = connect(common, &args.owner).await?;
+    let stored = agent.client.set_certificate(&agent.context, id, &request).await;
+    stored.map_err(|err| agent.wrap_error(err))?;
+    if let Some(waiter) = Waiter::if_requested(args.wait) {
+        let poll = async || match list(&agent).await?.into_iter().find(|status| status.id == id) {
+            Some(CertificateStatus {
+                problem: Some(problem),
+                ..
+            }) => Err(refusal(ErrorCode::WrongState, problem)),
+            status => Ok(status.filter(|status| !status.is_pending)),
+        };
+        waiter.until("the certificate", poll).await?;
+    } else if request.acme.is_some() {
+        print_notice("ordered the certificate; `millpondctl certificate list` shows the result");
+        return Ok(());
+    }
+    print_notice(&format!("{} has the certificate", args.owner.name));
+    Ok(())
+}
+
+/// Also returns the certificate's ID.
+async fn connect(
+    common: &CommonArgs,
+    owner: &CertificateOwnerArgs,
+) -> Result<(AgentClient, Uuid), CommandError> {
+    let agent = AgentClient::connect(common, &owner.target).await?;
+    let services = agent.services().await?;
+    let owners = services
+        .iter()
+        .map(|service| (service.id, service.spec.name.as_str()));
+    let candidates = owners
+        .chain([(WEB_CONSOLE_CERTIFICATE, "web-console")])
+        .map(|(id, name)| (id, name, id));
+    let id =
+        find_by_name_or_id("service", "in this pool", candidates, &owner.name).map_err(RequestError::Name)?;
+    Ok((agent, id))
+}
+
+async fn list(agent: &AgentClient) -> Result<Vec<CertificateStatus>, RequestError> {
+    agent
+        .client
+        .certificates(&agent.context)
+        .await
+        .map_err(|err| agent.wrap_error(err))
+}
+
+fn format_table(certificates: Vec<CertificateStatus>) -> String {
+    let mut table = Table::new(0, &[Align::Left; 4]);
+    table.row(["NAME", "DOMAINS", "EXPIRES", "STATE"]);
+    for status in certificates {
+        let state = if status.is_pending { "ordered" } else { "in use" };
+        table.row([
+            status.name,
+            status
+                .acme
+                .map_or_else(|| "(uploaded)".to_owned(), |order| order.domains.join(",")),
+            status
+                .expires_at
+                .map_or_else(|| "-".to_owned(), |at| at.0.strftime("%F").to_string()),
+            status.problem.unwrap_or_else(|| state.to_owned()),
+        ]);
+    }
+    table.to_string()
+}

@@ -1,0 +1,155 @@
+//! `web-console`: enables the web console, and lists and ends its sessions.
+
+use std::process::ExitCode;
+
+use api::{ErrorCode, WebConsoleSettings};
+
+use super::client::AgentClient;
+use super::formatting::{pluralize, sanitize_line, wire_name};
+use super::output::{OnHost, print_json};
+use super::table::{Align, Table};
+use super::{CommandError, print, print_notice, refusal, text_file};
+use crate::args::{CommonArgs, WebConsoleCommand, WebConsoleEnableArgs};
+
+const FILE_BYTES_MAX: u64 = 64 << 10;
+
+/// Runs a `web-console` subcommand.
+pub async fn run(common: &CommonArgs, command: WebConsoleCommand) -> Result<ExitCode, CommandError> {
+    let target = match &command {
+        WebConsoleCommand::Status(args) | WebConsoleCommand::Sessions(args) => &args.target,
+        WebConsoleCommand::Enable(args) => &args.query.target,
+        WebConsoleCommand::Disable(target) | WebConsoleCommand::SignOut { target, .. } => target,
+    };
+    let agent = AgentClient::connect(common, target).await?;
+    let (client, context, wrap) = (&agent.client, &agent.context, |err| agent.wrap_error(err));
+    match command {
+        WebConsoleCommand::Status(args) => print_status(&agent, args.output.json).await?,
+        WebConsoleCommand::Enable(args) => {
+            let mut settings = client
+                .web_console(context)
+                .await
+                .map_err(wrap)?
+                .settings
+                .unwrap_or_default();
+            apply_options(&agent, &args, &mut settings)?;
+            client
+                .enable_web_console(context, &settings)
+                .await
+                .map_err(wrap)?;
+            print_status(&agent, args.query.output.json).await?;
+        }
+        WebConsoleCommand::Disable(_) => {
+            client.disable_web_console(context).await.map_err(wrap)?;
+            print_notice("disabled the web console");
+        }
+        WebConsoleCommand::Sessions(args) if args.output.json => {
+            print_json(&client.web_sessions(context).await.map_err(wrap)?)?;
+        }
+        WebConsoleCommand::Sessions(_) => {
+            let mut table = Table::new(0, &[Align::Left; 5]);
+            table.row(["USER", "METHOD", "ADDRESS", "SINCE", "ID"]);
+            for session in client.web_sessions(context).await.map_err(wrap)? {
+                let since = session.started_at.0.strftime("%F %R UTC").to_string();
+                let address = sanitize_line(&session.origin.address);
+                table.row([
+                    session.user_name,
+                    wire_name(session.origin.method),
+                    address,
+                    since,
+                    session.id.to_string(),
+                ]);
+            }
+            print(&table.to_string())?;
+        }
+        WebConsoleCommand::SignOut { user, session, .. } => {
+            let user = agent.find_user(&user).await?;
+            let mut sessions = client.web_sessions(context).await.map_err(wrap)?;
+            sessions.retain(|listed| listed.user == user.id && session.is_none_or(|id| id == listed.id));
+            for listed in &sessions {
+                client
+                    .end_web_session(context, user.id, listed.id)
+                    .await
+                    .map_err(wrap)?;
+            }
+            print_notice(&format!(
+                "ended {} of {}",
+                pluralize(sessions.len(), "session"),
+                user.spec.name
+            ));
+        }
+    }
+    Ok(ExitCode::SUCCESS)
+}
+
+fn apply_options(
+    agent: &AgentClient,
+    args: &WebConsoleEnableArgs,
+    settings: &mut WebConsoleSettings,
+) -> Result<(), CommandError> {
+    if args.hosts == ["all"] {
+        settings.hosts.clear();
+    } else if !args.hosts.is_empty() {
+        let hosts = args
+            .hosts
+            .iter()
+            .map(|name| agent.find_host(name).map(|host| host.host_id()));
+        settings.hosts = hosts.collect::<Result<_, _>>()?;
+    }
+    settings.port = args.port.unwrap_or(settings.port);
+    settings.session_hours = args.session_hours.unwrap_or(settings.session_hours);
+    settings.domain = args.domain.clone().or(settings.domain.take());
+    if let Some(path) = &args.ssh_keys {
+        // The agent splits the text into keys.
+        settings.ssh_keys = vec![text_file::read(path, FILE_BYTES_MAX)?];
+    }
+    if let Some(path) = &args.oidc {
+        let provider = input::json::from_str(&text_file::read(path, FILE_BYTES_MAX)?);
+        settings.oidc = provider.map_err(|error| {
+            refusal(
+                ErrorCode::MalformedRequest,
+                format!("{}: {error}", path.display()),
+            )
+        })?;
+    } else if args.no_oidc {
+        settings.oidc = None;
+    }
+    Ok(())
+}
+
+async fn print_status(agent: &AgentClient, is_json: bool) -> Result<(), CommandError> {
+    let statuses = agent
+        .on_each_host(async |host: &AgentClient| host.client.web_console(&host.context).await)
+        .await?;
+    if is_json {
+        return print_json(
+            &statuses
+                .iter()
+                .map(|(host, status)| OnHost::new(host, status))
+                .collect::<Vec<_>>(),
+        );
+    }
+    let Some((first, settings)) = statuses
+        .iter()
+        .find_map(|(_, status)| Some((status, status.settings.as_ref()?)))
+    else {
+        return Ok(print(
+            "the web console is disabled; enable it with `millpondctl web-console enable`",
+        )?);
+    };
+    print(&first.urls.join("\n"))?;
+    if let Some(fingerprint) = &first.fingerprint {
+        print(&format!(
+            "\nThe certificate is self-signed, with the SHA-256 fingerprint\n{fingerprint}"
+        ))?;
+    }
+    let mut table = Table::new(0, &[Align::Left; 2]);
+    table.row(["HOST", "STATE"]);
+    for (host, status) in statuses
+        .iter()
+        .filter(|(host, _)| settings.includes(host.host_id()))
+    {
+        let state = if status.is_running { "serving" } else { "starting" };
+        table.row([host.host_name(), status.problem.as_deref().unwrap_or(state)]);
+    }
+    Ok(print(&format!("\n{table}"))?)
+}

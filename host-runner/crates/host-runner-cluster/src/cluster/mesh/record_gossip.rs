@@ -1,0 +1,60 @@
+//! Spreads the [pool records](crate::cluster::records).
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use api::client::Client;
+use api::{ApiError, PoolRecord, RecordSet};
+use tokio_util::sync::CancellationToken;
+
+use super::ClusterNetwork;
+use super::gossip::GOSSIP_INTERVAL;
+use crate::sys::periodic::BackgroundTask;
+
+const ANNOUNCE_TIMEOUT: Duration = Duration::from_secs(2);
+
+impl ClusterNetwork {
+    /// Polls the peers' records until `cancel` fires.
+    pub fn run_record_gossip(self: Arc<Self>, cancel: CancellationToken) -> BackgroundTask {
+        Box::pin(async move {
+            let records = &self.records;
+            let fetch = |client: Client, context| async move {
+                client.records(&context, "", Some(&records.revision(""))).await
+            };
+            let merge = |copies: Vec<RecordSet>| {
+                if let Err(error) =
+                    self.merge_records(copies.into_iter().flat_map(|set| set.records).collect())
+                {
+                    tracing::warn!(%error, "cannot store the pool records");
+                }
+                std::future::ready(())
+            };
+            self.run_gossip(GOSSIP_INTERVAL, &cancel, fetch, merge).await;
+        })
+    }
+
+    /// Merges records from another host, and returns whether anything changed.
+    pub fn merge_records(&self, records: Vec<PoolRecord>) -> Result<bool, ApiError> {
+        if let Ok(pool) = self.host_info.cluster_config() {
+            let followed = self
+                .records
+                .follow_pool(pool.id, pool.is_alone(self.host_info.current().id));
+            followed.map_err(|error| error.to_api())?;
+        }
+        if records.is_empty() {
+            return Ok(false);
+        }
+        self.records.merge(records).map_err(|error| error.to_api())
+    }
+
+    /// Stores records, and sends them to the peers that are up. The others fetch them later.
+    pub async fn publish(&self, records: Vec<PoolRecord>) -> Result<(), ApiError> {
+        self.records.admit(&records)?;
+        if !records.is_empty() && self.merge_records(records.clone())? {
+            let set = &RecordSet::from(records);
+            let send = |client: Client, context| async move { client.merge_records(&context, set).await };
+            Box::pin(self.announce(ANNOUNCE_TIMEOUT, send)).await;
+        }
+        Ok(())
+    }
+}

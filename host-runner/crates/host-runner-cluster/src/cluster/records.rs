@@ -1,0 +1,296 @@
+//! This host's copy of the [pool records](PoolRecord).
+//!
+//! | Key | Content |
+//! |---|---|
+//! | `shared/…` | Templates and settings, which the desktop apps and the web console read and write |
+//! | `web-console/…` | The console's settings and its self-signed certificate |
+//! | `accounts/USER/…`, `sessions/USER/…` | A user's credentials and sessions |
+//! | `certificates/ID/…`, `acme-account` | The certificates of the console and of services |
+
+use std::path::Path;
+use std::sync::Arc;
+
+use api::{ApiError, ErrorCode, PoolRecord, RECORD_BYTES_MAX, RecordSet};
+use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
+use uuid::Uuid;
+
+use super::pool_scope::PoolScope;
+use super::replicated::{Replicated, ReplicatedState};
+use crate::host::revision;
+use crate::state::tombstones::{Deletable as _, Tombstones, key_for_name};
+use crate::sys::fs::FileError;
+use crate::sys::steady_clock::trusted_now;
+
+pub const WEB_CONSOLE_SETTINGS: &str = "web-console/settings";
+/// Above this, only deletions, changes and what other hosts have already accepted are stored. Sessions, which expire,
+/// have a limit per user instead.
+const RECORDS_MAX: usize = 20_000;
+const LISTED_DELETIONS_MAX: usize = 200;
+
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
+struct StoredRecords {
+    scope: PoolScope,
+    /// The pool that this host was last in, even if alone.
+    pool: Option<Uuid>,
+    /// Ordered by key.
+    records: Vec<PoolRecord>,
+}
+
+impl StoredRecords {
+    fn position(&self, key: &str) -> Result<usize, usize> {
+        self.records
+            .binary_search_by(|record| record.key.as_str().cmp(key))
+    }
+
+    fn get(&self, key: &str) -> Option<&PoolRecord> {
+        self.records.get(self.position(key).ok()?)
+    }
+
+    fn below(&self, prefix: &str) -> &[PoolRecord] {
+        let rest = &self.records[self.position(prefix).unwrap_or_else(|first| first)..];
+        &rest[..rest.partition_point(|record| record.key.starts_with(prefix))]
+    }
+}
+
+impl ReplicatedState for StoredRecords {
+    type Shared = Vec<PoolRecord>;
+
+    const FILE_NAME: &str = "records.json";
+
+    fn shared(&self) -> Vec<PoolRecord> {
+        self.records.clone()
+    }
+
+    fn merge(&mut self, incoming: Vec<PoolRecord>, _: &Tombstones) -> Result<(), FileError> {
+        for record in incoming {
+            match self.position(&record.key) {
+                Ok(index) if record.supersedes(&self.records[index]) => self.records[index] = record,
+                Ok(_) => {}
+                Err(index) => self.records.insert(index, record),
+            }
+        }
+        Ok(())
+    }
+
+    fn settle(&mut self, before: &Self, tombstones: &Tombstones) -> Result<(), FileError> {
+        let (now, pool) = (trusted_now(), self.scope.pool());
+        self.records
+            .retain(|record| record.expires_at.is_none_or(|end| now < end));
+        let live = self.records.iter().filter(|record| !record.is_deleted()).count();
+        tombstones.settle(
+            &mut self.records,
+            &before.records,
+            live + LISTED_DELETIONS_MAX,
+            |record| key_for_name(pool, &record.key),
+        )
+    }
+
+    /// A host that has left must neither keep the pool's private keys nor let its users in.
+    fn follow_pool(&mut self, pool: Uuid, is_alone: bool) {
+        let had_left = self.scope.has_left();
+        let _discarded_earlier = self.scope.follow(pool, is_alone);
+        if self.scope.has_left() && !had_left {
+            self.records.clear();
+        }
+        // A host that joins a pool must not replace its domain, identity provider or certificates.
+        if self.pool.replace(pool).is_some_and(|previous| previous != pool) {
+            let is_setting = |record: &&mut PoolRecord| {
+                ["web-console/", "certificates/", "acme-"]
+                    .iter()
+                    .any(|prefix| record.key.starts_with(prefix))
+            };
+            for record in self.records.iter_mut().filter(is_setting) {
+                record.version = 1;
+            }
+        }
+    }
+}
+
+/// Read records here, and write them with [`ClusterNetwork::publish`](super::mesh::ClusterNetwork::publish).
+#[derive(Debug)]
+pub struct RecordStore(Replicated<StoredRecords>);
+
+impl RecordStore {
+    pub fn open(state_dir: &Path, tombstones: &Arc<Tombstones>) -> Self {
+        Self(Replicated::open(state_dir, tombstones))
+    }
+
+    pub fn get<T: DeserializeOwned>(&self, key: &str) -> Option<T> {
+        self.0.state().get(key)?.parse()
+    }
+
+    /// Returns the records whose key starts with `prefix`, including deletions.
+    pub fn list(&self, prefix: &str) -> Vec<PoolRecord> {
+        self.0.state().below(prefix).to_vec()
+    }
+
+    pub fn revision(&self, prefix: &str) -> String {
+        revision(&self.0.state().below(prefix)).unwrap_or_default()
+    }
+
+    /// Like [`list`](Self::list), but without the records if the caller has their revision.
+    pub fn query(&self, prefix: &str, known_revision: Option<&str>) -> RecordSet {
+        let revision = self.revision(prefix);
+        let records = if known_revision == Some(&revision) {
+            Vec::new()
+        } else {
+            self.list(prefix)
+        };
+        RecordSet { revision, records }
+    }
+
+    /// Returns the record that would replace the stored one. A `null` deletes it.
+    pub fn edit(&self, key: &str, value: Value) -> PoolRecord {
+        let state = self.0.state();
+        let previous = state.get(key);
+        let deleted_at = || {
+            self.0
+                .tombstones()
+                .version(key_for_name(state.scope.pool(), key))?
+                .try_into()
+                .ok()
+        };
+        PoolRecord {
+            expires_at: previous.and_then(|record| record.expires_at),
+            ..PoolRecord::edited(
+                key,
+                value,
+                previous.map(|record| record.version).or_else(deleted_at),
+                trusted_now(),
+            )
+        }
+    }
+
+    /// Returns the records that would delete all whose key starts with `prefix`.
+    pub fn deletions(&self, prefix: &str) -> Vec<PoolRecord> {
+        let live = self
+            .list(prefix)
+            .into_iter()
+            .filter(|record| !record.value.is_null());
+        live.map(|record| self.edit(&record.key, Value::Null)).collect()
+    }
+
+    /// Checks records that do not come from another host against the limits.
+    pub fn admit(&self, records: &[PoolRecord]) -> Result<(), ApiError> {
+        let state = self.0.state();
+        let added = records
+            .iter()
+            .filter(|record| {
+                record.expires_at.is_none() && !record.value.is_null() && state.get(&record.key).is_none()
+            })
+            .count();
+        let lasting = state.records.iter().filter(|record| record.expires_at.is_none());
+        let is_large =
+            |record: &PoolRecord| record.key.len() + record.value.to_string().len() > RECORD_BYTES_MAX;
+        if records.iter().any(is_large) || (added > 0 && lasting.count() + added > RECORDS_MAX) {
+            let message = format!(
+                "a pool keeps at most {RECORDS_MAX} records of {} KiB each",
+                RECORD_BYTES_MAX >> 10
+            );
+            return Err(ApiError::new(ErrorCode::OutOfRange, message).with("field", "records"));
+        }
+        Ok(())
+    }
+
+    /// Returns whether anything changed.
+    pub(super) fn merge(&self, records: Vec<PoolRecord>) -> Result<bool, FileError> {
+        self.0.merge(records)
+    }
+
+    pub(super) fn follow_pool(&self, pool: Uuid, is_alone: bool) -> Result<bool, FileError> {
+        self.0.follow_pool(pool, is_alone)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+    use crate::cluster::replicated::testing::{Sample, check_replication, time_of};
+
+    impl Sample for StoredRecords {
+        const MANY_DELETIONS: u32 = 400;
+
+        fn entry(id: Uuid, version: u32, content: u32) -> Vec<PoolRecord> {
+            vec![PoolRecord::edited(
+                &id.to_string(),
+                json!(content),
+                None,
+                time_of(version),
+            )]
+        }
+
+        fn deletions(ids: &[Uuid], version: u32) -> Vec<PoolRecord> {
+            ids.iter()
+                .map(|id| PoolRecord::edited(&id.to_string(), Value::Null, None, time_of(version)))
+                .collect()
+        }
+
+        fn has_entry(&self, id: Uuid) -> bool {
+            self.get(&id.to_string())
+                .is_some_and(|record| !record.value.is_null())
+        }
+    }
+
+    #[test]
+    fn records_are_replicated() {
+        check_replication::<StoredRecords>();
+    }
+
+    #[test]
+    fn expiring_records_leave_no_tombstones() {
+        let dir = tempfile::tempdir().unwrap();
+        let tombstones = Arc::new(Tombstones::open(dir.path()));
+        let store = RecordStore::open(dir.path(), &tombstones);
+        let ended = |number: i64| PoolRecord {
+            // Every other one has expired.
+            expires_at: api::Timestamp::from_unix_ms(number % 2 * (trusted_now().unix_ms() + 3_600_000)),
+            ..store.edit(&format!("sessions/{number}"), Value::Null)
+        };
+        store.merge((0..1000).map(ended).collect()).unwrap();
+        assert_eq!(
+            (
+                store.list("sessions/").len(),
+                tombstones.for_peer(None).deleted.len()
+            ),
+            (500, 0)
+        );
+    }
+
+    #[test]
+    fn settings_of_a_joining_host_lose_against_older_ones_of_the_pool() {
+        let dir = tempfile::tempdir().unwrap();
+        let store = RecordStore::open(dir.path(), &Arc::new(Tombstones::open(dir.path())));
+        store.follow_pool(Uuid::from_u128(1), true).unwrap();
+        store
+            .merge(vec![store.edit(WEB_CONSOLE_SETTINGS, json!(1))])
+            .unwrap();
+        store.follow_pool(Uuid::from_u128(2), false).unwrap();
+        store
+            .merge(vec![PoolRecord::edited(
+                WEB_CONSOLE_SETTINGS,
+                json!(2),
+                Some(9),
+                time_of(1),
+            )])
+            .unwrap();
+        assert_eq!(store.get(WEB_CONSOLE_SETTINGS), Some(2));
+    }
+
+    #[test]
+    fn edit_wins_over_one_from_a_clock_that_was_ahead() {
+        let dir = tempfile::tempdir().unwrap();
+        let store = RecordStore::open(dir.path(), &Arc::new(Tombstones::open(dir.path())));
+        store
+            .merge(vec![PoolRecord {
+                version: 1 << 50,
+                ..store.edit("a/b", json!(1))
+            }])
+            .unwrap();
+        store.merge(vec![store.edit("a/b", json!(2))]).unwrap();
+        assert_eq!(store.get("a/b"), Some(2));
+    }
+}

@@ -1,0 +1,264 @@
+//! The certificates of the web console and of services: uploaded, or obtained and renewed by ACME.
+
+mod acme;
+mod renewal;
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use api::{
+    AcmeOrder, ApiError, CertificateStatus, ErrorCode, Problem, SetCertificate, Timestamp,
+    WEB_CONSOLE_CERTIFICATE,
+};
+use http_client::pem;
+use serde_json::{Value, json};
+use tokio_util::sync::CancellationToken;
+use uuid::Uuid;
+use x509_cert::der::Decode as _;
+
+use crate::cluster::certificates::{IssuedCertificate, OrderFailure, PoolCertificate, is_domain};
+use crate::cluster::mesh::ClusterNetwork;
+use crate::cluster::records::WEB_CONSOLE_SETTINGS;
+use crate::cluster::service_registry::ServiceRegistry;
+use crate::sys::periodic::Periodic;
+use crate::sys::steady_clock::trusted_now;
+
+const CHECK_INTERVAL: Duration = Duration::from_secs(3);
+const DOMAINS_MAX: usize = 20;
+
+#[derive(Debug)]
+pub struct CertificateManager {
+    pub mesh: Arc<ClusterNetwork>,
+    pub services: Arc<ServiceRegistry>,
+}
+
+impl CertificateManager {
+    pub fn list(&self) -> Vec<CertificateStatus> {
+        let status = |(name, certificate): (String, PoolCertificate)| CertificateStatus {
+            id: certificate.id,
+            name,
+            is_pending: renewal::is_pending(&certificate),
+            acme: certificate.order,
+            expires_at: certificate.issued.map(|issued| issued.not_after),
+            problem: certificate.failure.map(|failure| failure.message),
+        };
+        self.in_use().map(status).collect()
+    }
+
+    /// Returns the certificates that need an administrator. Only one host reports them.
+    pub fn problems(&self) -> Vec<Problem> {
+        let failing = self
+            .in_use()
+            .filter(|(_, certificate)| renewal::needs_attention(certificate, trusted_now()));
+        let reported = failing.filter(|_| self.rank().0 == 0);
+        reported
+            .map(|(name, _)| Problem::CertificateNotRenewed { name })
+            .collect()
+    }
+
+    /// Stores a certificate or an order. Until an order is fulfilled, the previous certificate stays in use.
+    pub async fn set(&self, id: Uuid, request: SetCertificate) -> Result<(), ApiError> {
+        if self.owner_name(id).is_none() {
+            return Err(invalid(
+                "id",
+                "enable the web console, or create the service, first",
+            ));
+        }
+        let edit = |field, value| self.mesh.records.edit(&PoolCertificate::key(id, field), value);
+        let mut changes = vec![edit("failure", Value::Null)];
+        match (request.acme, request.pem) {
+            (Some(order), None) => {
+                self.check_challenge_port(id)?;
+                changes.push(edit("order", json!(normalize(order)?)));
+            }
+            (None, Some(text)) => {
+                let issued = parse(&text, None).map_err(|reason| invalid("pem", &reason))?;
+                if !pem::has_supported_key(&issued.pem) {
+                    return Err(invalid(
+                        "pem",
+                        "the key must be RSA with 2048 to 4096 bits, P-256, P-384 or Ed25519",
+                    ));
+                }
+                changes.extend([edit("order", Value::Null), edit("issued", json!(issued))]);
+            }
+            _ => return Err(invalid("acme", "specify either `acme` or `pem`")),
+        }
+        self.mesh.publish(changes).await
+    }
+
+    /// The load balancer can answer challenges beside a service only if that speaks plain HTTP.
+    fn check_challenge_port(&self, owner: Uuid) -> Result<(), ApiError> {
+        let is_in_the_way = |service: &api::Service| {
+            let spec = &service.spec;
+            !service.ended
+                && spec.port == Some(80)
+                && (!spec.is_http() || spec.certificate.is_some() || service.id == owner)
+        };
+        if self.services.list().iter().any(is_in_the_way) {
+            return Err(invalid(
+                "acme",
+                "ACME needs port 80; move the service there to another port, or give it a health check path and no certificate",
+            ));
+        }
+        Ok(())
+    }
+
+    pub async fn remove(&self, id: Uuid) -> Result<(), ApiError> {
+        self.mesh
+            .publish(self.mesh.records.deletions(&PoolCertificate::key(id, "")))
+            .await
+    }
+
+    /// Renews certificates until `cancel` is triggered.
+    pub async fn run(self: Arc<Self>, cancel: CancellationToken) {
+        let mut unchanged_since: BTreeMap<Uuid, (PoolCertificate, Instant)> = BTreeMap::new();
+        let mut schedule = Periodic::fixed_delay(CHECK_INTERVAL, &cancel);
+        while schedule.next_pass().await {
+            let mut earlier = std::mem::take(&mut unchanged_since);
+            for PoolCertificate { id, .. } in PoolCertificate::list(&self.mesh.records) {
+                // Another host may have renewed it while this one was busy with the one before.
+                let certificate = PoolCertificate::read(&self.mesh.records, id);
+                if self.services.get(id).is_some_and(|service| service.ended) {
+                    log_failure(self.remove(id).await);
+                }
+                if self.owner_name(id).is_none() || !renewal::is_due(&certificate, trusted_now()) {
+                    continue;
+                }
+                let since = earlier
+                    .remove(&id)
+                    .filter(|(seen, _)| *seen == certificate)
+                    .map_or_else(Instant::now, |(_, since)| since);
+                if since.elapsed() < renewal::delay(&certificate, self.rank()) {
+                    unchanged_since.insert(id, (certificate, since));
+                } else if let Some(result) = cancel
+                    .run_until_cancelled(Box::pin(self.renew(certificate)))
+                    .await
+                {
+                    log_failure(result);
+                }
+            }
+        }
+    }
+
+    async fn renew(&self, certificate: PoolCertificate) -> Result<(), ApiError> {
+        let PoolCertificate {
+            id,
+            order: Some(order),
+            failure,
+            ..
+        } = certificate
+        else {
+            return Ok(());
+        };
+        let issued = acme::obtain(&self.mesh, &order)
+            .await
+            .and_then(|text| parse(&text, Some(order.clone())));
+        if PoolCertificate::read(&self.mesh.records, id).order.as_ref() != Some(&order) {
+            return Ok(());
+        }
+        let edit = |field, value| self.mesh.records.edit(&PoolCertificate::key(id, field), value);
+        let message = match &issued {
+            // As a failure, so that a wrong clock does not use up the authority's rate limit at once.
+            Ok(issued) if issued.not_after < trusted_now() => {
+                Some("the new certificate has expired by the clock of the host that obtained it".to_owned())
+            }
+            result => result.as_ref().err().cloned(),
+        };
+        tracing::info!(domains = ?order.domains, error = message, "ordered a certificate");
+        let count = failure.map_or(1, |failure| failure.count.saturating_add(1));
+        let mut changes = vec![edit(
+            "failure",
+            json!(message.map(|message| OrderFailure { count, message })),
+        )];
+        changes.extend(issued.map(|issued| edit("issued", json!(issued))));
+        self.mesh.publish(changes).await
+    }
+
+    fn in_use(&self) -> impl Iterator<Item = (String, PoolCertificate)> {
+        let all = PoolCertificate::list(&self.mesh.records).into_iter();
+        all.filter_map(|certificate| Some((self.owner_name(certificate.id)?, certificate)))
+    }
+
+    fn owner_name(&self, id: Uuid) -> Option<String> {
+        if id == WEB_CONSOLE_CERTIFICATE {
+            let settings: Option<api::WebConsoleSettings> = self.mesh.records.get(WEB_CONSOLE_SETTINGS);
+            return settings.map(|_| "web-console".to_owned());
+        }
+        self.services
+            .get(id)
+            .filter(|service| !service.ended)
+            .map(|service| service.spec.name)
+    }
+
+    /// Returns this host's position among the hosts that are up, and their number.
+    fn rank(&self) -> (usize, usize) {
+        let (own, peers) = (self.mesh.host_info().current().id, self.mesh.reachable_peers());
+        (
+            peers.iter().filter(|(peer, _)| *peer < own).count(),
+            peers.len() + 1,
+        )
+    }
+}
+
+fn normalize(mut order: AcmeOrder) -> Result<AcmeOrder, ApiError> {
+    for domain in &mut order.domains {
+        *domain = domain.trim().trim_end_matches('.').to_ascii_lowercase();
+    }
+    if !(1..=DOMAINS_MAX).contains(&order.domains.len()) || !order.domains.iter().all(|name| is_domain(name))
+    {
+        return Err(invalid(
+            "domains",
+            &format!("specify 1 to {DOMAINS_MAX} DNS names such as www.example.com, without wildcards"),
+        ));
+    }
+    if order
+        .directory
+        .as_ref()
+        .is_some_and(|url| !url.starts_with("https://"))
+    {
+        return Err(invalid(
+            "directory",
+            "the directory's URL must start with https://",
+        ));
+    }
+    if let Some(Err(error)) = order.directory_ca.as_deref().map(pem::certificates) {
+        return Err(invalid("directory_ca", &error.to_string()));
+    }
+    Ok(order)
+}
+
+fn parse(text: &str, order: Option<AcmeOrder>) -> Result<IssuedCertificate, String> {
+    let pem = pem::normalize(text).map_err(|error| error.to_string())?;
+    let chain = pem::certificates(&pem).map_err(|error| error.to_string())?;
+    let leaf = x509_cert::Certificate::from_der(chain.first().map_or(&[], Vec::as_slice))
+        .map_err(|error| error.to_string())?;
+    let validity = leaf.tbs_certificate().validity();
+    let [not_before, not_after] = [validity.not_before, validity.not_after].map(|time| {
+        let unix_ms = time.to_unix_duration().as_millis().try_into().ok();
+        unix_ms
+            .and_then(Timestamp::from_unix_ms)
+            .unwrap_or(Timestamp(jiff::Timestamp::MAX))
+    });
+    Ok(IssuedCertificate {
+        pem,
+        order,
+        not_before,
+        not_after,
+    })
+}
+
+fn invalid(field: &'static str, reason: &str) -> ApiError {
+    ApiError::new(
+        ErrorCode::MalformedRequest,
+        format!("cannot set the certificate: {reason}"),
+    )
+    .with("field", field)
+    .with("why", "pool_certificate")
+}
+
+fn log_failure(result: Result<(), ApiError>) {
+    if let Err(error) = result {
+        tracing::warn!(%error, "cannot store a certificate");
+    }
+}

@@ -1,0 +1,65 @@
+//! Endpoints for the pool records, and for the certificates that are stored in them.
+
+use api::{ApiError, CertificateStatus, ErrorCode, RecordQuery, RecordSet, SetCertificate};
+use axum::extract::State;
+use axum::http::StatusCode;
+use axum::{Extension, Json};
+
+use super::ApiState;
+use super::error::ErrorResponse;
+use super::extract::{JsonBody, PathId, QueryParams, RawBody};
+use crate::cluster::mesh::PeerIdentity;
+
+pub async fn list(
+    State(api): State<ApiState>,
+    QueryParams(query): QueryParams<RecordQuery>,
+) -> Result<Json<RecordSet>, ErrorResponse> {
+    // The host may have changed pools since the last merge.
+    api.cluster_network.merge_records(Vec::new())?;
+    let prefix = query.prefix.as_deref().unwrap_or_default();
+    Ok(Json(
+        api.cluster_network.records.query(prefix, query.known.as_deref()),
+    ))
+}
+
+pub async fn merge(
+    State(api): State<ApiState>,
+    peer: Option<Extension<PeerIdentity>>,
+    body: RawBody,
+) -> Result<StatusCode, ErrorResponse> {
+    // Several templates exceed the size limit of an ordinary request, whose parser also takes a `null` for a missing
+    // member. Here it is a deletion.
+    let RecordSet { records, .. } = serde_json::from_slice(&body.0).map_err(|error| {
+        ApiError::new(
+            ErrorCode::MalformedRequest,
+            format!("invalid request body: {error}"),
+        )
+    })?;
+    if peer.is_some() {
+        api.cluster_network.merge_records(records)?;
+    } else {
+        api.cluster_network.publish(records).await?;
+    }
+    Ok(StatusCode::NO_CONTENT)
+}
+
+pub async fn certificates(State(api): State<ApiState>) -> Json<Vec<CertificateStatus>> {
+    Json(api.certificates.list())
+}
+
+pub async fn set_certificate(
+    State(api): State<ApiState>,
+    PathId(id): PathId,
+    JsonBody(request): JsonBody<SetCertificate>,
+) -> Result<StatusCode, ErrorResponse> {
+    api.certificates.set(id, request).await?;
+    Ok(StatusCode::NO_CONTENT)
+}
+
+pub async fn remove_certificate(
+    State(api): State<ApiState>,
+    PathId(id): PathId,
+) -> Result<StatusCode, ErrorResponse> {
+    api.certificates.remove(id).await?;
+    Ok(StatusCode::NO_CONTENT)
+}

@@ -1,0 +1,270 @@
+//! The web console's settings, and the supervision of its server, `millpond-web`, on this host.
+
+mod process;
+mod validation;
+
+use std::net::{IpAddr, Ipv4Addr};
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use api::{
+    ApiError, ErrorCode, PoolRecord, WEB_CONSOLE_CERTIFICATE, WebConsoleConfig, WebConsoleSettings,
+    WebConsoleStatus,
+};
+use http_client::{pem, self_signed};
+use serde::{Deserialize, Serialize};
+use serde_json::json;
+use tokio::sync::watch;
+use tokio_util::sync::CancellationToken;
+
+use self::process::ServerProcess;
+use crate::cluster::certificates::PoolCertificate;
+use crate::cluster::mesh::ClusterNetwork;
+use crate::cluster::records::WEB_CONSOLE_SETTINGS;
+use crate::sys::paths::AgentPaths;
+use crate::sys::periodic::Periodic;
+use crate::sys::steady_clock::trusted_now;
+use crate::users::SESSIONS_PREFIX;
+
+const CHECK_INTERVAL: Duration = Duration::from_secs(1);
+/// A server that has not listened for this long is started again.
+const START_TIMEOUT: Duration = Duration::from_secs(10);
+const SELF_SIGNED: &str = "web-console/self-signed";
+
+/// The certificate of a console that has no other. All hosts share it, so that a failover causes no new warning.
+#[derive(Serialize, Deserialize)]
+struct SelfSigned {
+    names: Vec<String>,
+    created_at_s: i64,
+    pem: String,
+}
+
+#[derive(Debug)]
+pub struct WebConsole {
+    mesh: Arc<ClusterNetwork>,
+    /// Whether the server listens, or why it cannot.
+    state: watch::Sender<Result<bool, String>>,
+}
+
+impl WebConsole {
+    pub fn new(mesh: &Arc<ClusterNetwork>) -> Arc<Self> {
+        Arc::new(Self {
+            mesh: Arc::clone(mesh),
+            state: watch::Sender::new(Ok(false)),
+        })
+    }
+
+    fn settings(&self) -> Option<WebConsoleSettings> {
+        self.mesh.records.get(WEB_CONSOLE_SETTINGS)
+    }
+
+    pub fn status(&self) -> WebConsoleStatus {
+        let Some(mut settings) = self.settings() else {
+            return WebConsoleStatus::default();
+        };
+        if let Some(provider) = &mut settings.oidc {
+            provider.client_secret.clear();
+        }
+        let self_signed = self.self_signed().filter(|_| self.issued_certificate().is_none());
+        let chain = self_signed.and_then(|certificate| pem::certificates(&certificate.pem).ok());
+        let state = self.state.borrow().clone();
+        let has_no_host = self.mesh.host_info().cluster_config().is_ok_and(|pool| {
+            !pool
+                .active_members()
+                .any(|member| settings.includes(member.machine))
+        });
+        WebConsoleStatus {
+            urls: self.urls(&settings),
+            fingerprint: chain.and_then(|chain| Some(self_signed::fingerprint(chain.first()?))),
+            is_running: state == Ok(true),
+            problem: state
+                .err()
+                .or(has_no_host.then(|| "all of its hosts have left the pool; choose others".to_owned())),
+            settings: Some(settings),
+        }
+    }
+
+    pub fn config(&self) -> Option<WebConsoleConfig> {
+        let settings = self.settings()?;
+        Some(WebConsoleConfig {
+            url: self
+                .urls(&settings)
+                .into_iter()
+                .next()
+                .unwrap_or_else(|| settings.origin("localhost")),
+            certificate: self
+                .issued_certificate()
+                .or_else(|| Some(self.self_signed()?.pem))?,
+            settings,
+        })
+    }
+
+    pub async fn enable(&self, settings: WebConsoleSettings) -> Result<(), ApiError> {
+        let pool = self
+            .mesh
+            .host_info()
+            .cluster_config()
+            .map_err(|error| ApiError::new(ErrorCode::Internal, error.to_string()))?;
+        let settings = validation::normalize(
+            settings,
+            self.settings(),
+            &pool,
+            self.mesh.host_info().current().id,
+        )?;
+        let mut changes = vec![self.mesh.records.edit(WEB_CONSOLE_SETTINGS, json!(settings))];
+        if self
+            .self_signed()
+            .is_none_or(|current| current.names != self.pool_names(&settings))
+        {
+            changes.push(self.new_self_signed(&settings)?);
+        }
+        self.mesh.publish(changes).await
+    }
+
+    /// Stops the console on all hosts and ends its sessions. Credentials and certificates stay.
+    pub async fn disable(&self) -> Result<(), ApiError> {
+        let deletions =
+            [WEB_CONSOLE_SETTINGS, SESSIONS_PREFIX].map(|prefix| self.mesh.records.deletions(prefix));
+        self.mesh.publish(deletions.concat()).await
+    }
+
+    /// Keeps the server running while this host is to serve the console, until `cancel` is triggered.
+    pub async fn run(self: Arc<Self>, paths: AgentPaths, cancel: CancellationToken) {
+        let mut server = ServerProcess::new(paths);
+        // systemd restarts the previous server along with the agent.
+        server.stop().await;
+        // The port of the server, and when it was started or last listened. It picks up other settings by itself.
+        let mut started: Option<(u16, Instant)> = None;
+        let mut schedule = Periodic::fixed_delay(CHECK_INTERVAL, &cancel);
+        while schedule.next_pass().await {
+            let settings = self
+                .settings()
+                .filter(|settings| settings.includes(self.mesh.host_info().current().id));
+            if started
+                .take_if(|(port, _)| settings.as_ref().is_none_or(|wanted| wanted.port != *port))
+                .is_some()
+            {
+                server.stop().await;
+            }
+            let Some(settings) = settings else {
+                self.set_state(Ok(false));
+                continue;
+            };
+            let port = settings.port;
+            if started.is_some()
+                && tokio::net::TcpStream::connect((Ipv4Addr::LOCALHOST, port))
+                    .await
+                    .is_ok()
+            {
+                started = Some((port, Instant::now()));
+                self.set_state(
+                    self.renew_self_signed(&settings)
+                        .await
+                        .map(|()| true)
+                        .map_err(|error| error.message),
+                );
+            } else if started.is_none_or(|(_, since)| since.elapsed() > START_TIMEOUT) {
+                let failure =
+                    started.map(|_| format!("its server does not start; see {}", server.log_hint()));
+                let result = server.start(port).await;
+                started = result.is_ok().then(|| (port, Instant::now()));
+                self.set_state(result.and(failure.map_or(Ok(false), Err)));
+            }
+        }
+    }
+
+    fn set_state(&self, state: Result<bool, String>) {
+        if self.state.send_replace(state.clone()) != state
+            && let Err(reason) = state
+        {
+            tracing::warn!(reason, "cannot serve the web console");
+        }
+    }
+
+    /// Returns the names that stay the same whichever host answers: the domain and the virtual IP.
+    fn pool_names(&self, settings: &WebConsoleSettings) -> Vec<String> {
+        let virtual_ip = self
+            .mesh
+            .host_info()
+            .current()
+            .pool
+            .as_ref()
+            .and_then(|pool| pool.upkeep?.address);
+        settings
+            .domain
+            .iter()
+            .cloned()
+            .chain(virtual_ip.map(|address| address.to_string()))
+            .collect()
+    }
+
+    fn urls(&self, settings: &WebConsoleSettings) -> Vec<String> {
+        let (own, pool) = (
+            self.mesh.host_info().current(),
+            self.mesh.host_info().cluster_config(),
+        );
+        let members = pool.iter().flat_map(api::ClusterConfig::active_members);
+        let hosts = members
+            .filter(|member| settings.includes(member.machine))
+            .filter_map(|member| {
+                let addresses = if member.machine == own.id {
+                    &own.addresses
+                } else {
+                    &member.addresses
+                };
+                addresses
+                    .iter()
+                    .find(|address| address.is_ipv4())
+                    .map(IpAddr::to_string)
+            });
+        self.pool_names(settings)
+            .into_iter()
+            .chain(hosts)
+            .map(|name| settings.origin(&name))
+            .collect()
+    }
+
+    fn issued_certificate(&self) -> Option<String> {
+        Some(
+            PoolCertificate::read(&self.mesh.records, WEB_CONSOLE_CERTIFICATE)
+                .issued?
+                .pem,
+        )
+    }
+
+    fn self_signed(&self) -> Option<SelfSigned> {
+        self.mesh.records.get(SELF_SIGNED)
+    }
+
+    fn new_self_signed(&self, settings: &WebConsoleSettings) -> Result<PoolRecord, ApiError> {
+        let (names, created_at_s) = (self.pool_names(settings), trusted_now().0.as_second());
+        let pem = self_signed::generate(
+            [names.clone(), vec!["localhost".to_owned()]].concat(),
+            created_at_s,
+        )
+        .map_err(|error| {
+            ApiError::new(
+                ErrorCode::Internal,
+                format!("cannot generate a certificate: {error}"),
+            )
+        })?;
+        Ok(self.mesh.records.edit(
+            SELF_SIGNED,
+            json!(SelfSigned {
+                names,
+                created_at_s,
+                pem
+            }),
+        ))
+    }
+
+    async fn renew_self_signed(&self, settings: &WebConsoleSettings) -> Result<(), ApiError> {
+        let is_recent = |current: SelfSigned| {
+            trusted_now().0.as_second() - current.created_at_s < self_signed::RENEWAL_AGE_S
+        };
+        if self.self_signed().is_some_and(is_recent) {
+            return Ok(());
+        }
+        self.mesh.publish(vec![self.new_self_signed(settings)?]).await
+    }
+}

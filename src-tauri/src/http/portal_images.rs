@@ -1,0 +1,80 @@
+//! The instances that an owner can create in the portal. Custom templates are not offered, because their user data
+//! may hold secrets.
+
+use api::{CloudInitSettings, CreateInstance, DiskSpec, ImageState, InstanceSpec, Mib, User};
+
+use crate::contract::{PortalImage, PortalInstance, PortalSize};
+use crate::pool::Pool;
+use crate::ssh::default_login::{WEB_CONSOLE_LOGIN, local_time_zone};
+use crate::storage::templates;
+
+const MEMORY_DEFAULT: Mib = Mib(1024);
+const DISK_DEFAULT: Mib = Mib(10 * 1024);
+
+/// Lists the images of the predefined templates, and then the others that a host has.
+pub(super) fn list(pool: &Pool) -> Vec<PortalImage> {
+    let predefined = templates::predefined(pool)
+        .into_iter()
+        .map(|template| PortalImage {
+            title: template
+                .catalogue
+                .map_or_else(|| "Tiny Linux".to_owned(), |image| image.title),
+            size: PortalSize {
+                vcpus: template.spec.vcpus,
+                memory_mib: template.spec.memory_mib,
+                disk_mib: template.spec.disk_mib_on(None),
+            },
+            has_cloud_init: template.spec.first_boot.is_some(),
+            name: template.spec.image,
+        });
+    let mut images: Vec<PortalImage> = predefined.collect();
+    pool.read(|view| {
+        let stored = view.hosts().flat_map(|host| &host.images);
+        images.extend(
+            stored
+                .filter(|image| image.state == ImageState::Ready && !image.is_data_cd)
+                .map(|image| PortalImage {
+                    name: image.name.clone(),
+                    title: image.title.clone(),
+                    size: PortalSize {
+                        vcpus: 1,
+                        memory_mib: image.memory_min_mib.max(MEMORY_DEFAULT),
+                        disk_mib: image.disk_min_mib.max(DISK_DEFAULT),
+                    },
+                    has_cloud_init: !image.is_installer
+                        && image.container_digest.is_none()
+                        && image.disk_min_mib > Mib::ZERO,
+                }),
+        );
+    });
+    let mut seen = std::collections::BTreeSet::new();
+    images.retain(|image| seen.insert(image.name.clone()));
+    images
+}
+
+pub(super) fn new_instance(request: PortalInstance, owner: &User, images: &[PortalImage]) -> CreateInstance {
+    let PortalInstance {
+        name,
+        image,
+        size,
+        ssh_keys,
+    } = request;
+    let has_cloud_init = images
+        .iter()
+        .any(|known| known.name == image && known.has_cloud_init);
+    let mut spec = InstanceSpec::new(name, image, size.vcpus, size.memory_mib);
+    spec.disks
+        .extend((size.disk_mib > Mib::ZERO).then(|| DiskSpec::new(size.disk_mib)));
+    spec.first_boot = has_cloud_init.then(|| CloudInitSettings {
+        user: WEB_CONSOLE_LOGIN.to_owned(),
+        ssh_keys,
+        time_zone: local_time_zone(),
+        user_data: None,
+    });
+    spec.placement.group = Some(owner.group.clone());
+    CreateInstance {
+        generation: 1,
+        spec,
+        start: true,
+    }
+}

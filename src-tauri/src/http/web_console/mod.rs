@@ -1,0 +1,167 @@
+//! The web console: the console and the portal as a host of the pool serves them, to named users.
+//!
+//! This server checks credentials and has its agent start a session. Both are pool records, so the server keeps nothing
+//! that another host's would need to take over. It adds these routes to those of the [parent module](super):
+//!
+//! - `GET /api/sign-in` lists the methods. `POST /api/sign-in/passkey` and `/api/sign-in/oidc` begin one that takes
+//!   two steps, and `POST /api/login` completes any.
+//! - `/api/account` shows and changes the user's own credentials and sessions.
+
+mod account;
+mod ceremonies;
+mod credentials;
+mod error;
+mod login;
+mod oidc;
+mod passkeys;
+mod password;
+
+use std::error::Error;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::time::Duration;
+
+use api::client::{Client, LocalConnector, RequestContext};
+use api::{SESSION_TOKEN_PREFIX, WebConsoleSettings};
+use axum::Router;
+use axum::extract::{Request, State};
+use axum::middleware::{Next, from_fn_with_state};
+use axum::response::Response;
+use axum::routing::{get, post};
+use tokio::sync::{Semaphore, watch};
+use uuid::Uuid;
+
+use self::ceremonies::Ceremonies;
+use self::error::AuthError;
+use super::access::ServerAccess;
+use super::auth::bearer_token;
+use super::sign_in::SignIn;
+use super::throttle::{FAILURE_WINDOW, Throttle};
+use super::{CertificateSource, Listener, ServerCertificate};
+use crate::app::App;
+use crate::hosts::ServingHost;
+
+const REFRESH_INTERVAL: Duration = Duration::from_secs(2);
+/// Wrong one-time codes that a user may enter per [`CODE_WINDOW`], on each host.
+const WRONG_CODES_MAX: u32 = 5;
+const CODE_WINDOW: Duration = Duration::from_secs(15 * 60);
+/// Each costs the identity provider two requests. A whole class may be behind one address.
+const PROVIDER_STARTS_MAX: u32 = 200;
+/// Each takes 19 MiB, and a core for a moment.
+const CONCURRENT_HASHES_MAX: usize = 2;
+
+struct WebConsole {
+    host: Arc<ServingHost>,
+    sign_in: SignIn,
+    ceremonies: Ceremonies,
+    attempts: Throttle,
+    provider_starts: Throttle,
+    recent_sign_ins: account::RecentSignIns,
+    wrong_codes: Throttle<Uuid>,
+    hashes: Arc<Semaphore>,
+    /// Held from reading credentials to storing them, so that two requests cannot use one code.
+    credentials_turn: Semaphore,
+}
+
+impl WebConsole {
+    fn agent(&self) -> &Client {
+        &self.host.agent
+    }
+
+    fn settings(&self) -> WebConsoleSettings {
+        self.host.settings.borrow().clone()
+    }
+
+    /// Returns the origin under the console's domain, to which passkeys and the identity provider are bound.
+    fn origin(&self) -> Option<String> {
+        let settings = self.host.settings.borrow();
+        Some(settings.origin(settings.domain.as_ref()?))
+    }
+}
+
+/// Serves the pool of the agent at `agent_socket` until Ctrl-C or SIGTERM. `socket` must be non-blocking.
+pub async fn serve(
+    socket: std::net::TcpListener,
+    agent_socket: PathBuf,
+    data_dir: &Path,
+    ui_files: Router,
+) -> Result<(), Box<dyn Error>> {
+    let agent = Client::new(Arc::new(LocalConnector { socket: agent_socket }));
+    let config = agent.web_console_config(&RequestContext::generate()).await?;
+    let (pem, current_pem) = watch::channel(config.certificate);
+    let certificate = Arc::new(ServerCertificate::load(
+        CertificateSource::Pool(current_pem),
+        jiff::Timestamp::now(),
+    )?);
+    let listener = Listener::tls(socket.try_into()?, certificate, &config.url.parse()?);
+    let host = Arc::new(ServingHost {
+        agent,
+        settings: watch::Sender::new(config.settings),
+    });
+    let app = App::start_on_host(data_dir, &host).await?;
+    let following = follow_pool(Arc::clone(&app), Arc::clone(&host), pem);
+    let following = app.shutdown_token().clone().run_until_cancelled_owned(following);
+    app.spawn(async {
+        following.await;
+    });
+
+    let access = Arc::new(ServerAccess::for_web_console(data_dir));
+    let console = Arc::new(WebConsole {
+        host,
+        sign_in: SignIn::new(Arc::clone(&app), Arc::clone(&access)),
+        ceremonies: Ceremonies::default(),
+        attempts: Throttle::default(),
+        provider_starts: Throttle::new(PROVIDER_STARTS_MAX, FAILURE_WINDOW),
+        recent_sign_ins: account::RecentSignIns::default(),
+        wrong_codes: Throttle::new(WRONG_CODES_MAX, CODE_WINDOW),
+        hashes: Arc::new(Semaphore::new(CONCURRENT_HASHES_MAX)),
+        credentials_turn: Semaphore::new(1),
+    });
+    let own_routes = Router::new()
+        .route("/sign-in", get(login::options))
+        .route("/sign-in/passkey", post(login::begin_with_passkey))
+        .route("/sign-in/oidc", post(login::begin_with_provider))
+        .route("/login", post(login::login))
+        .route("/account", get(account::overview).post(account::change))
+        .route("/account/passkey", post(account::begin_passkey))
+        .route("/account/totp", post(account::begin_totp))
+        .with_state(Arc::clone(&console));
+    let api = super::session_routes(Arc::clone(&app), &access)
+        .layer(from_fn_with_state(console, resume_session))
+        .merge(own_routes);
+    super::serve_router(listener, &app, super::with_api(ui_files, api, access)).await;
+    Ok(())
+}
+
+/// Picks up new hosts, settings and certificates. Never returns.
+async fn follow_pool(app: Arc<App>, host: Arc<ServingHost>, pem: watch::Sender<String>) {
+    loop {
+        if let Err(error) = host.follow_members(&app).await {
+            tracing::warn!(%error, "cannot read the pool's hosts");
+        }
+        if let Ok(config) = host.agent.web_console_config(&RequestContext::generate()).await {
+            host.settings.send_replace(config.settings);
+            pem.send_replace(config.certificate);
+        }
+        tokio::time::sleep(REFRESH_INTERVAL).await;
+    }
+}
+
+/// Middleware that takes up a session which this server has not seen yet, and makes signing out final on all hosts.
+async fn resume_session(
+    State(console): State<Arc<WebConsole>>,
+    request: Request,
+    next: Next,
+) -> Result<Response, AuthError> {
+    let token = bearer_token(request.headers()).filter(|token| token.starts_with(SESSION_TOKEN_PREFIX));
+    if let Some(token) = token.map(str::to_owned) {
+        Box::pin(console.sign_in.resume(&token)).await?;
+        if request.method() == axum::http::Method::POST
+            && matches!(request.uri().path(), "/logout" | "/portal/logout")
+        {
+            let account = Box::pin(account::Account::find(&console, &token)).await?;
+            account.end_session(&console, account.session.id).await?;
+        }
+    }
+    Ok(next.run(request).await)
+}

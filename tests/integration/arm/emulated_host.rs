@@ -1,0 +1,104 @@
+//! The ARM build of the agent on an emulated host with its own kernel, systemd and KVM: `make test-arm-host`.
+
+use std::path::Path;
+
+use support::{DebianRecipe, Process, cache_dir};
+
+use crate::cli_guides::lan::Lan;
+
+const HOST: DebianRecipe = DebianRecipe {
+    name: "pi",
+    suite: "trixie",
+    packages: "ca-certificates",
+    customize_script: include_str!("host.sh"),
+    disk_size: "12G",
+};
+const CONNECT: &str = r"/sbin/ip tuntap add tap4 mode tap && /sbin/ip link set tap4 up master switch
+    printf 'cd /root/.ssh\nwrite .ssh/id_ed25519.pub authorized_keys\n' | /sbin/debugfs -w -f - disk
+    printf 'Host pi\n HostName 198.19.7.4\n StrictHostKeyChecking accept-new\n ConnectTimeout 20\n' >>.ssh/config";
+const EMULATOR: &str =
+    "qemu-system-aarch64 -M virt,virtualization=on,gic-version=3 -cpu cortex-a76 -smp 2 -m 2048
+    -nodefaults -display none -serial stdio -drive if=virtio,format=raw,cache=unsafe,file=disk
+    -netdev tap,id=lan,ifname=tap4,script=no,downscript=no -device virtio-net-pci,netdev=lan,romfile=";
+
+fn power_on(lan: &Lan, debian: &Path, clock: &str) -> Process {
+    let mut command = lan.desktop.command();
+    command
+        .args(EMULATOR.split_whitespace())
+        .args(["-rtc", &format!("base={clock}")]);
+    command.args([
+        "-append",
+        "root=/dev/vda ro console=ttyAMA0 quiet cryptomgr.notests systemd.journald.forward_to_console=1",
+    ]);
+    command
+        .arg("-kernel")
+        .arg(debian.join("vmlinuz"))
+        .arg("-initrd")
+        .arg(debian.join("initrd"));
+    let log = cache_dir(HOST.name)
+        .expect("log directory exists")
+        .join("console");
+    let emulator = Process::start("the ARM host", &mut command, &log).expect("emulator starts");
+    lan.wait_for_output("ssh -q pi getconf PAGESIZE", "16384");
+    emulator
+}
+
+#[test]
+#[ignore = "needs the release builds; run `make test-arm-host`"]
+fn witness_enables_a_failover_and_then_runs_a_guest() {
+    let programs = std::env::var("PROGRAMS").expect("the Makefile names the programs");
+    let (debian, lan) = (HOST.build_for("arm64").expect("Debian is built"), Lan::new());
+    let cli = |line: &str| lan.expect(&format!("millpondctl {line}"), "");
+    lan.expect(&format!("cp {}/disk . && {CONNECT}", debian.display()), "");
+    let emulator = power_on(&lan, &debian, "utc");
+    lan.expect(
+        &format!("{programs}/host-runner host install root@pi --witness"),
+        "",
+    );
+    cli("host add root@borea --wait");
+    cli("host add root@pi --wait");
+    cli("ha enable --wait");
+    cli("instance create db --image tiny-linux --on borea --memory 128MiB --disk 64MiB");
+    lan.expect("! millpondctl replication enable db --to pi", "witness");
+    cli("replication enable db --to atlas --sync --failover --wait");
+    cli("backup job set nightly --to host:pi --instance db --key-file key.txt");
+    cli("backup job run nightly --wait");
+    cli("service create shop --like db --member-port 80 --port 8080 --members 1 --wait");
+    lan.wait_for_output(
+        "curl -fsS -m 20 http://198.19.7.4:8080/ | grep -qs shop- && echo served",
+        "served",
+    );
+    cli("web-console enable --hosts pi");
+    let serves_console = || {
+        lan.wait_for_output(
+            "curl -ks -m 20 -o /dev/null -w '%{http_code}' https://198.19.7.4:4170/",
+            "200",
+        );
+    };
+    serves_console();
+    lan.expect(
+        "ssh pi 'stat -c %U /proc/$(systemctl show -P MainPID millpond-web)' | grep -vx root",
+        "",
+    );
+
+    // Without a battery, the clock is years behind after a power cut.
+    drop(emulator);
+    let _emulator = power_on(&lan, &debian, "2020-01-01");
+    serves_console();
+    lan.wait_for_output("millpondctl ha status | grep -ci '^pi .*ready'", "1");
+    lan.hosts[1].netns.cut_power().expect("power is cut");
+    lan.wait_for_output(
+        "millpondctl instance list --on atlas | grep -c '^db .*running'",
+        "1",
+    );
+
+    lan.expect("ssh pi \"date -s @$(date +%s) && mv qemu-system-aarch64 /usr/bin && apt-get -q update && host-runner image build-tiny\"", "");
+    cli("host set pi --witness false");
+    lan.expect("ssh pi systemctl restart host-runner", "");
+    serves_console();
+    cli("instance create tiny --image tiny-linux --on pi --memory 128MiB --disk 64MiB");
+    cli("instance wait tiny --timeout 900");
+    lan.expect("millpondctl instance show tiny --json", "aarch64");
+    lan.expect("ssh pi 'ls -l /proc/$(pidof qemu-system-aarch64)/fd'", "kvm-vcpu");
+    cli("instance stop tiny --timeout 300");
+}

@@ -1,0 +1,132 @@
+//! The web console and ACME certificates across hosts. `tests/e2e` covers the ways to sign in.
+
+mod long {
+    use serde_json::{Value, json};
+    use support::Process;
+
+    use crate::cli_guides::lan::{HOST_NAMES, Lan, VIRTUAL_IP};
+
+    const ORDER: &str = "--directory https://198.19.7.254:14000/dir --directory-ca pebble.pem --wait";
+    /// Short enough to see a renewal.
+    const CERTIFICATE_LIFETIME_S: u32 = 240;
+
+    /// Starts Pebble, and a DNS server that resolves every name to the virtual IP.
+    fn start_authority(lan: &Lan) -> [Process; 2] {
+        let settings = json!({"pebble": {
+            "listenAddress": "198.19.7.254:14000", "managementListenAddress": "198.19.7.254:15000", "httpPort": 80,
+            "certificate": "pebble.pem", "privateKey": "pebble.key", "certificateValidityPeriod": CERTIFICATE_LIFETIME_S,
+        }});
+        lan.expect(&format!("echo '{settings}' >pebble.json
+            openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -keyout pebble.key -out pebble.pem -subj /CN=pebble \
+                -addext subjectAltName=IP:198.19.7.254 -addext basicConstraints=critical,CA:FALSE"), "");
+        let servers = [
+            ("dns", format!("pebble-challtestsrv -defaultIPv4={VIRTUAL_IP} -defaultIPv6= -http01= -https01= -tlsalpn01=")),
+            ("pebble", "PEBBLE_VA_NOSLEEP=1 pebble -config pebble.json -dnsserver 127.0.0.1:8053".to_owned()),
+        ].map(|(name, line)| Process::start(name, lan.desktop.command().args(line.split(' ')), &lan.desktop.home().join(name)).expect("server starts"));
+        lan.wait_for_output(
+            "curl -fs --cacert pebble.pem -o root.pem https://198.19.7.254:15000/roots/0",
+            "",
+        );
+        servers
+    }
+
+    /// Returns a `curl` command that verifies the certificate of `url`, and connects to `address`.
+    fn curl(address: &str, url: &str) -> String {
+        format!(
+            "curl -fsS -m 10 --cacert root.pem --connect-to ::{address}: -H content-type:application/json https://{url}"
+        )
+    }
+
+    #[test]
+    fn sessions_settings_and_certificates_survive_the_loss_of_a_host() {
+        let lan = Lan::new();
+        let cli = |line: &str| lan.expect(&format!("millpondctl {line}"), "");
+        let read = |script: &str| lan.try_shell(script).expect("command succeeds").trim().to_owned();
+        for host in HOST_NAMES {
+            // The package would create a group for the socket.
+            read(&format!(
+                "ssh {host} 'cd /run/host-runner && chgrp 4711 api.sock && chmod 660 api.sock && chmod o+x .'"
+            ));
+        }
+        cli("host add root@borea --wait");
+        cli("host add root@cygnus --wait");
+        cli(&format!("pool set --virtual-ip {VIRTUAL_IP}"));
+        cli("web-console enable --domain pool.example.com --hosts borea,cygnus");
+        cli("instance create page --image tiny-linux --on atlas --memory 128MiB --disk 0 --stopped");
+        cli("service create shop --like page --member-port 80 --port 443 --members 1 --wait");
+        lan.expect("! millpondctl web-console enable --port 443", "in use");
+        let _authority = start_authority(&lan);
+        cli(&format!(
+            "certificate set web-console --domains pool.example.com {ORDER}"
+        ));
+        cli(&format!(
+            "certificate set shop --domains shop.example.com {ORDER}"
+        ));
+        lan.expect(
+            "! millpondctl service create plain --like page --member-port 80 --port 80 --members 1",
+            "ACME",
+        );
+        // Atlas only passes connections on.
+        for address in ["198.19.7.1", "198.19.7.2", "198.19.7.3", VIRTUAL_IP] {
+            for url in ["shop.example.com/", "pool.example.com:4170/"] {
+                lan.wait_for_output(&format!("{} -o /dev/null", curl(address, url)), "");
+            }
+        }
+
+        let key = read(
+            "millpondctl user add mei --role admin --json | grep -o 'secret\": *\"[^\"]*' | cut -d'\"' -f3",
+        );
+        let login = format!(
+            "{} -d '{}'",
+            curl("198.19.7.2", "pool.example.com:4170/api/login"),
+            json!({"key": key})
+        );
+        let grant: Value = serde_json::from_str(&read(&login)).expect("response is JSON");
+        let call = |address: &str, name: &str, args: Value| {
+            let body = json!({"request_id": uuid::Uuid::now_v7(), "command": {"name": name, "args": args}});
+            format!(
+                "{} --oauth2-bearer {} -d '{body}'",
+                curl(address, "pool.example.com:4170/api/call"),
+                grant["token"]
+            )
+        };
+        read(&call(
+            "198.19.7.2",
+            "settings_set",
+            json!({"settings": {"theme": "system", "placement": "pack"}}),
+        ));
+        let sees_setting = |address| {
+            lan.wait_for_output(
+                &format!(
+                    "{} | grep -o 'placement.:.pack' | grep -o pack",
+                    call(address, "window_open", json!({}))
+                ),
+                "pack",
+            );
+        };
+        sees_setting("198.19.7.3");
+        lan.expect("millpondctl host audit borea | grep mei", "sign");
+
+        let expiry = format!(
+            "openssl s_client -connect {VIRTUAL_IP}:4170 </dev/null 2>/dev/null | openssl x509 -noout -enddate"
+        );
+        let first_expiry = read(&expiry);
+        lan.hosts[1].netns.cut_power().expect("power is cut");
+        let cut_at = std::time::Instant::now();
+        sees_setting(VIRTUAL_IP);
+        println!("the session continued after {:?}", cut_at.elapsed());
+        lan.wait_for_output(&format!("{expiry} | grep -cvF '{first_expiry}'"), "1");
+        sees_setting(VIRTUAL_IP);
+
+        cli("web-console sign-out mei");
+        lan.wait_for_output(
+            &format!(
+                "{} 2>&1 | grep -o 401",
+                call(VIRTUAL_IP, "window_open", json!({}))
+            ),
+            "401",
+        );
+        cli("web-console disable");
+        lan.wait_for_output("ssh cygnus ss -Hltn sport = 4170", "");
+    }
+}
