@@ -33,6 +33,8 @@ test('uploads a VMware VM, imports it by dragging and boots it', { tag: '@long' 
   await source.getByRole('radio', { name: 'Files on this computer' }).check();
   await source.getByLabel('File or folder').fill(join(folder, 'shop.vmx'));
   await expect(source.getByText(/^Upload 3 files/)).toBeVisible();
+  // The browser's own files replace those at the path.
+  await source.locator('input[type=file]').setInputFiles(['shop.vmx', 'shop.vmdk', 'shop-flat.vmdk'].map((name) => join(folder, name)));
   await source.getByRole('button', { name: 'Upload files' }).click();
 
   const vm = page.getByRole('region', { name: 'VMs to import' }).getByRole('listitem', { name: 'Old Shop' });

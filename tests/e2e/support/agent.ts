@@ -12,7 +12,7 @@ export class Agent {
     readonly socket: string,
   ) {}
 
-  static async start(dir: string, offerMemoryMib: number): Promise<Agent> {
+  static async start(dir: string, offerMemoryMib: number, env: NodeJS.ProcessEnv = {}): Promise<Agent> {
     const imagesDir = process.env[IMAGES_ENV_VAR];
     if (imagesDir === undefined) throw new Error('the global setup did not build the test images');
     const [stateDir, runtimeDir] = [join(dir, 'state'), join(dir, 'run')];
@@ -23,7 +23,7 @@ export class Agent {
       'host-runner',
       binaryPath('host-runner'),
       ['serve', '--state-dir', stateDir, '--runtime-dir', runtimeDir, '--socket', socket, '--offer-memory-mib', String(offerMemoryMib)],
-      process.env,
+      { ...process.env, ...env },
       async () => ((await get(socket, '/v1/host').catch(() => undefined)) === undefined ? undefined : true),
     );
     return new Agent(child, socket);

@@ -1,4 +1,5 @@
 import { CommandPalette } from '../features/palette/CommandPalette';
+import { DESKTOP_DIALOGS, DesktopOnlyDialog } from '../features/web-console/DesktopOnlyDialog';
 import { useSession } from '../session';
 import { onDemand } from './onDemand';
 
@@ -50,7 +51,7 @@ const CreateServiceFromTemplateDialog = onDemand(async () => (await import('../f
 const NewServiceDialog = onDemand(async () => (await import('../features/services/CreateServiceDialog')).NewServiceDialog);
 const CloudBurstingDialog = onDemand(async () => (await import('../features/services/CloudBurstingDialog')).CloudBurstingDialog);
 const ScheduledScalingDialog = onDemand(async () => (await import('../features/services/ScheduledScalingDialog')).ScheduledScalingDialog);
-const CertificateDialog = onDemand(async () => (await import('../features/services/CertificateDialog')).CertificateDialog);
+const CertificateDialog = onDemand(async () => (await import('../features/certificates/CertificateDialog')).CertificateDialog);
 const VirtualIpDialog = onDemand(async () => (await import('../features/virtual-ip/VirtualIpDialog')).VirtualIpDialog);
 const DeleteServiceDialog = onDemand(async () => (await import('../features/services/DeleteServiceDialog')).DeleteServiceDialog);
 const RemoveMemberDialog = onDemand(async () => (await import('../features/services/RemoveMemberDialog')).RemoveMemberDialog);
@@ -90,6 +91,7 @@ export function ActiveDialog() {
   const session = useSession();
   const dialog = session.view((state) => state.dialog);
   const isSimulating = session.simulation.store((state) => state.on);
+  if (dialog && session.platform.account && DESKTOP_DIALOGS.has(dialog.kind)) return <DesktopOnlyDialog />;
   switch (dialog?.kind) {
     case 'add_host':
       return <AddHostDialog retryAddress={dialog.again} upgradeHostId={dialog.upgrade} />;
@@ -116,7 +118,7 @@ export function ActiveDialog() {
     case 'expose_port':
       return <ExposePortDialog key={dialog.id} id={dialog.id} suggestedPort={dialog.port} />;
     case 'certificate':
-      return <CertificateDialog key={dialog.id} id={dialog.id} />;
+      return <CertificateDialog key={dialog.id} id={dialog.id} domain={dialog.domain} />;
     case 'scale_service':
       return <ScalingDialog key={dialog.id} id={dialog.id} />;
     case 'scheduled_scaling':

@@ -5,8 +5,9 @@ import { createRoot, type Root } from 'react-dom/client';
 import { resolveLanguage, initI18n } from '../i18n';
 import type { Platform } from '../platform';
 import { SessionProvider, startSession, type Session } from '../session';
+import { readBrowserSettings } from '../session/browserSettings';
 import { syncHistory } from '../session/history';
-import { DEFAULT_SETTINGS } from '../session/settings';
+import { DEFAULT_SETTINGS, poolSettingsOf } from '../session/settings';
 import '../styles/base.css';
 import { App } from './App';
 import { watchPracticeRequests } from './practiceSwitch';
@@ -20,7 +21,8 @@ import { watchPracticeRequests } from './practiceSwitch';
 export async function mountApp(platform: Platform, app: ReactNode = <App />, preloaded = platform.initialState): Promise<Session> {
   // Render even if the backend does not respond; the pool state then reports the error.
   const initialState = preloaded ?? (await platform.call('window_open', {}).catch(() => undefined));
-  const settings = initialState?.settings ?? DEFAULT_SETTINGS;
+  const stored = initialState?.settings ?? DEFAULT_SETTINGS;
+  const settings = platform.account ? { ...readBrowserSettings(), ...poolSettingsOf(stored) } : stored;
   await initI18n(resolveLanguage(settings.language, navigator.languages));
   const session = startSession(platform, settings, initialState);
   let unmount: (() => void) | undefined;

@@ -1,4 +1,4 @@
-import type { SignedOut } from '../platform';
+import { loadSignInOptions, type SignedOut } from '../platform';
 import { Tooltip } from '../primitives/Tooltip';
 import { loadBrowserSettings } from '../session/browserSettings';
 import { createAppRoot } from './mountApp';
@@ -6,12 +6,12 @@ import { SignIn } from './SignIn';
 
 /** Shows the sign-in page. */
 export async function mountSignIn(state: SignedOut): Promise<void> {
-  const settings = await loadBrowserSettings();
+  const [settings, options] = await Promise.all([loadBrowserSettings(), loadSignInOptions()]);
   // A login link opened in this tab changes only the fragment, and one opened in another tab only the storage.
   for (const event of ['hashchange', 'storage']) window.addEventListener(event, () => location.reload());
   createAppRoot().render(
     <>
-      <SignIn initial={state} settings={settings} onSignedIn={() => location.reload()} />
+      <SignIn initial={state} options={options} settings={settings} onSignedIn={() => location.reload()} />
       <Tooltip />
     </>,
   );

@@ -95,3 +95,28 @@ it('announces a newer version only after an update source is set, and installs n
   await user.click(screen.getByRole('button', { name: 'Disable update checks' }));
   await waitFor(() => expect(screen.queryByText('Version 0.2.0 is available.')).toBeNull());
 });
+
+it('enables the web console with groups for its roles, and orders its certificate', async () => {
+  const { user, platform } = await openSettings('one');
+  const lastArgs = (command: string) => platform.commands.findLast(({ name }) => name === command)?.args;
+  await user.click(await screen.findByRole('button', { name: 'Enable web console' }));
+  const form = within(screen.getByRole('dialog'));
+  await user.click(form.getByRole('checkbox', { name: /^Single sign-on/ }));
+  const fields = {
+    'Domain (optional)': 'pool.example.com',
+    'Issuer URL': 'https://id.example.com',
+    'Client ID': 'pond',
+    Administrator: 'cn=it, dc=office； root;',
+  };
+  for (const [label, text] of Object.entries(fields)) {
+    await user.click(form.getByLabelText(label));
+    await user.paste(text);
+  }
+  await user.click(form.getByRole('button', { name: 'Enable web console' }));
+  expect(await screen.findByText('https://pool.example.com:4170')).toBeVisible();
+  expect(lastArgs('enable_web_console')).toHaveProperty('request.oidc.roles', { 'cn=it, dc=office': 'admin', root: 'admin' });
+
+  await user.click(screen.getByRole('button', { name: 'TLS certificate…' }));
+  await user.type(await screen.findByLabelText('Domains'), ', b.example{Enter}');
+  expect(lastArgs('set_certificate')).toHaveProperty('request.acme.domains', ['pool.example.com', 'b.example']);
+});

@@ -97,7 +97,17 @@ const REQUIRED_DETAILS: Readonly<Record<ErrorCode, readonly string[]>> = {
  * Reasons whose messages need none of their code's details. For example, an address conflict has no range and a
  * broken connection has no address.
  */
-const REASONS_WITHOUT_DETAILS: readonly string[] = ['address_taken', 'broken', 'guarded', 'in_other_pool', 'key_not_kept', 'key_not_enough', 'slow_snapshot'];
+const REASONS_WITHOUT_DETAILS: readonly string[] = [
+  'address_taken',
+  'broken',
+  'guarded',
+  'in_other_pool',
+  'key_not_kept',
+  'key_not_enough',
+  'slow_snapshot',
+  'witness',
+  'witness_not_empty',
+];
 
 /** Codes whose English message adds information beyond the code. */
 const CODES_WITH_USEFUL_MESSAGE: readonly ErrorCode[] = [

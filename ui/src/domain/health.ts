@@ -143,6 +143,11 @@ function describeProblem(problem: Problem, locale: string): HostProblem {
       const descriptionKey = count === 0 ? 'problem.backups_damaged.line' : 'problem.backups_damaged.lost.line';
       return createProblem(`${kind} ${folder}`, { key: 'problem.backups_damaged' }, { key: descriptionKey, values: { count, folder } });
     }
+    case 'certificate_not_renewed':
+      return {
+        ...createProblem(`${kind} ${problem.name}`, { key: 'problem.certificate', values: { name: problem.name } }, { key: 'problem.certificate.line' }),
+        isShared: true,
+      };
     case 'restore_test_failed':
       return createProblem(
         `${kind} ${problem.id}`,

@@ -6,13 +6,14 @@ import type { Message } from './message';
 import { describeConnection } from './placement';
 
 /** From most to least urgent. */
-export const HOST_STATES = ['refused', 'unreachable', 'connecting', 'restarts', 'asleep', 'maintenance', 'gateway', 'online'] as const;
+export const HOST_STATES = ['refused', 'unreachable', 'connecting', 'restarts', 'asleep', 'maintenance', 'gateway', 'witness', 'online'] as const;
 export type HostState = (typeof HOST_STATES)[number];
 
 export function hostStateOf(host: PoolHost): HostState {
   if (host.link.state !== 'connected') return plannedDowntime(host) ?? host.link.state;
-  // A gateway always reports that it is draining, because it accepts no instances.
+  // A gateway or a witness always reports that it is draining, because it accepts no instances.
   if (host.host?.door) return 'gateway';
+  if (host.host?.witness) return 'witness';
   return host.draining ? 'maintenance' : 'online';
 }
 

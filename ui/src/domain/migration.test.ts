@@ -17,6 +17,12 @@ it('offers connected hosts in the same cluster network as destinations', () => {
   expect(listDestinations(pool, hostNamed('loft'))).toEqual([]);
 });
 
+it.each([{ arch: 'aarch64' }, { witness: true }])('does not offer a host with %o', (change) => {
+  const peer = hostNamed('workbench');
+  const hosts = new Map(pool.hosts).set(peer.id, { ...peer, host: peer.host && { ...peer.host, ...change } });
+  expect(listDestinations({ hosts }, hostNamed('borea'))).toEqual([]);
+});
+
 it('explains why an instance cannot migrate', () => {
   const web = buildInstance({ number: 9, host: 3, name: 'web', mib: 512, snapshots: [] });
   expect(migrationDisabledReason(pool, hostNamed('borea'), web)).toBeUndefined();

@@ -21,10 +21,14 @@ export function findHostByAgentId(pool: Pick<Pool, 'hosts'>, agentId: string): P
   return [...pool.hosts.values()].find((host) => host.host?.id === agentId);
 }
 
-/** The hosts that can receive an instance or replica from `source`: its connected cluster peers. */
-export function listDestinations(pool: Pick<Pool, 'hosts'>, source: PoolHost): readonly PoolHost[] {
+function listPeers(pool: Pick<Pool, 'hosts'>, source: PoolHost): readonly PoolHost[] {
   if (!source.host?.links) return [];
   return [...pool.hosts.values()].filter((host) => host.id !== source.id && host.link.state === 'connected' && host.host?.links !== undefined);
+}
+
+/** The hosts that can receive an instance or replica from `source`: its connected cluster peers that run the same guests. */
+export function listDestinations(pool: Pick<Pool, 'hosts'>, source: PoolHost): readonly PoolHost[] {
+  return listPeers(pool, source).filter(({ host }) => host?.arch === source.host?.arch && host?.witness !== true);
 }
 
 /** Those of the destinations that can reach the instance's disks on Ceph. */
@@ -149,7 +153,7 @@ export function migrationDisabledReason(
   if (state === 'creating' || state === 'deleting') return { key: `blocked.${state}` };
   if (spec.hardware?.devices?.some(({ address }) => address !== undefined)) return { key: 'migration.blocked.device' };
   const [peer] = listDestinations(pool, host);
-  if (!peer) return describeMissingClusterNetwork(pool.hosts.values(), host);
+  if (!peer) return listPeers(pool, host).length > 0 ? { key: 'migration.blocked.architecture' } : describeMissingClusterNetwork(pool.hosts.values(), host);
   const storage = findMissingCephStorage({ spec }, host, peer);
   return storage !== undefined && listDestinationsFor(pool, host, { spec }).length === 0 ? { key: 'migration.blocked.ceph', values: { storage } } : undefined;
 }

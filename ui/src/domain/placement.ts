@@ -125,10 +125,15 @@ export function placementFitOf(result: PlacementResult, best: string | null): Pl
   return result.machine === best ? 'best' : 'fits';
 }
 
+/** The scheduler sees a witness as a host in maintenance mode without memory or a hypervisor, which would mislead. */
+export function describeRefusals(refusals: readonly Refusal[], hostName: string, host: PoolHost | undefined): Message[] {
+  return host?.host?.witness ? [{ key: 'refusal.witness', values: { host: hostName } }] : refusals.map((refusal) => describeRefusal(refusal, hostName));
+}
+
 /** Describes a placement result in one line: the first refusal, or the fit and the memory remaining. */
-export function describePlacementResult(result: PlacementResult, best: string | null, hostName: string, memoryAfter: Mib): Message {
-  const firstRefusal = result.refusals[0];
-  if (firstRefusal) return describeRefusal(firstRefusal, hostName);
+export function describePlacementResult(result: PlacementResult, best: string | null, hostName: string, memoryAfter: Mib, host?: PoolHost): Message {
+  const [firstRefusal] = describeRefusals(result.refusals, hostName, host);
+  if (firstRefusal) return firstRefusal;
   const key = result.machine === best ? 'placement_result.best' : 'placement_result.fits';
   return { key, values: { left: memoryAfter } };
 }

@@ -83,6 +83,7 @@ const REQUIRED_KEYS: Readonly<Record<string, ((value: string) => readonly string
   RestartPolicy: (policy) => (policy === 'unknown' ? [] : [`container.restart.${policy}`]),
   ComposeProblemKind: (kind) => [`apps.problem.${kind}`],
   CheckOutcome: (outcome) => [`self_test.outcome.${outcome}`],
+  SignInMethod: (method) => [`account.method.${method}`],
   SkipReason: (reason) => [`self_test.skipped.${reason}`],
   RestoreTestOutcome: (outcome) => [`restore_tests.state.${outcome}`, `restore_tests.note.${outcome}`],
   RetentionReason: (reason) => [`restore_points.kept.${reason}`],
@@ -109,6 +110,8 @@ const REQUIRED_KEYS: Readonly<Record<string, ((value: string) => readonly string
   VmFormat: (format) => [`import.format.${format}`],
   VolumeObstacle: (obstacle) => [`backup_files.obstacle.${obstacle}`],
 
+  AccountChange: 'each variant is a button with its own label',
+  Architecture: 'displayed as the host reports it',
   AddHostOutcome: 'each variant is a dialog step',
   AffinityKind: 'appears in inventories only; not displayed',
   AffinityTarget: 'appears in inventories only; not displayed',

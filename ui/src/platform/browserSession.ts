@@ -1,20 +1,41 @@
-// Signing a browser in to `millpond serve`, and out again.
+// Signing a browser in to the web console or `millpond serve`, and out again.
 
-import type { CommandError, SessionGrant } from '../api/generated/contract';
+import type { Challenge, CommandError, SessionGrant, SignInOptions, SignInProof } from '../api/generated/contract';
+import { signWithPasskey } from './passkeys';
+import { toCommandRefused } from './platform';
 
 /**
  * Web storage is separate for each port, unlike cookies, so a guest's port forward on the same host cannot read it. A
  * user's session is in session storage, so that on a shared computer it ends with its tab. That of a login link is in
- * local storage, because the link works only once.
+ * local storage, because the link works only once, and so is that of a web console's administrator, who uses several tabs.
  */
 const SESSION_KEY = 'millpond.session';
 const USER_SESSION_KEY = 'millpond.user-session';
 /** Carries the reason why a session ended across the reload that shows the sign-in page. */
 const FAILURE_KEY = 'millpond.sign-in-failure';
+/** Ties the identity provider's response to the tab that asked for it. */
+const CEREMONY_KEY = 'millpond.ceremony';
 
 const SIGN_OUT_TIMEOUT_MS = 3_000;
 
-const FAILURES = ['no_session', 'invalid_link', 'unknown_key', 'expired', 'throttled', 'pool_unreachable', 'unreachable', 'insecure'] as const;
+const FAILURES = [
+  'no_session',
+  'invalid_link',
+  'unknown_key',
+  'expired',
+  'throttled',
+  'pool_unreachable',
+  'unreachable',
+  'insecure',
+  'wrong_password',
+  'wrong_passkey',
+  'no_passkey',
+  'key_retired',
+  'ceremony_expired',
+  'provider',
+  'no_role',
+  'too_many_attempts',
+] as const;
 
 /** Why the browser has no session. */
 export type SignInFailure = (typeof FAILURES)[number];
@@ -24,10 +45,14 @@ export interface SignedOut {
   readonly failure: SignInFailure;
   /** The key of the personal link that failed. It is no longer in the address, so a reload would not try it again. */
   readonly key?: string;
+  /** What went wrong with the identity provider, in English. */
+  readonly detail?: string;
 }
 
 /** Redeems the personal link or login link in the address, if there is one, and returns the browser's session. */
 export async function signIn(): Promise<SessionGrant | SignedOut> {
+  const refusal = await returnFromProvider();
+  if (refusal) return refusal;
   const fragment = new URLSearchParams(location.hash.slice(1));
   const [key, code] = [fragment.get('key'), fragment.get('login')];
   // The development server's link contains the token itself.
@@ -47,18 +72,66 @@ export async function signIn(): Promise<SessionGrant | SignedOut> {
     return { failure: endedBecause };
   }
   if (permanentToken !== null) localStorage.setItem(SESSION_KEY, permanentToken);
-  const redeemed = code === null ? 'no_session' : await requestSession({ code });
-  if (typeof redeemed !== 'string') localStorage.setItem(SESSION_KEY, redeemed.token);
-  return storedSession() ?? { failure: typeof redeemed === 'string' ? redeemed : 'no_session' };
+  const redeemed = code === null ? ({ failure: 'no_session' } as const) : await post<SessionGrant>('login', { code });
+  if ('failure' in redeemed) return storedSession() ?? redeemed;
+  localStorage.setItem(SESSION_KEY, redeemed.token);
+  return redeemed;
+}
+
+export function isWebConsoleToken(token: string): boolean {
+  return token.startsWith('session.');
+}
+
+/** Returns the web console's ways to sign in, or undefined if the server is `millpond serve`. */
+export async function loadSignInOptions(): Promise<SignInOptions | undefined> {
+  const response = await fetch('/api/sign-in').catch(() => undefined);
+  return response?.ok ? (response.json().catch(() => undefined) as Promise<SignInOptions | undefined>) : undefined;
 }
 
 /** Starts a user's session in this tab. `input` is an access key or a whole personal link. */
 export async function signInWithKey(input: string): Promise<SignInFailure | undefined> {
   // An input method may produce full-width characters, and a tablet's keyboard dashes.
   const text = input.normalize('NFKC').replace(/\p{Dash}/gu, '-');
-  const grant = await requestSession({ key: keyInLink(text) ?? text });
-  if (typeof grant === 'string') return grant;
-  sessionStorage.setItem(USER_SESSION_KEY, JSON.stringify(grant));
+  return (await startSession({ key: keyInLink(text) ?? text }))?.failure;
+}
+
+export function signInWithPassword(proof: { name: string; password: string; code: string }): Promise<SignedOut | undefined> {
+  return startSession({ ...proof, name: proof.name.normalize('NFKC'), code: proof.code.normalize('NFKC') });
+}
+
+export async function signInWithPasskey(): Promise<SignedOut | undefined> {
+  const challenge = await post<Challenge>('sign-in/passkey', {});
+  if ('failure' in challenge) return challenge;
+  try {
+    return await startSession({ ceremony: challenge.ceremony, credential: await signWithPasskey(challenge) });
+  } catch {
+    return { failure: 'no_passkey' };
+  }
+}
+
+/** Leaves for the identity provider. The browser stays signed out until it returns from there. */
+export async function signInWithProvider(): Promise<SignedOut> {
+  const challenge = await post<Challenge>('sign-in/oidc', {});
+  if ('failure' in challenge) return challenge;
+  sessionStorage.setItem(CEREMONY_KEY, challenge.ceremony);
+  location.assign(challenge.request as string);
+  return { failure: 'no_session' };
+}
+
+async function returnFromProvider(): Promise<SignedOut | undefined> {
+  const query = new URLSearchParams(location.search);
+  const [ceremony, state, code] = [sessionStorage.getItem(CEREMONY_KEY), query.get('state'), query.get('code')];
+  if (ceremony === null || state === null) return undefined;
+  sessionStorage.removeItem(CEREMONY_KEY);
+  history.replaceState(null, '', location.pathname);
+  return code === null ? { failure: 'provider', detail: query.get('error') ?? '' } : startSession({ ceremony, state, code });
+}
+
+async function startSession(proof: SignInProof): Promise<SignedOut | undefined> {
+  const grant = await post<SessionGrant>('login', proof);
+  if ('failure' in grant) return grant;
+  if (grant.scope === 'console' && isWebConsoleToken(grant.token)) localStorage.setItem(SESSION_KEY, grant.token);
+  else sessionStorage.setItem(USER_SESSION_KEY, JSON.stringify(grant));
   return undefined;
 }
 
@@ -76,14 +149,19 @@ function keyInLink(link: string): string | null {
   return new URLSearchParams(link.trim().split('#')[1]).get('key');
 }
 
-async function requestSession(credential: { key: string } | { code: string }): Promise<SessionGrant | SignInFailure> {
+async function post<Result>(path: string, body: object): Promise<Result | SignedOut> {
   // The server would refuse plain HTTP from another computer, but only after the secret has crossed the network.
-  if (!window.isSecureContext) return 'insecure';
+  if (!window.isSecureContext) return { failure: 'insecure' };
   try {
-    const response = await fetch('/api/login', { method: 'POST', headers: { 'content-type': 'application/json' }, body: JSON.stringify(credential) });
-    return response.ok ? ((await response.json()) as SessionGrant) : ((await rejectionReason(response)) ?? 'unreachable');
+    const response = await fetch(`/api/${path}`, { method: 'POST', headers: { 'content-type': 'application/json' }, body: JSON.stringify(body) });
+    if (response.ok) return (await response.json()) as Result;
+    const { error } = (await response.json()) as CommandError;
+    const failure = toFailure(error.details['why']) ?? 'unreachable';
+    // The right access key works in spite of the limit, but the right password does not.
+    if (failure === 'throttled' && !('key' in body)) return { failure: 'too_many_attempts' };
+    return failure === 'provider' ? { failure, detail: error.message } : { failure };
   } catch {
-    return 'unreachable';
+    return { failure: 'unreachable' };
   }
 }
 
@@ -113,6 +191,26 @@ export async function fetchInSession(
   // A command whose SSH login fails has the same status, but not this header.
   if (response.status === 401 && response.headers.has('www-authenticate')) forgetSession(token, await rejectionReason(response.clone()));
   return response;
+}
+
+/**
+ * Sends a GET, or with `payload` a POST, and returns the response's body.
+ *
+ * @throws {CommandRefused} if the request fails.
+ */
+export async function requestJson<Result>(token: string, path: string, requestId: string, payload?: object): Promise<Result> {
+  let body: unknown;
+  try {
+    const response = await fetchInSession(token, path, {
+      headers: { 'content-type': payload instanceof Blob ? 'application/octet-stream' : 'application/json', 'x-request-id': requestId },
+      ...(payload && { method: 'POST', body: payload instanceof Blob ? payload : JSON.stringify(payload) }),
+    });
+    body = await response.json();
+    if (response.ok) return body as Result;
+  } catch (thrown) {
+    throw toCommandRefused(thrown, requestId);
+  }
+  throw toCommandRefused(body, requestId);
 }
 
 /** Ends the session on the server and returns to the sign-in page. The browser forgets it even if the server is down. */

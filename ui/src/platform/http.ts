@@ -3,7 +3,8 @@
 import type { BackupDownload, BackupSessionRef, CommandResults, UiEvent } from '../api/generated/contract';
 import { FIRST_POOL } from '../domain/pools';
 import { uuidV7 } from '../domain/uuid';
-import { fetchInSession, signOut } from './browserSession';
+import { createAccountClient } from './account';
+import { fetchInSession, isWebConsoleToken, requestJson, signOut } from './browserSession';
 import {
   toCommandRefused,
   type CommandArgs,
@@ -20,17 +21,24 @@ import {
 const PENDING_INPUT_BYTES_MAX = 4096;
 
 const RECONNECT_DELAY_MS = 2000;
+/** The server sends something every 10 s. A host that loses power closes no connection, so only silence shows it. */
+const SILENCE_MAX_MS = 25_000;
 
 /** Creates the platform for a browser that is signed in with `token`. */
 export function createHttpPlatform(token: string, pool = FIRST_POOL): Platform {
   const query = pool === FIRST_POOL ? '' : `?pool=${pool}`;
   return {
     initialState: undefined,
-    pools: { current: pool, open: (other) => createHttpPlatform(token, other) },
+    pools: isWebConsoleToken(token) ? undefined : { current: pool, open: (other) => createHttpPlatform(token, other) },
     call: (name, args) => call(token, query, name, args),
     subscribe: (listener) => subscribe(token, query, listener),
     openStream: (target, host, listener) => openStream(token, query, target, host, listener),
     signOut: () => signOut(token, '/api/logout'),
+    account: createAccountClient(token),
+    uploadChunk: (host, upload, file, start, end) => {
+      const path = `/api/uploads/${host}/${upload}/${encodeURIComponent(file.name)}?at=${String(start)}&total=${String(file.size)}${query.replace('?', '&')}`;
+      return requestJson(token, path, uuidV7(), file.slice(start, end));
+    },
     downloadInBrowser: (session, download) => downloadInBrowser(token, query, session, download),
     isRemote: !['localhost', '127.0.0.1', '[::1]'].includes(location.hostname),
     openInBrowser,
@@ -48,26 +56,6 @@ function call<Name extends CommandName>(token: string, query: string, name: Name
   return requestJson(token, `/api/call${query}`, requestId, { request_id: requestId, command: { name, args } });
 }
 
-/**
- * Sends a GET, or with `payload` a POST, and returns the response's body.
- *
- * @throws {CommandRefused} if the request fails.
- */
-export async function requestJson<Result>(token: string, path: string, requestId: string, payload?: object): Promise<Result> {
-  let body: unknown;
-  try {
-    const response = await fetchInSession(token, path, {
-      headers: { 'content-type': 'application/json', 'x-request-id': requestId },
-      ...(payload && { method: 'POST', body: JSON.stringify(payload) }),
-    });
-    body = await response.json();
-    if (response.ok) return body as Result;
-  } catch (thrown) {
-    throw toCommandRefused(thrown, requestId);
-  }
-  throw toCommandRefused(body, requestId);
-}
-
 /** A link cannot send the token, so it carries a ticket that works once. */
 async function downloadInBrowser(token: string, query: string, session: BackupSessionRef, download: BackupDownload): Promise<void> {
   const ticket = await requestJson<string>(token, `/api/downloads${query}`, uuidV7(), { session, download });
@@ -81,29 +69,39 @@ function openInBrowser(address: string): Promise<void> {
 
 /** Reads the event stream with `fetch`, because `EventSource` cannot send the token in a header. */
 function subscribe(token: string, query: string, listener: UiEventListener): () => void {
-  const abort = new AbortController();
-  let retry: ReturnType<typeof setTimeout> | undefined;
+  let isSubscribed = true;
+  let connection: AbortController;
+  let timer: ReturnType<typeof setTimeout> | undefined;
+  const restartTimer = (action: () => void, delayMs: number) => {
+    clearTimeout(timer);
+    timer = setTimeout(action, delayMs);
+  };
+  const expectData = () => restartTimer(() => connection.abort(), SILENCE_MAX_MS);
   const readEvents = async () => {
-    const { ok, body } = await fetchInSession(token, `/api/events${query}`, { signal: abort.signal });
+    connection = new AbortController();
+    expectData();
+    const { ok, body } = await fetchInSession(token, `/api/events${query}`, { signal: connection.signal });
     if (!ok || !body) return;
     const reader = body.pipeThrough(new TextDecoderStream()).getReader();
     let partialLine = '';
     for (let chunk = await reader.read(); !chunk.done; chunk = await reader.read()) {
+      expectData();
       const lines = (partialLine + chunk.value).split('\n');
       partialLine = lines.pop() ?? '';
       for (const line of lines) if (line.startsWith('data:')) listener.onEvent(JSON.parse(line.slice('data:'.length)) as UiEvent);
     }
   };
   const reconnect = () => {
-    if (abort.signal.aborted) return;
+    if (!isSubscribed) return;
     listener.onDisconnect();
-    retry = setTimeout(connect, RECONNECT_DELAY_MS);
+    restartTimer(connect, RECONNECT_DELAY_MS);
   };
   const connect = () => void readEvents().then(reconnect, reconnect);
   connect();
   return () => {
-    abort.abort();
-    clearTimeout(retry);
+    isSubscribed = false;
+    connection.abort();
+    clearTimeout(timer);
   };
 }
 

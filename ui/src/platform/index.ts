@@ -4,7 +4,15 @@ import type { Platform } from './platform';
 import { createTauriPlatform } from './tauri';
 
 export type { Restrictions } from '../domain/practiceRestrictions';
-export { signInWithKey, type SignedOut, type SignInFailure } from './browserSession';
+export {
+  loadSignInOptions,
+  signInWithKey,
+  signInWithPasskey,
+  signInWithPassword,
+  signInWithProvider,
+  type SignedOut,
+  type SignInFailure,
+} from './browserSession';
 export * from './platform';
 export type { PracticeController, PracticeState } from './practice/controller';
 export { PracticeError } from './practice/requests';

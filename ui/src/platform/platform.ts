@@ -1,6 +1,20 @@
 // The `Platform` interface between the UI and its backend, and the error type for failed commands.
 
-import type { ApiError, BackupDownload, BackupSessionRef, Command, CommandError, CommandResults, InitialState, UiEvent } from '../api/generated/contract';
+import type {
+  AccountChange,
+  AccountOverview,
+  ApiError,
+  BackupDownload,
+  BackupSessionRef,
+  Command,
+  CommandError,
+  CommandResults,
+  InitialState,
+  SignInOptions,
+  TotpSetup,
+  UiEvent,
+  UploadedFile,
+} from '../api/generated/contract';
 import type { PlatformFeature } from '../domain/platformFeatures';
 import type { Clock } from '../primitives/useNow';
 import type { PracticeController } from './practice/controller';
@@ -54,6 +68,15 @@ export interface UiEventListener {
   readonly onDisconnect: () => void;
 }
 
+/** The signed-in user's own credentials and sessions. A failed request throws `CommandRefused`. */
+export interface AccountClient {
+  overview(): Promise<AccountOverview & SignInOptions>;
+  /** Resolves to the new recovery codes, if there are any. */
+  change(change: AccountChange): Promise<string[]>;
+  addPasskey(name: string): Promise<void>;
+  beginTotp(): Promise<TotpSetup>;
+}
+
 /**
  * The only interface between the UI and its backend. Code outside `src/platform` does not depend on whether the
  * backend is Tauri or an HTTP server.
@@ -90,7 +113,7 @@ export interface Platform {
   reportFirstRender(): void;
   /** The features that this backend does not have. The UI shows nothing of them. */
   readonly missingFeatures?: ReadonlySet<PlatformFeature>;
-  /** Leads to the app's other pools. Absent in the practice pool. */
+  /** Leads to the app's other pools. Absent in the practice pool and the web console. */
   readonly pools?: { readonly current: string; readonly open: (pool: string) => Platform } | undefined;
   /** The pool's time, if it is not this computer's. */
   readonly clock?: Clock;
@@ -98,6 +121,10 @@ export interface Platform {
   readonly practice?: PracticeController;
   /** Hands a download that has been started to the browser. Without it, the backend saves the file. */
   readonly downloadInBrowser?: (session: BackupSessionRef, download: BackupDownload) => Promise<void>;
+  /** Sends a range of a file's bytes to an upload on a host. Available only in a browser. */
+  readonly uploadChunk?: (host: string, upload: string, file: File, start: number, end: number) => Promise<UploadedFile>;
+  /** Available only in the web console, which has neither SSH nor files of its own. */
+  readonly account?: AccountClient | undefined;
   /** Ends the session. Available only in a browser. */
   readonly signOut?: () => Promise<void>;
   /** Sets the page's zoom factor. Unavailable in a browser, which has its own zoom shortcuts. */

@@ -1,14 +1,18 @@
 // The client of `/api/portal`, which is all that a user who is not an administrator can reach.
 
-import type { ConsoleLogin, Instance, PortalAction, PortalOverview } from '../api/generated/contract';
+import type { ConsoleLogin, Instance, PortalAction, PortalImage, PortalInstance, PortalOverview } from '../api/generated/contract';
 import { uuidV7 } from '../domain/uuid';
-import { signOut } from './browserSession';
-import { openSocket, requestJson, setFullscreen } from './http';
+import { createAccountClient } from './account';
+import { requestJson, signOut } from './browserSession';
+import { openSocket, setFullscreen } from './http';
 import type { Platform } from './platform';
 
 /** The portal's backend. A failed request throws `CommandRefused`. */
-export interface PortalClient extends Pick<Platform, 'openStream' | 'setFullscreen'> {
+export interface PortalClient extends Pick<Platform, 'account' | 'openStream' | 'setFullscreen'> {
   overview(): Promise<PortalOverview>;
+  images(): Promise<PortalImage[]>;
+  create(id: string, instance: PortalInstance): Promise<Instance>;
+  delete(instance: string): Promise<unknown>;
   /** Resolves to the changed instance, or to its replacement after a reinstall. */
   act(instance: string, action: PortalAction): Promise<Instance>;
   /** Resolves to `null` until the instance's first start has set a password. */
@@ -18,9 +22,13 @@ export interface PortalClient extends Pick<Platform, 'openStream' | 'setFullscre
 
 /** Creates the client for a browser whose portal session has `token`. */
 export function createPortalClient(token: string): PortalClient {
-  const request = <Result>(path: string, body?: PortalAction) => requestJson<Result>(token, `/api/portal/${path}`, uuidV7(), body);
+  const request = <Result>(path: string, body?: object) => requestJson<Result>(token, `/api/portal/${path}`, uuidV7(), body);
   return {
     overview: () => request('overview'),
+    account: createAccountClient(token),
+    images: () => request('images'),
+    create: (id, instance) => request(`instances/${id}`, instance),
+    delete: (instance) => request(`instances/${instance}/delete`, {}),
     act: (instance, action) => request(`instances/${instance}/actions`, action),
     consoleLogin: (instance) => request(`instances/${instance}/console-login`),
     openStream: (target, _host, listener) => {

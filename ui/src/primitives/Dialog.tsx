@@ -79,7 +79,8 @@ export function Dialog({
       aria-labelledby={headingId}
       onCancel={(event) => {
         event.preventDefault();
-        onClose?.();
+        // A file picker's event of the same name bubbles.
+        if (event.target === event.currentTarget) onClose?.();
       }}
       // On a second consecutive Escape, browsers close the dialog without a cancellable `cancel` event.
       onKeyDown={(event) => {

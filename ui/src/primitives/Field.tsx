@@ -29,7 +29,7 @@ export function Field({ label, value, onValue, hint, problem, suggestions = [], 
         id={id}
         value={value}
         spellCheck={false}
-        autoComplete="off"
+        autoComplete={rest.autoComplete ?? 'off'}
         aria-invalid={problem !== undefined}
         aria-describedby={description === undefined ? undefined : `${id}-below`}
         list={suggestions.length > 0 ? `${id}-offered` : undefined}

@@ -5,7 +5,7 @@ import { capacityFingerprint } from '../domain/pool';
 import { excludeHosts } from '../domain/simulatedCapacity';
 import { previewHostFor, type StackPlacement } from '../domain/stacks';
 import { hostsWithoutRouteFrom } from '../domain/simulation';
-import { resolveDrop, describeExclusion, describeRefusal, type DropTarget, type HostExclusion } from '../domain/placement';
+import { resolveDrop, describeExclusion, describeRefusals, type DropTarget, type HostExclusion } from '../domain/placement';
 import { uuidV7 } from '../domain/uuid';
 import type { ImportableVm } from '../domain/vmImport';
 import type { Platform } from '../platform';
@@ -198,7 +198,7 @@ export function createDragController({
       return { kind: 'review' };
     }
     const hostName = getHostName(host);
-    const refusals = outcome.kind === 'refused' ? outcome.refusals.map((refusal) => describeRefusal(refusal, hostName)) : [];
+    const refusals = outcome.kind === 'refused' ? describeRefusals(outcome.refusals, hostName, pool.getState().pool.hosts.get(outcome.host)) : [];
     const title = { key: 'import.refused', values: { host: hostName } } as const;
     if (exclusion) toasts.getState().show({ kind: 'refused', title, reasons: [describeExclusion(exclusion)] });
     else offerAction(toasts, { kind: 'refused', title, reasons: refusals }, { label: { key: 'import.refused.review' }, run: () => reviewImport(vm, host) });
@@ -250,7 +250,7 @@ export function createDragController({
         toasts.getState().show({
           kind: 'refused',
           title: { key: source ? 'drag.refused.migration' : 'drag.refused', values: { host: hostName } },
-          reasons: outcome.refusals.map((refusal) => describeRefusal(refusal, hostName)),
+          reasons: describeRefusals(outcome.refusals, hostName, pool.getState().pool.hosts.get(outcome.host)),
         });
         return { kind: 'refused' };
       }

@@ -16,17 +16,14 @@ import type { HostExclusion } from '../domain/placement';
 import { poolPanelOf } from '../domain/route';
 import { findExcludedHosts, importPhaseOf, importTasksByInstance, isSameSource, type SourceListing } from '../domain/vmImport';
 import { toCommandRefused, type Platform } from '../platform/platform';
+import { uploadNextChunk } from './browserUpload';
 import type { PoolStore } from './pool';
 import type { TaskFeed } from './tasks';
 import { offerAction, type ToastBody, type ToastStore } from './toasts';
 import type { ViewStore } from './view';
 
 /** Files on this computer, and the host to upload them to. */
-export interface UploadRequest {
-  readonly host: string;
-  readonly folder: string;
-  readonly files: string[];
-}
+export type UploadRequest = { readonly host: string } & ({ readonly folder: string; readonly files: string[] } | { readonly browserFiles: readonly File[] });
 
 /** An upload, until the host has listed its VMs. */
 export interface SourceUpload {
@@ -77,7 +74,7 @@ export interface ImportController {
 }
 
 interface Dependencies {
-  readonly platform: Pick<Platform, 'call'>;
+  readonly platform: Pick<Platform, 'call' | 'uploadChunk'>;
   readonly pool: PoolStore;
   readonly tasks: TaskFeed;
   readonly toasts: ToastStore;
@@ -129,7 +126,9 @@ export function createImportController({ platform, pool, tasks, toasts, view }: 
     try {
       let progress: ImportUpload;
       do {
-        progress = await platform.call('import_upload', request);
+        progress = await ('browserFiles' in request
+          ? uploadNextChunk(platform, request.host, 'import', request.browserFiles)
+          : platform.call('import_upload', request));
         if (!isCurrent()) return;
         update({ progress });
       } while (!progress.is_complete);

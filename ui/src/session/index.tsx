@@ -15,9 +15,11 @@ import { createActivityStore, type ActivityStore } from './activity';
 import { watchHealthAlerts } from './alerts';
 import { createBackupMonitor, type BackupMonitor } from './backupMonitor';
 import { createRestoreTracker, type RestoreTracker } from './backups';
+import { saveBrowserSettings } from './browserSettings';
 import { ConsoleServicesContext, type ConsoleServices } from './consoleServices';
 import { createDragStore, type DragStore } from './dragStore';
 import { createDragController, type DragController } from './dragController';
+import { createImageUploadController, type ImageUploadController } from './imageUploads';
 import { createImportController, type ImportController } from './imports';
 import { watchIncidents, type IncidentStore } from './incidents';
 import { createInstanceActions, showCommandError, type InstanceActions } from './instances';
@@ -31,7 +33,7 @@ import { watchReturningHosts } from './failbackToasts';
 import { createExportController, type ExportController } from './exports';
 import { findInstanceAtPoint, createUploadController, type UploadController } from './uploads';
 import { createServiceTracker, type ServiceTracker } from './services';
-import { createSettingsController, type SettingsController } from './settings';
+import { createSettingsController, poolSettingsOf, type SettingsController } from './settings';
 import { createStackController, type StackController } from './stacks';
 import { isComposeFile, mayBeFolder } from '../domain/apps';
 import { openDroppedProject } from './apps';
@@ -77,6 +79,7 @@ export interface Session {
   /** Simulated migrations. */
   readonly simulation: SimulationController;
   readonly uploads: UploadController;
+  readonly imageUploads: ImageUploadController;
   readonly exports: ExportController;
   readonly imports: ImportController;
   /** The latest progress report of an agent installation on a host that is being added. */
@@ -98,7 +101,19 @@ export function startSession(platform: Platform, settings: Settings, initialStat
   const toasts = createToastStore();
   const pools = createPoolsController(platform, toasts);
   const tasks = createTaskFeed({ platform, pool: feed.store, toasts });
-  const settingsController = createSettingsController((changed) => platform.call('settings_set', { settings: changed }), settings);
+  const settingsController = createSettingsController((changed, change) => {
+    // Many people share a web console, each with their own theme and language.
+    const staysInBrowser = platform.account !== undefined && !Object.keys(change).some((key) => key in poolSettingsOf(changed));
+    return staysInBrowser ? saveBrowserSettings(changed) : platform.call('settings_set', { settings: changed });
+  }, settings);
+  const reloadPoolSettings = async () => {
+    const shared = await platform.call('window_open', {}).then(
+      (state) => poolSettingsOf(state.settings),
+      () => undefined,
+    );
+    settingsController.store.setState((state) => ({ settings: { ...state.settings, ...shared } }));
+  };
+  const imageUploads = createImageUploadController(platform);
   const view = createViewStore();
   const drag = createDragStore();
   const showList = () => view.getState().navigate({ page: 'instances' });
@@ -196,6 +211,11 @@ export function startSession(platform: Platform, settings: Settings, initialStat
           break;
         case 'read_again':
           reloadAll();
+          imageUploads.resumeFailed();
+          break;
+        case 'shared_records':
+          void templates.getState().reload();
+          void reloadPoolSettings();
           break;
       }
     },
@@ -227,6 +247,7 @@ export function startSession(platform: Platform, settings: Settings, initialStat
     plans,
     simulation,
     uploads,
+    imageUploads,
     exports: createExportController({ platform, toasts, view }),
     imports,
     installProgress,

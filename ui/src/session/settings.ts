@@ -17,6 +17,11 @@ export const DEFAULT_SETTINGS: Settings = {
   source: null,
 };
 
+/** Returns the settings that all of a pool's desktops and web consoles share. */
+export function poolSettingsOf({ placement, import_servers: servers = [] }: Settings): Partial<Settings> {
+  return { placement, import_servers: servers };
+}
+
 /** The user's settings and the resolved colour scheme. */
 export interface SettingsState {
   readonly settings: Settings;
@@ -36,7 +41,7 @@ export interface SettingsController {
  * Creates the settings controller, which applies the theme to the document and follows the system theme if so
  * configured.
  */
-export function createSettingsController(save: (settings: Settings) => Promise<unknown>, initial: Settings): SettingsController {
+export function createSettingsController(save: (settings: Settings, change: Partial<Settings>) => Promise<unknown>, initial: Settings): SettingsController {
   const prefersDark = window.matchMedia('(prefers-color-scheme: dark)');
   const store = create<SettingsState>(() => ({ settings: initial, dark: isDark(initial.theme, prefersDark.matches) }));
   const applyTheme = () => {
@@ -53,7 +58,7 @@ export function createSettingsController(save: (settings: Settings) => Promise<u
       store.setState({ settings });
       applyTheme();
       await changeLanguage(resolveLanguage(settings.language, navigator.languages));
-      await save(settings);
+      await save(settings, change);
     },
   };
 }

@@ -81,7 +81,7 @@ export type OpenDialog =
   /** Set a service's member count. */
   | { readonly kind: 'scale_service'; readonly id: string }
   /** Enable TLS for a service. */
-  | { readonly kind: 'certificate'; readonly id: string }
+  | { readonly kind: 'certificate'; readonly id: string; readonly domain?: string | undefined }
   /** Configure the virtual IP shared by all services. */
   | { readonly kind: 'virtual_ip' }
   /** Delete a service and its members. */

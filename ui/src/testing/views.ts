@@ -84,6 +84,7 @@ export const INSTALL_PROMPT: AddHostOutcome = {
         version: '0.1.0',
         places: ['/usr/bin/host-runner', '/usr/bin/microvm', '/usr/lib/systemd/system/host-runner*.service', '/var/lib/millpond'],
         packages: ['qemu-system-x86', 'passt'],
+        witness_packages: [],
         starts_with_machine: true,
       },
       {
@@ -92,6 +93,7 @@ export const INSTALL_PROMPT: AddHostOutcome = {
         version: '0.1.0',
         places: ['~/.local/share/millpond/0.1.0', '~/.local/bin/host-runner', '~/.local/state/millpond'],
         packages: [],
+        witness_packages: [],
         starts_with_machine: true,
       },
     ],

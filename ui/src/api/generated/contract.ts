@@ -2,6 +2,37 @@
 // To regenerate: UPDATE_GENERATED=1 cargo test -p millpond --test desktop typescript
 
 /**
+ * Body of `POST /api/account`. The response has the new recovery codes, if there are any.
+ */
+export type AccountChange = { "kind": "add_passkey", name: string, ceremony: string, credential: unknown, } | { "kind": "remove_passkey", id: string, } | { "kind": "set_password", password: string, totp_secret: string, code: string, } | { "kind": "remove_password" } | { "kind": "end_session", id: string, };
+
+/**
+ * Response of `GET /api/account`.
+ */
+export type AccountOverview = { passkeys: Array<PasskeySummary>, 
+/**
+ * The number of unused recovery codes, or `null` if the user has no password.
+ */
+recovery_codes: number | null, current_session: WebSession, other_sessions: Array<WebSession>, };
+
+/**
+ * What to request from an ACME certificate authority.
+ */
+export type AcmeOrder = { 
+/**
+ * 1 to 20 DNS names. The authority must reach port 80 of any host under each.
+ */
+domains: Array<string>, 
+/**
+ * URL of the authority's directory. Defaults to that of Let's Encrypt.
+ */
+directory: string | null, 
+/**
+ * A root certificate to trust for that URL, in PEM format.
+ */
+directory_ca: string | null, };
+
+/**
  * An entry in the activity log.
  */
 export type ActivityEntry = { 
@@ -443,6 +474,11 @@ is_deploying: boolean,
 last_deployment: DeploymentReport | null, };
 
 /**
+ * A CPU architecture.
+ */
+export type Architecture = "x86_64" | "aarch64" | "unknown";
+
+/**
  * Body of `POST /v1/ceph-storages`. `monitors`, `user` and `key` take precedence over what `config` and
  * `keyring` contain.
  */
@@ -479,7 +515,7 @@ keyring?: string, };
 /**
  * An operation recorded in the audit log.
  */
-export type AuditAction = "instance_set" | "instance_start" | "instance_stop" | "instance_restart" | "instance_reset" | "instance_delete" | "console_open" | "screen_open" | "guest_session_open" | "app_deploy" | "app_read" | "app_update" | "app_configure" | "console_login" | "firewall_set" | "firewall_merge" | "snapshot_take" | "snapshot_delete" | "snapshot_revert" | "snapshot_clone" | "snapshot_schedule_set" | "snapshot_schedule_disable" | "copy_keep" | "copy_end" | "instance_move" | "move_cancel" | "pool_move_start" | "pool_move_abandon" | "pool_arrival_open" | "pool_arrival_abort" | "copy_start" | "copy_remove" | "backups_keep" | "backups_end" | "backups_run" | "backups_key" | "backups_find" | "backups_restore" | "backup_browse" | "backup_download" | "backups_check" | "backups_remove_damaged" | "backup_expiry_set" | "restore_point_pin" | "restore_point_delete" | "backup_job_set" | "backup_job_delete" | "backup_job_run" | "backup_jobs_merge" | "backup_target_set" | "backup_target_delete" | "backup_target_test" | "backup_targets_exchange" | "offsite_copy_set" | "restore_test_start" | "restore_test_schedule" | "plan_begin" | "plan_steer" | "plan_end" | "deleted_restore" | "deleted_remove" | "image_fetch" | "image_cancel" | "image_remove" | "registry_change" | "storage_add" | "storage_remove" | "storage_key_replace" | "host_change" | "door_open" | "door_close" | "host_power" | "rolling_update_start" | "host_update" | "ups_set" | "ups_disable" | "host_link" | "host_unlink" | "pool_join" | "member_add" | "member_remove" | "host_replace" | "quorum_recover" | "self_test_start" | "failover_drill" | "notifications_set" | "notifications_test" | "notifications_read" | "metrics_listener_enable" | "metrics_listener_disable" | "failover_begin" | "failover_end" | "upkeep_set" | "token_create" | "token_revoke" | "users_set" | "user_remove" | "user_secret" | "users_merge" | "service_set" | "service_scale" | "service_end" | "stack_set" | "stack_end" | "export_start" | "export_delete" | "task_delete" | "task_retry" | "import_scan" | "import_start" | "unknown";
+export type AuditAction = "instance_set" | "instance_start" | "instance_stop" | "instance_restart" | "instance_reset" | "instance_delete" | "console_open" | "screen_open" | "guest_session_open" | "app_deploy" | "app_read" | "app_update" | "app_configure" | "console_login" | "firewall_set" | "firewall_merge" | "snapshot_take" | "snapshot_delete" | "snapshot_revert" | "snapshot_clone" | "snapshot_schedule_set" | "snapshot_schedule_disable" | "copy_keep" | "copy_end" | "instance_move" | "move_cancel" | "pool_move_start" | "pool_move_abandon" | "pool_arrival_open" | "pool_arrival_abort" | "copy_start" | "copy_remove" | "backups_keep" | "backups_end" | "backups_run" | "backups_key" | "backups_find" | "backups_restore" | "backup_browse" | "backup_download" | "backups_check" | "backups_remove_damaged" | "backup_expiry_set" | "restore_point_pin" | "restore_point_delete" | "backup_job_set" | "backup_job_delete" | "backup_job_run" | "backup_jobs_merge" | "backup_target_set" | "backup_target_delete" | "backup_target_test" | "backup_targets_exchange" | "offsite_copy_set" | "restore_test_start" | "restore_test_schedule" | "plan_begin" | "plan_steer" | "plan_end" | "deleted_restore" | "deleted_remove" | "image_fetch" | "image_cancel" | "image_remove" | "registry_change" | "storage_add" | "storage_remove" | "storage_key_replace" | "host_change" | "door_open" | "door_close" | "host_power" | "rolling_update_start" | "host_update" | "ups_set" | "web_console_set" | "web_console_disable" | "sign_in" | "sign_out" | "credentials_set" | "certificate_set" | "certificate_remove" | "ups_disable" | "host_link" | "host_unlink" | "pool_join" | "member_add" | "member_remove" | "host_replace" | "quorum_recover" | "self_test_start" | "failover_drill" | "notifications_set" | "notifications_test" | "notifications_read" | "metrics_listener_enable" | "metrics_listener_disable" | "failover_begin" | "failover_end" | "upkeep_set" | "token_create" | "token_revoke" | "users_set" | "user_remove" | "user_secret" | "users_merge" | "service_set" | "service_scale" | "service_end" | "stack_set" | "stack_end" | "export_start" | "export_delete" | "task_delete" | "task_retry" | "import_scan" | "import_start" | "unknown";
 
 /**
  * An entry in a host's audit log.
@@ -1331,6 +1367,48 @@ user: string,
  * Health of the cluster. Absent while it is unreachable.
  */
 health?: CephHealth, };
+
+/**
+ * A certificate of the pool.
+ */
+export type CertificateStatus = { 
+/**
+ * The service's ID, or the nil UUID for the web console.
+ */
+id: string, 
+/**
+ * The service's name, or `web-console`.
+ */
+name: string, 
+/**
+ * `null` for an uploaded certificate.
+ */
+acme: AcmeOrder | null, 
+/**
+ * When the certificate in use expires. `null` until the first one is issued.
+ */
+expires_at: Timestamp | null, 
+/**
+ * Whether it has yet to be issued for the present order.
+ */
+is_pending: boolean, 
+/**
+ * Why the last attempt to obtain it failed.
+ */
+problem: string | null, };
+
+/**
+ * The first half of an exchange with an authenticator or with the identity provider.
+ */
+export type Challenge = { 
+/**
+ * Names the exchange in its second half. It works once.
+ */
+ceremony: string, 
+/**
+ * The options for `navigator.credentials`, or the URL to send the browser to.
+ */
+request: unknown, };
 
 /**
  * The subject of a chart.
@@ -2418,7 +2496,8 @@ export type Hardware = {
 firmware?: Firmware, 
 /**
  * QEMU machine type: `q35` (the default), `i440fx`, or one version such as `pc-q35-7.2` or
- * `pc-i440fx-8.1`.
+ * `pc-i440fx-8.1`. On ARM hosts, `virt` or a version such as `virt-7.2`. Setting it restricts the instance to the
+ * hosts of that architecture.
  */
 machine_type?: string, 
 /**
@@ -2594,7 +2673,7 @@ port: number | null,
 /**
  * Path of a private key file.
  */
-identity_file: string | null, };
+identity_file: string | null, } | { "kind": "member", id: string, };
 
 /**
  * State of a host that a plan depends on, recorded at planning time.
@@ -2699,7 +2778,11 @@ name: string, } | { "kind": "shared_folder",
 /**
  * Name of the folder.
  */
-name: string, };
+name: string, } | { "kind": "architecture", 
+/**
+ * The architecture.
+ */
+name: Architecture, };
 
 /**
  * Properties of a host. Changes are published within seconds as a `host_changed` event.
@@ -2823,6 +2906,10 @@ supports_firewall?: boolean,
  * Whether the host can pull and run container images.
  */
 supports_containers?: boolean, 
+/**
+ * Whether the host is a witness: a member of the pool that runs no instances.
+ */
+witness?: boolean, 
 /**
  * Page sharing and thin provisioning. Absent if the agent supports neither these nor elastic instances.
  */
@@ -3262,6 +3349,19 @@ seconds_left: number | null,
 problem: ApiError | null, };
 
 /**
+ * Body of `POST /v1/downloads/{image}/upload`.
+ */
+export type ImageFromUpload = { 
+/**
+ * ID of an upload below `/v1/imports/uploads`.
+ */
+upload: string, 
+/**
+ * Name of a complete file of that upload.
+ */
+file: string, };
+
+/**
  * The public URL and checksum of an image file.
  */
 export type ImageOrigin = { 
@@ -3590,7 +3690,11 @@ plan: number,
 /**
  * The login password, if `sudo` requires one.
  */
-password: string | null, };
+password: string | null, 
+/**
+ * Whether the host becomes a witness, which runs no instances.
+ */
+witness?: boolean, };
 
 /**
  * How the agent is installed.
@@ -3613,6 +3717,10 @@ places: Array<string>,
  * Distribution packages that are needed to run guests and are not installed yet.
  */
 packages: Array<string>, 
+/**
+ * Those of them that a witness needs too.
+ */
+witness_packages: Array<string>, 
 /**
  * Whether the agent will start at boot.
  */
@@ -3803,6 +3911,10 @@ reset_to?: string,
  * ID of the instance that this one replaced, if a reinstall created it on this host.
  */
 reset_of?: string, 
+/**
+ * The CPU architecture, which is that of the host where the instance was created. Absent for x86-64.
+ */
+architecture?: Architecture, 
 /**
  * Snapshots, oldest first.
  */
@@ -4957,6 +5069,35 @@ is_late: boolean,
 problem?: ApiError, };
 
 /**
+ * An OpenID Connect provider. Its redirect URI is the console's URL under its domain, with the path `/`.
+ */
+export type OidcSettings = { 
+/**
+ * The issuer's URL, exactly as the provider states it.
+ */
+issuer: string, 
+/**
+ * The ID under which the console is registered with the provider.
+ */
+client_id: string, 
+/**
+ * Responses omit it. If it is empty in a request, the stored one stays as long as the issuer does.
+ */
+client_secret: string, 
+/**
+ * The claim that lists a user's groups. Defaults to `groups`.
+ */
+groups_claim: string | null, 
+/**
+ * The role for each group. A user gets the highest of theirs, and cannot sign in without any.
+ */
+roles: { [key in string]: UserRole }, 
+/**
+ * The quota that a user gets at their first sign-in.
+ */
+quota: Quota, };
+
+/**
  * Body of `PUT /v1/backup-sessions/{id}`.
  */
 export type OpenBackup = { 
@@ -4990,6 +5131,8 @@ page_sharing: boolean,
  * The thin-provisioned storage pools by name. The host's local disk is `default`.
  */
 thin: { [key in string]: ThinProvisioning }, };
+
+export type PasskeySummary = { id: string, name: string, created_at: Timestamp, };
 
 /**
  * The public keys and endpoints that peers need to connect to a host on the cluster network.
@@ -5791,7 +5934,25 @@ address: string, };
 /**
  * An operation on an instance in the portal.
  */
-export type PortalAction = { "kind": "start" } | { "kind": "stop" } | { "kind": "force_stop" } | { "kind": "restart" } | { "kind": "reinstall" } | { "kind": "take_snapshot", name: string, } | { "kind": "roll_back", snapshot: string, } | { "kind": "delete_snapshot", snapshot: string, };
+export type PortalAction = { "kind": "start" } | { "kind": "stop" } | { "kind": "force_stop" } | { "kind": "restart" } | { "kind": "reinstall" } | { "kind": "resize", size: PortalSize, } | { "kind": "take_snapshot", name: string, } | { "kind": "roll_back", snapshot: string, } | { "kind": "delete_snapshot", snapshot: string, };
+
+/**
+ * An image that an owner can create instances from.
+ */
+export type PortalImage = { name: string, title: string, 
+/**
+ * The suggested size.
+ */
+size: PortalSize, 
+/**
+ * Whether its instances get the user's login by cloud-init.
+ */
+has_cloud_init: boolean, };
+
+/**
+ * Body of `POST /api/portal/instances/{id}`, which creates an instance.
+ */
+export type PortalInstance = { name: string, image: string, size: PortalSize, ssh_keys: Array<string>, };
 
 /**
  * Everything that the portal shows.
@@ -5805,6 +5966,12 @@ instances: Array<PlacedInstance>,
  * Whether a host is unreachable, so that instances may be missing.
  */
 is_partial: boolean, };
+
+export type PortalSize = { vcpus: number, memory_mib: Mib, 
+/**
+ * Of the first disk; 0 for none.
+ */
+disk_mib: Mib, };
 
 /**
  * A power action on a host.
@@ -5924,7 +6091,11 @@ seconds: number, } | { "kind": "restart_pending" } | { "kind": "ups_on_battery",
 /**
  * Name of the UPS.
  */
-ups: string, } | { "kind": "ups_unreachable", 
+ups: string, } | { "kind": "certificate_not_renewed", 
+/**
+ * Name of the service, or `web-console`.
+ */
+name: string, } | { "kind": "ups_unreachable", 
 /**
  * Name of the UPS.
  */
@@ -7503,9 +7674,39 @@ export type SessionGrant = {
 token: string, scope: SessionScope, };
 
 /**
+ * Who has signed in, how, and from where. Body of `POST /v1/users/{id}/sessions`.
+ */
+export type SessionOrigin = { 
+/**
+ * The method.
+ */
+method: SignInMethod, 
+/**
+ * The client's IP address.
+ */
+address: string, 
+/**
+ * The browser's `User-Agent`.
+ */
+user_agent: string, };
+
+/**
  * The routes that a session can reach.
  */
 export type SessionScope = "console" | "portal";
+
+/**
+ * Where a certificate comes from: either `acme` or `pem`.
+ */
+export type SetCertificate = { 
+/**
+ * Obtains and renews it by ACME, which accepts the authority's terms of service.
+ */
+acme?: AcmeOrder, 
+/**
+ * A certificate, its chain and its key.
+ */
+pem?: string, };
 
 /**
  * Body of `PUT /v1/instances/{id}/firewall` and `PUT /v1/firewall-groups/{group}`.
@@ -7684,6 +7885,25 @@ name: string,
 read_only?: boolean, };
 
 /**
+ * How a user has proved who they are.
+ */
+export type SignInMethod = "access_key" | "passkey" | "password" | "oidc" | "unknown";
+
+/**
+ * Response of `GET /api/sign-in`, which only the web console has.
+ */
+export type SignInOptions = { 
+/**
+ * The only origin at which passkeys and the identity provider work. `null` if the console has no domain.
+ */
+origin: string | null, has_identity_provider: boolean, };
+
+/**
+ * Body of the web console's `POST /api/login`.
+ */
+export type SignInProof = { key: string, } | { name: string, password: string, code: string, } | { ceremony: string, credential: unknown, } | { ceremony: string, code: string, state: string, };
+
+/**
  * How a service distributes members and traffic across sites.
  */
 export type SitePolicy = { 
@@ -7728,7 +7948,7 @@ memory_peak_mib: Mib | null, };
 /**
  * Why a check does not apply.
  */
-export type SkipReason = "suspended" | "maintenance" | "off_network" | "agent_too_old" | "no_microvm" | "no_pool_network" | "no_backup_job" | "unknown";
+export type SkipReason = "suspended" | "maintenance" | "off_network" | "agent_too_old" | "witness" | "no_microvm" | "no_pool_network" | "no_backup_job" | "unknown";
 
 /**
  * An operation on an instance's disk snapshots.
@@ -8430,9 +8650,18 @@ export type Timestamp = string;
 export type TokenRight = "look" | "switch" | "change" | "unknown";
 
 /**
+ * A new secret for an authenticator app.
+ */
+export type TotpSetup = { 
+/**
+ * In Base32.
+ */
+secret: string, qr: QrSymbol, };
+
+/**
  * An event pushed to the UI.
  */
-export type UiEvent = { "kind": "read_again" } | { "kind": "pool", change: PoolDelta, } | { "kind": "activity", entry: ActivityEntry, } | { "kind": "task", placed: PlacedTask, } | { "kind": "file_dropped", 
+export type UiEvent = { "kind": "read_again" } | { "kind": "shared_records" } | { "kind": "pool", change: PoolDelta, } | { "kind": "activity", entry: ActivityEntry, } | { "kind": "task", placed: PlacedTask, } | { "kind": "file_dropped", 
 /**
  * Path on this computer.
  */
@@ -8546,6 +8775,23 @@ export type UpdateStep = "check" | "drain" | "packages" | "agent" | "reboot" | "
  * Outcome of a file upload.
  */
 export type UploadOutcome = { "kind": "done" } | { "kind": "cancelled" } | { "kind": "failed", error: ApiError, };
+
+/**
+ * A file of an upload. `GET /v1/imports/uploads/{upload}` lists them, so that a client can resume.
+ */
+export type UploadedFile = { 
+/**
+ * File name.
+ */
+name: string, 
+/**
+ * Number of bytes received.
+ */
+received: number, 
+/**
+ * File size, in bytes.
+ */
+total: number, };
 
 /**
  * The UPS that powers a host.
@@ -8705,6 +8951,89 @@ export type VmFormat = "proxmox" | "vma" | "libvirt" | "vmx" | "ovf" | "vhdx" | 
 export type VolumeObstacle = "encrypted" | "swap" | "no_file_system" | "mount_failed" | "unknown";
 
 /**
+ * The settings of the web console, which all hosts share.
+ */
+export type WebConsoleSettings = { 
+/**
+ * IDs of the hosts that serve it. If empty, all hosts do, including those that join later.
+ */
+hosts: Array<string>, 
+/**
+ * TCP port.
+ */
+port: number, 
+/**
+ * The DNS name at which users open it. Passkeys and OpenID Connect need one, and passkeys work only under it.
+ */
+domain: string | null, 
+/**
+ * Hours after which a user must sign in again, 1 to 720.
+ */
+session_hours: number, 
+/**
+ * SSH public keys for the instances that are created in it.
+ */
+ssh_keys: Array<string>, 
+/**
+ * The identity provider, if there is one.
+ */
+oidc: OidcSettings | null, };
+
+/**
+ * The web console as one host sees it.
+ */
+export type WebConsoleStatus = { 
+/**
+ * `null` if the console is disabled.
+ */
+settings: WebConsoleSettings | null, 
+/**
+ * Where users open it, best first: at its domain, at the virtual IP, and on each of its hosts.
+ */
+urls: Array<string>, 
+/**
+ * SHA-256 fingerprint of its certificate, if that is self-signed.
+ */
+fingerprint: string | null, 
+/**
+ * Whether this host is serving it.
+ */
+is_running: boolean, 
+/**
+ * Why this host cannot serve it.
+ */
+problem: string | null, };
+
+/**
+ * A browser that is signed in to the web console. Its token works on every host.
+ */
+export type WebSession = { 
+/**
+ * Derived from the token; see [`id_of`](Self::id_of).
+ */
+id: string, 
+/**
+ * User ID.
+ */
+user: string, 
+/**
+ * User name.
+ */
+user_name: string, 
+/**
+ * How it began.
+ */
+origin: SessionOrigin, 
+/**
+ * Time of the sign-in.
+ */
+started_at: Timestamp, 
+/**
+ * When it ends at the latest.
+ */
+expires_at: Timestamp, };
+
+/**
  * Answers for Windows Setup. The computer name is the instance name. The account's password is generated,
  * and available at `GET /v1/instances/{id}/console-login`.
  */
@@ -8728,6 +9057,8 @@ edition?: string, };
 export type WithheldSetting = "user_data" | "private_key" | "port_forwards" | "networks" | "shared_folders" | "devices";
 
 export type Command = AppCommand
+  | { name: "enable_witness", args: { host: string } }
+  | { name: "disable_witness", args: { host: string } }
   | { name: "set_overcommit", args: { host: string, request: Overcommit } }
   | { name: "list_sizing_advice", args: { host: string } }
   | { name: "get_ups", args: { host: string } }
@@ -8745,20 +9076,32 @@ export type Command = AppCommand
   | { name: "disable_snapshot_schedule", args: { host: string, id: string } }
   | { name: "get_firewall", args: { host: string, id: string } }
   | { name: "set_firewall", args: { host: string, id: string, request: SetFirewall } }
+  | { name: "list_uploaded_files", args: { host: string, upload: string } }
   | { name: "get_app_project", args: { host: string, id: string } }
   | { name: "update_app", args: { host: string, id: string } }
   | { name: "configure_app", args: { host: string, id: string, request: AppSettings } }
   | { name: "list_app_containers", args: { host: string, id: string } }
   | { name: "download_image", args: { host: string, image: string, request: DownloadImage } }
+  | { name: "create_image_from_upload", args: { host: string, image: string, request: ImageFromUpload } }
   | { name: "remove_image", args: { host: string, name: string } }
   | { name: "preview_host_replacement", args: { host: string, request: ReplaceHost } }
   | { name: "replace_host", args: { host: string, request: ReplaceHost } }
   | { name: "list_self_tests", args: { host: string } }
   | { name: "start_self_test", args: { host: string, request: StartSelfTest } }
+  | { name: "get_web_console", args: { host: string } }
+  | { name: "enable_web_console", args: { host: string, request: WebConsoleSettings } }
+  | { name: "disable_web_console", args: { host: string } }
+  | { name: "list_web_sessions", args: { host: string } }
+  | { name: "end_web_session", args: { host: string, id: string, session: string } }
+  | { name: "list_certificates", args: { host: string } }
+  | { name: "set_certificate", args: { host: string, id: string, request: SetCertificate } }
+  | { name: "remove_certificate", args: { host: string, id: string } }
   | { name: "delete_service", args: { host: string, id: string } }
   | { name: "delete_stack", args: { host: string, name: string } };
 
 export type CommandResults = AppCommandResults & {
+  enable_witness: HostInfo,
+  disable_witness: HostInfo,
   set_overcommit: HostInfo,
   list_sizing_advice: Array<SizingAdvice>,
   get_ups: UpsStatus,
@@ -8776,16 +9119,26 @@ export type CommandResults = AppCommandResults & {
   disable_snapshot_schedule: Instance,
   get_firewall: FirewallStatus,
   set_firewall: FirewallStatus,
+  list_uploaded_files: Array<UploadedFile>,
   get_app_project: AppProject,
   update_app: Instance,
   configure_app: Instance,
   list_app_containers: Array<AppContainer>,
   download_image: ImageDownload,
+  create_image_from_upload: ImageDownload,
   remove_image: null,
   preview_host_replacement: ReplacementPreview,
   replace_host: Task,
   list_self_tests: Array<SelfTest>,
   start_self_test: SelfTest,
+  get_web_console: WebConsoleStatus,
+  enable_web_console: WebConsoleStatus,
+  disable_web_console: null,
+  list_web_sessions: Array<WebSession>,
+  end_web_session: null,
+  list_certificates: Array<CertificateStatus>,
+  set_certificate: null,
+  remove_certificate: null,
   delete_service: null,
   delete_stack: null,
 };

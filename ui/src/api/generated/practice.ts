@@ -12,6 +12,11 @@ export type Action = { "kind": "add_host", host: HostConfig, } | { "kind": "remo
 export type ActionError = { "code": "no_such_host", name: string, } | { "code": "no_such_instance", name: string, } | { "code": "no_such_service", name: string, } | { "code": "no_such_template", name: string, } | { "code": "invalid_name", name: string, } | { "code": "name_in_use", name: string, } | { "code": "does_not_fit", instance: string, refusals: Array<HostRefusal>, } | { "code": "host_unreachable", host: string, } | { "code": "host_reachable", host: string, } | { "code": "no_quorum", host: string, } | { "code": "same_host", instance: string, host: string, } | { "code": "plan_in_progress" } | { "code": "host_not_empty", host: string, } | { "code": "migrating", instance: string, } | { "code": "no_replica", instance: string, } | { "code": "out_of_range", field: string, min: number, max: number, } | { "code": "too_many", what: string, max: number, };
 
 /**
+ * A CPU architecture.
+ */
+export type Architecture = "x86_64" | "aarch64" | "unknown";
+
+/**
  * What the pool does by itself.
  */
 export type Automation = { 
@@ -289,7 +294,11 @@ name: string, } | { "kind": "shared_folder",
 /**
  * Name of the folder.
  */
-name: string, };
+name: string, } | { "kind": "architecture", 
+/**
+ * The architecture.
+ */
+name: Architecture, };
 
 /**
  * Why one host cannot take an instance.

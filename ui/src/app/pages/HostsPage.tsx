@@ -20,7 +20,7 @@ export function HostsPage() {
   const pool = useSampledPool();
   const [query, setQuery] = useState('');
   const states = [...pool.hosts.values()].map(hostStateOf);
-  const online = states.filter((state) => state === 'online' || state === 'gateway').length;
+  const online = states.filter((state) => state === 'online' || state === 'gateway' || state === 'witness').length;
   const maintenance = states.filter((state) => state === 'maintenance').length;
   const counts = [
     ['online', online],

@@ -5,6 +5,7 @@ import { NotificationsCard } from '../../features/settings/NotificationsCard';
 import { AccessibilityCard, AppearanceCard, PlacementPolicyCard } from '../../features/settings/PreferenceCards';
 import { PrometheusCard } from '../../features/settings/PrometheusCard';
 import { TokensCard } from '../../features/settings/TokensCard';
+import { WebConsoleCard } from '../../features/web-console/WebConsoleCard';
 import { useI18n } from '../../i18n/useI18n';
 import { Columns, Page } from '../../primitives/Page';
 import { useSession } from '../../session';
@@ -27,6 +28,7 @@ export function SettingsPage() {
         }
         aside={
           <IfSupported feature="administration">
+            <WebConsoleCard />
             <NotificationsCard />
             <PrometheusCard />
             <AboutCard />

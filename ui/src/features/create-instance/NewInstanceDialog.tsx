@@ -362,7 +362,7 @@ function HostPicker({ hosts, preview, bestHostId, request, selectedHostId, onSel
             <input type="radio" name="machine" checked={selectedHostId === result.machine} onChange={() => onSelect(result.machine)} />
             <b>{name}</b>
             {/* An invalid form has no placement results. */}
-            {request && <small>{i18n.format(describePlacementResult(result, bestHostId, inlineName, remainingMib))}</small>}
+            {request && <small>{i18n.format(describePlacementResult(result, bestHostId, inlineName, remainingMib, host))}</small>}
           </label>
         );
       })}

@@ -117,9 +117,9 @@ export function AddHostDialog({ retryAddress, upgradeHostId }: { retryAddress: H
     lastLoginRef.current = login;
     resubmit((answers) => withSecret(answers, login, password), 'login');
   };
-  const install = async (proposal: InstallProposal, plan: number, password: string | null) => {
+  const install = async (proposal: InstallProposal, plan: number, password: string | null, witness: boolean) => {
     setStage({ kind: 'installing', proposal });
-    await applyOutcome(session.platform.call('agent_install', { answer: { question: proposal.id, plan, password } }));
+    await applyOutcome(session.platform.call('agent_install', { answer: { question: proposal.id, plan, password, ...(witness && { witness }) } }));
   };
   const cancelInstall = (proposalId: string) => void session.platform.call('agent_install_cancel', { question: proposalId }).catch(() => undefined);
   const startRef = useRef(() => {
@@ -229,7 +229,7 @@ export function AddHostDialog({ retryAddress, upgradeHostId }: { retryAddress: H
             loginPassword={stage.loginPassword}
             isUpgrade={upgradeHostId !== undefined}
             onCancel={close}
-            onInstall={(plan, password) => void install(stage.proposal, plan, password)}
+            onInstall={(plan, password, isWitness) => void install(stage.proposal, plan, password, isWitness)}
           />
         )}
         {stage.kind === 'installing' && <InstallProgress proposal={stage.proposal} onCancel={() => cancelInstall(stage.proposal.id)} />}

@@ -13,6 +13,7 @@ const TONES: Readonly<Record<HostState, Tone>> = {
   asleep: 'plain',
   maintenance: 'warn',
   gateway: 'accent',
+  witness: 'accent',
   online: 'ok',
 };
 

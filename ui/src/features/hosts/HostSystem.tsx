@@ -34,7 +34,7 @@ function DetailsCard({ host }: { host: PoolHost }) {
     <Card padded title={i18n.t('host.facts')}>
       <Facts>
         <Fact name={i18n.t('host.address')}>
-          {address.kind === 'local' ? i18n.t('host.address.local') : i18n.t('host.address.ssh', { target: formatSshTarget(address) })}
+          {address.kind !== 'ssh' ? i18n.t(`host.address.${address.kind}`) : i18n.t('host.address.ssh', { target: formatSshTarget(address) })}
         </Fact>
         {info && (
           <>

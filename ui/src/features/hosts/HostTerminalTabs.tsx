@@ -14,7 +14,7 @@ export function HostShellTab({ host, children }: { host: PoolHost; children: Rea
   return (
     <Card>
       <EmptyState icon="terminal" title={i18n.t('host.shell.none')}>
-        {i18n.t('host.blocked.shell.local')}
+        {i18n.t(`host.blocked.shell.${host.address.kind}`)}
       </EmptyState>
     </Card>
   );

@@ -6,7 +6,7 @@ import type { InstallPlan, InstallProposal, HostProbe } from '../../api/generate
 import { formatDuration } from '../../domain/format';
 import { useI18n } from '../../i18n/useI18n';
 import { Button } from '../../primitives/Button';
-import { Select, Field } from '../../primitives/Field';
+import { Checkbox, Select, Field } from '../../primitives/Field';
 import { Fact, Facts, Notice } from '../../primitives/Panel';
 import { Progress } from '../../primitives/Progress';
 import { useNow } from '../../primitives/useNow';
@@ -26,7 +26,7 @@ interface InstallFormProps {
   isUpgrade: boolean;
   onCancel: () => void;
   /** Confirms the plan with this index. `password` is null unless `sudo` requires one. */
-  onInstall: (planIndex: number, password: string | null) => void;
+  onInstall: (planIndex: number, password: string | null, isWitness: boolean) => void;
 }
 
 /** Shows the result of inspecting a host and what will be installed. Nothing changes until the user confirms. */
@@ -35,6 +35,7 @@ export function InstallForm({ proposal, loginPassword, isUpgrade, onCancel, onIn
   const { look: probe, plans, refused: sudoError } = proposal;
   const [planIndex, setPlanIndex] = useState(0);
   const [password, setPassword] = useState(loginPassword ?? '');
+  const [isWitness, setWitness] = useState(false);
   const plan = plans[planIndex];
   if (!plan) return null;
   const needsPassword = plan.rights === 'sudo_password';
@@ -43,7 +44,7 @@ export function InstallForm({ proposal, loginPassword, isUpgrade, onCancel, onIn
       className={styles.form}
       onSubmit={(event) => {
         event.preventDefault();
-        if (!needsPassword || password !== '') onInstall(planIndex, needsPassword ? password : null);
+        if (!needsPassword || password !== '') onInstall(planIndex, needsPassword ? password : null, isWitness);
       }}
     >
       <div>
@@ -66,7 +67,8 @@ export function InstallForm({ proposal, loginPassword, isUpgrade, onCancel, onIn
           }))}
         />
       )}
-      <InstallPlanSummary plan={plan} />
+      {probe.agent === null && <Checkbox label={i18n.t('install.witness')} hint={i18n.t('install.witness.hint')} checked={isWitness} onCheck={setWitness} />}
+      <InstallPlanSummary plan={isWitness ? { ...plan, packages: plan.witness_packages } : plan} />
       {needsPassword && (
         <Field
           type="password"

@@ -91,7 +91,15 @@ export function InstancesCard({ host }: { host: PoolHost }) {
         rowId={({ id }) => id}
         columns={columns}
         initialSort={{ column: 'name', descending: false }}
-        empty={i18n.t(!isConnected ? 'host.instances.unknown' : host.draining ? 'host.instances.drained' : 'host.instances.none')}
+        empty={i18n.t(
+          !isConnected
+            ? 'host.instances.unknown'
+            : host.host?.witness
+              ? 'host.blocked.witness'
+              : host.draining
+                ? 'host.instances.drained'
+                : 'host.instances.none',
+        )}
         onOpen={({ id }) => session.view.getState().navigate({ page: 'instance', id })}
       />
     </Card>

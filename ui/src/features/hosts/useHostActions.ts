@@ -63,7 +63,7 @@ export function useHostActions(host: PoolHost) {
       showCommandError(session.toasts, thrown);
     }
   };
-  const shell = action('host.shell.open', host.address.kind === 'local' ? 'host.blocked.shell.local' : connectionBlocker(host), () =>
+  const shell = action('host.shell.open', host.address.kind === 'ssh' ? connectionBlocker(host) : `host.blocked.shell.${host.address.kind}`, () =>
     navigate({ page: 'host', id, tab: 'shell' }),
   );
   const wake = action('power.wake', wakeBlocker(host), () => void sendWakePacket());
@@ -78,6 +78,7 @@ export function useHostActions(host: PoolHost) {
     gatewayBlocker,
     () => void session.plans.generate({ ask: 'failure', machine: id }),
   );
+  const witnessCommand = host.host?.witness ? 'disable_witness' : 'enable_witness';
   const agentActions: readonly MenuAction[] = [
     action('storages.add', gatewayBlocker ?? connectionBlocker(host), () => openDialog({ kind: 'add_storage', host: id })),
     action('host.backups.open', undefined, () => navigate({ page: 'backups' })),
@@ -86,6 +87,11 @@ export function useHostActions(host: PoolHost) {
     ),
     action('ingress.enable', gatewayBlocker ?? (isGatewayCandidate ? undefined : 'ingress.requirements'), () =>
       openDialog({ kind: 'enable_ingress', host: id }),
+    ),
+    action(
+      `host.${witnessCommand}`,
+      gatewayBlocker ?? connectionBlocker(host),
+      () => void session.platform.call(witnessCommand, { host: id }).catch((thrown: unknown) => showCommandError(session.toasts, thrown)),
     ),
     upgrade,
     { ...action('replace.open', gatewayBlocker, () => openDialog({ kind: 'replace_host', host: id })), separated: true },

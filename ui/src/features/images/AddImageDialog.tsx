@@ -8,31 +8,36 @@ import { useI18n } from '../../i18n/useI18n';
 import { Select, Field } from '../../primitives/Field';
 import { FileField } from '../../primitives/FileField';
 import { FormDialog } from '../../primitives/FormDialog';
+import { UploadField } from '../../primitives/UploadField';
 import { useSession } from '../../session';
 import { useDialogSubmit } from '../../session/useDialogSubmit';
 import { fileStem, isValidDigest, classifySource, hostsAcceptingImages } from './poolImages';
 
-const ALL_HOSTS = 'all';
+const USUAL_ARCHITECTURE = 'x86_64';
 
-/** Dialog that adds an image from a URL or a local file to one host or all of them. */
+/** Dialog that adds an image from a URL or a local file to one host, or to all of one CPU architecture. */
 export function AddImageDialog({ source: initialSource }: { source: string }) {
   const session = useSession();
   const i18n = useI18n();
   const eligibleHosts = hostsAcceptingImages([...session.pool((state) => state.pool.hosts).values()]);
   const { isBusy, close, submit } = useDialogSubmit();
   const [source, setSource] = useState(initialSource);
+  const [file, setFile] = useState<File>();
+  const { account, chooseFile, uploadChunk } = session.platform;
   const [nameInput, setNameInput] = useState('');
   const [digest, setDigest] = useState('');
   const [targetId, setTargetId] = useState(() => {
     const { route } = session.view.getState();
-    return route.page === 'host' ? route.id : ALL_HOSTS;
+    return route.page === 'host' ? route.id : USUAL_ARCHITECTURE;
   });
-  const sourceType = classifySource(source);
+  const sourceType = file ? 'file' : classifySource(source);
   const name =
     (isContainerImage(nameInput) ? parseImageReference(nameInput) : undefined) ??
-    (nameInput !== '' && isInstanceName(nameInput) ? nameInput : toInstanceName(nameInput || fileStem(source)));
+    (nameInput !== '' && isInstanceName(nameInput) ? nameInput : toInstanceName(nameInput || fileStem(file?.name ?? source)));
   const selectedHost = eligibleHosts.find(({ id }) => id === targetId);
-  const targets = selectedHost ? [selectedHost] : eligibleHosts;
+  const architectures = [...new Set(eligibleHosts.flatMap(({ host }) => host?.arch ?? []))];
+  const architecture = architectures.includes(targetId) ? targetId : architectures[0];
+  const targets = selectedHost ? [selectedHost] : eligibleHosts.filter(({ host }) => host?.arch === architecture);
   const disabledReason = [
     targets.length === 0 && i18n.t('images.add.no_host'),
     sourceType === undefined && i18n.t('images.add.not_yet'),
@@ -42,7 +47,8 @@ export function AddImageDialog({ source: initialSource }: { source: string }) {
   const add = async () => {
     const request = { address: source.trim(), ...(digest === '' ? {} : { digest: digest.trim() }) };
     const addToHost = async ({ id }: PoolHost) => {
-      if (sourceType === 'file') await session.platform.call('image_upload', { machine: id, image: name, path: source.trim() });
+      if (file) session.imageUploads.start({ host: id, image: name, file });
+      else if (sourceType === 'file') await session.platform.call('image_upload', { machine: id, image: name, path: source.trim() });
       else await session.platform.call('download_image', { host: id, image: name, request });
     };
     await Promise.all(targets.map(addToHost));
@@ -52,7 +58,7 @@ export function AddImageDialog({ source: initialSource }: { source: string }) {
   return (
     <FormDialog
       title={i18n.t('images.add')}
-      subtitle={i18n.t(session.platform.chooseFile ? 'images.add.line' : 'files.on_server')}
+      subtitle={i18n.t(chooseFile ? 'images.add.line' : account ? 'upload.image.line' : 'files.on_server')}
       closeLabel={i18n.t('dialog.close')}
       cancelLabel={i18n.t('dialog.cancel')}
       submit={{ label: i18n.t('images.add'), icon: 'plus', disabledReason }}
@@ -62,13 +68,28 @@ export function AddImageDialog({ source: initialSource }: { source: string }) {
         if (disabledReason === undefined && !isBusy) void submit(add());
       }}
     >
+      {uploadChunk && (
+        <UploadField
+          label={i18n.t('upload.file')}
+          hint={i18n.t('upload.file.hint')}
+          chooseLabel={i18n.t('file.choose')}
+          files={file ? [file] : []}
+          onFiles={([chosen]) => {
+            setFile(chosen);
+            setSource('');
+          }}
+        />
+      )}
       <FileField
-        label={i18n.t('images.add.source')}
-        choose={session.platform.chooseFile}
+        label={i18n.t(account ? 'upload.url' : 'images.add.source')}
+        choose={chooseFile}
         chooseLabel={i18n.t('file.choose')}
         value={source}
-        onValue={setSource}
-        hint={i18n.t('images.add.source.hint')}
+        onValue={(text) => {
+          setSource(text);
+          setFile(undefined);
+        }}
+        hint={account ? undefined : i18n.t('images.add.source.hint')}
         problem={source !== '' && !sourceType ? i18n.t('images.add.source.bad') : undefined}
       />
       <Field
@@ -76,7 +97,7 @@ export function AddImageDialog({ source: initialSource }: { source: string }) {
         value={nameInput}
         placeholder={name}
         onValue={setNameInput}
-        hint={i18n.t(/\.(?:tar|tgz)\b/i.test(source) ? 'container.archive.hint' : 'images.add.name.hint')}
+        hint={i18n.t(/\.(?:tar|tgz)\b/i.test(file?.name ?? source) ? 'container.archive.hint' : 'images.add.name.hint')}
       />
       {sourceType === 'address' && (
         <Field
@@ -90,10 +111,13 @@ export function AddImageDialog({ source: initialSource }: { source: string }) {
       {eligibleHosts.length > 1 && (
         <Select
           label={i18n.t('images.add.host')}
-          value={selectedHost?.id ?? ALL_HOSTS}
+          value={selectedHost?.id ?? architecture ?? ''}
           onValue={setTargetId}
           options={[
-            { value: ALL_HOSTS, label: i18n.t('images.add.all') },
+            ...architectures.map((value) => ({
+              value,
+              label: architectures.length > 1 ? i18n.t('images.add.all_of', { architecture: value }) : i18n.t('images.add.all'),
+            })),
             ...eligibleHosts.map((host) => ({ value: host.id, label: createHostNamer(i18n).title(host) })),
           ]}
         />

@@ -34,7 +34,7 @@ export function listPoolImages(pool: Pool): readonly PoolImage[] {
 
 /** Returns the hosts that can receive an image now. An ingress gateway runs no instances and is excluded. */
 export function hostsAcceptingImages(hosts: readonly PoolHost[]): readonly PoolHost[] {
-  return hosts.filter(({ link, host: info }) => link.state === 'connected' && info?.door === undefined);
+  return hosts.filter(({ link, host: info }) => link.state === 'connected' && info?.door === undefined && info?.witness !== true);
 }
 
 /** Returns the eligible hosts that do not have the image, cannot fetch it on demand and are not downloading it. */

@@ -7,6 +7,7 @@ import { formatMib } from '../../domain/format';
 import { useI18n } from '../../i18n/useI18n';
 import { Checkbox } from '../../primitives/Field';
 import { FileField } from '../../primitives/FileField';
+import { UploadField } from '../../primitives/UploadField';
 import { useSession } from '../../session';
 import { useQuery } from '../../session/useQuery';
 import styles from './Import.module.css';
@@ -18,6 +19,7 @@ const LOOKUP_DELAY_MS = 300;
 export function useLocalFiles(initialPath: string) {
   const [path, setPath] = useState(initialPath);
   const [settledPath, setSettledPath] = useState(initialPath);
+  const [browserFiles, setBrowserFiles] = useState<readonly File[]>([]);
   const [choices, setChoices] = useState<ReadonlyMap<string, boolean>>(new Map());
   useEffect(() => {
     const timer = setTimeout(() => setSettledPath(path), LOOKUP_DELAY_MS);
@@ -30,22 +32,44 @@ export function useLocalFiles(initialPath: string) {
     path,
     found,
     error,
-    selection: { folder: data?.folder ?? '', files },
-    problem: files.length === 0 ? ('import.files.missing' as const) : undefined,
+    browserFiles,
+    selection: browserFiles.length > 0 ? { browserFiles } : { folder: data?.folder ?? '', files },
+    problem: files.length + browserFiles.length === 0 ? ('import.files.missing' as const) : undefined,
     setPath: (next: string) => {
       setPath(next);
       setChoices(new Map());
+      setBrowserFiles([]);
+    },
+    setBrowserFiles: (next: readonly File[]) => {
+      setPath('');
+      setBrowserFiles(next);
     },
     select: (name: string, isSelected: boolean) => setChoices(new Map(choices).set(name, isSelected)),
   };
 }
 
-export function LocalFilesFields({ files: { path, found, error, setPath, select } }: { files: ReturnType<typeof useLocalFiles> }) {
-  const { chooseFile } = useSession().platform;
+export function LocalFilesFields({
+  files: { path, found, error, browserFiles, setPath, setBrowserFiles, select },
+}: {
+  files: ReturnType<typeof useLocalFiles>;
+}) {
+  const { account, chooseFile, uploadChunk } = useSession().platform;
   const i18n = useI18n();
   const selected = found?.filter(({ isSelected }) => isSelected) ?? [];
+  const uploadField = uploadChunk && (
+    <UploadField
+      multiple
+      label={i18n.t('upload.files')}
+      hint={i18n.t('upload.files.hint')}
+      chooseLabel={i18n.t('file.choose')}
+      files={browserFiles}
+      onFiles={setBrowserFiles}
+    />
+  );
+  if (account) return uploadField;
   return (
     <>
+      {uploadField}
       <FileField
         label={i18n.t('import.file')}
         choose={chooseFile}

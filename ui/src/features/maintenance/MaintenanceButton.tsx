@@ -12,13 +12,13 @@ export function MaintenanceButton({ host }: { host: PoolHost }) {
   const i18n = useI18n();
   const restrictionOn = useRestrictions();
   const blocker = restrictionOn('set_draining') ?? (host.link.state === 'connected' ? undefined : i18n.t('blocked.link'));
-  // An ingress gateway is permanently closed to instances.
-  const gatewayReason = host.host?.door && i18n.t('host.blocked.gateway');
-  if (!host.draining || gatewayReason) {
+  // An ingress gateway or a witness is permanently closed to instances.
+  const roleReason = host.host?.witness ? i18n.t('host.blocked.witness') : host.host?.door && i18n.t('host.blocked.gateway');
+  if (!host.draining || roleReason) {
     return (
       <Button
         icon="migrate"
-        disabledReason={gatewayReason ?? blocker}
+        disabledReason={roleReason ?? blocker}
         onClick={() => session.view.getState().openDialog({ kind: 'enter_maintenance', host: host.id })}
       >
         {i18n.t('maintenance.open')}

@@ -17,7 +17,7 @@ export function MaintenanceCard({ host }: { host: PoolHost }) {
   const execution = findDrainOf(pool, host);
   const isDraining = execution !== undefined && isPlanActive(execution.plan);
   const migrated = execution && !isDraining ? findDrainedInstances(pool, execution.plan)?.instances : undefined;
-  if (!host.draining && !isDraining && !migrated) return null;
+  if (host.host?.witness || (!host.draining && !isDraining && !migrated)) return null;
   const remaining = host.draining && !isDraining ? (pool.instances.get(host.id) ?? []) : [];
   const restartWarning = execution && migrated && describeRevertRestarts(pool, execution.plan, i18n);
   const disconnectedReason = host.link.state === 'connected' ? undefined : i18n.t('blocked.link');

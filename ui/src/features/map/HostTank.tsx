@@ -210,7 +210,8 @@ function TankCaption({ host, name, allocatedMib, scale }: { host: PoolHost; name
   const overheadMib = scale.name === 'hero' && result?.refusals.length === 0 ? hypervisorOverheadMib(host) : 0;
   const hasRivals = session.drag((state) => state.resultsByHost.size > 1);
   const score = hasRivals && result?.refusals.length === 0 ? roundScore(result.score) : undefined;
-  const resultText = result && i18n.format(describePlacementResult(result, bestHostId, createHostNamer(i18n).within(host), Math.max(0, freeMib - draggedMib)));
+  const resultText =
+    result && i18n.format(describePlacementResult(result, bestHostId, createHostNamer(i18n).within(host), Math.max(0, freeMib - draggedMib), host));
   return (
     <div className={styles.caption}>
       <div className={styles.score} data-shown={score !== undefined} aria-hidden="true">
@@ -271,7 +272,13 @@ function HostStatusLine({ host }: { host: PoolHost }) {
   if (host.link.state === 'connected') {
     const [firstProblem, ...otherProblems] = urgentProblems(listHostProblems(host, i18n.locale)).filter(({ isShared }) => isShared !== true);
     if (!firstProblem) {
-      const usageLabel = host.host?.door ? i18n.t('ingress.title') : host.draining ? i18n.t('map.draining') : undefined;
+      const usageLabel = host.host?.door
+        ? i18n.t('ingress.title')
+        : host.host?.witness
+          ? i18n.t('host.state.witness')
+          : host.draining
+            ? i18n.t('map.draining')
+            : undefined;
       const site = host.host?.pool?.site;
       if (!site) return usageLabel;
       const text = usageLabel === undefined ? site : `${usageLabel} · ${site}`;

@@ -1,9 +1,10 @@
+import { AccountSettings } from '../../components/account/AccountSettings';
 import { Link } from '../../components/Link';
 import { SECTION_ICONS } from '../../components/sections';
 import { SECTION_FEATURES } from '../../domain/platformFeatures';
 import { sectionOf, type Section } from '../../domain/route';
 import { useI18n } from '../../i18n/useI18n';
-import { Icon } from '../../primitives/Icon';
+import { Icon, type IconName } from '../../primitives/Icon';
 import { useSession } from '../../session';
 import { showCommandError } from '../../session/instances';
 import { PoolSwitcher } from './PoolSwitcher';
@@ -22,7 +23,7 @@ export function Sidebar() {
   const current = session.view(({ route }) => sectionOf(route));
   const hostCount = session.pool(({ pool }) => pool.order.length);
   const instanceCount = session.pool(({ pool }) => pool.places.size);
-  const { signOut, practice } = session.platform;
+  const { account, signOut, practice } = session.platform;
   const isSupported = (section: Section) => session.supports(SECTION_FEATURES[section]);
   const groups = GROUPS.filter(([, sections]) => sections.some(isSupported));
   const counts: Partial<Record<Section, number>> = { instances: instanceCount, hosts: hostCount };
@@ -61,31 +62,32 @@ export function Sidebar() {
         </div>
       ))}
       <div className={styles.footer}>
-        {!practice && (
-          <button type="button" className={styles.link} aria-label={i18n.t('practice.open')} onClick={() => session.view.getState().showPractice(true)}>
-            <span data-tip={i18n.t('practice.open')}>
-              <Icon name="flask" />
-            </span>
-            <span className={styles.label}>{i18n.t('practice.open')}</span>
-          </button>
-        )}
+        {!practice && <SidebarButton icon="flask" label={i18n.t('practice.open')} onClick={() => session.view.getState().showPractice(true)} />}
         {renderLink('users')}
         {renderLink('tasks')}
         {renderLink('settings')}
+        {account && (
+          <AccountSettings invites client={account} renderButton={(open) => <SidebarButton icon="key" label={i18n.t('account.title')} onClick={open} />} />
+        )}
         {signOut && (
-          <button
-            type="button"
-            className={styles.link}
-            aria-label={i18n.t('sign_in.sign_out')}
+          <SidebarButton
+            icon="arrow"
+            label={i18n.t('sign_in.sign_out')}
             onClick={() => void signOut().catch((thrown: unknown) => showCommandError(session.toasts, thrown))}
-          >
-            <span data-tip={i18n.t('sign_in.sign_out')}>
-              <Icon name="key" />
-            </span>
-            <span className={styles.label}>{i18n.t('sign_in.sign_out')}</span>
-          </button>
+          />
         )}
       </div>
     </nav>
+  );
+}
+
+function SidebarButton({ icon, label, onClick }: { icon: IconName; label: string; onClick: () => void }) {
+  return (
+    <button type="button" className={styles.link} aria-label={label} onClick={onClick}>
+      <span data-tip={label}>
+        <Icon name={icon} />
+      </span>
+      <span className={styles.label}>{label}</span>
+    </button>
   );
 }

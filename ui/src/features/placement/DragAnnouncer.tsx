@@ -77,7 +77,7 @@ function describeInstanceTarget(state: DragState, session: Session, i18n: I18n):
   if (!result) return getHostName(id);
   const freeMib = hosts.get(id)?.usage?.memory_free_mib ?? 0;
   const remainingMib = Math.max(0, freeMib - selectDraggedMemoryMib(state));
-  const text = i18n.format(describePlacementResult(result, bestHostId, getHostName(id), remainingMib));
+  const text = i18n.format(describePlacementResult(result, bestHostId, getHostName(id), remainingMib, hosts.get(id)));
   return result.refusals.length > 0
     ? i18n.t('drag.over', { host: getHostName(id), verdict: text })
     : i18n.t('drag.over_score', {

@@ -4,7 +4,7 @@ import { compareLoadToMean, compareScores, resourceLoads, roundingRemainder, rou
 import { formatList, formatMib, formatPartOfTotal, formatScore, formatPercent, formatScoreDelta, formatWeight } from '../../domain/format';
 import { createHostNamer, templateDisplayTitle } from '../../domain/displayNames';
 import { hypervisorOverheadMib } from '../../domain/capacity';
-import { isIsolatedHost, describeExclusion, describeRefusal, describePlacementResult } from '../../domain/placement';
+import { isIsolatedHost, describeExclusion, describeRefusals, describePlacementResult } from '../../domain/placement';
 import { useI18n, type I18n } from '../../i18n/useI18n';
 import { Icon } from '../../primitives/Icon';
 import { Notice } from '../../primitives/Panel';
@@ -70,10 +70,10 @@ function RefusalList({ host, result }: { host: PoolHost; result: PlacementResult
   const name = createHostNamer(i18n).within(host);
   return (
     <ul className={styles.refusals}>
-      {result.refusals.map((refusal) => (
-        <li key={refusal.reason}>
+      {describeRefusals(result.refusals, name, host).map((message) => (
+        <li key={message.key}>
           <Icon name="warning" size={14} />
-          {i18n.format(describeRefusal(refusal, name))}
+          {i18n.format(message)}
         </li>
       ))}
     </ul>
@@ -320,7 +320,7 @@ function OtherHostsSection({ excludedHostId, results }: { excludedHostId: string
               <b>{namer.title(host)}</b>
               <span>
                 {result.refusals.length > 0
-                  ? i18n.format(describePlacementResult(result, null, namer.within(host), 0))
+                  ? i18n.format(describePlacementResult(result, null, namer.within(host), 0, host))
                   : i18n.t(overheadMib > 0 ? 'placement.other_score.overhead' : 'placement.other_score', {
                       score: formatScore(roundScore(result.score), i18n.locale),
                       overhead: overheadMib,

@@ -1,13 +1,12 @@
-import type { PortalAction } from '../../api/generated/contract';
 import { useI18n } from '../../i18n/useI18n';
 import { Button } from '../../primitives/Button';
 import type { IconName } from '../../primitives/Icon';
-import type { InstanceControls } from './context';
+import type { ButtonAction, InstanceControls } from './context';
 import { disabledReason } from './rules';
 
 interface ActionButtonProps {
   controls: InstanceControls;
-  action: PortalAction;
+  action: ButtonAction;
   icon: IconName;
   /** Highlights the button while it is available. */
   isPrimary?: boolean;

@@ -2,6 +2,7 @@ import { useState } from 'react';
 
 import type { ConsoleLogin } from '../../api/generated/contract';
 import { useI18n } from '../../i18n/useI18n';
+import { toCommandRefused } from '../../platform';
 import { Button } from '../../primitives/Button';
 import { CopyableCode } from '../../primitives/CopyableCode';
 import { Checkbox } from '../../primitives/Field';
@@ -71,7 +72,7 @@ function Password({ read }: { read: () => Promise<ConsoleLogin | null> }) {
           </>
         )}
         {result.login === null && i18n.t('portal.password.none')}
-        {'thrown' in result && describeFailure(result.thrown, i18n)}
+        {'thrown' in result && describeFailure(toCommandRefused(result.thrown, '').error, i18n)}
       </div>
     </div>
   );

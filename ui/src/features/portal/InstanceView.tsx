@@ -1,6 +1,6 @@
 import { useId, useState } from 'react';
 
-import type { Instance, PlacedInstance, PortalAction, UserRole } from '../../api/generated/contract';
+import type { Instance, PlacedInstance, UserRole } from '../../api/generated/contract';
 import { PhaseBadge } from '../../components/PhaseBadge';
 import { formatMib } from '../../domain/format';
 import { phaseOf } from '../../domain/lifecycle';
@@ -8,12 +8,14 @@ import { useI18n } from '../../i18n/useI18n';
 import { FormDialog } from '../../primitives/FormDialog';
 import { Notice } from '../../primitives/Panel';
 import { Tabs } from '../../primitives/Tabs';
+import { useRequest } from '../../session/useRequest';
 import { ActionButton } from './ActionButton';
 import { ConsoleTab } from './ConsoleTab';
-import type { InstanceControls, PortalServices } from './context';
+import type { ButtonAction, InstanceControls, PortalServices } from './context';
 import { describeFailure } from './errors';
 import styles from './Portal.module.css';
 import { describeLoss } from './rules';
+import { ResizeDialog } from './SizeDialogs';
 import { SnapshotsTab } from './SnapshotsTab';
 
 type TabId = 'console' | 'display' | 'snapshots';
@@ -31,23 +33,21 @@ export function InstanceView({ services, placed: { machine, instance }, role, is
   const i18n = useI18n();
   const headingId = useId();
   const [chosenTab, setTab] = useState<TabId>('console');
-  const [unconfirmed, setUnconfirmed] = useState<PortalAction | undefined>(undefined);
-  const [isBusy, setBusy] = useState(false);
-  const [failure, setFailure] = useState<{ thrown: unknown } | undefined>(undefined);
+  const [unconfirmed, setUnconfirmed] = useState<ButtonAction | undefined>(undefined);
+  const [isResizing, setResizing] = useState(false);
+  const { isBusy, error, run } = useRequest();
+  const { client } = services;
 
-  const perform = async (action: PortalAction) => {
+  const perform = (action: ButtonAction) => {
     setUnconfirmed(undefined);
-    setFailure(undefined);
-    setBusy(true);
-    await services.client.act(instance.id, action).catch((thrown: unknown) => setFailure({ thrown }));
-    setBusy(false);
-    onChanged();
+    if (action.kind === 'resize') setResizing(true);
+    else run(() => (action.kind === 'delete' ? client.delete(instance.id) : client.act(instance.id, action)).finally(onChanged));
   };
   const controls: InstanceControls = {
     instance,
     role,
     blocker: isUnreachable ? i18n.t('sign_in.pool_unreachable') : isBusy ? i18n.t('dialog.working') : undefined,
-    request: (action) => (describeLoss(action, instance, i18n.locale) ? setUnconfirmed(action) : void perform(action)),
+    request: (action) => (describeLoss(action, instance, i18n.locale) ? setUnconfirmed(action) : perform(action)),
   };
   const loss = unconfirmed && describeLoss(unconfirmed, instance, i18n.locale);
   const phase = phaseOf(instance);
@@ -68,11 +68,13 @@ export function InstanceView({ services, placed: { machine, instance }, role, is
           <ActionButton controls={controls} action={{ kind: 'restart' }} icon="again" />
           <ActionButton controls={controls} action={{ kind: 'force_stop' }} icon="plug" />
           <ActionButton controls={controls} action={{ kind: 'reinstall' }} icon="disc" />
+          <ActionButton controls={controls} action={{ kind: 'resize' }} icon="chip" />
+          <ActionButton controls={controls} action={{ kind: 'delete' }} icon="bin" />
         </div>
       </div>
       <Summary instance={instance} />
       <div role="alert" className={styles.notices}>
-        {failure && <Notice tone="no">{describeFailure(failure.thrown, i18n)}</Notice>}
+        {error && <Notice tone="no">{describeFailure(error, i18n)}</Notice>}
         {(phase === 'failed' || phase === 'crashed') && <Notice tone="no">{i18n.t(`portal.${phase}`)}</Notice>}
       </div>
       <Tabs label={instance.spec.name} tabs={tabs.map((id) => ({ id, label: i18n.t(`portal.tab.${id}`) }))} selected={chosenTab} onSelect={setTab}>
@@ -82,6 +84,7 @@ export function InstanceView({ services, placed: { machine, instance }, role, is
           <ConsoleTab services={services} controls={controls} hostId={machine} kind={chosenTab} />
         )}
       </Tabs>
+      {isResizing && <ResizeDialog client={client} instance={instance} onDone={onChanged} onClose={() => setResizing(false)} />}
       {unconfirmed && loss && (
         <FormDialog
           title={i18n.t('portal.confirm', { action: i18n.t(`portal.action.${unconfirmed.kind}`) })}
@@ -90,7 +93,7 @@ export function InstanceView({ services, placed: { machine, instance }, role, is
           cancelLabel={i18n.t('dialog.cancel')}
           submit={{ label: i18n.t(`portal.action.${unconfirmed.kind}`), disabledReason: undefined, isDanger: true }}
           onClose={() => setUnconfirmed(undefined)}
-          onSubmit={() => void perform(unconfirmed)}
+          onSubmit={() => perform(unconfirmed)}
         >
           <Notice tone="no">{i18n.format(loss)}</Notice>
         </FormDialog>

@@ -33,6 +33,9 @@ async function openPortal(first: PortalOverview | Error) {
   const client = {
     overview: vi.fn<PortalClient['overview']>(() => (first instanceof Error ? Promise.reject(first) : Promise.resolve(first))),
     act: vi.fn<PortalClient['act']>().mockResolvedValue(WEB),
+    images: vi.fn<PortalClient['images']>(),
+    create: vi.fn<PortalClient['create']>(),
+    delete: vi.fn<PortalClient['delete']>(),
     consoleLogin: vi.fn(),
     openStream: vi.fn(),
     setFullscreen: vi.fn(),

@@ -3,6 +3,7 @@
 import { useState } from 'react';
 
 import type { PortalOverview } from '../../api/generated/contract';
+import { AccountSettings } from '../../components/account/AccountSettings';
 import { LanguageSwitch } from '../../components/LanguageSwitch';
 import { useI18n } from '../../i18n/useI18n';
 import { Button } from '../../primitives/Button';
@@ -13,16 +14,26 @@ import type { PortalServices } from './context';
 import { InstanceList } from './InstanceList';
 import { InstanceView } from './InstanceView';
 import styles from './Portal.module.css';
+import { CreateDialog } from './SizeDialogs';
 import { useOverview } from './useOverview';
 
 export function Portal(services: PortalServices) {
   const i18n = useI18n();
   const { overview, isUnreachable, refresh } = useOverview(services.client);
+  const [isCreating, setCreating] = useState(false);
+  const [createdId, setCreatedId] = useState<string>();
+  const { account } = services.client;
   return (
     <div className={styles.portal}>
       <header className={styles.top}>
         <b>{i18n.t('portal.title')}</b>
+        {overview?.user.spec.role === 'owner' && (
+          <Button icon="plus" onClick={() => setCreating(true)}>
+            {i18n.t('portal.action.create')}
+          </Button>
+        )}
         <LanguageSwitch settings={services.settings} />
+        {account && <AccountSettings client={account} renderButton={(open) => <Button onClick={open}>{i18n.t('account.title')}</Button>} />}
         <Button onClick={() => void services.client.signOut()}>{i18n.t('sign_in.sign_out')}</Button>
       </header>
       <main className={styles.main}>
@@ -32,7 +43,7 @@ export function Portal(services: PortalServices) {
             <div role="status" className={styles.notices}>
               {(isUnreachable || overview.is_partial) && <Notice tone="warn">{i18n.t(isUnreachable ? 'portal.stale' : 'portal.partial')}</Notice>}
             </div>
-            <Instances services={services} overview={overview} isUnreachable={isUnreachable} onChanged={refresh} />
+            <Instances createdId={createdId} services={services} overview={overview} isUnreachable={isUnreachable} onChanged={refresh} />
           </>
         ) : (
           <div role="status">
@@ -46,31 +57,49 @@ export function Portal(services: PortalServices) {
           </div>
         )}
       </main>
+      {isCreating && overview && (
+        <CreateDialog
+          owner={overview.user.spec.name}
+          client={services.client}
+          onDone={({ id }) => {
+            setCreatedId(id);
+            refresh();
+          }}
+          onClose={() => setCreating(false)}
+        />
+      )}
     </div>
   );
 }
 
 interface InstancesProps {
+  /** The instance that the user has just created, which is shown as soon as it is listed. */
+  createdId: string | undefined;
   services: PortalServices;
   overview: PortalOverview;
   isUnreachable: boolean;
   onChanged: () => void;
 }
 
-function Instances({ services, overview, isUnreachable, onChanged }: InstancesProps) {
+function Instances({ createdId, services, overview, isUnreachable, onChanged }: InstancesProps) {
   const i18n = useI18n();
   const [chosenId, setChosenId] = useState<string | undefined>(undefined);
+  const [shownCreatedId, setShownCreatedId] = useState<string>();
   // During a reinstall, the old instance is listed until it is deleted.
   const listedIds = new Set(overview.instances.map(({ instance }) => instance.id));
   const instances = overview.instances.filter(({ instance }) => instance.reset_to === undefined || !listedIds.has(instance.reset_to));
   const current = instances.find(({ instance }) => chosenId !== undefined && [instance.id, instance.reset_of].includes(chosenId)) ?? instances[0];
   // Following the replacement keeps the choice through any number of reinstalls.
   if (current && current.instance.id !== chosenId) setChosenId(current.instance.id);
+  if (createdId !== undefined && createdId !== shownCreatedId && listedIds.has(createdId)) {
+    setShownCreatedId(createdId);
+    setChosenId(createdId);
+  }
   if (!current) {
     return (
       <Card>
         <EmptyState icon="instance" title={i18n.t('portal.empty')}>
-          {i18n.t('portal.empty.remedy')}
+          {i18n.t(overview.user.spec.role === 'owner' ? 'portal.empty.owner' : 'portal.empty.remedy')}
         </EmptyState>
       </Card>
     );

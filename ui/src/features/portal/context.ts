@@ -22,6 +22,9 @@ export interface PortalServices {
   readonly views: GuestViews;
 }
 
+/** What a button requests. Resizing asks for the size first. */
+export type ButtonAction = Exclude<PortalAction, { kind: 'resize' }> | { readonly kind: 'resize' } | { readonly kind: 'delete' };
+
 /** The open instance, and what the user can do with it. */
 export interface InstanceControls {
   readonly instance: Instance;
@@ -29,5 +32,5 @@ export interface InstanceControls {
   /** Why no action is possible at the moment. */
   readonly blocker: string | undefined;
   /** Performs an action, after a confirmation if it discards data. */
-  readonly request: (action: PortalAction) => void;
+  readonly request: (action: ButtonAction) => void;
 }

@@ -1,10 +1,9 @@
+import type { ApiError } from '../../api/generated/contract';
 import { formatError } from '../../domain/errors';
 import type { I18n } from '../../i18n/useI18n';
-import { toCommandRefused } from '../../platform';
 
 /** Describes a failed request. The app's own remedies for these codes need an administrator, so they are replaced. */
-export function describeFailure(thrown: unknown, i18n: I18n): string {
-  const { error } = toCommandRefused(thrown, '');
+export function describeFailure(error: ApiError, i18n: I18n): string {
   switch (error.code) {
     case 'unreachable':
     case 'timed_out':

@@ -1,11 +1,11 @@
 // Which actions the portal offers, and which it confirms first. The agents decide what is allowed.
 
-import type { DiskSnapshot, Instance, PortalAction, UserRole } from '../../api/generated/contract';
+import type { DiskSnapshot, Instance, UserRole } from '../../api/generated/contract';
 import { actionDisabledReason, losesData } from '../../domain/actions';
 import { formatDateTime } from '../../domain/format';
 import type { Message } from '../../domain/message';
 import { isSnapshotPending, snapshotActionsDisabledReason, takeSnapshotDisabledReason } from '../../domain/snapshots';
-import { CONNECTED } from './context';
+import { CONNECTED, type ButtonAction } from './context';
 
 /** Returns why a role has no power control, consoles or snapshots, or undefined if it has. */
 export function roleDisabledReason(role: UserRole): Message | undefined {
@@ -13,12 +13,15 @@ export function roleDisabledReason(role: UserRole): Message | undefined {
 }
 
 /** Returns why an action is disabled, or undefined if it is available. */
-export function disabledReason(action: PortalAction, instance: Instance, role: UserRole): Message | undefined {
+export function disabledReason(action: ButtonAction, instance: Instance, role: UserRole): Message | undefined {
   const roleReason = roleDisabledReason(role);
   if (roleReason) return roleReason;
   switch (action.kind) {
     case 'reinstall':
       return role === 'operator' ? { key: 'portal.blocked.operator' } : actionDisabledReason('reset', instance, CONNECTED);
+    case 'resize':
+    case 'delete':
+      return role === 'operator' ? { key: 'portal.blocked.operator' } : actionDisabledReason('delete', instance, CONNECTED);
     case 'take_snapshot':
       return instance.spec.disks.length === 0 ? { key: 'portal.blocked.no_disk' } : takeSnapshotDisabledReason(instance, CONNECTED);
     case 'roll_back':
@@ -37,12 +40,14 @@ function rollbackDisabledReason(snapshot: DiskSnapshot | undefined): Message | u
 }
 
 /** Returns what an action discards, or undefined if it needs no confirmation. */
-export function describeLoss(action: PortalAction, instance: Instance, locale: string): Message | undefined {
+export function describeLoss(action: ButtonAction, instance: Instance, locale: string): Message | undefined {
   switch (action.kind) {
     case 'take_snapshot':
+    case 'resize':
       return undefined;
     case 'reinstall':
-      return { key: 'portal.loss.reinstall' };
+    case 'delete':
+      return { key: `portal.loss.${action.kind}` };
     case 'roll_back':
     case 'delete_snapshot': {
       const snapshot = findSnapshot(instance, action.snapshot);

@@ -29,7 +29,7 @@ export function TemplateMenu({ menu, onClose }: { menu: TemplateMenuState; onClo
     const fit = placementFitOf(result, preview.best);
     const comparison = fit === 'best' ? compareScores(preview, result.machine) : undefined;
     const reason = comparison?.kind === 'ahead' ? comparison.reasons[0] : undefined;
-    const resultText = i18n.format(describePlacementResult(result, preview.best, host ? namer.within(host) : name, remainingMib));
+    const resultText = i18n.format(describePlacementResult(result, preview.best, host ? namer.within(host) : name, remainingMib, host));
     return {
       id: result.machine,
       label: name,

@@ -1,10 +1,8 @@
 import type { QrSymbol, User } from '../../api/generated/contract';
 import { userLabel } from '../../domain/users';
 import { useI18n } from '../../i18n/useI18n';
+import { QrCode } from '../../primitives/QrCode';
 import styles from './AccessSlips.module.css';
-
-/** The blank border that scanners need around a QR code, in modules. */
-const QUIET_ZONE = 4;
 
 interface AccessSlipsProps {
   address: URL;
@@ -35,16 +33,7 @@ export function AccessSlips({ address, slips, codes }: AccessSlipsProps) {
             {i18n.join(end && i18n.t('slips.until', { date: new Date(end).toLocaleDateString(i18n.locale, { dateStyle: 'long' }) }), i18n.t('slips.private'))}
           </footer>
         </div>
-        {code && (
-          <svg
-            role="img"
-            aria-label={i18n.t('slips.code')}
-            viewBox={[-QUIET_ZONE, -QUIET_ZONE, code.size + 2 * QUIET_ZONE, code.size + 2 * QUIET_ZONE].join(' ')}
-            shapeRendering="crispEdges"
-          >
-            <path d={code.path} />
-          </svg>
-        )}
+        {code && <QrCode label={i18n.t('slips.code')} symbol={code} />}
       </article>
     );
   });

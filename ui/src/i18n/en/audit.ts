@@ -103,4 +103,12 @@ export const audit = {
   'audit.import_start': 'imported {{subject}}',
   'audit.task_retry': 'retried a task for {{subject}}',
   'audit.unknown': 'performed an action unknown to this app version',
+  'audit.web_console_set': 'configured the web console',
+  'audit.web_console_disable': 'disabled the web console',
+  'audit.sign_in': 'signed in to the web console',
+  'audit.sign_out': 'ended a session',
+  'audit.sign_out.named': 'ended a session of {{subject}}',
+  'audit.credentials_set': 'changed their passkeys or password',
+  'audit.certificate_set': 'set a certificate',
+  'audit.certificate_remove': 'removed a certificate',
 } as const;

@@ -64,4 +64,12 @@ export const hostPages = {
   'host.network.addresses': 'IP addresses',
   'host.network.wake': 'Wake-on-LAN',
   'host.network.wake.none': 'Not available',
+  'host.state.witness': 'Witness',
+  'host.enable_witness': 'Use as a witness only',
+  'host.disable_witness': 'Let it run instances',
+  'host.blocked.witness': 'A witness runs no instances.',
+  'host.address.member': 'through the web console’s host',
+  'host.blocked.shell.member': 'The web console has no SSH access. Open the shell in the desktop app.',
+  'error.wrong_state.witness': 'That host is a witness, which runs no instances. Choose another.',
+  'error.wrong_state.witness_not_empty': 'The host still has instances or replicas. Move them to other hosts first.',
 } as const;

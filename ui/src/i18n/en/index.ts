@@ -1,3 +1,4 @@
+import { account } from './account';
 import { activity } from './activity';
 import { app } from './app';
 import { apps } from './apps';
@@ -59,6 +60,7 @@ import { ups } from './ups';
 import { users } from './users';
 import { vmExport } from './vmExport';
 import { vmImport } from './vmImport';
+import { webConsole } from './webConsole';
 
 /**
  * The English message catalogue, one file per area. Keys are flat; `_one` and `_other` are the plural forms of one key.
@@ -104,6 +106,8 @@ export const en = {
   ...updates,
   ...ups,
   ...portal,
+  ...webConsole,
+  ...account,
   ...recoveryReport,
   ...restoreTests,
   ...services,

@@ -73,8 +73,8 @@ export const install = {
   'other_software.docker': 'Docker',
   'error.agent_missing.system': 'That host runs {{found}}. Instances require a Linux host.',
   'error.agent_missing.system.remedy': 'Add a Linux host.',
-  'error.agent_missing.arch': 'That host’s CPU architecture is {{found}}. host-runner requires x86-64.',
-  'error.agent_missing.arch.remedy': 'Add a host with an Intel or AMD processor.',
+  'error.agent_missing.arch': 'That host’s CPU architecture is {{found}}. host-runner requires x86-64 or 64-bit ARM.',
+  'error.agent_missing.arch.remedy': 'Install a 64-bit system on it, or add another host.',
   'error.agent_missing.libc': 'That host’s operating system is too old or incompatible: it has {{found}}, and host-runner needs glibc {{needed}}.',
   'error.agent_missing.libc.remedy': 'Upgrade the operating system, or build host-runner on an equally old one.',
   'error.agent_missing.not_admitted': 'host-runner is running on that host, but {{user}} has no permission to use it.',
@@ -108,4 +108,6 @@ export const install = {
   'error.agent_missing.other_platform.remedy': 'Add a host over SSH.',
   'error.agent_missing.went_back': 'The new host-runner failed to start, so the upgrade was rolled back.',
   'error.agent_missing.went_back.remedy': 'No data was affected. See the new version’s output below.',
+  'install.witness': 'Join as a witness',
+  'install.witness.hint': 'It votes for high availability but runs no instances, so it needs no QEMU. A Raspberry Pi is enough.',
 } as const;

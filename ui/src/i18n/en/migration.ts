@@ -40,4 +40,5 @@ export const migration = {
   'migration.host.unknown': 'another host',
   'migration.blocked.device': 'The instance uses a specific device of this host.',
   'migration.blocked.migrating': 'The instance is migrating.',
+  'migration.blocked.architecture': 'No other connected host runs instances of this CPU architecture.',
 } as const;

@@ -132,4 +132,6 @@ export const placement = {
   'placement.other_score.overhead': 'score {{score}} · {{overhead, mib}} overhead',
   'placement.more_one': 'and 1 more',
   'placement.more_other': 'and {{count}} more',
+  'refusal.feature.architecture': 'needs an {{name}} CPU, which {{host}} does not have',
+  'refusal.witness': '{{host}} is a witness, which runs no instances',
 } as const;

@@ -80,4 +80,5 @@ export const selfTest = {
   'error.self_test_failed.busy': '{{host}} is already running a self-test.',
   'error.self_test_failed.ha_disabled': 'A failover drill needs HA.',
   'error.self_test_failed.protected': '{{host}} has HA-protected instances, which the drill would fail over. Migrate them, or choose another host.',
+  'self_test.skipped.witness': 'Skipped: a witness runs no instances.',
 } as const;

@@ -51,4 +51,6 @@ export const vmExport = {
   'error.export_failed.disk_changed.remedy': 'Keep it stopped, or export a snapshot.',
   'audit.export_start': 'exported {{subject}}',
   'audit.export_delete': 'deleted an export of {{subject}} from the host',
+  'error.export_failed.architecture': 'An OVA cannot describe an ARM instance.',
+  'error.export_failed.architecture.remedy': 'Export it for libvirt.',
 } as const;

@@ -106,4 +106,12 @@ export const audit: InWords<typeof english> = {
   'audit.import_start': '导入了 {{subject}}',
   'audit.task_retry': '重试了 {{subject}} 的任务',
   'audit.unknown': '执行了当前应用版本无法识别的操作',
+  'audit.web_console_set': '配置了 Web 控制台',
+  'audit.web_console_disable': '停用了 Web 控制台',
+  'audit.sign_in': '登录了 Web 控制台',
+  'audit.sign_out': '结束了会话',
+  'audit.sign_out.named': '结束了 {{subject}} 的会话',
+  'audit.credentials_set': '更改了通行密钥或密码',
+  'audit.certificate_set': '设置了证书',
+  'audit.certificate_remove': '移除了证书',
 };

@@ -1,4 +1,5 @@
 import type { Catalogue } from '../en';
+import { account } from './account';
 import { activity } from './activity';
 import { app } from './app';
 import { apps } from './apps';
@@ -60,6 +61,7 @@ import { ups } from './ups';
 import { users } from './users';
 import { vmExport } from './vmExport';
 import { vmImport } from './vmImport';
+import { webConsole } from './webConsole';
 
 /** The Simplified Chinese message catalogue. Chinese has one plural form, so each `_other` message must also fit a count of 1. */
 export const zhCN: Catalogue = {
@@ -102,6 +104,8 @@ export const zhCN: Catalogue = {
   ...updates,
   ...ups,
   ...portal,
+  ...webConsole,
+  ...account,
   ...recoveryReport,
   ...restoreTests,
   ...services,

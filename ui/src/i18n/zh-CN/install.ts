@@ -76,8 +76,8 @@ export const install: InWords<typeof english> = {
   'other_software.docker': 'Docker',
   'error.agent_missing.system': '该主机运行的是 {{found}}，而实例需要 Linux 主机。',
   'error.agent_missing.system.remedy': '请添加 Linux 主机。',
-  'error.agent_missing.arch': '该主机的 CPU 架构为 {{found}}，而 host-runner 需要 x86-64。',
-  'error.agent_missing.arch.remedy': '请添加使用 Intel 或 AMD 处理器的主机。',
+  'error.agent_missing.arch': '该主机的 CPU 架构为 {{found}}，而 host-runner 需要 x86-64 或 64 位 ARM。',
+  'error.agent_missing.arch.remedy': '请为其安装 64 位系统，或添加其他主机。',
   'error.agent_missing.libc': '该主机的操作系统版本过低或不兼容：当前为 {{found}}，而 host-runner 需要 glibc {{needed}}。',
   'error.agent_missing.libc.remedy': '请升级操作系统，或在同等版本的系统上编译 host-runner。',
   'error.agent_missing.not_admitted': '该主机上的 host-runner 正在运行，但 {{user}} 无权使用。',
@@ -110,4 +110,6 @@ export const install: InWords<typeof english> = {
   'error.agent_missing.other_platform.remedy': '请通过 SSH 添加主机。',
   'error.agent_missing.went_back': '新版 host-runner 启动失败，升级已回滚。',
   'error.agent_missing.went_back.remedy': '数据未受影响。请查看下方新版本的输出。',
+  'install.witness': '作为见证主机加入',
+  'install.witness.hint': '它参与高可用投票但不运行实例，因此无需 QEMU，一台树莓派即可。',
 };

@@ -40,4 +40,5 @@ export const migration: InWords<typeof english> = {
   'migration.host.unknown': '其他主机',
   'migration.blocked.device': '实例使用了此主机上的特定设备。',
   'migration.blocked.migrating': '实例正在迁移。',
+  'migration.blocked.architecture': '没有其他已连接的主机可运行此 CPU 架构的实例。',
 };

@@ -131,4 +131,6 @@ export const placement: InWords<typeof english> = {
   'placement.other_score.overhead': '得分 {{score}} · 开销 {{overhead, mib}}',
   'placement.more_one': '另有 {{count}} 台',
   'placement.more_other': '另有 {{count}} 台',
+  'refusal.feature.architecture': '需要 {{name}} 架构的 CPU，而 {{host}} 不是该架构',
+  'refusal.witness': '{{host}} 是见证主机，不运行实例',
 };

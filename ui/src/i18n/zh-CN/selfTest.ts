@@ -82,4 +82,5 @@ export const selfTest: InWords<typeof english> = {
   'error.self_test_failed.busy': '{{host}} 已在进行自检。',
   'error.self_test_failed.ha_disabled': '故障转移演练需要先启用高可用。',
   'error.self_test_failed.protected': '{{host}} 上有受高可用保护的实例，演练会使其发生故障转移。请先迁移这些实例，或选择其他主机。',
+  'self_test.skipped.witness': '已跳过：见证主机不运行实例。',
 };

@@ -53,4 +53,6 @@ export const vmExport: InWords<typeof english> = {
   'error.export_failed.disk_changed.remedy': '请保持实例停止，或导出快照。',
   'audit.export_start': '导出了 {{subject}}',
   'audit.export_delete': '从主机删除了 {{subject}} 的导出文件',
+  'error.export_failed.architecture': 'OVA 无法描述 ARM 实例。',
+  'error.export_failed.architecture.remedy': '请改用 libvirt 格式导出。',
 };

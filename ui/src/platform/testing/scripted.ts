@@ -62,6 +62,7 @@ import { findHostGroup, listStackMemberIds, buildStackSecrets, buildRoleService,
 import { sceneHistory, sceneIncidents } from './incidents';
 import { applyTaskAction, buildImportTask, sceneTasks } from './tasks';
 import { isUserCommand, ScriptedUsers } from './users';
+import { ScriptedWebConsole } from './webConsole';
 
 /** Default settings with the light theme and English text. */
 export const TEST_SETTINGS: Settings = { ...DEFAULT_SETTINGS, theme: 'light', language: 'en' };
@@ -146,6 +147,7 @@ export class ScriptedPlatform implements Platform {
   private readonly exports = new ScriptedExports();
   private readonly hostUpdates = new ScriptedHostUpdates();
   private readonly firewalls = new ScriptedFirewalls((error) => this.toError(error));
+  private readonly webConsole = new ScriptedWebConsole();
   private readonly metricsListeners = new ScriptedMetricsListeners();
   readonly users = new ScriptedUsers({ pool: () => this.pool, update: (update) => this.updatePool(update) });
   readonly imports = new ScriptedImports({
@@ -513,6 +515,28 @@ export class ScriptedPlatform implements Platform {
         return this.firewalls.listGroups();
       case 'group_firewall_set':
         return this.firewalls.setGroup(this.pool, command.args.group, command.args.request);
+      case 'get_web_console':
+        return this.webConsole.status();
+      case 'enable_web_console':
+        this.webConsole.settings = command.args.request;
+        return this.webConsole.status();
+      case 'disable_web_console':
+        return (this.webConsole.settings = null);
+      case 'list_certificates':
+        return [...this.webConsole.certificates.values()];
+      case 'set_certificate':
+        return this.webConsole.setCertificate(command.args.id, command.args.request);
+      case 'remove_certificate':
+        this.webConsole.certificates.delete(command.args.id);
+        return null;
+      case 'list_web_sessions':
+      case 'list_uploaded_files':
+        return [];
+      case 'end_web_session':
+      case 'create_image_from_upload':
+      case 'enable_witness':
+      case 'disable_witness':
+        return null;
       case 'metrics_listeners_list':
         return this.metricsListeners.list(this.pool);
       case 'metrics_listeners_set':

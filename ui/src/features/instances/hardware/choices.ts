@@ -52,8 +52,9 @@ export function choiceFor(context: HardwareContext, part: ChoicePart, index: num
         (firmware) => withHardware(config, { firmware }),
       );
     case 'machine': {
-      const types = ['q35', 'i440fx', ...(instance.machine_type === undefined ? [] : [instance.machine_type])];
-      return choice<string>(types, [hardware.machine_type, 'q35'], String, (type) => withHardware(config, { machine_type: type }));
+      const families = instance.architecture === 'aarch64' ? (['virt'] as const) : (['q35', 'i440fx'] as const);
+      const types = [...families, ...(instance.machine_type === undefined ? [] : [instance.machine_type])];
+      return choice<string>(types, [hardware.machine_type, families[0]], String, (type) => withHardware(config, { machine_type: type }));
     }
     case 'scsi':
       return choice(

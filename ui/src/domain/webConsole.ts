@@ -1,0 +1,25 @@
+// Facts about the web console that several features need.
+
+import type { PoolHost } from '../api/generated/contract';
+import { isOlderVersion } from './version';
+
+/** ID of the web console's certificate. That of a service has the service's ID. */
+export const WEB_CONSOLE_CERTIFICATE = '00000000-0000-0000-0000-000000000000';
+
+/** Returns the host to ask for what all hosts share: preferably one with a current agent on the cluster network. */
+export function findRecordHost(hosts: ReadonlyMap<string, PoolHost>): PoolHost | undefined {
+  const rank = ({ host, address }: PoolHost) =>
+    (host?.links ? 0 : 4) + (isOlderVersion(host?.agent_version ?? '', '0.3.0') ? 2 : 0) + Number(address.kind === 'local');
+  const connected = [...hosts.values()].filter(({ link, host }) => link.state === 'connected' && !host?.door);
+  return connected.toSorted((a, b) => rank(a) - rank(b))[0];
+}
+
+// Browsers also name those that they descend from, so the order matters.
+const BROWSERS = { Edge: /Edg/, Firefox: /Firefox|FxiOS/, Chrome: /Chrome|CriOS/, Safari: /Safari/ };
+const SYSTEMS = { Android: /Android/, iOS: /iPhone|iPad/, ChromeOS: /CrOS/, Windows: /Windows/, macOS: /Macintosh/, Linux: /Linux/ };
+
+/** Shortens a `User-Agent` to the browser and the operating system. */
+export function describeUserAgent(userAgent: string): string {
+  const names = [BROWSERS, SYSTEMS].flatMap((table) => Object.entries(table).find(([, pattern]) => pattern.test(userAgent))?.[0] ?? []);
+  return names.join(', ') || userAgent;
+}

@@ -1,0 +1,120 @@
+import { useState } from 'react';
+
+import type { AcmeOrder } from '../../api/generated/contract';
+import { CertificateState } from '../../components/CertificateState';
+import { listServices } from '../../domain/services';
+import { findRecordHost, WEB_CONSOLE_CERTIFICATE } from '../../domain/webConsole';
+import { useI18n } from '../../i18n/useI18n';
+import { Field, Select, TextArea } from '../../primitives/Field';
+import { FormDialog } from '../../primitives/FormDialog';
+import { Disclosure, Stack } from '../../primitives/Panel';
+import { useSession } from '../../session';
+import { useDialogSubmit } from '../../session/useDialogSubmit';
+import { useQuery } from '../../session/useQuery';
+
+const REFRESH_INTERVAL_MS = 3000;
+
+/**
+ * Dialog that orders, sets or removes the TLS certificate of a service or of the web console. The installed PEM is never
+ * shown because it contains the private key.
+ */
+export function CertificateDialog({ id, domain }: { id: string; domain: string | undefined }) {
+  const { platform, pool: poolStore } = useSession();
+  const i18n = useI18n();
+  const pool = poolStore((state) => state.pool);
+  const { service, host: serviceHost } = listServices(pool).find((reported) => reported.service.id === id) ?? {};
+  const host = (id === WEB_CONSOLE_CERTIFICATE ? findRecordHost(pool.hosts) : serviceHost)?.id;
+  const stored = useQuery('list_certificates', host === undefined ? undefined : { host }, REFRESH_INTERVAL_MS).data?.find((found) => found.id === id);
+  const [chosenSource, setSource] = useState<string>();
+  const [editedOrder, setOrder] = useState<AcmeOrder>();
+  const [pem, setPem] = useState('');
+  const { isBusy, close, submit } = useDialogSubmit();
+  if (host === undefined) return null;
+  const source = chosenSource ?? ((stored ? stored.acme !== null : domain !== undefined) ? 'acme' : 'pem');
+  const order = editedOrder ?? stored?.acme ?? { domains: [domain ?? ''], directory: null, directory_ca: null };
+  const isEmpty = pem.trim() === '';
+  const isInstalled = stored !== undefined || service?.has_certificate === true;
+  // Text pasted from a web page or an email can have different whitespace; the agent normalizes it.
+  const normalized = pem.replace(/\s+/g, ' ');
+  const missingBlock = isEmpty ? undefined : ['BEGIN CERTIFICATE', 'PRIVATE KEY'].find((part) => !normalized.includes(part));
+  const pemError = missingBlock === undefined ? undefined : i18n.t('services.certificate.lacks', { part: missingBlock });
+  const disabledReason = source === 'acme' ? undefined : isEmpty && !isInstalled ? i18n.t('services.certificate.none') : pemError;
+  const savePem = async () => {
+    if (service) await platform.call('service_certificate_set', { machine: host, service: id, certificate: isEmpty ? null : pem });
+    if (!service && !isEmpty) await platform.call('set_certificate', { host, id, request: { pem } });
+    else if (stored) await platform.call('remove_certificate', { host, id });
+  };
+  const saveOrder = () =>
+    platform.call('set_certificate', { host, id, request: { acme: { ...order, domains: order.domains.join(' ').match(/[^\s,;，、]+/g) ?? [] } } });
+  const owner = service ? 'services' : 'web_console';
+  return (
+    <FormDialog
+      title={i18n.t(`${owner}.certificate.ask`, { name: service?.name ?? '' })}
+      subtitle={i18n.t(`${owner}.certificate.line`)}
+      closeLabel={i18n.t('dialog.close')}
+      cancelLabel={i18n.t('dialog.cancel')}
+      submit={{
+        label: i18n.t(source === 'acme' ? 'certificate.order' : isEmpty && isInstalled ? `${owner}.certificate.end` : 'services.certificate.yes'),
+        disabledReason,
+      }}
+      busyLabel={isBusy ? i18n.t('dialog.working') : undefined}
+      onClose={close}
+      onSubmit={() => {
+        if (!isBusy && disabledReason === undefined) void (source === 'acme' ? submit(saveOrder(), { key: 'certificate.pending' }) : submit(savePem()));
+      }}
+    >
+      {stored && <CertificateState certificate={stored} />}
+      <Select
+        label={i18n.t('certificate.source')}
+        value={source}
+        options={(['acme', 'pem'] as const).map((value) => ({ value, label: i18n.t(`certificate.source.${value}`) }))}
+        onValue={setSource}
+      />
+      {source === 'acme' ? (
+        <OrderFields order={order} onChange={setOrder} />
+      ) : (
+        <TextArea
+          label={i18n.t('services.certificate.pem')}
+          value={pem}
+          onValue={setPem}
+          hint={i18n.t(isInstalled ? `${owner}.certificate.there` : 'services.certificate.hint')}
+          problem={pemError}
+          isCode
+        />
+      )}
+    </FormDialog>
+  );
+}
+
+function OrderFields({ order, onChange }: { order: AcmeOrder; onChange: (order: AcmeOrder) => void }) {
+  const i18n = useI18n();
+  return (
+    <>
+      <Field
+        required
+        label={i18n.t('certificate.domains')}
+        hint={i18n.t('certificate.domains.hint')}
+        value={order.domains.join(' ')}
+        onValue={(text) => onChange({ ...order, domains: [text] })}
+      />
+      <Disclosure title={i18n.t('certificate.authority')}>
+        <Stack>
+          <Field
+            label={i18n.t('certificate.directory')}
+            hint={i18n.t('certificate.directory.hint')}
+            value={order.directory ?? ''}
+            onValue={(text) => onChange({ ...order, directory: text.trim() || null })}
+          />
+          <TextArea
+            isCode
+            rows={4}
+            label={i18n.t('certificate.root')}
+            hint={i18n.t('certificate.root.hint')}
+            value={order.directory_ca ?? ''}
+            onValue={(text) => onChange({ ...order, directory_ca: text || null })}
+          />
+        </Stack>
+      </Disclosure>
+    </>
+  );
+}

@@ -1,0 +1,35 @@
+// Uploads a browser's files to a host. Only the host keeps state, so an upload resumes in any tab and after a failover.
+
+import type { ImportUpload } from '../api/generated/contract';
+import { formatUuid } from '../domain/uuid';
+import type { Platform } from '../platform';
+
+const MIB = 2 ** 20;
+const CHUNK_BYTES = 4 * MIB;
+
+/** The same files, chosen again for the same purpose, have the same ID. */
+async function uploadId(purpose: string, files: readonly File[]): Promise<string> {
+  const identity = [purpose, ...files.map(({ name, size, lastModified }) => JSON.stringify([name, size, lastModified])).toSorted()];
+  const digest = await crypto.subtle.digest('SHA-256', new TextEncoder().encode(identity.join('\n')));
+  return formatUuid(new Uint8Array(digest, 0, 16));
+}
+
+/** Sends the first chunk that the host lacks, if there is one, and returns the progress. */
+export async function uploadNextChunk(
+  platform: Pick<Platform, 'call' | 'uploadChunk'>,
+  host: string,
+  purpose: string,
+  files: readonly File[],
+): Promise<ImportUpload> {
+  if (!platform.uploadChunk) throw new Error('only a browser uploads in this way');
+  const id = await uploadId(purpose, files);
+  const received = new Map((await platform.call('list_uploaded_files', { host, upload: id })).map((file) => [file.name, file.received]));
+  const isIncomplete = (file: File) => received.get(file.name) !== file.size;
+  const file = files.find(isIncomplete);
+  if (file) {
+    const at = received.get(file.name) ?? 0;
+    received.set(file.name, (await platform.uploadChunk(host, id, file, at, at + CHUNK_BYTES)).received);
+  }
+  const sumMib = (sizes: number[]) => Math.ceil(sizes.reduce((sum, size) => sum + size, 0) / MIB);
+  return { id, sent_mib: sumMib([...received.values()]), total_mib: sumMib(files.map(({ size }) => size)), is_complete: !files.some(isIncomplete) };
+}
