@@ -114,6 +114,9 @@ missing_packages() {
   has iptables || echo iptables
   # A bootable ISO image that shows a menu.
   [ -e /usr/lib/grub-rescue/grub-rescue-cdrom.iso ] || echo grub-rescue-pc
+  # What builds an installer for it.
+  [ -d /usr/lib/grub/i386-pc ] || echo grub-pc-bin
+  has xorriso || echo xorriso
   # A real source for VM imports, without its system service, and the EFI partition of its guest.
   has libvirtd || printf '%s\n' libvirt-daemon libvirt-daemon-driver-qemu
   has virsh || echo libvirt-clients

@@ -14,7 +14,7 @@ import { findViolations } from '../support/axe.ts';
 import { chromiumPath } from '../support/chromium.ts';
 import { ALLOCATABLE_MIB, AppPage } from '../support/fixtures.ts';
 import { createCertificate, startIdentityProvider } from '../support/identityProvider.ts';
-import { GRUB_RESCUE_ISO } from '../support/image.ts';
+import { buildInstaller } from '../support/installer.ts';
 
 /** Browsers resolve it to this computer. */
 const DOMAIN = 'pool.localhost';
@@ -82,7 +82,7 @@ async function press(page: Page, name: string): Promise<void> {
   await ((await dialog.isVisible()) ? dialog : page).getByRole('button', { name, exact: true }).first().click();
 }
 
-test('a new browser signs in with a passkey, uploads an ISO and boots it', async ({ page, context, pool }) => {
+test('a new browser signs in with a passkey, uploads an ISO and installs from it', async ({ page, context, pool }) => {
   const devTools = await context.newCDPSession(page);
   await devTools.send('WebAuthn.enable');
   await devTools.send('WebAuthn.addVirtualAuthenticator', {
@@ -102,6 +102,7 @@ test('a new browser signs in with a passkey, uploads an ISO and boots it', async
   await press(page, 'Sign in with a passkey');
 
   const app = new AppPage(page);
+  const iso = buildInstaller(test.info().outputPath());
   const offsets: (string | null)[] = [];
   await page.route('**/api/uploads/**', (route) =>
     offsets.push(new URL(route.request().url()).searchParams.get('at')) === 2 ? route.abort() : route.continue(),
@@ -112,24 +113,26 @@ test('a new browser signs in with a passkey, uploads an ISO and boots it', async
       .getByRole('button', { name: /^Add image/ })
       .first()
       .click();
-    await page.locator('input[type=file]').setInputFiles(GRUB_RESCUE_ISO);
+    await page.locator('input[type=file]').setInputFiles(iso);
     await press(page, 'Add image');
   };
   await upload();
   await expect(page.getByText('Paused at 4 MiB')).toBeVisible();
   await page.reload();
   await upload();
-  await expect(app.row('Images on the hosts', 'grub-rescue-cdrom')).toBeVisible();
-  expect(offsets).toEqual(['0', '4194304', '4194304']);
+  await expect(app.row('Images on the hosts', /installer/)).toBeVisible();
+  expect(offsets.slice(0, 4)).toEqual(['0', '4194304', '4194304', '8388608']);
 
   await app.openPage('Pool');
   const form = await app.openNewInstanceForm();
-  await form.getByLabel('Image').selectOption('grub-rescue-cdrom');
+  await form.getByLabel('Image').selectOption('installer');
   await form.getByLabel('Memory, MiB').fill('256');
   await form.getByLabel('Disk, MiB').fill('64');
   await press(page, 'Start');
   await app.openCreatedInstance();
   await app.openTab('Console');
+  await page.getByRole('radiogroup', { name: 'Console type' }).getByText('Serial').click();
+  await expect(app.consoleText()).toContainText('records out', { timeout: 60_000 });
   await page.getByRole('radiogroup', { name: 'Console type' }).getByText('Display').click();
   await expect.poll(() => app.brightPixelRatio(page.getByRole('application', { name: /^Display of / })), { timeout: 60_000 }).toBeGreaterThan(0.03);
 

@@ -81,6 +81,13 @@ fn witness_enables_a_failover_and_then_runs_a_guest() {
         "",
     );
 
+    // What an SD card has to endure.
+    lan.expect(
+        r#"ssh pi 'sectors() { sync; set -- $(cat /sys/block/vda/stat); echo $7; }
+        before=$(sectors); sleep 60; echo "$((($(sectors) - before) / 2)) KiB written per minute"'"#,
+        "",
+    );
+
     // Without a battery, the clock is years behind after a power cut.
     drop(emulator);
     let _emulator = power_on(&lan, &debian, "2020-01-01");

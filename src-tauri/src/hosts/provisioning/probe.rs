@@ -259,7 +259,7 @@ mod tests {
             "files that belong to no known package are ignored"
         );
         assert_eq!(
-            parse(&["missing=/usr/bin/passt", "end=yes"])
+            parse(&["arch=x86_64", "missing=/usr/bin/passt", "end=yes"])
                 .expect("complete output")
                 .missing_packages,
             ["passt"]

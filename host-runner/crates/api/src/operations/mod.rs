@@ -239,6 +239,7 @@ mod tests {
             &END_BACKUP_DOWNLOAD,
             &JOIN_POOL,
             &UPLOAD_TEMPLATES,
+            &MERGE_RECORDS,
         ];
         for operation in ADMINISTRATOR
             .iter()

@@ -16,7 +16,7 @@ pub enum WebConsoleCommand {
     ///
     /// To sign in, add a user with `user add NAME --role admin`, and enter their secret as the access key.
     Enable(Box<WebConsoleEnableArgs>),
-    /// Stop the console and end its sessions; users keep their passkeys and passwords
+    /// Stop the console and sign everyone out; users keep their passkeys and passwords
     Disable(TargetArgs),
     /// List the browsers that are signed in
     Sessions(PoolQueryArgs),
