@@ -83,3 +83,15 @@ test('on a phone, the map has the width of the page', async ({ context, page }) 
   const map = await page.locator('[data-pool-map]').boundingBox();
   expect(Math.min(map?.width ?? 0, map?.height ?? 0)).toBeGreaterThan(280);
 });
+
+test('on a phone, the alert count leads from any page to what needs attention', async ({ page, context }) => {
+  await page.setViewportSize({ width: 375, height: 667 });
+  await serveTestPage(context);
+  await openScene(page, 'host_problems');
+  await page.getByRole('link', { name: 'Settings', exact: true }).click();
+  await page
+    .getByRole('banner')
+    .getByRole('button', { name: /alerts/ })
+    .click();
+  await expect(page.getByRole('heading', { name: 'Needs attention' })).toBeInViewport();
+});

@@ -33,6 +33,7 @@ export function Page({ title, summary, actions, fill = false, children }: PagePr
 }
 
 interface CardProps {
+  id?: string;
   title?: string;
   /** Help text after the title. */
   hint?: string | undefined;
@@ -45,10 +46,10 @@ interface CardProps {
 }
 
 /** A bordered section of a page. With a title, it is a named region. */
-export function Card({ title, hint, actions, padded = false, fill = false, children }: CardProps) {
+export function Card({ id, title, hint, actions, padded = false, fill = false, children }: CardProps) {
   const headingId = useId();
   return (
-    <section className={styles.card} data-fill={fill} aria-labelledby={title === undefined ? undefined : headingId}>
+    <section id={id} className={styles.card} data-fill={fill} aria-labelledby={title === undefined ? undefined : headingId}>
       {title !== undefined && (
         <div className={styles.cardHeading}>
           <h2 id={headingId}>{title}</h2>

@@ -14,6 +14,8 @@ import { IncidentProgress } from './IncidentProgress';
 import { RemedyButton } from './RemedyButton';
 import { useAlerts } from './useAlerts';
 
+export const ATTENTION_CARD_ID = 'needs-attention';
+
 /** A power cut can raise hundreds of alerts. The rest appear on request. */
 const INITIAL_ITEM_COUNT = 8;
 /** The rest of an incident's instances are listed with its timeline. */
@@ -33,7 +35,7 @@ export function AttentionCard() {
   const shown = showsAll ? items : items.slice(0, INITIAL_ITEM_COUNT);
   if (observation.pool.order.length === 0) return null;
   return (
-    <Card title={i18n.t('problem.title')} actions={alerts.length > 0 && <Badge>{alerts.length}</Badge>}>
+    <Card id={ATTENTION_CARD_ID} title={i18n.t('problem.title')} actions={alerts.length > 0 && <Badge>{alerts.length}</Badge>}>
       <Items>
         {!isCurrent && <Item icon="warning" tone="warn" title={i18n.t('attention.stale')} />}
         {isCurrent && alerts.length === 0 && <Item icon="check" tone="ok" title={i18n.t('attention.none')} />}

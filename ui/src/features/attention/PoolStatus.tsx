@@ -5,6 +5,7 @@ import { useI18n } from '../../i18n/useI18n';
 import { Status, type Tone } from '../../primitives/Page';
 import { useSession } from '../../session';
 import styles from './Attention.module.css';
+import { ATTENTION_CARD_ID } from './AttentionCard';
 import { useAlerts } from './useAlerts';
 
 /** The pool's status in the app header. A click leads to "Needs attention". */
@@ -23,6 +24,8 @@ export function PoolStatus() {
   const showAlerts = () => {
     if (session.settings.store.getState().settings.panel_folded) session.layout.setCollapsed({ panel_folded: false });
     session.view.getState().navigate({ page: 'pool' });
+    // On a phone, the card is below the map.
+    requestAnimationFrame(() => document.getElementById(ATTENTION_CARD_ID)?.scrollIntoView({ block: 'nearest' }));
   };
   return (
     <div className={styles.status} role="status">
