@@ -103,6 +103,7 @@ fn witness_enables_a_failover_and_then_runs_a_guest() {
     cli("host set pi --witness false");
     lan.expect("ssh pi systemctl restart host-runner", "");
     serves_console();
+    lan.wait_for_output("millpondctl ha status | grep -ci '^pi .*ready'", "1");
     cli("instance create tiny --image tiny-linux --on pi --memory 128MiB --disk 64MiB");
     cli("instance wait tiny --timeout 900");
     lan.expect("millpondctl instance show tiny --json", "aarch64");
