@@ -152,6 +152,23 @@ mod long {
     }
 
     #[tokio::test(flavor = "multi_thread")]
+    async fn peer_acts_on_a_restore_point_before_gossip_has_brought_it() {
+        let (atlas, borea, _, _) = start_two_hosts_with_instance().await;
+        let dir = tempfile::tempdir().expect("temporary directory is created");
+        let key = (atlas.client.recovery_key(&atlas.context).await).expect("recovery key is generated");
+        let jobs = with_missed_run(daily_job(dir.path()), key.public);
+        (atlas.client.merge_backup_jobs(&atlas.context, &jobs).await).expect("job is stored");
+        let first = wait_for_restore_points(&atlas, 1).await.remove(0).info;
+        let restored = restore_and_wait(&borea, &first, &BackupLocation::default(), Some("web-2")).await;
+        restored.expect("backup is restored");
+        let second = wait_for_restore_points(&borea, 2).await.remove(0).info;
+        let deleted = atlas.client.delete_restore_point(&atlas.context, &second.backup);
+        deleted
+            .await
+            .expect("the backup of the restored instance is deleted");
+    }
+
+    #[tokio::test(flavor = "multi_thread")]
     async fn job_and_restore_points_follow_a_failover() {
         let (atlas, borea, id, _) = start_two_hosts_with_instance().await;
         let dir = tempfile::tempdir().expect("temporary directory is created");

@@ -27,11 +27,15 @@ pub async fn pin(
     PathText(backup): PathText,
     JsonBody(request): JsonBody<PinRestorePoint>,
 ) -> ListResult {
-    list_after(&api, api.backups.pin_restore_point(&backup, request.is_pinned)).await
+    list_after(
+        &api,
+        api.backups.pin_restore_point(&backup, request.is_pinned).await,
+    )
+    .await
 }
 
 pub async fn delete(State(api): State<ApiState>, PathText(backup): PathText) -> ListResult {
-    list_after(&api, api.backups.delete_restore_point(&backup)).await
+    list_after(&api, api.backups.delete_restore_point(&backup).await).await
 }
 
 pub async fn set_expiry(State(api): State<ApiState>, JsonBody(expiry): JsonBody<BackupExpiry>) -> ListResult {

@@ -55,15 +55,8 @@ mod long {
         lan.expect("millpondctl instance export web --format libvirt --to . && virt-xml-validate web.xml && cat web.xml", "aarch64");
         cli("backup job set nightly --to host:atlas --instance web --key-file key.txt");
         cli("backup job run nightly --wait");
-        // The other hosts learn of a restore point by gossip.
-        lan.wait_for_output(
-            "millpondctl backup restore web --as wrong --on atlas --wait 2>&1 | grep -om1 ARM64",
-            "ARM64",
-        );
-        lan.wait_for_output(
-            "millpondctl backup restore web --as restored --on borea --wait >/dev/null",
-            "",
-        );
+        refused("backup restore web --as wrong --on atlas --wait", "ARM64");
+        cli("backup restore web --as restored --on borea --wait");
         lan.wait_for_output("millpondctl exec restored -- grep -c aarch64 /mark", "1");
     }
 }

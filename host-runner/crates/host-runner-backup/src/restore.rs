@@ -121,12 +121,13 @@ impl BackupManager {
         owner: Uuid,
         backup: &str,
     ) -> Result<(ResticRepository, Option<RestoreSource>), BackupError> {
-        if location_destination(location).is_none()
-            && let Some((target, password)) = self.source_of(backup)?
-        {
-            self.ensure_repository_exists(&target).await?;
-            let repository = self.repository(&target, password.clone());
-            return Ok((repository, Some(RestoreSource { target, password })));
+        if location_destination(location).is_none() {
+            self.fetch_unknown_restore_point(backup).await;
+            if let Some((target, password)) = self.source_of(backup)? {
+                self.ensure_repository_exists(&target).await?;
+                let repository = self.repository(&target, password.clone());
+                return Ok((repository, Some(RestoreSource { target, password })));
+            }
         }
         let mut opened = self.open_repositories(location).await?.into_iter();
         let opened = opened.find(|opened| opened.owner.id == owner);

@@ -2,10 +2,12 @@
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
+use std::time::Duration;
 
 use api::client::{Client, ClientError, RequestContext};
 use api::{BackupInfo, BackupLocation, ClusterConfig, ErrorCode, Timestamp};
 use futures::future::join_all;
+use futures::stream::{FuturesUnordered, StreamExt as _};
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
@@ -16,6 +18,9 @@ use crate::restic::{RetentionOwner, StoredBackup};
 use crate::run_history::RunHistory;
 use crate::sys::clock::now;
 use crate::{BackupManager, lock};
+
+/// How long a request waits for silent peers that may know its restore point.
+const LOOKUP_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// The entries of a host's catalog that the asking host lacks, and the time on its clock.
 #[derive(Debug, Serialize, Deserialize)]
@@ -111,6 +116,19 @@ impl BackupManager {
             }
         });
         join_all(requests).await;
+    }
+
+    /// Asks the peers for a restore point that a client has learned of sooner than this host.
+    pub(crate) async fn fetch_unknown_restore_point(&self, id: &str) {
+        let is_known = || {
+            let catalog = self.catalog.store.get();
+            let mut listings = catalog.shared.repositories.values();
+            listings.any(|listing| listing.backups.iter().any(|backup| backup.id == id))
+        };
+        let fetch = |peer| async move { self.fetch_catalogs(&[peer]).await };
+        let mut answers: FuturesUnordered<_> = self.peers().into_iter().map(fetch).collect();
+        let lookup = async { while !is_known() && answers.next().await.is_some() {} };
+        let _still_unknown = tokio::time::timeout(LOOKUP_TIMEOUT, lookup).await;
     }
 
     fn merge_catalog(&self, peer: Uuid, changes: CatalogChanges) {

@@ -201,22 +201,24 @@ impl BackupManager {
     }
 
     /// Pins or unpins a restore point.
-    pub fn pin_restore_point(&self, id: &str, is_pinned: bool) -> Result<(), BackupError> {
+    pub async fn pin_restore_point(&self, id: &str, is_pinned: bool) -> Result<(), BackupError> {
         self.mark(id, if is_pinned { Mark::Pinned } else { Mark::Unpinned })
+            .await
     }
 
     /// Hides a restore point at once, and removes it as soon as a host reaches its repository.
     ///
     /// # Errors
     /// Fails if it is unknown or pinned, or if the pool cannot open its repository.
-    pub fn delete_restore_point(&self, id: &str) -> Result<(), BackupError> {
-        self.mark(id, Mark::Deleted)?;
+    pub async fn delete_restore_point(&self, id: &str) -> Result<(), BackupError> {
+        self.mark(id, Mark::Deleted).await?;
         self.catalog.cancel_delays();
         self.wake_backups.notify_one();
         Ok(())
     }
 
-    fn mark(&self, id: &str, mark: Mark) -> Result<(), BackupError> {
+    async fn mark(&self, id: &str, mark: Mark) -> Result<(), BackupError> {
+        self.fetch_unknown_restore_point(id).await;
         let catalog = self.catalog.store.get();
         let point = (catalog.restore_points(None).into_iter()).find(|(backup, _)| backup.id == id);
         let backup = id.chars().take(64).collect();

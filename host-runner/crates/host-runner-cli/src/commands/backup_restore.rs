@@ -1,6 +1,7 @@
 //! `backup list`, `restore`, `restore-all` and `retry-restore`: find backups and restore instances from them.
 
 use std::collections::BTreeSet;
+use std::time::Duration;
 
 use api::client::ClientError;
 use api::{
@@ -23,6 +24,8 @@ use crate::args::{BackupListArgs, BackupRestoreArgs, BackupSourceArgs, CommonArg
 pub(super) const SHORT_ID_CHARS: usize = 8;
 /// Number of instances that a notice names.
 const NAMES_MAX: usize = 10;
+/// How long a command with `--on` waits for the other hosts, without which it has to work too.
+const PEER_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// A backup, and a host that can read it.
 type ReadableBackup = (AgentClient, RestorePoint);
@@ -108,10 +111,33 @@ fn uncatalogued(info: BackupInfo) -> RestorePoint {
     }
 }
 
+/// Adds the backups that the other hosts have just made. Until gossip brings them to `host`, a name would select an
+/// older one.
+async fn with_newer_points(host: &AgentClient, mut points: Vec<RestorePoint>) -> Vec<RestorePoint> {
+    let peers = host
+        .hosts()
+        .into_iter()
+        .filter(|peer| peer.host_id() != host.host_id());
+    let lists = peers.map(|peer| async move {
+        let list = tokio::time::timeout(PEER_TIMEOUT, peer.client.restore_points(&peer.context));
+        let known = list.await.ok()?.ok()?.points.into_iter();
+        Some(known.filter(move |point| point.taken_by == peer.host_id()))
+    });
+    points.extend(
+        futures::future::join_all(lists)
+            .await
+            .into_iter()
+            .flatten()
+            .flatten(),
+    );
+    points
+}
+
 /// Returns the pool's restore points as a host knows them, and whatever else its repository has.
 async fn points_on(host: &AgentClient, is_alone: bool) -> Result<Vec<RestorePoint>, ClientError> {
     let AgentClient { client, context, .. } = host;
     let mut points = match client.restore_points(context).await {
+        Ok(list) if host.is_pinned() => Box::pin(with_newer_points(host, list.points)).await,
         Ok(list) => list.points,
         Err(error) if error.to_api().code == ErrorCode::NoSuchEndpoint => Vec::new(),
         Err(error) => return Err(error),
