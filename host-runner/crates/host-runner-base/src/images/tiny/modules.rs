@@ -14,8 +14,16 @@ const POWER_BUTTON: &str = if cfg!(target_arch = "aarch64") {
 } else {
     "button"
 };
-/// Included if the kernel has them: virtio without PCI, entropy from the host, the balloon and memory hot-plug.
-const OPTIONAL_MODULES: [&str; 4] = ["virtio_mmio", "virtio_rng", "virtio_balloon", "virtio_mem"];
+/// Included if the kernel has them: virtio without PCI, entropy from the host, the balloon and memory hot-plug. Debian's
+/// generic kernels also have ext4 as a module, whose `depends=` omits its checksum.
+const OPTIONAL_MODULES: [&str; 6] = [
+    "virtio_mmio",
+    "virtio_rng",
+    "virtio_balloon",
+    "virtio_mem",
+    "crc32c_generic",
+    "ext4",
+];
 
 /// Returns the input for the recipe fingerprint, so that any change to the module lists triggers a rebuild.
 pub(super) fn fingerprint_input() -> Vec<u8> {
