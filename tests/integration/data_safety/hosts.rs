@@ -3,7 +3,7 @@
 use std::os::unix::fs::PermissionsExt as _;
 use std::time::UNIX_EPOCH;
 
-use api::{EnterPool, HaState};
+use api::{EnterPool, HaState, PeerState};
 use support::{AgentOptions, ExecTarget, TestHost, run};
 use uuid::Uuid;
 
@@ -133,8 +133,11 @@ impl Cluster {
             .await
             .expect("the new host is admitted");
         let id = joined.member.machine;
-        let responds = async || client.for_host(id).host(context).await.ok();
-        self.wait("the new host responds", responds).await;
+        let is_connected = async || {
+            let peers = client.for_host(id).host(context).await.ok()?.links?.machines;
+            peers.iter().any(|peer| peer.state == PeerState::Up).then_some(())
+        };
+        self.wait("the new host is connected", is_connected).await;
         (new, id)
     }
 

@@ -31,7 +31,7 @@ pub(super) async fn replace(common: &CommonArgs, args: HostReplaceArgs) -> Resul
     let (old_name, new_name) = (agent.name_of(old), new.host_name());
     print(&describe(&preview, &old_name, new_name))?;
     if let Some(obstacle) = preview.obstacle {
-        if !preview.is_reachable && !args.force {
+        if obstacle.details.get("why") == Some(&"unreachable".into()) {
             print_notice(&format!(
                 "if {old_name} is powered off for good, repeat the command with --force"
             ));
