@@ -21,7 +21,8 @@ export default defineConfig({
     locale: 'en-US',
     colorScheme: 'light',
     screenshot: 'only-on-failure',
-    trace: 'retain-on-failure',
+    // Recording competes with the guests for the CPU.
+    trace: process.env.CI ? 'on-first-retry' : 'retain-on-failure',
     launchOptions: {
       executablePath: chromiumPath(),
       // Chromium's sandbox does not start as root.

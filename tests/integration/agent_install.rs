@@ -1,7 +1,7 @@
 //! Installing, upgrading and removing the agent from the desktop app, on clean Debian hosts that are
 //! reachable only through a real SSH server.
 
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::process::Command as Program;
 use std::time::Duration;
 
@@ -37,6 +37,7 @@ struct Fixture {
     desktop: SshClientHome,
     /// The public key that the SSH server accepts.
     public_key: String,
+    binaries: tempfile::TempDir,
 }
 
 /// Starts a Debian host whose SSH server accepts the user's key for [`USER`]. The script `prepare` runs on
@@ -59,10 +60,11 @@ async fn setup(debian: DebianRootfs, disk_mib: u32, prepare: &str) -> Fixture {
     desktop
         .trust_host_keys(&host.address().to_string(), &server)
         .expect("host key is recorded");
+    let binaries = stripped_binaries().expect("stripped binaries are built");
     let user = DesktopUser::with_agent_binaries(
         "/nowhere/api.sock".into(),
         desktop.ssh_options(),
-        agent_binaries_dir(),
+        binaries.path().into(),
     )
     .await;
     Fixture {
@@ -71,16 +73,8 @@ async fn setup(debian: DebianRootfs, disk_mib: u32, prepare: &str) -> Fixture {
         host,
         desktop,
         public_key: key.public,
+        binaries,
     }
-}
-
-/// Returns the build directory that contains the agent's binaries.
-fn agent_binaries_dir() -> PathBuf {
-    let program = support::host_runner().expect("agent binary is built");
-    program
-        .parent()
-        .expect("agent binary has a parent directory")
-        .to_owned()
 }
 
 /// Adds a host, logging in as [`USER`] and accepting the given host key fingerprint, if any.
@@ -317,7 +311,7 @@ mod long {
         let ssh_dir = fixture.desktop.ssh_path("");
         // `ssh` takes the home directory from the user database, so it has to be told where the test's files are.
         let wrapper = format!(
-            "#!/bin/sh\nexec /usr/bin/ssh -F none -i {0}id_ed25519 -o UserKnownHostsFile={0}known_hosts \"$@\"\n",
+            "#!/bin/sh\necho \"$*\" >>{0}commands\nexec /usr/bin/ssh -F none -i {0}id_ed25519 -o UserKnownHostsFile={0}known_hosts \"$@\"\n",
             ssh_dir.display()
         );
         std::fs::write(ssh_dir.join("ssh"), wrapper).unwrap();
@@ -338,12 +332,17 @@ mod long {
         millpondctl(&format!("remote add office {address}"));
         millpondctl("remote switch office");
         assert_eq!(millpondctl("ls --json").trim(), "[]");
-        assert_eq!(
-            fixture
-                .exec("millpondctl ls --json; ls /tmp | grep millpond-join; true")
-                .trim(),
-            "[]"
-        );
+        assert_eq!(fixture.exec("millpondctl ls --json").trim(), "[]");
+        // The test hosts share /tmp, so other tests' uploads are there too.
+        let commands = std::fs::read_to_string(ssh_dir.join("commands")).unwrap();
+        let uploads: Vec<&str> = (commands
+            .lines()
+            .filter(|line| line.contains("cat >") && line.contains("agent.deb")))
+        .filter_map(|line| line.split_once("millpond-join-")?.1.get(..6))
+        .collect();
+        assert_eq!(uploads.len(), 2, "{commands}");
+        let left = fixture.exec("ls /tmp | grep millpond-join; true");
+        assert!(!uploads.iter().any(|name| left.contains(name)), "{left}");
         fixture.user.app.shut_down().await;
     }
 
@@ -458,7 +457,7 @@ mod long {
         let other_user = DesktopUser::with_agent_binaries(
             "/nowhere/api.sock".into(),
             fixture.desktop.ssh_options(),
-            agent_binaries_dir(),
+            fixture.binaries.path().into(),
         )
         .await;
         let proposal = fixture.expect_install_prompt().await;
