@@ -9,6 +9,25 @@ mod long {
     const ORDER: &str = "--directory https://198.19.7.254:14000/dir --directory-ca pebble.pem --wait";
     /// Short enough to see a renewal.
     const CERTIFICATE_LIFETIME_S: u32 = 240;
+    /// Prints the new user's access key.
+    const ADD_ADMIN: &str =
+        r#"millpondctl user add mei --role admin --json | grep -o 'secret": *"[^"]*' | cut -d'"' -f3"#;
+
+    fn start_pool() -> Lan {
+        let lan = Lan::new();
+        for host in HOST_NAMES {
+            // The package would create a group for the socket.
+            lan.expect(&format!("ssh {host} 'cd /run/host-runner && chgrp 4711 api.sock && chmod 660 api.sock && chmod o+x .'"), "");
+        }
+        for line in [
+            "host add root@borea --wait",
+            "host add root@cygnus --wait",
+            &format!("pool set --virtual-ip {VIRTUAL_IP}"),
+        ] {
+            lan.expect(&format!("millpondctl {line}"), "");
+        }
+        lan
+    }
 
     /// Starts Pebble, and a DNS server that resolves every name to the virtual IP.
     fn start_authority(lan: &Lan) -> [Process; 2] {
@@ -39,18 +58,9 @@ mod long {
 
     #[test]
     fn sessions_settings_and_certificates_survive_the_loss_of_a_host() {
-        let lan = Lan::new();
+        let lan = start_pool();
         let cli = |line: &str| lan.expect(&format!("millpondctl {line}"), "");
         let read = |script: &str| lan.try_shell(script).expect("command succeeds").trim().to_owned();
-        for host in HOST_NAMES {
-            // The package would create a group for the socket.
-            read(&format!(
-                "ssh {host} 'cd /run/host-runner && chgrp 4711 api.sock && chmod 660 api.sock && chmod o+x .'"
-            ));
-        }
-        cli("host add root@borea --wait");
-        cli("host add root@cygnus --wait");
-        cli(&format!("pool set --virtual-ip {VIRTUAL_IP}"));
         cli("web-console enable --domain pool.example.com --hosts borea,cygnus");
         cli("instance create page --image tiny-linux --on atlas --memory 128MiB --disk 0 --stopped");
         cli("service create shop --like page --member-port 80 --port 443 --members 1 --wait");
@@ -73,9 +83,7 @@ mod long {
             }
         }
 
-        let key = read(
-            "millpondctl user add mei --role admin --json | grep -o 'secret\": *\"[^\"]*' | cut -d'\"' -f3",
-        );
+        let key = read(ADD_ADMIN);
         let login = format!(
             "{} -d '{}'",
             curl("198.19.7.2", "pool.example.com:4170/api/login"),
@@ -128,5 +136,44 @@ mod long {
         );
         cli("web-console disable");
         lan.wait_for_output("ssh cygnus ss -Hltn sport = 4170", "");
+    }
+
+    #[test]
+    fn open_page_follows_the_virtual_ip_to_another_host() {
+        let lan = start_pool();
+        let key = lan.try_shell(ADD_ADMIN).expect("user is added");
+        lan.expect("millpondctl web-console enable", "");
+        let origin = format!("https://{VIRTUAL_IP}:4170");
+        lan.wait_for_output(&format!("curl -fks -m 10 -o /dev/null {origin}"), "");
+
+        let mut browser = lan.desktop.0.command("env");
+        browser.args(["--chdir", concat!(env!("CARGO_MANIFEST_DIR"), "/e2e")]);
+        browser.arg(format!("LOGIN_LINK={origin}/#key={}", key.trim()));
+        browser.args("npx playwright test --config failover.config.ts".split(' '));
+        let log = lan.desktop.home().join("browser.log");
+        let mut browser = Process::start("the browser", &mut browser, &log).expect("browser starts");
+        let mut wait_for = |text: &str| {
+            let is_logged = || std::fs::read_to_string(&log).is_ok_and(|log| log.contains(text));
+            (browser.wait_ready(std::time::Duration::from_secs(300), is_logged)).expect(text);
+        };
+        wait_for("signed in");
+
+        let has_address = |host: &&str| {
+            lan.try_shell(&format!("ssh {host} ip address | grep {VIRTUAL_IP}"))
+                .is_ok()
+        };
+        let holder = HOST_NAMES
+            .iter()
+            .position(has_address)
+            .expect("a host has the address");
+        lan.hosts[holder].netns.cut_power().expect("power is cut");
+        let (cut_at, survivor) = (
+            std::time::Instant::now(),
+            HOST_NAMES[(holder + 1) % HOST_NAMES.len()],
+        );
+        lan.expect(&format!("MILLPOND_HOST=root@{survivor} millpondctl instance create later --on {survivor} --image tiny-linux --memory 128MiB --disk 0 --stopped"), "");
+        wait_for("reconnected");
+        println!("the page continued after {:?}", cut_at.elapsed());
+        wait_for("1 passed");
     }
 }

@@ -1,7 +1,7 @@
 // Importing a VM from files by dragging it onto a host.
 
 import { execFileSync } from 'node:child_process';
-import { mkdirSync, writeFileSync } from 'node:fs';
+import { copyFileSync, mkdirSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 
 import { expect, test } from '../support/fixtures.ts';
@@ -53,5 +53,30 @@ test('uploads a VMware VM, imports it by dragging and boots it', { tag: '@long' 
   await app.instancePage().getByRole('radiogroup', { name: 'Console type' }).getByText('Display').click({ timeout: 30_000 });
   // The firmware's messages alone are darker than the boot menu with its highlighted line.
   await expect.poll(() => app.brightPixelRatio(page.getByRole('application', { name: /^Display of / })), { timeout: 60_000 }).toBeGreaterThan(0.03);
+  await app.deleteOpenInstance();
+});
+
+test('uploads an OVA from the browser and imports it', { tag: '@long' }, async ({ app, page, backend }) => {
+  const run = (program: string, ...args: string[]) => execFileSync(program, args, { cwd: backend.dir });
+  const disks = ['system.vmdk', 'data.vmdk'];
+  for (const disk of disks) {
+    run('qemu-img', 'convert', '-f', 'raw', '-O', 'vmdk', '-o', 'subformat=streamOptimized', GRUB_RESCUE_ISO, disk);
+  }
+  copyFileSync(new URL('../../integration/foreign_vms/server.ovf', import.meta.url), join(backend.dir, 'server.ovf'));
+  run('tar', '-cf', '旧 server (1).ova', 'server.ovf', ...disks);
+
+  await page.getByRole('button', { name: 'Import VMs…' }).first().click();
+  const source = page.getByRole('dialog', { name: 'Import VMs' });
+  await source.getByRole('radio', { name: 'Files on this computer' }).check();
+  await source.locator('input[type=file]').setInputFiles(join(backend.dir, '旧 server (1).ova'));
+  await source.getByRole('button', { name: 'Upload files' }).click();
+
+  const vm = page.getByRole('region', { name: 'VMs to import' }).getByRole('listitem', { name: 'from-ova' });
+  await expect(vm).toContainText('Fits on this computer');
+  await app.dragElementOver(vm.getByRole('button', { name: 'from-ova', exact: true }), 'This computer');
+  await expect(app.hostItem('This computer')).toHaveAttribute('data-fit', 'best');
+  await app.drop();
+  await page.getByRole('dialog', { name: 'Import from-ova' }).getByRole('button', { name: 'Import VM' }).click();
+  await vm.getByRole('link', { name: 'from-ova' }).click({ timeout: 60_000 });
   await app.deleteOpenInstance();
 });
