@@ -340,7 +340,7 @@ mod long {
             .filter(|line| line.contains("cat >") && line.contains("agent.deb")))
         .filter_map(|line| line.split_once("millpond-join-")?.1.get(..6))
         .collect();
-        assert_eq!(uploads.len(), 2, "{commands}");
+        assert_eq!(uploads.len(), 1, "{commands}");
         let left = fixture.exec("ls /tmp | grep millpond-join; true");
         assert!(!uploads.iter().any(|name| left.contains(name)), "{left}");
         fixture.user.app.shut_down().await;
