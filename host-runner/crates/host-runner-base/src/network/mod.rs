@@ -630,6 +630,12 @@ impl PoolNetwork {
         self.reserve_ports(records.values().filter(|record| record.id != instance));
     }
 
+    /// Returns the UDP ports that the agent has reserved. They can appear to be in use just after their release:
+    /// a child that is being spawned has a copy of the socket until its `exec`, and only a listener can be shut down.
+    pub fn reserved_udp_ports(&self) -> BTreeSet<u16> {
+        (self.reservations.lock().unwrap_or_else(PoisonError::into_inner)).udp_ports()
+    }
+
     /// Reserves exactly these instances' host ports. Never uses a [`NetworkPlan`], which is seconds old by
     /// the time it is applied: by then a port may belong to the next guest.
     fn reserve_ports<'a>(&self, records: impl Iterator<Item = &'a InstanceRecord>) {

@@ -3,7 +3,7 @@
 //! The firewall's DNAT rule bypasses any listener, so a program that bound the port would get neither
 //! connections nor an error.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::net::{TcpListener, UdpSocket};
 
@@ -72,6 +72,14 @@ type Holder = (Uuid, bool);
 pub(super) struct PortReservationTable(BTreeMap<(Transport, u16), (Holder, PortReservation)>);
 
 impl PortReservationTable {
+    pub fn udp_ports(&self) -> BTreeSet<u16> {
+        let udp = self
+            .0
+            .keys()
+            .filter(|(transport, _)| *transport == Transport::Udp);
+        udp.map(|(_, port)| *port).collect()
+    }
+
     /// Reserves the `wanted` ports that are free, and releases all others.
     pub fn set(&mut self, wanted: impl Iterator<Item = (Uuid, Transport, PortForward)>) {
         let wanted: BTreeMap<_, _> = wanted
@@ -103,6 +111,25 @@ mod tests {
         assert!(PortReservation::bind(port, true).is_err());
         drop(reservation);
         PortReservation::bind(port, true).unwrap();
+    }
+
+    #[test]
+    fn udp_port_of_another_program_does_not_count_as_reserved() {
+        let bind = || PortReservation::bind_for(Transport::Udp, 0, false).unwrap();
+        let foreign = bind();
+        let free = bind().port().unwrap();
+        let wanted = [free, foreign.port().unwrap()].map(|host| {
+            let forward = PortForward {
+                guest: 53,
+                host,
+                open: false,
+                pool: None,
+            };
+            (Uuid::nil(), Transport::Udp, forward)
+        });
+        let mut reservations = PortReservationTable::default();
+        reservations.set(wanted.into_iter());
+        assert_eq!(reservations.udp_ports(), BTreeSet::from([free]));
     }
 
     #[test]

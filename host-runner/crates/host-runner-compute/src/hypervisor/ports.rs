@@ -29,7 +29,7 @@ pub struct PortReservations {
     pub assigned: BTreeSet<u16>,
     /// Free, but previously used by other instances, which will want them back.
     pub previously_assigned: BTreeSet<u16>,
-    /// Still bound by this instance's own guest, which is about to release them. Treated as free.
+    /// Still bound by this instance's own guest or by the agent, which is about to release them. Treated as free.
     pub releasing: BTreeSet<u16>,
 }
 

@@ -343,12 +343,16 @@ async fn record_launch(
         let Some(mut current) = records.get(&record.id).filter(is_still_requested).cloned() else {
             return Ok(None);
         };
+        let reserved_udp_ports = context.network.reserved_udp_ports();
         context.network.release_ports(record.id, records);
         let previous = ports::previous_ports(&current, Transport::Tcp, &context.released_ports);
         let mut choose = |transport| {
             let previous = ports::previous_ports(&current, transport, &context.released_ports);
             let mut others = ports::used_by_others(&current, transport, records, &context.boot_id);
             others.assigned.extend(refused);
+            if transport == Transport::Udp {
+                others.releasing.extend(&reserved_udp_ports);
+            }
             ports::choose(&mut current, &previous, others).map_err(LaunchFailure::Hypervisor)
         };
         (launch.ports, launch.udp_ports) = (choose(Transport::Tcp)?, choose(Transport::Udp)?);
