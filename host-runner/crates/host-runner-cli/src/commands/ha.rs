@@ -32,11 +32,6 @@ pub async fn run(common: &CommonArgs, command: HaCommand) -> Result<ExitCode, Co
             let enabled = pool_ops::ha::enable(&agent.client, &agent.context, voters.clone()).await;
             enabled.map_err(|err| agent.wrap_error(err))?;
             if let Some(waiter) = Waiter::if_requested(wait) {
-                let is_ready = |host: &HostInfo| {
-                    host.failover
-                        .as_ref()
-                        .is_some_and(|ha| ha.state == HaState::Ready)
-                };
                 wait_for_hosts(waiter, &agent, "HA to become ready", is_ready).await?;
             }
             let names: Vec<String> = voters.into_iter().map(|voter| agent.name_of(voter)).collect();
@@ -58,7 +53,7 @@ pub async fn run(common: &CommonArgs, command: HaCommand) -> Result<ExitCode, Co
             let disabled = agent.client.disable_ha(&agent.context).await;
             disabled.map_err(|err| agent.wrap_error(err))?;
             if let Some(waiter) = Waiter::if_requested(wait) {
-                wait_for_hosts(waiter, &agent, "HA to stop", |host| host.failover.is_none()).await?;
+                wait_for_hosts(waiter, &agent, "HA to stop", |host, _| host.failover.is_none()).await?;
             }
             print_notice("disabled HA");
         }
@@ -145,13 +140,14 @@ async fn wait_for_hosts(
     waiter: Waiter,
     agent: &AgentClient,
     what: &str,
-    is_done: impl Fn(&HostInfo) -> bool,
+    is_done: impl Fn(&HostInfo, &[Uuid]) -> bool,
 ) -> Result<(), RequestError> {
     let mut progress = Progress::new();
     let poll = async || {
         let results = agent.try_each_host(async |host| host.client.host(&host.context).await);
         let (hosts, failures) = partition(results.await?);
-        let Some((host, info)) = hosts.iter().find(|(_, info)| !is_done(info)) else {
+        let reachable: Vec<Uuid> = hosts.iter().map(|(_, info)| info.id).collect();
+        let Some((host, info)) = hosts.iter().find(|(_, info)| !is_done(info, &reachable)) else {
             return Ok(Some(failures));
         };
         let trouble = info.failover.as_ref().and_then(|ha| ha.trouble.as_ref());
@@ -163,6 +159,16 @@ async fn wait_for_hosts(
     drop(progress);
     failures.iter().for_each(warn_skipped);
     Ok(())
+}
+
+/// Returns whether HA is ready on `host`, and every `reachable` voter has its vote. A bare majority makes HA ready,
+/// but survives neither a failure nor a removal.
+fn is_ready(host: &HostInfo, reachable: &[Uuid]) -> bool {
+    host.failover.as_ref().is_some_and(|ha| {
+        let votes = |voter| ha.voting.as_ref().is_none_or(|voting| voting.contains(voter));
+        let mut voters = ha.machines.iter().filter(|voter| reachable.contains(voter));
+        ha.state == HaState::Ready && voters.all(votes)
+    })
 }
 
 /// A host's item in `ha status --json`.
