@@ -68,7 +68,7 @@ endef
 BUILD_TESTED = export RUSTC_WORKSPACE_WRAPPER='$(CURDIR)/tests/rustc-wrapper' && $(CARGO) build $(TESTED) --all-targets
 
 # Checks formatting, lints and types. The argument is the command that lints the Rust code. It handles the workspace's crates mostly
-# one after the other, which leaves a core for the UI's checks.
+# one after the other, which leaves a core for the UI's checks. Their low priority defers them until then.
 define CHECK_WITH
 echo '== formatting'
 $(CARGO) fmt --all --check
@@ -76,9 +76,9 @@ $(CARGO) fmt --manifest-path $(PROVIDER_DIR)/Cargo.toml --check
 npm --prefix ui run --silent format -- --check
 echo '== lints, and types of the UI'
 {
-	npm --prefix ui run --silent typecheck
-	npm --prefix ui run --silent lint
-	npm --prefix tests/e2e run --silent typecheck
+	nice -n 19 npm --prefix ui run --silent typecheck
+	nice -n 19 npm --prefix ui run --silent lint
+	nice -n 19 npm --prefix tests/e2e run --silent typecheck
 } &
 status=0
 $(1) || status=$$?
