@@ -53,6 +53,8 @@ struct PoolOptions {
 pub struct LedgerPool {
     pub hosts: [AgentHost; 3],
     pub host_ids: [Uuid; 3],
+    /// Memory of the ledgers that are created from now on.
+    pub guest_memory: Mib,
     _switch: TestHost,
     _replica_disk: Option<FillableDisk>,
 }
@@ -114,6 +116,7 @@ impl LedgerPool {
         Self {
             hosts,
             host_ids,
+            guest_memory: Mib(64),
             _switch: switch,
             _replica_disk: replica_disk,
         }
@@ -143,7 +146,7 @@ impl LedgerPool {
         let (owner, disk_count) = (&self.hosts[OWNER], disks.len());
         let created = owner.create_instance_with(name, |spec| {
             (spec.image, spec.first_boot) = (name.to_owned(), Some(boot_sector::cloud_init_settings()));
-            (spec.memory_mib, spec.disks, spec.ports) = (Mib(64), disks, Vec::new());
+            (spec.memory_mib, spec.disks, spec.ports) = (self.guest_memory, disks, Vec::new());
         });
         let id = created.await;
         let ledger = Ledger { id, disk_count };

@@ -367,7 +367,10 @@ async fn replica_catches_up_after_a_live_migration_to_the_third_host() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn cancelled_live_migration_leaves_a_replica_with_every_write() {
-    let (mut pool, ledger) = start_in_sync().await;
+    let mut pool = LedgerPool::start().await;
+    // An untouched page costs 9 bytes. A small guest fits into the agent's buffer, so its handover begins at once.
+    pool.guest_memory = Mib(1024);
+    let ledger = pool.create_synchronous_ledger("ledger", 1).await;
     // At this rate the guest's memory takes seconds to transfer.
     limit_link(&pool, Some(1));
     start_migration(&pool, ledger, REPLICA).await;
