@@ -70,7 +70,7 @@ mod long {
         let packed = line.replace("spread", "pack");
         let created = succeed(&lan, &format!("{packed} --json"));
         assert_eq!(hosts_of(&created), ["atlas", "borea", "cygnus"]);
-        fail(&lan, &line, "web-1 already exists");
+        fail(&lan, &line, "already exists on");
         let fourth = "instance create web-4 --image tiny-linux --group web --anti-affinity --place pack";
         fail(&lan, fourth, "cannot place web-4");
     }
