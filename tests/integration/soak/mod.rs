@@ -255,6 +255,10 @@ impl Pool {
         Timestamp::from_unix_ms(ms).expect("time is valid")
     }
 
+    fn hour_of_day(&self) -> i32 {
+        i32::try_from(self.now().unix_ms() / 3_600_000 % 24).expect("hour fits")
+    }
+
     fn advance_clocks(&mut self, hours: i32) {
         self.offset_hours += hours;
         for host in &self.hosts {
@@ -264,8 +268,7 @@ impl Pool {
 
     /// Moves the clocks on to the hour after midnight, at which each day starts.
     fn advance_to_midnight(&mut self, days: i32) {
-        let hour = i32::try_from(self.now().unix_ms() / 3_600_000 % 24).expect("hour fits");
-        self.advance_clocks(days * 24 - hour);
+        self.advance_clocks(days * 24 - self.hour_of_day());
     }
 
     async fn live_a_day(&mut self) {
@@ -308,7 +311,8 @@ impl Pool {
             self.write_record(self.logs),
             self.write_record(self.books),
         );
-        self.advance_clocks(SHIFT_HOURS);
+        // Real time passes too, and would otherwise move the start of a day past the nightly jobs.
+        self.advance_clocks(SHIFT_HOURS - self.hour_of_day() % SHIFT_HOURS);
         let since = Some(self.now());
         let is_replicated =
             |instance: &Instance| instance.copy.as_ref().is_some_and(|copy| copy.taken_at >= since);
