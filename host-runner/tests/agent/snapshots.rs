@@ -140,6 +140,32 @@ async fn check_snapshot_rotation(disks: Vec<DiskSpec>, rounds: usize) {
     assert!(after_rollback.contains(&expected), "{after_rollback}");
 }
 
+/// Each request interrupts compaction, which therefore never reaches the last disk by itself.
+#[tokio::test]
+async fn snapshots_that_outpace_compaction_never_run_out_of_layers() {
+    let agent = TestAgent::start(AgentOptions::with_tiny_image()).await;
+    let id = Uuid::now_v7();
+    let mut request = tiny_request("busy");
+    request.start = false;
+    request.spec.disks = vec![DiskSpec::new(Mib(64)); 4];
+    agent
+        .create(id, &request)
+        .await
+        .expect::<Instance>(StatusCode::CREATED);
+    agent.wait_for_state(id, RunState::Stopped).await;
+
+    // Five requests are under way at any time, so that the worker is never idle.
+    let rotate = async |lane: usize| {
+        for round in 0..8 {
+            let snapshot = take_snapshot(&agent, id, &format!("lane-{lane}-{round}")).await;
+            assert_eq!(snapshot.failure, None);
+            let deleted = call_snapshot_api(&agent, Method::DELETE, id, snapshot.id, "", "").await;
+            deleted.expect::<Instance>(StatusCode::ACCEPTED);
+        }
+    };
+    futures::future::join_all((0..5).map(rotate)).await;
+}
+
 #[tokio::test]
 async fn clone_starts_from_snapshot_and_outlives_its_source() {
     let agent = TestAgent::start(AgentOptions::with_tiny_image()).await;

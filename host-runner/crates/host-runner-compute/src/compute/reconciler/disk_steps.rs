@@ -1,12 +1,11 @@
 //! Disk operations that run between the guest's lifecycle steps: resizing, taking and deleting snapshots,
-//! rollback, and background compaction.
+//! and rollback.
 
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use api::{ApiError, Consistency, Failure, Mib};
-use tokio_util::sync::CancellationToken;
+use api::{ApiError, Consistency, ErrorCode, Failure, Mib};
 use uuid::Uuid;
 
 use super::{ObservedGuest, ReconcilerContext};
@@ -15,9 +14,9 @@ use crate::hypervisor::firmware_state::{self, FirmwareState};
 use crate::hypervisor::instance_dir::InstanceFiles;
 use crate::hypervisor::{Guest, GuestDisk, GuestStatus};
 use crate::state::db::{DiskMovePhase, InstanceRecord, SnapshotRecord};
-use crate::storage::disks::has_pins;
+use crate::storage::disks::MAX_CHAIN_LENGTH;
 use crate::storage::volume::{LiveSnapshot, RunningGuest, Volume};
-use crate::sys::blocking::{BlockingTask, spawn_blocking_thread};
+use crate::sys::blocking::spawn_blocking_thread;
 use crate::sys::clock;
 use crate::sys::fs::{FileError, file_error, remove_file_if_exists};
 
@@ -92,7 +91,7 @@ impl From<ApiError> for DiskStepError {
 /// has switched to them; during that time the guest may write to a lower layer.
 const SWITCH_MARKER: &str = "changing-tops";
 
-fn switch_marker_path(files: &InstanceFiles, id: Uuid) -> PathBuf {
+pub fn switch_marker_path(files: &InstanceFiles, id: Uuid) -> PathBuf {
     files.runtime_dir(id).join(SWITCH_MARKER)
 }
 
@@ -122,12 +121,24 @@ pub fn clear_switch_marker(files: &InstanceFiles, id: Uuid) -> Result<(), FileEr
 }
 
 /// Returns the layers retained by all snapshots other than `except`.
-fn retained_layers(record: &InstanceRecord, except: Option<Uuid>) -> BTreeSet<String> {
+pub fn retained_layers(record: &InstanceRecord, except: Option<Uuid>) -> BTreeSet<String> {
     let others = record
         .snapshots
         .iter()
         .filter(|snapshot| Some(snapshot.info.id) != except);
     others.flat_map(|snapshot| snapshot.layers.clone()).collect()
+}
+
+/// Returns how many more layers each of the `disks` can take.
+pub async fn spare_layers(disks: Vec<Arc<dyn Volume>>) -> Result<usize, ApiError> {
+    run_disk_io(move || {
+        let mut longest = 0;
+        for disk in disks {
+            longest = longest.max(disk.backend()?.files().len());
+        }
+        Ok(MAX_CHAIN_LENGTH.saturating_sub(longest))
+    })
+    .await
 }
 
 /// Performs a disk step. A failure to take a snapshot is recorded on the snapshot for the user; a failed
@@ -306,6 +317,13 @@ async fn take_snapshot(
 ) -> Result<TakenSnapshot, ApiError> {
     let users = disk_users(guest.as_deref_mut(), disks.len()).await?;
     if guest.is_some() {
+        // Checked before the marker is written: it would hold back the compaction that makes room.
+        if spare_layers(disks.clone()).await? == 0 {
+            let message =
+                "a disk has the maximum number of layers; delete snapshots, or free space for merging them";
+            return Err(ApiError::new(ErrorCode::WrongState, message).with("action", "snapshot"));
+        }
+
         let written = std::fs::write(marker, "").map_err(file_error("write", marker));
         written.map_err(|error| error.to_api())?;
     }
@@ -497,85 +515,6 @@ pub async fn run_disk_io<T: Send + 'static>(
     }
 }
 
-/// Background task that merges disk layers, whether or not the guest is running.
-#[derive(Debug)]
-pub struct Compaction {
-    /// The directory of a running instance, if a backup or a transfer had pinned its layers at the start.
-    pinned_dir: Option<PathBuf>,
-    task: BlockingTask<()>,
-    cancel: CancellationToken,
-}
-
-impl Compaction {
-    /// Starts compacting `disks`. With `offline`, the caller guarantees that no guest runs until the task has
-    /// stopped. Returns `None` if a guest may be writing to a layer that could be merged.
-    pub fn start(
-        files: &InstanceFiles,
-        disks: Vec<Arc<dyn Volume>>,
-        record: &InstanceRecord,
-        offline: bool,
-    ) -> Option<Self> {
-        if !offline && is_switch_incomplete(files, record.id) {
-            return None;
-        }
-        let cancel = CancellationToken::new();
-        let (retained, task_cancel, id) = (retained_layers(record, None), cancel.clone(), record.id);
-        let work = move || {
-            let mut on_progress = |_percent: u8| {
-                if task_cancel.is_cancelled() {
-                    std::ops::ControlFlow::Break(())
-                } else {
-                    std::ops::ControlFlow::Continue(())
-                }
-            };
-            for disk in disks {
-                loop {
-                    match disk.compact(&retained, offline, &mut on_progress) {
-                        Ok(true) => tracing::info!(instance = %id, "merged disk layers"),
-                        Ok(false) => break,
-                        Err(error) => {
-                            let error = &error as &dyn std::error::Error;
-                            tracing::debug!(instance = %id, error, "cannot merge disk layers");
-                            break;
-                        }
-                    }
-                }
-            }
-        };
-        Some(Self {
-            pinned_dir: Some(files.state_dir(id)).filter(|dir| !offline && has_pins(dir)),
-            task: spawn_blocking_thread(work),
-            cancel,
-        })
-    }
-
-    pub fn found_pins(&self) -> bool {
-        self.pinned_dir.is_some()
-    }
-
-    /// Returns whether another compaction could merge layers that this one found pinned.
-    pub fn has_outlived_pins(&self) -> bool {
-        self.pinned_dir.as_deref().is_some_and(|dir| !has_pins(dir))
-    }
-
-    pub fn is_finished(&self) -> bool {
-        self.task.is_finished()
-    }
-
-    /// Cancels the compaction and waits for its thread. Completed merges are kept.
-    pub async fn stop(mut self) {
-        self.cancel.cancel();
-        // A task that panicked has also stopped.
-        let _finished = (&mut self.task).await;
-    }
-}
-
-impl Drop for Compaction {
-    fn drop(&mut self) {
-        self.cancel.cancel();
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -587,19 +526,6 @@ mod tests {
 
     fn taken_snapshot() -> TakenSnapshot {
         (vec!["layer-1.raw".into()], Consistency::AtRest, None)
-    }
-
-    #[test]
-    fn online_compaction_waits_for_layer_switch() {
-        let dir = tempfile::tempdir().unwrap();
-        let files = InstanceFiles::open(&dir.path().join("state"), &dir.path().join("run")).unwrap();
-        let record = record(512, 1_000);
-        std::fs::create_dir_all(files.runtime_dir(record.id)).unwrap();
-        std::fs::write(switch_marker_path(&files, record.id), "").unwrap();
-        let starts = |offline| Compaction::start(&files, Vec::new(), &record, offline).is_some();
-        assert_eq!((starts(false), starts(true)), (false, true));
-        clear_switch_marker(&files, record.id).unwrap();
-        assert!(starts(false));
     }
 
     #[test]
@@ -642,7 +568,7 @@ mod tests {
         let (old, now) = (record.snapshots[0].info.id, record.snapshots[1].info.id);
         record_snapshot_result(&mut record, old, Ok(taken_snapshot()));
         record.intent.rollback_to = Some(old);
-        let full = ApiError::new(api::ErrorCode::DiskFull, "the disk is full");
+        let full = ApiError::new(ErrorCode::DiskFull, "the disk is full");
         record_snapshot_result(&mut record, now, Err(full));
         assert_eq!(next_step(&record, ObservedGuest::Absent, true), None);
         let failure = record.to_api().snapshots[1].failure.clone().unwrap();

@@ -5,6 +5,7 @@
 //! decisions are made by the pure [`decide`] function; the workers observe and act.
 
 mod boot_order;
+mod compaction;
 mod container;
 mod creation;
 mod decide;

@@ -10,10 +10,11 @@ use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 use uuid::Uuid;
 
+use super::compaction::{self, Compaction};
 use super::container::{self, ContainerWatcher};
 use super::creation::CreationJob;
 use super::disk_move::{self, DiskMover, MoveProgress};
-use super::disk_steps::{self, Compaction, DiskStep, DiskStepError};
+use super::disk_steps::{self, DiskStep, DiskStepError};
 use super::failure::{GuestFailureCause, guest_failure, message_with_remedy};
 use super::hardware::{self, LiveHardware};
 use super::launch::GuestLauncher;
@@ -39,7 +40,7 @@ use crate::sys::clock;
 /// Delay when it is unclear whether the guest is running: an exiting process may briefly keep its lock.
 const EXIT_RECHECK_DELAY: Duration = Duration::from_millis(500);
 /// Compaction must fit between two backups or replications, each of which pins the layers.
-const PIN_RECHECK_DELAY: Duration = Duration::from_secs(1);
+const COMPACTION_POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// How long a launch waits for other guests to return lent memory. A guest that refuses must not block a failover.
 const RECLAIM_TIMEOUT: Duration = Duration::from_secs(20);
 /// Delay after a failed step.
@@ -236,8 +237,8 @@ impl InstanceWorker {
                 observed.guest == ObservedGuest::Absent && !self.cgroup.remove(&self.context.limits, self.id);
             return PassOutcome::Requeue(if cgroup_remains {
                 EXIT_RECHECK_DELAY
-            } else if self.compaction.as_ref().is_some_and(Compaction::found_pins) {
-                decision.requeue_after.min(PIN_RECHECK_DELAY)
+            } else if self.compaction.as_ref().is_some_and(Compaction::needs_polling) {
+                decision.requeue_after.min(COMPACTION_POLL_INTERVAL)
             } else {
                 decision.requeue_after
             });
@@ -393,6 +394,13 @@ impl InstanceWorker {
         else {
             return DiskOutcome::Idle;
         };
+        if self.awaits_compaction(step, record, observed).await {
+            let message = "waiting for the disks' layers to be merged, to make room for a snapshot";
+            return DiskOutcome::Blocked(
+                ApiError::new(ErrorCode::WrongState, message).with("action", "start"),
+            );
+        }
+
         self.stop_compaction().await;
         let context = Arc::clone(&self.context);
         match disk_steps::perform(&context, record, step, self.guest.as_mut()).await {
@@ -428,6 +436,35 @@ impl InstanceWorker {
                 DiskOutcome::Progressed
             }
         }
+    }
+
+    /// Returns whether `step` must wait for a compaction, which this starts if necessary.
+    async fn awaits_compaction(
+        &mut self,
+        step: DiskStep,
+        record: &InstanceRecord,
+        observed: &ObservedState,
+    ) -> bool {
+        // Deletions wait too, because a checkpoint that times out is deleted, and would interrupt every long merge.
+        let is_snapshot_step = matches!(step, DiskStep::TakeSnapshot(_) | DiskStep::DeleteSnapshot(_));
+        // A guest that is paused for its migration must not stay so for the length of a merge.
+        let is_paused = observed.guest == ObservedGuest::Alive(GuestStatus::Paused);
+        if !is_snapshot_step || (is_paused && record.active_migration().is_some()) {
+            return false;
+        }
+
+        let is_awaited = self.compaction.as_ref().is_some_and(|running| running.is_awaited);
+        if !is_awaited && !compaction::is_urgent(&self.context.files, record).await {
+            return false;
+        }
+
+        // None starts after one has run to its end, so the wait also ends if nothing can be merged.
+        self.start_compaction(record, observed);
+        let Some(compaction) = &mut self.compaction else {
+            return false;
+        };
+        compaction.is_awaited = true;
+        !compaction.is_finished()
     }
 
     /// Starts background compaction of the disks if it may find layers to merge.
