@@ -206,6 +206,7 @@ impl VmmProcess {
 #[derive(Debug, Clone, Default)]
 pub struct Mapping {
     pub addresses: Range<u64>,
+    pub is_readable: bool,
     /// Backing file; empty for anonymous memory.
     pub path: String,
     pub page_size_kib: u32,
@@ -232,7 +233,7 @@ fn parse_smaps(smaps: &str) -> Vec<Mapping> {
                     _ => {}
                 }
             }
-            ([addresses, _, _, _, _, path @ ..], _) => {
+            ([addresses, permissions, _, _, _, path @ ..], _) => {
                 let address = |hex| u64::from_str_radix(hex, 16).ok();
                 let bounds = addresses.split_once('-');
                 if let Some((Some(start), Some(end))) =
@@ -240,6 +241,7 @@ fn parse_smaps(smaps: &str) -> Vec<Mapping> {
                 {
                     mappings.push(Mapping {
                         addresses: start..end,
+                        is_readable: permissions.starts_with('r'),
                         path: path.first().copied().unwrap_or_default().to_owned(),
                         ..Mapping::default()
                     });
@@ -251,12 +253,13 @@ fn parse_smaps(smaps: &str) -> Vec<Mapping> {
     mappings
 }
 
-/// Returns the leading contiguous mappings if their sizes add up to exactly `size`.
+/// Returns the leading contiguous, readable mappings if their sizes add up to exactly `size`.
 fn contiguous_prefix(mappings: &[Mapping], size: u64) -> Option<&[Mapping]> {
     let start = mappings.first()?.addresses.start;
     let mut end = start;
     for (count, mapping) in (1..).zip(mappings) {
-        if mapping.addresses.start != end {
+        // Adjacent malloc arenas can add up to the size of guest memory, but each ends in an inaccessible reserve.
+        if mapping.addresses.start != end || !mapping.is_readable {
             return None;
         }
         end = mapping.addresses.end;
@@ -359,5 +362,22 @@ impl VmDir {
         let mut command = Command::new(current_exe.with_file_name("microvm"));
         command.arg("run").arg("--config").arg(path);
         Ok(command)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn malloc_arena_is_not_taken_for_guest_memory() {
+        let mappings = parse_smaps(
+            "10000000-10021000 rw-p 0 00:00 0\n\
+             10021000-14000000 ---p 0 00:00 0\n\
+             20000000-24000000 rw-p 0 00:00 0\n",
+        );
+
+        assert!(contiguous_prefix(&mappings, 64 << 20).is_none());
+        assert!(contiguous_prefix(&mappings[2..], 64 << 20).is_some());
     }
 }
