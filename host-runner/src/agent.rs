@@ -48,6 +48,7 @@ use crate::monitoring::prometheus::listener::MetricsListener;
 use crate::network::PoolNetwork;
 use crate::notifications::Notifier;
 use crate::replacement::ReplacementCoordinator;
+use crate::replication::registrar::Registrar;
 use crate::replication::{ReplicaStore, ReplicationManager};
 use crate::scheduler::auto_balance::AutoBalancer;
 use crate::scheduler::executor::PlanExecutor;
@@ -475,6 +476,11 @@ fn spawn_background_tasks(
         stop.clone(),
     ));
     tasks.spawn(Arc::clone(&api.replication).run(stop.clone()));
+    tasks.spawn(Registrar::start(
+        Arc::clone(&api.replication),
+        &api.events,
+        stop.clone(),
+    ));
     tasks.spawn(Arc::clone(&api.replication).run_replica_gc(stop.clone()));
     tasks.spawn(Arc::clone(&api.replication).run_image_gc(stop.clone()));
     tasks.spawn(Arc::clone(&api.plan_executor).run(stop.clone()));

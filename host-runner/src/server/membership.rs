@@ -41,6 +41,9 @@ fn merge(api: &ApiState, received: &ClusterConfig) -> Result<ClusterConfig, Erro
 fn follow_pool(api: &ApiState, is_other_pool: bool) -> Result<(), ErrorResponse> {
     api.backups.follow_pool();
     api.users.follow_pool();
+    if let Err(error) = api.cluster_network.scope_register() {
+        tracing::warn!(%error, "cannot record the pool of the instance register");
+    }
     if is_other_pool {
         // The new pool's notification target must win, however high this host's own generation is.
         api.notifier.reset_generation()?;

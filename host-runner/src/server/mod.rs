@@ -37,6 +37,7 @@ mod history;
 mod host_replacement;
 mod hosted_backups;
 mod instance_change;
+mod instance_register;
 mod listener;
 mod live_migration;
 mod log;

@@ -7,9 +7,9 @@ use axum::routing::{MethodFilter, MethodRouter, on};
 use super::{
     ApiState, apps, audit, backup_files, backup_jobs, backup_targets, backups, cluster_network, console,
     containers, downloads, events, exports, firewall, guest_session, ha, handlers, hardware, history,
-    host_replacement, hosted_backups, live_migration, log, membership, metrics, mirrors, name_claims,
-    notifications, openapi, overcommit, ownership, plans, pool_moves, power, prometheus, records,
-    replication, restore_points, restore_tests, screen, self_test, services, snapshots, stacks,
+    host_replacement, hosted_backups, instance_register, live_migration, log, membership, metrics, mirrors,
+    name_claims, notifications, openapi, overcommit, ownership, plans, pool_moves, power, prometheus,
+    records, replication, restore_points, restore_tests, screen, self_test, services, snapshots, stacks,
     storage_pools, tasks, tokens, updates, ups, users, vm_imports, web_console,
 };
 
@@ -68,6 +68,9 @@ pub fn for_administrators() -> Vec<Route> {
         RESTART_INSTANCE => handlers::restart,
         REINSTALL_INSTANCE => handlers::reinstall,
         GET_CONSOLE_LOGIN => handlers::console_login,
+        LIST_REGISTERED_INSTANCES => instance_register::list,
+        LIST_LOST_INSTANCES => instance_register::list_lost,
+        GIVE_UP_INSTANCE => instance_register::give_up,
         LIST_DELETED_INSTANCES => handlers::deleted_instances,
         RESTORE_DELETED_INSTANCE => handlers::restore,
         PURGE_DELETED_INSTANCE => handlers::purge_deleted,
@@ -253,6 +256,8 @@ pub fn for_members() -> Vec<Route> {
         GET_PROBE_PAYLOAD => self_test::probe_payload,
         GET_CLOCK => cluster_network::clock,
         GET_TOMBSTONES => cluster_network::tombstones,
+        LIST_REGISTER_ENTRIES => instance_register::changed_entries,
+        MERGE_REGISTER_ENTRIES => instance_register::merge,
         LIST_CHANGED_INCIDENTS => history::changed_incidents,
         SEND_HISTORY => history::receive_history,
         CLAIM_NAME => name_claims::receive,

@@ -26,16 +26,11 @@ pub struct DueBackup {
     pub answers_request: bool,
 }
 
-/// Returns whether an instance belongs to this host and is meant to stay in existence.
-fn is_resident(record: &InstanceRecord) -> bool {
-    !record.intent.deleting && record.intent.superseded_by.is_none() && !record.is_incoming()
-}
-
 /// Returns the instances of this host that a job selects.
 fn members<'a>(records: &'a InstanceRecords, job: &'a BackupJob) -> impl Iterator<Item = &'a InstanceRecord> {
     records
         .values()
-        .filter(move |record| is_resident(record) && job_rules::selects(job, record))
+        .filter(move |record| record.is_resident() && job_rules::selects(job, record))
 }
 
 impl BackupManager {
@@ -90,7 +85,7 @@ impl BackupManager {
                 }
                 let is_known_job = |id: Uuid| id == host || schedules.jobs.iter().any(|job| job.id == id);
                 let is_wanted = |key: RunKey, id: Uuid| {
-                    let record = records.get(&id).filter(|record| is_resident(record));
+                    let record = records.get(&id).filter(|record| record.is_resident());
                     record.is_some_and(|record| {
                         let mut jobs = schedules.jobs.iter();
                         jobs.any(|job| job.id == key.job && job_rules::selects(job, record))
@@ -148,7 +143,7 @@ impl BackupManager {
             let is_backing_off = failed_at
                 .get(&record.id)
                 .is_some_and(|at| at.elapsed() < RETRY_DELAY);
-            is_resident(record)
+            record.is_resident()
                 && record.active_migration().is_none()
                 && !record.is_moving_disk()
                 && !record.spec.disks.is_empty()

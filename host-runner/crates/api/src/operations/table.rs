@@ -304,6 +304,30 @@ macro_rules! tables { ($expand:ident) => {
             responses: 200, 404;
         }
 
+        /// Lists the pool's instances as existing, deleted or lost, including those of hosts that are down.
+        ///
+        /// Every host on the cluster network has the whole register. It lists the 1,000 latest deletions.
+        LIST_REGISTERED_INSTANCES: GET "/v1/instance-register" () -> [RegisteredInstance] {
+            client: registered_instances "read the instance register";
+            responses: 200;
+        }
+
+        /// Lists the instances that nobody has deleted and that no host of the pool has, by name.
+        ///
+        /// An instance stays listed until it is restored, failed over or given up. Until then, none of its backups expires.
+        LIST_LOST_INSTANCES: GET "/v1/lost-instances" () -> [LostInstance] {
+            client: lost_instances "list lost instances" desktop;
+            with: timeout(SURVEY_TIMEOUT);
+            responses: 200;
+        }
+
+        /// Records a lost instance as deleted, so that its backups expire by the pool's rule. Idempotent.
+        GIVE_UP_INSTANCE: DELETE "/v1/lost-instances/{id}" (id: Uuid = "Instance ID") -> () {
+            client: give_up_instance "give up a lost instance" desktop;
+            with: audit(AuditAction::InstanceGiveUp);
+            responses: 204 "The instance counts as deleted", 404, 409 "The instance is not lost";
+        }
+
         /// Lists the deleted instances that can be restored, most recently deleted first.
         LIST_DELETED_INSTANCES: GET "/v1/deleted-instances" () -> [DeletedInstance] {
             with: id("deleted_instances");
@@ -1852,6 +1876,16 @@ macro_rules! tables { ($expand:ident) => {
         /// Returns the recorded deletions, unless the caller already has their revision.
         GET_TOMBSTONES: GET "/v1/tombstones" () -> TombstoneSet {
             with: parameters::<PeerAnnouncementQuery>(), large();
+        }
+
+        /// Lists the entries of the instance register, or none if the caller's digest shows that it has them.
+        LIST_REGISTER_ENTRIES: GET "/v1/register-entries/{digest}" (digest: &str) -> [RegisteredInstance] {
+            client: register_entries "exchange the instance register";
+        }
+
+        /// Merges entries into a peer's copy of the instance register. Idempotent.
+        MERGE_REGISTER_ENTRIES: PATCH "/v1/register-entries" () body(&[RegisteredInstance]) -> () {
+            client: merge_register_entries "update the instance register";
         }
 
         /// Lists the incidents, or none if the caller's digest shows that it has them.

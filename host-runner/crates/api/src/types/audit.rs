@@ -94,6 +94,8 @@ pub enum AuditAction {
     BackupsCheck,
     /// Remove damaged backups.
     BackupsRemoveDamaged,
+    /// Give up a lost instance.
+    InstanceGiveUp,
     /// Set or confirm the expiry rule of backups.
     BackupExpirySet,
     /// Pin or unpin a restore point.

@@ -31,6 +31,7 @@ mod image;
 mod incident;
 mod ingress;
 mod instance;
+mod instance_register;
 mod log;
 mod membership;
 mod metrics;
@@ -142,6 +143,7 @@ pub use instance::{
     NetworkLimit, NetworkSpec, PortForward, PortForwardSpec, ReinstallInstance, RestoreInstance, RunState,
     StopInstance, StopMode, TAG_CHARS_MAX, TAGS_MAX,
 };
+pub use instance_register::{LostInstance, Presence, RegisteredInstance, SurvivingReplica};
 pub use log::{LogLevel, LogLine, LogQuery};
 pub use membership::{EnterPool, NewMember, RemoveMemberQuery};
 pub use metrics::{

@@ -3,10 +3,10 @@
 //! A single lock protects all records, which makes admission atomic and keeps events in order.
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 use api::{EventBody, EventCursor, Instance, InstanceUsage};
-use tokio::sync::Mutex;
+use tokio::sync::{Mutex, mpsc};
 use uuid::Uuid;
 
 use crate::state::db::{InstanceDb, InstanceDbError, InstanceRecord, QuarantinedRow};
@@ -46,6 +46,7 @@ pub struct InstanceRegistry {
     events: Arc<EventLog>,
     records: Mutex<InstanceRecords>,
     quarantined_rows: Vec<QuarantinedRow>,
+    removals: OnceLock<mpsc::Sender<InstanceRecord>>,
 }
 
 impl InstanceRegistry {
@@ -69,6 +70,7 @@ impl InstanceRegistry {
             events,
             records: Mutex::new(records),
             quarantined_rows: loaded.quarantined,
+            removals: OnceLock::new(),
         })
     }
 
@@ -235,10 +237,23 @@ impl InstanceRegistry {
     pub async fn remove(&self, id: Uuid) -> Result<(), InstanceDbError> {
         let mut records = self.records.lock().await;
         self.db.remove(id).await?;
-        if records.remove(&id).as_ref().and_then(visible_instance).is_some() {
+        let Some(record) = records.remove(&id) else {
+            return Ok(());
+        };
+
+        if !record.is_incoming() {
             self.events.publish(&EventBody::InstanceDeleted { id });
         }
+        if let Some(removals) = self.removals.get() {
+            let _dropped_if_full = removals.try_send(record);
+        }
         Ok(())
+    }
+
+    /// Sends the last state of each removed record to `removals`, before any reader finds the record missing. Only the
+    /// first call has an effect.
+    pub fn report_removals_to(&self, removals: mpsc::Sender<InstanceRecord>) {
+        self.removals.get_or_init(|| removals);
     }
 
     /// Closes the instance database.

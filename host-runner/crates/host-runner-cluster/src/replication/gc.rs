@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use api::client::RequestContext;
-use api::{InstancePresence, StoredReplica};
+use api::{InstancePresence, Presence, StoredReplica};
 use tokio::sync::OwnedMutexGuard;
 use tokio_util::sync::CancellationToken;
 use uuid::Uuid;
@@ -173,6 +173,15 @@ impl ReplicationManager {
         let Ok(pool) = self.host_info.cluster_config() else {
             return false;
         };
+        // The replica may be all that remains of a lost instance.
+        if self
+            .mesh
+            .presence_of(replica.id)
+            .is_some_and(|presence| presence != Presence::Deleted)
+        {
+            return false;
+        }
+
         let members = || pool.members.iter().filter(|member| !member.left);
         let is_source_a_member = members().any(|member| member.machine == replica.from);
         if !(is_source_a_member || replica.is_deleted)

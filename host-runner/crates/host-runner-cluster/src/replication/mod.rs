@@ -44,6 +44,7 @@ mod ownership;
 mod ownership_exchange;
 mod pool_move;
 mod promotion;
+pub mod registrar;
 mod replica_layout;
 mod replica_metadata;
 mod replica_slots;

@@ -253,8 +253,9 @@ impl ReplicationManager {
 
     /// Assigns a new ownership epoch and lineage term to `record`, whose data continues from `base`.
     pub(super) fn claim_ownership(&self, record: &mut InstanceRecord, base: Ancestor) {
-        let highest = self.claims.highest_epoch(&record.claim(self.host_id()));
-        record.intent.epoch = highest.saturating_add(1);
+        let claimed = self.claims.highest_epoch(&record.claim(self.host_id()));
+        let registered = self.mesh.instance_register.epoch(record.id);
+        record.intent.epoch = claimed.max(registered).saturating_add(1);
         start_term(&mut record.intent.lineage, base, Uuid::now_v7());
     }
 

@@ -787,10 +787,20 @@ impl InstanceRecord {
         on_destination.or_else(|| self.intent.replication.as_ref()?.complete_replica())
     }
 
+    /// Returns whether the instance belongs to this host and is meant to stay in existence.
+    pub fn is_resident(&self) -> bool {
+        !self.intent.deleting && self.intent.superseded_by.is_none() && !self.is_incoming()
+    }
+
+    /// Returns whether a migration has handed the instance over to another host of this pool.
+    pub fn has_migrated(&self) -> bool {
+        self.active_migration()
+            .is_some_and(|migration| migration.is_committed && migration.arrival.is_none())
+    }
+
     /// Returns whether the instance counts as an active member of its service, if it has one.
     pub fn is_serving(&self) -> bool {
-        let is_staying = !self.intent.deleting && self.intent.superseded_by.is_none() && !self.is_incoming();
-        self.intent.wanted_running && is_staying && !self.runtime.is_leaving_service
+        self.intent.wanted_running && self.is_resident() && !self.runtime.is_leaving_service
     }
 
     /// Returns the number of snapshots that count toward the limit, which includes those being deleted.

@@ -22,6 +22,7 @@ mod keys;
 mod peer_api;
 mod peers;
 mod record_gossip;
+mod register_gossip;
 mod removed_hosts;
 mod same_lan;
 mod tls;
@@ -60,6 +61,7 @@ use self::peer_api::{PeerConnector, poll_announcements, serve_peers};
 use self::removed_hosts::{RemovedHost, removed_hosts};
 use self::wireguard::{PeerChange, WireGuardPeer};
 use crate::cluster::group_firewalls::GroupFirewalls;
+use crate::cluster::instance_register::InstanceRegister;
 use crate::cluster::records::RecordStore;
 use crate::cluster::service_registry::ServiceRegistry;
 use crate::host::{HostError, HostInfoCache, LocalAddress, local_addresses, revision};
@@ -97,6 +99,7 @@ pub struct ClusterNetwork {
     /// This host's copy of the groups' firewall rules.
     pub group_firewalls: GroupFirewalls,
     pub records: RecordStore,
+    pub instance_register: InstanceRegister,
     /// Whether pool networking is enabled. Without it, instances have no addresses for peers to reach.
     is_enabled: bool,
     /// The instances that each peer last announced.
@@ -143,6 +146,7 @@ impl ClusterNetwork {
             events: Arc::clone(events),
             network: Arc::clone(network),
             services: Arc::clone(services),
+            instance_register: InstanceRegister::open(&paths.state_dir, host_info.tombstones()),
             records: RecordStore::open(&paths.state_dir, host_info.tombstones()),
             group_firewalls: GroupFirewalls::open(&paths.state_dir, network, host_info.tombstones())?,
             is_enabled: false,

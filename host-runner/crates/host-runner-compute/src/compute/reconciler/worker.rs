@@ -1068,9 +1068,7 @@ impl InstanceWorker {
         );
         let (files, id) = (self.context.files.clone(), self.id);
         // An instance that has left for another pool goes to the recycle bin, like a deleted one.
-        let has_migrated = record
-            .active_migration()
-            .is_some_and(|migration| migration.is_committed && migration.arrival.is_none());
+        let has_migrated = record.has_migrated();
         // Stateless service members skip the recycle bin.
         let placement = &record.spec.placement;
         let should_recycle = !has_migrated && (placement.service.is_none() || placement.keeps_data);

@@ -1,0 +1,267 @@
+//! The background job that keeps the [instance register](crate::cluster::instance_register) true.
+//!
+//! Each host reports its own instances, and those of any peer whose agent predates the register.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::{Arc, Mutex, PoisonError};
+use std::time::{Duration, Instant};
+
+use api::client::{Client, ClientError, RequestContext};
+use api::{ErrorCode, OwnershipClaim, RegisteredInstance, RunState, Timestamp};
+use tokio::sync::{mpsc, watch};
+use tokio_util::sync::CancellationToken;
+use uuid::Uuid;
+
+use super::ReplicationManager;
+use crate::cluster::instance_register::rules::{self, Sighting};
+use crate::cluster::mesh::gossip::GOSSIP_INTERVAL;
+use crate::state::db::{DiskDisposition, InstanceRecord, QuarantinedRow};
+use crate::state::events::EventLog;
+use crate::state::registry::InstanceRecords;
+use crate::sys::clock::now;
+use crate::sys::periodic::{BackgroundTask, Periodic};
+
+/// The longest time between two reports, in the absence of events.
+const REPORT_INTERVAL: Duration = Duration::from_secs(30);
+/// Changes within this interval share one write of the register.
+const REPORT_DEBOUNCE: Duration = Duration::from_millis(100);
+/// How long an instance may be missing before it counts as lost. It is missing for a moment during a restore, and
+/// after a migration until the news of its destination arrives.
+const ABSENCE_GRACE: Duration = Duration::from_secs(120);
+/// Limit on the removals between two reports. Any further deletion is found in the recycle bin.
+const QUEUED_REMOVALS_MAX: usize = 1000;
+
+/// What one host has.
+#[derive(Debug, Default)]
+struct HostInventory {
+    host: Uuid,
+    sightings: Vec<Sighting>,
+    /// The instances that are accounted for, including those that are arriving or leaving.
+    accounted: BTreeSet<Uuid>,
+}
+
+/// Reports instances to the register, and exchanges it with the other hosts.
+#[derive(Debug)]
+pub struct Registrar {
+    replication: Arc<ReplicationManager>,
+    /// For each host, since when it has lacked each instance that is registered there.
+    absences: Mutex<BTreeMap<Uuid, BTreeMap<Uuid, Instant>>>,
+}
+
+impl Registrar {
+    /// Returns the job, which runs until `cancel` fires.
+    pub fn start(
+        replication: Arc<ReplicationManager>,
+        events: &EventLog,
+        cancel: CancellationToken,
+    ) -> BackgroundTask {
+        let (sender, removals) = mpsc::channel(QUEUED_REMOVALS_MAX);
+        replication.instances.registry.report_removals_to(sender);
+
+        let events = events.subscribe();
+        let registrar = Self {
+            replication,
+            absences: Mutex::default(),
+        };
+        Box::pin(async move {
+            tokio::join!(
+                registrar.run_reports(events, removals, &cancel),
+                registrar.run_gossip(&cancel)
+            );
+        })
+    }
+
+    async fn run_reports(
+        &self,
+        mut events: watch::Receiver<u64>,
+        mut removals: mpsc::Receiver<InstanceRecord>,
+        cancel: &CancellationToken,
+    ) {
+        let mut schedule = Periodic::fixed_delay(REPORT_INTERVAL, cancel);
+        let mut deletions = BTreeMap::new();
+        let mut is_running = true;
+
+        // One more report follows the cancellation, so that no deletion stays in the queue.
+        while is_running {
+            let changed = async {
+                let _never_closed = events.changed().await;
+                tokio::time::sleep(REPORT_DEBOUNCE).await;
+            };
+            is_running = schedule.next_pass_or(changed).await;
+
+            let registry = &self.replication.instances.registry;
+            let inventory = registry
+                .read(|records| self.own_inventory(records, &mut removals, &mut deletions))
+                .await;
+            let recycle_bin = &self.replication.instances.recycle_bin;
+            let changes = self.changes(&inventory, |id| recycle_bin.get(id)?.deleted_at);
+
+            // The deletions are kept until they are stored, because a full disk is a usual reason for one.
+            match self.replication.mesh.register_instances(&changes).await {
+                Ok(()) => deletions.clear(),
+                Err(error) => tracing::debug!(%error, "cannot update the instance register; retrying"),
+            }
+        }
+    }
+
+    /// Runs under the registry's lock, so that each instance is either among the `records` or among the `removals`.
+    fn own_inventory(
+        &self,
+        records: &InstanceRecords,
+        removals: &mut mpsc::Receiver<InstanceRecord>,
+        deletions: &mut BTreeMap<Uuid, Sighting>,
+    ) -> HostInventory {
+        let host = self.replication.host_id();
+        let sighting_of = |record: &InstanceRecord| Sighting::new(record.claim(host), &record.spec);
+
+        while let Ok(record) = removals.try_recv() {
+            if is_deletion(&record) {
+                let mut deletion = sighting_of(&record);
+                deletion.deleted_at = Some(now());
+                deletions.insert(record.id, deletion);
+            }
+        }
+        // An instance may be back from the recycle bin already.
+        deletions.retain(|id, _| !records.contains_key(id));
+
+        let resident = records.values().filter(|record| record.is_resident());
+        let quarantined = self.replication.instances.registry.quarantined_rows().iter();
+        let known = records.keys().chain(deletions.keys()).copied();
+        HostInventory {
+            host,
+            sightings: resident
+                .map(sighting_of)
+                .chain(deletions.values().cloned())
+                .collect(),
+            accounted: known
+                .chain(quarantined.filter_map(QuarantinedRow::uuid))
+                .collect(),
+        }
+    }
+
+    /// Returns the entries that make the register agree with a host. `recycled_at` looks in its recycle bin.
+    fn changes(
+        &self,
+        inventory: &HostInventory,
+        recycled_at: impl Fn(Uuid) -> Option<Timestamp>,
+    ) -> Vec<RegisteredInstance> {
+        let register = &self.replication.mesh.instance_register;
+        let Ok(pool) = self.replication.host_info.cluster_config() else {
+            return Vec::new();
+        };
+
+        let sightings = inventory.sightings.iter();
+        let mut changes: Vec<_> = sightings
+            .filter_map(|sighting| register.entry_for(sighting, &pool))
+            .collect();
+
+        let mut absent = register.existing_on(inventory.host);
+        absent.retain(|id| !inventory.accounted.contains(id));
+        let overdue = self.track_absences(inventory.host, &absent);
+
+        for entry in absent.into_iter().filter_map(|id| register.get(id, &pool)) {
+            // A takeover comes first: the recycle bin may have an earlier copy of an instance that has moved on.
+            if let Some(claim) = self.takeover_of(&entry) {
+                changes.push(rules::taken_over(entry, claim));
+            } else if let Some(deleted_at) = recycled_at(entry.id) {
+                changes.push(rules::deleted(entry, deleted_at));
+            } else if overdue.contains(&entry.id) {
+                changes.push(rules::vanished(entry));
+            }
+        }
+        changes
+    }
+
+    fn takeover_of(&self, entry: &RegisteredInstance) -> Option<OwnershipClaim> {
+        let latest = self.replication.claims.latest(entry.id)?;
+        (latest.created_at == entry.created_at && latest.epoch > entry.epoch).then_some(latest)
+    }
+
+    /// Notes which instances a host lacks, and returns those that it has lacked for [`ABSENCE_GRACE`].
+    fn track_absences(&self, host: Uuid, absent: &[Uuid]) -> BTreeSet<Uuid> {
+        let mut absences = self.absences.lock().unwrap_or_else(PoisonError::into_inner);
+        let earlier = absences.remove(&host).unwrap_or_default();
+
+        let mut overdue = BTreeSet::new();
+        for id in absent {
+            let since = earlier.get(id).copied().unwrap_or_else(Instant::now);
+            absences.entry(host).or_default().insert(*id, since);
+            if since.elapsed() >= ABSENCE_GRACE {
+                overdue.insert(*id);
+            }
+        }
+        overdue
+    }
+
+    async fn run_gossip(&self, cancel: &CancellationToken) {
+        let mesh = &self.replication.mesh;
+        let fetch = |client: Client, context: RequestContext| async move {
+            match client
+                .register_entries(&context, &mesh.instance_register.digest())
+                .await
+            {
+                Err(error) if error.to_api().code == ErrorCode::NoSuchEndpoint => {
+                    Box::pin(self.changes_of_older_agent(&client, &context)).await
+                }
+                entries => entries,
+            }
+        };
+        let merge = |copies: Vec<Vec<RegisteredInstance>>| {
+            if let Err(error) = mesh.merge_register(copies.concat()) {
+                tracing::warn!(%error, "cannot store the instance register");
+            }
+            std::future::ready(())
+        };
+
+        mesh.run_gossip(GOSSIP_INTERVAL, cancel, fetch, merge).await;
+    }
+
+    async fn changes_of_older_agent(
+        &self,
+        client: &Client,
+        context: &RequestContext,
+    ) -> Result<Vec<RegisteredInstance>, ClientError> {
+        let snapshot = client.snapshot(context).await?;
+        let host = snapshot.host.id;
+
+        let mut inventory = HostInventory {
+            host,
+            ..HostInventory::default()
+        };
+        for instance in &snapshot.instances {
+            inventory.accounted.insert(instance.id);
+            if instance.state != RunState::Deleting {
+                let claim = OwnershipClaim {
+                    instance: instance.id,
+                    created_at: instance.created_at,
+                    epoch: instance.moves,
+                    host,
+                };
+                inventory.sightings.push(Sighting::new(claim, &instance.spec));
+            }
+        }
+
+        // The oldest agents do not show their recycle bin to peers. What they delete counts as lost.
+        let recycled = client
+            .for_host(host)
+            .deleted_instances(context)
+            .await
+            .unwrap_or_default();
+        let recycled_at = |id| Some(recycled.iter().find(|deleted| deleted.id == id)?.deleted_at);
+        Ok(self.changes(&inventory, recycled_at))
+    }
+}
+
+/// Returns whether the removal of a record ends its instance. Otherwise the instance continues on another host.
+fn is_deletion(record: &InstanceRecord) -> bool {
+    // The orphan of a failed restore has become the original again.
+    if matches!(
+        record.intent.disk_disposition.as_deref(),
+        Some(DiskDisposition::RestoreOriginal(_))
+    ) {
+        return true;
+    }
+
+    let is_elsewhere = record.has_migrated() || record.is_incoming() || record.intent.superseded_by.is_some();
+    record.intent.deleting && !is_elsewhere
+}
