@@ -42,6 +42,10 @@ pub async fn set_expiry(State(api): State<ApiState>, JsonBody(expiry): JsonBody<
     list_after(&api, api.backups.set_expiry(expiry)).await
 }
 
+pub async fn repositories_in_reach(State(api): State<ApiState>) -> Json<Vec<String>> {
+    Json(api.backups.repositories_in_reach().await)
+}
+
 pub async fn catalog_changes(
     State(api): State<ApiState>,
     caller: Option<Extension<PeerIdentity>>,

@@ -258,6 +258,7 @@ pub fn for_members() -> Vec<Route> {
         GET_TOMBSTONES => cluster_network::tombstones,
         LIST_REGISTER_ENTRIES => instance_register::changed_entries,
         MERGE_REGISTER_ENTRIES => instance_register::merge,
+        LIST_REPOSITORIES_IN_REACH => restore_points::repositories_in_reach,
         LIST_CHANGED_INCIDENTS => history::changed_incidents,
         SEND_HISTORY => history::receive_history,
         CLAIM_NAME => name_claims::receive,

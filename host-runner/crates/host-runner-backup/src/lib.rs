@@ -82,7 +82,7 @@ use tokio::sync::Notify;
 use uuid::Uuid;
 
 pub use self::browse::{BackupBrowser, BrowseError};
-pub use self::catalog::CatalogChanges;
+pub use self::catalog::{CatalogChanges, RepositoryReach};
 pub use self::error::BackupError;
 pub use self::hosted::HostedRepositoryError;
 pub use self::proxy::{QUARANTINE_QUERY, READ_TOKEN_HEADER};

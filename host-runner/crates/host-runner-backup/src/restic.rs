@@ -35,6 +35,7 @@ const EPOCH_TAG_PREFIX: &str = "epoch:";
 const SEQUENCE_TAG_PREFIX: &str = "sequence:";
 const HOST_TAG_PREFIX: &str = "host:";
 const SIZE_TAG_PREFIX: &str = "mib:";
+const BRANCH_TAG_PREFIX: &str = "branch:";
 /// Number of backups that one `restic forget` removes, which bounds its command line.
 const FORGET_BATCH: usize = 500;
 
@@ -133,6 +134,23 @@ pub struct BackupStamp {
     pub host: Uuid,
     /// The space that a restore needs.
     pub size: Mib,
+    /// The [branch](api::Lineage::branch) of the data. `None` if an older agent made or listed the backup.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub branch: Option<Uuid>,
+}
+
+impl BackupStamp {
+    /// Returns the stamp as restic's comma-separated list of tags.
+    fn tags(self) -> String {
+        let mut tags = vec![
+            format!("{EPOCH_TAG_PREFIX}{}", self.epoch),
+            format!("{SEQUENCE_TAG_PREFIX}{}", self.sequence),
+            format!("{HOST_TAG_PREFIX}{}", self.host),
+            format!("{SIZE_TAG_PREFIX}{}", self.size.0),
+        ];
+        tags.extend(self.branch.map(|branch| format!("{BRANCH_TAG_PREFIX}{branch}")));
+        tags.join(",")
+    }
 }
 
 /// A backup that an agent made.
@@ -161,13 +179,17 @@ impl StoredBackup {
         (self.stamp).map_or_else(|| sequence::next(0, self.taken_at), |stamp| stamp.sequence)
     }
 
+    pub fn epoch(&self) -> Option<u32> {
+        self.stamp.map(|stamp| stamp.epoch)
+    }
+
+    pub fn branch(&self) -> Option<Uuid> {
+        self.stamp?.branch
+    }
+
     /// Returns the key for [`api::sort_backups`].
     pub fn order(&self) -> (Uuid, Option<u32>, u64) {
-        (
-            self.instance,
-            self.stamp.map(|stamp| stamp.epoch),
-            self.sequence(),
-        )
+        (self.instance, self.epoch(), self.sequence())
     }
 
     /// Describes the backup as one in the repository of `host`.
@@ -210,6 +232,7 @@ impl ResticSnapshot {
             sequence: self.tag(SEQUENCE_TAG_PREFIX)?.parse().ok()?,
             host: self.tag(HOST_TAG_PREFIX)?.parse().ok()?,
             size: Mib(self.tag(SIZE_TAG_PREFIX)?.parse().ok()?),
+            branch: self.tag(BRANCH_TAG_PREFIX).and_then(|branch| branch.parse().ok()),
         })
     }
 
@@ -383,19 +406,13 @@ impl ResticRepository {
         request: &BackupRequest<'_>,
         on_progress: impl Fn(u8),
     ) -> Result<Mib, BackupError> {
-        let BackupStamp {
-            epoch,
-            sequence,
-            host,
-            size: Mib(size),
-        } = request.stamp;
-        let (tags, name) = (
-            format!(
-                "{},{EPOCH_TAG_PREFIX}{epoch},{SEQUENCE_TAG_PREFIX}{sequence},{HOST_TAG_PREFIX}{host},{SIZE_TAG_PREFIX}{size}",
-                request.owner.tags(request.instance)
-            ),
-            format!("{NAME_TAG_PREFIX}{}", request.name),
+        let tags = format!(
+            "{},{}",
+            request.owner.tags(request.instance),
+            request.stamp.tags()
         );
+        let name = format!("{NAME_TAG_PREFIX}{}", request.name);
+
         // Staging hard-links the files for each backup, which changes their ctime but not their content.
         let mut arguments = vec![
             "backup",

@@ -284,7 +284,15 @@ impl BackupManager {
                 name: name.to_owned(),
             });
         }
+
+        let branch_before = self.current_branch(id).await;
         let mut checkpoint = self.take_checkpoint(id, cancel).await?;
+        let branch_after = self.current_branch(id).await;
+        // A checkpoint that raced with a rollback may have either state, so it is a branch of its own.
+        let branch = branch_after
+            .filter(|_| branch_after == branch_before)
+            .unwrap_or_else(Uuid::now_v7);
+
         self.attach_group_firewall(&mut checkpoint.offer)?;
         let taken_at = checkpoint.offer.taken_at;
         let size = checkpoint.offer.files.iter().map(|file| file.size_mib).sum();
@@ -311,6 +319,7 @@ impl BackupManager {
                 sequence,
                 host: self.replication.host_id(),
                 size,
+                branch: Some(branch),
             },
         };
         let (log, task) = (&self.instances.task_log, TaskKey::for_id(TaskKind::Backup, id));
@@ -331,6 +340,10 @@ impl BackupManager {
             added: added?,
             size,
         })
+    }
+
+    async fn current_branch(&self, id: Uuid) -> Option<Uuid> {
+        Some(self.instances.registry.get(id).await?.intent.lineage.branch())
     }
 
     /// Pins the files to back up. This takes time only if disks must be copied from Ceph.

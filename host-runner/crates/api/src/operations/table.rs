@@ -1719,7 +1719,8 @@ macro_rules! tables { ($expand:ident) => {
 
         /// Sets the pool's expiry rule.
         ///
-        /// This also confirms retention for the backups that predate the rule, so the next pruning may delete them.
+        /// This also confirms retention for the backups that predate the rule and for those in adopted repositories, so the
+        /// next pruning may delete them.
         SET_BACKUP_EXPIRY: PUT "/v1/backups/expiry" () body(BackupExpiry) -> RestorePointList {
             client: set_backup_expiry "set the expiry rule";
             with: audit(AuditAction::BackupExpirySet), large();
@@ -1886,6 +1887,12 @@ macro_rules! tables { ($expand:ident) => {
         /// Merges entries into a peer's copy of the instance register. Idempotent.
         MERGE_REGISTER_ENTRIES: PATCH "/v1/register-entries" () body(&[RegisteredInstance]) -> () {
             client: merge_register_entries "update the instance register";
+        }
+
+        /// Lists the keys of the catalog's repositories that this host finds in their folders.
+        LIST_REPOSITORIES_IN_REACH: GET "/v1/repositories-in-reach" () -> [String] {
+            client: repositories_in_reach "look for backup repositories";
+            with: timeout(Duration::from_secs(5));
         }
 
         /// Lists the incidents, or none if the caller's digest shows that it has them.

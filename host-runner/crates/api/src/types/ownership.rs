@@ -38,13 +38,63 @@ pub struct Checkpoint {
 /// data a new epoch. The lineage determines that.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Lineage {
-    /// Identifies the time since the last migration, failover or restore; nil before the first.
+    /// Identifies the time since the last migration, failover, rollback or restore; nil before the first.
     pub term: Uuid,
     /// The number of checkpoints taken so far, over all terms.
     pub sequence: u32,
     /// The earlier terms, oldest first.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub ancestors: Vec<Ancestor>,
+}
+
+impl Lineage {
+    /// Number of earlier terms that are recorded. An older replica counts as diverged, which errs towards preserving it.
+    pub const ANCESTORS_MAX: usize = 64;
+
+    /// Starts a new term whose data continues from `base`.
+    pub fn start_term(&mut self, base: Ancestor, term: Uuid) {
+        self.ancestors.push(base);
+        let excess = self.ancestors.len().saturating_sub(Self::ANCESTORS_MAX);
+        self.ancestors.drain(..excess);
+
+        self.term = term;
+        // Zero would mean that no other host or backup ever had the data.
+        self.sequence = self.sequence.max(1);
+    }
+
+    /// Starts a new term, and with it a new [branch](Self::branch), because the disks were rolled back.
+    pub fn record_rollback(&mut self, term: Uuid, now: Timestamp) {
+        if self.sequence == 0 {
+            // No backup has the discarded data.
+            return;
+        }
+
+        // The user has chosen to discard what the replicas have, so their checkpoints count as included.
+        self.sequence = self.sequence.saturating_add(1);
+        let checkpoint = Checkpoint {
+            term: self.term,
+            sequence: self.sequence,
+            taken_at: now,
+        };
+        self.start_term(
+            Ancestor {
+                checkpoint,
+                is_complete: false,
+            },
+            term,
+        );
+    }
+
+    /// Returns the term that began when the data last went back, in a lossy failover, a rollback or a restore; nil if
+    /// it never has. Within a branch, each state of the disks continues the one before.
+    pub fn branch(&self) -> Uuid {
+        let Some(last_loss) = self.ancestors.iter().rposition(|ancestor| !ancestor.is_complete) else {
+            return Uuid::nil();
+        };
+        self.ancestors
+            .get(last_loss + 1)
+            .map_or(self.term, |next| next.checkpoint.term)
+    }
 }
 
 /// How much of an earlier term an instance's data includes.

@@ -53,9 +53,13 @@ pub enum RetentionReason {
     Manual,
     /// Its job was deleted.
     DeletedJob,
-    /// Its instance is no longer in the pool.
+    /// Its instance was deleted or given up.
     DeletedInstance,
-    /// It predates the expiry rule, and is kept until a user confirms that rule.
+    /// Its instance is lost. It is kept until that is restored or given up.
+    LostInstance,
+    /// It is the last one before a lossy failover, a rollback or a restore, and may have writes that later ones lack.
+    Diverged,
+    /// It predates the expiry rule, or is in an adopted repository. It is kept until a user confirms that rule.
     Unconfirmed,
     /// The pool does not prune its repository, which is damaged or needs the recovery key.
     Unmanaged,

@@ -1,126 +1,149 @@
-//! Keeps the listings current, and removes expired and deleted backups from the pool's repositories.
+//! Removes expired and deleted backups from the pool's repositories.
 //!
-//! A repository is maintained by its owner, and by any other host while the owner does not answer.
+//! [Retention](crate::retention) says when a backup expires. This module decides whether this host knows enough to act
+//! on that. A repository is maintained by its owner, and by any other host while the owner does not answer.
 
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
-use api::{Problem, Timestamp};
+use api::Timestamp;
 
 use super::managed;
 use super::tables::{Listing, Mark};
-use crate::restic::{DataSubset, StoredBackup};
-use crate::retention::{self, Policy};
-use crate::sys::blocking::spawn_blocking_thread;
+use crate::restic::StoredBackup;
+use crate::retention::{self, ClockReadings, Policy};
 use crate::sys::clock::now;
-use crate::{BackupError, BackupManager, BackupSetup, RETRY_DELAY, STARTUP_GRACE_PERIOD, lock, restic_cache};
+use crate::{BackupError, BackupManager, BackupSetup, RETRY_DELAY, STARTUP_GRACE_PERIOD, lock};
 
-const DAY: Duration = Duration::from_secs(24 * 60 * 60);
-const FIRST_SEARCH_DELAY: Duration = Duration::from_secs(10);
-/// Number of daily checks that read all data of a repository without an owner.
-const CHECK_ROTATION_DAYS: u32 = 30;
+const SWEEP_INTERVAL: Duration = Duration::from_secs(24 * 60 * 60);
+
+/// What a sweep may remove from a repository.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum SweepScope {
+    /// The backups that a user has deleted.
+    DeletedOnly,
+    DeletedAndExpired,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum SweepOutcome {
+    Done,
+    RetrySoon,
+}
 
 impl BackupManager {
-    /// Takes the daily reading of the clock.
-    pub(crate) fn observe_clock(&self) {
-        let catalog = self.catalog.store.get();
-        let mut clock = catalog.clock.clone();
-        clock.observe(now());
-        if clock != catalog.clock && catalog.shared.repositories.values().next().is_some() {
-            self.catalog.store.update_or_log(|catalog| catalog.clock = clock);
-            self.catalog.cancel_delays();
+    /// Does the upkeep that is due outside of this host's own daily check and prune.
+    pub(crate) async fn maintain_repositories(&self) {
+        self.update_listings().await;
+        self.follow_moved_repositories().await;
+        if lock(&self.catalog.sweep_at).is_some_and(|at| at > Instant::now()) {
+            return;
+        }
+
+        // Set first, so that a request that arrives during the sweep leads to another.
+        *lock(&self.catalog.sweep_at) = Some(Instant::now() + SWEEP_INTERVAL);
+        self.trim_cache().await;
+        let outcome = Box::pin(self.sweep()).await;
+
+        if outcome == SweepOutcome::RetrySoon
+            && let Some(at) = lock(&self.catalog.sweep_at).as_mut()
+        {
+            *at = Instant::now() + self.started_at.elapsed().min(RETRY_DELAY);
         }
     }
 
-    /// Lists this host's repository after a start or a change of its state, and any whose listing is in doubt.
-    pub(crate) async fn update_listings(&self) {
-        let catalog = self.catalog.store.get();
-        let own = self.current_setup().map(|setup| self.own_listing(&setup));
-        let mut due = Vec::new();
-        {
-            let mut relist_at = lock(&self.catalog.relist_at);
-            if let Some(own) = &own {
-                let known = catalog.shared.repositories.get(&own.key());
-                let at = relist_at.entry(own.key()).or_insert(Some(Instant::now()));
-                if at.is_none() && known.is_none_or(|known| known.without_backups() != *own) {
-                    *at = Some(Instant::now());
+    async fn sweep(&self) -> SweepOutcome {
+        let listings = self.repositories_to_sweep();
+        if listings.is_empty() {
+            return SweepOutcome::Done;
+        }
+
+        // The peers may know of a pin or a longer retention. Their answers also show whose repositories are unattended.
+        Box::pin(self.fetch_jobs(self.peers())).await;
+        let expired = self.all_expired().await;
+
+        let mut outcome = if self.is_discovering_peers() {
+            SweepOutcome::RetrySoon
+        } else {
+            SweepOutcome::Done
+        };
+        for listing in listings.iter().filter(|listing| self.maintains(listing)) {
+            match self.sweep_repository(listing, &expired).await {
+                Ok(SweepOutcome::Done) => {}
+                Ok(SweepOutcome::RetrySoon) => outcome = SweepOutcome::RetrySoon,
+                Err(error) => {
+                    tracing::warn!(owner = %listing.owner, %error, "cannot remove old backups from a repository");
+                    outcome = SweepOutcome::RetrySoon;
                 }
             }
-            relist_at.retain(|key, at| {
-                let own = own.as_ref().filter(|own| own.key() == *key);
-                let listing = own.or_else(|| {
-                    catalog
-                        .shared
-                        .repositories
-                        .get(key)
-                        .filter(|known| self.is_in_use(known))
-                });
-                due.extend(
-                    listing
-                        .filter(|_| at.is_some_and(|at| at <= Instant::now()))
-                        .cloned(),
-                );
-                listing.is_some_and(|listing| listing.password.is_some())
-            });
         }
-        for listing in due {
-            if let Err(error) = self.relist(listing).await {
-                tracing::debug!(%error, "cannot list a backup repository");
-            }
-        }
+        outcome
     }
 
-    /// Returns whether this host has heard from most of its pool, and so knows the pins and the instances of others.
-    fn is_informed(&self) -> bool {
-        let (answering, peers) = (lock(&self.catalog.answering).len(), self.peers().len());
-        !self.catalog.store.get().scope.has_left() && 2 * (answering + 1) > peers + 1
-    }
-
-    /// Returns the IDs of those `backups` that have expired. They must be intact, and newest first.
-    pub(crate) async fn expired(&self, backups: &[&StoredBackup], policy: &Policy) -> BTreeSet<String> {
-        let (local, is_informed) = (self.local_instances().await, self.is_informed());
-        self.observe_clock();
-        let clock = self.catalog.store.get().clock.clone();
-        if clock.has_just_jumped() {
-            tracing::info!(
-                "the clock has jumped, or the host was off for days; old backups stay for another day"
-            );
-            return BTreeSet::new();
-        }
-        let slowest_peer_ms = lock(&self.catalog.answering).values().copied().fold(0, i64::min);
-        let time = (clock.confirmed_time()).min(Timestamp::from_unix_ms(now().unix_ms() + slowest_peer_ms));
-        let verdicts = retention::assess(backups, policy);
-        let expired = backups.iter().filter(|backup| {
-            (is_informed || local.contains(&backup.instance))
-                && verdicts
-                    .get(backup.id.as_str())
-                    .is_some_and(|verdict| verdict.has_expired(time))
-        });
-        expired.map(|backup| backup.id.clone()).collect()
-    }
-
-    /// Returns the IDs of the expired backups in all repositories.
-    async fn all_expired(&self) -> BTreeSet<String> {
-        let (policy, catalog) = (self.retention_policy().await, self.catalog.store.get());
-        self.expired(&managed(&catalog.restore_points(None)), &policy)
-            .await
-    }
-
-    /// Returns the IDs of a repository's backups that are in `expired` or were deleted by a user.
-    fn to_remove(&self, key: &str, expired: &BTreeSet<String>) -> Vec<String> {
+    fn repositories_to_sweep(&self) -> Vec<Listing> {
         let catalog = self.catalog.store.get();
-        let backups = catalog
-            .shared
-            .repositories
-            .get(key)
-            .into_iter()
-            .flat_map(|listing| &listing.backups);
-        let unwanted = backups.filter(|backup| match catalog.shared.marks.get(backup.identity()) {
-            Some(Mark::Pinned) => false,
-            Some(Mark::Deleted) => true,
-            Some(Mark::Unpinned) | None => expired.contains(&backup.id),
-        });
-        unwanted.map(|backup| backup.id.clone()).collect()
+        let listings = catalog.shared.repositories.values();
+
+        listings
+            .filter(|listing| listing.password.is_some())
+            .filter(|listing| !catalog.shared.has_lost(listing, &catalog.removed_hosts))
+            .filter(|listing| !self.is_own_current(listing) || !self.deleted_in(listing).is_empty())
+            .cloned()
+            .collect()
+    }
+
+    /// `expired` only tells whether the repository is worth a visit. What goes is decided again, on a fresh listing.
+    async fn sweep_repository(
+        &self,
+        listing: &Listing,
+        expired: &BTreeSet<String>,
+    ) -> Result<SweepOutcome, BackupError> {
+        let scope = self.sweep_scope(listing);
+        let has_work = match scope {
+            SweepScope::DeletedOnly => !self.deleted_in(listing).is_empty(),
+            // Only another check can clear a finding of damage.
+            SweepScope::DeletedAndExpired => {
+                !self.unwanted_in(listing, expired).is_empty() || !listing.is_sound
+            }
+        };
+        if !has_work {
+            return Ok(SweepOutcome::Done);
+        }
+
+        // A restore may be reading the very backup that would go.
+        let Ok(_no_restore) = self.restore_lock.try_lock() else {
+            return Ok(SweepOutcome::RetrySoon);
+        };
+        if !self.can_write(listing).await {
+            return Ok(SweepOutcome::RetrySoon);
+        }
+
+        self.forget(listing, &BTreeSet::new()).await?;
+
+        // In a damaged repository, an expired backup may be the only one that can be restored.
+        if scope == SweepScope::DeletedAndExpired && self.check_unattended(listing).await? {
+            self.prune(listing).await?;
+        }
+        Ok(SweepOutcome::Done)
+    }
+
+    fn sweep_scope(&self, listing: &Listing) -> SweepScope {
+        // This host's current repository is pruned after its daily check.
+        if self.is_own_current(listing) {
+            return SweepScope::DeletedOnly;
+        }
+
+        // Until this host has heard from its peers, it may not know of a pin.
+        if self.is_discovering_peers() {
+            return SweepScope::DeletedOnly;
+        }
+
+        // A host that is cut off takes every other repository for unattended.
+        if listing.owner != self.replication.host_id() && !self.hears_majority() {
+            return SweepScope::DeletedOnly;
+        }
+
+        SweepScope::DeletedAndExpired
     }
 
     /// Applies retention to this host's repository, which the caller has checked.
@@ -129,175 +152,124 @@ impl BackupManager {
     }
 
     async fn prune(&self, listing: &Listing) -> Result<(), BackupError> {
+        // A backup that is only in an outdated listing must not replace one that exists.
         self.relist(listing.clone()).await?;
-        self.forget(listing, &self.all_expired().await).await?;
-        self.open_listing(listing)?.1.prune().await
+        let expired = self.all_expired().await;
+        self.forget(listing, &expired).await?;
+
+        let (_, repository) = self.open_listing(listing)?;
+        repository.prune().await
     }
 
+    /// Removes the backups that a user has deleted, and those in `expired`.
     async fn forget(&self, listing: &Listing, expired: &BTreeSet<String>) -> Result<(), BackupError> {
-        let (ids, (_, repository)) = (
-            self.to_remove(&listing.key(), expired),
-            self.open_listing(listing)?,
-        );
-        if ids.is_empty() {
+        let unwanted = self.unwanted_in(listing, expired);
+        if unwanted.is_empty() {
             return Ok(());
         }
+
+        let (_, repository) = self.open_listing(listing)?;
         self.remove_stale_locks(listing, &repository).await?;
-        repository.forget(&ids).await?;
+        repository.forget(&unwanted).await?;
         self.relist(listing.clone()).await
     }
 
-    fn maintains(&self, listing: &Listing) -> bool {
+    fn deleted_in(&self, listing: &Listing) -> Vec<String> {
+        self.unwanted_in(listing, &BTreeSet::new())
+    }
+
+    /// Returns the IDs of a repository's backups that a user has deleted, or that are in `expired`.
+    fn unwanted_in(&self, listing: &Listing, expired: &BTreeSet<String>) -> Vec<String> {
+        let catalog = self.catalog.store.get();
+        let Some(current) = catalog.shared.repositories.get(&listing.key()) else {
+            return Vec::new();
+        };
+
+        // The marks are read again, so that a pin also wins if it arrived after the verdict.
+        let is_unwanted = |backup: &&StoredBackup| match catalog.shared.marks.get(backup.identity()) {
+            Some(Mark::Pinned) => false,
+            Some(Mark::Deleted) => true,
+            Some(Mark::Unpinned) | None => expired.contains(&backup.id),
+        };
+        current
+            .backups
+            .iter()
+            .filter(is_unwanted)
+            .map(|backup| backup.id.clone())
+            .collect()
+    }
+
+    /// Returns the IDs of the expired backups in all repositories.
+    async fn all_expired(&self) -> BTreeSet<String> {
+        // In this order, the policy covers every listed backup, also of a repository that was adopted just now.
+        let catalog = self.catalog.store.get();
+        let policy = self.retention_policy().await;
+
+        self.expired(&managed(&catalog.restore_points(None)), &policy)
+            .await
+    }
+
+    /// Returns the IDs of those `backups` that have expired. They must be intact, and newest first.
+    pub(crate) async fn expired(&self, backups: &[&StoredBackup], policy: &Policy) -> BTreeSet<String> {
+        self.observe_clock();
+        let clock = self.catalog.store.get().clock.clone();
+        if clock.has_just_jumped() {
+            tracing::info!(
+                "the clock has jumped, or the host was off for days; old backups stay for another day"
+            );
+            return BTreeSet::new();
+        }
+
+        // In a minority, this host knows the pins and the fate of its own instances only.
+        let mut backups = backups.to_vec();
+        if !self.hears_majority() {
+            let local = self.local_instances().await;
+            backups.retain(|backup| local.contains(&backup.instance));
+        }
+
+        let time = self.agreed_time(&clock);
+        retention::assess(&backups, policy)
+            .into_iter()
+            .filter(|(_, verdict)| verdict.has_expired(time))
+            .map(|(id, _)| id.to_owned())
+            .collect()
+    }
+
+    /// Returns the time that has passed by this host's daily readings, and by the clock of every peer that answers.
+    fn agreed_time(&self, clock: &ClockReadings) -> Option<Timestamp> {
+        let slowest_offset_ms = lock(&self.catalog.answering).values().copied().fold(0, i64::min);
+        let slowest_peer = Timestamp::from_unix_ms(now().unix_ms() + slowest_offset_ms)?;
+
+        Some(clock.confirmed_time()?.min(slowest_peer))
+    }
+
+    /// Takes the daily reading of the clock.
+    pub(crate) fn observe_clock(&self) {
+        let catalog = self.catalog.store.get();
+        let has_repositories = catalog.shared.repositories.values().next().is_some();
+
+        let mut clock = catalog.clock.clone();
+        clock.observe(now());
+        if has_repositories && clock != catalog.clock {
+            self.catalog.store.update_or_log(|catalog| catalog.clock = clock);
+            self.catalog.cancel_delays();
+        }
+    }
+
+    pub(super) fn maintains(&self, listing: &Listing) -> bool {
         listing.owner == self.replication.host_id() || !self.is_answering(listing.owner)
     }
 
-    /// Does the upkeep that is due outside of this host's own daily check and prune.
-    pub(crate) async fn maintain_repositories(&self) {
-        self.update_listings().await;
-        self.follow_moved_repositories().await;
-        if lock(&self.catalog.sweep_at).is_some_and(|at| at > Instant::now()) {
-            return;
-        }
-        // Set first, so that a request that arrives during the sweep leads to another.
-        *lock(&self.catalog.sweep_at) = Some(Instant::now() + DAY);
-        self.trim_cache().await;
-        if !self.sweep().await
-            && let Some(at) = lock(&self.catalog.sweep_at).as_mut()
-        {
-            *at = Instant::now() + self.started_at.elapsed().min(RETRY_DELAY);
-        }
+    fn is_discovering_peers(&self) -> bool {
+        self.started_at.elapsed() < STARTUP_GRACE_PERIOD && !self.peers().is_empty()
     }
 
-    async fn trim_cache(&self) {
-        let (catalog, dir) = (self.catalog.store.get(), self.state_dir.join(restic_cache::DIR));
-        let backups = (catalog.shared.repositories.values()).flat_map(|listing| &listing.backups);
-        let known = backups.map(|backup| backup.id.clone()).collect();
-        let trim = move || restic_cache::remove_unknown_snapshots(&dir, &known);
-        let _retried_tomorrow = spawn_blocking_thread(trim).await;
-    }
+    /// Returns whether this host and the peers that answer are most of the pool.
+    fn hears_majority(&self) -> bool {
+        let heard = lock(&self.catalog.answering).len() + 1;
+        let hosts = self.peers().len() + 1;
 
-    /// Returns whether nothing is left to do.
-    async fn sweep(&self) -> bool {
-        let (catalog, none) = (self.catalog.store.get(), BTreeSet::new());
-        let has_work = |listing: &&Listing| {
-            listing.password.is_some()
-                && !listing.is_lost(&catalog.removed_hosts)
-                && (!self.is_own_current(listing) || !self.to_remove(&listing.key(), &none).is_empty())
-        };
-        let listings: Vec<&Listing> = catalog.shared.repositories.values().filter(has_work).collect();
-        if listings.is_empty() {
-            return true;
-        }
-        let peers = self.peers();
-        let is_starting = !peers.is_empty() && self.started_at.elapsed() < STARTUP_GRACE_PERIOD;
-        Box::pin(self.fetch_jobs(peers)).await;
-        let (expired, mut is_done) = (self.all_expired().await, !is_starting);
-        for listing in listings.into_iter().filter(|listing| self.maintains(listing)) {
-            let is_own = listing.owner == self.replication.host_id();
-            let may_prune = !is_starting && !self.is_own_current(listing) && (is_own || self.is_informed());
-            let unwanted = self.to_remove(&listing.key(), if may_prune { &expired } else { &none });
-            if unwanted.is_empty() && (listing.is_sound || !may_prune) {
-                continue;
-            }
-            let no_restore = self.restore_lock.try_lock();
-            if no_restore.is_err() || !self.can_write(listing).await {
-                is_done = false;
-                continue;
-            }
-            let result = async {
-                self.forget(listing, &none).await?;
-                if may_prune && self.check_unattended(listing).await? {
-                    self.prune(listing).await?;
-                }
-                Ok::<(), BackupError>(())
-            };
-            if let Err(error) = Box::pin(result).await {
-                tracing::warn!(owner = %listing.owner, %error, "cannot remove old backups from a repository");
-                is_done = false;
-            }
-        }
-        is_done
-    }
-
-    /// Checks a repository that no host checks daily, and returns whether it is sound.
-    async fn check_unattended(&self, listing: &Listing) -> Result<bool, BackupError> {
-        let (_, repository) = self.open_listing(listing)?;
-        self.remove_stale_locks(listing, &repository).await?;
-        let day = u32::try_from(now().unix_ms() / 86_400_000).unwrap_or(0);
-        let subset = DataSubset {
-            number: day % CHECK_ROTATION_DAYS + 1,
-            count: CHECK_ROTATION_DAYS,
-        };
-        // Damage is cleared only by reading all data. The metadata goes first, because restic retries a missing pack.
-        let data = if listing.is_sound { subset } else { DataSubset::ALL };
-        let is_sound = repository.check_integrity(None).await?.is_none()
-            && repository.check_integrity(Some(data)).await?.is_none();
-        self.catalog.store.update(|catalog| {
-            if let Some(known) = catalog.shared.repositories.get(&listing.key()).cloned() {
-                (catalog.shared.repositories).set(listing.key(), Listing { is_sound, ..known }, now());
-            }
-        })?;
-        Ok(is_sound)
-    }
-
-    /// Reports the damaged repositories that no owner repairs.
-    pub(crate) fn unattended_damage(&self) -> Vec<Problem> {
-        let catalog = self.catalog.store.get();
-        let damaged = catalog.shared.repositories.values().filter(|listing| {
-            !listing.is_sound
-                && !listing.backups.is_empty()
-                && !listing.is_lost(&catalog.removed_hosts)
-                && !self.is_own_current(listing)
-                && self.maintains(listing)
-        });
-        let problem = |listing: &Listing| Problem::BackupsDamaged {
-            folder: format!(
-                "{} ({})",
-                self.target_name(&listing.destination),
-                listing.owner_name
-            ),
-            backups: 0,
-        };
-        damaged.map(problem).collect()
-    }
-
-    /// Looks for the repositories of earlier targets at the jobs' target, to which they may have been copied.
-    async fn follow_moved_repositories(&self) {
-        {
-            let mut last = lock(&self.catalog.last_search);
-            if last.is_some_and(|(at, delay)| at.elapsed() < delay) {
-                return;
-            }
-            let delay = last.map_or(FIRST_SEARCH_DELAY, |(_, delay)| (2 * delay).min(DAY));
-            *last = Some((Instant::now(), delay));
-        }
-        let mut targets: Vec<_> = self.jobs().jobs.into_iter().map(|job| job.spec.target).collect();
-        targets.dedup();
-        let catalog = self.catalog.store.get();
-        let stranded = (catalog.shared.repositories.values()).filter(|listing| {
-            !listing.backups.is_empty() && !self.is_in_use(listing) && self.maintains(listing)
-        });
-        for listing in stranded.collect::<Vec<&Listing>>() {
-            for destination in &targets {
-                let moved = Listing {
-                    destination: destination.clone(),
-                    ..listing.clone()
-                };
-                if self
-                    .ensure_repository_exists(&self.target_of(&moved))
-                    .await
-                    .is_err()
-                {
-                    continue;
-                }
-                if moved.password.is_some() {
-                    if let Err(error) = self.relist(moved).await {
-                        tracing::debug!(%error, "cannot list a moved backup repository");
-                    }
-                } else if catalog.shared.repositories.get(&moved.key()).is_none() {
-                    (self.catalog.store).update_or_log(|catalog| catalog.shared.record(moved, true, now()));
-                }
-            }
-        }
+        // A host that has left is alone, but the pool still uses its backups.
+        2 * heard > hosts && !self.catalog.store.get().scope.has_left()
     }
 }

@@ -4,7 +4,10 @@
 //! the repository's password, the pins and the hosts' results. The list therefore outlives every host.
 
 mod gossip;
+mod listings;
 mod maintenance;
+mod policy;
+mod reach;
 mod store;
 mod tables;
 mod writing;
@@ -15,21 +18,20 @@ use std::sync::Mutex;
 use std::time::{Duration, Instant};
 
 use api::{
-    BackupDestination, BackupExpiry, BackupRun, RestorePoint, RestorePointList, RestoreTestOutcome,
-    RetentionReason, Schedule,
+    BackupDestination, BackupExpiry, BackupRun, RestorePoint, RestorePointList, RetentionReason, Timestamp,
 };
 use uuid::Uuid;
 
 pub use self::gossip::CatalogChanges;
+pub use self::reach::RepositoryReach;
 
 use self::store::{CatalogStore, StoredCatalog};
-use self::tables::{Listing, Mark, Password};
+use self::tables::{Adoption, Listing, Mark, Password};
 use super::history::{self, HostHistory, RecordedTest};
 use super::restic::{ResticRepository, StoredBackup};
-use super::retention::{self, JobPolicy, Policy, Verdict};
+use super::retention::{self, Verdict};
 use super::target::BackupTarget;
 use super::{BackupError, BackupManager, BackupSetup, configured_target, lock, validation};
-use crate::compute::recycle_bin;
 use crate::state::registry::InstanceRecords;
 use crate::sys::clock::now;
 
@@ -133,6 +135,20 @@ impl BackupCatalog {
         backups.map(|backup| backup.instance).collect()
     }
 
+    /// Returns the highest epoch among an instance's backups, including those that cannot be restored now.
+    pub fn highest_epoch(&self, instance: Uuid) -> Option<u32> {
+        let catalog = self.store.get();
+        let backups = catalog
+            .shared
+            .repositories
+            .values()
+            .flat_map(|listing| &listing.backups);
+        backups
+            .filter(|backup| backup.instance == instance)
+            .filter_map(StoredBackup::epoch)
+            .max()
+    }
+
     /// Returns the highest sequence number of any run or test.
     pub fn last_result_sequence(&self) -> u64 {
         let catalog = self.store.get();
@@ -175,7 +191,7 @@ impl BackupManager {
         let verdicts = retention::assess(&managed(&points), &policy);
         let describe = |&(backup, listing): &(&StoredBackup, &Listing)| {
             let verdict = verdicts.get(backup.id.as_str()).copied();
-            let verdict = verdict.unwrap_or(Verdict::of(if policy.pinned.contains(backup.identity()) {
+            let verdict = verdict.unwrap_or(Verdict::Keep(if policy.pinned.contains(backup.identity()) {
                 RetentionReason::Pinned
             } else {
                 RetentionReason::Unmanaged
@@ -187,8 +203,8 @@ impl BackupManager {
                 epoch: backup.stamp.map(|stamp| stamp.epoch),
                 sequence: backup.sequence(),
                 needs_key: listing.password.is_none(),
-                retention: verdict.reason,
-                expires_at: verdict.expires_at,
+                retention: verdict.reason(),
+                expires_at: verdict.expires_at(),
             }
         };
         let mut hosts: Vec<Uuid> = lock(&self.catalog.answering).keys().copied().collect();
@@ -198,6 +214,18 @@ impl BackupManager {
             expiry: policy.expiry.unwrap_or_default(),
             hosts,
         }
+    }
+
+    /// Returns the time of the newest restore point that a host has made of each instance, by instance and host.
+    pub fn last_backup_times(&self) -> BTreeMap<(Uuid, Uuid), Timestamp> {
+        let catalog = self.catalog.store.get();
+
+        let mut times = BTreeMap::new();
+        for (backup, listing) in catalog.restore_points(None) {
+            let host = backup.stamp.map_or(listing.owner, |stamp| stamp.host);
+            times.entry((backup.instance, host)).or_insert(backup.taken_at);
+        }
+        times
     }
 
     /// Pins or unpins a restore point.
@@ -236,82 +264,15 @@ impl BackupManager {
         Ok((self.catalog.store).update(|catalog| catalog.shared.marks.set(identity, mark, now()))?)
     }
 
-    /// Sets the pool's expiry rule, which from then on also applies to the backups of older agents.
+    /// Sets the pool's expiry rule, which from then on also applies to older agents' backups and adopted repositories.
     pub fn set_expiry(&self, expiry: BackupExpiry) -> Result<(), BackupError> {
         validation::validate_expiry(expiry)?;
-        Ok((self.catalog.store).update(|catalog| catalog.shared.expiry.set(String::new(), expiry, now()))?)
+        Ok((self.catalog.store).update(|catalog| catalog.shared.set_expiry(expiry, now()))?)
     }
 
     pub(super) async fn local_instances(&self) -> BTreeSet<Uuid> {
         let ids = |records: &InstanceRecords| records.keys().copied().collect();
         self.instances.registry.read(ids).await
-    }
-
-    /// Collects what retention depends on.
-    pub(super) async fn retention_policy(&self) -> Policy {
-        let mut instances = self.local_instances().await;
-        let remote = self.replication.cluster_network().remote_instances();
-        instances.extend(remote.iter().map(|(_, instance)| instance.id));
-        let (catalog, host, jobs) = (self.catalog.store.get(), self.replication.host_id(), self.jobs());
-        let silent: Vec<Uuid> = (self.peers().into_iter())
-            .filter(|peer| !self.is_answering(*peer))
-            .collect();
-        let (mut seen, mut tested) = (BTreeSet::new(), BTreeSet::new());
-        for (newest, listing) in catalog.restore_points(None) {
-            let id = newest.instance;
-            if !seen.insert(id) {
-                continue;
-            }
-            // The bin holds an entry past its date after a jump of the clock, or after the host was off.
-            let is_recoverable = || {
-                let entry = self.instances.recycle_bin.get(id);
-                entry.is_some_and(|entry| !catalog.clock.has_reached(recycle_bin::expires_at(&entry)))
-            };
-            if !instances.contains(&id)
-                && (silent.contains(&newest.stamp.map_or(listing.owner, |stamp| stamp.host))
-                    || self.replication.replicas.get(id).is_some()
-                    || is_recoverable())
-            {
-                instances.insert(id);
-            }
-            let mut tests = self.recorded_tests(id).into_iter();
-            let passed = tests.find(|recorded| recorded.test.outcome == RestoreTestOutcome::Passed);
-            tested.extend(passed.and_then(|recorded| recorded.backup));
-        }
-        let own = (lock(&self.settings).config.as_ref())
-            .map(|config| (host, config.retention(), config.every_hours));
-        let others =
-            other_histories(&catalog, host).filter(|(other, _)| !catalog.removed_hosts.contains(other));
-        let others = others
-            .filter_map(|(other, history)| Some((other, history.own_retention?, history.own_interval_hours)));
-        let policy = |retention, schedule, is_paused| JobPolicy {
-            retention,
-            schedule,
-            is_paused,
-        };
-        let marks = catalog.shared.marks.iter();
-        Policy {
-            now: now(),
-            expiry: catalog.shared.expiry.get("").copied(),
-            hosts: (others.chain(own))
-                .map(|(id, retention, hours)| (id, policy(retention, Schedule::every_hours(hours), false)))
-                .collect(),
-            jobs: (jobs.jobs.into_iter())
-                .map(|job| {
-                    (
-                        job.id,
-                        policy(job.spec.retention, job.spec.schedule, job.spec.is_paused),
-                    )
-                })
-                .collect(),
-            deleted_jobs: jobs.deleted.iter().map(|job| (job.id, job.deleted_at)).collect(),
-            pinned: marks
-                .filter(|(_, mark)| **mark == Mark::Pinned)
-                .map(|(id, _)| id.clone())
-                .collect(),
-            instances,
-            tested,
-        }
     }
 
     fn is_answering(&self, host: Uuid) -> bool {
@@ -449,6 +410,19 @@ impl BackupManager {
         Ok(())
     }
 
+    /// Keeps all backups in the repositories of these hosts until a user confirms the expiry rule. Call it before
+    /// their listings enter the catalog, and again after merging a saved catalog, which may have confirmations.
+    pub(super) fn hold_adopted_repositories(&self, owners: &[Uuid]) -> Result<(), BackupError> {
+        Ok(self.catalog.store.update(|catalog| {
+            for owner in owners {
+                catalog
+                    .shared
+                    .adoptions
+                    .set(owner.to_string(), Adoption::Unconfirmed, now());
+            }
+        })?)
+    }
+
     /// Takes a removed host's repository into the catalog, now that the recovery key has opened it.
     pub(super) fn adopt_repository(
         &self,
@@ -465,6 +439,7 @@ impl BackupManager {
         let known = catalog.shared.repositories.get(&listing.key());
         if catalog.removed_hosts.contains(&owner)
             && known.map_or_else(|| self.is_in_use(&listing), |known| known.password.is_none())
+            && self.hold_adopted_repositories(&[owner]).is_ok()
         {
             (self.catalog.store).update_or_log(|catalog| catalog.shared.record(listing, true, now()));
         }

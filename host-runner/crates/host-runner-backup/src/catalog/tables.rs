@@ -130,9 +130,9 @@ impl Listing {
         }
     }
 
-    /// Returns whether a removed host stored the repository.
-    pub fn is_lost(&self, removed_hosts: &BTreeSet<Uuid>) -> bool {
-        (self.destination.machine).is_some_and(|host| removed_hosts.contains(&host))
+    /// Returns whether the repository is in a folder, which may be a different one on each host.
+    pub fn is_in_folder(&self) -> bool {
+        self.destination.machine.is_none() && self.destination.remote_target().is_none()
     }
 
     pub fn key(&self) -> String {
@@ -151,6 +151,24 @@ pub enum Mark {
     Deleted,
 }
 
+/// Whether the pool may prune the repositories of a host that it has adopted from its backups.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Adoption {
+    Unconfirmed,
+    Confirmed,
+}
+
+/// What became of a repository in a folder when its owner was removed.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Whereabouts {
+    /// Another host has found it in that folder.
+    Reachable,
+    /// No other host has, so it was on a disk of the owner.
+    LeftBehind,
+}
+
 /// The versions of the entries that a host has.
 #[derive(Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
@@ -159,6 +177,8 @@ pub struct CatalogVersions {
     marks: BTreeMap<String, Version>,
     histories: BTreeMap<String, Version>,
     expiry: BTreeMap<String, Version>,
+    adoptions: BTreeMap<String, Version>,
+    whereabouts: BTreeMap<String, Version>,
 }
 
 /// What the hosts of a pool share about their backups.
@@ -173,6 +193,10 @@ pub struct Catalog {
     pub histories: Table<HostHistory>,
     /// Has one entry once a user has set or confirmed the rule.
     pub expiry: Table<BackupExpiry>,
+    /// By the ID of the repositories' owner.
+    pub adoptions: Table<Adoption>,
+    /// By [`Listing::key`].
+    pub whereabouts: Table<Whereabouts>,
 }
 
 impl Catalog {
@@ -182,6 +206,8 @@ impl Catalog {
             marks: self.marks.versions(),
             histories: self.histories.versions(),
             expiry: self.expiry.versions(),
+            adoptions: self.adoptions.versions(),
+            whereabouts: self.whereabouts.versions(),
         }
     }
 
@@ -191,6 +217,8 @@ impl Catalog {
             marks: self.marks.newer_than(&known.marks),
             histories: self.histories.newer_than(&known.histories),
             expiry: self.expiry.newer_than(&known.expiry),
+            adoptions: self.adoptions.newer_than(&known.adoptions),
+            whereabouts: self.whereabouts.newer_than(&known.whereabouts),
         }
     }
 
@@ -204,6 +232,8 @@ impl Catalog {
         self.marks.merge(&other.marks);
         self.histories.merge(&other.histories);
         self.expiry.merge(&other.expiry);
+        self.adoptions.merge(&other.adoptions);
+        self.whereabouts.merge(&other.whereabouts);
     }
 
     /// Records a listing. A repository that was copied to another target has the same backups twice; they belong to
@@ -236,6 +266,32 @@ impl Catalog {
         });
     }
 
+    /// Returns whether nothing in a repository may expire before a user has confirmed the rule.
+    pub fn awaits_confirmation(&self, listing: &Listing) -> bool {
+        self.adoptions.get(&listing.owner.to_string()) == Some(&Adoption::Unconfirmed)
+    }
+
+    /// Sets the expiry rule, and with that confirms it for the repositories that were adopted so far.
+    pub fn set_expiry(&mut self, expiry: BackupExpiry, now: Timestamp) {
+        self.expiry.set(String::new(), expiry, now);
+
+        let owners: Vec<String> = self.adoptions.0.keys().cloned().collect();
+        for owner in owners {
+            self.adoptions.set(owner, Adoption::Confirmed, now);
+        }
+    }
+
+    /// Returns whether a repository has left the pool with a removed host.
+    pub fn has_lost(&self, listing: &Listing, removed_hosts: &BTreeSet<Uuid>) -> bool {
+        match listing.destination.machine {
+            Some(host) => removed_hosts.contains(&host),
+            None => {
+                removed_hosts.contains(&listing.owner)
+                    && self.whereabouts.get(&listing.key()) == Some(&Whereabouts::LeftBehind)
+            }
+        }
+    }
+
     /// Returns the part that a host takes along into another pool.
     pub fn of_host(&self, host: Uuid) -> Self {
         let mut own = Self {
@@ -258,7 +314,7 @@ impl Catalog {
         for listing in self
             .repositories
             .values()
-            .filter(|listing| !listing.is_lost(removed_hosts))
+            .filter(|listing| !self.has_lost(listing, removed_hosts))
         {
             for backup in &listing.backups {
                 if instance.is_none_or(|instance| instance == backup.instance)
@@ -337,6 +393,25 @@ mod tests {
         catalog.record(listing(2, &[1, 2]), false, at(3));
         assert_eq!(points(&catalog, &[]), [(2, 2), (1, 3)]);
         assert_eq!(points(&catalog, &[2]), [(1, 3)]);
+    }
+
+    #[test]
+    fn adoption_awaits_a_confirmation_even_of_an_unchanged_rule() {
+        let adopted = listing(2, &[1]);
+        let released = r#"{"repositories": {}, "marks": {}, "histories": {}, "expiry": {}}"#;
+        let mut peer: Catalog = serde_json::from_str(released).unwrap();
+        let mut catalog = Catalog::default();
+
+        catalog.set_expiry(BackupExpiry::default(), at(1));
+        catalog
+            .adoptions
+            .set(adopted.owner.to_string(), Adoption::Unconfirmed, at(2));
+        pull(&mut peer, &catalog);
+        assert!(peer.awaits_confirmation(&adopted));
+
+        peer.set_expiry(BackupExpiry::default(), at(0));
+        pull(&mut catalog, &peer);
+        assert!(!catalog.awaits_confirmation(&adopted));
     }
 
     #[test]

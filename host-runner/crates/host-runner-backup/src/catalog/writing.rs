@@ -4,7 +4,7 @@
 
 use std::time::{Duration, Instant};
 
-use api::Mib;
+use api::{Mib, Presence};
 use rustix::fs::Access;
 use uuid::Uuid;
 
@@ -50,6 +50,7 @@ impl BackupManager {
             && listing.password.is_some()
             && listing.is_sound
             && listing.damaged.is_empty()
+            && !catalog.shared.awaits_confirmation(listing)
             // Only the owner stores the password for a new key, and only it makes the off-site copies.
             && listing.recovery_key == own.recovery_key
             && (!has_offsite_copy || self.is_answering(listing.owner))
@@ -116,15 +117,17 @@ impl BackupManager {
         repository: &ResticRepository,
     ) -> Result<(), BackupError> {
         let (key, catalog) = (listing.key(), self.catalog.store.get());
-        let remote = self.replication.cluster_network().remote_instances();
+        let host = self.replication.host_id();
+        let mut remote = self.replication.cluster_network().registered_instances();
+        remote.retain(|entry| entry.presence == Presence::Existing && entry.host != host);
         let mut backups = catalog
             .shared
             .repositories
             .get(&key)
             .into_iter()
             .flat_map(|known| &known.backups);
-        let is_shared = listing.owner != self.replication.host_id()
-            || backups.any(|backup| remote.iter().any(|(_, instance)| instance.id == backup.instance));
+        let is_shared = listing.owner != host
+            || backups.any(|backup| remote.iter().any(|instance| instance.id == backup.instance));
         if !is_shared {
             return repository.unlock().await;
         }

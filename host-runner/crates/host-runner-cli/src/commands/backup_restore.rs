@@ -68,6 +68,8 @@ fn describe_retention(point: &RestorePoint) -> String {
         RetentionReason::Manual => "manual backup",
         RetentionReason::DeletedJob => "job deleted",
         RetentionReason::DeletedInstance => "instance deleted",
+        RetentionReason::LostInstance => "instance lost",
+        RetentionReason::Diverged => "last before a failover, rollback or restore",
         RetentionReason::Unconfirmed => "until `backup expiry --confirm`",
         RetentionReason::Unmanaged if point.needs_key => "needs the recovery key",
         RetentionReason::Unmanaged => "repository damaged",

@@ -60,7 +60,10 @@ pub(super) async fn expiry(common: &CommonArgs, args: &BackupExpiryArgs) -> Resu
     let unconfirmed = (list.points.iter())
         .filter(|point| point.retention == RetentionReason::Unconfirmed)
         .count();
-    let older = format!("{} from before the upgrade", pluralize(unconfirmed, "backup"));
+    let older = format!(
+        "{} from before the upgrade or the pool's restore",
+        pluralize(unconfirmed, "backup")
+    );
     let expiry = BackupExpiry {
         manual_days: args.manual_days.unwrap_or(list.expiry.manual_days),
         deleted_days: args.deleted_days.unwrap_or(list.expiry.deleted_days),

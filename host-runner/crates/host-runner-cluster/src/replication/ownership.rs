@@ -7,12 +7,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use api::{Ancestor, Checkpoint, Lineage, OwnershipClaim, OwnershipReport};
+use api::{Checkpoint, Lineage, OwnershipClaim, OwnershipReport};
 use uuid::Uuid;
-
-/// Number of earlier terms recorded in a lineage. An older replica counts as diverged, which errs towards
-/// preserving it.
-const ANCESTORS_MAX: usize = 64;
 
 /// Identifies the data in a replica or an offer.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -48,16 +44,6 @@ pub fn includes(lineage: &Lineage, checkpoint: &Checkpoint) -> bool {
 pub fn includes_term(lineage: &Lineage, term: Uuid) -> bool {
     let mut ancestors = lineage.ancestors.iter();
     ancestors.any(|ancestor| ancestor.is_complete && ancestor.checkpoint.term == term)
-}
-
-/// Starts a new term whose data continues from `base`.
-pub fn start_term(lineage: &mut Lineage, base: Ancestor, term: Uuid) {
-    lineage.ancestors.push(base);
-    let excess = lineage.ancestors.len().saturating_sub(ANCESTORS_MAX);
-    lineage.ancestors.drain(..excess);
-    lineage.term = term;
-    // Zero would mean that no other host or backup ever had the data.
-    lineage.sequence = lineage.sequence.max(1);
 }
 
 /// Decision on a replica offer.

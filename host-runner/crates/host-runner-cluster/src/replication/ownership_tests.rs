@@ -1,6 +1,6 @@
 //! Tests of the ownership epoch and lineage rules.
 
-use api::{InstanceReport, ReplicaReport, Timestamp};
+use api::{Ancestor, InstanceReport, ReplicaReport, Timestamp};
 
 use super::*;
 
@@ -58,7 +58,7 @@ fn taken_over(base: &DataVersion, claim: OwnershipClaim, is_complete: bool) -> D
         checkpoint: base.checkpoint,
         is_complete,
     };
-    start_term(&mut next.lineage, ancestor, Uuid::now_v7());
+    next.lineage.start_term(ancestor, Uuid::now_v7());
     later(&next)
 }
 
@@ -173,7 +173,7 @@ fn replica_older_than_bounded_lineage_counts_as_diverged() {
     for epoch in 1..200 {
         version = taken_over(&version, claim(epoch, B), true);
     }
-    assert_eq!(version.lineage.ancestors.len(), ANCESTORS_MAX);
+    assert_eq!(version.lineage.ancestors.len(), Lineage::ANCESTORS_MAX);
     assert_eq!(
         evaluate_offer(&version, Some(&created()), None),
         OfferVerdict::Diverged
@@ -293,4 +293,31 @@ fn replica_is_deleted_only_when_included_and_released() {
 
     let stale_owner = owner_report(&later(&stored));
     assert_eq!(evaluate_replica(&restored, B, &stale_owner), ReplicaVerdict::Keep);
+}
+
+#[test]
+fn branch_changes_exactly_when_the_data_goes_back() {
+    let migrated = taken_over(&created(), claim(1, B), true);
+    assert_eq!(migrated.lineage.branch(), created().lineage.branch());
+
+    let restored = taken_over(&migrated, claim(2, C), false);
+    let restored_again = taken_over(&migrated, claim(3, C), false);
+    assert_ne!(restored.lineage.branch(), migrated.lineage.branch());
+    assert_ne!(restored.lineage.branch(), restored_again.lineage.branch());
+
+    let moved_on = taken_over(&restored, claim(3, A), true);
+    assert_eq!(moved_on.lineage.branch(), restored.lineage.branch());
+}
+
+#[test]
+fn rollback_starts_a_branch_and_still_replaces_the_replica() {
+    let replica = created();
+    let mut rolled_back = replica.clone();
+    rolled_back.lineage.record_rollback(Uuid::now_v7(), second(0));
+
+    assert_ne!(rolled_back.lineage.branch(), replica.lineage.branch());
+    assert_eq!(
+        evaluate_offer(&later(&rolled_back), Some(&replica), None),
+        OfferVerdict::Accept
+    );
 }

@@ -23,7 +23,7 @@ use super::adoption::{
     adopt_replica, inherit_replication, invalid_manifest, record_from_replica, restart_replication,
 };
 use super::jobs::choose_replica_host;
-use super::ownership::{OwnershipSurvey, find_live_owner, find_newer_replica, start_term};
+use super::ownership::{OwnershipSurvey, find_live_owner, find_newer_replica};
 use super::replica_metadata::ReplicaMetadata;
 use super::shared_storage::{CurrentDisks, adopt_current_state, has_owner_stopped_writing};
 use super::{ReplicationError, ReplicationManager};
@@ -256,7 +256,7 @@ impl ReplicationManager {
         let claimed = self.claims.highest_epoch(&record.claim(self.host_id()));
         let registered = self.mesh.instance_register.epoch(record.id);
         record.intent.epoch = claimed.max(registered).saturating_add(1);
-        start_term(&mut record.intent.lineage, base, Uuid::now_v7());
+        record.intent.lineage.start_term(base, Uuid::now_v7());
     }
 
     /// Turns the replica into an instance owned by this host.

@@ -19,7 +19,6 @@ use crate::compute::recycle_bin::reclaim_space;
 use crate::replication::adoption::{
     adopt_replica, check_can_run, check_kind_of_host, invalid_manifest, record_from_replica,
 };
-use crate::replication::ownership::includes_term;
 use crate::replication::shared_storage::{CurrentDisks, set_offered_shared_disks};
 use crate::replication::{ReplicationError, ReplicationManager, check_transferable};
 use crate::state::db::{InstanceIntent, InstanceRecord};
@@ -129,7 +128,8 @@ impl ReplicationManager {
         let lock = self.replicas.lock_replica(instance).await;
         // An agent may have exited between adding the instance and saving the table.
         let lineage = (self.instances.registry.get(instance).await).map(|record| record.intent.lineage);
-        if lineage.is_some_and(|lineage| lineage.term == id || includes_term(&lineage, id)) {
+        let is_arrival = |ancestor: &Ancestor| ancestor.checkpoint.term == id;
+        if lineage.is_some_and(|lineage| lineage.term == id || lineage.ancestors.iter().any(is_arrival)) {
             self.pool_moves.arrivals.close(id, ArrivalState::Committed, None);
         }
         Ok((self.arrival(id)?, lock))

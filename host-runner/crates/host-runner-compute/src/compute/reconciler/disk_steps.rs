@@ -221,6 +221,10 @@ pub async fn perform(
             tracing::info!(snapshot = %id, "rolled the disks back");
             let done = |record: &mut InstanceRecord| {
                 record.intent.rollback_to = None;
+                record
+                    .intent
+                    .lineage
+                    .record_rollback(Uuid::now_v7(), clock::now());
                 record.restore_container_image(id);
                 if let Some(replication) = &mut record.intent.replication {
                     // Otherwise a failover would undo the rollback.

@@ -1,0 +1,126 @@
+//! Collects what [retention](crate::retention) depends on, from the records of the pool.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use api::{BackupJob, BackupRetention, Presence, RestoreTestOutcome, Schedule};
+use uuid::Uuid;
+
+use super::other_histories;
+use super::store::StoredCatalog;
+use super::tables::Mark;
+use crate::compute::recycle_bin;
+use crate::retention::{Fate, JobPolicy, Policy};
+use crate::sys::clock::now;
+use crate::{BackupManager, lock};
+
+impl BackupManager {
+    pub(crate) async fn retention_policy(&self) -> Policy {
+        let local = self.local_instances().await;
+        let backed_up = self.catalog.instances();
+        let catalog = self.catalog.store.get();
+        let jobs = self.jobs();
+
+        Policy {
+            now: now(),
+            expiry: catalog.shared.expiry.get("").copied(),
+            jobs: jobs
+                .jobs
+                .into_iter()
+                .map(|job| (job.id, job_policy(job)))
+                .collect(),
+            deleted_jobs: jobs.deleted.iter().map(|job| (job.id, job.deleted_at)).collect(),
+            hosts: self.host_policies(&catalog),
+            // The register learns of a restored instance a moment later than its host.
+            fates: self.fates(backed_up.difference(&local).copied(), &catalog),
+            pinned: pinned(&catalog),
+            tested: backed_up
+                .iter()
+                .filter_map(|id| self.last_tested_backup(*id))
+                .collect(),
+            adopted: adopted(&catalog),
+        }
+    }
+
+    /// Returns those of the `instances` that the register records as lost or deleted.
+    fn fates(&self, instances: impl Iterator<Item = Uuid>, catalog: &StoredCatalog) -> BTreeMap<Uuid, Fate> {
+        let register = &self.replication.cluster_network().instance_register;
+        let Ok(pool) = self.host_info.cluster_config() else {
+            // Any host may have been removed, and a lost instance keeps the most.
+            return instances.map(|id| (id, Fate::Lost)).collect();
+        };
+
+        let fate = |id| match register.presence(id, &pool)? {
+            Presence::Lost => Some(Fate::Lost),
+            Presence::Deleted if !self.is_in_recycle_bin(id, catalog) => {
+                let at = register.get(id, &pool).and_then(|entry| entry.deleted_at);
+                Some(Fate::Deleted { at })
+            }
+            Presence::Deleted | Presence::Existing | Presence::Unknown => None,
+        };
+        instances.filter_map(|id| Some((id, fate(id)?))).collect()
+    }
+
+    fn is_in_recycle_bin(&self, id: Uuid, catalog: &StoredCatalog) -> bool {
+        // The bin holds an entry past its date after a jump of the clock, or after the host was off.
+        let entry = self.instances.recycle_bin.get(id);
+        entry.is_some_and(|entry| !catalog.clock.has_reached(recycle_bin::expires_at(&entry)))
+    }
+
+    fn last_tested_backup(&self, instance: Uuid) -> Option<String> {
+        let mut tests = self.recorded_tests(instance).into_iter();
+        tests
+            .find(|recorded| recorded.test.outcome == RestoreTestOutcome::Passed)?
+            .backup
+    }
+
+    /// Returns the own settings of the pool's hosts.
+    fn host_policies(&self, catalog: &StoredCatalog) -> BTreeMap<Uuid, JobPolicy> {
+        let this_host = self.replication.host_id();
+        let mut policies = BTreeMap::new();
+
+        for (host, history) in other_histories(catalog, this_host) {
+            if let Some(retention) = history.own_retention
+                && !catalog.removed_hosts.contains(&host)
+            {
+                policies.insert(host, host_policy(retention, history.own_interval_hours));
+            }
+        }
+        if let Some(config) = &lock(&self.settings).config {
+            policies.insert(this_host, host_policy(config.retention(), config.every_hours));
+        }
+        policies
+    }
+}
+
+fn job_policy(job: BackupJob) -> JobPolicy {
+    JobPolicy {
+        retention: job.spec.retention,
+        schedule: job.spec.schedule,
+        is_paused: job.spec.is_paused,
+    }
+}
+
+fn host_policy(retention: BackupRetention, interval_hours: u32) -> JobPolicy {
+    JobPolicy {
+        retention,
+        schedule: Schedule::every_hours(interval_hours),
+        is_paused: false,
+    }
+}
+
+fn pinned(catalog: &StoredCatalog) -> BTreeSet<String> {
+    let marks = catalog.shared.marks.iter();
+    marks
+        .filter(|(_, mark)| **mark == Mark::Pinned)
+        .map(|(identity, _)| identity.clone())
+        .collect()
+}
+
+fn adopted(catalog: &StoredCatalog) -> BTreeSet<String> {
+    let listings = catalog.shared.repositories.values();
+    listings
+        .filter(|listing| catalog.shared.awaits_confirmation(listing))
+        .flat_map(|listing| &listing.backups)
+        .map(|backup| backup.identity().to_owned())
+        .collect()
+}

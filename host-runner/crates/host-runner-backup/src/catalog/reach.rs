@@ -1,0 +1,118 @@
+//! Which hosts can open each repository. A target's folder may be one share, or a different disk on each host.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use api::BackupInfo;
+use api::client::RequestContext;
+use futures::future::join_all;
+use uuid::Uuid;
+
+use super::tables::{Listing, Whereabouts};
+use crate::BackupManager;
+use crate::sys::clock::now;
+
+/// The hosts that a repository depends on.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum RepositoryReach {
+    /// It is on a server outside the pool.
+    Remote,
+    /// This host stores it for the others.
+    Hosted(Uuid),
+    /// It is in a folder that each of these hosts has.
+    Folder(BTreeSet<Uuid>),
+}
+
+impl BackupManager {
+    /// Returns the keys of the repositories that this host finds in their folders.
+    pub async fn repositories_in_reach(&self) -> Vec<String> {
+        let catalog = self.catalog.store.get();
+        let listings: Vec<&Listing> = catalog.shared.repositories.values().collect();
+
+        let mut probes = Vec::new();
+        for listing in listings {
+            if listing.is_in_folder() && !listing.backups.is_empty() {
+                probes.push(async move {
+                    let found = self.ensure_repository_exists(&self.target_of(listing)).await;
+                    found.ok().map(|()| listing.key())
+                });
+            }
+        }
+        join_all(probes).await.into_iter().flatten().collect()
+    }
+
+    /// Asks the hosts that are up, and returns those that find each repository, by its key.
+    async fn survey_folders(&self) -> BTreeMap<String, BTreeSet<Uuid>> {
+        let peers = self.replication.cluster_network().reachable_peers().into_iter();
+        let requests = peers.map(|(host, client)| async move {
+            let keys = client.repositories_in_reach(&RequestContext::generate()).await;
+            (host, keys.unwrap_or_default())
+        });
+        let (own, mut answers) = tokio::join!(self.repositories_in_reach(), join_all(requests));
+        answers.push((self.replication.host_id(), own));
+
+        let mut finders = BTreeMap::<String, BTreeSet<Uuid>>::new();
+        for (host, keys) in answers {
+            for key in keys {
+                finders.entry(key).or_default().insert(host);
+            }
+        }
+        finders
+    }
+
+    /// Lists the restore points, newest first, each with the hosts that it depends on.
+    pub async fn survey_restore_points(&self) -> Vec<(BackupInfo, RepositoryReach)> {
+        let finders = self.survey_folders().await;
+        let reach = |listing: &Listing| match listing.destination.machine {
+            Some(host) => RepositoryReach::Hosted(host),
+            // What nobody finds now is with its owner, which may be down.
+            None if listing.is_in_folder() => RepositoryReach::Folder(
+                finders
+                    .get(&listing.key())
+                    .cloned()
+                    .unwrap_or_else(|| [listing.owner].into()),
+            ),
+            None => RepositoryReach::Remote,
+        };
+
+        let catalog = self.catalog.store.get();
+        let points = catalog.restore_points(None).into_iter();
+        points
+            .map(|(backup, listing)| (backup.to_api(listing.owner, &listing.owner_name), reach(listing)))
+            .collect()
+    }
+
+    /// Records which repositories have stayed behind with a removed host, and which of those have turned up again.
+    pub(super) async fn locate_repositories_of_removed_hosts(&self) {
+        let catalog = self.catalog.store.get();
+
+        // One that has been found stays listed, so that an outage of its share hides no backups.
+        let in_doubt: Vec<String> = catalog
+            .shared
+            .repositories
+            .values()
+            .filter(|listing| listing.is_in_folder() && !listing.backups.is_empty())
+            .filter(|listing| catalog.removed_hosts.contains(&listing.owner))
+            .map(Listing::key)
+            .filter(|key| catalog.shared.whereabouts.get(key) != Some(&Whereabouts::Reachable))
+            .collect();
+        if in_doubt.is_empty() {
+            return;
+        }
+
+        let finders = self.survey_folders().await;
+        self.catalog.store.update_or_log(|catalog| {
+            for key in in_doubt {
+                // The connection to a host outlasts its removal by a moment.
+                let is_found = finders
+                    .get(&key)
+                    .is_some_and(|hosts| !hosts.is_subset(&catalog.removed_hosts));
+                let whereabouts = if is_found {
+                    Whereabouts::Reachable
+                } else {
+                    Whereabouts::LeftBehind
+                };
+                catalog.shared.whereabouts.set(key, whereabouts, now());
+            }
+        });
+    }
+}
