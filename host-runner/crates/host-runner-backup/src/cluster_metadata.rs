@@ -328,6 +328,7 @@ fn in_place_restore(backup: BackupInfo, source: Option<RestoreSource>) -> Pendin
         new_name: None,
         storage: None,
         preserve_run_state: true,
+        epoch_floor: 0,
         requested_at: now(),
         interruptions: 0,
         displaced: None,

@@ -50,6 +50,7 @@ mod restic_process;
 mod restore;
 mod restore_queue;
 mod restore_test;
+mod restored_epoch;
 mod retention;
 mod run_history;
 mod scratch;

@@ -15,6 +15,7 @@ use uuid::Uuid;
 use super::placement::{self, StorageCandidate};
 use super::restic::ResticRepository;
 use super::restore_queue::{DisplacedInstance, PendingRestore, RestoreSource};
+use super::restored_epoch::raise_epoch;
 use super::target::{BackupTarget, RepositoryOwner, SearchLocation};
 use super::unpack::BackupContents;
 use super::{BackupError, BackupManager, ceph_placement, location_destination, lock, recovery_key};
@@ -151,6 +152,13 @@ impl BackupManager {
     ) -> Result<PendingRestore, BackupError> {
         let opened = self.open_repository_of(&request.place, request.machine, &request.backup);
         let (_, source) = opened.await?;
+        let epoch_floor = match request.new_name {
+            Some(_) => 0,
+            None => {
+                self.highest_backup_epoch(request.instance, &request.place)
+                    .await?
+            }
+        };
         let current_name = self.instances.registry.get(request.instance).await;
         let current_name = current_name.map(|record| record.spec.name).unwrap_or_default();
         Ok(PendingRestore {
@@ -164,6 +172,7 @@ impl BackupManager {
             new_name: request.new_name,
             storage: request.storage,
             preserve_run_state: false,
+            epoch_floor,
             requested_at: now(),
             interruptions: 0,
             displaced: None,
@@ -229,10 +238,11 @@ impl BackupManager {
         let dir = self.replication.replicas.dir(id);
         contents.unpack(&dir, &disks_dir, &self.restore_progress).await?;
         // With `shared`, the instance would start from its current disks on that storage instead of from the backup.
-        let offer = ReplicaOffer {
+        let mut offer = ReplicaOffer {
             shared: None,
             ..contents.offer
         };
+        raise_epoch(&mut offer, restore.epoch_floor);
         let (store, new_name, bases) = (
             self.replication.replicas.clone(),
             restore.new_name.clone(),

@@ -40,6 +40,9 @@ pub struct PendingRestore {
     /// capacity.
     #[serde(rename = "as_it_was")]
     pub preserve_run_state: bool,
+    /// The highest epoch among the instance's backups, if that may be above the epoch of this one.
+    #[serde(default)]
+    pub epoch_floor: u32,
     /// Time of the request or the last retry.
     #[serde(rename = "asked_at")]
     pub requested_at: Timestamp,
@@ -228,6 +231,7 @@ mod tests {
     #[test]
     fn repeatedly_interrupted_restore_is_aborted() {
         let restore = PendingRestore {
+            epoch_floor: 0,
             id: Uuid::now_v7(),
             name: "web-1".to_owned(),
             backup: "c0ffee".to_owned(),
