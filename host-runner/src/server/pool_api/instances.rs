@@ -6,7 +6,9 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use api::client::{ClientError, RequestContext};
-use api::{ApiError, ErrorCode, HostSnapshot, Instance, InstanceSpec, NameClaim};
+use api::{
+    ApiError, ErrorCode, HostSnapshot, Instance, InstanceSpec, NameClaim, Presence, RegisteredInstance,
+};
 use axum::body::Bytes;
 use axum::http::request::Parts;
 use axum::response::Response;
@@ -70,6 +72,15 @@ impl PoolApi {
         Ok(Some((host, instance.clone())))
     }
 
+    /// Returns the registered instances of the peers that have not `answered`.
+    fn instances_out_of_reach(&self, answered: &[Uuid]) -> impl Iterator<Item = RegisteredInstance> {
+        let network = &self.api.cluster_network;
+        let is_silent_peer = move |host| !answered.contains(&host) && network.client(host).is_some();
+
+        let registered = network.registered_instances().into_iter();
+        registered.filter(move |entry| entry.presence == Presence::Existing && is_silent_peer(entry.host))
+    }
+
     /// Fails if the instance is on an unreachable host. Such an instance still exists, and its ID must not be
     /// reused.
     fn check_host_reachable(
@@ -78,11 +89,7 @@ impl PoolApi {
         id: Uuid,
         answered: &[Uuid],
     ) -> Result<(), ErrorResponse> {
-        let is_unreachable = |host| !answered.contains(&host);
-        let mut remote_instances = self.api.cluster_network.remote_instances().into_iter();
-        let Some((host, remote)) =
-            remote_instances.find(|(host, remote)| remote.id == id && is_unreachable(*host))
-        else {
+        let Some(remote) = self.instances_out_of_reach(answered).find(|entry| entry.id == id) else {
             return Ok(());
         };
         principal.check_instance(id, remote.group.as_deref())?;
@@ -91,7 +98,7 @@ impl PoolApi {
             remote.name
         );
         Err(ApiError::new(ErrorCode::Unreachable, message)
-            .with("machine", host.to_string())
+            .with("machine", remote.host.to_string())
             .into())
     }
 
@@ -144,7 +151,14 @@ impl PoolApi {
     async fn check_name_unused(&self, claim: &NameClaim, snapshots: &Snapshots) -> Result<(), ApiError> {
         let snapshots = snapshots.get_or_init(|| self.api.pool_view.snapshots()).await;
         let mut instances = snapshots.iter().flat_map(|snapshot| &snapshot.instances);
-        if instances.any(|other| other.spec.name == claim.name && other.id != claim.instance) {
+        let answered: Vec<Uuid> = snapshots.iter().map(|snapshot| snapshot.host.id).collect();
+        let conflicts = |id: Uuid, name: &str| name == claim.name && id != claim.instance;
+
+        let is_taken = instances.any(|other| conflicts(other.id, &other.spec.name))
+            || self
+                .instances_out_of_reach(&answered)
+                .any(|other| conflicts(other.id, &other.name));
+        if is_taken {
             return Err(InstanceError::NameTaken {
                 name: claim.name.clone(),
             }

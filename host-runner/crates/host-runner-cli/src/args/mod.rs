@@ -23,6 +23,7 @@ mod incident;
 mod instance;
 mod instance_settings;
 mod lesson;
+mod lost_instance;
 mod metrics;
 mod plan;
 mod pool;
@@ -104,6 +105,7 @@ pub use instance_settings::{
     InstanceEditArgs, InstanceRenameArgs, InstanceSettings, PortCommand, RestartArgs,
 };
 pub use lesson::{LessonCheckArgs, LessonCommand};
+pub use lost_instance::LostInstanceCommand;
 pub use metrics::MetricsArgs;
 pub use plan::{
     BalanceArgs, CommonPlanArgs, ConsolidateArgs, DrainArgs, PlaceArgs, PlanCommand, PolicyChoice,
@@ -299,6 +301,11 @@ pub enum Command {
     RecycleBin {
         #[command(subcommand)]
         command: RecycleBinCommand,
+    },
+    /// List or give up the instances that were lost with a removed host
+    LostInstance {
+        #[command(subcommand)]
+        command: LostInstanceCommand,
     },
     /// Manage backups, and restore instances or single files
     Backup {

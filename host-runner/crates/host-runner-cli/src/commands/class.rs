@@ -35,7 +35,7 @@ pub async fn run(
 ) -> Result<ExitCode, CommandError> {
     let roster = read_roster(&args.roster)?;
     let agent = AgentClient::connect(common, &args.target).await?;
-    let hosts = candidate_hosts(&agent, true).await?;
+    let hosts = candidate_hosts(&agent, true, &[]).await?;
     let mut template = match &args.template {
         Some(path) => read_template(path, &hosts)?,
         None => {

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
 
-use api::{ApiError, ErrorCode, Instance};
+use api::{ApiError, ErrorCode, Instance, Presence, RegisteredInstance};
 use uuid::Uuid;
 
 use super::client::{AgentClient, RequestError};
@@ -55,28 +55,44 @@ impl AgentClient {
         Ok(found)
     }
 
-    /// Like [`find_instance`](Self::find_instance), for destructive commands. Names are unique only per host,
-    /// so a name is refused while a host does not respond: the user may mean an instance on that host.
+    /// Like [`find_instance`](Self::find_instance), for destructive commands. Two hosts can have an instance of one
+    /// name, so a name is refused unless the register rules that out for the hosts that do not respond.
     pub(super) async fn find_instance_strict(&self, name: &str) -> Result<Located, RequestError> {
         let (instances, failures) = self.gather_instances().await?;
-        self.resolve_strict(&instances, &failures, name)
-    }
+        let found = self.resolve(&instances, &failures, name)?;
 
-    fn resolve_strict(
-        &self,
-        instances: &[Located],
-        failures: &[RequestError],
-        name: &str,
-    ) -> Result<Located, RequestError> {
-        let found = self.resolve(instances, failures, name)?;
-        let (id, host) = (found.instance.id, found.agent.host_name());
+        let id = found.instance.id;
         let Some(failure) = failures.first().filter(|_| name.parse::<Uuid>().ok() != Some(id)) else {
             return Ok(found);
         };
+
+        let is_namesake = |other: &RegisteredInstance| other.name == name && other.id != id;
+        if self
+            .existing_instances()
+            .await?
+            .is_some_and(|existing| !existing.iter().any(is_namesake))
+        {
+            return Ok(found);
+        }
+
+        let host = found.agent.host_name();
         let problem = format!(
             "another host may also have an instance named {name:?}; add --on {host}, or use the ID {id}"
         );
         Err(incomplete(&problem, failure))
+    }
+
+    /// Returns the instances that the pool's register lists as existing, or `None` if the connected agent predates it.
+    pub(super) async fn existing_instances(&self) -> Result<Option<Vec<RegisteredInstance>>, RequestError> {
+        let entry = self.entry_host();
+        match Box::pin(entry.client.registered_instances(&entry.context)).await {
+            Ok(mut registered) => {
+                registered.retain(|instance| instance.presence == Presence::Existing);
+                Ok(Some(registered))
+            }
+            Err(error) if error.to_api().code == ErrorCode::NoSuchEndpoint => Ok(None),
+            Err(error) => Err(entry.wrap_error(error)),
+        }
     }
 
     /// Returns the instances, and the errors of the hosts that did not list theirs.

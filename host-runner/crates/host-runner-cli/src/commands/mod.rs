@@ -35,6 +35,7 @@ mod instances;
 mod kubeconfig;
 mod lesson;
 mod lookup;
+mod lost_instance;
 mod manual;
 mod metrics;
 mod output;
@@ -182,6 +183,7 @@ async fn dispatch(cli: Cli, agent: Agent) -> ExitCode {
         Command::Snapshot { command } => Box::pin(snapshot::run(&cli.common, command)).await,
         Command::Replication { command } => Box::pin(replication::run(&cli.common, command)).await,
         Command::Replica { command } => Box::pin(replica::run(&cli.common, command)).await,
+        Command::LostInstance { command } => Box::pin(lost_instance::run(&cli.common, command)).await,
         Command::RecycleBin { command } => Box::pin(recycle_bin::run(&cli.common, command)).await,
         Command::Backup { command } => Box::pin(backup::run(&cli.common, command)).await,
         Command::Import { command } => Box::pin(import::run(&cli.common, command)).await,

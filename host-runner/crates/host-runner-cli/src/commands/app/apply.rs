@@ -10,9 +10,7 @@ use planner::placement::PolicyName;
 use super::status::{app_of, follow_deployment};
 use crate::args::{AppApplyArgs, CommonArgs, ProjectArgs};
 use crate::commands::client::{AgentClient, RequestError};
-use crate::commands::instance::{
-    USER_DATA_BYTES_MAX, candidate_hosts, check_names_are_unused, create_on_best,
-};
+use crate::commands::instance::{USER_DATA_BYTES_MAX, candidate_hosts, create_on_best};
 use crate::commands::instances::Located;
 use crate::commands::output::print_json;
 use crate::commands::table::{Align, Table};
@@ -117,8 +115,7 @@ async fn create(
     for disk in &mut spec.disks {
         disk.storage.clone_from(&args.storage);
     }
-    let hosts = candidate_hosts(entry, !entry.is_pinned()).await?;
-    check_names_are_unused(entry, &hosts, &[name]).await?;
+    let hosts = candidate_hosts(entry, !entry.is_pinned(), &[name]).await?;
     let policy = (hosts.len() > 1).then(|| PolicyName::Spread.into());
     let created = create_on_best(
         hosts,

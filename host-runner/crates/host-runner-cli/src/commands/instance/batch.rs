@@ -9,7 +9,8 @@ use planner::placement::{Policy, PolicyName};
 use pool_ops::batch::{Rollback, delete_if_exists};
 use uuid::Uuid;
 
-use super::create::{build_spec, candidate_hosts, check_names_are_unused, create_on};
+use super::create::{build_spec, create_on};
+use super::names::candidate_hosts;
 use super::placement::place_together;
 use crate::args::{CommonArgs, InstanceCreateArgs};
 use crate::commands::client::{AgentClient, RequestError};
@@ -27,8 +28,7 @@ pub(super) async fn run(common: &CommonArgs, args: InstanceCreateArgs) -> Result
     let agent = AgentClient::connect(common, &args.target).await?;
     let (waiter, is_json, start) = (Waiter::new(args.limit.timeout), args.output.json, !args.stopped);
     let policy = args.place.map(|choice| Policy::from(PolicyName::from(choice)));
-    let hosts = Box::pin(candidate_hosts(&agent, policy.is_some())).await?;
-    check_names_are_unused(&agent, &hosts, &names).await?;
+    let hosts = Box::pin(candidate_hosts(&agent, policy.is_some(), &names)).await?;
     let spec = Box::pin(build_spec(&agent, args, &hosts)).await?;
     let request_for = |name| CreateInstance {
         generation: 1,

@@ -13,6 +13,7 @@ use planner::placement::{Policy, PolicyName};
 use pool_ops::template_file;
 use uuid::Uuid;
 
+use super::names::candidate_hosts;
 use super::placement::rank_hosts;
 use crate::args::{CommonArgs, InstanceCreateArgs};
 use crate::commands::client::{AgentClient, RequestError};
@@ -61,44 +62,6 @@ pub(super) async fn run(common: &CommonArgs, args: InstanceCreateArgs) -> Result
     Ok(())
 }
 
-/// Returns the hosts that new instances may go to: all if the planner chooses, and otherwise only `agent`.
-pub(in crate::commands) async fn candidate_hosts(
-    agent: &AgentClient,
-    is_planned: bool,
-) -> Result<Vec<(AgentClient, HostSnapshot)>, RequestError> {
-    let fetch = async |host: &AgentClient| host.client.snapshot(&host.context).await;
-    if is_planned {
-        let remedy = "it may have an instance of this name, so choose a host with --on";
-        return agent.on_all_hosts(fetch, remedy).await;
-    }
-    let snapshot = agent.client.snapshot(&agent.context).await;
-    Ok(vec![(
-        agent.clone(),
-        snapshot.map_err(|err| agent.wrap_error(err))?,
-    )])
-}
-
-/// Refuses a name that a host of the pool uses. Otherwise a repeated command would create a second instance on
-/// another host. `known` are the candidate hosts; of the others, those that do not respond are skipped.
-pub(in crate::commands) async fn check_names_are_unused(
-    agent: &AgentClient,
-    known: &[(AgentClient, HostSnapshot)],
-    names: &[String],
-) -> Result<(), RequestError> {
-    let mut fetched = Vec::new();
-    if known.len() < agent.hosts().len() {
-        let fetch = async |host: &AgentClient| host.client.instances(&host.context).await;
-        fetched = Box::pin(agent.entry_host().on_each_host(fetch)).await?;
-    }
-    let known = known.iter().map(|(host, snapshot)| (host, &snapshot.instances));
-    for (host, instances) in known.chain(fetched.iter().map(|(host, instances)| (host, instances))) {
-        if let Some(taken) = instances.iter().find(|other| names.contains(&other.spec.name)) {
-            return Err(super::name_taken(&taken.spec.name, host));
-        }
-    }
-    Ok(())
-}
-
 /// Reads a template file whose image `hosts` have or can download by themselves.
 pub(in crate::commands) fn read_template(
     path: &Path,
@@ -131,10 +94,9 @@ pub(in crate::commands) fn read_template(
 
 async fn place_and_create(agent: &AgentClient, args: InstanceCreateArgs) -> Result<Located, RequestError> {
     let policy = args.place.map(|choice| Policy::from(PolicyName::from(choice)));
-    let hosts = candidate_hosts(agent, policy.is_some()).await?;
+    let hosts = candidate_hosts(agent, policy.is_some(), &args.names).await?;
     // A single host has nothing to compete with, and explains a refusal best itself.
     let policy = policy.filter(|_| hosts.len() > 1 || args.anti_affinity);
-    check_names_are_unused(agent, &hosts, &args.names).await?;
     let request = CreateInstance {
         generation: 1,
         start: !args.stopped,

@@ -10,6 +10,7 @@ mod file;
 mod history;
 mod lifecycle;
 mod migrate;
+mod names;
 mod placement;
 mod ports;
 mod selection;
@@ -23,11 +24,11 @@ use std::process::ExitCode;
 use api::{BootProgress, ConsoleLogin, ErrorCode, Instance, RunState};
 use uuid::Uuid;
 
-pub(super) use self::create::{
-    USER_DATA_BYTES_MAX, candidate_hosts, check_names_are_unused, create_on, create_on_best, read_template,
-};
+pub(super) use self::create::{USER_DATA_BYTES_MAX, create_on, create_on_best, read_template};
 pub(super) use self::exec::attach;
 use self::lifecycle::Action;
+pub(super) use self::names::candidate_hosts;
+use self::names::check_name_is_free;
 pub(super) use self::placement::place_together;
 pub(super) use self::ssh::GuestRoute;
 use super::client::{AgentClient, RequestError};
@@ -135,23 +136,6 @@ pub(super) async fn locate_strict(
     Ok(Box::pin(agent.find_instance_strict(name)).await?)
 }
 
-/// Refuses a name that another host uses. A host keeps names unique only among its own instances.
-async fn check_name_is_free(agent: &AgentClient, name: &str) -> Result<(), RequestError> {
-    let fetch = async |host: &AgentClient| host.client.instances(&host.context).await;
-    let remedy = "it may have an instance of that name, so limit the command to one host with --on";
-    for (host, instances) in agent.on_all_hosts(fetch, remedy).await? {
-        if instances.iter().any(|other| other.spec.name == name) {
-            return Err(name_taken(name, &host));
-        }
-    }
-    Ok(())
-}
-
-fn name_taken(name: &str, host: &AgentClient) -> RequestError {
-    let message = format!("an instance named {name} already exists on {}", host.host_name());
-    refusal(ErrorCode::NameTaken, message)
-}
-
 async fn list(common: &CommonArgs, args: InstanceListArgs) -> Result<(), CommandError> {
     let agent = AgentClient::connect(common, &args.target).await?;
     let instances = if args.all_hosts {
@@ -171,6 +155,7 @@ async fn list(common: &CommonArgs, args: InstanceListArgs) -> Result<(), Command
             "showing only {host}; --all-hosts or `millpondctl ls` lists the whole pool"
         ));
     }
+    Box::pin(super::lost_instance::warn_if_any(&agent)).await;
     if args.json {
         let items = (instances.iter()).map(|found| OnHost::new(&found.agent, &found.instance));
         return print_json(&items.collect::<Vec<_>>());
