@@ -63,6 +63,7 @@ fn ha_cluster(count: usize) -> Vec<ObservedHost> {
     let mut hosts = cluster(count);
     for host in &mut hosts {
         host.info.failover = Some(HaStatus {
+            start_failures: [].into(),
             voting: None,
             state: HaState::Ready,
             machines: (0..3).map(agent_id).collect(),

@@ -155,10 +155,14 @@ impl IncidentRecorder {
         seen.outages.retain(|id, _| seen.members.contains_key(id));
         seen.voters = (pool.store.as_ref()).map_or(Vec::new(), |store| store.machines.clone());
         seen.reports = self.reports(&host).await;
-        seen.announced = (self.mesh.remote_instances().into_iter())
-            .filter(|(_, remote)| remote.service.is_none())
-            .map(|(owner, remote)| (owner, remote.id, remote.name))
+        seen.register = self
+            .mesh
+            .instance_register
+            .list(pool)
+            .into_iter()
+            .map(|entry| (entry.id, entry))
             .collect();
+        seen.last_backups = self.backups.last_backup_times();
         seen.backup_jobs = (self.backups.jobs().jobs.into_iter())
             .filter_map(|job| Some((job.spec.target.machine?, job.spec.name)))
             .collect();

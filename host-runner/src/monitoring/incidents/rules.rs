@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use api::{
     AffectedInstance, AffectedState, FailedHostState, HaState, HaStatus, Incident, IncidentEvent,
-    IncidentEventKind, IncidentNotification, Instance, NamedHost, RemainingStep, RemainingStepKind, RunState,
-    SyncState, Timestamp,
+    IncidentEventKind, IncidentNotification, Instance, NamedHost, Presence, RegisteredInstance,
+    RemainingStep, RemainingStepKind, RunState, SyncState, Timestamp,
 };
 use planner::ha::{ClusterState, FAILOVER_DELAY, HaInstance, is_failover_suspended};
 use pool_ops::inventory::deduplicate_instances;
@@ -34,8 +34,10 @@ pub(super) struct Observation {
     pub(super) outages: BTreeMap<Uuid, Outage>,
     /// The hosts that responded.
     pub(super) reports: BTreeMap<Uuid, HostReport>,
-    /// The host, ID and name of each instance that other hosts have announced, except members of services.
-    pub(super) announced: Vec<(Uuid, Uuid, String)>,
+    /// The instance register, by ID.
+    pub(super) register: BTreeMap<Uuid, RegisteredInstance>,
+    /// When each host last backed up each instance, by instance and host.
+    pub(super) last_backups: BTreeMap<(Uuid, Uuid), Timestamp>,
     /// The target host and the name of each backup job that has such a target.
     pub(super) backup_jobs: Vec<(Uuid, String)>,
 }
@@ -76,9 +78,27 @@ impl Observation {
         Some(&self.store.as_ref()?.instances.get(&instance)?.value)
     }
 
-    /// Returns whether an instance that no host reports is certainly not on `host`.
-    fn rules_out(&self, host: Uuid) -> bool {
-        self.reports.contains_key(&host) || !self.members.contains_key(&host)
+    /// Returns what has become of an instance that no host reports, and that was last seen on `host`.
+    fn presence(&self, instance: Uuid, host: Uuid) -> Presence {
+        match self.register.get(&instance) {
+            Some(entry) => entry.presence,
+            // The register lacks an instance that was deleted long ago, or whose host failed before the upgrade.
+            None if self.reports.contains_key(&host) || !self.members.contains_key(&host) => {
+                Presence::Deleted
+            }
+            None => Presence::Existing,
+        }
+    }
+
+    /// Returns the time of the last backup on `failed_host`, if the failover went back behind it.
+    fn newer_backup_at(&self, instance: &Instance, failed_host: Uuid) -> Option<Timestamp> {
+        let failover = instance
+            .recovered
+            .filter(|failover| failover.from == failed_host && failover.lost_s != Some(0))?;
+
+        // The failed host's clock dates both the backup and the replica.
+        let backed_up_at = *self.last_backups.get(&(instance.id, failed_host))?;
+        (backed_up_at > failover.copied_at).then_some(backed_up_at)
     }
 }
 
@@ -120,6 +140,7 @@ fn open(number: u32, host: Uuid, outage: &Outage, seen: &Observation, placements
         state,
         host: seen.named(host),
         lost_s: None,
+        newer_backup_at: None,
         error: None,
         is_protected: false,
     };
@@ -130,9 +151,10 @@ fn open(number: u32, host: Uuid, outage: &Outage, seen: &Observation, placements
             instances.insert(*id, affected(*id, &instance.spec.name, state, *owner));
         }
     }
-    for (owner, id, name) in &seen.announced {
-        if *owner == host && !placements.contains_key(id) {
-            instances.insert(*id, affected(*id, name, AffectedState::NotProtected, host));
+    for (id, entry) in &seen.register {
+        let was_on_host = entry.host == host && entry.presence == Presence::Existing;
+        if was_on_host && !entry.is_disposable && !placements.contains_key(id) {
+            instances.insert(*id, affected(*id, &entry.name, AffectedState::NotProtected, host));
         }
     }
     for (id, entry) in seen.store.iter().flat_map(|store| &store.instances) {
@@ -269,6 +291,9 @@ fn advance_instance(
         let failover = instance.recovered.filter(|failover| failover.from == failed_host);
         affected.lost_s = failover.and_then(|failover| failover.lost_s);
     }
+    // Also in later passes, because the pool may learn of the backup only after the failover.
+    affected.newer_backup_at = seen.newer_backup_at(instance, failed_host);
+
     // The new owner has no replication settings until HA has settled the failover.
     let is_settled = entry.is_none_or(|entry| entry.owner.host == host && entry.failed_host.is_none());
     affected.is_protected = is_available(affected.state) && is_settled && is_protected(instance, seen);
@@ -283,15 +308,18 @@ fn advance_missing_instance(affected: &mut AffectedInstance, failed_host: Uuid, 
             AffectedState::Starting | AffectedState::StartFailed
         );
         let is_taken_over = is_available(affected.state) || (is_assigned && seen.store.is_some());
-        if seen.rules_out(if is_taken_over {
+        let last_host = if is_taken_over {
             affected.host.id
         } else {
             failed_host
-        }) {
-            affected.state = AffectedState::Gone;
-        } else if affected.state.is_pending() && !is_taken_over {
-            affected.state = AffectedState::FailoverSuspended;
-        }
+        };
+
+        affected.state = match seen.presence(affected.id, last_host) {
+            Presence::Deleted => AffectedState::Gone,
+            Presence::Lost => AffectedState::Lost,
+            _ if affected.state.is_pending() && !is_taken_over => AffectedState::FailoverSuspended,
+            _ => affected.state,
+        };
         return;
     };
     if is_available(affected.state) {
@@ -306,8 +334,15 @@ fn advance_missing_instance(affected: &mut AffectedInstance, failed_host: Uuid, 
     affected.state = if owner != failed_host {
         let is_overdue = |outage: &Outage| outage.duration > outage.failover_delay + START_TIMEOUT;
         let is_overdue = seen.outages.get(&failed_host).is_some_and(is_overdue);
-        let trouble = (seen.reports.get(&owner)).and_then(|report| report.ha.as_ref()?.trouble.clone());
-        affected.error = trouble.filter(|trouble| is_overdue || trouble.contains(&affected.name));
+        let status = seen.reports.get(&owner).and_then(|report| report.ha.as_ref());
+        affected.error = status.and_then(|status| {
+            let general_trouble = status.trouble.as_ref().filter(|_| is_overdue);
+            status
+                .start_failures
+                .get(&affected.id)
+                .or(general_trouble)
+                .cloned()
+        });
         match affected.error {
             Some(_) => AffectedState::StartFailed,
             None if seen.outages.contains_key(&owner) => AffectedState::ReplicaUnreachable,

@@ -92,6 +92,16 @@ impl Scenario {
             .value
     }
 
+    fn register(&mut self, id: Uuid, name: &str, presence: &str) {
+        let entry = json!({
+            "id": id, "name": name, "presence": presence, "host": ATLAS, "epoch": 0, "revision": 1,
+            "is_disposable": false, "created_at": at(0),
+        });
+        self.seen
+            .register
+            .insert(id, serde_json::from_value(entry).unwrap());
+    }
+
     fn report(&mut self, host: Uuid, instances: Vec<Instance>) {
         self.seen.reports.entry(host).or_default().instances = instances;
     }
@@ -211,20 +221,32 @@ fn instance_that_ha_cannot_restart_is_down_with_the_reason() {
     );
     let refuse = |pool: &mut Scenario| {
         (pool.entry().owner.host, pool.entry().failed_host) = (BOREA, Some(ATLAS));
-        let status = json!({"state": "ready", "machines": [], "trouble": "cannot start db on this host"});
+        let status =
+            json!({"state": "ready", "machines": [], "start_failures": {DB.to_string(): "no memory"}});
         pool.seen.reports.get_mut(&BOREA).unwrap().ha = serde_json::from_value(status).unwrap();
     };
     assert_eq!(state_after(refuse), AffectedState::StartFailed);
 }
 
 #[test]
+fn start_failure_is_not_attributed_to_an_instance_with_a_similar_name() {
+    let mut pool = Scenario::new();
+    pool.pass(8);
+
+    pool.entry().owner.host = BOREA;
+    pool.entry().failed_host = Some(ATLAS);
+    let status = json!({"state": "ready", "machines": [], "trouble": "cannot start db-2 on this host"});
+    pool.seen.reports.get_mut(&BOREA).unwrap().ha = serde_json::from_value(status).unwrap();
+
+    assert_eq!(pool.pass(30).instances[0].state, AffectedState::Starting);
+}
+
+#[test]
 fn unprotected_instances_and_lost_replicas_recover_with_the_host() {
     use AffectedState::{NotProtected, ReplicaLost, Resumed, Waiting};
     let (mut pool, scratch) = (Scenario::new(), Uuid::from_u128(11));
-    pool.seen.announced = vec![
-        (ATLAS, scratch, "scratch".to_owned()),
-        (ATLAS, DB, "db".to_owned()),
-    ];
+    pool.register(scratch, "scratch", "existing");
+    pool.register(DB, "db", "existing");
     pool.report(
         CYGNUS,
         vec![instance(
@@ -318,4 +340,38 @@ fn incidents_do_not_follow_a_host_into_another_pool() {
     assert_eq!(log.list(true), []);
     log.follow_pool(Uuid::from_u128(3), false);
     assert_eq!(log.list(false), []);
+}
+
+#[test]
+fn instance_that_is_lost_with_its_host_remains_to_do_until_it_is_given_up() {
+    let mut pool = Scenario::new();
+    pool.seen.store.as_mut().unwrap().instances.clear();
+    pool.register(DB, "db", "existing");
+    pool.pass(8);
+
+    pool.seen.members.remove(&ATLAS);
+    pool.register(DB, "db", "lost");
+    let incident = pool.pass(60);
+    assert_eq!(incident.instances[0].state, AffectedState::Lost);
+    assert_eq!(incident.remaining[0].kind, RemainingStepKind::RecoverInstances);
+
+    pool.register(DB, "db", "deleted");
+    assert_eq!(pool.pass(70).instances[0].state, AffectedState::Gone);
+}
+
+#[test]
+fn incident_names_a_backup_only_if_it_is_newer_than_the_replica() {
+    for (backed_up_at, is_newer) in [(1, false), (3, true)] {
+        let mut pool = Scenario::new();
+        pool.pass(8);
+
+        pool.entry().owner.host = BOREA;
+        let failover = json!({"from": ATLAS, "at": at(20), "copied_at": at(2), "lost_s": 5});
+        pool.report(BOREA, vec![instance(DB, "db", json!({"recovered": failover}))]);
+        pool.seen.last_backups.insert((DB, ATLAS), at(backed_up_at));
+        pool.seen.last_backups.insert((DB, BOREA), at(21));
+
+        let summary = summary_lines(&pool.pass(22), 5).concat();
+        assert_eq!(summary.contains("has newer data"), is_newer, "{summary}");
+    }
 }

@@ -84,7 +84,6 @@ impl ToSchema for EventCursor {}
 /// An event on a host.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema, TS)]
 #[serde(tag = "kind", rename_all = "snake_case")]
-#[expect(clippy::large_enum_variant, reason = "boxing would break the released type")]
 pub enum EventBody {
     /// An instance was created, or changed in anything other than its usage.
     InstanceChanged {

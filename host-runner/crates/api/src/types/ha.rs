@@ -1,5 +1,7 @@
 //! High availability (HA): automatic failover of instances when their host fails.
 
+use std::collections::BTreeMap;
+
 use serde::{Deserialize, Serialize};
 use ts_rs::TS;
 use utoipa::ToSchema;
@@ -41,6 +43,11 @@ pub struct HaStatus {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[ts(optional)]
     pub trouble: Option<String>,
+    /// Why this host cannot start the instances that failed over to it, by instance ID.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    #[ts(as = "Option<BTreeMap<Uuid, String>>", optional)]
+    #[schema(required = false)]
+    pub start_failures: BTreeMap<Uuid, String>,
 }
 
 /// State of HA on a host.

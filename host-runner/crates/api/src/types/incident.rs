@@ -38,7 +38,7 @@ pub struct Incident {
     pub resolved_at: Option<Timestamp>,
     /// Seconds until HA restarts the waiting instances. `null` if none is waiting.
     pub failover_in_s: Option<u32>,
-    /// The instances that were on the host or had their replica there, except members of services without HA.
+    /// The instances that were on the host or had their replica there, except stateless members of services without HA.
     pub instances: Vec<AffectedInstance>,
     /// What is left to do to be protected again, most urgent first.
     pub remaining: Vec<RemainingStep>,
@@ -92,6 +92,10 @@ pub struct AffectedInstance {
     pub host: NamedHost,
     /// Seconds of writes that the failover lost. `null` before a failover, and after a restore from backup.
     pub lost_s: Option<u32>,
+    /// Time of the last backup from before the failure, if it has newer data than the instance continued with.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[ts(optional)]
+    pub newer_backup_at: Option<Timestamp>,
     /// Why the start failed.
     pub error: Option<String>,
     /// Whether its replication and HA work again, as far as it has any.
@@ -122,7 +126,9 @@ pub enum AffectedState {
     FailoverSuspended,
     /// It is down, because the host of its replica cannot start it.
     StartFailed,
-    /// It was deleted, or removed together with its host.
+    /// It is down, because its host was removed. It can be restored, or given up.
+    Lost,
+    /// It was deleted or given up.
     Gone,
     /// A value added in a newer version.
     #[serde(other)]
@@ -144,6 +150,7 @@ impl AffectedState {
                 | Self::ReplicaUnreachable
                 | Self::FailoverSuspended
                 | Self::StartFailed
+                | Self::Lost
         )
     }
 }

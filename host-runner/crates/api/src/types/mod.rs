@@ -180,8 +180,8 @@ pub use replication::{
     ReplicationConfig, SharedFiles, StartMirror, StoredReplica, SyncState,
 };
 pub use restore_point::{
-    BACKUP_EXPIRY_DAYS_MAX, BackupExpiry, PinRestorePoint, RestorePoint, RestorePointList, RetentionReason,
-    sort_backups,
+    BACKUP_EXPIRY_DAYS_MAX, BackupExpiry, DIVERGED_BACKUP_DAYS, PinRestorePoint, RestorePoint,
+    RestorePointList, RetentionReason, sort_backups,
 };
 pub use restore_test::{
     JobRestoreTests, RESTORE_TEST_BOOT_TIMEOUT_S_MAX, RestoreTest, RestoreTestOutcome, RestoreTestSchedule,

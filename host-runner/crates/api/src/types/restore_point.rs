@@ -14,6 +14,8 @@ use super::backup_job::BackupDestination;
 
 /// Maximum number of days in a [`BackupExpiry`].
 pub const BACKUP_EXPIRY_DAYS_MAX: u32 = 36_500;
+/// How long after a lossy failover, a rollback or a restore the last backup before it is kept.
+pub const DIVERGED_BACKUP_DAYS: u32 = 30;
 
 /// When the backups expire that no job's retention covers. Body of `PUT /v1/backups/expiry`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, ToSchema, TS)]

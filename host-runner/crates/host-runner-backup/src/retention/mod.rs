@@ -13,7 +13,7 @@ pub(super) mod tests;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use api::{BackupExpiry, RetentionReason, Timestamp};
+use api::{BackupExpiry, DIVERGED_BACKUP_DAYS, RetentionReason, Timestamp};
 use uuid::Uuid;
 
 pub use self::calendar::JobPolicy;
@@ -21,8 +21,6 @@ pub use self::clock::ClockReadings;
 use super::restic::{RetentionOwner, StoredBackup};
 
 const DAY_MS: i64 = 24 * 3_600_000;
-/// How long after a lossy failover, a rollback or a restore the last backup before it is kept.
-const DIVERGED_DAYS: u32 = 30;
 
 /// Why an instance is no longer on a host of the pool.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -273,7 +271,7 @@ fn hold_diverged(candidates: &mut [Candidate]) {
 
         // The time counts from the start of the branch. The successor's own date would move on with each pruning.
         let since = branch_start(successor).unwrap_or_default().max(candidate.date);
-        let hold = Verdict::keep_for(RetentionReason::Diverged, since, DIVERGED_DAYS);
+        let hold = Verdict::keep_for(RetentionReason::Diverged, since, DIVERGED_BACKUP_DAYS);
         candidate.verdict = candidate.verdict.or_longer(hold);
     }
 }

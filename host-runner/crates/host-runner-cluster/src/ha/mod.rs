@@ -201,10 +201,10 @@ impl HaManager {
                 // A problem with the local etcd, such as its version, is more informative than a connection
                 // error.
                 let problem = self.store.health().error.or_else(|| problem.clone());
-                self.publish_status(HaState::Preparing, &empty, problem);
+                self.publish_status(HaState::Preparing, &empty, problem, start_failures);
             }
             HeartbeatStatus::NoQuorum(problem) => {
-                self.publish_status(HaState::CutOff, &empty, Some(problem.clone()));
+                self.publish_status(HaState::CutOff, &empty, Some(problem.clone()), start_failures);
             }
             HeartbeatStatus::Acknowledged(ack) => {
                 if let Err(error) = self.reconcile(ack, start_failures).await {
@@ -558,10 +558,16 @@ impl HaManager {
                 .cloned()
                 .or_else(|| self.store.health().error)
         };
-        self.publish_status(HaState::Ready, assessment, problem);
+        self.publish_status(HaState::Ready, assessment, problem, start_failures);
     }
 
-    fn publish_status(&self, state: HaState, assessment: &HaAssessment, problem: Option<String>) {
+    fn publish_status(
+        &self,
+        state: HaState,
+        assessment: &HaAssessment,
+        problem: Option<String>,
+        start_failures: &StartFailures,
+    ) {
         let store = self.host_info.cluster_config().ok().and_then(|pool| pool.store);
         let hosts = store.map_or(Vec::new(), |store| store.machines);
         self.host_info
@@ -572,6 +578,7 @@ impl HaManager {
                 decides: assessment.leader,
                 silent: assessment.unreachable.clone(),
                 trouble: problem,
+                start_failures: start_failures.clone(),
             }));
     }
 

@@ -1,8 +1,8 @@
 //! Describes incidents in English, for notifications and the CLI.
 
 use api::{
-    AffectedInstance, AffectedState, FailedHostState, Incident, IncidentEvent, IncidentEventKind,
-    RemainingStep, RemainingStepKind,
+    AffectedInstance, AffectedState, DIVERGED_BACKUP_DAYS, FailedHostState, Incident, IncidentEvent,
+    IncidentEventKind, RemainingStep, RemainingStepKind,
 };
 
 use super::names::{list_names, sanitize};
@@ -102,10 +102,22 @@ fn describe_instance(instance: &AffectedInstance) -> String {
             let cause = sanitize(instance.error.as_deref().unwrap_or("unknown cause"));
             format!("is down: it did not start on {host} ({cause})")
         }
+        (AffectedState::Lost, _) => "was lost with its host: restore it, or give it up".to_owned(),
         (AffectedState::Gone, _) => "is no longer in the pool".to_owned(),
         (AffectedState::Unknown, _) => "is in a state of a newer version".to_owned(),
     };
-    format!("{} {progress}.", sanitize(&instance.name))
+
+    let newer_backup = instance.newer_backup_at.map(|at| {
+        format!(
+            " Its backup of {:.0} has newer data, and is kept for at least {DIVERGED_BACKUP_DAYS} days.",
+            at.0
+        )
+    });
+    format!(
+        "{} {progress}.{}",
+        sanitize(&instance.name),
+        newer_backup.unwrap_or_default()
+    )
 }
 
 fn describe_step(step: &RemainingStep) -> String {
