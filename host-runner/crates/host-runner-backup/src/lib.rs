@@ -24,6 +24,7 @@ mod browse;
 mod catalog;
 mod ceph_placement;
 mod cluster_metadata;
+mod coverage;
 mod diagnostics;
 mod error;
 mod group_firewall;

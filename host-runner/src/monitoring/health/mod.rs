@@ -204,9 +204,7 @@ impl HealthMonitor {
                 failed_instances: self.failed_instances().await,
                 memory_shortages: self.registry.read(memory_shortages).await,
                 network: latest(&mut network),
-                backups: (self.backups.as_ref()).map_or(Vec::new(), |backups| {
-                    [backups.problems(), backups.restore_test_problems()].concat()
-                }),
+                backups: self.backup_problems().await,
                 unreachable_hosts: latest(&mut unreachable_hosts),
                 replication: [latest(&mut replication), latest(&mut voters)].concat(),
                 ups: latest(&mut ups),
@@ -228,6 +226,18 @@ impl HealthMonitor {
             // Publish again to include the delivery result.
             self.publish(detected);
         }
+    }
+
+    async fn backup_problems(&self) -> Vec<Problem> {
+        let Some(backups) = &self.backups else {
+            return Vec::new();
+        };
+        [
+            backups.coverage_problems().await,
+            backups.problems(),
+            backups.restore_test_problems(),
+        ]
+        .concat()
     }
 
     fn publish(&self, problems: Vec<Problem>) {

@@ -133,6 +133,16 @@ pub enum Problem {
         /// Number of instances without a recent backup.
         instances: u32,
     },
+    /// A backup job selects instances of this host, but nothing backs them up, as when this host is the job's target.
+    InstancesNotBackedUp {
+        /// Names of the instances.
+        instances: Vec<String>,
+    },
+    /// The pool has lost instances. One host reports this for the pool; `GET /v1/lost-instances` has the details.
+    InstancesLost {
+        /// Names of the instances.
+        instances: Vec<String>,
+    },
     /// Old backups cannot be pruned and keep using space.
     BackupsStay {
         /// The backup target.
@@ -281,6 +291,8 @@ impl Problem {
             | Self::RestartPending
             | Self::HaVotersMissing { .. }
             | Self::HaVoterFailing { .. }
+            | Self::InstancesNotBackedUp { .. }
+            | Self::InstancesLost { .. }
             | Self::RestoreTestsOverdue { .. }
             | Self::LedgerDamaged { .. }
             | Self::AgentErrors { .. }

@@ -48,6 +48,11 @@ pub struct Placement {
 }
 
 impl Placement {
+    /// Returns whether the instance belongs to a service that replaces it, data included, whenever it needs to.
+    pub fn is_stateless_member(&self) -> bool {
+        self.service.is_some() && !self.keeps_data
+    }
+
     /// Allowed number of affinity rules per instance.
     pub const AFFINITIES: Bounds = Bounds { min: 0, max: 16 };
 

@@ -171,6 +171,8 @@ fn summary(problem: &Problem) -> String {
         Problem::InstanceFailed { name, .. } => format!("{} has failed", sanitize(name)),
         Problem::DuplicateAddress { address, .. } => format!("instances share the address {address}"),
         Problem::BackupsLate { .. } => "backups are overdue".to_owned(),
+        Problem::InstancesNotBackedUp { .. } => "instances are not backed up".to_owned(),
+        Problem::InstancesLost { .. } => "the pool has lost instances".to_owned(),
         Problem::BackupsStay { .. } => "old backups cannot be pruned".to_owned(),
         Problem::OffsiteCopyFailing { job, .. } => {
             format!("the off-site copy of {} is failing", sanitize(job))
@@ -249,6 +251,10 @@ fn details(problem: &Problem) -> String {
                 sanitize(folder)
             )
         }
+        Problem::InstancesNotBackedUp { instances } => {
+            format!("Affected: {}. This host cannot use their job's target. Migrate them, or change the target.", list_names(instances))
+        }
+        Problem::InstancesLost { instances } => format!("Restore or give up {}; see `millpondctl lost-instance list`.", list_names(instances)),
         Problem::BackupsStay { folder } => {
             format!("They are using up space in {}. See the desktop app for the cause.", sanitize(folder))
         }

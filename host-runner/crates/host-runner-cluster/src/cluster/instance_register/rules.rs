@@ -46,13 +46,12 @@ pub struct Sighting {
 
 impl Sighting {
     pub fn new(claim: OwnershipClaim, spec: &InstanceSpec) -> Self {
-        let is_stateless_member = spec.placement.service.is_some() && !spec.placement.keeps_data;
         Self {
             claim,
             deleted_at: None,
             name: spec.name.clone(),
             group: spec.placement.group.clone(),
-            is_disposable: is_stateless_member || api::is_throwaway(claim.instance),
+            is_disposable: spec.placement.is_stateless_member() || api::is_throwaway(claim.instance),
         }
     }
 
