@@ -39,6 +39,7 @@ const DOMAINS: [(&str, &[&str]); 4] = [
             "apps",
             "certificates",
             "web_console",
+            "protection",
             "replacement",
             "self_test",
             "monitoring",

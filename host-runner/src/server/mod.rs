@@ -56,6 +56,7 @@ mod pool_moves;
 mod power;
 mod preconditions;
 mod prometheus;
+mod protection;
 mod query;
 mod quotas;
 mod records;

@@ -9,8 +9,8 @@ use super::{
     containers, downloads, events, exports, firewall, guest_session, ha, handlers, hardware, history,
     host_replacement, hosted_backups, instance_register, live_migration, log, membership, metrics, mirrors,
     name_claims, notifications, openapi, overcommit, ownership, plans, pool_moves, power, prometheus,
-    records, replication, restore_points, restore_tests, screen, self_test, services, snapshots, stacks,
-    storage_pools, tasks, tokens, updates, ups, users, vm_imports, web_console,
+    protection, records, replication, restore_points, restore_tests, screen, self_test, services, snapshots,
+    stacks, storage_pools, tasks, tokens, updates, ups, users, vm_imports, web_console,
 };
 
 pub type Route = (&'static Operation, MethodRouter<ApiState>);
@@ -227,6 +227,7 @@ pub fn for_administrators() -> Vec<Route> {
         EXCHANGE_REMOTE_TARGETS => backup_targets::exchange,
         SET_OFFSITE_COPY => backup_targets::set_offsite_copy,
         DISABLE_OFFSITE_COPY => backup_targets::disable_offsite_copy,
+        PREVIEW_PROTECTION => protection::preview,
         GET_RESTORE_POINTS => restore_points::list,
         PIN_RESTORE_POINT => restore_points::pin,
         DELETE_RESTORE_POINT => restore_points::delete,

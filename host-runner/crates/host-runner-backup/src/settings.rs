@@ -173,8 +173,7 @@ impl BackupSettings {
 pub fn is_selected(selection: Option<&BackupSelection>, record: &InstanceRecord) -> bool {
     // "All instances" means those of the user.
     selection.map_or(!api::is_throwaway(record.id), |only| {
-        let group = record.spec.placement.group.as_ref();
-        only.instances.contains(&record.id) || group.is_some_and(|group| only.groups.contains(group))
+        only.includes(record.id, record.spec.placement.group.as_ref())
     })
 }
 

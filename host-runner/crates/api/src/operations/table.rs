@@ -1691,6 +1691,15 @@ macro_rules! tables { ($expand:ident) => {
             responses: 200, 409 "There is no such job";
         }
 
+        /// Compares each instance's protection before and after a change to the pool, without making the change.
+        ///
+        /// To verify the outcome, preview an empty change afterwards and compare the `instances` of both responses.
+        PREVIEW_PROTECTION: POST "/v1/protection/preview" () body(&PoolChange) -> ProtectionPreview {
+            client: preview_protection "compare the instances' protection" desktop;
+            with: timeout(SURVEY_TIMEOUT), body_bytes_max(ITEM_BYTES_MAX), large();
+            responses: 200;
+        }
+
         /// Lists the restore points of all instances, newest first.
         ///
         /// Every host on the cluster network has the whole list, including the backups of failed and removed hosts. It needs

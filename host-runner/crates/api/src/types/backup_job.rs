@@ -61,6 +61,13 @@ pub struct BackupSelection {
     pub groups: Vec<String>,
 }
 
+impl BackupSelection {
+    /// Returns whether an instance is selected, by its ID or by its group.
+    pub fn includes(&self, id: Uuid, group: Option<&String>) -> bool {
+        self.instances.contains(&id) || group.is_some_and(|group| self.groups.contains(group))
+    }
+}
+
 /// What a backup job backs up, when, where to, and for how long.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema, TS)]
 pub struct BackupJobSpec {

@@ -6,6 +6,7 @@ use utoipa::ToSchema;
 use uuid::Uuid;
 
 use super::Timestamp;
+use super::protection::ProtectionLoss;
 use crate::ApiError;
 
 /// Body of `PUT /v1/host-replacement` and of its preview.
@@ -34,6 +35,11 @@ pub struct ReplacementPreview {
     pub backup_jobs: Vec<String>,
     /// Whether the new host becomes a voting host in its place.
     pub moves_vote: bool,
+    /// What the replacement takes from the instances' protection, the gravest first.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[ts(as = "Option<Vec<ProtectionLoss>>", optional)]
+    #[schema(required = false)]
+    pub losses: Vec<ProtectionLoss>,
     /// Why the replacement cannot start.
     pub obstacle: Option<ApiError>,
 }
@@ -45,6 +51,10 @@ pub struct PendingFailover {
     pub name: String,
     /// Point in time of the replica's data.
     pub taken_at: Timestamp,
+    /// Time of the instance's last backup, if that has newer data than the replica.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[ts(optional)]
+    pub newer_backup_at: Option<Timestamp>,
 }
 
 /// Body of `POST /v1/failover/recovery`.

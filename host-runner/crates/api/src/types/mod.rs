@@ -41,6 +41,7 @@ mod plan;
 mod pool;
 mod pool_move;
 mod prometheus;
+mod protection;
 mod record;
 mod replication;
 mod restore_point;
@@ -171,6 +172,7 @@ pub use pool_move::{
 pub use prometheus::{
     EnableMetricsListener, METRICS_PORT_DEFAULT, MetricsListenerStatus, prometheus_scrape_config,
 };
+pub use protection::{InstanceProtection, PoolChange, ProtectionLoss, ProtectionPreview, Safeguard};
 pub use record::{PoolRecord, RECORD_BYTES_MAX, RecordQuery, RecordSet};
 pub use replication::{
     InstanceMigration, InstancePresence, InstanceReplication, MigrateInstance, MigrationChannel,

@@ -94,7 +94,7 @@ impl BackupManager {
     }
 
     /// Merges the catalogs of those peers that respond.
-    pub(crate) async fn fetch_catalogs(&self, peers: &[Uuid]) {
+    pub async fn fetch_catalogs(&self, peers: &[Uuid]) {
         let known = &self.catalog.store.get().shared.versions();
         let requests = peers.iter().map(|&peer| async move {
             let Ok(client) = self.replication.client(peer) else {

@@ -40,10 +40,12 @@ impl BackupManager {
         join_all(probes).await.into_iter().flatten().collect()
     }
 
-    /// Asks the hosts that are up, and returns those that find each repository, by its key.
-    async fn survey_folders(&self) -> BTreeMap<String, BTreeSet<Uuid>> {
-        let peers = self.replication.cluster_network().reachable_peers().into_iter();
-        let requests = peers.map(|(host, client)| async move {
+    /// Asks this host and `hosts`, and returns those that find each repository, by its key.
+    async fn survey_folders(&self, hosts: &[Uuid]) -> BTreeMap<String, BTreeSet<Uuid>> {
+        let mut peers = self.replication.cluster_network().reachable_peers();
+        peers.retain(|(host, _)| hosts.contains(host));
+
+        let requests = peers.into_iter().map(|(host, client)| async move {
             let keys = client.repositories_in_reach(&RequestContext::generate()).await;
             (host, keys.unwrap_or_default())
         });
@@ -60,8 +62,9 @@ impl BackupManager {
     }
 
     /// Lists the restore points, newest first, each with the hosts that it depends on.
-    pub async fn survey_restore_points(&self) -> Vec<(BackupInfo, RepositoryReach)> {
-        let finders = self.survey_folders().await;
+    pub async fn survey_restore_points(&self, responding: &[Uuid]) -> Vec<(BackupInfo, RepositoryReach)> {
+        Box::pin(self.fetch_catalogs(responding)).await;
+        let finders = self.survey_folders(responding).await;
         let reach = |listing: &Listing| match listing.destination.machine {
             Some(host) => RepositoryReach::Hosted(host),
             // What nobody finds now is with its owner, which may be down.
@@ -99,14 +102,10 @@ impl BackupManager {
             return;
         }
 
-        let finders = self.survey_folders().await;
+        let finders = self.survey_folders(&self.peers()).await;
         self.catalog.store.update_or_log(|catalog| {
             for key in in_doubt {
-                // The connection to a host outlasts its removal by a moment.
-                let is_found = finders
-                    .get(&key)
-                    .is_some_and(|hosts| !hosts.is_subset(&catalog.removed_hosts));
-                let whereabouts = if is_found {
+                let whereabouts = if finders.contains_key(&key) {
                     Whereabouts::Reachable
                 } else {
                     Whereabouts::LeftBehind

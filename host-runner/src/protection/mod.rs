@@ -1,0 +1,139 @@
+//! Compares each instance's protection before and after a change to the pool: the removal or replacement of a host, a
+//! drain, or another backup target.
+
+mod model;
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use api::client::RequestContext;
+use api::{
+    ApiError, BackupJobStatus, BackupStatus, ErrorCode, HostSnapshot, PoolChange, Presence, ProtectionPreview,
+};
+use futures::future::join_all;
+use pool_ops::inventory::deduplicate_instances;
+use uuid::Uuid;
+
+use self::model::{BackupPlan, ModelInstance, PoolModel};
+use crate::backup::BackupManager;
+use crate::cluster::mesh::ClusterNetwork;
+
+const PEER_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// Previews a change. `snapshots` are those of the hosts that respond.
+pub async fn preview(
+    network: &ClusterNetwork,
+    backups: &BackupManager,
+    snapshots: &[HostSnapshot],
+    change: &PoolChange,
+) -> Result<ProtectionPreview, ApiError> {
+    Ok(Box::pin(observe(network, backups, snapshots))
+        .await?
+        .preview(change))
+}
+
+async fn observe(
+    network: &ClusterNetwork,
+    backups: &BackupManager,
+    snapshots: &[HostSnapshot],
+) -> Result<PoolModel, ApiError> {
+    let pool = network.host_info().cluster_config();
+    let pool = pool.map_err(|error| ApiError::new(ErrorCode::Internal, error.to_string()))?;
+    let responding: Vec<Uuid> = snapshots.iter().map(|snapshot| snapshot.host.id).collect();
+
+    let (restore_points, mut statuses) = tokio::join!(
+        backups.survey_restore_points(&responding),
+        backup_statuses_of_peers(network, &responding)
+    );
+    let mut own_status = backups.status().await;
+    let jobs = own_status.jobs.take().unwrap_or_default();
+    statuses.push((network.host_info().current().id, own_status));
+
+    Ok(PoolModel {
+        members: pool.active_members().map(|member| member.machine).collect(),
+        responding,
+        instances: instances(network, snapshots),
+        jobs: jobs
+            .into_iter()
+            .map(|status| (status.job.id, job_plan(status)))
+            .collect(),
+        host_settings: statuses
+            .into_iter()
+            .filter_map(|(host, status)| Some((host, host_plan(status)?)))
+            .collect(),
+        restore_points,
+    })
+}
+
+/// Takes the instances from the register, and what a host reports itself in preference to that.
+fn instances(network: &ClusterNetwork, snapshots: &[HostSnapshot]) -> BTreeMap<Uuid, ModelInstance> {
+    let mut instances = BTreeMap::new();
+
+    for entry in network.registered_instances() {
+        let is_reported = snapshots.iter().any(|snapshot| snapshot.host.id == entry.host);
+        if entry.presence != Presence::Deleted && !entry.is_disposable && !is_reported {
+            let instance = ModelInstance {
+                name: entry.name,
+                group: entry.group,
+                host: entry.host,
+                replica_host: None,
+            };
+            instances.insert(entry.id, instance);
+        }
+    }
+
+    let reported = snapshots.iter().flat_map(|snapshot| {
+        snapshot
+            .instances
+            .iter()
+            .map(|instance| (snapshot.host.id, instance))
+    });
+    for (host, instance) in deduplicate_instances(reported) {
+        let spec = &instance.spec;
+        let has_data = !spec.disks.is_empty() && !spec.placement.is_stateless_member();
+        if has_data && !api::is_throwaway(instance.id) {
+            let described = ModelInstance {
+                name: spec.name.clone(),
+                group: spec.placement.group.clone(),
+                host,
+                replica_host: instance.copy.as_ref().map(|copy| copy.machine),
+            };
+            instances.insert(instance.id, described);
+        }
+    }
+    instances
+}
+
+async fn backup_statuses_of_peers(network: &ClusterNetwork, hosts: &[Uuid]) -> Vec<(Uuid, BackupStatus)> {
+    let fetch = |host: Uuid| async move {
+        let client = network.client(host)?.for_host(host);
+        let context = RequestContext::generate();
+        let status = tokio::time::timeout(PEER_TIMEOUT, client.backups(&context)).await;
+        Some((host, status.ok()?.ok()?))
+    };
+    join_all(hosts.iter().copied().map(fetch))
+        .await
+        .into_iter()
+        .flatten()
+        .collect()
+}
+
+fn job_plan(status: BackupJobStatus) -> BackupPlan {
+    let spec = status.job.spec;
+    BackupPlan {
+        selection: spec.selection,
+        target: spec.target,
+        offsite: status.offsite.map(|offsite| offsite.copy.target),
+        is_paused: spec.is_paused,
+    }
+}
+
+fn host_plan(status: BackupStatus) -> Option<BackupPlan> {
+    let config = status.keep?;
+    Some(BackupPlan {
+        target: config.destination(),
+        selection: config.only,
+        offsite: None,
+        is_paused: false,
+    })
+}

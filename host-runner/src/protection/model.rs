@@ -1,0 +1,348 @@
+//! What the protection of instances depends on, and how a change alters it. Performs no I/O.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use api::{
+    BackupDestination, BackupInfo, BackupSelection, InstanceProtection, PoolChange, ProtectionPreview,
+    Safeguard, Timestamp,
+};
+use uuid::Uuid;
+
+use crate::backup::RepositoryReach;
+
+#[derive(Debug)]
+pub struct ModelInstance {
+    pub name: String,
+    pub group: Option<String>,
+    /// A former member, if the instance is lost.
+    pub host: Uuid,
+    pub replica_host: Option<Uuid>,
+}
+
+/// A backup job, or a host's own settings.
+#[derive(Debug)]
+pub struct BackupPlan {
+    pub selection: Option<BackupSelection>,
+    pub target: BackupDestination,
+    pub offsite: Option<BackupDestination>,
+    pub is_paused: bool,
+}
+
+#[derive(Debug)]
+pub struct PoolModel {
+    pub members: BTreeSet<Uuid>,
+    pub responding: Vec<Uuid>,
+    pub instances: BTreeMap<Uuid, ModelInstance>,
+    pub jobs: BTreeMap<Uuid, BackupPlan>,
+    pub host_settings: BTreeMap<Uuid, BackupPlan>,
+    /// Newest first.
+    pub restore_points: Vec<(BackupInfo, RepositoryReach)>,
+}
+
+impl PoolModel {
+    pub fn preview(mut self, change: &PoolChange) -> ProtectionPreview {
+        // A host can be replaced after its removal, and the preview still names what was lost with it.
+        self.members.extend(change.removed_host);
+        let before = self.protection();
+
+        self.move_instances(&change.destinations);
+        for (job, target) in &change.job_targets {
+            self.change_target(*job, target);
+        }
+        if let Some(host) = change.removed_host {
+            self.members.remove(&host);
+            if let Some(successor) = change.successor {
+                self.hand_over(host, successor);
+            }
+        }
+
+        ProtectionPreview::new(&before, self.protection())
+    }
+
+    fn move_instances(&mut self, destinations: &BTreeMap<Uuid, Uuid>) {
+        for (id, instance) in &mut self.instances {
+            let Some(&destination) = destinations.get(id) else {
+                continue;
+            };
+
+            // A migration to the replica's host reverses the replication.
+            if instance.replica_host == Some(destination) {
+                instance.replica_host = Some(instance.host);
+            }
+            instance.host = destination;
+        }
+    }
+
+    fn change_target(&mut self, job: Uuid, target: &BackupDestination) {
+        let previous = self.jobs.get(&job).map(|plan| plan.target.clone());
+        for plan in self.jobs.values_mut() {
+            if previous.as_ref() == Some(&plan.target) {
+                plan.target.clone_from(target);
+            }
+        }
+    }
+
+    /// Gives the successor what the `old` host stored for others.
+    fn hand_over(&mut self, old: Uuid, successor: Uuid) {
+        for instance in self.instances.values_mut() {
+            if instance.replica_host == Some(old) {
+                instance.replica_host = self.members.iter().copied().find(|host| *host != instance.host);
+            }
+        }
+
+        for plan in self.jobs.values_mut().chain(self.host_settings.values_mut()) {
+            for target in plan.offsite.iter_mut().chain([&mut plan.target]) {
+                if target.machine == Some(old) {
+                    target.machine = Some(successor);
+                }
+            }
+        }
+
+        let can_copy = self.responding.contains(&old);
+        for (_, reach) in &mut self.restore_points {
+            if can_copy && *reach == RepositoryReach::Hosted(old) {
+                *reach = RepositoryReach::Hosted(successor);
+            }
+        }
+    }
+
+    fn protection(&self) -> Vec<InstanceProtection> {
+        let mut safeguards: BTreeMap<Uuid, (&str, Vec<Safeguard>)> = self
+            .instances
+            .iter()
+            .map(|(id, instance)| (*id, (instance.name.as_str(), self.safeguards(*id, instance))))
+            .collect();
+
+        let mut backup_times = BTreeMap::<Uuid, Vec<Timestamp>>::new();
+        for (backup, reach) in &self.restore_points {
+            // A deleted instance can still lose its backups.
+            safeguards
+                .entry(backup.instance)
+                .or_insert((&backup.name, Vec::new()));
+            if self.reaches(reach) {
+                backup_times
+                    .entry(backup.instance)
+                    .or_default()
+                    .push(backup.taken_at);
+            }
+        }
+
+        let mut protection = Vec::new();
+        for (id, (name, mut safeguards)) in safeguards {
+            let times = backup_times.remove(&id).unwrap_or_default();
+            safeguards.extend(times.first().map(|_| Safeguard::RestorePoints));
+            protection.push(InstanceProtection {
+                id,
+                name: name.to_owned(),
+                is_deleted: !self.instances.contains_key(&id),
+                safeguards,
+                restore_points: u32::try_from(times.len()).unwrap_or(u32::MAX),
+                last_backup_at: times.first().copied(),
+            });
+        }
+        protection
+    }
+
+    /// Returns what an instance has, apart from restore points.
+    fn safeguards(&self, id: Uuid, instance: &ModelInstance) -> Vec<Safeguard> {
+        if !self.members.contains(&instance.host) {
+            return Vec::new();
+        }
+
+        // A host has one repository, so its own settings rule out the jobs that have another target.
+        let own = self.host_settings.get(&instance.host);
+        let jobs = self
+            .jobs
+            .values()
+            .filter(|job| own.is_none_or(|own| own.target == job.target));
+        let plans: Vec<&BackupPlan> = jobs
+            .chain(own)
+            .filter(|plan| !plan.is_paused && self.serves(&plan.target, instance.host))
+            .filter(|plan| {
+                plan.selection
+                    .as_ref()
+                    .is_none_or(|only| only.includes(id, instance.group.as_ref()))
+            })
+            .collect();
+        let mut offsite_targets = plans.iter().filter_map(|plan| plan.offsite.as_ref());
+
+        let conditions = [
+            (Safeguard::Host, true),
+            (Safeguard::ScheduledBackups, !plans.is_empty()),
+            (
+                Safeguard::OffsiteCopy,
+                offsite_targets.any(|target| self.serves(target, instance.host)),
+            ),
+            (
+                Safeguard::Replica,
+                instance
+                    .replica_host
+                    .is_some_and(|host| self.members.contains(&host)),
+            ),
+        ];
+        conditions
+            .into_iter()
+            .filter_map(|(safeguard, holds)| holds.then_some(safeguard))
+            .collect()
+    }
+
+    /// Returns whether a host can back up to a target. No host stores its own backups.
+    fn serves(&self, target: &BackupDestination, host: Uuid) -> bool {
+        target
+            .machine
+            .is_none_or(|target| target != host && self.members.contains(&target))
+    }
+
+    fn reaches(&self, reach: &RepositoryReach) -> bool {
+        match reach {
+            RepositoryReach::Remote => true,
+            RepositoryReach::Hosted(host) => self.members.contains(host),
+            RepositoryReach::Folder(hosts) => !hosts.is_disjoint(&self.members),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use Safeguard::{Host, OffsiteCopy, Replica, RestorePoints, ScheduledBackups};
+
+    use super::*;
+
+    const OWNER: Uuid = Uuid::from_u128(1);
+    const STANDBY: Uuid = Uuid::from_u128(2);
+    const VAULT: Uuid = Uuid::from_u128(3);
+    const SPARE: Uuid = Uuid::from_u128(4);
+    const DB: Uuid = Uuid::from_u128(10);
+    const JOB: Uuid = Uuid::from_u128(20);
+
+    fn on_host(host: Uuid) -> BackupDestination {
+        BackupDestination {
+            folder: String::new(),
+            machine: Some(host),
+        }
+    }
+
+    /// `db` replicates to the standby host, and has a backup in the vault.
+    fn pool() -> PoolModel {
+        let db = ModelInstance {
+            name: "db".to_owned(),
+            group: None,
+            host: OWNER,
+            replica_host: Some(STANDBY),
+        };
+        let job = BackupPlan {
+            selection: None,
+            target: on_host(VAULT),
+            offsite: None,
+            is_paused: false,
+        };
+        let backup = BackupInfo {
+            backup: "1".to_owned(),
+            machine: OWNER,
+            machine_name: String::new(),
+            instance: DB,
+            name: "db".to_owned(),
+            taken_at: Timestamp::default(),
+        };
+
+        PoolModel {
+            members: [OWNER, STANDBY, VAULT, SPARE].into(),
+            responding: vec![OWNER, STANDBY, VAULT, SPARE],
+            instances: [(DB, db)].into(),
+            jobs: [(JOB, job)].into(),
+            host_settings: BTreeMap::new(),
+            restore_points: vec![(backup, RepositoryReach::Hosted(VAULT))],
+        }
+    }
+
+    fn losses(pool: PoolModel, change: &PoolChange) -> Vec<Safeguard> {
+        pool.preview(change)
+            .losses
+            .iter()
+            .map(|loss| loss.safeguard)
+            .collect()
+    }
+
+    fn removal(host: Uuid, successor: Option<Uuid>) -> PoolChange {
+        PoolChange {
+            removed_host: Some(host),
+            successor,
+            ..PoolChange::default()
+        }
+    }
+
+    fn migration(host: Uuid) -> PoolChange {
+        PoolChange {
+            destinations: [(DB, host)].into(),
+            ..PoolChange::default()
+        }
+    }
+
+    #[test]
+    fn removal_names_what_depended_on_the_host() {
+        assert_eq!(losses(pool(), &removal(OWNER, None)), [Host]);
+        assert_eq!(losses(pool(), &removal(STANDBY, None)), [Replica]);
+        assert_eq!(
+            losses(pool(), &removal(VAULT, None)),
+            [RestorePoints, ScheduledBackups]
+        );
+        assert_eq!(losses(pool(), &removal(SPARE, None)), []);
+
+        let mut with_copy = pool();
+        with_copy.jobs.get_mut(&JOB).unwrap().offsite = Some(on_host(SPARE));
+        assert_eq!(losses(with_copy, &removal(SPARE, None)), [OffsiteCopy]);
+    }
+
+    #[test]
+    fn successor_takes_over_the_backups_of_a_host_that_responds() {
+        assert_eq!(losses(pool(), &removal(VAULT, Some(SPARE))), []);
+
+        let mut failed = pool();
+        failed.responding.retain(|host| *host != VAULT);
+        assert_eq!(losses(failed, &removal(VAULT, Some(SPARE))), [RestorePoints]);
+    }
+
+    #[test]
+    fn instance_that_meets_its_backup_target_is_no_longer_backed_up() {
+        let new_target = PoolChange {
+            job_targets: [(JOB, on_host(OWNER))].into(),
+            ..PoolChange::default()
+        };
+
+        for change in [migration(VAULT), removal(VAULT, Some(OWNER)), new_target] {
+            assert_eq!(losses(pool(), &change), [ScheduledBackups]);
+        }
+        assert_eq!(losses(pool(), &migration(STANDBY)), []);
+    }
+
+    #[test]
+    fn own_settings_of_a_host_do_not_follow_an_instance() {
+        let mut pool = pool();
+        pool.host_settings.insert(OWNER, pool.jobs.remove(&JOB).unwrap());
+        assert_eq!(losses(pool, &migration(SPARE)), [ScheduledBackups]);
+    }
+
+    #[test]
+    fn folder_outlives_a_host_only_if_another_has_it_too() {
+        for (finders, expected) in [(vec![SPARE], vec![RestorePoints]), (vec![SPARE, VAULT], vec![])] {
+            let mut pool = pool();
+            pool.restore_points[0].1 = RepositoryReach::Folder(finders.into_iter().collect());
+            assert_eq!(losses(pool, &removal(SPARE, Some(STANDBY))), expected);
+        }
+    }
+
+    #[test]
+    fn verification_reports_only_what_was_neither_announced_nor_deleted() {
+        let on_vault = pool().preview(&migration(VAULT));
+        let on_spare = pool().preview(&migration(SPARE));
+        assert_eq!(on_vault.unannounced_losses(&on_vault.instances), []);
+        assert_eq!(on_spare.unannounced_losses(&on_vault.instances), on_vault.losses);
+
+        let mut emptied = pool();
+        emptied.instances.clear();
+        assert_eq!(
+            on_spare.unannounced_losses(&emptied.preview(&PoolChange::default()).instances),
+            []
+        );
+    }
+}
