@@ -28,6 +28,12 @@ pub enum ReplacementError {
     NoReplicaHost { instances: String },
     #[error("the replicas of {instances} are not complete, or HA does not protect them yet")]
     Unprotected { instances: String },
+    #[error(
+        "nothing would back up {instances} afterwards; choose another new host, or first give them a backup job whose target is not their new host"
+    )]
+    EndsBackups { instances: String },
+    #[error("the outcome differs from the preview: {reason}; correct that, or request the replacement again")]
+    UnannouncedLoss { reason: String },
     #[error("HA is disabled, so there is no quorum to recover")]
     HaDisabled,
     #[error("HA has quorum, so there is nothing to recover; replace the failed host instead")]
@@ -59,6 +65,8 @@ impl From<ReplacementError> for ApiError {
             }
             E::NoReplicaHost { instances } => ("no_replica_host", None, Some(instances), None),
             E::Unprotected { instances } => ("unprotected", None, Some(instances), None),
+            E::EndsBackups { instances } => ("ends_backups", None, Some(instances), None),
+            E::UnannouncedLoss { reason } => ("unannounced_loss", None, None, Some(reason)),
             E::HaDisabled => ("ha_disabled", None, None, None),
             E::HasQuorum => ("has_quorum", None, None, None),
             E::HostResponds { host } => ("host_responds", Some(host), None, None),

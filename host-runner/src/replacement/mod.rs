@@ -14,7 +14,10 @@ mod survey;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use api::client::{Client, LocalConnector, RequestContext};
-use api::{ApiError, ErrorCode, ReplaceHost, ReplacementPreview, Task, TaskKind};
+use api::{
+    ApiError, ErrorCode, PoolChange, Presence, ProtectionPreview, ReplaceHost, ReplacementPreview, Task,
+    TaskKind,
+};
 use futures::future::join_all;
 use serde::{Deserialize, Serialize};
 use tokio::sync::Notify;
@@ -26,6 +29,7 @@ use self::survey::{PlacedReplica, PoolSurvey};
 use crate::backup::BackupManager;
 use crate::cluster::view::PoolView;
 use crate::ha::HaManager;
+use crate::protection;
 use crate::replication::ReplicationManager;
 use crate::scheduler::executor::PlanExecutor;
 use crate::state::tasks::{TaskKey, TaskLog, TaskOutcome, TaskSpec};
@@ -48,6 +52,9 @@ struct Operation {
     has_failed: bool,
     /// Once backups go to this host, its copy must not be merged with the original again.
     has_copied_backups: bool,
+    /// The protection that the preview announced, against which the outcome is verified.
+    #[serde(default)]
+    announced: ProtectionPreview,
     is_running: bool,
 }
 
@@ -61,6 +68,7 @@ impl Operation {
             has_failed: hosts.iter().all(|host| survey.snapshot(*host).is_none()),
             hosts,
             has_copied_backups: false,
+            announced: ProtectionPreview::default(),
             is_running: true,
         }
     }
@@ -142,6 +150,7 @@ impl ReplacementCoordinator {
             pool: pool.map_err(|error| ApiError::new(ErrorCode::Internal, error.to_string()))?,
             snapshots,
             voting: self.ha.store().health().voting.unwrap_or_default(),
+            last_backups: self.backups.last_backup_times(),
         })
     }
 
@@ -162,27 +171,51 @@ impl ReplacementCoordinator {
             replicas.extend(listed.into_iter().map(|replica| (host, replica)));
         }
         survey.retain_ownerless(&mut replicas, failed);
+
+        let network = self.replication.cluster_network();
+        replicas.retain(|(_, replica)| network.presence_of(replica.id) != Some(Presence::Deleted));
         Ok(replicas)
     }
 
     /// Returns what a replacement would do now.
     pub async fn preview(&self, request: ReplaceHost) -> Result<ReplacementPreview, ApiError> {
-        self.preview_in(&self.survey().await?, request).await
+        let (preview, _) = self.preview_in(&self.survey().await?, request).await?;
+        Ok(preview)
     }
 
     async fn preview_in(
         &self,
         survey: &PoolSurvey,
         request: ReplaceHost,
-    ) -> Result<ReplacementPreview, ApiError> {
+    ) -> Result<(ReplacementPreview, ProtectionPreview), ApiError> {
         let ownerless = self.ownerless_replicas(survey, &[request.host]).await?;
+        let protection = self
+            .preview_protection(survey, &survey.change(request.host, &ownerless)?)
+            .await?;
+
         let jobs = self.backups.jobs().jobs.into_iter();
         let jobs = jobs.filter(|job| job.spec.target.machine == Some(request.host));
-        let mut preview = survey.preview(request, &ownerless, jobs.map(|job| job.spec.name).collect())?;
+        let jobs = jobs.map(|job| job.spec.name).collect();
+
+        let mut preview = survey.preview(request, &ownerless, jobs, &protection.losses)?;
         if self.running().is_some() {
             preview.obstacle = Some(self.busy());
         }
-        Ok(preview)
+        Ok((preview, protection))
+    }
+
+    async fn preview_protection(
+        &self,
+        survey: &PoolSurvey,
+        change: &PoolChange,
+    ) -> Result<ProtectionPreview, ApiError> {
+        protection::preview(
+            self.replication.cluster_network(),
+            &self.backups,
+            &survey.snapshots,
+            change,
+        )
+        .await
     }
 
     fn busy(&self) -> ApiError {
@@ -200,10 +233,12 @@ impl ReplacementCoordinator {
             return self.task(&key);
         }
         let survey = self.survey().await?;
-        if let Some(obstacle) = self.preview_in(&survey, request).await?.obstacle {
+        let (preview, protection) = self.preview_in(&survey, request).await?;
+        if let Some(obstacle) = preview.obstacle {
             return Err(obstacle);
         }
         let mut operation = Operation::new(key, vec![request.host], &survey);
+        operation.announced = protection;
         let previous = self.operation().clone();
         operation.has_copied_backups =
             previous.is_some_and(|previous| previous.key == operation.key && previous.has_copied_backups);

@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use api::client::RequestContext;
 use api::{
-    ApiError, BackupConfig, BackupJobStatus, ExecutePlan, PlanExecution, PlanExecutionState, PromoteReplica,
-    ReplicationConfig, SetBackupJob, TaskKind, TaskState, TaskStep, TaskStepKind,
+    ApiError, BackupConfig, BackupJobStatus, ExecutePlan, PlanExecution, PlanExecutionState, PoolChange,
+    PromoteReplica, ReplicationConfig, SetBackupJob, TaskKind, TaskState, TaskStep, TaskStepKind,
 };
 use futures::FutureExt as _;
 use futures::future::BoxFuture;
@@ -70,7 +70,10 @@ impl ReplacementCoordinator {
                 TaskStepKind::MoveVote => step.repeat(&|| step.move_vote(old).boxed()).await?,
                 TaskStepKind::MoveReplicas => step.repeat(&|| step.move_replicas(old).boxed()).await?,
                 TaskStepKind::MoveBackups => step.move_backups(old).await?,
-                TaskStepKind::VerifyProtection => step.repeat(&|| step.verify(old).boxed()).await?,
+                TaskStepKind::VerifyProtection => {
+                    step.repeat(&|| step.verify(old).boxed()).await?;
+                    step.repeat(&|| step.verify_outcome(old).boxed()).await?;
+                }
                 _ => step.repeat(&|| step.remove(old).boxed()).await?,
             }
         }
@@ -444,6 +447,29 @@ impl Step<'_> {
             }
         }
         Ok(Some(()))
+    }
+
+    /// Checks that the removal, which cannot be undone, would cost no instance more than the preview announced.
+    async fn verify_outcome(&self, old: Uuid) -> Attempt {
+        let survey = self.survey(old).await?;
+        let removal = PoolChange {
+            removed_host: Some(old),
+            ..PoolChange::default()
+        };
+        let outcome = self.coordinator.preview_protection(&survey, &removal).await?;
+
+        match self
+            .operation
+            .announced
+            .unannounced_losses(&outcome.instances)
+            .first()
+        {
+            Some(loss) => Err(ReplacementError::UnannouncedLoss {
+                reason: loss.to_string(),
+            }
+            .into()),
+            None => Ok(Some(())),
+        }
     }
 
     async fn remove(&self, old: Uuid) -> Attempt {

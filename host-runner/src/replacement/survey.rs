@@ -1,8 +1,10 @@
 //! The state of the pool at one moment, and what follows from it for a host that is leaving. Does no I/O.
 
+use std::collections::BTreeMap;
+
 use api::{
-    ApiError, ClusterConfig, ErrorCode, HaState, HostSnapshot, Instance, PendingFailover, ReplaceHost,
-    ReplacementPreview, StoredReplica,
+    ApiError, ClusterConfig, ErrorCode, HaState, HostSnapshot, Instance, PendingFailover, PoolChange,
+    ProtectionLoss, ReplaceHost, ReplacementPreview, Safeguard, StoredReplica, Timestamp,
 };
 use uuid::Uuid;
 
@@ -23,6 +25,8 @@ pub struct PoolSurvey {
     pub snapshots: Vec<HostSnapshot>,
     /// The hosts that vote in the cluster store.
     pub voting: Vec<Uuid>,
+    /// When each host last backed up each instance, by instance and host.
+    pub last_backups: BTreeMap<(Uuid, Uuid), Timestamp>,
 }
 
 impl PoolSurvey {
@@ -142,6 +146,7 @@ impl PoolSurvey {
         request: ReplaceHost,
         ownerless: &[PlacedReplica],
         backup_jobs: Vec<String>,
+        losses: &[ProtectionLoss],
     ) -> Result<ReplacementPreview, ApiError> {
         self.require_known(request.host)?;
         let name = |instance: &Instance| instance.spec.name.clone();
@@ -149,6 +154,11 @@ impl PoolSurvey {
         let failover = |(_, replica): &PlacedReplica| PendingFailover {
             name: replica.spec.name.clone(),
             taken_at: replica.taken_at,
+            newer_backup_at: self
+                .last_backups
+                .get(&(replica.id, request.host))
+                .copied()
+                .filter(|at| *at > replica.taken_at),
         };
         Ok(ReplacementPreview {
             is_reachable: snapshot.is_some(),
@@ -168,8 +178,54 @@ impl PoolSurvey {
                 .collect(),
             backup_jobs,
             moves_vote: self.inherits_vote(request.host),
-            obstacle: self.check_replacement(request).err(),
+            losses: losses.to_vec(),
+            obstacle: self
+                .check_replacement(request)
+                .and_then(|()| self.check_backups_continue(losses))
+                .err(),
         })
+    }
+
+    /// Returns the change that replacing `old` makes. `ownerless` are the replicas of its instances.
+    pub fn change(&self, old: Uuid, ownerless: &[PlacedReplica]) -> Result<PoolChange, ApiError> {
+        let mut destinations = BTreeMap::new();
+
+        if self.snapshot(old).is_none() {
+            destinations.extend(ownerless.iter().map(|(host, replica)| (replica.id, *host)));
+        } else if old != self.local {
+            // As in the evacuation, what fits on this host comes here.
+            let anywhere = plan_drain(inventory(&self.snapshots, |_| true), old)?;
+            let here = plan_drain(inventory(&self.snapshots, |host| host.host.id == self.local), old)?;
+            let migrations = anywhere
+                .steps
+                .iter()
+                .chain(&here.steps)
+                .flat_map(|step| &step.moves);
+            destinations.extend(migrations.map(|migration| (migration.instance, migration.to)));
+
+            // A stranded instance is an obstacle, not a loss.
+            destinations.extend(anywhere.stranded.iter().map(|(id, _)| (*id, self.local)));
+        }
+
+        Ok(PoolChange {
+            destinations,
+            removed_host: Some(old),
+            successor: Some(self.local),
+            ..PoolChange::default()
+        })
+    }
+
+    /// Refuses to end the backups of an instance on a host that responds. A failover has no other place to go.
+    fn check_backups_continue(&self, losses: &[ProtectionLoss]) -> Result<(), ApiError> {
+        let avoidable = losses
+            .iter()
+            .filter(|loss| loss.safeguard == Safeguard::ScheduledBackups)
+            .filter(|loss| self.instances().any(|(_, instance)| instance.id == loss.id));
+
+        match list_names(avoidable.map(|loss| loss.name.as_str())) {
+            Some(instances) => Err(ReplacementError::EndsBackups { instances }.into()),
+            None => Ok(()),
+        }
     }
 
     fn check_replacement(&self, ReplaceHost { host: old, force }: ReplaceHost) -> Result<(), ApiError> {

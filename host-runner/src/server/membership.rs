@@ -1,9 +1,12 @@
 //! Endpoints for the cluster configuration, and for adding hosts to the pool and removing them.
 
+use std::collections::BTreeSet;
+
 use api::client::RequestContext;
 use api::membership::JoiningHost;
 use api::{
-    ApiError, ClusterConfig, EnterPool, ErrorCode, JoinPool, NewMember, PoolMember, RemoveMemberQuery,
+    ApiError, BackupDestination, ClusterConfig, EnterPool, ErrorCode, JoinPool, NewMember, PoolMember,
+    RemoveMemberQuery, RetentionReason,
 };
 use axum::extract::State;
 use axum::http::StatusCode;
@@ -141,11 +144,7 @@ pub async fn remove(
     let Some(member) = config.member(id).filter(|_| !config.is_alone(id)) else {
         return Ok(StatusCode::NO_CONTENT);
     };
-    let jobs = (api.backups.jobs().jobs.into_iter())
-        .filter(|job| job.spec.target.machine == Some(id))
-        .map(|job| job.spec.name)
-        .collect();
-    let facts = RemovalFacts::new(id, &api.pool_view.snapshots().await, jobs);
+    let facts = removal_facts(&api, member).await;
     let force = query.force.unwrap_or_default();
     if id == host_info.current().id {
         leave(&api, &config, member, &facts, force).await?;
@@ -163,6 +162,36 @@ pub async fn remove(
     }
     merge(&api, &departed)?;
     Ok(StatusCode::NO_CONTENT)
+}
+
+async fn removal_facts(api: &ApiState, member: &PoolMember) -> RemovalFacts {
+    let host = member.machine;
+    let is_host = |target: &BackupDestination| target.machine == Some(host);
+
+    let mut jobs = api.backups.status().await.jobs.unwrap_or_default();
+    jobs.retain(|status| {
+        is_host(&status.job.spec.target)
+            || status
+                .offsite
+                .as_ref()
+                .is_some_and(|offsite| is_host(&offsite.copy.target))
+    });
+    let jobs = jobs.into_iter().map(|status| status.job.spec.name).collect();
+    let mut facts = RemovalFacts::new(host, &api.pool_view.snapshots().await, jobs);
+
+    // The host may know of a pin or a backup that gossip has not spread yet.
+    if facts.is_reachable(host) {
+        Box::pin(api.backups.fetch_catalogs(&[host])).await;
+    }
+
+    // A replacement has copied the backups.
+    if member.replaced_at.is_none() {
+        let mut points = api.backups.restore_points().await.points;
+        points.retain(|point| point.retention == RetentionReason::Pinned && is_host(&point.target));
+        let names: BTreeSet<String> = points.into_iter().map(|point| point.info.name).collect();
+        facts.pinned_backups = names.into_iter().collect();
+    }
+    facts
 }
 
 async fn notify_removed(api: &ApiState, host: Uuid, config: ClusterConfig) {

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 
 use api::{
     BackupDestination, BackupJob, BackupJobSet, BackupJobSpec, BackupRun, BackupRunResult, BackupSelection,
-    BackupStatus, ErrorCode, SetBackupJob,
+    BackupStatus, ErrorCode, PoolChange, SetBackupJob,
 };
 use uuid::Uuid;
 
@@ -13,6 +13,7 @@ use super::client::{AgentClient, RequestError};
 use super::formatting::pluralize;
 use super::lookup::find_by_name_or_id;
 use super::output::{OnHost, confirm, print_json};
+use super::protection::Announcement;
 use super::table::{Align, Table};
 use super::wait::Waiter;
 use super::{CommandError, backup_target, print, print_notice, recovery_key, refusal};
@@ -169,6 +170,18 @@ async fn set(common: &CommonArgs, args: BackupJobSetArgs) -> Result<(), CommandE
         recovery_key: Box::pin(recovery_key).await?,
         spec,
     };
+
+    let mut announcement = None;
+    if let Some(previous) = existing.filter(|job| job.spec.target != request.spec.target) {
+        let change = PoolChange {
+            job_targets: [(id, request.spec.target.clone())].into(),
+            ..PoolChange::default()
+        };
+        // What a new selection leaves out is the user's choice, and would fail the verification.
+        announcement = Some(Announcement::print(&agent, &change).await?)
+            .filter(|_| previous.spec.selection == request.spec.selection);
+    }
+
     let previous_jobs = jobs;
     let jobs = save(&agent, id, &request).await?;
     let verb = if exists { "updated" } else { "created" };
@@ -194,6 +207,9 @@ async fn set(common: &CommonArgs, args: BackupJobSetArgs) -> Result<(), CommandE
     }
     if args.output.json {
         print_json(find_job(&jobs, &id.to_string())?)?;
+    }
+    if let Some(announcement) = announcement {
+        announcement.verify().await?;
     }
     Ok(())
 }

@@ -45,6 +45,7 @@ mod pool_config;
 mod pool_move;
 mod progress;
 mod prometheus;
+mod protection;
 mod receive;
 mod recovery_key;
 mod recovery_report;

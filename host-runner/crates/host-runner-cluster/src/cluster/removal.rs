@@ -19,6 +19,8 @@ pub struct RemovalFacts {
     instances: Vec<String>,
     replicas: Vec<String>,
     backup_jobs: Vec<String>,
+    /// Names of the instances whose pinned backups it stores.
+    pub pinned_backups: Vec<String>,
 }
 
 impl RemovalFacts {
@@ -81,6 +83,12 @@ impl RemovalFacts {
                 "it is the target of the backup jobs",
                 &self.backup_jobs,
                 "give them another target",
+            ),
+            (
+                "has_backups",
+                "it stores pinned backups of",
+                &self.pinned_backups,
+                "unpin them, or replace the host instead",
             ),
         ] {
             if !names.is_empty() {
@@ -174,6 +182,9 @@ mod tests {
         assert_eq!(reason(&reaching(&[2]), true, true), None);
         let mut facts = reaching(&[1, 2]);
         assert_eq!(reason(&facts, false, false), None);
+        facts.pinned_backups.push("db".to_owned());
+        assert_eq!(reason(&facts, false, true).unwrap(), "has_backups");
+        facts.pinned_backups.clear();
         facts.backup_jobs.push("nightly".to_owned());
         assert_eq!(reason(&facts, false, true).unwrap(), "has_backups");
         facts.replicas.push("db".to_owned());

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use api::plan_execution::execution_request;
-use api::{ApiError, ErrorCode, ExecutePlan, HostSnapshot, PlanExecution, RunState};
+use api::{ApiError, ErrorCode, ExecutePlan, HostSnapshot, PlanExecution, PoolChange, RunState};
 use planner::plans::StrandedInstance;
 use planner::plans::request::{PlanRequest, create_plan};
 use pool_ops::host::{enter_maintenance, is_draining};
@@ -13,6 +13,7 @@ use uuid::Uuid;
 use crate::args::HostDrainArgs;
 use crate::commands::client::{AgentClient, RequestError};
 use crate::commands::lookup::find_by_name_or_id;
+use crate::commands::protection::Announcement;
 use crate::commands::table::{Align, Table};
 use crate::commands::wait::Waiter;
 use crate::commands::{CommandError, error_chain, executions, print, print_notice};
@@ -21,10 +22,12 @@ use crate::commands::{CommandError, error_chain, executions, print, print_notice
 pub(super) async fn drain(host: &AgentClient, args: &HostDrainArgs) -> Result<(), CommandError> {
     if args.dry_run {
         let (request, _) = plan(host, args).await?;
+        announce(host, &request).await?;
         return Ok(print(&format_migrations(host, &request))?);
     }
     let was_draining = host.fetch_info().await?.draining == Some(true);
-    let start_drain = Box::pin(resume_or_start(host, args));
+    let mut announcement = None;
+    let start_drain = Box::pin(resume_or_start(host, args, &mut announcement));
     let execution =
         enter_maintenance(was_draining, |draining| set_draining(host, draining), start_drain).await?;
     let name = host.host_name();
@@ -38,18 +41,36 @@ pub(super) async fn drain(host: &AgentClient, args: &HostDrainArgs) -> Result<()
     }
     check_drained(host, &args.excluded).await?;
     print_notice(&format!("host {name} is drained and in maintenance"));
+
+    if let Some(announcement) = announcement {
+        announcement.verify().await?;
+    }
     Ok(())
 }
 
-/// Returns the drain that is being executed and its executor, or `None` if there is nothing to migrate.
+async fn announce(host: &AgentClient, plan: &ExecutePlan) -> Result<Announcement, RequestError> {
+    let migrations = plan.steps.iter().flat_map(|step| &step.moves);
+    let change = PoolChange {
+        destinations: migrations
+            .map(|migration| (migration.instance, migration.to))
+            .collect(),
+        ..PoolChange::default()
+    };
+    Announcement::print(&host.entry_host(), &change).await
+}
+
+/// Returns the drain that is being executed and its executor, or `None` if there is nothing to migrate. A new drain
+/// sets the `announcement`.
 async fn resume_or_start(
     host: &AgentClient,
     args: &HostDrainArgs,
+    announcement: &mut Option<Announcement>,
 ) -> Result<Option<(AgentClient, Uuid)>, RequestError> {
     if let Some((executor, running)) = find_drain(host).await? {
         return Ok(Some((executor, running.id)));
     }
     let (request, executor) = plan(host, args).await?;
+    *announcement = Some(announce(host, &request).await?);
     start(executor, &request).await
 }
 

@@ -1,12 +1,13 @@
 //! `host add`, `host remove` and `host set`.
 
 use api::client::ClientError;
-use api::{ApiError, ClusterConfig, EnterPool, ErrorCode, NewMember, POOL_TEXT_CHARS_MAX};
+use api::{ApiError, ClusterConfig, EnterPool, ErrorCode, NewMember, POOL_TEXT_CHARS_MAX, PoolChange};
 use pool_ops::membership::WIREGUARD_RETRY;
 
 use crate::args::{CommonArgs, ConfirmArgs, HostAddArgs};
 use crate::commands::client::{AgentClient, RequestError};
 use crate::commands::output::confirm;
+use crate::commands::protection::Announcement;
 use crate::commands::wait::Waiter;
 use crate::commands::{CommandError, error_chain, print_notice};
 
@@ -107,6 +108,12 @@ pub(super) async fn remove(
     confirmation: ConfirmArgs,
 ) -> Result<(), RequestError> {
     let (entry, name) = (host.entry_host(), host.host_name());
+    let change = PoolChange {
+        removed_host: Some(host.host_id()),
+        ..PoolChange::default()
+    };
+    let announcement = Announcement::print(&entry, &change).await?;
+
     confirm(confirmation, &format!("remove host {name} from the pool"))?;
     let removed = entry
         .client
@@ -114,7 +121,12 @@ pub(super) async fn remove(
         .await;
     removed.map_err(|err| entry.wrap_error(err))?;
     print_notice(&format!("removed host {name}"));
-    Ok(())
+
+    // A host that has removed itself no longer sees the pool.
+    if entry.host_id() == host.host_id() {
+        return Ok(());
+    }
+    announcement.verify().await
 }
 
 pub(super) async fn set_site(host: &AgentClient, site: &str) -> Result<(), RequestError> {

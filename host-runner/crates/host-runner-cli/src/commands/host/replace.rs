@@ -8,7 +8,7 @@ use crate::commands::client::{AgentClient, RequestError};
 use crate::commands::lookup::find_by_name_or_id;
 use crate::commands::output::confirm;
 use crate::commands::wait::Waiter;
-use crate::commands::{CommandError, print, print_notice};
+use crate::commands::{CommandError, lost_instance, print, print_notice};
 
 pub(super) async fn replace(common: &CommonArgs, args: HostReplaceArgs) -> Result<(), CommandError> {
     let agent = AgentClient::connect(common, &args.host.target).await?;
@@ -50,6 +50,7 @@ pub(super) async fn replace(common: &CommonArgs, args: HostReplaceArgs) -> Resul
     };
     waiter.task(&new, task.id).await?;
     print_notice(&format!("replaced host {old_name} with {new_name}"));
+    lost_instance::warn_if_any(&new).await;
     Ok(())
 }
 
@@ -72,13 +73,18 @@ fn describe(preview: &ReplacementPreview, old: &str, new: &str) -> String {
     if !preview.migrations.is_empty() {
         lines.push(format!("migrate {}", preview.migrations.join(", ")));
     }
-    let failovers = preview.failovers.iter();
-    lines.extend(failovers.map(|failover| {
-        format!(
-            "fail over {} to its replica of {}",
-            failover.name, failover.taken_at
-        )
-    }));
+    for failover in &preview.failovers {
+        let name = &failover.name;
+        lines.push(format!(
+            "fail over {name} to its replica of {}",
+            failover.taken_at
+        ));
+        lines.extend(
+            failover
+                .newer_backup_at
+                .map(|at| format!("warning: the backup of {name} from {:.0} has newer data", at.0)),
+        );
+    }
     if preview.moves_vote {
         lines.push(format!("make {new} a voting host"));
     }
@@ -97,5 +103,6 @@ fn describe(preview: &ReplacementPreview, old: &str, new: &str) -> String {
         ));
     }
     lines.push(format!("remove {old} from the pool"));
+    lines.extend(preview.losses.iter().map(|loss| format!("warning: {loss}")));
     lines.join("\n")
 }
