@@ -451,6 +451,10 @@ impl Step<'_> {
 
     /// Checks that the removal, which cannot be undone, would cost no instance more than the preview announced.
     async fn verify_outcome(&self, old: Uuid) -> Attempt {
+        if !self.operation.has_failed {
+            self.coordinator.backups.list_copied_repositories(old).await;
+        }
+
         let survey = self.survey(old).await?;
         let removal = PoolChange {
             removed_host: Some(old),

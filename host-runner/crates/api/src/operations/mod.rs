@@ -232,6 +232,7 @@ mod tests {
             &PLAN_STACK,
             &PREVIEW_ROLLING_UPDATE,
             &PREVIEW_HOST_REPLACEMENT,
+            &PREVIEW_PROTECTION,
             &UPLOAD_IMAGE_CHUNK,
             &UPLOAD_IMPORT_CHUNK,
             &DELETE_UPLOAD,

@@ -84,6 +84,32 @@ impl BackupManager {
             .collect()
     }
 
+    /// Lists the repositories that this host has copied from `source` at their new place. Their owners do that too,
+    /// but only while they are up, and only for a target that is in use.
+    pub async fn list_copied_repositories(&self, source: Uuid) {
+        let catalog = self.catalog.store.get();
+        let mut copies: Vec<Listing> = catalog.shared.repositories.values().cloned().collect();
+        copies.retain(|listing| listing.destination.machine == Some(source));
+
+        for mut copy in copies {
+            copy.destination.machine = Some(self.replication.host_id());
+            if self
+                .ensure_repository_exists(&self.target_of(&copy))
+                .await
+                .is_err()
+            {
+                continue;
+            }
+
+            self.catalog.store.update_or_log(|catalog| {
+                // A listing by the owner is the more recent one.
+                if catalog.shared.repositories.get(&copy.key()).is_none() {
+                    catalog.shared.record(copy, true, now());
+                }
+            });
+        }
+    }
+
     /// Records which repositories have stayed behind with a removed host, and which of those have turned up again.
     pub(super) async fn locate_repositories_of_removed_hosts(&self) {
         let catalog = self.catalog.store.get();

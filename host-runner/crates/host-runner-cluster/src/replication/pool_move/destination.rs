@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use api::{
     Ancestor, ApiError, ArrivalState, CommitArrival, MissingFiles, OpenArrival, Placement, PoolArrival,
-    ReplicaChunk, ReplicaOffer, TaskKind, TaskStepKind,
+    Presence, RegisteredInstance, ReplicaChunk, ReplicaOffer, TaskKind, TaskStepKind,
 };
 use bytes::Bytes;
 use tokio::sync::OwnedMutexGuard;
@@ -74,11 +74,14 @@ impl ReplicationManager {
             return Err(ReplicationError::Draining { host: host_name });
         }
         self.check_absent_from_pool(instance, &name).await?;
+        // This host's own instances are checked at admission.
+        let is_on_peer =
+            |entry: &RegisteredInstance| entry.presence == Presence::Existing && entry.host != self.host_id();
         if self
             .mesh
-            .remote_instances()
+            .registered_instances()
             .iter()
-            .any(|(_, remote)| remote.name == name)
+            .any(|entry| entry.name == name && is_on_peer(entry))
         {
             return Err(InstanceError::NameTaken { name }.into());
         }
