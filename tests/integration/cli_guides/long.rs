@@ -242,7 +242,6 @@ async fn instances_are_placed_reached_over_ssh_and_promoted() {
         "recycle-bin purge web --yes",
         "replica delete web --yes",
         "backup restore web --as copy",
-        "instance create web --image tiny-linux --place spread",
     ] {
         assert_contains(&refusal(line), "a host does not respond");
     }

@@ -3,9 +3,13 @@
 use std::collections::BTreeSet;
 
 use api::client::ClientError;
-use api::{BackupConfig, BackupInfo, BackupLocation, BackupSelection, RecoveryKey};
+use api::{
+    BackupConfig, BackupInfo, BackupJobSpec, BackupLocation, BackupSelection, RecoveryKey, RetentionReason,
+    SetBackupJob,
+};
 use support::{host_runner, run};
 use tempfile::TempDir;
+use uuid::Uuid;
 
 use super::cluster::{Cluster, HostSlot};
 use super::journal;
@@ -74,6 +78,49 @@ impl Cluster {
         let mut found = (client.find_backups(context, &folder.location()).await).expect("backups are listed");
         found.retain(|backup| folder.known.insert(backup.backup.clone()));
         found.pop().expect("the new backup is listed")
+    }
+
+    /// Creates a job for all instances, and waits for a first backup on `owner`.
+    pub async fn start_backup_job(&self, owner: HostSlot, spec: BackupJobSpec) {
+        let (AgentHost { client, context, .. }, job) = (&self.hosts[owner], Uuid::now_v7());
+        let recovery_key = client
+            .recovery_key(context)
+            .await
+            .expect("a key is generated")
+            .public;
+        let request = SetBackupJob { spec, recovery_key };
+        client
+            .set_backup_job(context, job, &request)
+            .await
+            .expect("the job is saved");
+        client.run_backup_job(context, job).await.expect("the job runs");
+        let is_listed = async || (!self.restore_points(owner).await.is_empty()).then_some(());
+        self.wait("the instance has a restore point", is_listed).await;
+    }
+
+    pub async fn restore_points(&self, host: HostSlot) -> Vec<String> {
+        let AgentHost { client, context, .. } = &self.hosts[host];
+        let points = client
+            .restore_points(context)
+            .await
+            .map(|list| list.points)
+            .unwrap_or_default();
+        let points = points.into_iter().filter(|point| point.info.instance == self.id);
+        points.map(|point| point.info.backup).collect()
+    }
+
+    /// Waits until a host lists a backup with this retention.
+    pub async fn wait_for_retention(&self, host: HostSlot, backup: &str, expected: RetentionReason) {
+        let AgentHost { client, context, .. } = &self.hosts[host];
+        let has_retention = async || {
+            let mut points = client.restore_points(context).await.ok()?.points.into_iter();
+            points.find(|point| point.info.backup == backup && point.retention == expected)
+        };
+        self.wait(
+            &format!("host {host} keeps {backup} as {expected:?}"),
+            has_retention,
+        )
+        .await;
     }
 
     /// Restores the backup under the instance's original ID.

@@ -43,10 +43,7 @@ async fn store_survives_a_reboot_without_a_removed_voter_and_takes_its_replaceme
 }
 
 mod long {
-    use api::{
-        BackupDestination, BackupJobSpec, HaState, Instance, ReplicationConfig, RunState, SetBackupJob,
-    };
-    use uuid::Uuid;
+    use api::{BackupDestination, HaState, Instance, ReplicationConfig, RunState};
 
     use super::*;
     use crate::agent_host::AgentHost;
@@ -57,35 +54,6 @@ mod long {
     const REFUSED: i32 = 5;
 
     impl Cluster {
-        /// Creates a job for all instances, and waits for a first backup on `owner`.
-        async fn start_backup_job(&self, owner: HostSlot, spec: BackupJobSpec) {
-            let (AgentHost { client, context, .. }, job) = (&self.hosts[owner], Uuid::now_v7());
-            let recovery_key = client
-                .recovery_key(context)
-                .await
-                .expect("a key is generated")
-                .public;
-            let request = SetBackupJob { spec, recovery_key };
-            client
-                .set_backup_job(context, job, &request)
-                .await
-                .expect("the job is saved");
-            client.run_backup_job(context, job).await.expect("the job runs");
-            let is_listed = async || (!self.restore_points(owner).await.is_empty()).then_some(());
-            self.wait("the instance has a restore point", is_listed).await;
-        }
-
-        async fn restore_points(&self, host: HostSlot) -> Vec<String> {
-            let AgentHost { client, context, .. } = &self.hosts[host];
-            let points = client
-                .restore_points(context)
-                .await
-                .map(|list| list.points)
-                .unwrap_or_default();
-            let points = points.into_iter().filter(|point| point.info.instance == self.id);
-            points.map(|point| point.info.backup).collect()
-        }
-
         /// Waits until the instance runs and HA protects it, and returns its host.
         async fn protected_owner(&self) -> HostSlot {
             let is_protected = |instance: Instance| {

@@ -1,0 +1,169 @@
+//! The pool knows which instances it has, and deletes or gives up nothing without saying so.
+
+use api::{DiskSpec, Mib, Presence};
+use uuid::Uuid;
+
+use super::cluster::{Cluster, HostSlot};
+use crate::agent_host::AgentHost;
+use crate::pool_cli::CommandLine as _;
+
+const REFUSED: i32 = 5;
+
+impl Cluster {
+    /// Waits until a host's register records an instance in this way.
+    pub async fn wait_for_presence(&self, host: HostSlot, id: Uuid, expected: Presence) {
+        let AgentHost { client, context, .. } = &self.hosts[host];
+        let is_recorded = async || {
+            let mut entries = client.registered_instances(context).await.ok()?.into_iter();
+            entries.find(|entry| entry.id == id && entry.presence == expected)
+        };
+        self.wait(&format!("host {host} records {id} as {expected:?}"), is_recorded)
+            .await;
+    }
+
+    async fn with_instance() -> Self {
+        let mut cluster = Self::start(false).await;
+        cluster.create(vec![DiskSpec::new(Mib(8))]).await;
+        cluster.wait_until_running(0).await;
+        cluster
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn register_tells_deleted_instances_from_those_of_a_failed_or_removed_host() {
+    let mut cluster = Cluster::with_instance().await;
+    let (purged, _) = cluster.create_bystander(0, "purged").await;
+    cluster.delete(0, purged).await;
+    cluster.hosts[0].succeed("recycle-bin purge purged --yes");
+    cluster.wait_for_presence(1, purged, Presence::Deleted).await;
+
+    cluster.power_off(0);
+    super::journal::import_image(&cluster.hosts[1]);
+    let host = &cluster.hosts[1];
+    let create = |name| {
+        format!("instance create {name} --image journal --memory 64MiB --disk 8MiB --stopped --place spread")
+    };
+    host.fail(&create("db"), REFUSED, "which does not respond");
+    host.succeed(&create("purged"));
+    cluster.hosts[2].succeed("instance delete purged");
+
+    let (status, _, warnings) = host.run(&format!("host remove {} --force --yes", cluster.host_ids[0]));
+    assert!(
+        status == 0 && warnings.contains("db is lost with the host"),
+        "{warnings}"
+    );
+    assert_eq!(host.column("lost-instance list", "/name"), ["db"]);
+    cluster.wait_for_presence(2, cluster.id, Presence::Lost).await;
+
+    host.succeed("lost-instance give-up db --yes");
+    cluster.wait_for_presence(2, cluster.id, Presence::Deleted).await;
+}
+
+mod long {
+    use api::{BackupDestination, Problem, RetentionReason};
+
+    use super::*;
+    use crate::backup_jobs::daily_job;
+
+    #[tokio::test(flavor = "multi_thread")]
+    async fn lost_instance_keeps_its_backups_and_comes_back_from_the_listed_one() {
+        let mut cluster = Cluster::with_instance().await;
+        let first = cluster.back_up(0).await;
+        let written = cluster.append(0).await;
+        let last = cluster.back_up(0).await;
+        cluster
+            .wait_for_retention(1, &last.backup, RetentionReason::Newest)
+            .await;
+
+        cluster.power_off(0);
+        let [old, new, _] = cluster.host_ids;
+        let host = &cluster.hosts[1];
+        let plan = host.succeed(&format!("host replace {old} --by {new} --force --yes --wait"));
+        assert!(
+            plan.contains("db is lost with the host; its last backup"),
+            "{plan}"
+        );
+        cluster
+            .wait_for_retention(1, &first.backup, RetentionReason::LostInstance)
+            .await;
+
+        let listed = host.succeed("lost-instance list");
+        let (_, command) = listed
+            .trim()
+            .split_once("millpondctl ")
+            .expect("a command is offered");
+        host.succeed(&format!("{command} --on {new} --wait"));
+        cluster.wait_for_presence(2, cluster.id, Presence::Existing).await;
+        assert_eq!(cluster.journals(1), [written.to_string()]);
+    }
+
+    #[tokio::test(flavor = "multi_thread")]
+    async fn backup_from_before_a_rollback_outlasts_the_expiry_rule() {
+        let mut cluster = Cluster::with_instance().await;
+        cluster.hosts[0].succeed("backup expiry --manual-days 1 --deleted-days 1 --yes");
+        let snapshot = cluster.take_snapshot(0).await;
+        cluster.append(0).await;
+        let before = cluster.back_up(0).await;
+
+        cluster.roll_back(0, snapshot).await;
+        cluster.migrate(0, 1).await;
+        cluster.back_up(1).await;
+        cluster
+            .wait_for_retention(2, &before.backup, RetentionReason::Diverged)
+            .await;
+    }
+
+    #[tokio::test(flavor = "multi_thread")]
+    async fn earlier_backup_that_is_restored_on_a_new_pool_supersedes_the_later_ones() {
+        let mut lost = Cluster::with_instance().await;
+        let written = lost.append(0).await;
+        let good = lost.back_up(0).await;
+        lost.migrate(0, 1).await;
+        lost.migrate(1, 2).await;
+        lost.append(2).await;
+        lost.back_up(2).await;
+
+        let mut cluster = Cluster::start(false).await;
+        cluster.id = lost.id;
+        cluster.backup_folder = lost.backup_folder.take();
+        drop(lost);
+
+        cluster.restore(0, &good).await.expect("the backup is restored");
+        cluster.back_up(0).await;
+        assert_eq!(cluster.journal_restored_by_name(0).await, written.to_string());
+    }
+
+    #[tokio::test(flavor = "multi_thread")]
+    async fn instance_does_not_meet_its_backup_target_in_silence() {
+        let cluster = Cluster::with_instance().await;
+        let [owner, _, vault] = cluster.host_ids;
+        let mut job = daily_job("".as_ref());
+        job.target = BackupDestination {
+            folder: String::new(),
+            machine: Some(vault),
+        };
+        cluster.start_backup_job(0, job).await;
+
+        let host = &cluster.hosts[0];
+        host.fail(
+            &format!("host replace {vault} --by {owner} --yes"),
+            REFUSED,
+            "nothing would back up db",
+        );
+
+        host.succeed(&format!("host drain {} --wait", cluster.host_ids[1]));
+        let (status, _, warnings) = host.run(&format!("host drain {owner} --overcommit-cpu --wait"));
+        assert!(
+            status == 0 && warnings.contains("db is no longer backed up"),
+            "{warnings}"
+        );
+
+        let problem = Problem::InstancesNotBackedUp {
+            instances: vec!["db".to_owned()],
+        };
+        let is_reported = async || cluster.problems(2).await.contains(&problem).then_some(());
+        cluster
+            .wait("the target host reports the instance", is_reported)
+            .await;
+    }
+}
