@@ -169,6 +169,7 @@ export function ActiveDialog() {
     case 'offsite_copy':
     case 'backup_expiry':
     case 'delete_restore_point':
+    case 'give_up_instance':
     case 'backup_runs':
     case 'backup_settings':
     case 'restore':

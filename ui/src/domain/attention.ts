@@ -254,6 +254,8 @@ const PAGE_BY_PROBLEM: Readonly<Partial<Record<MessageKey, RemedyPage>>> = {
   'problem.offsite_copy_late': 'backups',
   'problem.backup_settings_unreadable': 'backups',
   'problem.restore_test_failed': 'backups',
+  'problem.instances_lost': 'backups',
+  'problem.instances_not_backed_up': 'backups',
   'problem.restore_tests_overdue': 'backups',
   'problem.replication_failing': 'ha',
   'problem.replication_late': 'ha',

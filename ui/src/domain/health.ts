@@ -155,10 +155,12 @@ function describeProblem(problem: Problem, locale: string): HostProblem {
         { key: 'problem.restore_test_failed.line' },
       );
     case 'restore_tests_overdue':
+    case 'instances_lost':
+    case 'instances_not_backed_up':
       return createProblem(
         kind,
-        { key: 'problem.restore_tests_overdue' },
-        { key: 'problem.restore_tests_overdue.line', values: { names: formatList(problem.instances, locale) } },
+        { key: `problem.${problem.kind}` },
+        { key: `problem.${problem.kind}.line`, values: { names: formatList(problem.instances, locale) } },
       );
     case 'backup_settings_unreadable':
       return createProblem(

@@ -4,10 +4,11 @@ import type { AffectedInstance, AffectedState, Incident, IncidentEvent, Remainin
 import type { I18n } from '../i18n/useI18n';
 import { formatNameList } from './displayNames';
 import { formatDateTime, formatElapsed } from './format';
+import { describeNewerBackup } from './protection';
 
-type Words = Pick<I18n, 't' | 'locale'>;
+type Words = Pick<I18n, 't' | 'locale' | 'join'>;
 
-const DOWN_STATES: readonly AffectedState[] = ['not_protected', 'replica_stale', 'replica_unreachable', 'failover_suspended', 'start_failed'];
+const DOWN_STATES: readonly AffectedState[] = ['not_protected', 'replica_stale', 'replica_unreachable', 'failover_suspended', 'start_failed', 'lost'];
 
 /** Whether the instance stays down until someone acts. */
 export function isDown({ state }: AffectedInstance): boolean {
@@ -42,13 +43,15 @@ export function describeCountdown({ failover_in_s: seconds }: Incident, i18n: Wo
   return seconds === 0 ? i18n.t('incident.countdown.over') : i18n.t('incident.countdown', { seconds });
 }
 
-export function describeAffected({ name, state, host, lost_s: lostS, error }: AffectedInstance, i18n: Words): string {
+export function describeAffected({ name, state, host, lost_s: lostS, newer_backup_at: newerBackupAt, error }: AffectedInstance, i18n: Words): string {
   const values = { name, host: host.name, error: error ?? '' };
   if (state !== 'failed_over' || lostS === null) return i18n.t(`incident.instance.${state}`, values);
-  return i18n.t(lostS === 0 ? 'incident.instance.lost_nothing' : 'incident.instance.lost_writes', {
+
+  const outcome = i18n.t(lostS === 0 ? 'incident.instance.lost_nothing' : 'incident.instance.lost_writes', {
     ...values,
     lost: formatElapsed(lostS * 1000, i18n.locale),
   });
+  return i18n.join(outcome, describeNewerBackup(newerBackupAt, i18n));
 }
 
 export function describeStep({ kind, names }: RemainingStep, i18n: Words): string {

@@ -155,6 +155,8 @@ export type OpenDialog =
   /** Change or confirm the expiry rule on `hosts`. `unconfirmed` backups predate it. */
   | { readonly kind: 'backup_expiry'; readonly hosts: readonly string[]; readonly expiry: BackupExpiry; readonly unconfirmed: number }
   | { readonly kind: 'delete_restore_point'; readonly host: string; readonly point: RestorePoint }
+  /** Count a lost instance as deleted. `host` accepts the change. */
+  | { readonly kind: 'give_up_instance'; readonly host: string; readonly id: string; readonly name: string }
   /** Show the runs of a backup job. */
   | { readonly kind: 'backup_runs'; readonly job: string; readonly name: string }
   /** Schedule the restore tests of a backup job. */

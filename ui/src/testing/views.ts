@@ -345,6 +345,12 @@ export const VIEWS: Readonly<Record<string, View>> = {
       await showDialog(session, { kind: 'delete_restore_point', host, point });
     },
   },
+  'lost instances': { scene: 'lost_instances', open: ({ session }) => showPageWith(session, { page: 'backups' }, 'main li [data-tone="no"]') },
+  'give up an instance': {
+    scene: 'lost_instances',
+    open: ({ session }) =>
+      showDialog(session, { kind: 'give_up_instance', host: session.pool.getState().pool.order[0] ?? '', id: 'lost-photos', name: 'photos' }),
+  },
   'backup jobs': { scene: 'office', open: ({ session }) => showBackupJob(session) },
   'new backup job': {
     scene: 'office',

@@ -7,6 +7,7 @@ import { BackupTiles } from '../../features/backups/BackupTiles';
 import { CoverageTable } from '../../features/backups/CoverageTable';
 import { JobTable } from '../../features/backups/JobTable';
 import { RemoteTargetTable } from '../../features/backups/RemoteTargetTable';
+import { LostInstancesCard } from '../../features/backups/LostInstances';
 import { RepositoryTable } from '../../features/backups/RepositoryTable';
 import { RetentionCards } from '../../features/backups/RetentionCards';
 import { useRestorePoints } from '../../features/backups/useRestorePoints';
@@ -25,6 +26,7 @@ export function BackupsPage() {
   return (
     <Page title={i18n.t('nav.backups')} summary={i18n.t('backups.line')} actions={<BackupActionBar reports={reports} />}>
       <BackupTiles coverage={coverage} reports={reports} />
+      <LostInstancesCard />
       <BackupProblems reports={reports} restorePoints={restorePoints} />
       <JobTable coverage={coverage} reports={reports} />
       <CoverageTable coverage={coverage} reports={reports} restorePoints={restorePoints} />

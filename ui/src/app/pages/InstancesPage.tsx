@@ -1,6 +1,7 @@
 import { IfSupported } from '../../components/IfSupported';
 import { ImportVmsButton } from '../../components/ImportVmsButton';
 import { NewAppButton } from '../../components/NewAppButton';
+import { LostInstancesNotice } from '../../features/backups/LostInstances';
 import { InstanceTable } from '../../features/list/InstanceTable';
 import { useI18n } from '../../i18n/useI18n';
 import { Button } from '../../primitives/Button';
@@ -27,6 +28,9 @@ export function InstancesPage() {
         </>
       }
     >
+      <IfSupported feature="backups">
+        <LostInstancesNotice />
+      </IfSupported>
       <InstanceTable />
     </Page>
   );

@@ -3,6 +3,7 @@ import { BackupSettingsDialog } from './BackupSettingsDialog';
 import { DeleteJobDialog } from './DeleteJobDialog';
 import { BackupFilesDialog } from './files/BackupFilesDialog';
 import { JobDialog } from './JobDialog';
+import { GiveUpDialog } from './LostInstances';
 import { OffsiteCopyDialog } from './OffsiteCopyDialog';
 import { RecoveryKeyDialog } from './RecoveryKeyDialog';
 import { DeleteRemoteTargetDialog, RemoteTargetDialog } from './RemoteTargetDialog';
@@ -24,6 +25,7 @@ type BackupDialog = Extract<
       | 'backup_files'
       | 'backup_expiry'
       | 'delete_restore_point'
+      | 'give_up_instance'
       | 'backup_runs'
       | 'backup_settings'
       | 'restore'
@@ -52,6 +54,8 @@ export function BackupDialogs({ dialog }: { dialog: BackupDialog }) {
       return <ExpiryDialog request={dialog} />;
     case 'delete_restore_point':
       return <DeleteRestorePointDialog hostId={dialog.host} point={dialog.point} />;
+    case 'give_up_instance':
+      return <GiveUpDialog hostId={dialog.host} id={dialog.id} name={dialog.name} />;
     case 'backup_runs':
       return <RunHistoryDialog key={dialog.job} jobId={dialog.job} name={dialog.name} />;
     case 'backup_settings':

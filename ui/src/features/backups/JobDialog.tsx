@@ -1,6 +1,7 @@
 import { useState } from 'react';
 
 import type { BackupJob, BackupJobSpec, PoolHost } from '../../api/generated/contract';
+import { ProtectionPreview } from '../../components/ProtectionLosses';
 import { ScheduleField } from '../../components/ScheduleField';
 import type { BackupReports } from '../../domain/backupCoverage';
 import { listCoveredInstances, listJobHosts, listOutdatedHosts, listPoolJobs } from '../../domain/backupJobs';
@@ -144,6 +145,10 @@ function JobForm({ job, fallbackHost, reports }: { job: BackupJob | undefined; f
               : undefined,
           )}
         </Notice>
+      )}
+      {/* What a new folder costs is among the conflicts below, which need no request for each keystroke. */}
+      {job && result.target.machine !== job.spec.target.machine && result.target.machine !== undefined && (
+        <ProtectionPreview change={{ job_targets: { [id]: result.target } }} />
       )}
       {conflicts[0] && (
         <Notice tone="warn">

@@ -185,9 +185,9 @@ function RestoreForm({
   const name = nameInput ?? (selected ? `${selected.name.slice(0, NAME_PREFIX_CHARS_MAX)}-restored` : '');
   const otherHost = existing?.host.id === host.id ? undefined : existing?.host;
   const originalHostYields = peers.some((peer) => peer.host === (otherHost?.host?.id ?? backup?.machine));
-  // Default to the original identity only for the requested instance, and only if its host would yield to the
+  // Default to the original identity only for the requested instance, and only if it has no host, or one that would yield to the
   // restored one on returning.
-  const mode = selectedMode ?? (backup && fromOtherHost && backup.instance === requestedInstanceId && originalHostYields ? 'same' : 'new');
+  const mode = selectedMode ?? (backup && fromOtherHost && backup.instance === requestedInstanceId && (originalHostYields || !existing) ? 'same' : 'new');
   // Only a connected host proves that the instance still exists. An unreachable host shows its last known state.
   const existsOnOtherHost = otherHost?.link.state === 'connected';
   const effectiveMode = existsOnOtherHost ? 'new' : mode;

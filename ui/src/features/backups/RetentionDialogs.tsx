@@ -15,7 +15,7 @@ import { useBackupAction } from './useBackupAction';
 
 const DAYS_MAX = 36_500;
 
-/** Changes the pool's expiry rule. Saving it also confirms it for the backups from before the upgrade. */
+/** Changes the pool's expiry rule. Saving it also confirms it for the backups from before an upgrade or a restore of the pool. */
 export function ExpiryDialog({ request: { hosts, expiry, unconfirmed } }: { request: Extract<OpenDialog, { kind: 'backup_expiry' }> }) {
   const { platform } = useSession();
   const i18n = useI18n();

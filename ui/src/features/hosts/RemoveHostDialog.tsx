@@ -1,5 +1,6 @@
 import { useState } from 'react';
 
+import { ProtectionPreview } from '../../components/ProtectionLosses';
 import { listBackupPeers } from '../../domain/backups';
 import { formatError } from '../../domain/errors';
 import { HA_MIN_HOSTS, isNeededForQuorum } from '../../domain/highAvailability';
@@ -70,6 +71,7 @@ export function RemoveHostDialog({ id }: { id: string }) {
           })}
         </p>
       )}
+      {hasPeers && host.host && <ProtectionPreview change={{ removed_host: host.host.id }} />}
       {/* After removal, failover to the replicas is no longer offered. */}
       {host.link.state === 'unreachable' && recoverableCount > 0 && (
         <Notice tone="warn">{i18n.t('host.remove.replicated', { count: recoverableCount })}</Notice>

@@ -2,6 +2,7 @@
 // executes it.
 
 import type { HostDisks, GeneratedPlan, Move, PlanRequest, PlanReport, PoolState, PowerChange } from '../../api/generated/contract';
+import { ProtectionPreview } from '../../components/ProtectionLosses';
 import { executeDisabledReason, listPlanExecutions, findRevertingPlan } from '../../domain/planExecution';
 import { describeError } from '../../domain/errors';
 import { formatAge, formatDuration, formatList, formatPercent } from '../../domain/format';
@@ -26,6 +27,7 @@ import {
   type NameLookup,
 } from '../../domain/plans';
 import { currentInstanceLabel, findInstance } from '../../domain/pool';
+import { changeOfMigrations } from '../../domain/protection';
 import { endpointsOnHost } from '../../domain/endpoints';
 import { completeReplica } from '../../domain/replicas';
 import { syncStateOf } from '../../domain/synchronousReplication';
@@ -145,6 +147,9 @@ function PlanDetails({ request, generated: { id, report, added: hypotheticalHost
         <FailoverOutcomeSection hostId={request.machine} nameOf={nameOf} />
       ) : (
         <DataLossSection hosts={report.disks_lost} nameOf={nameOf} />
+      )}
+      {report.kind !== 'what_if' && request.ask !== 'failure' && migrationCount > 0 && (
+        <ProtectionPreview change={changeOfMigrations(pool, plannedMigrations(report))} />
       )}
       {/* The metrics of a partial drain count the host twice: once drained, and once with its excluded instances. */}
       {!isUnrecoverable && !(request.ask === 'drain' && request.excluded?.length) && <MetricsSection plan={report} nameOf={nameOf} />}

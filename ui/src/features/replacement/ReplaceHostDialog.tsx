@@ -1,10 +1,12 @@
 import { useState } from 'react';
 
 import type { ReplacementPreview } from '../../api/generated/contract';
+import { ProtectionLosses } from '../../components/ProtectionLosses';
 import { createHostNamer, formatNameList } from '../../domain/displayNames';
 import { formatError } from '../../domain/errors';
 import { formatDateTime } from '../../domain/format';
 import { listNetworkHosts, listReplaceable, listSuccessors } from '../../domain/hostReplacement';
+import { describeNewerBackup } from '../../domain/protection';
 import { useI18n } from '../../i18n/useI18n';
 import { Button } from '../../primitives/Button';
 import { Checkbox, Select } from '../../primitives/Field';
@@ -93,6 +95,7 @@ export function ReplaceHostDialog({ id }: { id: string | undefined }) {
         </Button>
       </Actions>
       {old && successor && preview && <Effects preview={preview} old={old.name} successor={namer.within(successor)} />}
+      <ProtectionLosses losses={preview?.losses ?? []} />
       {old && preview?.is_reachable === false && (
         <Checkbox
           label={i18n.t('replace.confirm', { host: old.name })}
@@ -113,9 +116,12 @@ function Effects({ preview, old, successor }: { preview: ReplacementPreview; old
   return (
     <Items>
       {migrations.length > 0 && <Item icon="check" title={i18n.t('replace.effect.migrate', values(migrations))} />}
-      {failovers.map(({ name, taken_at: takenAt }, index) => (
+      {failovers.map(({ name, taken_at: takenAt, newer_backup_at: newerBackupAt }, index) => (
         <Item key={index} icon="play" tone="warn" title={i18n.t('replace.effect.fail_over', { name })}>
-          {i18n.t('replace.effect.fail_over.line', { time: formatDateTime(new Date(takenAt), i18n.locale) })}
+          {i18n.join(
+            i18n.t('replace.effect.fail_over.line', { time: formatDateTime(new Date(takenAt), i18n.locale) }),
+            describeNewerBackup(newerBackupAt, i18n),
+          )}
         </Item>
       ))}
       {preview.moves_vote && <Item icon="shield" title={i18n.t('replace.effect.vote', values())} />}

@@ -31,6 +31,7 @@ export const audit = {
   'audit.backups_end': 'disabled backups on this host',
   'audit.backups_run': 'started a backup',
   'audit.backups_check': 'started a check of the backup repository',
+  'audit.instance_give_up': 'gave up a lost instance',
   'audit.backup_expiry_set': 'set the expiry rule of backups',
   'audit.restore_point_pin': 'pinned or unpinned a restore point',
   'audit.restore_point_delete': 'deleted a restore point',

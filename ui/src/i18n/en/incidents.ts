@@ -31,6 +31,7 @@ export const incidents = {
   'incident.instance.replica_stale': '{{name}} is down: its synchronous replica lacks writes.',
   'incident.instance.replica_unreachable': '{{name}} is down: {{host}}, which has its replica, is unreachable.',
   'incident.instance.failover_suspended': '{{name}} is down: HA is disabled, or too many hosts are unreachable.',
+  'incident.instance.lost': '{{name}} was lost with its host. Restore it, or give it up.',
   'incident.instance.start_failed': '{{name}} is down: it did not start on {{host}} ({{error}}).',
   'incident.instance.gone': '{{name}} is no longer in the pool.',
   'incident.instance.unknown': 'Update the app to see the state of {{name}}.',

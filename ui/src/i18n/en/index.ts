@@ -42,6 +42,7 @@ import { portal } from './portal';
 import { prometheus } from './prometheus';
 import { recoveryReport } from './recoveryReport';
 import { restoreTests } from './restoreTests';
+import { protection } from './protection';
 import { replacement } from './replacement';
 import { selfTest } from './selfTest';
 import { replication } from './replication';
@@ -97,6 +98,7 @@ export const en = {
   ...replication,
   ...synchronousReplication,
   ...ha,
+  ...protection,
   ...replacement,
   ...selfTest,
   ...apps,

@@ -69,6 +69,9 @@ export const replacement = {
   'error.replacement_failed.stranded': 'No other host can take {{instances}} from {{host}}. Make room, or remove what ties them to it.',
   'error.replacement_failed.migration_failed': 'Cannot migrate {{instances}}: {{reason}}',
   'error.replacement_failed.failover_failed': 'Cannot fail over {{instances}}: {{reason}}',
+  'error.replacement_failed.ends_backups':
+    'Nothing would back up {{instances}} afterwards. Choose another new host, or first give them a backup job whose target is not their new host.',
+  'error.replacement_failed.unannounced_loss': 'The outcome differs from the preview: {{reason}}. Correct that, or start the replacement again.',
   'error.replacement_failed.no_replica_host': 'No other host can store the replica of {{instances}}. Add a host, or disable its replication.',
   'error.replacement_failed.unprotected': 'The replicas of {{instances}} are not complete, or HA does not protect them yet.',
   'error.replacement_failed.ha_disabled': 'HA is disabled, so there is no quorum to recover.',

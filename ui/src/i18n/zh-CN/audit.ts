@@ -34,6 +34,7 @@ export const audit: InWords<typeof english> = {
   'audit.backups_end': '禁用了此主机的备份',
   'audit.backups_run': '发起了备份',
   'audit.backups_check': '发起了备份仓库检查',
+  'audit.instance_give_up': '放弃了丢失的实例',
   'audit.backup_expiry_set': '设置了备份的过期规则',
   'audit.restore_point_pin': '固定或取消固定了还原点',
   'audit.restore_point_delete': '删除了还原点',

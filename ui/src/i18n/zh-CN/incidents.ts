@@ -34,6 +34,7 @@ export const incidents: InWords<typeof english> = {
   'incident.instance.replica_stale': '{{name}} 已宕机：其同步副本缺少写入。',
   'incident.instance.replica_unreachable': '{{name}} 已宕机：其副本所在的 {{host}} 不可达。',
   'incident.instance.failover_suspended': '{{name}} 已宕机：高可用已禁用，或不可达的主机过多。',
+  'incident.instance.lost': '{{name}} 已随主机丢失。请还原或放弃该实例。',
   'incident.instance.start_failed': '{{name}} 已宕机：未能在 {{host}} 上启动（{{error}}）。',
   'incident.instance.gone': '{{name}} 已不在资源池中。',
   'incident.instance.unknown': '请更新应用以查看 {{name}} 的状态。',

@@ -43,6 +43,7 @@ import { portal } from './portal';
 import { prometheus } from './prometheus';
 import { recoveryReport } from './recoveryReport';
 import { restoreTests } from './restoreTests';
+import { protection } from './protection';
 import { replacement } from './replacement';
 import { selfTest } from './selfTest';
 import { replication } from './replication';
@@ -95,6 +96,7 @@ export const zhCN: Catalogue = {
   ...replication,
   ...synchronousReplication,
   ...ha,
+  ...protection,
   ...replacement,
   ...selfTest,
   ...apps,

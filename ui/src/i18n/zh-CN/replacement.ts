@@ -71,6 +71,8 @@ export const replacement: InWords<typeof english> = {
   'error.replacement_failed.stranded': '没有其他主机可以接收 {{host}} 上的 {{instances}}。请腾出空间，或解除它们与该主机的绑定。',
   'error.replacement_failed.migration_failed': '无法迁移 {{instances}}：{{reason}}',
   'error.replacement_failed.failover_failed': '无法对 {{instances}} 执行故障转移：{{reason}}',
+  'error.replacement_failed.ends_backups': '此后 {{instances}} 将不再被备份。请选择其他新主机，或先为其设置目标不是其新主机的备份作业。',
+  'error.replacement_failed.unannounced_loss': '结果与预览不符：{{reason}}。请纠正该问题，或重新开始替换。',
   'error.replacement_failed.no_replica_host': '没有其他主机可以存放 {{instances}} 的副本。请添加主机，或禁用其复制。',
   'error.replacement_failed.unprotected': '{{instances}} 的副本尚未完成，或尚未受高可用保护。',
   'error.replacement_failed.ha_disabled': '高可用已禁用，无需恢复仲裁。',

@@ -737,6 +737,7 @@ export const SCENES: Readonly<Record<string, () => PoolSnapshot>> = {
       ),
     ),
   office: officeScene,
+  lost_instances: lostInstancesScene,
   firewall: () => firewallScene(officeScene()),
   importing: importingScene,
   infrastructure: () => withInfrastructure(officeScene()),
@@ -757,6 +758,14 @@ function importingScene(): PoolSnapshot {
     if (index === office.machines.length - 1) delete host.hardware;
     return { ...machine, host };
   });
+  return { ...office, machines };
+}
+
+/** The office, after a failed host with two instances was removed. */
+function lostInstancesScene(): PoolSnapshot {
+  const office = officeScene();
+  const health = { problems: [{ kind: 'instances_lost' as const, instances: ['photos', 'ledger'] }], notifications: { generation: 0 } };
+  const machines = office.machines.map((machine, index) => (index === 0 && machine.host ? { ...machine, host: { ...machine.host, health } } : machine));
   return { ...office, machines };
 }
 

@@ -43,6 +43,7 @@ import { listSizingAdvice } from './elastic';
 import { isExportCommand, ScriptedExports } from './exports';
 import { applyHardware, applyPendingHardware, withoutPendingHardware } from './hardware';
 import { listMembers, previewReplacement, startReplacement } from './hostReplacement';
+import { listLosses, listLostInstances } from './protection';
 import { CONTAINER_LOG, reviewSample, ROLLED_BACK_APP, SAMPLE_APP, SAMPLE_CONTAINERS } from './apps';
 import { createSelfTest } from './selfTest';
 import { ScriptedHostUpdates } from './hostUpdates';
@@ -182,6 +183,7 @@ export class ScriptedPlatform implements Platform {
   private settings: Settings;
   /** Remaining results for `host_add`. */
   readonly addHostResults: (AddHostOutcome | ApiError)[];
+  private readonly settledLosses = new Set<string>();
 
   constructor(private readonly script: Script) {
     this.pool = script.pool;
@@ -461,6 +463,14 @@ export class ScriptedPlatform implements Platform {
         return this.changeInstance(command.args, (instance) => ({ ...instance, app: { ...ROLLED_BACK_APP, settings: command.args.request } }));
       case 'get_app_project':
         return { ...SAMPLE_APP.project, secrets: { DB_PASSWORD: 'correct-horse', SITE_NAME: 'Pond' } };
+      case 'list_lost_instances':
+        return listLostInstances(this.pool).filter(({ id }) => !this.settledLosses.has(id));
+      case 'give_up_instance':
+      case 'promote_replica':
+        this.settledLosses.add(command.args.id);
+        return null;
+      case 'preview_protection':
+        return { instances: [], losses: listLosses(this.pool, command.args.request) };
       case 'list_sizing_advice':
         return listSizingAdvice(this.pool);
       case 'set_overcommit': {

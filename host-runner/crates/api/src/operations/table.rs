@@ -1315,7 +1315,7 @@ macro_rules! tables { ($expand:ident) => {
         /// Requires `force` if the owner is known to be up, or if another host has a newer replica.
         PROMOTE_REPLICA: POST "/v1/copies/{id}/start"
             (id: Uuid = "Instance ID") body(PromoteReplicaOptions) -> Instance {
-            client: promote_replica_with_options "promote a replica";
+            client: promote_replica_with_options "promote a replica" desktop;
             with: audit(AuditAction::CopyStart), peers(), id("promote"), timeout(REPLICA_TIMEOUT);
             responses: 202, 404 "This host has no replica of the instance",
                 409 "The host cannot admit the instance, the name is in use, or `force` is required (`may_run_elsewhere`)";

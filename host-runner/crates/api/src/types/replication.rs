@@ -206,7 +206,7 @@ pub struct StoredReplica {
 }
 
 /// Promotes a replica to an instance. Body of `POST /v1/copies/{id}/start`.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, ToSchema, TS)]
 #[schema(as = StartCopy)]
 pub struct PromoteReplicaOptions {
     /// Set to false to promote the replica without starting the instance.
@@ -215,6 +215,7 @@ pub struct PromoteReplicaOptions {
     pub start: bool,
     /// ID of the source host of a migration, which is asked to confirm the handover. Absent in a failover.
     #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[ts(optional)]
     pub given_by: Option<Uuid>,
     /// Set to true to promote the replica even though the owner is up or another host has a newer replica. A
     /// reachable owner shuts the instance down first and keeps its disks as a stopped instance.

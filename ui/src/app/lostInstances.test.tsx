@@ -1,0 +1,44 @@
+// Lost instances, and the warning before a change loses one.
+
+import { act, screen, waitFor, within } from '@testing-library/react';
+import { afterEach, beforeEach, expect, it } from 'vitest';
+
+// Preload the on-demand components, so that queries do not time out on a busy computer.
+import './pages/BackupsPage';
+import './pages/InstancesPage';
+import '../features/backups/BackupDialogs';
+import '../features/hosts/RemoveHostDialog';
+import { initI18n } from '../i18n';
+import type { Session } from '../session';
+import { openScene } from '../testing/openScene';
+
+let session: Session;
+
+beforeEach(() => initI18n('en'));
+afterEach(() => session.dispose());
+
+it('lists lost instances until each is recovered or given up', async () => {
+  const { user, platform, ...app } = openScene('lost_instances');
+  session = app.session;
+  act(() => session.view.getState().navigate({ page: 'instances' }));
+  await user.click(await screen.findByText('Review lost instances'));
+
+  const card = await screen.findByRole('region', { name: 'Lost instances' });
+  expect(card).toHaveTextContent(/photosIt was on draco\. Its last backup is from/);
+  await user.click(within(card).getByRole('button', { name: 'Start replica' }));
+  await waitFor(() => expect(card).not.toHaveTextContent('ledger'));
+
+  await user.click(within(card).getByRole('button', { name: 'Give up…' }));
+  await user.click(await screen.findByText('Give up instance'));
+  await waitFor(() => expect(card).not.toBeInTheDocument());
+  expect(platform.commands.filter(({ name }) => name === 'give_up_instance')).toMatchObject([{ args: { id: 'lost-photos' } }]);
+});
+
+it('names what the removal of a host would lose', async () => {
+  session = openScene('ha_enabled').session;
+  const findHost = () => [...session.pool.getState().pool.hosts.values()].find(({ name }) => name === 'borea');
+  await waitFor(() => expect(findHost()).toBeDefined());
+
+  act(() => session.view.getState().openDialog({ kind: 'remove_host', host: findHost()?.id ?? '' }));
+  expect(await screen.findByText(/^web is lost with the host\. The last backup that remains/)).toBeVisible();
+});

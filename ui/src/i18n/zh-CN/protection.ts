@@ -1,0 +1,37 @@
+import type { InWords } from '../en';
+import type { protection as english } from '../en/protection';
+
+/** Messages for lost instances, and for the protection that a change costs. */
+export const protection: InWords<typeof english> = {
+  'lost.title': '丢失的实例',
+  'lost.hint': '在您还原或放弃这些实例之前，其备份不会过期。',
+  'lost.notice': '资源池丢失了 {{names}}。',
+  'lost.review': '查看丢失的实例',
+  'lost.host': '原位于 {{host}}。',
+  'lost.backup': '最后一次备份于 {{time}}。',
+  'lost.backup.none': '资源池中没有它的备份。',
+  'lost.replica': '{{host}} 上有 {{time}} 的副本。',
+  'lost.fail_over': '启动副本',
+  'lost.fail_over.offline': '请先连接 {{host}}。',
+  'lost.give_up': '放弃…',
+  'lost.give_up.title': '放弃 {{name}}？',
+  'lost.give_up.line': '此后它将视为已删除。',
+  'lost.give_up.effect': '其备份按资源池的规则过期。最新的备份和已固定的备份会保留，因此仍可还原。',
+  'lost.give_up.yes': '放弃实例',
+  'protection.checking': '正在检查对备份和副本的影响…',
+  'protection.unchecked': '无法检查对备份和副本的影响。',
+  'protection.losses': '此更改会削弱保护',
+  'protection.loss.host': '{{name}} 将随主机一起丢失。',
+  'protection.loss.restore_points': '{{name}} 将失去 {{number}} 份仅存于该主机的备份。',
+  'protection.loss.scheduled_backups': '{{name}} 将不再被备份。',
+  'protection.loss.offsite_copy': '{{name}} 将失去其备份的异地副本。',
+  'protection.loss.replica': '{{name}} 将失去其副本。',
+  'protection.loss.unknown': '{{name}} 将失去部分保护。',
+  'protection.backup_left': '剩余的最新备份来自 {{time}}。',
+  'protection.no_backup_left': '它将没有任何备份。',
+  'protection.newer_backup': '它在 {{time}} 的备份包含更新的数据，将至少保留 30 天。',
+  'problem.instances_lost': '资源池丢失了实例',
+  'problem.instances_lost.line': '请在“备份”页面还原或放弃 {{names}}。',
+  'problem.instances_not_backed_up': '有实例未被备份',
+  'problem.instances_not_backed_up.line': '有作业选择了 {{names}}，但此主机无法使用该作业的目标。请迁移这些实例，或更改目标。',
+};
