@@ -47,6 +47,7 @@ export const errors = {
   'error.insufficient_memory': 'Not enough memory: {{needed_mib, mib}} needed, {{free_mib, mib}} free.',
   'error.insufficient_memory.remedy': 'Stop an instance on that host, request less memory, or choose another host.',
   'error.insufficient_disk': 'Not enough disk space: {{needed_mib, mib}} needed, {{free_mib, mib}} free.',
+  'error.insufficient_disk.thin.remedy': 'Thin provisioning keeps a reserve of {{reserve_mib, mib}}. Free space, or change the reserve or the ratio.',
   'error.insufficient_disk.remedy': 'Free space on that host, use thin provisioning, request a smaller disk, or choose another host.',
   'error.too_many_vcpus': 'The instance needs {{needed}} vCPUs, but the host has {{threads}} threads.',
   'error.too_many_vcpus.remedy': 'Request fewer vCPUs.',

@@ -50,6 +50,7 @@ export const errors: InWords<typeof english> = {
   'error.insufficient_memory': '内存不足：需要 {{needed_mib, mib}}，可用 {{free_mib, mib}}。',
   'error.insufficient_memory.remedy': '请停止该主机上的某个实例、减少申请的内存，或选择其他主机。',
   'error.insufficient_disk': '磁盘空间不足：需要 {{needed_mib, mib}}，可用 {{free_mib, mib}}。',
+  'error.insufficient_disk.thin.remedy': '精简置备会保留 {{reserve_mib, mib}} 的空间。请释放空间，或调整保留空间或比例。',
   'error.insufficient_disk.remedy': '请释放该主机的空间、启用精简置备、减小磁盘容量，或选择其他主机。',
   'error.too_many_vcpus': '实例需要 {{needed}} 个 vCPU，但主机只有 {{threads}} 个线程。',
   'error.too_many_vcpus.remedy': '请减少 vCPU 数量。',

@@ -119,6 +119,9 @@ pub struct DiskSpec {
 }
 
 impl DiskSpec {
+    /// Size of the blank, detached disk that keeps the position of a deleted one.
+    pub const PLACEHOLDER_SIZE: Mib = Mib(1);
+
     /// Creates a disk on the default storage pool, without rate limits.
     pub fn new(size_mib: Mib) -> Self {
         Self {
@@ -455,6 +458,12 @@ impl InstanceSpec {
     /// Returns the image's name, or `None` if the instance has no image.
     pub fn image(&self) -> Option<&str> {
         Some(self.image.as_str()).filter(|name| !name.is_empty())
+    }
+
+    /// Returns whether a disk looks like the placeholder that keeps the position of a deleted one.
+    pub fn is_disk_placeholder(&self, index: usize) -> bool {
+        let size = self.disks.get(index).map(|disk| disk.size_mib);
+        size == Some(DiskSpec::PLACEHOLDER_SIZE) && self.hardware().disk(index).detached
     }
 
     /// Returns whether the image is a container image.

@@ -160,7 +160,7 @@ impl InstanceManifest {
             spec: self.spec,
             start: false,
         };
-        if self.deleted_at.is_some() || validation::check_create(&body).is_err() {
+        if self.deleted_at.is_some() || validation::check_stored(&body).is_err() {
             return None;
         }
         Some(InstanceRecord {

@@ -21,7 +21,8 @@ use crate::compute::start_checks::{
 use crate::hypervisor::firmware_state;
 use crate::hypervisor::instance_dir::{InstanceFiles, memory_file_name, replica_memory_file_name};
 use crate::state::db::{
-    InstanceIntent, InstanceRecord, InstanceStatus, ReplicationJob, RuntimeState, SnapshotRecord,
+    InstanceIntent, InstanceRecord, InstanceStatus, MigrationState, ReplicationJob, RuntimeState,
+    SnapshotRecord,
 };
 use crate::state::manifest::InstanceManifest;
 use crate::state::registry::UpsertAction;
@@ -29,6 +30,46 @@ use crate::storage::disks::{Disk, exclusive_bytes};
 use crate::sys::architecture::host_architecture;
 use crate::sys::blocking::spawn_blocking_thread;
 use crate::sys::fs::{FileError, file_error, remove_file_if_exists};
+
+/// The disk space that admission requires for a replica.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum DiskAdmission {
+    /// Room for the disks to grow to their full size, as for a new instance. Another host can still be chosen.
+    FullSize,
+    /// None. Recovering the data matters more than room to grow: a full file system only pauses the guest.
+    AlreadyHere,
+}
+
+impl DiskAdmission {
+    /// Only a migration can do without the replica, because the source still has the instance.
+    fn for_adoption(metadata: &ReplicaMetadata, record: &InstanceRecord) -> Self {
+        let is_failover = record.intent.recovered.is_some();
+        let is_orphan = record.intent.superseded_by.is_some();
+        if metadata.is_backup || is_failover || is_orphan {
+            Self::AlreadyHere
+        } else {
+            Self::FullSize
+        }
+    }
+
+    /// A replica that was admitted stays current for as long as its changes fit, which the store checks.
+    fn for_offer(offered: &ReplicaMetadata, stored: Option<&ReplicaMetadata>) -> Self {
+        let Some((offered, stored)) = offered.manifest().zip(stored.and_then(ReplicaMetadata::manifest))
+        else {
+            return Self::FullSize;
+        };
+
+        let size = |manifest: &InstanceManifest| -> Mib {
+            manifest.spec.disks.iter().map(|disk| disk.size_mib).sum()
+        };
+        let is_migration = offered.migration().is_some_and(MigrationState::is_active);
+        if is_migration || size(&offered) > size(&stored) {
+            Self::FullSize
+        } else {
+            Self::AlreadyHere
+        }
+    }
+}
 
 /// Registers `record` and adopts the replica's directory as its instance directory. Disks come from the
 /// replica, except for the `current` ones on shared storage.
@@ -50,7 +91,8 @@ pub async fn adopt_replica(
             String::new()
         };
     }
-    let inputs = admission_inputs(instances, replicas, metadata, &record).await?;
+    let space = DiskAdmission::for_adoption(metadata, &record);
+    let inputs = admission_inputs(instances, replicas, metadata, &record, space).await?;
     let (dir, files) = (replicas.dir(id), instances.files.clone());
     let adopt_files = |record: &InstanceRecord| {
         let (dir, files, metadata, record) = (dir.clone(), files.clone(), metadata.clone(), record.clone());
@@ -203,12 +245,11 @@ async fn admission_inputs(
     replicas: &ReplicaStore,
     metadata: &ReplicaMetadata,
     record: &InstanceRecord,
+    space: DiskAdmission,
 ) -> Result<AdmissionInputs, ReplicationError> {
     check_kind_of_host(instances, &metadata.manifest().ok_or_else(invalid_manifest)?)?;
     let mut inputs = instances.admission.inputs_for_record(record).await?;
-    if metadata.is_backup {
-        // After a disaster, restoring the data matters more than space to grow. A full file system only
-        // pauses the guest and loses nothing.
+    if space == DiskAdmission::AlreadyHere {
         inputs.count_disks_as_written();
     }
     let dir = replicas.dir(record.id);
@@ -407,7 +448,7 @@ pub async fn check_can_replace(
     metadata: &ReplicaMetadata,
 ) -> Result<(), ReplicationError> {
     let record = record_from_replica(metadata, true).ok_or_else(invalid_manifest)?;
-    let inputs = admission_inputs(instances, replicas, metadata, &record).await?;
+    let inputs = admission_inputs(instances, replicas, metadata, &record, DiskAdmission::AlreadyHere).await?;
     let admitted = instances.registry.read(|records| {
         let mut after = records.clone();
         if let Some(mut orphan) = after.remove(&id) {
@@ -445,7 +486,7 @@ pub async fn check_can_adopt(
     metadata: &ReplicaMetadata,
     mut record: InstanceRecord,
 ) -> Result<(), ReplicationError> {
-    let inputs = admission_inputs(instances, replicas, metadata, &record).await?;
+    let inputs = admission_inputs(instances, replicas, metadata, &record, DiskAdmission::AlreadyHere).await?;
     record.intent.may_reassign_ports = true;
     let admitted = instances.registry.read(|records| {
         instances.check_name_unused(record.id, &record.spec.name, records)?;
@@ -469,7 +510,8 @@ pub async fn check_can_run(
 ) -> Result<(), ReplicationError> {
     let will_start = metadata.offer.runs_there;
     let record = record_from_replica(metadata, will_start).ok_or_else(invalid_manifest)?;
-    let mut inputs = admission_inputs(instances, replicas, metadata, &record).await?;
+    let space = DiskAdmission::for_offer(metadata, replicas.get(id).as_ref());
+    let mut inputs = admission_inputs(instances, replicas, metadata, &record, space).await?;
     if let Some(image) = &metadata.offer.image {
         inputs.count_image_as_available(&image.name);
     }

@@ -175,13 +175,38 @@ pub fn refusal_error(name: &str, refusals: &[Refusal]) -> Option<ApiError> {
     let reasons: Vec<String> = refusals.iter().map(ToString::to_string).collect();
     let message = format!("cannot run {name} on this host: {}", reasons.join("; "));
     let error = ApiError::of_refusal(first, message);
-    let storage = match first {
-        Refusal::InsufficientDisk { .. } => api::planner_input::DEFAULT_STORAGE,
-        Refusal::StorageFull { storage, .. } => storage,
-        _ => return Some(error),
+    let Some(storage) = full_storage(first) else {
+        return Some(error);
     };
     let remedy = format!("free some space, or use thin provisioning: `millpondctl capacity thin {storage}`");
     Some(error.with("remedy", remedy))
+}
+
+/// Like [`refusal_error`], if the first refusal is about a storage that is thin-provisioned with these limits.
+pub fn thin_refusal_error(name: &str, refusals: &[Refusal], thin: ThinProvisioning) -> Option<ApiError> {
+    let storage = full_storage(refusals.first()?)?;
+    let error = refusal_error(name, refusals)?;
+
+    let message = format!(
+        "{}; thin provisioning keeps a reserve of {} and allows disks of {}% of the rest",
+        error.message, thin.reserve_mib, thin.ratio_percent
+    );
+    let remedy =
+        format!("free some space, or change the reserve or the ratio: `millpondctl capacity thin {storage}`");
+    let error = ApiError { message, ..error }
+        .with("why", "thin")
+        .with("reserve_mib", thin.reserve_mib.0)
+        .with("remedy", remedy);
+    Some(error)
+}
+
+/// Returns the name of the storage, if the refusal is for lack of disk space.
+pub fn full_storage(refusal: &Refusal) -> Option<&str> {
+    match refusal {
+        Refusal::InsufficientDisk { .. } => Some(api::planner_input::DEFAULT_STORAGE),
+        Refusal::StorageFull { storage, .. } => Some(storage),
+        _ => None,
+    }
 }
 
 #[cfg(test)]

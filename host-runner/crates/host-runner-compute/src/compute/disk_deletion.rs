@@ -1,11 +1,11 @@
 //! Requests to delete a disk. The reconciler removes its data.
 
-use api::{BootDeviceKind, DiskHardware, DiskSpec, Instance, Mib};
+use api::{BootDeviceKind, DiskHardware, DiskSpec, Instance};
 use uuid::Uuid;
 
 use crate::compute::disk_move::check_disks_idle;
 use crate::compute::disk_move_error::DiskMoveError;
-use crate::compute::hardware_rules::complete_hardware;
+use crate::compute::hardware_rules::{check_spec, complete_hardware};
 use crate::compute::manager::{InstanceError, InstanceManager, wrong_state};
 use crate::state::db::InstanceRecord;
 
@@ -67,8 +67,9 @@ fn without_disk(current: &InstanceRecord, disk: u32) -> Result<InstanceRecord, I
             image: None,
             ..hardware.disk(index)
         };
-        spec.disks[index] = DiskSpec::new(Mib(1));
+        spec.disks[index] = DiskSpec::new(DiskSpec::PLACEHOLDER_SIZE);
     }
     complete_hardware(spec, None);
+    check_spec(spec)?;
     Ok(record)
 }

@@ -2,7 +2,7 @@
 
 use std::path::PathBuf;
 
-use api::{ApiError, DISK_SNAPSHOTS_MAX, ErrorCode, RunState};
+use api::{ApiError, DISK_SNAPSHOTS_MAX, ErrorCode, RunState, ThinProvisioning};
 use planner::Refusal;
 use planner::inventory::InventoryError;
 use uuid::Uuid;
@@ -173,6 +173,13 @@ pub enum InstanceError {
         /// Never empty.
         refusals: Vec<Refusal>,
     },
+    /// Admission refused the instance, first of all for lack of space on a thin-provisioned storage.
+    #[error("cannot run {name} on this host")]
+    ThinLimit {
+        name: String,
+        refusals: Vec<Refusal>,
+        thin: ThinProvisioning,
+    },
     /// Admission cannot decide because the host's facts are inconsistent.
     #[error("the host's inventory is inconsistent")]
     Inventory(#[from] InventoryError),
@@ -297,6 +304,8 @@ impl InstanceError {
                 .with("path", path.display().to_string()),
             Self::Refused { name, refusals } => admission::refusal_error(name, refusals)
                 .unwrap_or_else(|| ApiError::new(ErrorCode::Internal, message)),
+            Self::ThinLimit { name, refusals, thin } => admission::thin_refusal_error(name, refusals, *thin)
+                .unwrap_or_else(|| ApiError::new(ErrorCode::Internal, message)),
             Self::Hypervisor(error) => error.to_api(),
             Self::DiskMove(error) => error.to_api(),
             Self::Image(error) => error.to_api(),
@@ -320,6 +329,9 @@ impl InstanceError {
     /// Returns whether the host is unable to run the instance. This is reported as a conflict even if the
     /// cause is a missing resource.
     pub fn is_refusal(&self) -> bool {
-        matches!(self, Self::Refused { .. } | Self::Hypervisor(_))
+        matches!(
+            self,
+            Self::Refused { .. } | Self::ThinLimit { .. } | Self::Hypervisor(_)
+        )
     }
 }

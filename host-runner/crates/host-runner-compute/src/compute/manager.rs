@@ -24,8 +24,7 @@ use crate::compute::hardware_rules::{
 use crate::compute::reconciler::{Reconciler, check_port_change};
 use crate::compute::recycle_bin::RecycleBin;
 use crate::compute::start_checks::{
-    AdmissionController, AdmissionInputs, check_can_start, check_disk_space, check_fits_host,
-    check_ports_free,
+    AdmissionController, AdmissionInputs, check_can_start, check_fits_host, check_ports_free,
 };
 use crate::hypervisor::guest_agent::{GuestAgent, GuestAgentError};
 use crate::hypervisor::instance_dir::{CloneSource, InstanceFiles, NewDiskSource, NewDisks};
@@ -159,6 +158,9 @@ impl InstanceManager {
                     Some(current) => self.decide_update(current, &body, records, &inputs),
                     None => {
                         let mut record = self.admit_new(id, &body, caller, records, &inputs)?;
+                        if origin.is_none() {
+                            inputs.check_image_fits_disk(&body.spec)?;
+                        }
                         record.set_container_image(origin.as_ref().and_then(InstanceRecord::container_image));
                         let cloned_app = origin.as_ref().and_then(|origin| origin.intent.app.as_ref());
                         record.intent.app = cloned_app.map(|app| app.for_copy());
@@ -544,6 +546,8 @@ impl InstanceManager {
     /// Restores an instance from the recycle bin, stopped, with its disks and MAC addresses. If `name` is
     /// given, the instance is renamed.
     ///
+    /// There is no admission: the data is on this host already, and a start has its own checks.
+    ///
     /// Not cancel-safe; see [`create`](Self::create).
     pub async fn restore(&self, id: Uuid, name: Option<String>) -> Result<Instance, InstanceError> {
         let manifest = self
@@ -561,12 +565,8 @@ impl InstanceManager {
             spec,
             start: false,
         };
-        validation::check_create(&body)?;
-        let mut inputs = self.admission.inputs_for_new(&body.spec).await?;
-        let recycle_bin = Arc::clone(&self.recycle_bin);
-        inputs.count_pool_usage_as_free(
-            &spawn_blocking_thread(move || recycle_bin.occupied_on_pools(id)).await?,
-        );
+        validation::check_stored(&body)?;
+
         let run_blocking = |work: fn(&RecycleBin, Uuid) -> Result<(), FileError>| {
             let recycle_bin = Arc::clone(&self.recycle_bin);
             async move {
@@ -581,7 +581,6 @@ impl InstanceManager {
                         return Err(wrong_state(current, "restore"));
                     }
                     self.check_name_unused(id, &body.spec.name, records)?;
-                    check_disk_space(id, &body.spec, records, &inputs)?;
                     let is_used = |mac: &MacAddress| records.values().any(|other| other.macs.contains(mac));
                     let macs = manifest
                         .macs

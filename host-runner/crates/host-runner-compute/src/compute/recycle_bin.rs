@@ -241,8 +241,7 @@ impl RecycleBin {
         true
     }
 
-    /// Returns the space that an entry occupies on each storage pool. Restoring the entry does not need that
-    /// space a second time.
+    /// Returns the space that an entry occupies on each storage pool.
     pub fn occupied_on_pools(&self, id: Uuid) -> BTreeMap<String, Mib> {
         self.files.occupied_on_pools(&self.entry_dir(id))
     }

@@ -96,6 +96,7 @@ impl InstanceManager {
                 return Err(InstanceError::Migrating);
             }
             check_can_start(id, &current.spec, records, &inputs)?;
+            inputs.check_image_fits_disk(&current.spec)?;
             let mut record = marked_for_deletion(current);
             record.intent.reinstalled_as = Some(new_id);
             Ok(Some(record))

@@ -54,10 +54,16 @@ impl<'a> Survivor<'a> {
                 None => local_mib = local_mib.saturating_add(disk.size_mib),
             }
         }
+
         // The replica becomes the disks, so only the space that it does not occupy yet is needed.
-        let disks = vec![DiskSpec::new(
-            local_mib.saturating_sub(self.occupied_by_replica(instance)),
-        )];
+        let mut growth_mib = local_mib.saturating_sub(self.occupied_by_replica(instance));
+        let replica = instance.copy.as_ref().and_then(|copy| copy.complete_replica());
+        if replica.is_some_and(|replica| replica.machine == self.host.info.id) {
+            // A replica that is here already starts with whatever space is left.
+            growth_mib = growth_mib.min(self.free.disk);
+        }
+
+        let disks = vec![DiskSpec::new(growth_mib)];
         let spec = InstanceSpec {
             disks,
             ..spec.clone()

@@ -78,7 +78,7 @@ impl QuarantinedRow {
     }
 }
 
-/// Parses a row and validates it by the same rules as a create request.
+/// Parses and validates a row.
 pub(super) fn read_row(row: &SqliteRow) -> Result<InstanceRecord, ColumnError> {
     let id: String = column(row, "id")?;
     let name: String = column(row, "name")?;
@@ -93,7 +93,7 @@ pub(super) fn read_row(row: &SqliteRow) -> Result<InstanceRecord, ColumnError> {
         spec,
         start: false,
     };
-    validation::check_create(&body).map_err(|err| column_error("spec", &err))?;
+    validation::check_stored(&body).map_err(|err| column_error("spec", &err))?;
     if body.spec.name != name {
         return Err(column_error("name", &"it differs from the name in the spec"));
     }

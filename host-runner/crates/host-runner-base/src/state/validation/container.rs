@@ -23,11 +23,7 @@ pub fn check(spec: &InstanceSpec) -> Result<(), HardwareViolation> {
         "first_boot",
         "a container image has no cloud-init; set variables or a command instead",
     )?;
-    ensure(
-        spec.disks.len() <= DISKS_MAX && spec.disks.iter().all(|disk| disk.size_mib >= DISK_MIN),
-        "disks",
-        "a container can have up to 4 disks of at least 16 MiB",
-    )?;
+    check_disk_sizes(spec)?;
     let disks = &spec.hardware().disks;
     let is_virtio = disks
         .iter()
@@ -109,9 +105,22 @@ pub fn check(spec: &InstanceSpec) -> Result<(), HardwareViolation> {
     })
 }
 
+fn check_disk_sizes(spec: &InstanceSpec) -> Result<(), HardwareViolation> {
+    // The guest never formats a detached disk, such as the placeholder of a deleted one.
+    let mut disks = spec.disks.iter().enumerate();
+    let are_usable =
+        disks.all(|(index, disk)| disk.size_mib >= DISK_MIN || spec.hardware().disk(index).detached);
+
+    require(spec.disks.len() <= DISKS_MAX && are_usable, "disks", || {
+        "a container can have up to 4 disks of at least 16 MiB".to_owned()
+    })
+}
+
 #[cfg(test)]
 mod tests {
     use serde_json::json;
+
+    use crate::state::validation::{check_create, check_stored};
 
     #[test]
     fn each_mistake_names_its_field() {
@@ -149,5 +158,20 @@ mod tests {
                 Some(format!("container.{name}").as_str())
             );
         }
+    }
+
+    #[test]
+    fn small_disk_is_refused_only_if_a_request_attaches_it() {
+        let request = |detached: bool| {
+            let spec = json!({
+                "name": "web", "image": "a:1", "disks": [{"size_mib": 16}, {"size_mib": 1}],
+                "hardware": {"disks": [{}, {"detached": detached}]},
+            });
+            serde_json::from_value(json!({"generation": 1, "start": false, "spec": spec})).unwrap()
+        };
+
+        assert_eq!(check_create(&request(true)), Ok(()));
+        assert!(check_create(&request(false)).is_err());
+        assert_eq!(check_stored(&request(false)), Ok(()));
     }
 }

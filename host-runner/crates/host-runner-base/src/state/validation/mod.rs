@@ -325,6 +325,15 @@ fn check_placement(placement: &Placement) -> Result<(), ValidationError> {
 
 /// Validates the body of a create request.
 pub fn check_create(body: &CreateInstance) -> Result<(), ValidationError> {
+    check_stored(body)?;
+    Ok(container::check(&body.spec)?)
+}
+
+/// Validates an instance that already exists: in the database, the recycle bin, a replica or a backup.
+///
+/// An instance that fails this is out of its user's reach, so these rules must never become stricter. A rule that
+/// only decides whether the guest will work belongs in [`check_create`].
+pub fn check_stored(body: &CreateInstance) -> Result<(), ValidationError> {
     let positive = Bounds {
         min: 1,
         max: u32::MAX,
@@ -342,7 +351,6 @@ pub fn check_create(body: &CreateInstance) -> Result<(), ValidationError> {
     hardware::check(spec)?;
     devices::check(spec.hardware())?;
     windows_setup::check(spec)?;
-    container::check(spec)?;
     check_ports(spec, Transport::Tcp)?;
     check_ports(spec, Transport::Udp)?;
     check_firewall(spec.firewall())?;

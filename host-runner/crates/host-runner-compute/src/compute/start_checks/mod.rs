@@ -359,17 +359,17 @@ pub fn check_disk_space(
     inputs: &AdmissionInputs,
 ) -> Result<(), InstanceError> {
     match check_fits_host(id, spec, records, inputs) {
-        Err(InstanceError::Refused { name, mut refusals }) => {
-            refusals.retain(|refusal| {
-                matches!(
-                    refusal,
-                    Refusal::InsufficientDisk { .. } | Refusal::StorageFull { .. }
-                )
-            });
+        Err(
+            InstanceError::Refused { name, mut refusals }
+            | InstanceError::ThinLimit {
+                name, mut refusals, ..
+            },
+        ) => {
+            refusals.retain(|refusal| admission::full_storage(refusal).is_some());
             if refusals.is_empty() {
                 return Ok(());
             }
-            Err(InstanceError::Refused { name, refusals })
+            Err(inputs.refuse(name, refusals))
         }
         _ => Ok(()),
     }
@@ -529,10 +529,7 @@ impl AdmissionInputs {
             refusals.retain(|refusal| !matches!(refusal, Refusal::NoEngine { .. }));
         }
         if !refusals.is_empty() {
-            return Err(InstanceError::Refused {
-                name: spec.name.clone(),
-                refusals,
-            });
+            return Err(self.refuse(spec.name.clone(), refusals));
         }
         if spec.is_container() {
             validation::check_memory_for_image(spec, crate::images::tiny::MEMORY_MIN)?;
@@ -547,11 +544,30 @@ impl AdmissionInputs {
                 self.check_hypervisor_available()?;
             }
             validation::check_memory_for_image(spec, boot.memory_min)?;
-            if let Some(disk) = &boot.disk {
-                validation::check_disk_for_image(spec, disk.size)?;
-            }
+        }
+
+        // An instance whose first disk was deleted boots from another.
+        if spec.is_disk_placeholder(0) {
+            return Ok(());
+        }
+        self.check_image_fits_disk(spec)
+    }
+
+    /// Checks that the first disk is large enough to be created from the image.
+    pub fn check_image_fits_disk(&self, spec: &InstanceSpec) -> Result<(), InstanceError> {
+        if let Some(disk) = self.boot.as_ref().and_then(|boot| boot.disk.as_ref()) {
+            validation::check_disk_for_image(spec, disk.size)?;
         }
         Ok(())
+    }
+
+    /// Returns the error for `refusals`. If the first is about a thin-provisioned storage, it names that one's limits.
+    fn refuse(&self, name: String, refusals: Vec<Refusal>) -> InstanceError {
+        let storage = refusals.first().and_then(admission::full_storage);
+        match storage.and_then(|storage| self.facts.thin_provisioning(storage)) {
+            Some(thin) => InstanceError::ThinLimit { name, refusals, thin },
+            None => InstanceError::Refused { name, refusals },
+        }
     }
 
     fn check_hypervisor_available(&self) -> Result<(), InstanceError> {
