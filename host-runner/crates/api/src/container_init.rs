@@ -13,6 +13,8 @@ pub const PROGRAM: &str = "millpond-init";
 pub const VSOCK_PORT: u32 = 1025;
 /// The directory of an image's disk that is the container's root.
 pub const ROOT_DIRECTORY: &str = "rootfs";
+/// The directory of a writable disk that has a subdirectory for each volume on that disk.
+pub const VOLUMES_DIRECTORY: &str = "volumes";
 /// How much of a container's output the init keeps.
 pub const LOG_BYTES_MAX: usize = 1 << 20;
 /// The result of `guest-ping`, by which the agent tells the init from `qemu-guest-agent`.
@@ -28,6 +30,16 @@ pub const RELEASE: &str = "millpond-release";
 pub const SESSION: &str = "millpond-session";
 /// Takes a session's ID, and hangs up on its command.
 pub const CLOSE_SESSION: &str = "millpond-close-session";
+
+/// Returns the name in [`VOLUMES_DIRECTORY`] of the volume at this path in the container.
+pub fn volume_name(path: &str) -> String {
+    path.trim_matches('/').replace('%', "%25").replace('/', "%2F")
+}
+
+/// The inverse of [`volume_name`].
+pub fn volume_path(name: &str) -> String {
+    format!("/{name}").replace("%2F", "/").replace("%25", "%")
+}
 
 /// Content of the guest's seed disk, as JSON followed by zeros.
 #[derive(Debug, Clone, Serialize, Deserialize)]

@@ -10,7 +10,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use api::container_init::ROOT_DIRECTORY;
+use api::container_init::{ROOT_DIRECTORY, VOLUMES_DIRECTORY, volume_name, volume_path};
 use nix::sched::{CloneFlags, unshare};
 use rustix::mount::mount_bind_recursive;
 
@@ -20,7 +20,6 @@ use crate::disks::Disks;
 use crate::state::Container;
 
 pub const ROOT: &str = "/container";
-const VOLUMES: &str = "volumes";
 const MEMORY: &str = "/memory";
 
 pub fn assemble(disks: &Disks, container: &Container) -> io::Result<()> {
@@ -57,11 +56,15 @@ pub fn assemble(disks: &Disks, container: &Container) -> io::Result<()> {
     // A volume stays mounted even if a new image no longer declares it, so that its data never seems lost.
     let mut volumes = config.settings.volumes.clone();
     for (store, disk) in stores.iter().zip(0..) {
-        volumes.extend(
-            list(store.join(VOLUMES), "")
-                .iter()
-                .map(|volume| (volume_path(volume), disk)),
-        );
+        for directory in list(store.join(VOLUMES_DIRECTORY), "") {
+            let path = volume_path(&directory.file_name().unwrap_or_default().to_string_lossy());
+            if volumes
+                .insert(path.clone(), disk)
+                .is_some_and(|assigned| assigned != disk)
+            {
+                log.note(&format!("the volume {path} stays on the disk that has its files, although the settings name another"));
+            }
+        }
     }
     for (path, disk) in volumes {
         let store = stores
@@ -98,18 +101,6 @@ pub fn on_own_thread<T: Send>(work: impl FnOnce() -> io::Result<T> + Send) -> io
     })
 }
 
-fn volume_directory(store: &Path, path: &str) -> PathBuf {
-    store
-        .join(VOLUMES)
-        .join(path.trim_matches('/').replace('%', "%25").replace('/', "%2F"))
-}
-
-fn volume_path(directory: &Path) -> String {
-    format!("/{}", directory.file_name().unwrap_or_default().display())
-        .replace("%2F", "/")
-        .replace("%25", "%")
-}
-
 /// A new volume starts with what the container has at its path, and with what it wrote there under the previous image.
 fn mount_volume(path: &str, store: &Path, old_layers: &[PathBuf]) -> io::Result<()> {
     // In a layer, a character device marks a deleted file.
@@ -117,7 +108,8 @@ fn mount_volume(path: &str, store: &Path, old_layers: &[PathBuf]) -> io::Result<
 rm -rf "$partial"; mkdir -p "${volume%/*}"; cp -a "$1" "$partial"; shift
 for old; do [ ! -d "$old" ] || { cp -a "$old/." "$partial"; find "$partial" -type c -exec rm {} +; }; done
 sync; mv "$partial" "$volume""#;
-    let (target, volume) = (inside(|| directory_at(path))?, volume_directory(store, path));
+    let target = inside(|| directory_at(path))?;
+    let volume = store.join(VOLUMES_DIRECTORY).join(volume_name(path));
     if !volume.exists() {
         let relative = target.strip_prefix(ROOT).map_err(io::Error::other)?;
         let written = old_layers.iter().map(|layer| layer.join("upper").join(relative));

@@ -63,6 +63,10 @@ pub struct ContainerArgs {
     #[arg(long, value_name = "[DISK=]PATH", value_parser = parse_volume)]
     pub volume: Vec<(String, u8)>,
 
+    /// Volume to remove from the settings; one that exists stays mounted while its disk is attached
+    #[arg(long, value_name = "PATH")]
+    pub unset_volume: Vec<String>,
+
     /// Program to run; also discards the image's command
     #[arg(long, value_name = "PROGRAM")]
     pub entrypoint: Option<String>,

@@ -12,6 +12,7 @@ use crate::args::ContainerArgs;
 pub(super) struct ContainerChange {
     settings: ContainerSettings,
     unset: Vec<String>,
+    unset_volumes: Vec<String>,
 }
 
 impl ContainerChange {
@@ -55,6 +56,7 @@ impl ContainerChange {
         Ok(Self {
             settings,
             unset: args.unset_env,
+            unset_volumes: args.unset_volume,
         })
     }
 
@@ -63,6 +65,9 @@ impl ContainerChange {
         let current = spec.container.as_deref().cloned().unwrap_or_default();
         let mut settings = self.settings.clone().over(current.clone());
         settings.environment.retain(|name, _| !self.unset.contains(name));
+        for path in &self.unset_volumes {
+            settings.volumes.remove(path.trim_end_matches('/'));
+        }
         if settings != current {
             spec.container = Some(Box::new(settings));
         }

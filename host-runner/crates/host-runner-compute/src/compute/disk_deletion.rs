@@ -3,6 +3,7 @@
 use api::{BootDeviceKind, DiskHardware, DiskSpec, Instance};
 use uuid::Uuid;
 
+use crate::compute::container_volumes::check_disk_deletion;
 use crate::compute::disk_move::check_disks_idle;
 use crate::compute::disk_move_error::DiskMoveError;
 use crate::compute::hardware_rules::{check_spec, complete_hardware};
@@ -14,9 +15,24 @@ const ACTION: &str = "delete a disk of";
 impl InstanceManager {
     /// Requests the deletion of a detached disk.
     pub async fn delete_disk(&self, id: Uuid, index: u32) -> Result<Instance, InstanceError> {
+        let checked = self
+            .registry
+            .get(id)
+            .await
+            .ok_or(InstanceError::NotFound { id })?;
+        if !self.files.is_provisioned(id) {
+            return Err(wrong_state(&checked, ACTION));
+        }
+
+        // Reading the disk takes too long for the registry's lock, and is of use only if nothing else is in the way.
+        if let Some(disk) = without_disk(&checked, index)?.intent.deleted_disk {
+            check_disk_deletion(&self.files, &checked, disk).await?;
+        }
+
         self.update_intent(id, |current, _| {
-            if !self.files.is_provisioned(id) {
-                return Err(wrong_state(current, ACTION));
+            // A guest can have written to the disk since then only if it was attached, which changes the generation.
+            if current.generation != checked.generation {
+                return Err(DiskMoveError::NotDeletable("the instance has just changed; try again").into());
             }
             without_disk(current, index).map(Some)
         })

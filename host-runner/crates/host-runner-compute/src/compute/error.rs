@@ -8,6 +8,7 @@ use planner::inventory::InventoryError;
 use uuid::Uuid;
 
 use crate::compute::admission;
+use crate::compute::container_volumes::VolumeError;
 use crate::compute::disk_move_error::DiskMoveError;
 use crate::hypervisor::HypervisorError;
 use crate::images::ImageError;
@@ -82,6 +83,9 @@ pub enum InstanceError {
     /// A disk cannot be moved, or is being moved.
     #[error(transparent)]
     DiskMove(#[from] DiskMoveError),
+    /// The change would separate a container from the files of a volume.
+    #[error(transparent)]
+    Volume(#[from] VolumeError),
     /// The instance has no graphical display, or is not running.
     #[error("{}", match state {
         RunState::Running | RunState::Paused | RunState::Stopping => {
@@ -308,6 +312,7 @@ impl InstanceError {
                 .unwrap_or_else(|| ApiError::new(ErrorCode::Internal, message)),
             Self::Hypervisor(error) => error.to_api(),
             Self::DiskMove(error) => error.to_api(),
+            Self::Volume(error) => error.to_api(),
             Self::Image(error) => error.to_api(),
             Self::Db(error) => error.to_api(),
             Self::File(error) => error.to_api(),

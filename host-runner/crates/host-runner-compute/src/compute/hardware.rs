@@ -6,6 +6,7 @@
 use api::{HardwareConfig, Instance, InstanceSpec};
 use uuid::Uuid;
 
+use crate::compute::container_volumes;
 use crate::compute::hardware_rules::{
     check_disk_images_unchanged, check_macs_free, check_not_tied_to_host, check_spec, replace_spec,
     with_live_changes,
@@ -28,6 +29,7 @@ impl InstanceManager {
         let spec = before.spec.with_hardware_config(config.clone());
         check_spec(&spec)?;
         self.check_new_cds(&spec, Some(&before.spec)).await?;
+        container_volumes::check_change(&self.files, &before, &spec).await?;
         let image = self.admission.image_of(&before).await;
         let inputs = self.admission.inputs_with_image(&spec, image).await?;
         let has_image_cd = inputs.boot.as_ref().is_some_and(|boot| boot.cd.is_some());

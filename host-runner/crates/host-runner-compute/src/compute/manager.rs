@@ -15,6 +15,7 @@ use tokio::net::UnixStream;
 use tokio::sync::Semaphore;
 use uuid::Uuid;
 
+use crate::compute::container_volumes;
 use crate::compute::disk_move_error::DiskMoveError;
 use crate::compute::firewall_rules::{check_enforceable, complete_omitted_fields};
 use crate::compute::hardware_rules::{
@@ -132,6 +133,12 @@ impl InstanceManager {
         complete_omitted_fields(&mut body.spec, origin_spec);
         validation::check_create(&body)?;
         self.check_new_cds(&body.spec, origin_spec).await?;
+        if let Some(current) = origin
+            .as_ref()
+            .filter(|origin| origin.id == id && origin.generation < body.generation)
+        {
+            container_volumes::check_change(&self.files, current, &body.spec).await?;
+        }
         let image = match &origin {
             Some(origin) if !body.spec.changes_container_image(&origin.spec) => {
                 self.admission.image_of(origin).await
