@@ -100,6 +100,26 @@ mod long {
     }
 
     #[test]
+    fn image_of_a_snapshot_travels_with_a_migration_and_a_backup() {
+        let (registry, lan) = pool_with_registry();
+        let cli = |line: &str| lan.expect(&format!("millpondctl {line}"), "");
+        cli("snapshot create web first");
+        cli(&format!("container set web --image {REGISTRY}/web:2 --restart"));
+        drop(registry);
+
+        // Only atlas has ever pulled the first image, and borea makes the backup.
+        cli("instance migrate web --to borea --wait");
+        cli("backup job set nightly --to host:atlas --key-file key.txt");
+        cli("backup job run nightly --wait");
+        cli("instance delete web --yes");
+        cli("backup restore web --replace --on cygnus --wait");
+        lan.wait_for_page(8080, "hello 2");
+
+        cli("snapshot rollback web first --yes");
+        lan.wait_for_page(8080, "hello 1");
+    }
+
+    #[test]
     fn service_of_containers_rolls_out_an_update_and_wakes_from_zero() {
         let (_registry, lan) = pool_with_registry();
         let cli = |line: &str| lan.expect(&format!("millpondctl {line}"), "");

@@ -48,5 +48,8 @@ pub async fn delete_disk(
     JsonBody(request): JsonBody<DeleteDisk>,
 ) -> InstanceResult {
     let work = |instances: Arc<InstanceManager>| async move { instances.delete_disk(id, request.disk).await };
-    Ok((StatusCode::ACCEPTED, JsonResponse(run_write(&api, work).await?)))
+    Ok((
+        StatusCode::ACCEPTED,
+        JsonResponse(Box::pin(run_write(&api, work)).await?),
+    ))
 }

@@ -32,7 +32,10 @@ pub async fn delete(
     SnapshotPathIds(id, snapshot): SnapshotPathIds,
 ) -> InstanceResult {
     let work = |instances: Arc<InstanceManager>| async move { instances.delete_snapshot(id, snapshot).await };
-    Ok((StatusCode::ACCEPTED, JsonResponse(run_write(&api, work).await?)))
+    Ok((
+        StatusCode::ACCEPTED,
+        JsonResponse(Box::pin(run_write(&api, work)).await?),
+    ))
 }
 
 pub async fn revert(
@@ -40,7 +43,10 @@ pub async fn revert(
     SnapshotPathIds(id, snapshot): SnapshotPathIds,
 ) -> InstanceResult {
     let work = |instances: Arc<InstanceManager>| async move { instances.roll_back(id, snapshot).await };
-    Ok((StatusCode::ACCEPTED, JsonResponse(run_write(&api, work).await?)))
+    Ok((
+        StatusCode::ACCEPTED,
+        JsonResponse(Box::pin(run_write(&api, work)).await?),
+    ))
 }
 
 pub async fn clone_instance(

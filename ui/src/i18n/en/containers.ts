@@ -51,6 +51,7 @@ export const containers = {
   'error.conflicting_spec.volume_has_files.remedy': 'First delete them in the container, while the disk is attached.',
   'error.conflicting_spec.volumes_unreadable': 'The host cannot tell whether the disk has the files of a volume: {{reason}}.',
   'error.conflicting_spec.volumes_unreadable.remedy': 'If the disk is on a shared storage, move it to a local one first.',
+  'error.image_not_found.snapshot.remedy': 'The snapshot was taken with it. Download or upload it to that host, then try again.',
   'error.container_failed': 'The container does not work.',
   'error.export_failed.container': 'A container cannot be exported as a VM.',
   'error.pull_failed': 'The registry did not deliver the image.',

@@ -54,6 +54,7 @@ export const containers: InWords<typeof english> = {
   'error.conflicting_spec.volume_has_files.remedy': '请先在磁盘处于挂载状态时，在容器中删除这些文件。',
   'error.conflicting_spec.volumes_unreadable': '主机无法确定该磁盘是否存有卷的文件：{{reason}}。',
   'error.conflicting_spec.volumes_unreadable.remedy': '如果磁盘位于共享存储，请先将其移动到本地存储。',
+  'error.image_not_found.snapshot.remedy': '该快照使用此镜像创建。请将其下载或上传到该主机，然后重试。',
   'error.container_failed': '容器运行异常。',
   'error.export_failed.container': '容器无法导出为虚拟机。',
   'error.pull_failed': '无法从镜像仓库获取镜像。',

@@ -283,6 +283,9 @@ pub struct ReplicaOffer {
     /// The instance's image, in case the destination does not have it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub image: Option<OfferedImage>,
+    /// The other container images that the instance's snapshots were taken with.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub snapshot_images: Vec<OfferedImage>,
     /// Whether the destination should start the instance as soon as it arrives.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub runs_there: bool,
@@ -290,6 +293,19 @@ pub struct ReplicaOffer {
     /// transferred.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub shared: Option<SharedFiles>,
+}
+
+impl ReplicaOffer {
+    /// Returns the instance's image, followed by those of its snapshots.
+    pub fn images(&self) -> impl Iterator<Item = &OfferedImage> {
+        self.image.iter().chain(&self.snapshot_images)
+    }
+
+    /// Keeps only the images that `is_needed` accepts.
+    pub fn retain_images(&mut self, is_needed: impl Fn(&OfferedImage) -> bool) {
+        self.image.take_if(|image| !is_needed(image));
+        self.snapshot_images.retain(is_needed);
+    }
 }
 
 /// Location of an instance's disk files on shared storage.

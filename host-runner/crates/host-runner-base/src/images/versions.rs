@@ -115,6 +115,12 @@ impl ImageStore {
         }
     }
 
+    /// Returns whether the store has an intact copy of the very version that `image` is bound to. Blocks.
+    pub fn has_bound_version(&self, image: &ImageRef) -> bool {
+        let digest = image.digest.as_ref();
+        digest.is_some_and(|digest| self.intact_version(&image.name, digest).is_some())
+    }
+
     pub(super) fn intact_version(&self, name: &str, digest: &Sha256Hex) -> Option<StoredImage> {
         let matches = |stored: &StoredImage| {
             stored.digest == *digest && stored.manifest.name == name && self.verify_blobs(stored).is_ok()

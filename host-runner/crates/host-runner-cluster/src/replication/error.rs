@@ -38,6 +38,11 @@ pub enum ReplicationError {
     /// The destination's agent predates the hardware section.
     #[error("the other host's agent does not support this instance's hardware settings; upgrade that agent")]
     HardwareUnsupported,
+    /// The destination's agent would store snapshots without the container images that they need.
+    #[error(
+        "the agent of {host} cannot keep the images of this container's snapshots; upgrade it, or delete the snapshots of earlier images"
+    )]
+    SnapshotImagesUnsupported { host: String },
     /// The source or the destination refuses a move between pools.
     #[error("cannot move {name} to the other pool: {reason}")]
     PoolMoveRefused {
@@ -313,6 +318,7 @@ impl ReplicationError {
             | Self::SyncStateNotRecorded { .. }
             | Self::StaleReplica
             | Self::HardwareUnsupported
+            | Self::SnapshotImagesUnsupported { .. }
             | Self::FirewallUnsupported
             | Self::InstanceIsLocal { .. }
             | Self::StopTimeout

@@ -1,17 +1,19 @@
-//! Replication of an instance's image, which every start needs and the receiving host may lack, and pruning
-//! of unused image versions.
+//! Replication of an instance's images, which a start or a rollback needs and the receiving host may lack, and
+//! pruning of unused image versions.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
-use api::{OfferedImage, ReplicaOffer};
+use api::client::ClientError;
+use api::{ErrorCode, OfferedImage, ReplicaOffer};
 use tokio_util::sync::CancellationToken;
 
 use super::{ReplicationError, ReplicationManager};
 use crate::compute::error::InstanceError;
 use crate::images::{ImageBundle, ImageRef, ImageStore};
+use crate::state::db::{InstanceRecord, SnapshotRecord};
 use crate::storage::disks::image_layer_name;
 use crate::sys::blocking::spawn_blocking_thread;
 use crate::sys::periodic::{BackgroundTask, Periodic};
@@ -35,12 +37,17 @@ impl LocalFiles {
             .is_some_and(|store| store.has_version(manifest))
     }
 
-    /// Imports the image received into a replica's directory, unless this host already has that version.
+    /// Imports the images received into a replica's directory, except the versions that this host already has.
     ///
     /// # Errors
-    /// Fails if the image is incomplete or another import is in progress.
+    /// Fails if an image is incomplete or another import is in progress.
     pub fn import_image(&self, offer: &ReplicaOffer, dir: &Path) -> Result<(), ReplicationError> {
-        if let (Some(image), Some(store)) = (&offer.image, &self.store) {
+        let Some(store) = &self.store else {
+            return Ok(());
+        };
+
+        // The instance's own image comes first, so that a name that is new here refers to that version.
+        for image in offer.images() {
             let adopted = store.import_bundle(&image.manifest, |stored| dir.join(image_layer_name(stored)));
             adopted.map_err(InstanceError::from)?;
         }
@@ -138,15 +145,63 @@ impl ReplicationManager {
     }
 }
 
-/// Describes an image for an offer, and returns its files keyed by their offered names.
-pub fn describe_for_offer(name: &str, image: &ImageBundle) -> (OfferedImage, BTreeMap<String, PathBuf>) {
-    let files: BTreeMap<String, PathBuf> = (image.files.iter())
-        .map(|file| (image_layer_name(file), file.clone()))
-        .collect();
-    let offered = OfferedImage {
-        name: name.to_owned(),
-        manifest: image.manifest.clone(),
-        files: files.keys().cloned().collect(),
-    };
-    (offered, files)
+/// The images that travel with a checkpoint.
+#[derive(Debug, Default)]
+pub struct CheckpointImages {
+    pub current: Option<OfferedImage>,
+    /// The other versions that a rollback may need, each once.
+    pub of_snapshots: Vec<OfferedImage>,
+    /// The files of all of them, keyed by their offered names.
+    pub files: BTreeMap<String, PathBuf>,
+}
+
+impl CheckpointImages {
+    /// Finds an instance's images. One that this host lacks is left out, so that the disks are still protected. Blocks.
+    pub fn collect(store: &ImageStore, record: &InstanceRecord) -> Self {
+        let mut images = Self::default();
+        let current = ImageRef::from(record);
+        if !current.is_absent() {
+            images.current = images.add(store, &current);
+        }
+
+        let mut snapshots = record.snapshots.clone();
+        snapshots.retain(SnapshotRecord::is_user_snapshot);
+
+        let mut seen = vec![current];
+        for version in ImageRef::of_snapshots(&snapshots) {
+            // For a version that it lacks, the store would export another.
+            if !seen.contains(&version) && store.has_bound_version(&version) {
+                let offered = images.add(store, &version);
+                images.of_snapshots.extend(offered);
+                seen.push(version);
+            }
+        }
+        images
+    }
+
+    fn add(&mut self, store: &ImageStore, image: &ImageRef) -> Option<OfferedImage> {
+        let bundle = store.export_bundle(image.clone()).inspect_err(|error| {
+            tracing::warn!(image = image.name(), %error, "cannot include an image in a checkpoint");
+        });
+        let ImageBundle { manifest, files } = bundle.ok()?;
+
+        let files: BTreeMap<_, _> = files
+            .into_iter()
+            .map(|file| (image_layer_name(&file), file))
+            .collect();
+        let offered = OfferedImage {
+            name: image.name().to_owned(),
+            manifest,
+            files: files.keys().cloned().collect(),
+        };
+        self.files.extend(files);
+        Some(offered)
+    }
+}
+
+/// Returns whether an offer was refused by an agent of release 0.3.0 or earlier, for having the images of snapshots.
+/// Those agents name the unknown member only in their message.
+pub fn predates_snapshot_images(error: &ClientError) -> bool {
+    matches!(error, ClientError::Refused { error, .. }
+        if error.code == ErrorCode::MalformedRequest && error.message.contains("`snapshot_images`"))
 }

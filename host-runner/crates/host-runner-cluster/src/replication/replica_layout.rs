@@ -86,7 +86,7 @@ impl ReplicaLayout {
         let sidecars = offer.beside.values().filter(|name| is_missing(name, &self.dir));
         missing.extend(sidecars.map(|name| (name.as_str(), self.dir.as_path())));
         let image_dir = self.disk_dir(0);
-        let image = offer.image.iter().flat_map(|image| &image.files);
+        let image = offer.images().flat_map(|image| &image.files);
         let image = image.filter(|name| !local.contains_key(*name) && !image_dir.join(name).exists());
         missing.extend(image.map(|name| (name.as_str(), image_dir)));
         // A file needed in two directories is requested for the second one with the next offer.

@@ -249,7 +249,7 @@ impl ReplicaStore {
         local_files: &LocalFiles,
     ) -> Result<(), ReplicationError> {
         local_files.import_image(&metadata.offer, layout.disk_dir(0))?;
-        metadata.offer.image = None;
+        metadata.offer.retain_images(|_| false);
         // A mirror is at least as new as any checkpoint that was taken while it ran.
         let mirror = self.get(id).and_then(|current| current.mirror);
         let offered = metadata.offered_mirror().filter(|_| !metadata.is_backup);
@@ -341,9 +341,7 @@ impl ReplicaStore {
             return Err(malformed_offer("unknown sidecar file"));
         }
         // The previous lock holder may have imported the image.
-        offer.image = offer
-            .image
-            .filter(|image| !local_files.has_image(&image.manifest));
+        offer.retain_images(|image| !local_files.has_image(&image.manifest));
         let mut metadata = self.plan_placement(id, offer)?;
         let layout = ReplicaLayout::create(&self.files, id, &metadata.storages)?;
         let mut groups = offered_shared_disks(&metadata.offer);
@@ -620,6 +618,7 @@ mod tests {
             }],
             beside: BTreeMap::new(),
             image: None,
+            snapshot_images: Vec::new(),
             runs_there: false,
             shared: None,
         };

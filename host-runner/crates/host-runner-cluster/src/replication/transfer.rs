@@ -21,15 +21,15 @@ use tokio::sync::mpsc;
 use uuid::Uuid;
 
 use super::ceph_disks::{find_ceph_disks, set_offered_ceph_disks};
+use super::images::{CheckpointImages, predates_snapshot_images};
 use super::replica_metadata::MEMORY_SIDECAR;
 use super::replica_store::SIDECAR_FILES;
 use super::shared_storage::{find_shared_disks, set_offered_shared_disks};
-use super::{ReplicationError, ReplicationManager, images, release_internal_snapshots};
+use super::{ReplicationError, ReplicationManager, release_internal_snapshots};
 use crate::compute::error::InstanceError;
 use crate::host::hex;
 use crate::hypervisor::firmware_state::{FirmwareState, is_newer_sidecar};
 use crate::hypervisor::instance_dir::{InstanceFiles, SIDECAR_PREFIX, replica_memory_file_name};
-use crate::images::ImageBundle;
 use crate::state::db::{InstanceRecord, SnapshotRecord};
 use crate::state::manifest::InstanceManifest;
 use crate::storage::disks::{DiskFile, PIN_DIR_PREFIX, PinnedChain};
@@ -218,13 +218,8 @@ impl ReplicationManager {
         let (files, from) = (self.instances.files.clone(), self.host_info.current().id);
         let images = Arc::clone(&self.instances.admission.images);
         let task = spawn_blocking_thread(move || {
-            let image = record.spec.image().and_then(|_| {
-                let bundle = images.export_bundle(&record).inspect_err(|error| {
-                    tracing::warn!(instance = %record.id, %error, "cannot include the instance's image in the checkpoint");
-                });
-                bundle.ok()
-            });
-            PinnedCheckpoint::collect(&files, &record, snapshot_id, from, image.as_ref())
+            let images = CheckpointImages::collect(&images, &record);
+            PinnedCheckpoint::collect(&files, &record, snapshot_id, from, images)
         });
         Ok(task.await??)
     }
@@ -339,6 +334,10 @@ impl ReplicationManager {
                     tokio::time::sleep(RETRY_DELAY).await;
                     continue;
                 }
+                Err(error) if predates_snapshot_images(&error) => {
+                    let host = self.name_of_receiver(client, &context).await;
+                    return Err(ReplicationError::SnapshotImagesUnsupported { host });
+                }
                 response => response?,
             };
             offers += 1;
@@ -357,6 +356,14 @@ impl ReplicationManager {
         Err(ReplicationError::MalformedOffer {
             problem: "the other host still reports missing files after receiving all of them".to_owned(),
         })
+    }
+
+    async fn name_of_receiver(&self, client: &Client, context: &RequestContext) -> String {
+        match client.snapshot(context).await {
+            Ok(snapshot) => self.host_name(snapshot.host.id),
+            // A host in another pool does not describe itself.
+            Err(_) => "the destination".to_owned(),
+        }
     }
 
     async fn upload_files(
@@ -548,7 +555,7 @@ impl PinnedCheckpoint {
         record: &InstanceRecord,
         snapshot_id: Option<Uuid>,
         from: Uuid,
-        image: Option<&ImageBundle>,
+        images: CheckpointImages,
     ) -> Result<Self, FileError> {
         let mut snapshots = record.snapshots.iter();
         let checkpoint =
@@ -609,8 +616,7 @@ impl PinnedCheckpoint {
             sidecars.insert(MEMORY_SIDECAR.to_owned(), name.clone());
             paths.insert(name, files.memory_path(record.id, memory));
         }
-        let image = image.map(|image| images::describe_for_offer(&record.spec.image, image));
-        for (name, stored) in image.iter().flat_map(|(_, files)| files) {
+        for (name, stored) in &images.files {
             // Most image files are already in the disk's backing chain.
             if let Entry::Vacant(entry) = paths.entry(name.clone()) {
                 let path = sidecar_dir.path().join(name);
@@ -638,7 +644,8 @@ impl PinnedCheckpoint {
             chains,
             files: offered,
             beside: sidecars,
-            image: image.map(|(image, _)| image),
+            image: images.current,
+            snapshot_images: images.of_snapshots,
             runs_there: record.active_migration().is_some_and(|migration| migration.start),
             shared: None,
         };

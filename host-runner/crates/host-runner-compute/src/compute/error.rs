@@ -98,6 +98,11 @@ pub enum InstanceError {
     /// The snapshot does not exist or has not been taken yet.
     #[error("the instance has no usable snapshot {id}")]
     SnapshotNotFound { id: Uuid },
+    /// A rollback or a clone could not start, for lack of the snapshot's container image.
+    #[error(
+        "this host lacks the image that the snapshot was taken with; run `millpondctl image download {image}` for this host, or upload that version, and try again"
+    )]
+    SnapshotImageMissing { image: String },
     /// The instance has reached [`DISK_SNAPSHOTS_MAX`].
     #[error("{name} has reached the limit of {DISK_SNAPSHOTS_MAX} snapshots; delete one first")]
     TooManySnapshots { name: String },
@@ -271,6 +276,9 @@ impl InstanceError {
             Self::SnapshotNotFound { id } => {
                 ApiError::new(ErrorCode::SnapshotNotFound, message).with("id", id.to_string())
             }
+            Self::SnapshotImageMissing { image } => ApiError::new(ErrorCode::ImageNotFound, message)
+                .with("why", "snapshot")
+                .with("image", image.as_str()),
             Self::TooManySnapshots { .. } => {
                 let max = u32::try_from(DISK_SNAPSHOTS_MAX).unwrap_or(u32::MAX);
                 ApiError::new(ErrorCode::OutOfRange, message)

@@ -23,6 +23,7 @@ pub mod reconciler;
 pub mod recycle_bin;
 pub mod reinstall;
 pub mod shutdown;
+mod snapshot_image;
 mod snapshot_schedule;
 pub mod snapshots;
 pub mod spec_copy;

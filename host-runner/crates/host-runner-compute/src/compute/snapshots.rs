@@ -80,6 +80,8 @@ impl InstanceManager {
 
     /// Requests a rollback to a snapshot. A running instance is powered off and started again.
     pub async fn roll_back(&self, id: Uuid, snapshot: Uuid) -> Result<Instance, InstanceError> {
+        self.ensure_snapshot_image(id, snapshot).await?;
+
         self.update_intent(id, |current, _| {
             if current.intent.deleting {
                 return Err(wrong_state(current, "roll back"));
@@ -108,6 +110,8 @@ impl InstanceManager {
         body: CloneInstance,
         caller: UnixUser,
     ) -> Result<(CreateOutcome, Instance), InstanceError> {
+        self.ensure_snapshot_image(id, snapshot).await?;
+
         let source = self.registry.get(id).await;
         let mut source = source.ok_or(InstanceError::NotFound { id })?;
         source.restore_container_image(snapshot);

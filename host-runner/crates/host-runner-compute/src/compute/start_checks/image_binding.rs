@@ -8,7 +8,7 @@
 use std::sync::Arc;
 
 use api::RunState;
-use serde_json::json;
+use serde_json::{Value, json};
 
 use super::AdmissionController;
 use crate::hypervisor::instance_dir::InstanceFiles;
@@ -22,11 +22,18 @@ pub fn bind(record: &mut InstanceRecord, boot: &BootFiles) {
     if record.spec.image().is_none() {
         return;
     }
+    record
+        .hardware
+        .insert(ImageRef::HARDWARE_KEY.to_owned(), binding_to(boot));
+}
+
+/// Returns the stored form of a binding to the image version that `boot` belongs to.
+pub fn binding_to(boot: &BootFiles) -> Value {
     let mut binding = json!({ "digest": boot.digest });
     if let Some(container) = &boot.container {
         binding["container_digest"] = container.digest.as_str().into();
     }
-    record.hardware.insert(ImageRef::HARDWARE_KEY.to_owned(), binding);
+    binding
 }
 
 impl AdmissionController {

@@ -31,7 +31,7 @@ use crate::state::registry::{InstanceRecords, InstanceRegistry};
 use crate::state::validation;
 use crate::storage::pools::StorageStatus;
 
-pub use self::image_binding::bind;
+pub use self::image_binding::{bind, binding_to};
 
 /// Gathers the inputs for admission decisions and allocates resources to starting instances.
 #[derive(Debug)]
