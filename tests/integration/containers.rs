@@ -123,7 +123,9 @@ mod long {
     fn service_of_containers_rolls_out_an_update_and_wakes_from_zero() {
         let (_registry, lan) = pool_with_registry();
         let cli = |line: &str| lan.expect(&format!("millpondctl {line}"), "");
-        cli("service create site --like web --member-port 80 --port 8081 --min 2 --max 2 --wait");
+        cli(
+            "service create site --like web --member-port 80 --port 8081 --min 2 --max 2 --disposable-volumes --wait",
+        );
         lan.wait_for_page(8081, "hello 1");
         cli(&format!(
             "service update site --image {REGISTRY}/web:2 --command goodbye --wait"
@@ -135,6 +137,7 @@ mod long {
         );
         cli("service scale site --min 0 --max 1 --idle-s 10");
         lan.wait_for_output("millpondctl instance list | grep -c site- || true", "0");
+        lan.expect("millpondctl recycle-bin list", "site-");
         lan.expect(&fetch, "goodbye 2");
     }
 }

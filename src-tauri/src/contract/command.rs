@@ -371,6 +371,10 @@ pub struct MemberUpdate {
     pub image: String,
     pub vcpus: u32,
     pub memory_mib: Mib,
+    /// Whether a member's container volumes may be deleted with it. Unchanged if absent.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[ts(optional)]
+    pub disposable_volumes: Option<bool>,
 }
 
 /// The login that the local user gets on new instances.

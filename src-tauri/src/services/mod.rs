@@ -92,8 +92,10 @@ pub(crate) async fn roll_out(
             image,
             vcpus,
             memory_mib,
+            disposable_volumes,
         } = change;
         let mut spec = current.spec;
+        spec.disposable_volumes = disposable_volumes.or(spec.disposable_volumes);
         (spec.member.image, spec.member.vcpus, spec.member.memory_mib) = (image, vcpus, memory_mib);
         spec
     })

@@ -6,6 +6,7 @@ import { afterEach, beforeEach, expect, it } from 'vitest';
 // Preload the on-demand components, so that queries do not time out on a busy computer.
 import '../features/create-instance/NewInstanceDialog';
 import '../features/instances/container/EditContainerDialog';
+import '../features/services/CreateServiceDialog';
 import './pages/InstancePage';
 import { initI18n } from '../i18n';
 import type { Session } from '../session';
@@ -47,4 +48,22 @@ it('shows the log of a failing container as text, and changes its image only on 
   const updates = platform.commands.flatMap((command) => (command.name === 'instance_update' ? [command.args.change] : []));
   expect(updates.map(({ image }) => image)).toEqual([undefined, 'postgres:17.1']);
   expect(updates[0]?.container?.user).toBe('web');
+});
+
+it.each([
+  ['kept', [true, undefined]],
+  ['disposable', [undefined, true]],
+  ['none', [undefined, undefined]],
+])('creates a service of a container whose volumes are %s', async (policy, expected) => {
+  const { user, platform, ...app } = openScene('container');
+  session = app.session;
+  await waitFor(() => expect(session.pool.getState().read).toBe(true));
+  const [id = ''] = session.pool.getState().pool.places.keys();
+  act(() => session.view.getState().openDialog({ kind: 'create_service', id }));
+
+  await user.selectOptions(await screen.findByLabelText('Volumes'), policy);
+  await user.click(screen.getByRole('button', { name: 'Create service' }));
+
+  const specs = platform.commands.flatMap((command) => (command.name === 'service_set' ? [command.args.spec] : []));
+  expect(specs.map((spec) => [spec.keeps_data, spec.disposable_volumes])).toEqual([expected]);
 });

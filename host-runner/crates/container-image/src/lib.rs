@@ -16,7 +16,7 @@ pub use archive::ImageArchive;
 pub use error::ContainerImageError;
 pub use layer::RootFileSystem;
 pub use manifest::{Digest, ResolvedImage};
-pub use registry::{PullProgress, REFERENCE_RULE, check_registry, is_valid_reference, pull};
+pub use registry::{PullProgress, REFERENCE_RULE, check_registry, is_valid_reference, pull, pull_settings};
 
 /// Size limit of all layers of an image together, compressed and uncompressed.
 pub const LAYER_BYTES_MAX: u64 = 32 << 30;

@@ -77,6 +77,39 @@ pub async fn pull(
     dir: &Path,
     on_progress: PullProgress<'_>,
 ) -> Result<ResolvedImage<PathBuf>> {
+    fetch(name, registries, dir, PullScope::Everything, on_progress).await
+}
+
+/// Returns an image's settings without pulling its layers. Leaves its configuration in `dir`.
+pub async fn pull_settings(
+    name: &str,
+    registries: &[Registry],
+    dir: &Path,
+) -> Result<api::ContainerSettings> {
+    let image = fetch(
+        name,
+        registries,
+        dir,
+        PullScope::Configuration,
+        &mut |_, _| Ok(()),
+    )
+    .await?;
+    Ok(image.settings)
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum PullScope {
+    Configuration,
+    Everything,
+}
+
+async fn fetch(
+    name: &str,
+    registries: &[Registry],
+    dir: &Path,
+    scope: PullScope,
+    on_progress: PullProgress<'_>,
+) -> Result<ResolvedImage<PathBuf>> {
     let reference: Reference = name.parse().map_err(ContainerImageError::malformed)?;
     let settings = |name: &str| {
         let configured = registries.iter().find(|registry| registry.name == name).cloned();
@@ -90,14 +123,16 @@ pub async fn pull(
         let mut mirrored = reference.clone();
         mirrored.set_mirror_registry(mirror.clone());
         match Repository::new(mirrored, settings(mirror))?
-            .pull(dir, on_progress)
+            .pull(dir, scope, on_progress)
             .await
         {
             Ok(image) => return Ok(image),
             Err(error) => tracing::warn!(image = name, mirror, %error, "cannot pull from a mirror"),
         }
     }
-    Repository::new(reference, registry)?.pull(dir, on_progress).await
+    Repository::new(reference, registry)?
+        .pull(dir, scope, on_progress)
+        .await
 }
 
 fn client_for(registry: &Registry) -> Result<Client, String> {
@@ -175,7 +210,12 @@ impl Repository {
         })
     }
 
-    async fn pull(&self, dir: &Path, on_progress: PullProgress<'_>) -> Result<ResolvedImage<PathBuf>> {
+    async fn pull(
+        &self,
+        dir: &Path,
+        scope: PullScope,
+        on_progress: PullProgress<'_>,
+    ) -> Result<ResolvedImage<PathBuf>> {
         // The other requests would log in too, but report every failure to do so as a denial.
         self.request(
             self.client
@@ -208,6 +248,10 @@ impl Repository {
             .await?;
         let configuration = tokio::fs::read(path(&config)).await?;
         let image = ResolvedImage::new(digest, &configuration, manifest.layers.iter().map(path).collect())?;
+        if scope == PullScope::Configuration {
+            return Ok(image);
+        }
+
         let mut finished = 0;
         for layer in &manifest.layers {
             self.fetch_blob(layer, &path(layer), &mut |done, _| {

@@ -3,6 +3,7 @@
 import { useState, type ReactNode } from 'react';
 
 import type { InstanceSpec, PoolHost, Template } from '../../api/generated/contract';
+import { isContainerImage } from '../../domain/containers';
 import { isInstanceName, createHostNamer, templateDisplayTitle } from '../../domain/displayNames';
 import { findInstance } from '../../domain/pool';
 import {
@@ -23,6 +24,8 @@ import { showCommandError } from '../../session/instances';
 import { useCloseDialog } from '../../session/useCloseDialog';
 
 const MAX_PORT = 65_535;
+/** What becomes of the volumes of a service's containers. The host refuses `none` if there are any. */
+const VOLUME_POLICIES = ['none', 'kept', 'disposable'] as const;
 /** A valid HTTP health check path. */
 const HEALTH_CHECK_PATH_PATTERN = /^\/(?:(?!["'\\#`$])[!-~]){0,199}$/;
 
@@ -105,6 +108,8 @@ function CreateServiceForm({ host: preferredHost, spec, isInstance, sourceField 
   const [memberPort, setMemberPort] = useState(String(guestPort));
   const [isHttp, setHttp] = useState(true);
   const [checkPath, setCheckPath] = useState('/');
+  const [volumePolicy, setVolumePolicy] = useState('none');
+  const isStateful = volumePolicy === 'kept';
   const [isAutoscaled, setAutoscaled] = useState(false);
   const [requests, setRequests] = useState('');
   const [isSticky, setSticky] = useState(false);
@@ -130,6 +135,8 @@ function CreateServiceForm({ host: preferredHost, spec, isInstance, sourceField 
           port: frontendPort,
           member_port: backendPort,
           ...(isHttp && { check_path: checkPath.trim() }),
+          ...(isStateful && { keeps_data: true }),
+          ...(volumePolicy === 'disposable' && { disposable_volumes: true }),
           ...(isSticky && { sticky: true }),
           ...(spreadsAcrossSites && { sites: { spread: true, nearest_first: !scalesToZero } }),
           scale: {
@@ -154,7 +161,8 @@ function CreateServiceForm({ host: preferredHost, spec, isInstance, sourceField 
   const checkPathError = isHttp && !HEALTH_CHECK_PATH_PATTERN.test(checkPath.trim()) ? i18n.t('services.check.bad') : undefined;
   const requestRateError = isRequestRateValid ? undefined : rangeError(requestsPerMember, SERVICE_REQUEST_RATE_LIMITS.max);
   const portError = rangeError(frontendPort, MAX_PORT) ?? rangeError(backendPort, MAX_PORT);
-  const disabledReason = nameError ?? checkPathError ?? rangeError(count, SERVICE_MEMBER_LIMITS.max) ?? portError ?? requestRateError;
+  const volumeError = isStateful && (isAutoscaled || scalesToZero) ? i18n.t('container.service.volumes.fixed') : undefined;
+  const disabledReason = nameError ?? checkPathError ?? rangeError(count, SERVICE_MEMBER_LIMITS.max) ?? portError ?? requestRateError ?? volumeError;
   const canSubmit = disabledReason === undefined && count !== undefined && frontendPort !== undefined && backendPort !== undefined && !isBusy;
   return (
     <FormDialog
@@ -171,7 +179,7 @@ function CreateServiceForm({ host: preferredHost, spec, isInstance, sourceField 
     >
       {sourceField}
       {!host.host?.links && <Notice tone="warn">{i18n.t('services.ask.alone', { host: createHostNamer(i18n).within(host) })}</Notice>}
-      {isInstance && spec.disks.length > 0 && <p>{i18n.t('services.ask.disk', { image: spec.image })}</p>}
+      {isInstance && spec.disks.length > 0 && !isContainerImage(spec.image) && <p>{i18n.t('services.ask.disk', { image: spec.image })}</p>}
       <Field label={i18n.t('services.name')} value={name} onValue={setName} problem={nameError} />
       <Field
         label={i18n.t('services.members')}
@@ -189,6 +197,15 @@ function CreateServiceForm({ host: preferredHost, spec, isInstance, sourceField 
         inputMode="numeric"
         problem={rangeError(backendPort, MAX_PORT)}
       />
+      {isContainerImage(spec.image) && (
+        <Select
+          label={i18n.t('container.volumes')}
+          hint={i18n.t('container.service.volumes.hint')}
+          value={volumePolicy}
+          options={VOLUME_POLICIES.map((value) => ({ value, label: i18n.t(`container.service.volumes.${value}`) }))}
+          onValue={setVolumePolicy}
+        />
+      )}
       <Checkbox label={i18n.t('services.web')} checked={isHttp} onCheck={setHttp} hint={i18n.t('services.web.hint')} />
       {isHttp && <Field label={i18n.t('services.check')} value={checkPath} onValue={setCheckPath} problem={checkPathError} />}
       <Checkbox label={i18n.t('services.sticky')} checked={isSticky} onCheck={setSticky} hint={i18n.t('services.sticky.hint')} />

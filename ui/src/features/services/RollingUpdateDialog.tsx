@@ -1,12 +1,12 @@
 import { useState } from 'react';
 
-import type { InstanceSpec } from '../../api/generated/contract';
+import type { InstanceSpec, MemberUpdate } from '../../api/generated/contract';
 import { isContainerImage, parseImageReference } from '../../domain/containers';
 import { findInstance } from '../../domain/pool';
 import { listMemberImages, type ReportedService, listServices, parseBoundedInteger } from '../../domain/services';
 import { parseSizeMib } from '../../domain/userInput';
 import { useI18n } from '../../i18n/useI18n';
-import { Select, Field } from '../../primitives/Field';
+import { Checkbox, Select, Field } from '../../primitives/Field';
 import { FormDialog } from '../../primitives/FormDialog';
 import { useSession } from '../../session';
 import { useDialogSubmit } from '../../session/useDialogSubmit';
@@ -33,6 +33,7 @@ function RollingUpdateForm({ reported: { service, host }, spec }: { reported: Re
   const image = isContainerImage(spec.image) ? parseImageReference(imageInput) : imageInput;
   const [vcpus, setVcpus] = useState(String(spec.vcpus));
   const [memory, setMemory] = useState(String(spec.memory_mib));
+  const [discardsVolumes, setDiscardsVolumes] = useState(false);
   const { isBusy, close, submit } = useDialogSubmit();
   const minMemoryMib = images.find(({ name }) => name === image)?.memory_min_mib ?? 1;
   const [vcpuCount, memoryMib] = [parseBoundedInteger(vcpus, 1, MAX_VCPUS), parseSizeMib(memory)];
@@ -41,8 +42,8 @@ function RollingUpdateForm({ reported: { service, host }, spec }: { reported: Re
     vcpus: vcpuCount === undefined ? i18n.t('services.number', { min: 1, max: MAX_VCPUS }) : undefined,
     memory: memoryMib === undefined || memoryMib < minMemoryMib ? i18n.t('services.roll.memory', { min: minMemoryMib }) : undefined,
   };
-  const isUnchanged = image === spec.image && vcpuCount === spec.vcpus && memoryMib === spec.memory_mib;
-  const handleSubmit = async (member: { image: string; vcpus: number; memory_mib: number }) => {
+  const isUnchanged = image === spec.image && vcpuCount === spec.vcpus && memoryMib === spec.memory_mib && !discardsVolumes;
+  const handleSubmit = async (member: MemberUpdate) => {
     await submit(session.platform.call('service_roll_out', { machine: host.id, service: service.id, member }), {
       key: 'services.rolled',
       values: { name: service.name },
@@ -62,7 +63,7 @@ function RollingUpdateForm({ reported: { service, host }, spec }: { reported: Re
       onClose={close}
       onSubmit={() => {
         if (image !== undefined && vcpuCount !== undefined && memoryMib !== undefined && !isBusy)
-          void handleSubmit({ image, vcpus: vcpuCount, memory_mib: memoryMib });
+          void handleSubmit({ image, vcpus: vcpuCount, memory_mib: memoryMib, ...(discardsVolumes && { disposable_volumes: true }) });
       }}
     >
       {isContainerImage(spec.image) ? (
@@ -78,6 +79,9 @@ function RollingUpdateForm({ reported: { service, host }, spec }: { reported: Re
       )}
       <Field label={i18n.t('start.vcpus')} value={vcpus} onValue={setVcpus} inputMode="numeric" problem={errors.vcpus} />
       <Field label={i18n.t('start.memory')} value={memory} onValue={setMemory} inputMode="numeric" problem={errors.memory} />
+      {isContainerImage(spec.image) && service.keeps_data !== true && (
+        <Checkbox label={i18n.t('container.service.volumes.disposable')} checked={discardsVolumes} onCheck={setDiscardsVolumes} />
+      )}
     </FormDialog>
   );
 }

@@ -60,6 +60,11 @@ pub struct ServiceSpec {
     #[ts(as = "Option<bool>", optional)]
     #[schema(required = false)]
     pub keeps_data: bool,
+    /// Whether a stateless member's container volumes may be deleted with it. Without this, a stateless service
+    /// cannot have volumes. An update that omits it keeps the current value.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[ts(optional)]
+    pub disposable_volumes: Option<bool>,
     /// The service's role in a stack.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[ts(optional)]
@@ -107,6 +112,7 @@ impl ServiceSpec {
             check_port: None,
             primary_path: None,
             keeps_data: false,
+            disposable_volumes: None,
             role: None,
             sticky: false,
             certificate: None,

@@ -5,6 +5,7 @@
 //! written once under a temporary name, flushed and renamed, so a crash leaves either a complete image or
 //! none. A replaced or removed image is retained for the instances that are bound to it.
 
+mod declared_volumes;
 mod digest;
 pub mod direct_boot;
 pub mod downloads;

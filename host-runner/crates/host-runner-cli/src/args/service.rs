@@ -128,6 +128,14 @@ pub struct ServiceCreateArgs {
     #[arg(long)]
     pub sticky: bool,
 
+    /// Keep the members and their disks; their number is then fixed
+    #[arg(long)]
+    pub stateful: bool,
+
+    /// Accept that a member's container volumes are deleted with it
+    #[arg(long, conflicts_with = "stateful")]
+    pub disposable_volumes: bool,
+
     #[command(flatten)]
     pub scale: ScaleArgs,
 
@@ -169,7 +177,7 @@ pub struct ScaleArgs {
 
 /// Options of `service update`.
 #[derive(Debug, Args)]
-#[command(group(ArgGroup::new("change").required(true).multiple(true).args(["image", "vcpus", "memory"]).args(super::ContainerArgs::ids())))]
+#[command(group(ArgGroup::new("change").required(true).multiple(true).args(["image", "vcpus", "memory", "disposable_volumes"]).args(super::ContainerArgs::ids())))]
 pub struct ServiceUpdateArgs {
     #[command(flatten)]
     pub service: ServiceNameArgs,
@@ -185,6 +193,10 @@ pub struct ServiceUpdateArgs {
     /// Memory size of each member, such as 512MiB
     #[arg(long, value_name = "SIZE", value_parser = parse_size)]
     pub memory: Option<Mib>,
+
+    /// Accept that a member's container volumes are deleted with it
+    #[arg(long)]
+    pub disposable_volumes: bool,
 
     #[command(flatten)]
     pub wait: WaitArgs,

@@ -46,6 +46,9 @@ pub async fn run(common: &CommonArgs, command: ServiceCommand) -> Result<ExitCod
                 }
                 spec.member.set_image(image);
             }
+            if args.disposable_volumes {
+                spec.disposable_volumes = Some(true);
+            }
             spec.member.vcpus = args.vcpus.unwrap_or(spec.member.vcpus);
             spec.member.memory_mib = args.memory.unwrap_or(spec.member.memory_mib);
             super::container_settings::ContainerChange::read(*args.container)?.apply(&mut spec.member);

@@ -24,7 +24,12 @@ pub(super) async fn create(common: &CommonArgs, args: ServiceCreateArgs) -> Resu
         let message = format!("a service named {} already exists", args.name);
         return Err(refusal(ErrorCode::NameTaken, message).into());
     }
-    let mut member = agent.find_instance(&args.like).await?.instance.spec;
+
+    let model = agent.find_instance(&args.like).await?;
+    let mut member = model.instance.spec;
+    // The host checks a container image for volumes, and only the model's is sure to have the image.
+    let agent = if member.is_container() { model.agent } else { agent };
+
     // What identifies the model or ties it to its host cannot be shared by the members.
     member.name.clone_from(&args.name);
     member.ports.clear();
@@ -38,6 +43,8 @@ pub(super) async fn create(common: &CommonArgs, args: ServiceCreateArgs) -> Resu
         port: args.port,
         check_path: args.check_path,
         sticky: args.sticky,
+        keeps_data: args.stateful,
+        disposable_volumes: args.disposable_volumes.then_some(true),
         ..ServiceSpec::new(args.name, member, args.member_port, scale)
     };
     let service = Box::pin(set(&agent, None, spec, Waiter::if_requested(args.wait))).await?;

@@ -23,6 +23,7 @@ mod stacks;
 mod stateful;
 mod status;
 mod virtual_ip;
+mod volumes;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
@@ -136,7 +137,7 @@ impl ServiceManager {
     /// # Errors
     /// Fails if the spec is invalid, the port is in use, the certificate is unusable, or the generation is
     /// stale.
-    pub async fn set(&self, id: Uuid, request: SetService) -> Result<Service, ServiceError> {
+    pub async fn set(&self, id: Uuid, mut request: SetService) -> Result<Service, ServiceError> {
         // A stored certificate that has become unusable must not block other changes.
         let stored = self.registry.get(id).and_then(|service| service.spec.certificate);
         if let Some(certificate) = &request.spec.certificate
@@ -144,6 +145,14 @@ impl ServiceManager {
         {
             self.load_balancer.validate_certificate(certificate).await?;
         }
+
+        let current = self.registry.get(id).filter(|current| !current.ended);
+        let current = current.as_ref().map(|current| &current.spec);
+        if request.spec.disposable_volumes.is_none() {
+            request.spec.disposable_volumes = current.and_then(|current| current.disposable_volumes);
+        }
+        volumes::check_volumes(&self.instances.admission.images, current, &request.spec).await?;
+
         self.store(id, request)
     }
 
@@ -238,7 +247,7 @@ impl ServiceManager {
     }
 
     /// Changes the size limits and autoscaling targets of a service.
-    pub fn set_scale(&self, id: Uuid, scale: ServiceScale) -> Result<Service, ServiceError> {
+    pub async fn set_scale(&self, id: Uuid, scale: ServiceScale) -> Result<Service, ServiceError> {
         let current = self
             .registry
             .get(id)
@@ -247,7 +256,7 @@ impl ServiceManager {
         let mut spec = current.spec;
         spec.scale = scale;
         let generation = current.generation.saturating_add(1);
-        self.store(id, SetService { generation, spec })
+        self.set(id, SetService { generation, spec }).await
     }
 
     /// Deletes a service; its members are then removed. Succeeds if the service does not exist.

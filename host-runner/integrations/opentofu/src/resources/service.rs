@@ -24,6 +24,7 @@ pub struct ServiceResource {
     check_path: Option<String>,
     sticky: bool,
     stateful: bool,
+    disposable_volumes: bool,
     certificate: Option<String>,
     members_min: u32,
     members_max: u32,
@@ -53,6 +54,12 @@ impl Resource for ServiceResource {
             Attribute::new("stateful", Type::Bool, "Whether the members keep data.")
                 .retained_or(false)
                 .forces_replacement(),
+            Attribute::new(
+                "disposable_volumes",
+                Type::Bool,
+                "Whether a member's container volumes may be deleted with it.",
+            )
+            .retained_or(false),
             Attribute::new("certificate", Type::String, "TLS certificate and key, as PEM.").sensitive(),
             Attribute::new("members_min", Type::Number, "Minimum number of members.").required(),
             Attribute::new("members_max", Type::Number, "Maximum number of members.").required(),
@@ -171,6 +178,10 @@ impl ServiceResource {
         (spec.port, spec.member_port) = (self.port, self.member_port);
         spec.check_path.clone_from(&self.check_path);
         (spec.sticky, spec.keeps_data) = (self.sticky, self.stateful);
+        // Older agents refuse the member, so it is sent only once it has been used.
+        if self.disposable_volumes || spec.disposable_volumes.is_some() {
+            spec.disposable_volumes = Some(self.disposable_volumes);
+        }
         spec.certificate.clone_from(&self.certificate);
         spec.scale = self.scale();
         self.member.write_to(&mut spec.member);
@@ -182,6 +193,7 @@ impl ServiceResource {
         (self.port, self.member_port) = (spec.port, spec.member_port);
         self.check_path.clone_from(&spec.check_path);
         (self.sticky, self.stateful) = (spec.sticky, spec.keeps_data);
+        self.disposable_volumes = spec.disposable_volumes == Some(true);
         self.certificate.clone_from(&spec.certificate);
         (self.members_min, self.members_max) = (spec.scale.members_min, spec.scale.members_max);
         (self.cpu_percent, self.requests_per_s) = (spec.scale.cpu_percent, spec.scale.requests_per_s);

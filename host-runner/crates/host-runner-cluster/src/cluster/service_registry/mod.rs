@@ -146,9 +146,14 @@ pub fn tombstone(mut current: Service) -> Service {
 
 /// Orders the versions of a service. The order is total, so that hosts converge even if two clients change a
 /// service concurrently.
-fn merge_rank(service: &Service) -> (u32, bool, String) {
-    let json = serde_json::to_string(service).unwrap_or_default();
-    (service.generation, service.ended, json)
+fn merge_rank(service: &Service) -> (u32, bool, String, Option<bool>) {
+    // An older agent gossips a version back without this setting. Ranking it last makes that copy lose, and keeps the
+    // order in which that agent ranks the rest.
+    let mut rest = service.clone();
+    let disposable_volumes = rest.spec.disposable_volumes.take();
+
+    let json = serde_json::to_string(&rest).unwrap_or_default();
+    (service.generation, service.ended, json, disposable_volumes)
 }
 
 #[cfg(test)]
@@ -195,6 +200,19 @@ mod tests {
         assert_eq!(open(dirs[0].path()).list(), first.list());
         assert!(first.merge(vec![service(3, 80, true)]).unwrap());
         assert!(first.get(Uuid::from_u128(1)).unwrap().ended);
+    }
+
+    #[test]
+    fn copy_from_an_older_agent_does_not_drop_disposable_volumes() {
+        let dir = tempfile::tempdir().unwrap();
+        let registry = open(dir.path());
+        let mut declared = service(1, 80, false);
+        declared.spec.disposable_volumes = Some(true);
+
+        registry
+            .merge(vec![declared.clone(), service(1, 80, false)])
+            .unwrap();
+        assert_eq!(registry.list(), [declared]);
     }
 
     #[test]

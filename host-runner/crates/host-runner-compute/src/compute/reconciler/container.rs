@@ -13,7 +13,7 @@ use tokio_util::task::AbortOnDropHandle;
 use crate::hypervisor::cloud_init::{SEED_DISK_FILE, SeedDisk};
 use crate::hypervisor::console::BootObservation;
 use crate::hypervisor::guest_agent::GuestAgent;
-use crate::images::ContainerFiles;
+use crate::images::{ContainerFiles, ImageStore};
 use crate::state::db::InstanceRecord;
 use crate::sys::fs::{remove_file_if_exists, write_atomic};
 
@@ -75,6 +75,23 @@ pub fn write_seed_disk(
     written
         .map(|()| SeedDisk { path, is_new: false })
         .map_err(|error| error.to_api())
+}
+
+/// Returns whether an instance has run with container volumes on a disk, by its settings or its image's.
+pub async fn has_volumes(images: &ImageStore, record: &InstanceRecord) -> bool {
+    let spec = &record.spec;
+    let has_written = record.launch.is_some() && !spec.disks.is_empty();
+    if !spec.is_container() || !has_written {
+        return false;
+    }
+
+    let adds_volumes = spec
+        .container
+        .as_ref()
+        .is_some_and(|settings| !settings.volumes.is_empty());
+    // An image that is lost may have declared some.
+    let image = images.describe(record).await.ok().and_then(|boot| boot.container);
+    adds_volumes || image.is_none_or(|image| !image.settings.volumes.is_empty())
 }
 
 /// Returns what is wrong with a container whose instance is in `state`.

@@ -1069,9 +1069,12 @@ impl InstanceWorker {
         let (files, id) = (self.context.files.clone(), self.id);
         // An instance that has left for another pool goes to the recycle bin, like a deleted one.
         let has_migrated = record.has_migrated();
-        // Stateless service members skip the recycle bin.
+        // Stateless service members skip the recycle bin, unless they have volumes: a tag can gain one after its
+        // service was checked, and earlier releases checked nothing.
         let placement = &record.spec.placement;
-        let should_recycle = !has_migrated && (placement.service.is_none() || placement.keeps_data);
+        let is_stateless = placement.service.is_some() && !placement.keeps_data;
+        let has_data = !is_stateless || container::has_volumes(&self.context.images, record).await;
+        let should_recycle = has_data && !has_migrated;
         let replica_dir = record.is_incoming().then(|| files.replica_dir(id));
         // Deleting a large disk can take a while.
         let dispose = move || {
