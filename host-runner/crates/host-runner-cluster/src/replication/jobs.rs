@@ -16,7 +16,7 @@ use super::ownership::OwnershipSurvey;
 use super::ownership_exchange::PEER_TIMEOUT;
 use super::{ReplicationError, ReplicationManager, check_transferable, release_internal_snapshots};
 use crate::compute::error::InstanceError;
-use crate::state::db::{InstanceRecord, ReplicationJob};
+use crate::state::db::{InstanceRecord, PowerState, ReplicationJob};
 use crate::sys::architecture::host_architecture;
 use crate::sys::clock::now;
 
@@ -225,6 +225,7 @@ impl ReplicationManager {
         // Cleared first, so that a change during the transfer is sent afterwards.
         let start = |job: &mut ReplicationJob| {
             (job.is_due, job.is_unfinished, job.generation) = (false, true, record.generation);
+            job.power = Some(PowerState::of(record));
         };
         self.update_job(id, host, start).await;
         let metadata = MetadataVersion::from_record(&self.instances.files, record);
@@ -388,7 +389,7 @@ impl ReplicationManager {
 }
 
 /// Returns whether a replica from `taken_at` must be refreshed: the interval has passed, the spec has
-/// changed, or the disks were rolled back.
+/// changed, the instance has started or stopped, or the disks were rolled back.
 fn is_due(
     record: &InstanceRecord,
     job: &ReplicationJob,
@@ -398,7 +399,10 @@ fn is_due(
     let interval_ms = job.interval_ms();
     // A timestamp in the future means that the clock was set back.
     let has_expired = |taken_at: Timestamp| (now.unix_ms() - taken_at.unix_ms()).abs() >= interval_ms;
-    job.is_due || job.generation != record.generation || taken_at.is_none_or(has_expired)
+
+    // A recovery takes from the replica whether the instance should run.
+    let has_changed = job.generation != record.generation || job.power != Some(PowerState::of(record));
+    job.is_due || has_changed || taken_at.is_none_or(has_expired)
 }
 
 /// Picks a reachable host for a replica, preferring one that already has some of the data.
@@ -413,7 +417,7 @@ pub fn choose_replica_host(survey: &OwnershipSurvey) -> Option<Uuid> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::state::testing::record;
+    use crate::state::testing::{launch, record};
 
     fn minute(minute: i64) -> Timestamp {
         Timestamp::from_unix_ms(minute * 60_000).unwrap()
@@ -433,6 +437,7 @@ mod tests {
         let job = ReplicationJob {
             is_due: false,
             generation: record.generation,
+            power: Some(PowerState::of(&record)),
             ..ReplicationJob::new(hourly(2))
         };
         let due = [159, 160, 30].map(|now| is_due(&record, &job, Some(minute(100)), minute(now)));
@@ -451,5 +456,29 @@ mod tests {
         assert_eq!(pending.taken_at, None);
         assert_eq!(pending.complete_replica(), on_b.complete_replica());
         assert_eq!(pending.with_settings(hourly(2)), on_b);
+    }
+
+    #[test]
+    fn replication_is_due_after_a_start_and_a_completed_stop() {
+        let mut record = record(512, 1_000);
+        let of_release_0_3 = serde_json::json!({"keep": hourly(2), "generation": 1});
+        let mut job: ReplicationJob = serde_json::from_value(of_release_0_3).unwrap();
+        let mut replicates = |record: &InstanceRecord| {
+            let due = is_due(record, &job, Some(minute(100)), minute(101));
+            job.power = Some(PowerState::of(record));
+            due
+        };
+        assert!(replicates(&record), "the replica's power state is unknown");
+
+        record.intent.power_on();
+        assert!(replicates(&record));
+
+        record.launch = Some(launch(1, false));
+        record.intent.wanted_running = false;
+        assert!(!replicates(&record), "the guest is still writing");
+
+        record.launch = Some(launch(1, true));
+        assert!(replicates(&record));
+        assert!(!replicates(&record));
     }
 }

@@ -208,6 +208,25 @@ pub struct ReplicationJob {
     /// The spec's generation at the last attempt.
     #[serde(default)]
     pub generation: u32,
+    /// The instance's power state at the last attempt. Older agents omit it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub power: Option<PowerState>,
+}
+
+/// Changes with every start, and with every stop once the guest has made its last write.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub struct PowerState {
+    run: u32,
+    is_stopped: bool,
+}
+
+impl PowerState {
+    pub fn of(record: &InstanceRecord) -> Self {
+        Self {
+            run: record.intent.run,
+            is_stopped: !record.intent.wanted_running && !record.may_be_running(),
+        }
+    }
 }
 
 impl ReplicationJob {
@@ -221,6 +240,7 @@ impl ReplicationJob {
             problem: None,
             previous: None,
             generation: 0,
+            power: None,
         }
     }
 
