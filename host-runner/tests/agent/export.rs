@@ -16,6 +16,7 @@ use sha2::{Digest as _, Sha256};
 use uuid::Uuid;
 use vm_formats::{libvirt, ovf};
 
+use crate::cli_verbs::succeed;
 use crate::management_cli::run_cli;
 use crate::snapshots::take_snapshot;
 use crate::support::{AgentOptions, DEFAULT_TIMEOUT, TestAgent, eventually, read_guest_disk, tiny_request};
@@ -277,4 +278,35 @@ async fn kernel_image_is_exported_only_for_libvirt_and_only_while_stopped() {
     let path = format!("/v1/instances/{id}/exports/{}", Uuid::now_v7());
     let response = agent.call(Method::PUT, &path, r#"{"format": "libvirt"}"#).await;
     response.expect_error(StatusCode::CONFLICT, ErrorCode::WrongState);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn detached_disk_is_a_separate_file_and_a_deleted_one_is_left_out() {
+    let agent = TestAgent::start(AgentOptions::default()).await;
+    let id = create(&agent).await;
+    let dir = tempfile::tempdir().unwrap();
+    let dir = dir.path();
+    succeed(&agent, "hardware set shop disks.0.detached=true").await;
+
+    for format in ["libvirt", "ova"] {
+        let (is_ok, _, notices) = export(&agent, dir, &["--format", format]).await;
+        assert!(is_ok && notices.contains("detached disks"), "{notices}");
+    }
+    run(
+        dir,
+        &["qemu-img", "compare", "shop-disk1.qcow2", "shop-disk1.vmdk"],
+    );
+    let domain = fs::read_to_string(dir.join("shop.xml")).unwrap();
+    for definition in [domain, run(dir, &["tar", "-xOf", "shop.ova", "shop.ovf"])] {
+        assert!(
+            definition.contains("shop-disk2") && !definition.contains("shop-disk1"),
+            "{definition}"
+        );
+    }
+
+    succeed(&agent, "hardware delete-disk shop --disk 0 --yes").await;
+    take_snapshot(&agent, id, "after").await;
+    let dir = tempfile::tempdir().unwrap();
+    assert!(export(&agent, dir.path(), &["--format", "libvirt"]).await.0);
+    assert_eq!(run(dir.path(), &["ls"]), "shop-disk2.qcow2\nshop.xml\n");
 }

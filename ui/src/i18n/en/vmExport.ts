@@ -40,6 +40,7 @@ export const vmExport = {
   'export.caveat.devices': 'Passed-through devices and shared folders are not exported. Attach them again.',
   'export.caveat.snapshots': 'Snapshots are not included. Export one separately to keep it.',
   'export.caveat.cloud_init': 'The guest gets no cloud-init settings. To keep its present ones, create /etc/cloud/cloud-init.disabled in it first.',
+  'export.caveat.detached_disks': 'Detached disks are separate files, which the exported VM does not use.',
   'export.caveat.limits': 'Rate limits are not exported. Set them again.',
   'export.caveat.unknown': 'A part that this app version does not know is not exported.',
   'error.export_failed': 'The export failed.',

@@ -42,6 +42,7 @@ export const vmExport: InWords<typeof english> = {
   'export.caveat.devices': '直通设备和共享文件夹不会导出，请重新添加。',
   'export.caveat.snapshots': '不包含快照。如需保留，请单独导出。',
   'export.caveat.cloud_init': '系统将不再收到 cloud-init 设置。如需保留现有设置，请先在系统中创建 /etc/cloud/cloud-init.disabled。',
+  'export.caveat.detached_disks': '已分离的磁盘会导出为单独的文件，导出的虚拟机不会使用它们。',
   'export.caveat.limits': '速率限制不会导出，请重新设置。',
   'export.caveat.unknown': '当前应用版本无法识别的某个部分未导出。',
   'error.export_failed': '导出失败。',

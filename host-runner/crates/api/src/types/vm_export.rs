@@ -100,6 +100,8 @@ pub enum ExportCaveat {
     CloudInit,
     /// Rate limits are left behind.
     Limits,
+    /// Detached disks are separate files, which the VM does not use.
+    DetachedDisks,
     /// A value added in a newer version.
     #[serde(other)]
     Unknown,
@@ -129,6 +131,7 @@ impl fmt::Display for ExportCaveat {
                 "the guest gets no cloud-init settings; to keep its present ones, create \
                  /etc/cloud/cloud-init.disabled in it first"
             }
+            Self::DetachedDisks => "detached disks are separate files, which the exported VM does not use",
             Self::Limits => "rate limits are not exported; set them again",
             Self::Unknown => "a part that this version does not know is not exported",
         })

@@ -66,7 +66,7 @@ pub(super) fn write(
         });
     }
     for (index, size) in source.disk_sizes().enumerate() {
-        let file_name = format!("{name}-disk{}.qcow2", index + 1);
+        let file_name = source.disk_file_name(index, "qcow2");
         let path = dir.join(&file_name);
         let disk = Qcow2Writer::create(&path, size).map_err(file_error("create", &path))?;
         source.copy_disk(index, &path, on_progress, |offset, data| {
@@ -75,6 +75,9 @@ pub(super) fn write(
         disk.finish().map_err(file_error("write", &path))?;
         files.disks.push(output.add(&file_name));
     }
+    // The domain does not refer to the files of detached disks.
+    files.disks.truncate(source.spec.disks.len());
+
     let state = &source.firmware_state;
     if let Some(variables) = state
         .uefi_variables

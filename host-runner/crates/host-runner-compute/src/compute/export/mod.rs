@@ -123,6 +123,7 @@ impl ExportManager {
         }
         let mut caveats = vm_formats::export::caveats(&source.spec, request.format);
         caveats.extend(source.has_snapshots.then_some(ExportCaveat::Snapshots));
+        caveats.extend(source.has_detached_disks().then_some(ExportCaveat::DetachedDisks));
         let export = Arc::new(Export {
             id,
             instance,
@@ -276,7 +277,7 @@ fn write_files(
         on_progress(done.saturating_add(u8::try_from(rest).unwrap_or(100)))
     };
     let names = if request.format == ExportFormat::Ova {
-        vec![ova::write(source, dir.path(), on_progress)?]
+        ova::write(source, dir.path(), on_progress)?
     } else {
         let libvirt_dir = request.libvirt_dir.as_deref().unwrap_or(DEFAULT_LIBVIRT_DIR);
         libvirt::write(source, dir.path(), libvirt_dir, on_progress)?

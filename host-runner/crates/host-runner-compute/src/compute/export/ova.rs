@@ -19,8 +19,35 @@ use crate::sys::fs::file_error;
 const TAR_BLOCK_BYTES: u64 = 512;
 const BUFFER_BYTES: usize = 1 << 20;
 
-/// Writes the archive to `dir`, and returns its name.
+/// Writes the files to `dir`, and returns their names.
 pub(super) fn write(
+    source: &ExportSource,
+    dir: &Path,
+    on_progress: ProgressFn<'_>,
+) -> Result<Vec<String>, ExportError> {
+    let mut names = vec![write_archive(source, dir, on_progress)?];
+
+    // Detached disks stay outside the archive, where an importer can neither attach nor drop them.
+    for (index, size) in source.disk_sizes().enumerate().skip(source.spec.disks.len()) {
+        let name = source.disk_file_name(index, "vmdk");
+        let path = dir.join(&name);
+        let write_error = |err| file_error("write", &path)(err);
+
+        let file = File::create_new(&path).map_err(file_error("create", &path))?;
+        let mut vmdk = VmdkWriter::new(BufWriter::new(file), size).map_err(write_error)?;
+        source.copy_disk(index, &path, on_progress, |offset, data| {
+            vmdk.write_grain(offset, data)
+        })?;
+        vmdk.finish()
+            .and_then(|mut file| file.flush())
+            .map_err(write_error)?;
+        names.push(name);
+    }
+    Ok(names)
+}
+
+/// Writes the archive to `dir`, and returns its name.
+fn write_archive(
     source: &ExportSource,
     dir: &Path,
     on_progress: ProgressFn<'_>,
@@ -32,11 +59,12 @@ pub(super) fn write(
     let write_error = |err| file_error("write", &path)(err);
 
     let placeholder = |(index, capacity_bytes): (usize, u64)| OvfDisk {
-        name: format!("{name}-disk{}.vmdk", index + 1),
+        name: source.disk_file_name(index, "vmdk"),
         file_bytes: u64::MAX,
         capacity_bytes,
     };
-    let mut disks: Vec<OvfDisk> = source.disk_sizes().enumerate().map(placeholder).collect();
+    let attached = source.disk_sizes().take(source.spec.disks.len());
+    let mut disks: Vec<OvfDisk> = attached.enumerate().map(placeholder).collect();
     let names: Vec<String> = [descriptor_name.clone()]
         .into_iter()
         .chain(disks.iter().map(|disk| disk.name.clone()))

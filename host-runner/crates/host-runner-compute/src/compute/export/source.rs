@@ -4,7 +4,7 @@ use std::ops::ControlFlow;
 use std::path::{Path, PathBuf};
 use std::time::SystemTime;
 
-use api::{CdDrive, DiskBus, Firmware, GuestOs, InstanceSpec, NicModel, RunState};
+use api::{BootDeviceKind, CdDrive, DiskBus, DiskSpec, Firmware, GuestOs, InstanceSpec, NicModel, RunState};
 use uuid::Uuid;
 use vm_formats::export::GRAIN_BYTES;
 
@@ -33,12 +33,15 @@ pub(super) type ProgressFn<'a> = &'a mut dyn FnMut(u8) -> Result<(), ExportError
 
 #[derive(Debug)]
 pub(super) struct ExportSource {
-    /// The spec, with the hardware that the image and the host chose filled in.
+    /// The spec without its detached disks, and with the hardware that the image and the host chose filled in.
     pub spec: InstanceSpec,
     pub kernel: Option<KernelFiles>,
     pub firmware_state: FirmwareState,
     pub has_snapshots: bool,
+    /// The spec's disks, followed by the detached ones.
     disks: Vec<PinnedVolume>,
+    /// The index that each of `disks` has in the instance.
+    disk_indexes: Vec<usize>,
     /// The writable layers and their modification times. Pinning does not keep a started guest from writing to them.
     top_layers: Vec<(PathBuf, SystemTime)>,
 }
@@ -73,7 +76,7 @@ impl ExportSource {
     ) -> Result<Self, ExportError> {
         let dir = files.state_dir(record.id);
         let all_disks = files.volumes(record.id, &record.spec.disks)?;
-        let (mut disks, mut top_layers) = (Vec::new(), Vec::new());
+        let mut disks = Vec::new();
         let firmware_state = if let Some(snapshot) = snapshot {
             for (disk, layer) in all_disks.iter().zip(snapshot_layers(record, snapshot)?) {
                 disks.push(disk.pin(Some(layer))?);
@@ -82,16 +85,28 @@ impl ExportSource {
         } else {
             // A disk that was added to the spec is created at the next start.
             for disk in all_disks.iter().take_while(|disk| disk.exists()) {
-                let chain = disk.pin(None)?;
-                if let Some(top) = chain.files.first().filter(|_| !chain.is_copy()) {
-                    top_layers.push((top.path.clone(), modified(&top.path)?));
-                }
-                disks.push(chain);
+                disks.push(disk.pin(None)?);
             }
             FirmwareState::read(&dir)?
         };
+
+        let mut spec = effective_spec(record, &boot, disks.len());
+        let mut disks: Vec<_> = disks.into_iter().enumerate().collect();
+        // A real disk can have the size of a placeholder.
+        disks.retain(|(index, disk)| !(spec.is_disk_placeholder(*index) && is_blank(disk)));
+        disks.sort_by_key(|(index, _)| spec.hardware().disk(*index).detached);
+        let (disk_indexes, disks): (Vec<usize>, Vec<PinnedVolume>) = disks.into_iter().unzip();
+        remove_detached_disks(&mut spec);
+
+        let mut top_layers = Vec::new();
+        let writable = disks.iter().filter(|disk| snapshot.is_none() && !disk.is_copy());
+        for top in writable.filter_map(|disk| disk.files.first()) {
+            top_layers.push((top.path.clone(), modified(&top.path)?));
+        }
+
         Ok(Self {
-            spec: effective_spec(record, &boot, disks.len()),
+            spec,
+            disk_indexes,
             kernel: boot.kernel,
             firmware_state,
             has_snapshots: record.snapshots.iter().any(SnapshotRecord::is_user_snapshot),
@@ -100,7 +115,17 @@ impl ExportSource {
         })
     }
 
-    /// Returns the virtual size of each disk, in bytes.
+    pub fn has_detached_disks(&self) -> bool {
+        self.disks.len() > self.spec.disks.len()
+    }
+
+    /// Returns the name of a disk's file, which has the disk's number in the instance.
+    pub fn disk_file_name(&self, index: usize, extension: &str) -> String {
+        let number = self.disk_indexes.get(index).unwrap_or(&index) + 1;
+        format!("{}-disk{number}.{extension}", self.spec.name)
+    }
+
+    /// Returns the virtual size of each disk, in bytes: first the spec's, and then the detached ones.
     pub fn disk_sizes(&self) -> impl Iterator<Item = u64> {
         self.disks
             .iter()
@@ -200,6 +225,34 @@ async fn exportable_record(
         return Err(wrong_state(&record, "export the current disks of"));
     }
     Ok(record)
+}
+
+/// Returns whether a disk of a placeholder's size is known to be all zeros.
+fn is_blank(disk: &PinnedVolume) -> bool {
+    let mut bytes = vec![0; (DiskSpec::PLACEHOLDER_SIZE.0 as usize) << 20];
+    let read = DiskReader::open(&disk.files).and_then(|reader| reader.read_at(&mut bytes, 0));
+    read.is_ok() && bytes.iter().all(|byte| *byte == 0)
+}
+
+/// Removes the detached disks from a spec, and renumbers the others in its boot order.
+fn remove_detached_disks(spec: &mut InstanceSpec) {
+    for index in (0..spec.disks.len()).rev() {
+        if !spec.hardware().disk(index).detached {
+            continue;
+        }
+        spec.disks.remove(index);
+
+        let hardware = spec.hardware_mut();
+        hardware.disks.remove(index);
+        hardware
+            .boot_order
+            .retain(|device| device.kind != BootDeviceKind::Disk || usize::from(device.index) != index);
+        for device in &mut hardware.boot_order {
+            if device.kind == BootDeviceKind::Disk && usize::from(device.index) > index {
+                device.index -= 1;
+            }
+        }
+    }
 }
 
 fn modified(path: &Path) -> Result<SystemTime, ExportError> {
