@@ -92,7 +92,7 @@ pub(super) fn format_details(Located { agent, instance }: &Located) -> String {
         );
     }
     for snapshot in &instance.snapshots {
-        row("SNAPSHOT", snapshot.name.clone());
+        row("SNAPSHOT", describe_snapshot(snapshot));
     }
     if let Some(replication) = &instance.copy {
         let protection = if replication.is_guarded {
@@ -117,6 +117,15 @@ pub(super) fn format_details(Located { agent, instance }: &Located) -> String {
     row("ORPHAN OF", instance.left_of.clone().unwrap_or_default());
     row("CREATED", format!("{:.0}", instance.created_at.0));
     table.to_string()
+}
+
+fn describe_snapshot(snapshot: &api::DiskSnapshot) -> String {
+    let name = &snapshot.name;
+    match (&snapshot.failure, snapshot.consistency) {
+        (Some(failure), _) => format!("{name} (failed: {})", failure.message),
+        (None, None) => format!("{name} (pending)"),
+        (None, Some(_)) => name.clone(),
+    }
 }
 
 fn describe_memory(instance: &api::Instance) -> String {
