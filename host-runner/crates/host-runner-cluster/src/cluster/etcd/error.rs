@@ -70,7 +70,7 @@ pub enum StoreError {
     /// The etcd process has exited.
     #[error("etcd exited unexpectedly: {output}")]
     Exited {
-        /// The last line of its log.
+        /// The reason, as far as it is known.
         output: String,
     },
     /// No member responded successfully.

@@ -221,7 +221,7 @@ impl LocalMember<'_> {
         let status = server::status(dir, &self.config);
         let has_exited = status == EtcdStatus::Stopped && self.history.started_at.take().is_some();
         let exit = has_exited.then(|| StoreError::Exited {
-            output: server::log_tail(dir),
+            output: server::explain_exit(dir),
         });
         self.history.exit_count = self.history.exit_count.saturating_add(u32::from(has_exited));
         if self.should_rejoin() && self.client.transact(&[], &[]).await.is_ok() {

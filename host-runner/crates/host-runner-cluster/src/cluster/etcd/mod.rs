@@ -14,6 +14,7 @@
 
 mod client;
 mod error;
+mod exit_reason;
 mod local_member;
 mod members;
 mod server;

@@ -12,7 +12,7 @@ use base64::engine::general_purpose::STANDARD;
 use rustix::thread::set_current_timer_slack;
 use sha2::{Digest as _, Sha256};
 
-use super::StoreError;
+use super::{StoreError, exit_reason};
 use crate::cluster::mesh::EtcdCredentials;
 use crate::host::hex;
 use crate::hypervisor::cap_log;
@@ -163,6 +163,8 @@ pub async fn start(
     install().await?;
     daemon(dir).stop().await;
     let generation_dir = prepare_dir(dir, config, initial_cluster)?;
+    exit_reason::mark_start(&log_path(dir));
+
     // Run etcd without privileges. It inherits its directory as the working directory, because only root can
     // traverse the parents.
     let mut command = detached_command(&log_path(dir))?;
@@ -188,6 +190,11 @@ pub async fn start(
     let started = daemon(dir).start(command);
     let _best_effort = set_current_timer_slack(None);
     started.map_err(StoreError::Start)
+}
+
+/// Returns why etcd has exited.
+pub fn explain_exit(dir: &Path) -> String {
+    exit_reason::find(&log_path(dir))
 }
 
 /// Returns the last line of etcd's log.
