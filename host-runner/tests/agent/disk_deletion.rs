@@ -67,3 +67,23 @@ async fn detached_disk_is_hidden_and_deleting_it_keeps_the_later_disks() {
     .await;
     assert!(output.contains("sizes 32768 2048 8192 2048 kept."), "{output}");
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn instance_starts_after_the_disk_of_its_image_is_deleted() {
+    let agent = TestAgent::start(AgentOptions::default()).await;
+    let dir = tempfile::tempdir().unwrap();
+    let file = dir.path().join("system.raw");
+    let mut disk = vec![0; 4 << 20];
+    disk[510..512].copy_from_slice(&[0x55, 0xaa]);
+    std::fs::write(&file, disk).unwrap();
+    succeed(&agent, &format!("image upload system {} --wait", file.display())).await;
+
+    let create = "instance create web --image system --memory 256 --disk 4 --disk 4 --stopped";
+    let web: Instance = json(&agent, create).await;
+    agent.wait_for_state(web.id, RunState::Stopped).await;
+    succeed(&agent, "hardware set web disks.0.detached=true").await;
+    succeed(&agent, "hardware delete-disk web --disk 0 --yes").await;
+
+    succeed(&agent, "instance start web").await;
+    succeed(&agent, "instance stop web --force").await;
+}

@@ -406,11 +406,11 @@ fn replicas_compete_for_memory_in_the_order_of_their_ids() {
 }
 
 #[test]
-fn replica_needs_only_the_disk_space_that_it_does_not_occupy_yet() {
+fn replica_starts_without_disk_space_to_grow() {
     let mut hosts = ha_cluster(3);
     let instance = protected(1, 1024);
-    hosts[1].usage.disk_free_mib = Mib(2048);
-    for (occupied_mib, expected) in [(8192, failover_to(1)), (8191, Outcome::Down)] {
+    for free_mib in [2048, 0] {
+        hosts[1].usage.disk_free_mib = Mib(free_mib);
         hosts[1].replicas = Some(vec![StoredReplica {
             is_stopped: false,
             is_deleted: false,
@@ -418,9 +418,9 @@ fn replica_needs_only_the_disk_space_that_it_does_not_occupy_yet() {
             spec: instance.spec.clone(),
             from: agent_id(0),
             taken_at: seconds_ago(REPLICA_AGE_S),
-            occupied_mib: Mib(occupied_mib),
+            occupied_mib: Mib(64),
         }]);
-        assert_eq!(predict(&hosts, instance.clone()).0, expected);
+        assert_eq!(predict(&hosts, instance.clone()).0, failover_to(1));
     }
 }
 

@@ -10,3 +10,4 @@ mod register;
 mod replacement;
 mod scenarios;
 mod sequences;
+mod thin_reserve;
