@@ -12,7 +12,7 @@ use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 use uuid::Uuid;
 
-use crate::backup::{BackupBrowser, BackupManager};
+use crate::backup::{BackupBrowser, BackupManager, PoolComponents};
 use crate::certificates::CertificateManager;
 use crate::cluster::etcd::ClusterStore;
 use crate::cluster::mesh::ClusterNetwork;
@@ -362,7 +362,13 @@ fn build_api_state(
     let plan_executor = Arc::new(PlanExecutor::open(state_dir, &replication, &events));
     let auto_balancer = AutoBalancer::new(&pool_view, &plan_executor, &instances.admission.facts);
     let users = Arc::new(UserManager::open(state_dir, &instances, &mesh));
-    let backups = BackupManager::open(state_dir, &instances, &replication, &leases, &users);
+    let notifier = Arc::new(Notifier::open(state_dir));
+    let pool = PoolComponents {
+        services: Arc::clone(&service_registry),
+        notifier: Arc::clone(&notifier),
+        view: Arc::clone(&pool_view),
+    };
+    let backups = BackupManager::open(state_dir, &instances, &replication, &leases, &users, pool);
     let backups = Arc::new(backups);
     let (metrics_listener, listener_task) = MetricsListener::open(state_dir);
     let ha = start_ha(config, &mesh, &replication, &leases, (tasks, stop));
@@ -401,7 +407,7 @@ fn build_api_state(
         auto_balancer: Arc::new(auto_balancer),
         pool_view,
         ha,
-        notifier: Arc::new(Notifier::open(state_dir)),
+        notifier,
         incidents: Arc::new(IncidentLog::open(state_dir)),
         history: HistoryKeeper::new(&replication),
         services: Arc::new(services),

@@ -34,7 +34,7 @@ use crate::replication::ReplicationManager;
 use crate::scheduler::executor::PlanExecutor;
 use crate::state::tasks::{TaskKey, TaskLog, TaskOutcome, TaskSpec};
 use crate::sys::paths::AgentPaths;
-use crate::sys::state_file::{OnCorruption, StateFile};
+use crate::sys::state_file::{BackupClass, OnCorruption, StateFile};
 use crate::updates::list_names;
 
 const FORMAT_VERSION: u32 = 1;
@@ -107,6 +107,7 @@ impl ReplacementCoordinator {
             paths.state_dir.join("host-replacement.json"),
             FORMAT_VERSION,
             OnCorruption::SetAside,
+            BackupClass::Operation,
         );
         let socket = paths.socket.clone();
         Arc::new(Self {

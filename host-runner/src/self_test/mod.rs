@@ -34,7 +34,7 @@ use crate::state::tasks::{TaskKey, TaskLog, TaskOutcome, TaskSpec};
 use crate::sys::clock::now;
 use crate::sys::paths::AgentPaths;
 use crate::sys::periodic::Periodic;
-use crate::sys::state_file::{OnCorruption, StateFile};
+use crate::sys::state_file::{BackupClass, OnCorruption, StateFile};
 
 const FORMAT_VERSION: u32 = 1;
 const CLEANUP_RETRY_INTERVAL: Duration = Duration::from_secs(30);
@@ -66,6 +66,7 @@ impl SelfTester {
             paths.state_dir.join("self-test.json"),
             FORMAT_VERSION,
             OnCorruption::Discard,
+            BackupClass::Operation,
         );
         let mut latest = file.load_or_log().map(|stored: StoredTest| stored.test);
         if let Some(test) = latest.as_mut().filter(|test| test.state == TaskState::Running) {

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use api::{
     ApiError, BackupConfig, BackupInfo, BackupLocation, BackupStatus, DesktopTemplates, ErrorCode,
-    RecoveryKey, RestoreAllResponse, RestoreRequest, strict,
+    RecoveryKey, RestoreRequest, strict,
 };
 use axum::extract::State;
 use axum::http::StatusCode;
@@ -110,17 +110,6 @@ pub async fn retry_restore(
         .retry_restores()
         .map_err(|error| error_response(&error))?;
     Ok((StatusCode::ACCEPTED, JsonResponse(api.backups.status().await)))
-}
-
-pub async fn restore_all(
-    State(api): State<ApiState>,
-    JsonBody(location): JsonBody<BackupLocation>,
-) -> Result<(StatusCode, JsonResponse<RestoreAllResponse>), ErrorResponse> {
-    let result = api.backups.restore_all(&location).await;
-    Ok((
-        StatusCode::ACCEPTED,
-        JsonResponse(result.map_err(|error| error_response(&error))?),
-    ))
 }
 
 pub async fn store_templates(

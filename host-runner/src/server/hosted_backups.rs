@@ -27,10 +27,10 @@ use crate::backup::{
 use crate::cluster::mesh::PeerIdentity;
 use crate::sys::blocking::spawn_blocking_thread;
 
-type OptionalPeer = Option<Extension<PeerIdentity>>;
+pub(super) type OptionalPeer = Option<Extension<PeerIdentity>>;
 
 /// Returns the ID of the calling host, or an error if the caller is not a peer.
-fn calling_host(api: &ApiState, caller: OptionalPeer) -> Result<Uuid, ErrorResponse> {
+pub(super) fn calling_host(api: &ApiState, caller: OptionalPeer) -> Result<Uuid, ErrorResponse> {
     let host = caller.and_then(|Extension(caller)| api.cluster_network.caller_host(&caller));
     let not_a_peer = || {
         ApiError::new(

@@ -53,6 +53,7 @@ mod ownership;
 mod plans;
 mod pool_api;
 mod pool_moves;
+mod pool_restores;
 mod power;
 mod preconditions;
 mod prometheus;

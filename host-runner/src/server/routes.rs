@@ -8,9 +8,9 @@ use super::{
     ApiState, apps, audit, backup_files, backup_jobs, backup_targets, backups, cluster_network, console,
     containers, downloads, events, exports, firewall, guest_session, ha, handlers, hardware, history,
     host_replacement, hosted_backups, instance_register, live_migration, log, membership, metrics, mirrors,
-    name_claims, notifications, openapi, overcommit, ownership, plans, pool_moves, power, prometheus,
-    protection, records, replication, restore_points, restore_tests, screen, self_test, services, snapshots,
-    stacks, storage_pools, tasks, tokens, updates, ups, users, vm_imports, web_console,
+    name_claims, notifications, openapi, overcommit, ownership, plans, pool_moves, pool_restores, power,
+    prometheus, protection, records, replication, restore_points, restore_tests, screen, self_test, services,
+    snapshots, stacks, storage_pools, tasks, tokens, updates, ups, users, vm_imports, web_console,
 };
 
 pub type Route = (&'static Operation, MethodRouter<ApiState>);
@@ -211,7 +211,10 @@ pub fn for_administrators() -> Vec<Route> {
         FIND_BACKUPS => backups::find,
         RESTORE_BACKUP => backups::restore,
         RETRY_RESTORE => backups::retry_restore,
-        RESTORE_ALL_BACKUPS => backups::restore_all,
+        RESTORE_ALL_BACKUPS => pool_restores::start_here,
+        CHOOSE_RESTORE_HOST => pool_restores::choose_host,
+        PREVIEW_POOL_RESTORE => pool_restores::preview,
+        RESTORE_POOL => pool_restores::start,
         UPLOAD_TEMPLATES => backups::store_templates,
         GET_BACKUP_JOBS => backup_jobs::list,
         MERGE_BACKUP_JOBS => backup_jobs::merge,
@@ -282,6 +285,8 @@ pub fn for_members() -> Vec<Route> {
         ADD_SERVICE_MEMBER => services::add_member,
         REMOVE_SERVICE_MEMBER => services::remove_member,
         FETCH_CATALOG_CHANGES => restore_points::catalog_changes,
+        SURVEY_FOR_RESTORE => pool_restores::survey,
+        ASSIGN_RESTORES => pool_restores::accept_assignment,
         LIST_HOSTED_REPOSITORIES => hosted_backups::list,
         GET_BACKUP_CLUSTER_METADATA => hosted_backups::cluster_metadata,
         UPLOAD_BACKUP_METADATA => hosted_backups::write_metadata_file,

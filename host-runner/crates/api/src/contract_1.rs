@@ -432,6 +432,18 @@ impl Contract1Response for RestoreAllResponse {
     fn to_contract_1(_answer: &mut Value) {}
 }
 
+impl Contract1Response for crate::PoolRestorePlan {
+    fn to_contract_1(_answer: &mut Value) {}
+}
+
+impl Contract1Response for crate::StartedPoolRestore {
+    fn to_contract_1(_answer: &mut Value) {}
+}
+
+impl Contract1Response for crate::RestoreHost {
+    fn to_contract_1(_answer: &mut Value) {}
+}
+
 impl Contract1Response for HostedRepository {
     fn to_contract_1(_answer: &mut Value) {}
 }

@@ -7,6 +7,7 @@ use uuid::Uuid;
 
 use super::diagnostics::ResticDiagnostics;
 use super::remote::RemoteError;
+use crate::host::{HostError, MergeConfigError};
 use crate::replication::ReplicationError;
 use crate::sys::blocking::BlockingTaskError;
 use crate::sys::fs::FileError;
@@ -173,9 +174,19 @@ pub enum BackupError {
     GroupWithoutFirewall { group: String },
     #[error("cannot restore the firewall rules of the instance's group: {}", .0.message)]
     GroupFirewallNotStored(Box<ApiError>),
-    /// The quota of the instance's owner does not admit it.
+    #[error("the saved settings are damaged, or were written by a newer version; update this host")]
+    UnreadablePart,
+    #[error("{}; add each where it is available", causes.join("; "))]
+    StoragesNotAdded { causes: Vec<String> },
+    #[error("the host already has {name}, or a replica of it")]
+    AlreadyPresent { name: String },
+    /// Another component or host has refused, as when a quota does not admit the instance.
     #[error("{}", .0.message)]
-    Quota(Box<ApiError>),
+    Refused(Box<ApiError>),
+    #[error(transparent)]
+    Host(#[from] HostError),
+    #[error(transparent)]
+    ClusterConfig(#[from] MergeConfigError),
     /// The disks cannot be read, or no instance can be created from them.
     #[error(transparent)]
     Replication(#[from] ReplicationError),
@@ -183,6 +194,12 @@ pub enum BackupError {
     File(#[from] FileError),
     #[error(transparent)]
     BlockingTask(#[from] BlockingTaskError),
+}
+
+impl From<ApiError> for BackupError {
+    fn from(error: ApiError) -> Self {
+        Self::Refused(Box::new(error))
+    }
 }
 
 impl BackupError {
@@ -230,7 +247,7 @@ impl BackupError {
                 .with("needed_mib", *needed)
                 .with("free_mib", *free),
             Self::Replication(error) => error.to_api(),
-            Self::Quota(error) => ApiError::clone(error),
+            Self::Refused(error) => ApiError::clone(error),
             Self::File(error) => error.to_api(),
             Self::RestoreInProgress => {
                 ApiError::new(ErrorCode::WrongState, message).with("action", "restore")

@@ -9,6 +9,7 @@ use crate::cluster::pool_scope::PoolScope;
 use crate::cluster::replicated::ReplicatedState;
 use crate::state::tombstones::Tombstones;
 use crate::sys::fs::FileError;
+use crate::sys::state_file::BackupClass;
 
 /// Bounds what other hosts can add. It exceeds the limit for creating jobs, so that hosts which created jobs
 /// while they were apart still converge.
@@ -26,6 +27,7 @@ impl ReplicatedState for StoredJobs {
     type Shared = BackupJobSet;
 
     const FILE_NAME: &str = "backups-jobs.json";
+    const BACKUP_CLASS: BackupClass = BackupClass::Saved(api::PoolBackupPart::BackupJobs);
 
     fn shared(&self) -> BackupJobSet {
         self.set.clone()

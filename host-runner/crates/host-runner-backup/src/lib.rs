@@ -3,6 +3,7 @@
 //! ```text
 //! TARGET/millpond-backups/HOST/repository      restic repository
 //!                              password.age    its password, encrypted with the pool's recovery key
+//!                              pool.age        the pool's settings, encrypted with that key
 //!                              machine.json    the host that owns it
 //!                              damaged/        files quarantined by a repair
 //! STATE/backups.json                           configuration, password and per-instance state
@@ -23,7 +24,6 @@
 mod browse;
 mod catalog;
 mod ceph_placement;
-mod cluster_metadata;
 mod coverage;
 mod diagnostics;
 mod error;
@@ -39,6 +39,8 @@ mod job_rules;
 mod jobs;
 mod offsite;
 mod placement;
+mod pool_backup;
+mod pool_restore;
 mod proxy;
 mod quarantine;
 mod queue;
@@ -60,6 +62,7 @@ mod settings;
 mod settings_file;
 mod target;
 mod tasks;
+mod templates;
 mod unpack;
 mod validation;
 mod worker;
@@ -87,17 +90,20 @@ pub use self::browse::{BackupBrowser, BrowseError};
 pub use self::catalog::{CatalogChanges, RepositoryReach};
 pub use self::error::BackupError;
 pub use self::hosted::HostedRepositoryError;
+pub use self::pool_backup::PoolComponents;
+pub use self::pool_restore::HostReadiness;
 pub use self::proxy::{QUARANTINE_QUERY, READ_TOKEN_HEADER};
 pub use self::rest_protocol::{LIST_MEDIA_TYPE, ResticResource, parse_range};
 
 use self::catalog::BackupCatalog;
-use self::cluster_metadata::TemplateStore;
 use self::hosted::HostedRepositories;
 use self::integrity::LastCheck;
 use self::integrity_state::IntegrityState;
 use self::job_registry::StoredJobs;
 use self::job_rules::Schedules;
 use self::offsite::OffsiteCopies;
+use self::pool_backup::PoolWriter;
+use self::pool_restore::NeedsCache;
 use self::remote::{RemoteFolder, TargetRegistry};
 use self::restic::{RepositoryLocation, ResticRepository, StoredBackup};
 use self::restore::OpenRepository;
@@ -106,6 +112,7 @@ use self::run_history::RunStore;
 use self::settings::{BackupSettings, InstanceBackupState, TargetConfig};
 use self::settings_file::SettingsFile;
 use self::target::{BackupTarget, OWNER_FILE, PASSWORD_FILE, RepositoryOwner, TargetState};
+use self::templates::TemplateStore;
 use self::unpack::RestoreProgress;
 use crate::cluster::replicated::Replicated;
 use crate::compute::error::InstanceError;
@@ -169,8 +176,11 @@ pub struct BackupManager {
     /// Time of each instance's last failed backup, which delays the retry.
     backup_failed_at: Mutex<BTreeMap<Uuid, Instant>>,
     prune_failure: Mutex<Option<PruneFailure>>,
-    /// Time of the last failed write of the cluster metadata, which delays the retry.
-    metadata_failed_at: Mutex<Option<Instant>>,
+    pool: PoolComponents,
+    pool_writer: PoolWriter,
+    /// Held while the restore of a pool is planned and handed out.
+    pool_restore_lock: tokio::sync::Mutex<()>,
+    restore_needs: NeedsCache,
     wake_backups: Notify,
     wake_restores: Notify,
 }
@@ -203,6 +213,7 @@ impl BackupManager {
         replication: &Arc<ReplicationManager>,
         leases: &Arc<LeaseManager>,
         users: &Arc<UserManager>,
+        pool: PoolComponents,
     ) -> Self {
         restore::remove_partial_restores(state_dir, &instances.files);
         scratch::remove_leftovers(state_dir);
@@ -235,7 +246,10 @@ impl BackupManager {
             restore_lock: tokio::sync::Mutex::default(),
             backup_failed_at: Mutex::default(),
             prune_failure: Mutex::default(),
-            metadata_failed_at: Mutex::default(),
+            pool,
+            pool_writer: PoolWriter::default(),
+            pool_restore_lock: tokio::sync::Mutex::default(),
+            restore_needs: NeedsCache::default(),
             wake_backups: Notify::new(),
             wake_restores: Notify::new(),
         };

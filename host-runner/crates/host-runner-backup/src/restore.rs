@@ -9,7 +9,7 @@ use std::ops::ControlFlow;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use api::{BackupDestination, BackupLocation, ErrorCode, PromoteReplica, ReplicaOffer, RestoreRequest};
+use api::{BackupDestination, BackupLocation, PromoteReplica, ReplicaOffer, RestoreRequest};
 use uuid::Uuid;
 
 use super::placement::{self, StorageCandidate};
@@ -21,7 +21,7 @@ use super::unpack::BackupContents;
 use super::{BackupError, BackupManager, ceph_placement, location_destination, lock, recovery_key};
 use crate::host::fs_usage;
 use crate::hypervisor::instance_dir::InstanceFiles;
-use crate::replication::{ReplicationError, check_kind_of_host};
+use crate::replication::check_kind_of_host;
 use crate::state::manifest::InstanceManifest;
 use crate::sys::blocking::spawn_blocking_thread;
 use crate::sys::clock::now;
@@ -243,6 +243,12 @@ impl BackupManager {
             ..contents.offer
         };
         raise_epoch(&mut offer, restore.epoch_floor);
+        if restore.preserve_run_state
+            && let Some(name) = offer.instance.pointer_mut("/spec/name")
+        {
+            // The plan for the pool has chosen the name, which may have changed since the backup.
+            *name = restore.name.as_str().into();
+        }
         let (store, new_name, bases) = (
             self.replication.replicas.clone(),
             restore.new_name.clone(),
@@ -261,11 +267,12 @@ impl BackupManager {
             .replication
             .promote_replica(id, PromoteReplica::for_failover(start))
             .await;
-        let lacks_capacity = |error: &ReplicationError| {
-            let code = error.to_api().code;
-            matches!(code, ErrorCode::InsufficientMemory | ErrorCode::TooManyVcpus)
-        };
-        if restore.preserve_run_state && promoted.as_ref().is_err_and(lacks_capacity) {
+        if restore.preserve_run_state
+            && start
+            && let Err(error) = &promoted
+        {
+            // A new host may lack the memory, a device or a network. The data comes back regardless.
+            tracing::warn!(instance = %id, %error, "cannot start a restored instance; leaving it stopped");
             self.replication
                 .promote_replica(id, PromoteReplica::for_failover(false))
                 .await?;
@@ -283,10 +290,7 @@ impl BackupManager {
             .users
             .admit(charge.filter(|_| !restore.preserve_run_state))
             .await;
-        self.users.settle(
-            admitted.map_err(|error| BackupError::Quota(Box::new(error)))?,
-            None,
-        );
+        self.users.settle(admitted?, None);
         Ok(())
     }
 

@@ -36,8 +36,8 @@ pub struct PendingRestore {
     /// The storage pool that the user chose for the disks.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub storage: Option<String>,
-    /// Start the instance only if it was running at backup time, and leave it stopped if the host lacks the
-    /// capacity.
+    /// Set in the restore of a pool. The instance gets `name`, and starts only if it was running at backup time and
+    /// the host can run it.
     #[serde(rename = "as_it_was")]
     pub preserve_run_state: bool,
     /// The highest epoch among the instance's backups, if that may be above the epoch of this one.
@@ -195,6 +195,8 @@ impl BackupManager {
                     }
                 }
             });
+            // The instance may be the first here that a job selects.
+            self.wake_backups.notify_one();
         }
     }
 

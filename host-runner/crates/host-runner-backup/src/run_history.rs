@@ -12,7 +12,7 @@ use uuid::Uuid;
 use super::history::RecordedRun;
 use super::sequence;
 use crate::state::db::InstanceRecord;
-use crate::sys::state_file::{OnCorruption, StateFile};
+use crate::sys::state_file::{BackupClass, OnCorruption, StateFile};
 
 const FILE: &str = "backups-runs.json";
 const VERSION: u32 = 1;
@@ -219,7 +219,12 @@ pub struct RunStore {
 impl RunStore {
     pub fn open(state_dir: &Path) -> Self {
         // Without the history, the open runs are repeated once.
-        let file = StateFile::new(state_dir.join(FILE), VERSION, OnCorruption::Discard);
+        let file = StateFile::new(
+            state_dir.join(FILE),
+            VERSION,
+            OnCorruption::Discard,
+            BackupClass::History,
+        );
         Self {
             history: Mutex::new(file.load_or_log().unwrap_or_default()),
             file,

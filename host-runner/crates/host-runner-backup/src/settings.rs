@@ -112,9 +112,6 @@ pub struct BackupSettings {
     pub pruned_at: Timestamp,
     #[serde(rename = "stands")]
     pub instances: BTreeMap<Uuid, InstanceBackupState>,
-    /// Revision of the cluster metadata that was last written to the target.
-    #[serde(rename = "known", default)]
-    pub metadata_revision: Option<String>,
     #[serde(rename = "returning", default)]
     pub restore_queue: Vec<PendingRestore>,
     #[serde(default)]
@@ -141,7 +138,6 @@ impl BackupSettings {
             enabled_at: now(),
             pruned_at: now(),
             instances: BTreeMap::new(),
-            metadata_revision: None,
             restore_queue: Vec::new(),
             integrity: IntegrityState::default(),
         }

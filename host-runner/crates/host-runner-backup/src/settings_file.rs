@@ -5,7 +5,7 @@ use std::path::Path;
 
 use super::settings::{BackupSettings, VERSION};
 use crate::sys::fs::FileError;
-use crate::sys::state_file::{OnCorruption, StateFile};
+use crate::sys::state_file::{BackupClass, OnCorruption, StateFile};
 
 const FILE: &str = "backups.json";
 const SPARE_FILE: &str = "backups-spare.json";
@@ -23,8 +23,14 @@ pub struct SettingsFile {
 
 impl SettingsFile {
     pub fn new(state_dir: &Path) -> Self {
-        let file =
-            |name, remedy| StateFile::new(state_dir.join(name), VERSION, OnCorruption::Fail { remedy });
+        let file = |name, remedy| {
+            StateFile::new(
+                state_dir.join(name),
+                VERSION,
+                OnCorruption::Fail { remedy },
+                BackupClass::Saved(api::PoolBackupPart::HostBackupJobs),
+            )
+        };
         Self {
             main: file(FILE, REMEDY),
             spare: file(SPARE_FILE, SPARE_REMEDY),

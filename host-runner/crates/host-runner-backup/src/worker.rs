@@ -63,6 +63,7 @@ impl BackupManager {
                 () = backup_loop => {}
                 () = self.run_job_gossip(&cancel) => {}
                 () = self.run_offsite_copies(&cancel) => {}
+                () = self.run_pool_backup(&cancel) => {}
                 () = self.run_restore_queue() => {}
             }
         })
@@ -89,8 +90,6 @@ impl BackupManager {
                 return;
             }
         }
-        self.sync_cluster_metadata(&setup.target_config, &setup.target)
-            .await;
         self.update_listings().await;
         self.back_up_due(&setup).await;
         if self.is_current(&setup) && self.check_if_due(&setup).await {

@@ -8,7 +8,7 @@ use planner::forecast::{Effort, History, LEVEL_DEFAULT, Method, Sampling, foreca
 use serde::{Deserialize, Serialize};
 
 use crate::host::FsUsage;
-use crate::sys::state_file::{OnCorruption, StateFile};
+use crate::sys::state_file::{BackupClass, OnCorruption, StateFile};
 
 const HISTORY_FILE: &str = "disk-use.json";
 const VERSION: u32 = 1;
@@ -46,7 +46,12 @@ impl DiskUsageTracker {
     /// Loads the history from the state directory. An unreadable file is discarded, since only the forecasts
     /// depend on it.
     pub(super) fn open(state_dir: &Path) -> Self {
-        let file = StateFile::new(state_dir.join(HISTORY_FILE), VERSION, OnCorruption::Discard);
+        let file = StateFile::new(
+            state_dir.join(HISTORY_FILE),
+            VERSION,
+            OnCorruption::Discard,
+            BackupClass::History,
+        );
         let mut tracker = Self {
             history: file.load_or_log().unwrap_or_default(),
             file,

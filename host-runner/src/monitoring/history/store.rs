@@ -13,7 +13,7 @@ use uuid::Uuid;
 use super::journal::{self, Journal};
 use crate::monitoring::metrics::{MetricsArchive, histories_dir};
 use crate::sys::fs::{FileError, create_private_dir, file_error, remove_dir_if_exists};
-use crate::sys::state_file::{OnCorruption, StateFile};
+use crate::sys::state_file::{BackupClass, OnCorruption, StateFile};
 
 const JOURNAL_FILE: &str = "journal.json";
 const FORMAT_VERSION: u32 = 1;
@@ -54,6 +54,7 @@ impl HistoryStore {
             self.dir(id).join(JOURNAL_FILE),
             FORMAT_VERSION,
             OnCorruption::Discard,
+            BackupClass::History,
         )
     }
 

@@ -9,7 +9,7 @@ use sha2::{Digest as _, Sha256};
 use uuid::Uuid;
 
 use crate::cluster::pool_scope::PoolScope;
-use crate::sys::state_file::{OnCorruption, StateFile};
+use crate::sys::state_file::{BackupClass, OnCorruption, StateFile};
 
 const FILE_NAME: &str = "incidents.json";
 const FORMAT_VERSION: u32 = 1;
@@ -38,7 +38,12 @@ pub struct IncidentLog {
 impl IncidentLog {
     /// Loads the log. A corrupt file is discarded and refilled from the other hosts.
     pub fn open(state_dir: &Path) -> Self {
-        let file = StateFile::new(state_dir.join(FILE_NAME), FORMAT_VERSION, OnCorruption::Discard);
+        let file = StateFile::new(
+            state_dir.join(FILE_NAME),
+            FORMAT_VERSION,
+            OnCorruption::Discard,
+            BackupClass::History,
+        );
         let state = LogState {
             stored: file.load_or_log().unwrap_or_default(),
             is_unsaved: false,

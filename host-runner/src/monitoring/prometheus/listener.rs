@@ -18,7 +18,7 @@ use tokio_util::task::AbortOnDropHandle;
 use crate::sys::fs::FileError;
 use crate::sys::http_server;
 use crate::sys::periodic::Periodic;
-use crate::sys::state_file::{OnCorruption, StateFile};
+use crate::sys::state_file::{BackupClass, OnCorruption, StateFile};
 
 const STATE_FILE_NAME: &str = "metrics-listener.json";
 const FORMAT_VERSION: u32 = 1;
@@ -122,6 +122,7 @@ impl MetricsListener {
             state_dir.join(STATE_FILE_NAME),
             FORMAT_VERSION,
             OnCorruption::SetAside,
+            BackupClass::HostSpecific,
         );
         let (state, state_receiver) = watch::channel(ListenerState {
             address: file.load_or_log().and_then(|stored| stored.address),

@@ -1542,11 +1542,34 @@ macro_rules! tables { ($expand:ident) => {
             responses: 202, 409 "There is no restore to retry";
         }
 
-        /// Restores the latest backup of every instance that is missing from the pool.
+        /// Chooses a host that can read a backup and run its instance: this one if it can. Changes nothing.
+        CHOOSE_RESTORE_HOST: POST "/v1/backups/restore/host" () body(&RestoreRequest) -> RestoreHost {
+            client: choose_restore_host "choose a host for a restore";
+            with: audit(AuditAction::BackupsFind), timeout(REPOSITORY_TIMEOUT);
+            responses: 200, 409 "The backup cannot be read, or no host can run the instance";
+        }
+
+        /// Returns what the restore of a pool would do. Changes nothing.
+        PREVIEW_POOL_RESTORE: POST "/v1/pool-restores/preview" () body(&PoolRestoreRequest) -> PoolRestorePlan {
+            client: preview_pool_restore "plan the restore of a pool" desktop;
+            with: audit(AuditAction::BackupsFind), timeout(REPOSITORY_TIMEOUT), large();
+            responses: 200, 409 "No backups were found, or the key does not open them",
+                422 "An included instance cannot be restored";
+        }
+
+        /// Restores a pool's settings, and the latest backup of each instance that it had.
         ///
-        /// Instances are restored one at a time. A host that is alone in its pool also adopts the backed-up pool's
-        /// name, addresses and host locations. Intended for disaster recovery after all hosts have failed: if two
-        /// hosts run the same instance, both use its address.
+        /// A host that is alone in its pool joins the backed-up one. Each host restores its instances one at a time,
+        /// as tasks. A repeated request restores what is still missing. Intended for disaster recovery after all hosts
+        /// have failed: if two hosts run the same instance, both use its address.
+        RESTORE_POOL: POST "/v1/pool-restores" () body(&PoolRestoreRequest) -> StartedPoolRestore {
+            client: restore_pool "restore a pool";
+            with: audit(AuditAction::BackupsRestore), timeout(REPOSITORY_TIMEOUT), large();
+            responses: 202, 409 "No backups were found, the key does not open them, or another restore is running",
+                422 "An included instance cannot be restored";
+        }
+
+        /// Restores a pool like `POST /v1/pool-restores`, with the default choices and all instances on this host.
         RESTORE_ALL_BACKUPS: POST "/v1/backups/restore/all" () body(&BackupLocation) -> RestoreAllResponse {
             client: restore_all "restore all backups";
             with: audit(AuditAction::BackupsRestore), id("restore_all"), timeout(REPOSITORY_TIMEOUT), large();
@@ -2020,6 +2043,18 @@ macro_rules! tables { ($expand:ident) => {
         /// Fetches what a peer's backup catalog has beyond the versions in the request. The format is private to the agents.
         FETCH_CATALOG_CHANGES: POST "/v1/backup-catalog/changes" () body(&Value) -> Value {
             with: large();
+        }
+
+        /// Asks whether a peer can restore from some repositories. The format is private to the agents.
+        SURVEY_FOR_RESTORE: POST "/v1/pool-restores/survey" () body(&Value) -> Value {
+            client: survey_for_restore "ask whether a host can read the backups";
+            with: timeout(SURVEY_TIMEOUT);
+        }
+
+        /// Gives a peer its part of the restore of a pool. The format is private to the agents.
+        ASSIGN_RESTORES: POST "/v1/pool-restores/assignment" () body(&Value) -> Value {
+            client: assign_restores "assign restores to a host";
+            with: timeout(BACKUP_SESSION_TIMEOUT);
         }
 
         /// Lists the backup repositories that a peer stores for other hosts.

@@ -40,6 +40,7 @@ mod placement;
 mod plan;
 mod pool;
 mod pool_move;
+mod pool_restore;
 mod prometheus;
 mod protection;
 mod record;
@@ -168,6 +169,10 @@ pub use pool::{
 };
 pub use pool_move::{
     ARRIVAL_PROTOCOL, ArrivalState, CommitArrival, OpenArrival, PoolArrival, SshEndpoint, StartPoolMove,
+};
+pub use pool_restore::{
+    BackedUpPool, PlannedRestore, PoolBackupPart, PoolRestorePlan, PoolRestoreRequest, PoolRestoreScope,
+    PoolRestoreWarning, PoolRestoreWarningKind, RestoreHost, RestoreStanding, StartedPoolRestore,
 };
 pub use prometheus::{
     EnableMetricsListener, METRICS_PORT_DEFAULT, MetricsListenerStatus, prometheus_scrape_config,

@@ -8,6 +8,7 @@ mod listings;
 mod maintenance;
 mod policy;
 mod reach;
+mod saved;
 mod store;
 mod tables;
 mod writing;
@@ -24,6 +25,7 @@ use uuid::Uuid;
 
 pub use self::gossip::CatalogChanges;
 pub use self::reach::RepositoryReach;
+pub use self::saved::SavedCatalog;
 
 use self::store::{CatalogStore, StoredCatalog};
 use self::tables::{Adoption, Listing, Mark, Password};

@@ -13,7 +13,7 @@ use crate::lock;
 use crate::restic::StoredBackup;
 use crate::retention::ClockReadings;
 use crate::sys::fs::FileError;
-use crate::sys::state_file::{OnCorruption, StateFile};
+use crate::sys::state_file::{BackupClass, OnCorruption, StateFile};
 
 const FILE: &str = "backups-catalog.json";
 const VERSION: u32 = 1;
@@ -42,7 +42,12 @@ pub struct CatalogStore {
 
 impl CatalogStore {
     pub fn open(state_dir: &Path) -> Self {
-        let file = StateFile::<StoredCatalog>::new(state_dir.join(FILE), VERSION, OnCorruption::SetAside);
+        let file = StateFile::<StoredCatalog>::new(
+            state_dir.join(FILE),
+            VERSION,
+            OnCorruption::SetAside,
+            BackupClass::Saved(api::PoolBackupPart::BackupCatalog),
+        );
         Self {
             stored: Mutex::new(Arc::new(file.load_or_log().unwrap_or_default())),
             file,

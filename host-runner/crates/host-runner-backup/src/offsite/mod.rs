@@ -142,7 +142,6 @@ impl BackupManager {
             &copy,
             &setup.target_config,
             self.targets.list().revision,
-            lock(&self.settings).metadata_revision.clone(),
         ));
         let is_resting = (lock(&self.offsite.last_passes).get(&id))
             .is_some_and(|last| last.inputs == inputs && last.repeat_at > Instant::now());
@@ -212,6 +211,18 @@ impl BackupManager {
             lock(&self.offsite.last_passes).remove(&job.id);
         }
         self.offsite.wake();
+    }
+
+    /// Returns the targets at which this host has set up a copy.
+    pub(super) fn offsite_destinations(&self) -> Vec<BackupDestination> {
+        let states = self
+            .local_jobs()
+            .into_iter()
+            .filter_map(|job| self.copy_state(job.id)?.1);
+        states
+            .filter(|state| state.has_repository)
+            .map(|state| state.target)
+            .collect()
     }
 
     /// Returns whether any job is copied to a destination.

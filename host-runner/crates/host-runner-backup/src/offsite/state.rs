@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
 use crate::lock;
-use crate::sys::state_file::{OnCorruption, StateFile};
+use crate::sys::state_file::{BackupClass, OnCorruption, StateFile};
 
 const FILE: &str = "backups-offsite.json";
 const VERSION: u32 = 1;
@@ -62,7 +62,12 @@ pub struct CopyStates {
 
 impl CopyStates {
     pub fn open(state_dir: &Path) -> Self {
-        let file = StateFile::<StoredStates>::new(state_dir.join(FILE), VERSION, OnCorruption::Discard);
+        let file = StateFile::<StoredStates>::new(
+            state_dir.join(FILE),
+            VERSION,
+            OnCorruption::Discard,
+            BackupClass::Derived,
+        );
         Self {
             stored: Mutex::new(file.load_or_log().unwrap_or_default()),
             file,

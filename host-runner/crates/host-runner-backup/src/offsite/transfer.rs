@@ -11,10 +11,9 @@ use super::state::CopyState;
 use super::{selection, task_key};
 use crate::diagnostics::indicates_damage;
 use crate::restic::{ResticRepository, RetentionOwner, StoredBackup};
-use crate::settings::has_elapsed;
+use crate::settings::{TargetConfig, has_elapsed};
 use crate::state::registry::InstanceRecords;
 use crate::sys::clock::now;
-use crate::target::CLUSTER_METADATA_FILE;
 use crate::{BackupError, BackupManager, BackupSetup, configured_target, ensure_is_mounted, job_rules};
 
 /// A little under a day, so that the pass after each daily run prunes.
@@ -76,15 +75,13 @@ impl BackupManager {
         if repository.id().await? == setup.repository.id().await? {
             return Err(BackupError::OffsiteIsPrimary);
         }
-        let recovery_key = &setup.target_config.recovery_key;
-        let mut files = self.recovery_files(recovery_key)?;
-        if let Ok(pool) = self.host_info.cluster_config() {
-            files.push((
-                CLUSTER_METADATA_FILE,
-                self.encrypt_cluster_metadata(pool, recovery_key)?,
-            ));
-        }
-        self.write_metadata_files(&target, files).await?;
+        let config = TargetConfig {
+            destination: copy.target.clone(),
+            ..setup.target_config.clone()
+        };
+        self.write_metadata_files(&target, self.recovery_files(&config.recovery_key)?)
+            .await?;
+        self.write_pool_backup(&config, None).await?;
         Ok(repository)
     }
 

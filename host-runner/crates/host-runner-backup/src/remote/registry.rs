@@ -15,6 +15,7 @@ use crate::cluster::replicated::{Replicated, ReplicatedState};
 use crate::host::revision;
 use crate::state::tombstones::Tombstones;
 use crate::sys::fs::{FileError, remove_dir_if_exists};
+use crate::sys::state_file::BackupClass;
 
 const ACCESS_DIR: &str = "backups-access";
 
@@ -33,6 +34,7 @@ impl ReplicatedState for StoredTargets {
     type Shared = RemoteTargetSet;
 
     const FILE_NAME: &str = "backups-targets.json";
+    const BACKUP_CLASS: BackupClass = BackupClass::Saved(api::PoolBackupPart::BackupTargets);
 
     fn shared(&self) -> RemoteTargetSet {
         self.set.clone()
@@ -82,7 +84,7 @@ impl TargetRegistry {
     }
 
     /// Returns everything, including the secrets.
-    pub(super) fn set(&self) -> RemoteTargetSet {
+    pub(crate) fn set(&self) -> RemoteTargetSet {
         self.store.shared()
     }
 

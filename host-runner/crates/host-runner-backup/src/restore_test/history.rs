@@ -10,7 +10,7 @@ use uuid::Uuid;
 
 use crate::history::RecordedTest;
 use crate::lock;
-use crate::sys::state_file::{OnCorruption, StateFile};
+use crate::sys::state_file::{BackupClass, OnCorruption, StateFile};
 
 const FILE: &str = "backups-tests.json";
 const VERSION: u32 = 1;
@@ -157,7 +157,12 @@ pub struct HistoryStore {
 
 impl HistoryStore {
     pub fn open(state_dir: &Path) -> Self {
-        let file = StateFile::<TestHistory>::new(state_dir.join(FILE), VERSION, OnCorruption::Discard);
+        let file = StateFile::<TestHistory>::new(
+            state_dir.join(FILE),
+            VERSION,
+            OnCorruption::Discard,
+            BackupClass::History,
+        );
         Self {
             history: Mutex::new(file.load_or_log().unwrap_or_default()),
             file,

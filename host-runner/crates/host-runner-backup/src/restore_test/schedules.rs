@@ -17,6 +17,7 @@ use crate::state::db::InstanceRecord;
 use crate::state::tombstones::Tombstones;
 use crate::sys::clock::now;
 use crate::sys::fs::FileError;
+use crate::sys::state_file::BackupClass;
 use crate::{BackupError, BackupManager};
 
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
@@ -31,6 +32,7 @@ impl ReplicatedState for StoredSchedules {
     type Shared = RestoreTestScheduleSet;
 
     const FILE_NAME: &str = "backups-test-schedules.json";
+    const BACKUP_CLASS: BackupClass = BackupClass::Saved(api::PoolBackupPart::RestoreTestSchedules);
 
     fn shared(&self) -> Self::Shared {
         self.set.clone()

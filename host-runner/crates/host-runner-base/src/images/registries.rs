@@ -6,7 +6,7 @@ use std::sync::{Mutex, PoisonError};
 use api::{ApiError, ErrorCode, Registry};
 use serde::{Deserialize, Serialize};
 
-use crate::sys::state_file::{OnCorruption, StateFile};
+use crate::sys::state_file::{BackupClass, OnCorruption, StateFile};
 
 const REGISTRIES_MAX: usize = 64;
 
@@ -25,7 +25,12 @@ pub struct RegistryStore {
 impl RegistryStore {
     pub(super) fn new(state_dir: &Path) -> Self {
         Self {
-            file: StateFile::new(state_dir.join("registries.json"), 1, OnCorruption::SetAside),
+            file: StateFile::new(
+                state_dir.join("registries.json"),
+                1,
+                OnCorruption::SetAside,
+                BackupClass::Saved(api::PoolBackupPart::Registries),
+            ),
             writer: Mutex::default(),
         }
     }

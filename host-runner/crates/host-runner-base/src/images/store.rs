@@ -23,7 +23,7 @@ use super::verifier::{BlobStatus, BlobVerifier, open_regular};
 use super::{ImageError, ImageRef};
 use crate::sys::architecture::is_arm;
 use crate::sys::fs::{FileError, file_error};
-use crate::sys::state_file::{OnCorruption, StateFile};
+use crate::sys::state_file::{BackupClass, OnCorruption, StateFile};
 
 /// Maximum number of images listed. More than this suggests that something else is writing to the directory.
 const IMAGES_MAX: usize = 1_000;
@@ -374,6 +374,7 @@ impl ImageStore {
             self.paths.origins.join(to_file_stem(name) + ".json"),
             1,
             OnCorruption::Discard,
+            BackupClass::InstanceData,
         )
     }
 

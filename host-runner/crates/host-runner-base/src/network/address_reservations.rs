@@ -15,7 +15,7 @@ use super::address_table::{AddressHolder, AddressTable};
 use crate::state::db::InstanceRecord;
 use crate::state::registry::InstanceRecords;
 use crate::sys::blocking::spawn_blocking_thread;
-use crate::sys::state_file::{OnCorruption, StateFile};
+use crate::sys::state_file::{BackupClass, OnCorruption, StateFile};
 
 const FILE_NAME: &str = "addresses.json";
 const FORMAT_VERSION: u32 = 1;
@@ -44,7 +44,12 @@ pub struct AddressReservations {
 impl AddressReservations {
     /// Loads the table. A corrupt file is discarded and refilled from the other hosts.
     pub fn open(state_dir: &Path) -> Self {
-        let file = StateFile::new(state_dir.join(FILE_NAME), FORMAT_VERSION, OnCorruption::Discard);
+        let file = StateFile::new(
+            state_dir.join(FILE_NAME),
+            FORMAT_VERSION,
+            OnCorruption::Discard,
+            BackupClass::Derived,
+        );
         let table = file
             .load_or_log()
             .map_or_else(AddressTable::default, |stored: StoredTable| {

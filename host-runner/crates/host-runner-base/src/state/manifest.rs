@@ -20,7 +20,7 @@ use crate::state::validation;
 use crate::sys::architecture::host_architecture;
 use crate::sys::clock::now;
 use crate::sys::fs::FileError;
-use crate::sys::state_file::{OnCorruption, StateFile};
+use crate::sys::state_file::{BackupClass, OnCorruption, StateFile};
 
 const FILE_NAME: &str = "instance.json";
 
@@ -198,7 +198,12 @@ impl InstanceManifest {
 
     fn file(dir: &Path) -> StateFile<Self> {
         let remedy = "the disks in that directory are left untouched";
-        StateFile::new(dir.join(FILE_NAME), 1, OnCorruption::Fail { remedy })
+        StateFile::new(
+            dir.join(FILE_NAME),
+            1,
+            OnCorruption::Fail { remedy },
+            BackupClass::InstanceData,
+        )
     }
 }
 

@@ -1,4 +1,5 @@
-//! JSON state files: durable writes, a format version check, and an explicit policy for corruption.
+//! JSON state files: durable writes, a format version check, and explicit policies for corruption and for the
+//! pool's backup.
 //!
 //! The format version is the top-level `version` member. A file without one is version 1. A file with a newer
 //! version than this agent supports is never parsed, renamed or overwritten, so downgrading the agent loses
@@ -9,13 +10,39 @@ use std::io;
 use std::marker::PhantomData;
 use std::path::{Path, PathBuf};
 
+use api::PoolBackupPart;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
+use tokio::sync::Notify;
 
 use crate::sys::fs::{FileError, file_error, rename, write_json};
 
 /// Appended to the name of a file that was set aside.
 const SET_ASIDE_SUFFIX: &str = ".damaged";
+
+static SAVED_STATE_CHANGED: Notify = Notify::const_new();
+
+/// Whether the pool's backup holds a file's content, and if not, why a restored pool does without it.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum BackupClass {
+    /// It holds the content as this part, and is updated after every write.
+    Saved(PoolBackupPart),
+    /// Belongs to one instance or image, and shares its fate.
+    InstanceData,
+    /// Applies only to this computer: its keys, hardware and addresses, and what its root user has allowed.
+    HostSpecific,
+    /// The agents collect or compute it again.
+    Derived,
+    /// The state of an operation, which ends with its hosts.
+    Operation,
+    /// A record of past events or measurements.
+    History,
+}
+
+/// Completes when a [saved](BackupClass::Saved) file has been written since the last call. For one caller only.
+pub async fn saved_state_changed() {
+    SAVED_STATE_CHANGED.notified().await;
+}
 
 /// What [`StateFile::load`] does with a file that exists but cannot be read or parsed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -48,16 +75,18 @@ pub struct StateFile<T> {
     path: PathBuf,
     version: u32,
     on_corruption: OnCorruption,
+    backup_class: BackupClass,
     content: PhantomData<fn() -> T>,
 }
 
 impl<T> StateFile<T> {
     /// Describes the file at `path`. `version` is the newest format version that this agent understands.
-    pub fn new(path: PathBuf, version: u32, on_corruption: OnCorruption) -> Self {
+    pub fn new(path: PathBuf, version: u32, on_corruption: OnCorruption, backup_class: BackupClass) -> Self {
         Self {
             path,
             version,
             on_corruption,
+            backup_class,
             content: PhantomData,
         }
     }
@@ -151,7 +180,12 @@ impl<T: Serialize> StateFile<T> {
             self.check_version(&existing)
                 .map_err(file_error("replace", &self.path))?;
         }
-        write_json(&self.path, content)
+        write_json(&self.path, content)?;
+
+        if matches!(self.backup_class, BackupClass::Saved(_)) {
+            SAVED_STATE_CHANGED.notify_one();
+        }
+        Ok(())
     }
 
     /// Like [`save`](Self::save), for content that has no `version` member of its own.
@@ -163,7 +197,8 @@ impl<T: Serialize> StateFile<T> {
             content: &'a T,
         }
         let version = self.version;
-        StateFile::new(self.path.clone(), version, self.on_corruption).save(&Versioned { version, content })
+        StateFile::new(self.path.clone(), version, self.on_corruption, self.backup_class)
+            .save(&Versioned { version, content })
     }
 }
 
@@ -210,7 +245,7 @@ mod tests {
     }
 
     fn counter_file(dir: &Path, policy: OnCorruption) -> StateFile<Counter> {
-        StateFile::new(dir.join("counter.json"), 2, policy)
+        StateFile::new(dir.join("counter.json"), 2, policy, BackupClass::Derived)
     }
 
     #[test]

@@ -19,7 +19,7 @@ use tokio_util::sync::CancellationToken;
 
 use crate::sys::clock;
 use crate::sys::periodic::Periodic;
-use crate::sys::state_file::{OnCorruption, StateFile};
+use crate::sys::state_file::{BackupClass, OnCorruption, StateFile};
 
 const FILE_NAME: &str = "clock.json";
 const FORMAT_VERSION: u32 = 1;
@@ -263,7 +263,12 @@ pub fn dispute() {
 /// Continues the history stored in `state_dir`, and returns the job that saves it until `cancel` fires. Call this
 /// before anything expires.
 pub fn open(state_dir: &Path, boot_id: &str, cancel: &CancellationToken) -> impl Future<Output = ()> + use<> {
-    let file = StateFile::new(state_dir.join(FILE_NAME), FORMAT_VERSION, OnCorruption::Discard);
+    let file = StateFile::new(
+        state_dir.join(FILE_NAME),
+        FORMAT_VERSION,
+        OnCorruption::Discard,
+        BackupClass::HostSpecific,
+    );
     let reading = Reading::take();
     let mut history = file.load_or_log().unwrap_or_else(|| ClockHistory::new(reading));
     history.resume(boot_id, reading);

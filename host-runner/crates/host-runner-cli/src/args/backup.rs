@@ -53,17 +53,8 @@ pub enum BackupCommand {
     },
     /// Restore an instance from a backup and start it
     Restore(Box<BackupRestoreArgs>),
-    /// Restore every instance that the pool lacks onto one host, after all hosts have failed
-    RestoreAll {
-        #[command(flatten)]
-        target: TargetArgs,
-        #[command(flatten)]
-        source: BackupSourceArgs,
-        #[command(flatten)]
-        confirmation: ConfirmArgs,
-        #[command(flatten)]
-        wait: WaitArgs,
-    },
+    /// Restore a pool's settings and instances after all hosts have failed; shows its plan first
+    RestoreAll(Box<PoolRestoreArgs>),
     /// Retry the restores that failed within the last day
     RetryRestore {
         #[command(flatten)]
@@ -176,6 +167,53 @@ pub struct BackupSourceArgs {
     /// File with the recovery key; `-` for stdin
     #[arg(long, value_name = "FILE", requires = "from")]
     pub key_file: Option<PathBuf>,
+}
+
+/// What `backup restore-all` restores.
+#[derive(Debug, Clone, Copy, clap::ValueEnum)]
+pub enum RestoreScopeArg {
+    /// The settings and the instances
+    Everything,
+    /// Only the settings, so that more hosts can join first
+    Settings,
+    /// Only the instances
+    Instances,
+}
+
+/// Options of `backup restore-all`.
+#[derive(Debug, Args)]
+pub struct PoolRestoreArgs {
+    #[command(flatten)]
+    pub target: TargetArgs,
+
+    #[command(flatten)]
+    pub source: BackupSourceArgs,
+
+    /// What to restore [default: everything; only instances if this host's pool stays and already has some]
+    #[arg(long, value_name = "SCOPE")]
+    pub scope: Option<RestoreScopeArg>,
+
+    /// Also restore these instances, which the plan leaves out; names or IDs
+    #[arg(long, value_name = "INSTANCE", value_delimiter = ',')]
+    pub include: Vec<String>,
+
+    /// Leave these instances out; names or IDs
+    #[arg(long, value_name = "INSTANCE", value_delimiter = ',')]
+    pub exclude: Vec<String>,
+
+    /// Only show the plan
+    #[arg(long)]
+    pub dry_run: bool,
+
+    /// Print the plan as JSON
+    #[arg(long, requires = "dry_run")]
+    pub json: bool,
+
+    #[command(flatten)]
+    pub confirmation: ConfirmArgs,
+
+    #[command(flatten)]
+    pub wait: WaitArgs,
 }
 
 /// Options of `backup restore`.

@@ -70,7 +70,7 @@ pub use api::client::ssh::SshAddress;
 pub use app::{AppApplyArgs, AppCommand, ProjectArgs};
 pub use backup::{
     BackupChoiceArgs, BackupCommand, BackupExpiryArgs, BackupFetchArgs, BackupFilesArgs, BackupListArgs,
-    BackupRestoreArgs, BackupSourceArgs,
+    BackupRestoreArgs, BackupSourceArgs, PoolRestoreArgs, RestoreScopeArg,
 };
 pub use backup_job::{
     BackupJobArgs, BackupJobCommand, BackupJobSetArgs, BackupSettingsArgs, BackupTargetArg,

@@ -10,8 +10,8 @@ use super::output::{OnHost, confirm, print_json};
 use super::table::{Align, Table};
 use super::wait::{KnownTasks, Waiter};
 use super::{
-    CommandError, backup_files, backup_job, backup_restore, backup_retention, backup_target, print,
-    print_notice, recovery_key, refusal, restore_test,
+    CommandError, backup_files, backup_job, backup_restore, backup_retention, backup_target, pool_restore,
+    print, print_notice, recovery_key, refusal, restore_test,
 };
 use crate::args::{BackupCommand, BackupSettingsArgs, CommonArgs, ConfirmArgs, TargetArgs};
 
@@ -46,15 +46,7 @@ pub async fn run(common: &CommonArgs, command: BackupCommand) -> Result<ExitCode
         }
         BackupCommand::Expiry(args) => Box::pin(backup_retention::expiry(common, &args)).await?,
         BackupCommand::Restore(args) => Box::pin(backup_restore::restore(common, *args)).await?,
-        BackupCommand::RestoreAll {
-            target,
-            source,
-            confirmation,
-            wait,
-        } => {
-            let (agent, waiter) = (connect(target).await?, Waiter::if_requested(wait));
-            Box::pin(backup_restore::restore_all(&agent, &source, confirmation, waiter)).await?;
-        }
+        BackupCommand::RestoreAll(args) => Box::pin(pool_restore::run(common, &args)).await?,
         BackupCommand::RetryRestore { target, wait } => {
             let agent = connect(target).await?;
             Box::pin(backup_restore::retry(&agent, Waiter::if_requested(wait))).await?;

@@ -1,4 +1,4 @@
-//! `backup list`, `restore`, `restore-all` and `retry-restore`: find backups and restore instances from them.
+//! `backup list`, `restore` and `retry-restore`: find backups and restore instances from them.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -11,19 +11,17 @@ use api::{
 
 use super::backup_job::resolve_target;
 use super::client::{AgentClient, RequestError};
-use super::formatting::{format_list, pluralize, suggest_names};
+use super::formatting::{pluralize, suggest_names};
 use super::hosts::{flatten, partition, warn_skipped};
 use super::lookup::LookupError;
-use super::output::{confirm, print_json};
+use super::output::print_json;
 use super::table::{Align, Table};
 use super::wait::{KnownTasks, Waiter};
 use super::{CommandError, error_chain, print, print_notice, recovery_key, refusal};
-use crate::args::{BackupListArgs, BackupRestoreArgs, BackupSourceArgs, CommonArgs, ConfirmArgs};
+use crate::args::{BackupListArgs, BackupRestoreArgs, BackupSourceArgs, CommonArgs};
 
 /// Number of characters to which backup IDs are shortened, as in restic.
 pub(super) const SHORT_ID_CHARS: usize = 8;
-/// Number of instances that a notice names.
-const NAMES_MAX: usize = 10;
 /// How long a command with `--on` waits for the other hosts, without which it has to work too.
 const PEER_TIMEOUT: Duration = Duration::from_secs(3);
 
@@ -81,7 +79,7 @@ fn describe_retention(point: &RestorePoint) -> String {
     )
 }
 
-async fn resolve_source(
+pub(super) async fn resolve_source(
     agent: &AgentClient,
     source: &BackupSourceArgs,
 ) -> Result<BackupLocation, RequestError> {
@@ -250,7 +248,7 @@ pub(super) async fn find(
 pub(super) async fn restore(common: &CommonArgs, args: BackupRestoreArgs) -> Result<(), CommandError> {
     let agent = AgentClient::connect(common, &args.backup.target).await?;
     let mut place = resolve_source(&agent, &args.source).await?;
-    let (mut host, point) = Box::pin(find(&agent, &place, &args.backup.name)).await?;
+    let (reader, point) = Box::pin(find(&agent, &place, &args.backup.name)).await?;
     let backup = point.info;
     if point.needs_key {
         let Some(key_file) = &args.source.key_file else {
@@ -266,9 +264,11 @@ pub(super) async fn restore(common: &CommonArgs, args: BackupRestoreArgs) -> Res
             key: Some(recovery_key::read_private(key_file)?),
         };
     }
-    if args.replace && point.retention != RetentionReason::Unknown {
-        host = Box::pin(host_of(&agent, &backup)).await.unwrap_or(host);
-    }
+    let owner = if args.replace {
+        Box::pin(host_of(&agent, &backup)).await
+    } else {
+        None
+    };
     let name = args.new_name.clone().unwrap_or(backup.name);
     let request = RestoreRequest {
         backup: backup.backup,
@@ -278,6 +278,14 @@ pub(super) async fn restore(common: &CommonArgs, args: BackupRestoreArgs) -> Res
         new_name: args.new_name,
         storage: args.storage,
     };
+
+    let is_host_given = agent.is_pinned() || agent.hosts().len() == 1;
+    let host = match owner {
+        Some(owner) => owner,
+        None if is_host_given => reader,
+        None => Box::pin(choose_host(reader, &request)).await?,
+    };
+
     let before = KnownTasks::fetch(&host).await?;
     let queued = host.client.restore_backup_to(&host.context, &request).await;
     queued.map_err(|err| host.wrap_error(err))?;
@@ -295,32 +303,13 @@ pub(super) async fn restore(common: &CommonArgs, args: BackupRestoreArgs) -> Res
     Ok(())
 }
 
-pub(super) async fn restore_all(
-    agent: &AgentClient,
-    source: &BackupSourceArgs,
-    confirmation: ConfirmArgs,
-    waiter: Option<Waiter>,
-) -> Result<(), CommandError> {
-    let location = resolve_source(agent, source).await?;
-    let question = format!("restore all missing instances on {}", agent.host_name());
-    confirm(confirmation, &question)?;
-    let queued = agent.client.restore_all(&agent.context, &location).await;
-    let queued = queued.map_err(|err| agent.wrap_error(err))?;
-    if let Some(pool) = queued.pool {
-        print_notice(&format!("the host now belongs to the restored pool {pool}"));
+/// Returns a host that can run the restored instance, preferably `reader`, which can read the backup.
+async fn choose_host(reader: AgentClient, request: &RestoreRequest) -> Result<AgentClient, RequestError> {
+    match reader.client.choose_restore_host(&reader.context, request).await {
+        Ok(chosen) => Ok(reader.for_host(chosen.id)),
+        Err(error) if error.to_api().code == ErrorCode::NoSuchEndpoint => Ok(reader),
+        Err(error) => Err(reader.wrap_error(error)),
     }
-    if queued.instances.is_empty() {
-        print_notice("no instance is missing");
-        return Ok(());
-    }
-    print_notice(&format!(
-        "restoring {}",
-        format_list(&queued.instances, NAMES_MAX)
-    ));
-    if let Some(waiter) = waiter {
-        follow_queue(agent, &waiter).await?;
-    }
-    Ok(())
 }
 
 pub(super) async fn retry(agent: &AgentClient, waiter: Option<Waiter>) -> Result<(), CommandError> {
@@ -345,7 +334,7 @@ pub(super) async fn retry(agent: &AgentClient, waiter: Option<Waiter>) -> Result
 }
 
 /// Follows a host's queued restores to their end, and fails if any of them has.
-async fn follow_queue(host: &AgentClient, waiter: &Waiter) -> Result<(), RequestError> {
+pub(super) async fn follow_queue(host: &AgentClient, waiter: &Waiter) -> Result<(), RequestError> {
     let tasks = host.client.tasks(&host.context).await;
     let mut tasks = tasks.map_err(|err| host.wrap_error(err))?;
     tasks.retain(|task| (task.kind, task.state) == (TaskKind::Restore, TaskState::Running));

@@ -43,6 +43,7 @@ mod plan;
 mod pool;
 mod pool_config;
 mod pool_move;
+mod pool_restore;
 mod progress;
 mod prometheus;
 mod protection;

@@ -17,7 +17,7 @@ use crate::network::PoolNetwork;
 use crate::state::tombstones::{Tombstones, key_for_name, to_timestamp};
 use crate::state::validation::{ValidationError, check_firewall, check_label};
 use crate::sys::fs::FileError;
-use crate::sys::state_file::OnCorruption;
+use crate::sys::state_file::{BackupClass, OnCorruption};
 
 /// Bounds the removed versions, and what other hosts can add.
 const STORED_GROUPS_MAX: usize = 4 * FIREWALL_GROUPS_MAX;
@@ -102,6 +102,7 @@ impl ReplicatedState for StoredGroups {
     type Shared = Vec<GroupFirewall>;
 
     const FILE_NAME: &str = "firewall-groups.json";
+    const BACKUP_CLASS: BackupClass = BackupClass::Saved(api::PoolBackupPart::GroupFirewalls);
     const ON_CORRUPTION: OnCorruption = OnCorruption::Fail {
         remedy: "copy it from another host of the pool, or delete it and set the groups' firewall rules again",
     };

@@ -6,6 +6,7 @@
 //! | `web-console/…` | The console's settings and its self-signed certificate |
 //! | `accounts/USER/…`, `sessions/USER/…` | A user's credentials and sessions |
 //! | `certificates/ID/…`, `acme-account` | The certificates of the console and of services |
+//! | `awaited-members/SERVICE/…` | The members that the restore of a pool has yet to bring back |
 
 use std::path::Path;
 use std::sync::Arc;
@@ -21,6 +22,7 @@ use super::replicated::{Replicated, ReplicatedState};
 use crate::host::revision;
 use crate::state::tombstones::{Deletable as _, Tombstones, key_for_name};
 use crate::sys::fs::FileError;
+use crate::sys::state_file::BackupClass;
 use crate::sys::steady_clock::trusted_now;
 
 pub const WEB_CONSOLE_SETTINGS: &str = "web-console/settings";
@@ -58,6 +60,7 @@ impl ReplicatedState for StoredRecords {
     type Shared = Vec<PoolRecord>;
 
     const FILE_NAME: &str = "records.json";
+    const BACKUP_CLASS: BackupClass = BackupClass::Saved(api::PoolBackupPart::Records);
 
     fn shared(&self) -> Vec<PoolRecord> {
         self.records.clone()

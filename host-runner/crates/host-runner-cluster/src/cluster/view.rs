@@ -7,7 +7,7 @@ use std::time::Duration;
 use api::client::RequestContext;
 use api::planner_input::needs_of;
 use api::{ApiError, ErrorCode, HostSnapshot, InstanceSpec, PeerState, PoolMember};
-use planner::inventory::{HostState, Inventory};
+use planner::inventory::{HostState, Inventory, Requirements};
 use planner::placement::{PlacementRequest, Policy, choose};
 use pool_ops::inventory::{from_snapshots, host_ids};
 use uuid::Uuid;
@@ -163,7 +163,18 @@ impl<'a> Placer<'a> {
 
     /// Chooses a host for an instance; see [`place_instance`].
     pub fn choose(&mut self, spec: &InstanceSpec, label: &str) -> Result<Uuid, ApiError> {
-        let requirements = self.pool.resolve(&needs_of(spec, &host_ids(self.snapshots)));
+        self.choose_for(&needs_of(spec, &host_ids(self.snapshots)), label)
+    }
+
+    /// Chooses a host for an instance with these needs, and assigns it there.
+    pub fn place(&mut self, id: Uuid, name: &str, needs: &Requirements) -> Result<Uuid, ApiError> {
+        let host = self.choose_for(needs, name)?;
+        self.add(id, name, needs, host);
+        Ok(host)
+    }
+
+    fn choose_for(&mut self, needs: &Requirements, label: &str) -> Result<Uuid, ApiError> {
+        let requirements = self.pool.resolve(needs);
         match choose(
             &PlacementRequest::new(&self.pool, &requirements),
             &Policy::default(),
@@ -209,8 +220,12 @@ impl<'a> Placer<'a> {
 
     /// Assigns an instance to a host in the model, so that later placements account for it.
     pub fn assign(&mut self, id: Uuid, spec: &InstanceSpec, host: Uuid) {
-        let requirements = self.pool.resolve(&needs_of(spec, &host_ids(self.snapshots)));
-        let instance = self.pool.add_instance(id, &spec.name, requirements);
+        self.add(id, &spec.name, &needs_of(spec, &host_ids(self.snapshots)), host);
+    }
+
+    fn add(&mut self, id: Uuid, name: &str, needs: &Requirements, host: Uuid) {
+        let requirements = self.pool.resolve(needs);
+        let instance = self.pool.add_instance(id, name, requirements);
         if let Some(host) = self.pool.host_by_id(host) {
             self.pool.assign(instance, host);
         }

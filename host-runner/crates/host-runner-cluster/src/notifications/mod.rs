@@ -28,7 +28,7 @@ pub use self::message::describe_problem;
 use self::target::{DeliveryTarget, ParseTargetError};
 use crate::sys::clock::now;
 use crate::sys::fs::FileError;
-use crate::sys::state_file::{OnCorruption, StateFile};
+use crate::sys::state_file::{BackupClass, OnCorruption, StateFile};
 
 const STATE_FILE: &str = "notifications.json";
 const VERSION: u32 = 1;
@@ -150,7 +150,12 @@ impl Notifier {
     /// Loads the state from `state_dir`. A corrupt file is set aside, so that it does not prevent the agent
     /// from starting.
     pub fn open(state_dir: &Path) -> Self {
-        let file = StateFile::new(state_dir.join(STATE_FILE), VERSION, OnCorruption::SetAside);
+        let file = StateFile::new(
+            state_dir.join(STATE_FILE),
+            VERSION,
+            OnCorruption::SetAside,
+            BackupClass::Saved(api::PoolBackupPart::Notifications),
+        );
         let mut settings: NotificationSettings = file.load_or_log().unwrap_or_default();
         // Nothing was observed while the agent was down, so that time must not count towards resolving a
         // problem.

@@ -13,7 +13,7 @@ use uuid::Uuid;
 
 use super::ownership::supersedes;
 use crate::sys::fs::FileError;
-use crate::sys::state_file::{OnCorruption, StateFile};
+use crate::sys::state_file::{BackupClass, OnCorruption, StateFile};
 
 const CLAIMS_FILE: &str = "ownership.json";
 const FORMAT_VERSION: u32 = 1;
@@ -49,6 +49,7 @@ impl ClaimTable {
             state_dir.join(CLAIMS_FILE),
             FORMAT_VERSION,
             OnCorruption::Discard,
+            BackupClass::Derived,
         );
         let stored = file.load_or_log().into_iter().flat_map(|stored| stored.claims);
         let claims = ClaimMap {

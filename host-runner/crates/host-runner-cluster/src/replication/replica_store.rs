@@ -31,7 +31,7 @@ use crate::hypervisor::{cloud_init, firmware_state};
 use crate::storage::disks::{self, PIN_DIR_PREFIX};
 use crate::sys::blocking::spawn_blocking_thread;
 use crate::sys::fs::{FileError, file_error, remove_dir_if_exists, remove_file_if_exists, rename, sync_dir};
-use crate::sys::state_file::{OnCorruption, StateFile};
+use crate::sys::state_file::{BackupClass, OnCorruption, StateFile};
 
 /// Holds a replica's [`ReplicaMetadata`].
 const METADATA_FILE: &str = "copy.json";
@@ -75,6 +75,7 @@ impl ReplicaStore {
             self.dir(id).join(METADATA_FILE),
             FORMAT_VERSION,
             OnCorruption::Fail { remedy },
+            BackupClass::InstanceData,
         )
     }
 

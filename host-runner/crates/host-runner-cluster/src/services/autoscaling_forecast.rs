@@ -12,7 +12,7 @@ use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
 use crate::sys::fs::FileError;
-use crate::sys::state_file::{OnCorruption, StateFile};
+use crate::sys::state_file::{BackupClass, OnCorruption, StateFile};
 
 const STATE_FILE_NAME: &str = "services-needs.json";
 const FORMAT_VERSION: u32 = 1;
@@ -87,6 +87,7 @@ impl DemandForecaster {
             state_dir.join(STATE_FILE_NAME),
             FORMAT_VERSION,
             OnCorruption::Discard,
+            BackupClass::History,
         );
         let stored = file.load_or_log();
         let step_s = i64::from(sampling().step_s);

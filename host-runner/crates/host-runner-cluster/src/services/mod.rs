@@ -9,6 +9,7 @@ mod activator;
 mod activator_probe;
 mod autoscaling_forecast;
 mod autoscaling_schedule;
+pub mod awaited_members;
 mod backend;
 mod haproxy;
 mod health_check;

@@ -25,7 +25,7 @@ use crate::state::events::EventLog;
 use crate::sys::fs::remove_file_if_exists;
 use crate::sys::periodic::BackgroundTask;
 use crate::sys::power::force_power_off;
-use crate::sys::state_file::{OnCorruption, StateFile};
+use crate::sys::state_file::{BackupClass, OnCorruption, StateFile};
 
 const FORMAT_VERSION: u32 = 1;
 const POLL_INTERVAL: Duration = Duration::from_secs(2);
@@ -55,7 +55,12 @@ pub struct UpsMonitor {
 impl UpsMonitor {
     /// Loads the settings. Nothing is polled until [`run`](Self::run) is called.
     pub fn open(state_dir: &Path, ha: &Arc<HaManager>, events: &Arc<EventLog>) -> Arc<Self> {
-        let file = StateFile::new(state_dir.join("ups.json"), FORMAT_VERSION, OnCorruption::SetAside);
+        let file = StateFile::new(
+            state_dir.join("ups.json"),
+            FORMAT_VERSION,
+            OnCorruption::SetAside,
+            BackupClass::HostSpecific,
+        );
         let stored: Option<StoredUps> = file.load_or_log();
         let config = stored.map(|stored| stored.ups);
         Arc::new(Self {

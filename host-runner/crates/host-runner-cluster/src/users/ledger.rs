@@ -12,7 +12,7 @@ use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
 use super::{lock, quota};
-use crate::sys::state_file::{OnCorruption, StateFile};
+use crate::sys::state_file::{BackupClass, OnCorruption, StateFile};
 
 const FILE: &str = "users-charges.json";
 const VERSION: u32 = 1;
@@ -43,7 +43,12 @@ pub struct QuotaLedger {
 impl QuotaLedger {
     pub fn open(state_dir: &Path) -> Self {
         // Losing the file is safe: usage cannot grow while a host has no report.
-        let file = StateFile::<StoredReports>::new(state_dir.join(FILE), VERSION, OnCorruption::Discard);
+        let file = StateFile::<StoredReports>::new(
+            state_dir.join(FILE),
+            VERSION,
+            OnCorruption::Discard,
+            BackupClass::Derived,
+        );
         Self {
             reservations: Mutex::default(),
             next_reservation: AtomicU64::default(),

@@ -17,6 +17,7 @@ use crate::host::hex;
 use crate::state::tombstones::Tombstones;
 use crate::state::validation::check_name;
 use crate::sys::fs::FileError;
+use crate::sys::state_file::BackupClass;
 
 /// Bounds what other hosts can add. It exceeds the limit for creating users, so that hosts which created users
 /// while they were apart still converge.
@@ -39,6 +40,7 @@ impl ReplicatedState for StoredUsers {
     type Shared = UserSet;
 
     const FILE_NAME: &str = "users.json";
+    const BACKUP_CLASS: BackupClass = BackupClass::Saved(api::PoolBackupPart::Users);
 
     fn shared(&self) -> UserSet {
         self.set.clone()

@@ -20,7 +20,7 @@ use super::HostError;
 use super::error::read_text;
 use crate::state::tombstones::Tombstones;
 use crate::sys::fs::FileError;
-use crate::sys::state_file::{OnCorruption, StateFile};
+use crate::sys::state_file::{BackupClass, OnCorruption, StateFile};
 
 const FILE_NAME: &str = "pool.json";
 /// The IPv4 routing table. Destinations and masks are hexadecimal, in native byte order.
@@ -168,7 +168,12 @@ fn write_config(state_dir: &Path, config: &ClusterConfig) -> Result<(), HostErro
 
 fn state_file(state_dir: &Path) -> StateFile<ClusterConfig> {
     let remedy = "check the file's permissions and the disk that holds it";
-    StateFile::new(config_path(state_dir), 1, OnCorruption::Fail { remedy })
+    StateFile::new(
+        config_path(state_dir),
+        1,
+        OnCorruption::Fail { remedy },
+        BackupClass::Saved(api::PoolBackupPart::Pool),
+    )
 }
 
 fn host_error(error: FileError) -> HostError {

@@ -26,7 +26,7 @@ use crate::sys::architecture::host_architecture;
 use crate::sys::arm_cores::GuestCores;
 use crate::sys::fs::{FileError, file_error};
 use crate::sys::power::wake_on_lan_macs;
-use crate::sys::state_file::{OnCorruption, StateFile};
+use crate::sys::state_file::{BackupClass, OnCorruption, StateFile};
 
 /// Minimum amount of memory reserved for the host itself.
 const MIN_HOST_RESERVE: Mib = Mib(512);
@@ -194,6 +194,7 @@ impl HostProbe {
             self.settings.state_dir.join("overcommit.json"),
             1,
             OnCorruption::SetAside,
+            BackupClass::Saved(api::PoolBackupPart::Overcommit),
         )
     }
 

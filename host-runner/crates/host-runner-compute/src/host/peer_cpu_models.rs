@@ -8,7 +8,7 @@ use std::sync::{Mutex, PoisonError};
 
 use uuid::Uuid;
 
-use crate::sys::state_file::{OnCorruption, StateFile};
+use crate::sys::state_file::{BackupClass, OnCorruption, StateFile};
 
 const FILE_NAME: &str = "peer-cpu-models.json";
 /// Limits for what a peer announces. QEMU 10 has about 200 models.
@@ -25,7 +25,12 @@ pub struct PeerCpuModels {
 
 impl PeerCpuModels {
     pub fn load(state_dir: &Path) -> Self {
-        let file = StateFile::new(state_dir.join(FILE_NAME), 1, OnCorruption::Discard);
+        let file = StateFile::new(
+            state_dir.join(FILE_NAME),
+            1,
+            OnCorruption::Discard,
+            BackupClass::Derived,
+        );
         let models = Mutex::new(file.load_or_log().unwrap_or_default());
         Self { file, models }
     }

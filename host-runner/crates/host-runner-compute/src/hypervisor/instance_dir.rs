@@ -30,7 +30,7 @@ use crate::sys::fs::{
 };
 use crate::sys::lockfile;
 use crate::sys::sparse::ProgressCallback;
-use crate::sys::state_file::{OnCorruption, StateFile};
+use crate::sys::state_file::{BackupClass, OnCorruption, StateFile};
 
 /// Directory for replicas of other hosts' instances, next to the `instances` directory.
 pub const REPLICAS_DIR: &str = "copies";
@@ -874,7 +874,12 @@ fn read_pool_dir_names(dir: &Path) -> Result<BTreeMap<String, String>, FileError
 
 fn pool_dirs_file(dir: &Path) -> StateFile<BTreeMap<String, String>> {
     let remedy = r#"rewrite it as {"STORAGE": "DIRECTORY"}, naming the instance's directory under millpond/instances on each storage"#;
-    StateFile::new(dir.join(POOL_DIRS_FILE), 1, OnCorruption::Fail { remedy })
+    StateFile::new(
+        dir.join(POOL_DIRS_FILE),
+        1,
+        OnCorruption::Fail { remedy },
+        BackupClass::InstanceData,
+    )
 }
 
 /// Creates a disk unless it exists, in which case it must be large enough.

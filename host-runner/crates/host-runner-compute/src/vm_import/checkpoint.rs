@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 use super::error::VmImportError;
 use crate::images::StagingFile;
 use crate::sys::fs::{FileError, remove_file_if_exists};
-use crate::sys::state_file::{OnCorruption, StateFile};
+use crate::sys::state_file::{BackupClass, OnCorruption, StateFile};
 
 const FILE_NAME: &str = "checkpoint.json";
 const FORMAT_VERSION: u32 = 1;
@@ -27,7 +27,12 @@ pub struct Checkpoint {
 }
 
 fn state_file(dir: &Path) -> StateFile<Checkpoint> {
-    StateFile::new(dir.join(FILE_NAME), FORMAT_VERSION, OnCorruption::Discard)
+    StateFile::new(
+        dir.join(FILE_NAME),
+        FORMAT_VERSION,
+        OnCorruption::Discard,
+        BackupClass::Operation,
+    )
 }
 
 impl Checkpoint {

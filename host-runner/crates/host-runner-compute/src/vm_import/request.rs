@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 use super::error::VmImportError;
 use crate::state::db::UnixUser;
 use crate::sys::fs::{FileError, create_private_dir, remove_file_if_exists};
-use crate::sys::state_file::{OnCorruption, StateFile};
+use crate::sys::state_file::{BackupClass, OnCorruption, StateFile};
 
 const FILE_NAME: &str = "import.json";
 const FORMAT_VERSION: u32 = 1;
@@ -55,7 +55,12 @@ pub struct ImportRequest {
 }
 
 fn state_file(dir: &Path) -> StateFile<ImportRequest> {
-    StateFile::new(dir.join(FILE_NAME), FORMAT_VERSION, OnCorruption::Discard)
+    StateFile::new(
+        dir.join(FILE_NAME),
+        FORMAT_VERSION,
+        OnCorruption::Discard,
+        BackupClass::Operation,
+    )
 }
 
 fn without_password(source: &ImportSource) -> ImportSource {

@@ -7,7 +7,7 @@ use api::DownloadImage;
 
 use crate::images::manifest::{from_file_stem, to_file_stem};
 use crate::sys::fs::file_error;
-use crate::sys::state_file::{OnCorruption, StateFile};
+use crate::sys::state_file::{BackupClass, OnCorruption, StateFile};
 
 /// How long the files of an abandoned download are retained.
 pub(super) const RETENTION_PERIOD: Duration = Duration::from_secs(7 * 24 * 3600);
@@ -19,6 +19,7 @@ fn request_file(dir: &Path, image: &str) -> StateFile<DownloadImage> {
         dir.join(to_file_stem(image) + REQUEST_FILE_SUFFIX),
         1,
         OnCorruption::Discard,
+        BackupClass::Operation,
     )
 }
 

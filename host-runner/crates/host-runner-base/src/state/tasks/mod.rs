@@ -31,7 +31,7 @@ pub use self::table::{TaskEntry, TaskKey, TaskOutcome, TaskSpec};
 use self::table::TaskTable;
 use crate::state::events::EventLog;
 use crate::sys::clock::now;
-use crate::sys::state_file::{OnCorruption, StateFile};
+use crate::sys::state_file::{BackupClass, OnCorruption, StateFile};
 
 const STATE_FILE_NAME: &str = "tasks.json";
 const FORMAT_VERSION: u32 = 1;
@@ -66,6 +66,7 @@ impl TaskLog {
             state_dir.join(STATE_FILE_NAME),
             FORMAT_VERSION,
             OnCorruption::SetAside,
+            BackupClass::History,
         );
         let stored = file.load_or_log().map(|stored| stored.tasks);
         Arc::new(Self {

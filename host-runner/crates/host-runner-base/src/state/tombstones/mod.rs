@@ -16,7 +16,7 @@ use uuid::Uuid;
 
 pub use self::entries::to_timestamp;
 use crate::sys::fs::FileError;
-use crate::sys::state_file::{OnCorruption, StateFile};
+use crate::sys::state_file::{BackupClass, OnCorruption, StateFile};
 
 const FILE_NAME: &str = "tombstones.json";
 const FORMAT_VERSION: u32 = 1;
@@ -50,8 +50,12 @@ pub struct Tombstones {
 impl Tombstones {
     pub fn open(state_dir: &Path) -> Self {
         // The other hosts have the content too.
-        let file: StateFile<StoredTombstones> =
-            StateFile::new(state_dir.join(FILE_NAME), FORMAT_VERSION, OnCorruption::SetAside);
+        let file: StateFile<StoredTombstones> = StateFile::new(
+            state_dir.join(FILE_NAME),
+            FORMAT_VERSION,
+            OnCorruption::SetAside,
+            BackupClass::Saved(api::PoolBackupPart::Tombstones),
+        );
         let deleted = file.load_or_log().map(|stored| stored.deleted);
         let set = Mutex::new(with_revision(deleted.unwrap_or_default()));
         Self { file, set }

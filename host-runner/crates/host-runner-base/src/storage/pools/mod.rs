@@ -5,6 +5,7 @@
 //! periodically on its own thread, and all other code reads the cached result. A storage pool that stops
 //! responding is marked unavailable. Its data is unaffected, and it is used again as soon as it responds.
 
+mod definition;
 mod layout;
 mod membership;
 mod probe;
@@ -20,6 +21,7 @@ use serde::{Deserialize, Serialize};
 use tokio_util::sync::CancellationToken;
 use uuid::Uuid;
 
+pub use self::definition::StorageDefinition;
 use self::layout::UnsuitableDirectory;
 pub use self::layout::{instance_disk_dir, read_heartbeat};
 pub use self::membership::RemovedStorage;
@@ -32,7 +34,7 @@ use crate::storage::share::{InvalidShare, MountError, MountPoint, Share};
 use crate::sys::blocking::{BlockingTask, BlockingTaskError, spawn_blocking_thread};
 use crate::sys::fs::{FileError, StorageUnavailable, file_error};
 use crate::sys::periodic::Periodic;
-use crate::sys::state_file::{OnCorruption, StateFile};
+use crate::sys::state_file::{BackupClass, OnCorruption, StateFile};
 
 /// File in the state directory that lists the storage pools.
 const CONFIG_FILE: &str = "storages.json";
@@ -368,7 +370,12 @@ impl StoragePools {
         // Without the list, disks in these pools would appear to be missing, and a failover would prefer
         // older replicas to them.
         let remedy = "repair the file, or remove it and add each storage pool again under its old name; the disks are unaffected";
-        let config_file = StateFile::new(state_dir.join(CONFIG_FILE), 1, OnCorruption::Fail { remedy });
+        let config_file = StateFile::new(
+            state_dir.join(CONFIG_FILE),
+            1,
+            OnCorruption::Fail { remedy },
+            BackupClass::Saved(api::PoolBackupPart::Storages),
+        );
         let mut configs: Vec<StorageConfig> = config_file.load()?.unwrap_or_default();
         let secrets = SecretStore::open(state_dir);
         for config in &mut configs {

@@ -12,7 +12,7 @@ use uuid::Uuid;
 
 use crate::storage::rbd_image::RbdImage;
 use crate::sys::fs::{FileError, file_error};
-use crate::sys::state_file::{OnCorruption, StateFile};
+use crate::sys::state_file::{BackupClass, OnCorruption, StateFile};
 
 /// File name suffix of a reference.
 pub const SUFFIX: &str = ".rbd";
@@ -77,7 +77,12 @@ impl ImageReference {
 
 fn state_file(path: &Path) -> StateFile<ImageReference> {
     let remedy = "restore the instance from a backup, or delete it";
-    StateFile::new(path.to_owned(), 1, OnCorruption::Fail { remedy })
+    StateFile::new(
+        path.to_owned(),
+        1,
+        OnCorruption::Fail { remedy },
+        BackupClass::InstanceData,
+    )
 }
 
 pub fn new_token() -> Uuid {

@@ -78,6 +78,37 @@ impl Share {
         Ok((share, credentials))
     }
 
+    /// The inverse of [`from_request`](Self::from_request). `read_credentials` returns the credentials file.
+    pub fn to_request<E>(
+        &self,
+        name: Option<String>,
+        read_credentials: impl FnOnce() -> Result<String, E>,
+    ) -> Result<MountShare, E> {
+        let credentials = self.has_credentials.then(read_credentials).transpose()?;
+        let field = |prefix: &str| {
+            credentials
+                .as_ref()?
+                .lines()
+                .find_map(|line| line.strip_prefix(prefix))
+        };
+
+        Ok(MountShare {
+            name,
+            protocol: self.protocol,
+            server: self.server.clone(),
+            share: match self.protocol {
+                ShareProtocol::Nfs => format!("/{}", self.path),
+                ShareProtocol::Smb => self.path.clone(),
+            },
+            version: self.version.clone(),
+            user: field("username=").map(|user| match field("domain=") {
+                Some(domain) => format!("{domain}\\{user}"),
+                None => user.to_owned(),
+            }),
+            password: field("password=").map(str::to_owned),
+        })
+    }
+
     /// Returns the share as the mount programs name it.
     pub fn source(&self) -> String {
         match self.protocol {

@@ -3,6 +3,7 @@
 //! Absence is not deletion. An instance counts as deleted only once its host has reported that, or a user has given it
 //! up. One that the register does not know may exist.
 
+mod recovered;
 pub mod rules;
 
 use std::path::Path;
@@ -13,12 +14,14 @@ use serde::{Deserialize, Serialize};
 use tokio::sync::watch;
 use uuid::Uuid;
 
+pub use self::recovered::RecoveredRegister;
 use self::rules::{EntryVersion, Sighting};
 use super::pool_scope::PoolScope;
 use super::replicated::{Replicated, ReplicatedState};
 use crate::host::revision;
 use crate::state::tombstones::{Deletable, Tombstones, key_for_name};
 use crate::sys::fs::FileError;
+use crate::sys::state_file::BackupClass;
 
 /// Of earlier deletions, only the fact remains, as a tombstone.
 const LISTED_DELETIONS_MAX: usize = 1000;
@@ -69,6 +72,7 @@ impl ReplicatedState for StoredRegister {
     type Shared = Vec<RegisteredInstance>;
 
     const FILE_NAME: &str = "instance-register.json";
+    const BACKUP_CLASS: BackupClass = BackupClass::Saved(api::PoolBackupPart::Instances);
 
     fn shared(&self) -> Self::Shared {
         self.instances.iter().map(|entry| entry.0.clone()).collect()

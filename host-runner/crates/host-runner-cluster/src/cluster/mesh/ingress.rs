@@ -25,7 +25,7 @@ use super::{ClusterNetwork, ClusterNetworkError, MeshReconciler, has_allowed_ips
 use crate::network::{ClusterTopology, MeshInterface};
 use crate::state::registry::InstanceRecords;
 use crate::sys::fs::remove_file_if_exists;
-use crate::sys::state_file::{OnCorruption, StateFile};
+use crate::sys::state_file::{BackupClass, OnCorruption, StateFile};
 
 const STATE_FILE: &str = "door.json";
 /// Maximum number of backends, which equals the maximum size of a pool.
@@ -47,7 +47,12 @@ impl IngressState {
 
     fn state_file(state_dir: &Path) -> StateFile<Self> {
         let remedy = "set this host up as an ingress gateway again to give it new keys";
-        StateFile::new(state_path(state_dir), 1, OnCorruption::Fail { remedy })
+        StateFile::new(
+            state_path(state_dir),
+            1,
+            OnCorruption::Fail { remedy },
+            BackupClass::HostSpecific,
+        )
     }
 
     fn mesh_interface(&self) -> MeshInterface {

@@ -9,7 +9,7 @@ use api::ClusterConfig;
 use uuid::Uuid;
 
 use crate::network::{HostSubnet, IsolatedNetworkId};
-use crate::sys::state_file::{OnCorruption, StateFile};
+use crate::sys::state_file::{BackupClass, OnCorruption, StateFile};
 
 /// The network IDs that each peer last announced.
 type NetworksByHost = BTreeMap<Uuid, Vec<String>>;
@@ -28,6 +28,7 @@ impl PeerNetworks {
             runtime_dir.join("isolated-networks.json"),
             1,
             OnCorruption::Discard,
+            BackupClass::Derived,
         );
         let announced = Mutex::new(file.load_or_log().unwrap_or_default());
         Self { file, announced }

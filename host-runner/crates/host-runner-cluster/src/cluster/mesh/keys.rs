@@ -16,7 +16,7 @@ use uuid::Uuid;
 use super::ClusterNetworkError;
 use super::tls::fingerprint;
 use crate::sys::fs::remove_file_if_exists;
-use crate::sys::state_file::{OnCorruption, StateFile};
+use crate::sys::state_file::{BackupClass, OnCorruption, StateFile};
 
 /// File in the state directory. Exists while the host is joined to the cluster network.
 const KEY_FILE: &str = "link.json";
@@ -139,7 +139,12 @@ impl MeshKeys {
 
     fn state_file(state_dir: &Path) -> StateFile<Self> {
         let remedy = "join this host to the cluster network again to generate new keys";
-        StateFile::new(key_file_path(state_dir), 1, OnCorruption::Fail { remedy })
+        StateFile::new(
+            key_file_path(state_dir),
+            1,
+            OnCorruption::Fail { remedy },
+            BackupClass::HostSpecific,
+        )
     }
 
     /// Saves the keys in a file that only root can read.

@@ -77,7 +77,7 @@ use crate::sys::clock::now;
 use crate::sys::fs::FileError;
 use crate::sys::paths::AgentPaths;
 use crate::sys::periodic::{BackgroundTask, Periodic};
-use crate::sys::state_file::{OnCorruption, StateFile};
+use crate::sys::state_file::{BackupClass, OnCorruption, StateFile};
 
 const RECONCILE_INTERVAL: Duration = Duration::from_secs(3);
 /// Longest time that a peer's request waits for a new announcement.
@@ -128,7 +128,7 @@ impl ClusterNetwork {
         services: &Arc<ServiceRegistry>,
     ) -> Result<Self, FileError> {
         let announced_file = paths.runtime_dir.join("neighbours.json");
-        let announced_file = StateFile::new(announced_file, 1, OnCorruption::Discard);
+        let announced_file = StateFile::new(announced_file, 1, OnCorruption::Discard, BackupClass::Derived);
         let announced: BTreeMap<Uuid, Vec<RemoteInstance>> = announced_file.load_or_log().unwrap_or_default();
         if let Ok(pool) = host_info.cluster_config()
             && network.addresses().awaits_peers(&pool, host_info.current().id)

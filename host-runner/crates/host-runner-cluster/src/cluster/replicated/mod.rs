@@ -18,7 +18,7 @@ use uuid::Uuid;
 
 use crate::state::tombstones::Tombstones;
 use crate::sys::fs::FileError;
-use crate::sys::state_file::{OnCorruption, StateFile};
+use crate::sys::state_file::{BackupClass, OnCorruption, StateFile};
 
 /// The content of one gossiped file.
 pub trait ReplicatedState: Clone + Default + PartialEq + Serialize + DeserializeOwned {
@@ -26,6 +26,8 @@ pub trait ReplicatedState: Clone + Default + PartialEq + Serialize + Deserialize
     type Shared;
 
     const FILE_NAME: &str;
+    /// Has no default, so that no store is left out of the pool's backup by accident.
+    const BACKUP_CLASS: BackupClass;
     const FORMAT_VERSION: u32 = 1;
     /// By default the agent continues without a damaged file, because the other hosts have its content too.
     const ON_CORRUPTION: OnCorruption = OnCorruption::SetAside;
@@ -74,7 +76,12 @@ impl<T: ReplicatedState> Replicated<T> {
     }
 
     fn file(state_dir: &Path) -> StateFile<T> {
-        StateFile::new(state_dir.join(T::FILE_NAME), T::FORMAT_VERSION, T::ON_CORRUPTION)
+        StateFile::new(
+            state_dir.join(T::FILE_NAME),
+            T::FORMAT_VERSION,
+            T::ON_CORRUPTION,
+            T::BACKUP_CLASS,
+        )
     }
 
     fn new(stored: Option<T>, file: StateFile<T>, tombstones: &Arc<Tombstones>) -> Self {

@@ -20,6 +20,7 @@ pub use self::validation::validate_service;
 use crate::cluster::replicated::{Replicated, ReplicatedState};
 use crate::state::tombstones::{Deletable as _, Tombstones};
 use crate::sys::fs::FileError;
+use crate::sys::state_file::BackupClass;
 
 /// Number of entries above which deleted services are dropped. An older agent reads no more of a peer's list.
 const LISTED_SERVICES_MAX: usize = 2 * SERVICES_MAX;
@@ -36,6 +37,7 @@ impl ReplicatedState for StoredServices {
     type Shared = Vec<Service>;
 
     const FILE_NAME: &str = "services.json";
+    const BACKUP_CLASS: BackupClass = BackupClass::Saved(api::PoolBackupPart::Services);
 
     fn shared(&self) -> Self::Shared {
         self.services.clone()

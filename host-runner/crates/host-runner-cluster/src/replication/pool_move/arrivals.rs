@@ -10,7 +10,7 @@ use uuid::Uuid;
 
 use crate::replication::ReplicationError;
 use crate::sys::blocking::spawn_blocking_thread;
-use crate::sys::state_file::{OnCorruption, StateFile};
+use crate::sys::state_file::{BackupClass, OnCorruption, StateFile};
 
 const FILE_NAME: &str = "pool-arrivals.json";
 const FORMAT_VERSION: u32 = 1;
@@ -50,8 +50,12 @@ pub(super) struct ArrivalTable(Arc<Shared>);
 
 impl ArrivalTable {
     pub(super) fn open(state_dir: &Path) -> Self {
-        let file: StateFile<StoredArrivals> =
-            StateFile::new(state_dir.join(FILE_NAME), FORMAT_VERSION, OnCorruption::SetAside);
+        let file: StateFile<StoredArrivals> = StateFile::new(
+            state_dir.join(FILE_NAME),
+            FORMAT_VERSION,
+            OnCorruption::SetAside,
+            BackupClass::Operation,
+        );
         let stored = file.load_or_log().into_iter().flat_map(|stored| stored.arrivals);
         let entries = Entries {
             by_id: stored.map(|entry| (entry.arrival.id, entry)).collect(),

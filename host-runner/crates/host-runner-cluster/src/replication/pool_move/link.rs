@@ -17,7 +17,7 @@ use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
 use crate::sys::fs::{FileError, create_private_dir, remove_dir_if_exists, sync_dir, write_atomic};
-use crate::sys::state_file::{OnCorruption, StateFile};
+use crate::sys::state_file::{BackupClass, OnCorruption, StateFile};
 
 const KEY_FILE: &str = "key";
 const KNOWN_HOSTS_FILE: &str = "known_hosts";
@@ -59,7 +59,12 @@ impl LinkStore {
     fn destination_file(&self, arrival: Uuid) -> StateFile<StoredDestination> {
         let remedy = "cancel the move, or abandon it with `millpondctl pool-move abandon`";
         let path = self.dir(arrival).join(DESTINATION_FILE);
-        StateFile::new(path, FORMAT_VERSION, OnCorruption::Fail { remedy })
+        StateFile::new(
+            path,
+            FORMAT_VERSION,
+            OnCorruption::Fail { remedy },
+            BackupClass::Operation,
+        )
     }
 
     pub(super) fn create(&self, request: &StartPoolMove, now: Timestamp) -> Result<(), FileError> {

@@ -32,7 +32,7 @@ use crate::replication::ReplicationManager;
 use crate::state::events::EventLog;
 use crate::sys::clock::now;
 use crate::sys::periodic::BackgroundTask;
-use crate::sys::state_file::{OnCorruption, StateFile};
+use crate::sys::state_file::{BackupClass, OnCorruption, StateFile};
 
 const STATE_FILE_NAME: &str = "plans.json";
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
@@ -67,7 +67,12 @@ pub struct PlanExecutor {
 impl PlanExecutor {
     /// Loads the plans stored in `state_dir`.
     pub fn open(state_dir: &Path, replication: &Arc<ReplicationManager>, events: &Arc<EventLog>) -> Self {
-        let file = StateFile::new(state_dir.join(STATE_FILE_NAME), 1, OnCorruption::SetAside);
+        let file = StateFile::new(
+            state_dir.join(STATE_FILE_NAME),
+            1,
+            OnCorruption::SetAside,
+            BackupClass::Operation,
+        );
         let plans: Option<StoredPlans> = file.load_or_log();
         for plan in plans.iter().flat_map(|stored| &stored.plans) {
             task::report(&replication.instances().task_log, plan);

@@ -175,6 +175,10 @@ impl ServiceManager {
                 self.problems().remove(&service.id);
                 continue;
             }
+            if let Some(reason) = Box::pin(self.wait_for_restore(service, &snapshots)).await {
+                self.set_problem(service, Some(reason));
+                continue;
+            }
             let autoscaler = state.autoscalers.entry(service.id).or_default();
             if autoscaler.record_generation(service.generation) {
                 state.host_refusals.clear();

@@ -42,7 +42,7 @@ use crate::sys::clock::now;
 use crate::sys::fs::{FileError, create_private_dir, write_private};
 use crate::sys::packages::{search_path, upgrade_script};
 use crate::sys::power::{PowerError, request_action};
-use crate::sys::state_file::{OnCorruption, StateFile};
+use crate::sys::state_file::{BackupClass, OnCorruption, StateFile};
 use crate::sys::steady_clock::expiry_time;
 
 const FORMAT_VERSION: u32 = 1;
@@ -113,6 +113,7 @@ impl HostUpdater {
             state_dir.join("host-update.json"),
             FORMAT_VERSION,
             OnCorruption::Discard,
+            BackupClass::Operation,
         );
         let current = Current {
             record: file.load_or_log(),

@@ -12,7 +12,7 @@ use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
 use crate::sys::fs::FileError;
-use crate::sys::state_file::{OnCorruption, StateFile};
+use crate::sys::state_file::{BackupClass, OnCorruption, StateFile};
 
 const FILE_NAME: &str = "update-sources.json";
 const FORMAT_VERSION: u32 = 1;
@@ -36,7 +36,12 @@ impl TrustedSources {
     }
 
     fn file(state_dir: &Path) -> StateFile<Self> {
-        StateFile::new(state_dir.join(FILE_NAME), FORMAT_VERSION, OnCorruption::SetAside)
+        StateFile::new(
+            state_dir.join(FILE_NAME),
+            FORMAT_VERSION,
+            OnCorruption::SetAside,
+            BackupClass::HostSpecific,
+        )
     }
 
     /// Reads the list. A missing or unreadable file trusts nobody.

@@ -8,7 +8,7 @@ use uuid::Uuid;
 
 use super::record::{FORMAT_VERSION, UpdateRecord};
 use crate::state::tasks::TaskLog;
-use crate::sys::state_file::{OnCorruption, StateFile};
+use crate::sys::state_file::{BackupClass, OnCorruption, StateFile};
 
 #[derive(Debug)]
 pub struct UpdateStore {
@@ -23,6 +23,7 @@ impl UpdateStore {
             state_dir.join("rolling-update.json"),
             FORMAT_VERSION,
             OnCorruption::SetAside,
+            BackupClass::Operation,
         );
         let record: Option<UpdateRecord> = file.load_or_log();
         if let Some(record) = &record {

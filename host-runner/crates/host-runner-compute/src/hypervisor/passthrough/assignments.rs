@@ -18,7 +18,7 @@ use super::error::PassthroughError;
 use super::sysfs::{self, USB_DEVICES};
 use super::{drivers, inventory};
 use crate::sys::fs::{FileError, file_error};
-use crate::sys::state_file::{OnCorruption, StateFile};
+use crate::sys::state_file::{BackupClass, OnCorruption, StateFile};
 
 const ASSIGNMENTS_FILE: &str = "devices.json";
 const LOCK_FILE: &str = "devices.lock";
@@ -81,6 +81,7 @@ impl HostDevices {
                 state_dir.join(ASSIGNMENTS_FILE),
                 FORMAT_VERSION,
                 OnCorruption::SetAside,
+                BackupClass::HostSpecific,
             ),
         }
     }

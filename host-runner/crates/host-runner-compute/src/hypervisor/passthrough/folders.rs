@@ -13,7 +13,7 @@ use serde::{Deserialize, Serialize};
 
 use super::error::PassthroughError;
 use crate::sys::fs::{FileError, file_error};
-use crate::sys::state_file::{OnCorruption, StateFile};
+use crate::sys::state_file::{BackupClass, OnCorruption, StateFile};
 
 const FOLDERS_FILE: &str = "shared-folders.json";
 const FORMAT_VERSION: u32 = 1;
@@ -69,6 +69,7 @@ impl SharedFolders {
                 state_dir.join(FOLDERS_FILE),
                 FORMAT_VERSION,
                 OnCorruption::SetAside,
+                BackupClass::HostSpecific,
             ),
         }
     }

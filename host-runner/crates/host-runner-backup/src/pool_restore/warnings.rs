@@ -1,0 +1,95 @@
+//! Finds what a user should know before the restore of a pool.
+
+use api::{
+    BackupDestination, PlannedRestore, PoolRestorePlan, PoolRestoreScope, PoolRestoreWarning,
+    PoolRestoreWarningKind as Kind, RestoreStanding,
+};
+
+use super::hosts::HostSurvey;
+use super::source::SourceContents;
+use crate::target::TargetState;
+use crate::{BackupManager, configured_target, ensure_is_mounted, lock};
+
+/// Returns a warning about some hosts, jobs or instances, unless there are none.
+pub fn warning_about(kind: Kind, names: impl IntoIterator<Item = String>) -> Option<PoolRestoreWarning> {
+    let names: Vec<String> = names.into_iter().collect();
+    (!names.is_empty()).then_some(PoolRestoreWarning { kind, names })
+}
+
+fn warning_if(kind: Kind, applies: bool) -> Option<PoolRestoreWarning> {
+    applies.then_some(PoolRestoreWarning {
+        kind,
+        names: Vec::new(),
+    })
+}
+
+impl BackupManager {
+    pub(super) async fn restore_warnings(
+        &self,
+        plan: &PoolRestorePlan,
+        source: &SourceContents,
+        hosts: &HostSurvey,
+    ) -> Vec<PoolRestoreWarning> {
+        let is_unrecorded = |entry: &&PlannedRestore| entry.standing == RestoreStanding::Unrecorded;
+        let unrecorded = plan.instances.iter().filter(is_unrecorded);
+        let unusable = hosts
+            .snapshots
+            .iter()
+            .map(|snapshot| &snapshot.host)
+            .filter(|host| !host.witness && !hosts.reaches_backups(host.id));
+        let mut warnings = vec![
+            warning_about(Kind::MissingRepositories, source.missing_repositories.clone()),
+            warning_about(Kind::UnreadableSettings, source.missing_copies.clone()),
+            warning_about(Kind::DeletionsUnknown, unrecorded.map(|entry| entry.name.clone())),
+            warning_if(
+                Kind::NewAddresses,
+                plan.pool.as_ref().is_some_and(|pool| !pool.is_joined),
+            ),
+            warning_about(
+                Kind::UnusableHosts,
+                unusable.map(|host| self.replication.host_name(host.id)),
+            ),
+        ];
+
+        let mut jobs = self.jobs();
+        let mut has_host_job = lock(&self.settings).config.is_some();
+        if let Some(pool) = source
+            .pool
+            .as_ref()
+            .filter(|_| plan.scope != PoolRestoreScope::Instances)
+        {
+            jobs.merge(source.settings.jobs());
+            has_host_job |= !source.settings.host_jobs().is_empty();
+            warnings.push(warning_if(Kind::OlderFormat, pool.destinations.is_empty()));
+            warnings.push(warning_about(Kind::TargetMoved, source.moved_jobs.clone()));
+        }
+
+        let mut stranded = Vec::new();
+        for job in &jobs.jobs {
+            if self.is_target_gone(&job.spec.target, hosts).await {
+                stranded.push(job.spec.name.clone());
+            }
+        }
+        warnings.push(warning_about(Kind::TargetMissing, stranded));
+        warnings.push(warning_if(
+            Kind::NoBackupJob,
+            !has_host_job && jobs.jobs.iter().all(|job| job.spec.is_paused),
+        ));
+        warnings.into_iter().flatten().collect()
+    }
+
+    /// A remote target counts as present, because its credentials may not be restored yet.
+    async fn is_target_gone(&self, destination: &BackupDestination, hosts: &HostSurvey) -> bool {
+        if let Some(host) = destination.machine {
+            return !hosts.is_reachable(host);
+        }
+        if destination.remote_target().is_some() {
+            return false;
+        }
+        let state = self
+            .probe_target(&configured_target(destination, self.replication.host_id()))
+            .await;
+        matches!(state, Ok(TargetState::DirectoryMissing) | Err(_))
+            || ensure_is_mounted(destination).await.is_err()
+    }
+}

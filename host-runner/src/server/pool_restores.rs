@@ -1,0 +1,94 @@
+//! Endpoints for restoring a whole pool, and for choosing the host of a restore.
+
+use std::sync::Arc;
+
+use api::{
+    ApiError, BackupLocation, ErrorCode, PoolRestorePlan, PoolRestoreRequest, RestoreAllResponse,
+    RestoreHost, RestoreRequest, StartedPoolRestore,
+};
+use axum::Json;
+use axum::extract::State;
+use axum::http::StatusCode;
+use serde::de::DeserializeOwned;
+
+use super::ApiState;
+use super::contract::JsonResponse;
+use super::error::ErrorResponse;
+use super::extract::{JsonBody, RawBody};
+use super::hosted_backups::{OptionalPeer, calling_host};
+use crate::backup::{BackupError, HostReadiness};
+
+type Accepted<T> = Result<(StatusCode, JsonResponse<T>), ErrorResponse>;
+
+/// Runs `work` to its end, even if the client disconnects.
+async fn complete<T: Send + 'static>(
+    api: &ApiState,
+    work: impl Future<Output = Result<T, BackupError>> + Send + 'static,
+) -> Result<T, ApiError> {
+    let result = api.tasks.spawn(work).await;
+    result
+        .map_err(|error| ApiError::new(ErrorCode::Internal, error.to_string()))?
+        .map_err(|error| error.to_api())
+}
+
+/// The parser of ordinary requests would refuse the members that a newer agent adds.
+fn parse_from_peer<T: DeserializeOwned>(body: &RawBody) -> Result<T, ApiError> {
+    serde_json::from_slice(&body.0)
+        .map_err(|error| ApiError::new(ErrorCode::MalformedRequest, error.to_string()))
+}
+
+pub async fn choose_host(
+    State(api): State<ApiState>,
+    JsonBody(request): JsonBody<RestoreRequest>,
+) -> Result<JsonResponse<RestoreHost>, ErrorResponse> {
+    let host = Box::pin(api.backups.choose_restore_host(&request)).await;
+    Ok(JsonResponse(host.map_err(|error| error.to_api())?))
+}
+
+pub async fn preview(
+    State(api): State<ApiState>,
+    JsonBody(request): JsonBody<PoolRestoreRequest>,
+) -> Result<JsonResponse<PoolRestorePlan>, ErrorResponse> {
+    let plan = api.backups.preview_pool_restore(request).await;
+    Ok(JsonResponse(plan.map_err(|error| error.to_api())?))
+}
+
+pub async fn start(
+    State(api): State<ApiState>,
+    JsonBody(request): JsonBody<PoolRestoreRequest>,
+) -> Accepted<StartedPoolRestore> {
+    let backups = Arc::clone(&api.backups);
+    let started = complete(&api, async move { backups.restore_pool(request).await }).await?;
+    Ok((StatusCode::ACCEPTED, JsonResponse(started)))
+}
+
+pub async fn start_here(
+    State(api): State<ApiState>,
+    JsonBody(location): JsonBody<BackupLocation>,
+) -> Accepted<RestoreAllResponse> {
+    let backups = Arc::clone(&api.backups);
+    let started = complete(&api, async move { backups.restore_all(location).await }).await?;
+    Ok((StatusCode::ACCEPTED, JsonResponse(started)))
+}
+
+pub async fn survey(
+    State(api): State<ApiState>,
+    caller: OptionalPeer,
+    body: RawBody,
+) -> Result<Json<HostReadiness>, ErrorResponse> {
+    calling_host(&api, caller)?;
+    Ok(Json(api.backups.restore_readiness(parse_from_peer(&body)?).await))
+}
+
+pub async fn accept_assignment(
+    State(api): State<ApiState>,
+    caller: OptionalPeer,
+    body: RawBody,
+) -> Result<Json<Vec<ApiError>>, ErrorResponse> {
+    calling_host(&api, caller)?;
+    let assignment = parse_from_peer(&body)?;
+
+    let backups = Arc::clone(&api.backups);
+    let problems = complete(&api, async move { backups.accept_assignment(assignment).await }).await?;
+    Ok(Json(problems))
+}
