@@ -2,8 +2,8 @@
 
 use api::{
     ApiError, BackupExpiry, BackupJobSpec, BackupLocation, BackupRetention, BackupRun, BackupSelection,
-    BackupStatus, OffsiteCopy, RemoteTargetKey, RemoteTargetTest, RestorePointList, RestoreRequest,
-    RestoreTest, Schedule, SetRemoteTarget,
+    BackupStatus, OffsiteCopy, PoolRestoreRequest, RemoteTargetKey, RemoteTargetTest, RestorePointList,
+    RestoreRequest, RestoreTest, Schedule, SetRemoteTarget,
 };
 use serde::{Deserialize, Serialize};
 use ts_rs::TS;
@@ -117,8 +117,9 @@ pub enum BackupAction {
     /// Retries the restores that failed last time.
     #[serde(rename = "again")]
     RetryRestore,
-    /// Restores every instance in a backup location that is not in the pool, along with the pool metadata
-    /// stored there.
+    /// Restores a pool's settings and instances, as its preview has shown.
+    RestorePool { request: PoolRestoreRequest },
+    /// Restores a pool onto this host without a plan, which older agents can do too.
     RestoreAll {
         #[serde(rename = "place")]
         location: BackupLocation,
@@ -136,6 +137,10 @@ pub struct RestoredPool {
     pub instances: u32,
     /// Number of templates added back to the template list.
     pub templates: u32,
+    /// Why some settings or instances were not restored.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[ts(optional, as = "Option<Vec<ApiError>>")]
+    pub problems: Vec<ApiError>,
 }
 
 /// Result of a [`BackupAction`]: the host's backup status, or the outcome of setting a new recovery key.

@@ -7,7 +7,8 @@ use std::collections::BTreeMap;
 
 use api::client::RequestContext;
 use api::{
-    BackupConfig, BackupJobSpec, BackupLocation, DesktopTemplates, ErrorCode, RestorePointList, SetBackupJob,
+    BackupConfig, BackupJobSpec, BackupLocation, DesktopTemplates, ErrorCode, PoolRestoreRequest,
+    RestorePointList, SetBackupJob,
 };
 use serde_json::Value;
 use uuid::Uuid;
@@ -112,6 +113,7 @@ pub(crate) async fn perform(
         BackupAction::RemoveDamaged => client.remove_damaged_backups(context).await,
         BackupAction::Restore { request } => client.restore_backup_to(context, &request).await,
         BackupAction::RetryRestore => client.retry_restore(context).await,
+        BackupAction::RestorePool { request } => return restore_pool(app, context, host, &request).await,
         BackupAction::RestoreAll { location } => return restore_all(app, context, host, &location).await,
     };
     Ok(BackupActionResult {
@@ -139,6 +141,31 @@ async fn list_restore_points(
     }
 }
 
+async fn restore_pool(
+    app: &App,
+    context: &RequestContext,
+    host: Uuid,
+    request: &PoolRestoreRequest,
+) -> Result<BackupActionResult, AppError> {
+    let started = app.hosts().client(host)?.restore_pool(context, request).await;
+    let started = started.map_err(|err| app.agent_error(host, err))?;
+
+    let queued = started.plan.instances.iter().filter(|entry| entry.host.is_some());
+    Ok(BackupActionResult {
+        restored: Some(RestoredPool {
+            name: started
+                .plan
+                .pool
+                .filter(|pool| pool.is_joined)
+                .map(|pool| pool.name),
+            instances: u32::try_from(queued.count()).unwrap_or(u32::MAX),
+            templates: restore_templates(app, started.templates).await?,
+            problems: started.problems,
+        }),
+        ..BackupActionResult::default()
+    })
+}
+
 async fn restore_all(
     app: &App,
     context: &RequestContext,
@@ -154,6 +181,7 @@ async fn restore_all(
             templates: restore_templates(app, restored.templates).await?,
             instances: u32::try_from(restored.instances.len()).unwrap_or(u32::MAX),
             name: restored.pool,
+            problems: Vec::new(),
         }),
         ..BackupActionResult::default()
     })

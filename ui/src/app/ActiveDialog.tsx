@@ -173,6 +173,7 @@ export function ActiveDialog() {
     case 'backup_runs':
     case 'backup_settings':
     case 'restore':
+    case 'pool_restore':
     case 'restore_test_schedule':
     case 'replace_recovery_key':
     case 'recovery_key':

@@ -327,8 +327,8 @@ it('lists other hosts’ backups stored on a host, even after it has left the cl
   expect(platform.commands.map(({ args }) => args)).toContainEqual(expect.objectContaining({ place: { machine: localHostId, key: '' } }));
 });
 
-it('restores all instances together with the pool configuration', async () => {
-  const { user, platform } = await openRestore();
+async function openPoolPlan(script: Partial<Script> = {}) {
+  const { user, platform } = await openRestore('storages', script);
   await user.selectOptions(await screen.findByRole('combobox', { name: 'Backup source' }), 'Backups of any host, in a folder');
   // The field is prefilled with the host's own backup folder.
   expect(screen.getByLabelText('Folder')).not.toHaveValue('');
@@ -336,8 +336,33 @@ it('restores all instances together with the pool configuration', async () => {
   await user.type(screen.getByLabelText('Folder'), '/mnt/nas');
   await user.click(screen.getByRole('button', { name: 'List backups' }));
   await user.selectOptions(await screen.findByLabelText('Instance'), 'All instances and pool configuration');
-  expect(screen.getByRole('button', { name: 'Restore instance' })).toHaveAccessibleDescription(/would be duplicated/);
-  await user.click(screen.getByRole('button', { name: 'Restore instance' }));
+  await user.click(screen.getByRole('button', { name: 'Show plan' }));
+  return { user, platform };
+}
+
+it('shows the plan for a pool, and restores the instances that the user chooses', async () => {
+  const { user, platform } = await openPoolPlan();
+  expect(await screen.findByText(/do not say whether wiki had been deleted/)).toBeInTheDocument();
+  expect(screen.getByRole('checkbox', { name: /^retired/ })).not.toBeChecked();
+  expect(actionsSent(platform)).toEqual([]);
+
+  await user.click(screen.getByRole('checkbox', { name: /^wiki/ }));
+  await user.click(screen.getByRole('checkbox', { name: /^retired/ }));
+  await screen.findByRole('checkbox', { name: /^retired.*Goes to borea/ });
+  expect(screen.getByRole('button', { name: 'Restore pool' })).toHaveAccessibleDescription(/would be duplicated/);
+  await user.click(screen.getByRole('button', { name: 'Restore pool' }));
+
+  expect(await screen.findByText('Restoring 2 instances.')).toBeInTheDocument();
+  const request = { place: { folder: '/mnt/nas', key: '' }, scope: 'everything', include: [fixtureId(902)], exclude: [fixtureId(903)] };
+  expect(actionsSent(platform).map(({ action }) => action)).toEqual([{ kind: 'restore_pool', request }]);
+});
+
+it('warns before an older agent restores a pool without a plan', async () => {
+  const { user, platform } = await openPoolPlan({
+    refuse: ({ name }) => (name === 'preview_pool_restore' ? { code: 'no_such_endpoint', message: 'no such endpoint', details: {} } : undefined),
+  });
+  await screen.findByText(/makes no plan/);
+  await user.click(screen.getByRole('button', { name: 'Restore pool' }));
   expect(await screen.findByText('Restoring 3 instances.')).toBeInTheDocument();
   expect(platform.commands.map(({ args }) => args)).toContainEqual(
     expect.objectContaining({ action: { kind: 'restore_all', place: { folder: '/mnt/nas', key: '' } } }),

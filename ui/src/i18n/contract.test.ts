@@ -22,6 +22,11 @@ const REQUIRED_KEYS: Readonly<Record<string, ((value: string) => readonly string
   CapabilityName: (name) => [`capability.${name}`, `capability.${name}.lacks`, `capability.${name}.fix`],
   CapabilityState: (state) => [`host.capability.${state}`],
   CephHealthStatus: (status) => [`storage.ceph.health.${status}`],
+  // The pool's own bookkeeping is not listed.
+  PoolBackupPart: (part) => (['tombstones', 'instances', 'unknown'].includes(part) ? [] : [`pool_restore.part.${part}`]),
+  PoolRestoreScope: (scope) => [`pool_restore.scope.${scope}`],
+  PoolRestoreWarningKind: (kind) => [`pool_restore.warning.${kind}`],
+  RestoreStanding: (standing) => (standing === 'existing' || standing === 'unknown' ? [] : [`pool_restore.standing.${standing}`]),
   ChartKind: (kind) => [`metrics.chart.${kind}`],
   ClockBase: (clock) => [`hardware.clock.${clock}`],
   ConnectionState: (state) => [`connection.${state}`],

@@ -420,6 +420,13 @@ export const VIEWS: Readonly<Record<string, View>> = {
     },
   },
   'restore an instance': { scene: 'storages', open: ({ session }) => showBackupForm(session, 'restore', 0) },
+  'restore a pool': {
+    scene: 'storages',
+    open: async ({ session }) => {
+      await showDialog(session, { kind: 'pool_restore', host: session.pool.getState().pool.order[0] ?? '', place: { folder: '/mnt/nas' } });
+      await waitForElement('dialog form select');
+    },
+  },
   'add storage': {
     scene: 'storages',
     open: ({ session }) => showDialog(session, { kind: 'add_storage', host: session.pool.getState().pool.order[0] ?? '' }),

@@ -5,6 +5,7 @@ import { BackupFilesDialog } from './files/BackupFilesDialog';
 import { JobDialog } from './JobDialog';
 import { GiveUpDialog } from './LostInstances';
 import { OffsiteCopyDialog } from './OffsiteCopyDialog';
+import { PoolRestoreDialog } from './PoolRestoreDialog';
 import { RecoveryKeyDialog } from './RecoveryKeyDialog';
 import { DeleteRemoteTargetDialog, RemoteTargetDialog } from './RemoteTargetDialog';
 import { ReplaceKeyDialog } from './ReplaceKeyDialog';
@@ -29,6 +30,7 @@ type BackupDialog = Extract<
       | 'backup_runs'
       | 'backup_settings'
       | 'restore'
+      | 'pool_restore'
       | 'restore_test_schedule'
       | 'replace_recovery_key'
       | 'recovery_key';
@@ -62,6 +64,8 @@ export function BackupDialogs({ dialog }: { dialog: BackupDialog }) {
       return <BackupSettingsDialog key={dialog.host} hostId={dialog.host} />;
     case 'restore':
       return <RestoreDialog request={dialog} />;
+    case 'pool_restore':
+      return <PoolRestoreDialog hostId={dialog.host} place={dialog.place} />;
     case 'restore_test_schedule':
       return <RestoreTestScheduleDialog key={dialog.job.id} job={dialog.job} />;
     case 'replace_recovery_key':

@@ -1,4 +1,4 @@
-// Dialog that restores one instance, or the entire pool, from backups.
+// Dialog that restores one instance from its backups, or leads to the restore of the entire pool.
 
 import { useCallback, useEffect, useState, type KeyboardEvent } from 'react';
 
@@ -53,9 +53,19 @@ const RESTORE_TOAST_MS = 20_000;
 
 type RestoreRequest = Extract<OpenDialog, { kind: 'restore' }>;
 
+/** Lists the hosts that can take a restored instance. */
+function listRestoreHosts(hosts: Iterable<PoolHost>): readonly PoolHost[] {
+  return listBackupHosts(hosts).filter(({ link, host }) => link.state === 'connected' && !host?.witness);
+}
+
 /** Lets the user pick a host, a source, an instance and a restore point. The backup may come from a failed host. */
 export function RestoreDialog({ request }: { request: RestoreRequest }) {
-  const [hostId, setHostId] = useState(request.host);
+  const { pool } = useSession();
+  const [hostId, setHostId] = useState(() => {
+    const { hosts } = pool.getState().pool;
+    const substitute = hosts.get(request.host)?.host?.witness ? listRestoreHosts(hosts.values())[0] : undefined;
+    return substitute?.id ?? request.host;
+  });
   // Each host reads different repositories, so the form starts over when the host changes.
   return <RestoreFormLoader key={hostId} hostId={hostId} request={request} onHostChange={setHostId} />;
 }
@@ -94,7 +104,7 @@ function RestoreForm({
   const pool = session.pool((state) => state.pool);
   const peerName = createAgentNamer(pool, i18n);
   const peers = listBackupPeers(host);
-  const restoreHosts = listBackupHosts(pool.hosts.values()).filter(({ link }) => link.state === 'connected');
+  const restoreHosts = listRestoreHosts(pool.hosts.values());
   const { run, isBusy, error: restoreError } = useBackupAction(host.id, 'inline');
   const close = useCloseDialog();
   const config = backupTargetOf(report.status);
@@ -204,7 +214,7 @@ function RestoreForm({
     : existing
       ? i18n.t('backups.restore.same.runs', { name: existing.instance.spec.name })
       : i18n.t('backups.restore.same.lost');
-  const warning = isAll ? i18n.t('backups.restore.all.twice') : backup && effectiveMode === 'same' ? originalIdentityWarning : undefined;
+  const warning = backup && effectiveMode === 'same' ? originalIdentityWarning : undefined;
   const addressHint =
     otherHost &&
     i18n.t(activeVirtualIp(pool) === undefined ? 'backups.restore.other_host' : 'backups.restore.other_host.pool', {
@@ -231,7 +241,7 @@ function RestoreForm({
     close();
   };
   const restore = async () => {
-    if (isAll && listing && (await run({ kind: 'restore_all', place: listing.place }))) onStarted();
+    if (isAll && listing) session.view.getState().openDialog({ kind: 'pool_restore', host: host.id, place: listing.place });
     if (!backup || !backupPlace) return;
     const order = {
       backup: backup.backup,
@@ -269,7 +279,7 @@ function RestoreForm({
       )}
       closeLabel={i18n.t('dialog.close')}
       cancelLabel={i18n.t('dialog.cancel')}
-      submit={{ label: i18n.t('backups.restore.yes'), icon: 'rewind', disabledReason }}
+      submit={{ label: i18n.t(isAll ? 'pool_restore.show_plan' : 'backups.restore.yes'), icon: 'rewind', disabledReason }}
       note={
         <>
           {isSubmitting ? (

@@ -32,8 +32,7 @@ export function useBackupAction(hostId: string, errorDisplay: 'inline' | 'toast'
       }
       if (restored) {
         const { instances: count, templates } = restored;
-        session.toasts.getState().show({ kind: 'said', message: { key: 'backups.restored', values: { count } } });
-        if (count > 0) session.restores.track({ host: hostId, name: undefined });
+        session.toasts.getState().show({ kind: 'said', message: count > 0 ? { key: 'backups.restored', values: { count } } : { key: 'pool_restore.done' } });
         if (templates > 0) void session.templates.getState().reload();
       }
       // The key gets its own dialog, so that it is shown even if the user has left the form meanwhile.

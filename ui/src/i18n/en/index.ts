@@ -37,6 +37,7 @@ import { palette } from './palette';
 import { placement } from './placement';
 import { plans } from './plans';
 import { practice } from './practice';
+import { poolRestore } from './poolRestore';
 import { pools } from './pools';
 import { portal } from './portal';
 import { prometheus } from './prometheus';
@@ -81,6 +82,7 @@ export const en = {
   ...snapshots,
   ...files,
   ...firewall,
+  ...poolRestore,
   ...pools,
   ...vmExport,
   ...images,

@@ -38,6 +38,7 @@ import { palette } from './palette';
 import { placement } from './placement';
 import { plans } from './plans';
 import { practice } from './practice';
+import { poolRestore } from './poolRestore';
 import { pools } from './pools';
 import { portal } from './portal';
 import { prometheus } from './prometheus';
@@ -79,6 +80,7 @@ export const zhCN: Catalogue = {
   ...snapshots,
   ...files,
   ...firewall,
+  ...poolRestore,
   ...pools,
   ...vmExport,
   ...images,

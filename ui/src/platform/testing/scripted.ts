@@ -47,6 +47,7 @@ import { listLosses, listLostInstances } from './protection';
 import { CONTAINER_LOG, reviewSample, ROLLED_BACK_APP, SAMPLE_APP, SAMPLE_CONTAINERS } from './apps';
 import { createSelfTest } from './selfTest';
 import { ScriptedHostUpdates } from './hostUpdates';
+import { previewPoolRestore } from './poolRestore';
 import { isImportCommand, ScriptedImports } from './imports';
 import { buildMetricsCharts } from './metrics';
 import { ScriptedFirewalls } from './firewall';
@@ -422,6 +423,8 @@ export class ScriptedPlatform implements Platform {
         const connected = this.pool.machines.filter(({ link }) => link.state === 'connected').map(({ id }) => id);
         return { tasks: this.tasks.filter(({ machine }) => connected.includes(machine)), machines: connected.map((machine) => ({ machine, error: null })) };
       }
+      case 'preview_pool_restore':
+        return previewPoolRestore(command.args.request);
       case 'preview_rolling_update':
         return this.hostUpdates.preview(this.pool, command.args);
       case 'start_rolling_update': {
@@ -703,6 +706,8 @@ export class ScriptedPlatform implements Platform {
     if (action.kind === 'keep') for (const id of [host, ...otherOutcomes.map((outcome) => outcome.machine)]) this.backupHosts.add(id);
     if (action.kind === 'end') this.backupHosts.delete(host);
     if (action.kind === 'keep' || action.kind === 'new_key') return { new_key: RECOVERY_KEY, others: otherOutcomes };
+    if (action.kind === 'restore_pool')
+      return { restored: { instances: previewPoolRestore(action.request).instances.filter((entry) => entry.host).length, templates: 0 } };
     if (action.kind === 'restore_all') return { restored: { instances: 3, templates: 0 } };
     if (!this.backupHosts.has(host)) return { backups: this.backupJobs.extendStatus(this.pool, host, { instances: [] }) };
     if (action.kind === 'check') this.damagedRepositoryHosts.add(host);

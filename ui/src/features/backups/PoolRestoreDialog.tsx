@@ -1,0 +1,154 @@
+// Shows the plan for the restore of a whole pool, lets the user change it, and starts it.
+
+import { useState } from 'react';
+
+import type { ApiError, BackupLocation, PlannedRestore, PoolRestorePlan, PoolRestoreRequest, PoolRestoreScope } from '../../api/generated/contract';
+import { formatError } from '../../domain/errors';
+import { formatDateTime, formatList } from '../../domain/format';
+import { useI18n } from '../../i18n/useI18n';
+import { Dialog } from '../../primitives/Dialog';
+import { Checkbox, Select } from '../../primitives/Field';
+import { FormDialog } from '../../primitives/FormDialog';
+import { Notice, Section, Stack } from '../../primitives/Panel';
+import { Progress } from '../../primitives/Progress';
+import { useSession } from '../../session';
+import { useCloseDialog } from '../../session/useCloseDialog';
+import { useQuery } from '../../session/useQuery';
+import { ErrorNotice } from './ErrorNotice';
+import { useBackupAction } from './useBackupAction';
+
+const SCOPES: readonly PoolRestoreScope[] = ['everything', 'settings', 'instances'];
+
+/** The host `hostId` reads the backups at `place`, and coordinates the restore. */
+export function PoolRestoreDialog({ hostId, place }: { hostId: string; place: BackupLocation }) {
+  const session = useSession();
+  const i18n = useI18n();
+  const close = useCloseDialog();
+  const { run, isBusy, error: startError } = useBackupAction(hostId, 'inline');
+  const [request, setRequest] = useState<PoolRestoreRequest>({ place, include: [], exclude: [] });
+  const [problems, setProblems] = useState<readonly ApiError[]>([]);
+
+  // The previous plan stays on the screen while the host revises it, but cannot be started.
+  const { data: plan, error } = useQuery('preview_pool_restore', { host: hostId, request });
+  const [previousPlan, setPreviousPlan] = useState<PoolRestorePlan | undefined>(undefined);
+  const shown = plan ?? previousPlan;
+  const isOlderAgent = error?.code === 'no_such_endpoint';
+
+  const revise = (change: Partial<PoolRestoreRequest>) => {
+    setPreviousPlan(shown);
+    setRequest({ ...request, ...change });
+  };
+  const choose = (id: string, isChosen: boolean) => {
+    const include = request.include.filter((other) => other !== id);
+    const exclude = request.exclude.filter((other) => other !== id);
+    revise(isChosen ? { include: [...include, id], exclude } : { include, exclude: [...exclude, id] });
+  };
+
+  const start = async () => {
+    const result = await run(plan ? { kind: 'restore_pool', request: { ...request, scope: plan.scope } } : { kind: 'restore_all', place });
+    if (!result) return;
+
+    for (const { id, host } of session.pool.getState().pool.hosts.values()) {
+      const hasRestores = plan ? plan.instances.some((entry) => entry.host !== null && entry.host.id === host?.id) : id === hostId;
+      if (hasRestores) session.restores.track({ host: id, name: undefined });
+    }
+    if (result.restored?.problems?.length) setProblems(result.restored.problems);
+    else close();
+  };
+
+  if (problems.length > 0) {
+    return (
+      <Dialog title={i18n.t('pool_restore.title')} subtitle={i18n.t('pool_restore.incomplete')} closeLabel={i18n.t('dialog.close')} onClose={close}>
+        <Stack>
+          {problems.map((problem) => (
+            <ErrorNotice key={problem.message} error={problem} />
+          ))}
+        </Stack>
+      </Dialog>
+    );
+  }
+
+  const disabledReason = isBusy ? i18n.t('backups.busy') : plan || isOlderAgent ? undefined : i18n.t('pool_restore.no_plan');
+  return (
+    <FormDialog
+      title={i18n.t('pool_restore.title')}
+      subtitle={
+        shown?.pool
+          ? i18n.t('pool_restore.saved', { name: shown.pool.name, time: formatDateTime(new Date(shown.pool.saved_at), i18n.locale) })
+          : i18n.t('pool_restore.line')
+      }
+      closeLabel={i18n.t('dialog.close')}
+      cancelLabel={i18n.t('dialog.cancel')}
+      submit={{ label: i18n.t('pool_restore.submit'), icon: 'rewind', disabledReason }}
+      note={
+        <>
+          {isBusy || !(plan ?? error) ? (
+            <Progress text={i18n.t('backups.restore.opening')} percent={null} />
+          ) : (
+            <Notice tone="warn">{i18n.t('backups.restore.all.twice')}</Notice>
+          )}
+          <ErrorNotice error={startError ?? (isOlderAgent ? undefined : error)} />
+        </>
+      }
+      onClose={close}
+      onSubmit={() => {
+        if (disabledReason === undefined) void start();
+      }}
+    >
+      {isOlderAgent && <Notice tone="warn">{i18n.t('pool_restore.older_agent')}</Notice>}
+      {shown && (
+        <>
+          <Select
+            label={i18n.t('pool_restore.scope')}
+            value={request.scope ?? shown.scope}
+            options={SCOPES.map((value) => ({ value, label: i18n.t(`pool_restore.scope.${value}`) }))}
+            hint={i18n.t('pool_restore.scope.hint')}
+            onValue={(value) => revise({ scope: SCOPES.find((scope) => scope === value) ?? shown.scope })}
+          />
+          {shown.warnings.map(({ kind, names }) => (
+            <Notice key={kind} tone="warn">
+              {i18n.t(`pool_restore.warning.${kind}`, { names: formatList(names, i18n.locale) })}
+            </Notice>
+          ))}
+          <RestoredSettings plan={shown} />
+          <Section title={i18n.t('pool_restore.instances')}>
+            <Stack>
+              {shown.instances.map((entry) => (
+                <InstanceChoice
+                  key={entry.id}
+                  entry={entry}
+                  isChosen={request.include.includes(entry.id) || (entry.is_selected && !request.exclude.includes(entry.id))}
+                  onChoose={(isChosen) => choose(entry.id, isChosen)}
+                />
+              ))}
+            </Stack>
+          </Section>
+        </>
+      )}
+    </FormDialog>
+  );
+}
+
+function RestoredSettings({ plan }: { plan: PoolRestorePlan }) {
+  const i18n = useI18n();
+  const names = plan.settings.flatMap((part) => i18n.find(`pool_restore.part.${part}`) ?? []);
+  if (names.length === 0) return null;
+  return (
+    <Section title={i18n.t('pool_restore.settings')}>
+      <p>{i18n.t('pool_restore.settings.list', { names: formatList(names, i18n.locale) })}</p>
+    </Section>
+  );
+}
+
+function InstanceChoice({ entry, isChosen, onChoose }: { entry: PlannedRestore; isChosen: boolean; onChoose: (isChosen: boolean) => void }) {
+  const i18n = useI18n();
+  const { name, new_name: newName, standing, backup, host, problem } = entry;
+  const hint = i18n.join(
+    i18n.find(`pool_restore.standing.${standing}`),
+    backup ? i18n.t('pool_restore.backup', { time: formatDateTime(new Date(backup.taken_at), i18n.locale) }) : i18n.t('pool_restore.backup.none'),
+    host ? i18n.t(problem ? 'pool_restore.host.stopped' : 'pool_restore.host', { host: host.name }) : undefined,
+    newName === null ? undefined : i18n.t('pool_restore.renamed', { name: newName }),
+    problem ? formatError(problem, i18n) : undefined,
+  );
+  return <Checkbox label={name} hint={hint} checked={isChosen} disabled={!backup || standing === 'present'} onCheck={onChoose} />;
+}
