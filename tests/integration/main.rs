@@ -57,6 +57,7 @@ mod pool_cli;
 mod pool_dump;
 mod pool_move;
 mod pool_network;
+mod pool_restore;
 mod real_hosts;
 mod real_window;
 mod restore_tests;
