@@ -1,13 +1,14 @@
 //! Backups of a [`Cluster`]'s instance, in one folder that all hosts see.
 
 use std::collections::BTreeSet;
+use std::time::Duration;
 
 use api::client::ClientError;
 use api::{
     BackupConfig, BackupInfo, BackupJobSpec, BackupLocation, BackupSelection, RecoveryKey, RetentionReason,
-    SetBackupJob,
+    SetBackupJob, Timestamp,
 };
-use support::{host_runner, run};
+use support::{host_runner, run, wait_until_async};
 use tempfile::TempDir;
 use uuid::Uuid;
 
@@ -18,6 +19,9 @@ use crate::backups::{
     daily_backup_config, find_instance_id, restore_and_wait, wait_for_backup, wait_for_backup_status,
 };
 
+/// No host prunes in its first two minutes.
+const PRUNE_TIMEOUT: Duration = Duration::from_secs(400);
+
 pub struct BackupFolder {
     dir: TempDir,
     key: RecoveryKey,
@@ -26,6 +30,38 @@ pub struct BackupFolder {
 }
 
 impl BackupFolder {
+    /// Returns the settings that back up only this instance, and keep as little as possible.
+    fn config(&self, id: Uuid) -> BackupConfig {
+        BackupConfig {
+            only: Some(BackupSelection {
+                instances: vec![id],
+                groups: Vec::new(),
+            }),
+            daily: 1,
+            ..daily_backup_config(self.dir.path(), &self.key)
+        }
+    }
+
+    /// Returns the options with which the CLI on a host reads this folder.
+    pub fn source_options(&self, host: &AgentHost) -> String {
+        let key_file = host.netns.dir().join("recovery-key");
+        std::fs::write(&key_file, &self.key.private).expect("the key is written");
+        format!(
+            "--from {} --key-file {}",
+            self.dir.path().display(),
+            key_file.display()
+        )
+    }
+
+    /// Looks for a backup among the files of the repositories, whatever the catalog says.
+    pub fn contains(&self, backup: &BackupInfo) -> bool {
+        let path = format!(
+            "millpond-backups/{}/repository/snapshots/{}",
+            backup.machine, backup.backup
+        );
+        self.dir.path().join(path).exists()
+    }
+
     fn location(&self) -> BackupLocation {
         BackupLocation {
             folder: Some(self.dir.path().display().to_string()),
@@ -36,12 +72,17 @@ impl BackupFolder {
 }
 
 impl Cluster {
-    fn backup_folder(&self) -> &BackupFolder {
+    pub fn backup_folder(&self) -> &BackupFolder {
         self.backup_folder.as_ref().expect("a backup exists")
     }
 
-    /// Makes a backup. Backups are enabled only meanwhile, so that a clock jump starts none.
+    /// Backs up the instance under test.
     pub async fn back_up(&mut self, owner: HostSlot) -> BackupInfo {
+        self.back_up_instance(owner, self.id).await
+    }
+
+    /// Makes a backup. Backups are enabled only meanwhile, so that a clock jump starts none.
+    pub async fn back_up_instance(&mut self, owner: HostSlot, id: Uuid) -> BackupInfo {
         let agent_host = &self.hosts[owner];
         let AgentHost { client, context, .. } = agent_host;
         let key = client
@@ -53,23 +94,17 @@ impl Cluster {
             key,
             known: BTreeSet::new(),
         });
-        let config = BackupConfig {
-            only: Some(BackupSelection {
-                instances: vec![self.id],
-                groups: Vec::new(),
-            }),
-            ..daily_backup_config(folder.dir.path(), &folder.key)
-        };
+        let config = folder.config(id);
         let status = client
             .enable_backups(context, &config)
             .await
             .expect("backups are enabled");
-        let entry = status.instances.iter().find(|entry| entry.instance == self.id);
+        let entry = status.instances.iter().find(|entry| entry.instance == id);
         let before = entry.and_then(|entry| entry.taken_at);
         if before.is_some() {
             client.run_backups(context).await.expect("a backup is requested");
         }
-        wait_for_backup(agent_host, self.id, before).await;
+        wait_for_backup(agent_host, id, before).await;
         client
             .disable_backups(context)
             .await
@@ -123,6 +158,34 @@ impl Cluster {
         .await;
     }
 
+    /// Returns when a host has last pruned its repository, by its own clock.
+    pub fn pruned_at(&self, host: HostSlot) -> Timestamp {
+        let path = self.hosts[host].agent.state_dir().join("backups.json");
+        let text = std::fs::read(path).expect("the settings are read");
+        let mut settings: serde_json::Value = serde_json::from_slice(&text).expect("the settings are JSON");
+        serde_json::from_value(settings["tidied_at"].take()).expect("the settings have the time")
+    }
+
+    /// Lets a host prune its repository, which must be due. It backs up nothing meanwhile.
+    pub async fn prune(&self, host: HostSlot) {
+        let AgentHost { client, context, .. } = &self.hosts[host];
+        let before = self.pruned_at(host);
+        let config = self.backup_folder().config(Uuid::now_v7());
+        client
+            .enable_backups(context, &config)
+            .await
+            .expect("backups are enabled");
+
+        let has_pruned = async || (self.pruned_at(host) != before).then_some(());
+        wait_until_async("the repository is pruned", PRUNE_TIMEOUT, has_pruned)
+            .await
+            .expect("the host prunes");
+        client
+            .disable_backups(context)
+            .await
+            .expect("backups are disabled");
+    }
+
     /// Restores the backup under the instance's original ID.
     pub async fn restore(&self, host: HostSlot, backup: &BackupInfo) -> Result<(), ClientError> {
         restore_and_wait(&self.hosts[host], backup, &self.backup_folder().location(), None).await
@@ -131,15 +194,13 @@ impl Cluster {
     /// Restores a copy by the instance's name with the CLI, and returns the copy's journal.
     pub async fn journal_restored_by_name(&self, host: HostSlot) -> String {
         let (agent_host, folder) = (&self.hosts[host], self.backup_folder());
-        let key_file = agent_host.netns.dir().join("recovery-key");
-        std::fs::write(&key_file, &folder.key.private).expect("the key is written");
         let mut restore = agent_host
             .netns
             .command(host_runner().expect("the agent is built"));
         restore.args(["--runtime-dir", "/run/host-runner", "--state-dir"]);
         restore.arg(agent_host.agent.state_dir());
-        restore.args(["backup", "restore", "db", "--as", "copy", "--wait", "--from"]);
-        restore.arg(folder.dir.path()).arg("--key-file").arg(key_file);
+        restore.args(["backup", "restore", "db", "--as", "copy", "--wait"]);
+        restore.args(folder.source_options(agent_host).split(' '));
         if let Err(error) = run(&mut restore) {
             panic!("{error}\n{}", self.describe().await);
         }

@@ -11,8 +11,14 @@
 //! - Every instance keeps its address, and no two have the same.
 //! - A restore by name gives the newest backup, whichever host made it and whatever its clock said.
 //! - Protection either works or raises an alert.
+//! - Every host's register tells existing, deleted and lost instances apart.
+//! - Pruning takes neither a pinned backup, nor an instance's newest, nor the last before its data went back.
+//! - After the loss of all hosts, which ends a sequence, the recovery key brings back the newest data and the pins, and no
+//!   deleted instance.
 //!
 //! `make sequences SEEDS=200 FROM=1` runs many sequences; every third seed enables HA.
+
+mod records;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::Ipv4Addr;
@@ -24,6 +30,7 @@ use rand::{RngExt as _, SeedableRng as _};
 use rand_chacha::ChaCha8Rng;
 use uuid::Uuid;
 
+use self::records::{Records, Retirement};
 use super::cluster::{Cluster, HOSTS, HostSlot};
 use super::journal;
 use crate::seeds::{env_number, failed_seeds, run_seeds};
@@ -62,6 +69,12 @@ enum Operation {
     /// Makes a backup with the owner's clock at this offset.
     BackUp(i16),
     RestoreByName(HostSlot),
+    /// Creates another instance, backs it up, and ends it.
+    Retire(HostSlot, Retirement),
+    /// Makes a backup, and pins it through this host.
+    Pin(HostSlot),
+    /// Makes a backup, and lets the owner prune.
+    Prune,
 }
 
 /// The expected state of the cluster.
@@ -95,15 +108,20 @@ struct Model {
     /// The hosts that have seen the latest ownership epoch.
     informed: BTreeSet<HostSlot>,
     removed: Option<HostSlot>,
+    records: Records,
 }
 
 impl Model {
     async fn new(has_ha: bool, has_backup: bool) -> Self {
         let mut cluster = Cluster::with_replica(has_ha).await;
         let (journal, disks) = ("0".to_owned(), vec![Mib(8)]);
+        let mut records = Records::default();
         let mut backup = None;
         if has_backup {
-            backup = Some((cluster.back_up(0).await, journal.clone(), disks.clone()));
+            let initial = cluster.back_up(0).await;
+            // It must be there for any later restore.
+            records.pin(&cluster, 0, initial.clone()).await;
+            backup = Some((initial, journal.clone(), disks.clone()));
         }
         Self {
             address: cluster.wait_for_address(0, cluster.id).await,
@@ -123,6 +141,7 @@ impl Model {
             preserved: Vec::new(),
             informed: HOSTS.into(),
             removed: None,
+            records,
         }
     }
 
@@ -262,6 +281,7 @@ impl Model {
             Operation::RollBack => {
                 let (snapshot, journal) = self.snapshot.clone().expect("a snapshot exists");
                 self.cluster.roll_back(owner, snapshot).await;
+                self.records.note_divergence();
                 (self.journal, self.is_replication_due) = (journal, true);
             }
             Operation::Resize => self.change_disks(|disks| disks[0].0 += 4).await,
@@ -285,11 +305,16 @@ impl Model {
             }
             Operation::BackUp(hours) => {
                 self.set_clock(owner, hours).await;
-                self.cluster.back_up(owner).await;
-                self.newest_backup = Some(self.journal.clone());
+                self.back_up().await;
                 self.check_restore_by_name(owner).await;
             }
             Operation::RestoreByName(host) => self.check_restore_by_name(host).await,
+            Operation::Retire(host, retirement) => self.retire(host, retirement).await,
+            Operation::Pin(host) => {
+                let backup = self.back_up().await;
+                self.records.pin(&self.cluster, host, backup).await;
+            }
+            Operation::Prune => self.prune().await,
         }
     }
 
@@ -297,11 +322,13 @@ impl Model {
         self.cluster.set_clock(host, hours).await;
         self.is_replication_due |= host == self.owner && hours != self.clocks[host];
         self.clocks[host] = hours;
+        self.records.note_clock(hours);
     }
 
     async fn remove_host(&mut self, host: HostSlot) {
         self.cluster.remove_host(host).await;
         self.removed = Some(host);
+        self.records.note_removal(host);
         self.replica.take_if(|replica| *replica == host);
         self.target.take_if(|target| *target == host);
         self.bystanders.retain(|(on, ..)| *on != host);
@@ -430,6 +457,7 @@ impl Model {
 
     /// Updates the model after a failover or restore to `host`, which starts from `journal`.
     async fn record_takeover(&mut self, host: HostSlot, journal: String, disks: Vec<Mib>) {
+        self.records.note_divergence();
         let discarded = std::mem::replace(&mut self.journal, journal);
         self.preserved.push((self.owner, discarded.clone()));
         if host != self.owner {
@@ -553,6 +581,7 @@ impl Model {
             );
         }
         self.check_addresses().await;
+        self.check_records().await;
         if !self.is_usable(self.owner) {
             return;
         }
@@ -627,6 +656,7 @@ async fn run_sequence(seed: u64) {
         let operations = [
             model.operations().repeat(weight),
             model.ageing_operations(&mut rng),
+            model.record_operations(&mut rng),
         ]
         .concat();
         let Some(operation) = operations.choose(&mut rng).copied() else {
@@ -639,6 +669,12 @@ async fn run_sequence(seed: u64) {
         model.apply(operation).await;
         model.check().await;
     }
+
+    eprintln!(
+        "seed {seed}, after {} s: total loss",
+        started_at.elapsed().as_secs()
+    );
+    Box::pin(model.check_total_loss()).await;
 }
 
 #[test]
