@@ -3,11 +3,12 @@
 //! The file is piped through the stdin of `ssh`, so that progress can be measured.
 
 use std::collections::BTreeMap;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use api::guest_ssh::last_error_line;
+use api::stream_digest::StreamDigest;
 use tokio::fs::File;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::process::ChildStdin;
@@ -131,8 +132,10 @@ impl Upload {
     async fn run(&self, app: &App) -> Result<(), AppError> {
         let file_error = |err| AppError::file("read", &self.path, err);
         let file = File::open(&self.path).await.map_err(file_error)?;
-        let size = file.metadata().await.map_err(file_error)?.len();
-        let mut child = self.ssh.spawn(&receive_script(&self.name, size))?;
+        let digest = digest_of(&self.path).await.map_err(file_error)?;
+        let size = digest.length();
+
+        let mut child = self.ssh.spawn(&receive_script(&self.name, &digest))?;
         let stdin = child.stdin.take();
         let (result, output) = tokio::join!(self.pipe_file(app, file, size, stdin), child.wait_with_output());
         let output = output.map_err(|err| AppError::file("read", guest_ssh::ssh_program(), err))?;
@@ -179,12 +182,27 @@ impl Upload {
     }
 }
 
+async fn digest_of(path: &Path) -> std::io::Result<StreamDigest> {
+    let mut file = File::open(path).await?;
+    let mut digest = StreamDigest::default();
+    let mut chunk = Vec::with_capacity(CHUNK_BYTES);
+    while file.read_buf(&mut chunk).await? > 0 {
+        digest.update(&chunk);
+        chunk.clear();
+    }
+    Ok(digest)
+}
+
 /// Returns the guest script that receives the file. It refuses to replace an existing file, and uses a
-/// `.part` name until the file is complete.
-fn receive_script(name: &str, size: u64) -> String {
+/// `.part` name until the file is verified. A guest without `sha256sum` checks only the length.
+fn receive_script(name: &str, digest: &StreamDigest) -> String {
     let name = format!("./{}", name.replace('\'', r"'\''"));
+    let size = digest.length();
     format!(
-        "n='{name}'; [ ! -e \"$n\" ] || exit {EXIT_FILE_EXISTS}; cat > \"$n.part\" && [ \"$(wc -c < \"$n.part\")\" -eq {size} ] && \
+        "n='{name}'; [ ! -e \"$n\" ] || exit {EXIT_FILE_EXISTS}; \
+         cat > \"$n.part\" && [ \"$(wc -c < \"$n.part\")\" -eq {size} ] && \
+         {{ ! command -v sha256sum > /dev/null || sha256sum < \"$n.part\" | grep -q {digest} || \
+         ! echo 'the copy differs from the original' >&2; }} && \
          mv \"$n.part\" \"$n\" || {{ rm -f \"$n.part\"; exit {EXIT_WRITE_FAILED}; }}"
     )
 }
@@ -200,9 +218,9 @@ mod tests {
     fn upload_handles_any_name_and_never_overwrites_or_truncates() {
         let dir = tempfile::tempdir().expect("a temporary directory");
         // Runs the guest script in the temporary directory.
-        let receive = |name: &str, declared_size: u64, text: &[u8]| {
+        let receive = |name: &str, text: &[u8]| {
             let mut shell = std::process::Command::new("sh")
-                .args(["-c", &receive_script(name, declared_size)])
+                .args(["-c", &receive_script(name, &StreamDigest::of(b"abc"))])
                 .current_dir(dir.path())
                 .stdin(Stdio::piped())
                 .spawn()
@@ -211,11 +229,12 @@ mod tests {
             shell.wait().expect("an exit status").code()
         };
         for name in ["plain.txt", "it's $HOME `id` \"x\".txt", "-rf", "雪 \n.png"] {
-            assert_eq!(receive(name, 3, b"abc"), Some(0), "{name}");
+            assert_eq!(receive(name, b"abc"), Some(0), "{name}");
             assert_eq!(std::fs::read(dir.path().join(name)).expect("the file"), b"abc");
-            assert_eq!(receive(name, 3, b"xyz"), Some(EXIT_FILE_EXISTS), "{name}");
+            assert_eq!(receive(name, b"xyz"), Some(EXIT_FILE_EXISTS), "{name}");
         }
-        assert_eq!(receive("half", 3, b"ab"), Some(EXIT_WRITE_FAILED));
+        assert_eq!(receive("half", b"ab"), Some(EXIT_WRITE_FAILED));
+        assert_eq!(receive("damaged", b"abd"), Some(EXIT_WRITE_FAILED));
         assert_eq!(std::fs::read_dir(dir.path()).expect("the directory").count(), 4);
     }
 }

@@ -70,6 +70,8 @@ pub struct SessionPoll {
     pub id: u64,
     /// An encoded frame in base64, if the last reply wanted one.
     pub input: Option<String>,
+    /// The digest of all standard input up to and including this frame. An older agent sends none.
+    pub input_digest: Option<String>,
     /// Whether the reply may have a frame.
     pub wants_output: bool,
 }
@@ -79,6 +81,8 @@ pub struct SessionPoll {
 pub struct SessionReply {
     /// An encoded frame in base64.
     pub output: Option<String>,
+    /// The digest of all output up to and including this frame. An older init sends none.
+    pub output_digest: Option<String>,
     /// Whether the next poll may have a frame.
     pub wants_input: bool,
 }

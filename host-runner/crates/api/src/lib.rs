@@ -32,6 +32,8 @@ pub mod membership;
 pub mod operations;
 pub mod plan_execution;
 pub mod planner_input;
+#[doc(hidden)]
+pub mod stream_digest;
 pub mod strict;
 pub mod types;
 pub mod user_secret;

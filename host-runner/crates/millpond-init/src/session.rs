@@ -13,6 +13,7 @@ use std::time::{Duration, Instant};
 use api::client::ssh::TerminalSize;
 use api::container_init::{SessionPoll, SessionReply};
 use api::guest_session::{Frame, GuestCommand, GuestRequest};
+use api::stream_digest::StreamDigest;
 use api::{ApiError, ErrorCode};
 use nix::sys::signal::Signal;
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
@@ -42,6 +43,8 @@ struct Session {
     /// Input that the job is not ready for.
     waiting: Option<Frame>,
     output: Receiver<Frame>,
+    received: StreamDigest,
+    sent: StreamDigest,
     polled_at: Instant,
     /// The job hangs up on its command when this is dropped.
     _client: Arc<()>,
@@ -56,18 +59,37 @@ impl Sessions {
         let ended = || io::Error::other("the session has ended");
         let session = self.0.get_mut(&poll.id).ok_or_else(ended)?;
         session.polled_at = Instant::now();
+
+        // The job never sees a damaged frame, so a push leaves the existing file alone.
+        if let Some(Frame::Stdin(data)) = &input {
+            session.received.update(data);
+        }
+        if let Some(digest) = &poll.input_digest
+            && !session.received.matches(digest)
+        {
+            return Err(io::Error::other(
+                "the input was damaged on its way; send it again",
+            ));
+        }
+
         if let Some(frame) = session.waiting.take().or(input)
             && let Err(TrySendError::Full(frame)) = session.input.try_send(frame)
         {
             session.waiting = Some(frame);
         }
+
         let output = match poll.wants_output.then(|| session.output.try_recv()) {
-            Some(Ok(frame)) => Some(frame.into_base64()?),
+            Some(Ok(frame)) => Some(frame),
             Some(Err(TryRecvError::Disconnected)) => return Err(ended()),
             Some(Err(TryRecvError::Empty)) | None => None,
         };
+        if let Some(Frame::Stdout(data) | Frame::Stderr(data)) = &output {
+            session.sent.update(data);
+        }
+
         Ok(SessionReply {
-            output,
+            output: output.map(Frame::into_base64).transpose()?,
+            output_digest: Some(session.sent.to_string()),
             wants_input: session.waiting.is_none(),
         })
     }
@@ -108,6 +130,8 @@ impl Session {
             input,
             waiting: None,
             output,
+            received: StreamDigest::default(),
+            sent: StreamDigest::default(),
             polled_at: Instant::now(),
             _client: client,
         })
@@ -240,4 +264,38 @@ fn receive_all(input: &Receiver<Frame>, mut stdin: File, is_terminal: bool) -> i
     // The client is gone. The command must get the hangup before it could take its input for complete.
     thread::sleep(HANGUP_TIMEOUT * 2);
     Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use api::container_init::InitConfig;
+
+    use super::*;
+
+    #[test]
+    fn input_after_a_lost_frame_is_refused() {
+        let container = Container::new(InitConfig {
+            hostname: String::new(),
+            image_digest: String::new(),
+            disk_count: 0,
+            settings: api::ContainerSettings::default(),
+        });
+        let mut sessions = Sessions::default();
+        let mut send = |frame: Frame, so_far: Option<&str>| {
+            let poll = SessionPoll {
+                id: 1,
+                input: Some(frame.into_base64().unwrap()),
+                input_digest: so_far.map(|text| StreamDigest::of(text.as_bytes()).to_string()),
+                wants_output: false,
+            };
+            sessions.poll(container, &poll)
+        };
+
+        send(Frame::Request(GuestRequest::Exec(GuestCommand::default())), None).unwrap();
+        send(Frame::Stdin("a".into()), None).unwrap();
+        send(Frame::Stdin("b".into()), Some("ab")).unwrap();
+
+        let error = send(Frame::Stdin("d".into()), Some("abcd")).unwrap_err();
+        assert!(error.to_string().contains("damaged"), "{error}");
+    }
 }

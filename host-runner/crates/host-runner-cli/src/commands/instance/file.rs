@@ -21,8 +21,9 @@ use crate::sys::fs::file_error;
 
 const SEPARATORS: [char; 2] = ['/', '\\'];
 /// By default, GNU tar would replace a link such as /lib with a directory, and change the modes of existing ones.
+/// tar may exit before the end of its input, where the host verifies it, so `cat` waits for that.
 const UNPACK_SCRIPT: &str = r#"tar --version 2>&1 | grep -q GNU && keep='--keep-directory-symlink --no-overwrite-dir'
-mkdir -p "$1" && tar -xof - -C "$1" $keep && sync"#;
+mkdir -p "$1" && tar -xof - -C "$1" $keep && cat >/dev/null && sync"#;
 const ERROR_BYTES_MAX: usize = 16 * 1024;
 /// Input from a pipe is often a secret.
 const STDIN_MODE: u16 = 0o600;

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use api::container_init::{self as protocol, LOG_BYTES_MAX, LogChunk, SessionPoll, SessionReply};
 use api::guest_session::{Frame, GuestRequest};
+use api::stream_digest::StreamDigest;
 use api::{ContainerStatus, GUEST_STATUS_CHARS_MAX};
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
@@ -76,21 +77,41 @@ impl GuestAgent {
         output: &Sender<Frame>,
     ) -> Result<u8, GuestAgentError> {
         let (mut next, mut delay) = (Some(Frame::Request(request)), Duration::ZERO);
+        let mut sent = StreamDigest::default();
+        let mut received = StreamDigest::default();
+
         loop {
+            if let Some(Frame::Stdin(data)) = &next {
+                sent.update(data);
+            }
             // Polls continue while the client does not read, which keeps the session alive.
             let poll = SessionPoll {
                 id,
                 input: next.take().map(Frame::into_base64).transpose()?,
+                input_digest: Some(sent.to_string()),
                 wants_output: output.capacity() > 0,
             };
             let reply: SessionReply = self.call_for(protocol::SESSION, json!(poll)).await?;
-            match reply.output.as_deref().map(Frame::from_base64) {
+
+            let frame = reply.output.as_deref().map(Frame::from_base64);
+            if let Some(Ok(Frame::Stdout(data) | Frame::Stderr(data))) = &frame {
+                received.update(data);
+            }
+            if reply
+                .output_digest
+                .is_some_and(|digest| !received.matches(&digest))
+            {
+                return Err(GuestAgentError::DamagedOutput);
+            }
+
+            match frame {
                 None => {}
                 Some(Ok(frame @ (Frame::Stdout(_) | Frame::Stderr(_)))) => output.send(frame).await?,
                 Some(Ok(Frame::Exit(status))) => return Ok(status),
                 Some(Ok(Frame::Error(error))) => return Err(refusal(error.message.as_bytes())),
                 Some(_) => return Err(GuestAgentError::BadResponse),
             }
+
             let is_idle = poll.input.is_none() && reply.output.is_none();
             delay = if is_idle {
                 (delay * 3 / 2).min(POLL_INTERVAL_MAX)

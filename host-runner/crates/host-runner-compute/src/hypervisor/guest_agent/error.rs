@@ -25,6 +25,16 @@ pub enum GuestAgentError {
     BadResponse,
     #[error("output was lost, because /dev/shm in the guest is full")]
     OutOfMemory,
+    #[error(
+        "the input was damaged on its way into the guest; check what it has changed there, and send it over SSH"
+    )]
+    DamagedInput,
+    #[error("the output was damaged on its way from the guest; discard it, and fetch it over SSH")]
+    DamagedOutput,
+    #[error(
+        "the copy differs from {path} in the guest; stop the program that changes the file, and copy it again"
+    )]
+    CopyDiffers { path: String },
     #[error("the instance already has {limit} sessions; close one of them")]
     TooManySessions { limit: usize },
     #[error("cannot run the command: {0}")]
@@ -39,9 +49,12 @@ impl From<GuestAgentError> for ApiError {
             GuestAgentError::NoChannel => "no_channel",
             GuestAgentError::NotResponding | GuestAgentError::Disconnected => "not_responding",
             GuestAgentError::Disabled { .. } => "disabled",
-            GuestAgentError::Refused(_) | GuestAgentError::BadResponse | GuestAgentError::OutOfMemory => {
-                "refused"
-            }
+            GuestAgentError::Refused(_)
+            | GuestAgentError::BadResponse
+            | GuestAgentError::OutOfMemory
+            | GuestAgentError::DamagedInput
+            | GuestAgentError::DamagedOutput
+            | GuestAgentError::CopyDiffers { .. } => "refused",
             GuestAgentError::TooManySessions { .. } => "busy",
             GuestAgentError::InvalidRequest(_) => {
                 return Self::new(ErrorCode::MalformedRequest, error.to_string());

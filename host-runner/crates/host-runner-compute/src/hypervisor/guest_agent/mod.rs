@@ -14,6 +14,7 @@ mod relay;
 mod session;
 #[cfg(test)]
 mod tests;
+mod verification;
 
 pub use self::connection::GuestAgent;
 pub use self::error::GuestAgentError;

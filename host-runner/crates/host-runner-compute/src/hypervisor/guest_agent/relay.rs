@@ -3,10 +3,13 @@
 //! `relay.sh` runs the command, and passes each stream through a regular file, one chunk at a time. FIFOs cannot
 //! carry the data, because the guest agent discards what it has read when a read would block.
 //!
+//! The data passes through the guest's own `head` and `dd`, so each stream ends with a comparison of digests.
+//!
 //! ```text
 //! events    guest to host: `stdout` or `stderr` (that file has a chunk), `stdin` (send more), `exit STATUS`,
-//!           `end` (of one output), `full` (output was lost)
-//! control   host to guest: `stdout` or `stderr` (send more), `stdin SIZE`, `resize ROWS COLUMNS`, `renew`, `close`
+//!           `end stdout DIGEST`, `end stderr DIGEST`, `full` (output was lost), `damaged` (the input differs)
+//! control   host to guest: `stdout` or `stderr` (send more), `stdin SIZE`, `end DIGEST` (of the input),
+//!           `resize ROWS COLUMNS`, `renew`, `close`
 //! ```
 
 use std::convert::Infallible;
@@ -15,6 +18,7 @@ use std::time::Duration;
 
 use api::client::ssh::shell_quote;
 use api::guest_session::{Frame, GuestCommand, PAYLOAD_BYTES_MAX};
+use api::stream_digest::StreamDigest;
 use bytes::Bytes;
 use tokio::sync::{Notify, mpsc};
 use tokio::time::{sleep, timeout};
@@ -29,7 +33,25 @@ const START_TIMEOUT: Duration = Duration::from_secs(60);
 pub(super) const POLL_INTERVAL_MIN: Duration = Duration::from_millis(1);
 pub(super) const POLL_INTERVAL_MAX: Duration = Duration::from_millis(200);
 /// Each stream has at most one event pending.
-const EVENT_BYTES_MAX: usize = 64;
+const EVENT_BYTES_MAX: usize = 256;
+
+/// The directory of one relay in the guest.
+pub(super) struct RelayDir(String);
+
+impl RelayDir {
+    pub(super) fn random() -> Self {
+        // In memory, so that commands work while the guest's disk is full or read-only.
+        Self(format!(
+            "/dev/shm/millpond-session-{:016x}",
+            rand::random::<u64>()
+        ))
+    }
+
+    /// Returns the path of the file that has the digest of the input, once that has ended.
+    pub(super) fn input_digest_path(&self) -> String {
+        format!("{}/stdin.expected", self.0)
+    }
+}
 
 /// A command that runs under `relay.sh`.
 pub(super) struct Relay<'a> {
@@ -48,10 +70,9 @@ impl<'a> Relay<'a> {
     /// Starts the command. Returns `None` if the guest cannot run the relay, as on Windows.
     pub(super) async fn start(
         agent: &'a GuestAgent,
+        RelayDir(dir): RelayDir,
         command: &GuestCommand,
     ) -> Result<Option<Self>, GuestAgentError> {
-        // In memory, so that commands work while the guest's disk is full or read-only.
-        let dir = format!("/dev/shm/millpond-session-{:016x}", rand::random::<u64>());
         let pid = match agent
             .spawn("setsid", &["/bin/sh", "-s"], &script(&dir, command))
             .await
@@ -102,7 +123,11 @@ impl<'a> Relay<'a> {
         // After any other error the guest may have rebooted, and given these handles to another session.
         if matches!(
             result,
-            Ok(_) | Err(GuestAgentError::ClientGone | GuestAgentError::OutOfMemory)
+            Ok(_)
+                | Err(GuestAgentError::ClientGone
+                    | GuestAgentError::OutOfMemory
+                    | GuestAgentError::DamagedInput
+                    | GuestAgentError::DamagedOutput)
         ) && let Err(error) = within(START_TIMEOUT, self.close()).await
         {
             tracing::debug!(%error, "cannot clean up after a guest session");
@@ -113,6 +138,9 @@ impl<'a> Relay<'a> {
     async fn relay_output(&self, output: &mpsc::Sender<Frame>) -> Result<u8, GuestAgentError> {
         let (mut events, mut delay) = (Vec::new(), POLL_INTERVAL_MIN);
         let (mut status, mut open_outputs) = (None, 2_u8);
+        let mut stdout = StreamDigest::default();
+        let mut stderr = StreamDigest::default();
+
         while events.len() < EVENT_BYTES_MAX {
             if let (Some(status), 0) = (status, open_outputs) {
                 return Ok(status);
@@ -122,27 +150,38 @@ impl<'a> Relay<'a> {
                 Err(_) => (delay * 3 / 2).min(POLL_INTERVAL_MAX),
             };
             events.extend(self.agent.read(self.events, EVENT_BYTES_MAX).await?);
+
             while let Some(end) = events.iter().position(|byte| *byte == b'\n') {
                 delay = POLL_INTERVAL_MIN;
                 let event: Vec<u8> = events.drain(..=end).collect();
-                match String::from_utf8_lossy(&event).trim_end() {
-                    "stdout" => {
-                        output
-                            .send(Frame::Stdout(self.take_chunk(self.stdout, "stdout").await?))
-                            .await?;
+                let event = String::from_utf8_lossy(&event);
+                match *event.split_whitespace().collect::<Vec<_>>() {
+                    ["stdout"] => {
+                        let chunk = self.take_chunk(self.stdout, "stdout").await?;
+                        stdout.update(&chunk);
+                        output.send(Frame::Stdout(chunk)).await?;
                     }
-                    "stderr" => {
-                        output
-                            .send(Frame::Stderr(self.take_chunk(self.stderr, "stderr").await?))
-                            .await?;
+                    ["stderr"] => {
+                        let chunk = self.take_chunk(self.stderr, "stderr").await?;
+                        stderr.update(&chunk);
+                        output.send(Frame::Stderr(chunk)).await?;
                     }
-                    "stdin" => self.input_consumed.notify_one(),
-                    "end" => open_outputs = open_outputs.saturating_sub(1),
-                    "full" => return Err(GuestAgentError::OutOfMemory),
-                    other => {
-                        let number = other.strip_prefix("exit ").and_then(|number| number.parse().ok());
-                        status = Some(number.ok_or(GuestAgentError::BadResponse)?);
+                    ["stdin"] => self.input_consumed.notify_one(),
+                    ["end", stream, digest] => {
+                        let received = if stream == "stdout" { &stdout } else { &stderr };
+                        if !received.matches(digest) {
+                            return Err(GuestAgentError::DamagedOutput);
+                        }
+                        open_outputs = open_outputs.saturating_sub(1);
                     }
+                    ["exit", number] => {
+                        status = Some(number.parse().map_err(|_| GuestAgentError::BadResponse)?);
+                    }
+                    // A command that exits before the end of its input cuts that off.
+                    ["damaged"] if status.is_some() => {}
+                    ["damaged"] => return Err(GuestAgentError::DamagedInput),
+                    ["full"] => return Err(GuestAgentError::OutOfMemory),
+                    _ => return Err(GuestAgentError::BadResponse),
                 }
             }
         }
@@ -158,10 +197,12 @@ impl<'a> Relay<'a> {
     }
 
     async fn relay_input(&self, input: &mut mpsc::Receiver<Frame>) -> Result<Infallible, GuestAgentError> {
+        let mut sent = StreamDigest::default();
         loop {
             match input.recv().await.ok_or(GuestAgentError::ClientGone)? {
-                Frame::Stdin(data) if data.is_empty() => self.tell("stdin 0").await?,
+                Frame::Stdin(data) if data.is_empty() => self.tell(&format!("end {sent}")).await?,
                 Frame::Stdin(data) => {
+                    sent.update(&data);
                     self.agent.rewind(self.stdin).await?;
                     self.agent.write(self.stdin, &data).await?;
                     self.tell(&format!("stdin {}", data.len())).await?;

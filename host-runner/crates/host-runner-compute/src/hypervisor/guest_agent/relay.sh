@@ -7,19 +7,42 @@ report() {
   echo "$1" >&7 || echo close >&3
 }
 
+# Passes the stream $1 through, and leaves its digest in $digest. The reader sees no end until the caller exits.
+measure() {
+  sha256sum <"$1.copy" >"$1.sha256" &
+  tee "$1.copy" && wait $! && read -r digest _ <"$1.sha256"
+}
+
 relay_output() {
+  measure "$1" <"$1.pipe" | send_chunks "$@"
+}
+
+send_chunks() {
   while dd bs=65536 count=1 of="$1"; do
-    [ -s "$1" ] || { report end && return; }
+    if [ ! -s "$1" ]; then
+      read -r digest _ <"$1.sha256" || break
+      report "end $1 $digest"
+      return
+    fi
     report "$1"
     read -r _ <&"$2"
-  done <"$1.pipe"
+  done
   report full
 }
 
-relay_input() {
+receive_chunks() {
   while read -r size <&4 && [ "$size" != 0 ]; do
-    head -c "$size" stdin && report stdin
+    # If `head` uses splice(2), as that of uutils does, the pipe refers to the file's pages until they are read.
+    # Emptying the file detaches them, so that the next chunk cannot overwrite this one.
+    head -c "$size" stdin && true >stdin && report stdin
   done
+}
+
+verify_input() {
+  measure stdin && read -r expected <stdin.expected && [ "$digest" = "$expected" ] && return
+  report damaged
+  # The command must get the hangup before it could take its input for complete.
+  while :; do sleep "$lease_s"; done
 }
 
 # After a migration or a crash of the host, nobody else would end the session.
@@ -32,6 +55,7 @@ obey_host() {
   while read -r message first second <&3; do
     case $message in
     stdin) echo "$first" >&4 ;;
+    end) echo "$first" >stdin.expected; echo 0 >&4 ;;
     stdout) echo >&5 ;;
     stderr) echo >&6 ;;
     resize) echo "rows $first cols $second" >size && stty -F "$(cat tty)" rows "$first" cols "$second" ;;
@@ -73,9 +97,14 @@ run_command() {
 }
 
 main() {
+  for program in dd head sha256sum tee; do
+    command -v $program >/dev/null || { echo "$program is missing; install coreutils" >&2 && exit 127; }
+  done
+
   umask 077
   mkdir "$dir" && cd "$dir" || exit
   mkfifo control stdin.next stdout.pipe stdout.next stderr.pipe stderr.next || exit
+  mkfifo stdin.copy stdout.copy stderr.copy || exit
   touch stdin stdout stderr || exit
   # The host waits for `events`, so that comes last.
   exec 3<>control 4<>stdin.next 5<>stdout.next 6<>stderr.next 7>>events </dev/null >/dev/null 2>&1
@@ -84,7 +113,7 @@ main() {
   expire_lease &
   obey_host &
   # In the background, the command would ignore Ctrl-C. With a FIFO as its input, it could block on opening /dev/stdin.
-  relay_input | {
+  receive_chunks | verify_input | {
     (exec >stdout.pipe 2>stderr.pipe 3>&- 4>&- 5>&- 6>&- 7>&- && run_command)
     report "exit $?"
   }

@@ -1,11 +1,13 @@
 //! The host's side of a [guest session](api::guest_session).
 
+use std::path::Path;
 use std::time::Duration;
 
 use api::client::BoxedStream;
 use api::guest_session::{
     Frame, FrameCodec, GuestCommand, GuestRequest, KEEPALIVE_INTERVAL, PAYLOAD_BYTES_MAX, is_variable_name,
 };
+use api::stream_digest::StreamDigest;
 use bytes::Bytes;
 use futures::future::BoxFuture;
 use futures::{SinkExt as _, StreamExt as _};
@@ -14,12 +16,15 @@ use tokio::sync::{OwnedSemaphorePermit, mpsc};
 use tokio::time::timeout;
 use tokio_util::codec::Framed;
 
+use super::commands::FileHandle;
 use super::connection::GuestAgent;
 use super::error::GuestAgentError;
-use super::relay::Relay;
+use super::relay::{Relay, RelayDir};
 
 /// Time for the client to send its request, and to disconnect after the last frame.
 const CLIENT_TIMEOUT: Duration = Duration::from_secs(30);
+/// The files below these directories are generated anew for each reader.
+const GENERATED_DIRS: [&str; 2] = ["/proc", "/sys"];
 
 /// A session that has been admitted, and whose guest agent has responded.
 #[derive(Debug)]
@@ -106,6 +111,8 @@ impl Job<'_> {
                 .run_container_session(request, &mut self.input, &self.output)
                 .await;
         }
+
+        let dir = RelayDir::random();
         let command = match &request {
             GuestRequest::Pull { path } => return self.pull(path).await,
             GuestRequest::Push { path, mode } => GuestCommand::new(&[
@@ -115,11 +122,12 @@ impl Job<'_> {
                 "push",
                 path,
                 &format!("{mode:o}"),
+                &dir.input_digest_path(),
             ]),
             GuestRequest::Exec(command) => command.clone(),
         };
         check_command(&command).map_err(GuestAgentError::InvalidRequest)?;
-        match (Relay::start(self.agent, &command).await?, &request) {
+        match (Relay::start(self.agent, dir, &command).await?, &request) {
             (Some(relay), _) => relay.run(&mut self.input, &self.output).await,
             // On Unix, the guest agent would create a file that everyone can write.
             (None, GuestRequest::Push { path, .. }) if path.starts_with('/') => {
@@ -134,45 +142,70 @@ impl Job<'_> {
 
     async fn pull(&self, path: &str) -> Result<u8, GuestAgentError> {
         let file = self.agent.open(path, "rb").await?;
-        let mut position = 0;
+        // A pipe has no position.
+        let is_seekable = self.agent.position(file).await.is_ok();
+
+        let sent = self.send_file(file, is_seekable).await;
+        // After a reboot, the handle may be that of another session.
+        if !matches!(sent, Err(GuestAgentError::Disconnected)) {
+            self.agent.close(file).await?;
+        }
+        let sent = sent?;
+
+        let is_generated = GENERATED_DIRS.iter().any(|dir| Path::new(path).starts_with(dir));
+        if is_seekable && !is_generated {
+            self.verify_copy(path, &sent).await?;
+        }
+        Ok(0)
+    }
+
+    async fn send_file(&self, file: FileHandle, is_seekable: bool) -> Result<StreamDigest, GuestAgentError> {
+        let mut sent = StreamDigest::default();
         loop {
-            let chunk = self.agent.read(file, PAYLOAD_BYTES_MAX).await;
-            let sent = async {
-                self.send(Frame::Stdout, chunk.as_ref().map_err(Clone::clone)?)
-                    .await
+            let chunk = self.agent.read(file, PAYLOAD_BYTES_MAX).await?;
+            if chunk.is_empty() {
+                return Ok(sent);
             }
-            .await;
-            let length = chunk.map_or(0, |chunk| chunk.len() as u64);
-            position += length;
-            // While a client stalls, the guest can reboot and give the handle to another file. A pipe has no position.
-            if length == PAYLOAD_BYTES_MAX as u64
-                && self
-                    .agent
-                    .position(file)
-                    .await
-                    .is_ok_and(|actual| actual != position)
-            {
+            sent.update(&chunk);
+            self.send(Frame::Stdout, &chunk).await?;
+
+            // While a client stalls, the guest can reboot and give the handle to another file.
+            let may_have_more = chunk.len() == PAYLOAD_BYTES_MAX;
+            if is_seekable && may_have_more && self.agent.position(file).await? != sent.length() {
                 return Err(GuestAgentError::Disconnected);
-            }
-            if length == 0 || sent.is_err() {
-                return sent.and(self.agent.close(file).await).map(|()| 0);
             }
         }
     }
 
     async fn push_in_place(&mut self, path: &str) -> Result<u8, GuestAgentError> {
         let file = self.agent.open(path, "wb").await?;
+
+        let mut written = StreamDigest::default();
         let copy = async {
             loop {
-                match self.input.recv().await {
-                    Some(Frame::Stdin(data)) if data.is_empty() => return Ok(()),
-                    Some(Frame::Stdin(data)) => self.agent.write(file, &data).await?,
-                    _ => return Err(GuestAgentError::ClientGone),
+                let Some(Frame::Stdin(data)) = self.input.recv().await else {
+                    return Err(GuestAgentError::ClientGone);
+                };
+                if data.is_empty() {
+                    return Ok(());
                 }
+                written.update(&data);
+                self.agent.write(file, &data).await?;
             }
         };
         let copied = copy.await;
-        copied.and(self.agent.close(file).await).map(|()| 0)
+        copied.and(self.agent.close(file).await)?;
+
+        self.verify_copy(path, &written).await?;
+        Ok(0)
+    }
+
+    /// The time that this takes depends on the file, so only the client limits it.
+    async fn verify_copy(&self, path: &str, copied: &StreamDigest) -> Result<(), GuestAgentError> {
+        tokio::select! {
+            result = self.agent.verify_copy(path, copied) => result,
+            () = self.output.closed() => Err(GuestAgentError::ClientGone),
+        }
     }
 
     /// Runs a command without input, and sends its output after it has exited.

@@ -9,13 +9,15 @@ use api::ApiError;
 use api::client::BoxedStream;
 use api::client::ssh::TerminalSize;
 use api::guest_session::{self, Frame, FrameCodec, GuestCommand, GuestRequest, input_frames};
+use api::stream_digest::StreamDigest;
 use futures::{SinkExt as _, StreamExt as _};
+use serde_json::json;
 use tokio::io::{AsyncBufReadExt as _, AsyncWriteExt as _, BufReader};
 use tokio::process::{Child, Command};
 use tokio_util::codec::Framed;
 
 use super::connection::SESSIONS_MAX;
-use super::relay::Relay;
+use super::relay::{Relay, RelayDir};
 use super::{GuestAgent, GuestAgentError, GuestSession};
 
 const TIMEOUT: Duration = Duration::from_secs(60);
@@ -49,6 +51,7 @@ impl TestGuest {
             "-b",
             blocked,
         ]);
+        let path = format!("{}:{path}", dir.path().display());
         command.current_dir(dir.path()).env_clear().env("PATH", path);
         let process = command.kill_on_drop(true).spawn().unwrap();
         let socket = dir.path().join("socket");
@@ -59,6 +62,17 @@ impl TestGuest {
 
     fn path(&self, name: &str) -> String {
         self.dir.path().join(name).display().to_string()
+    }
+
+    /// Puts a script in the place of one of the guest's programs.
+    fn replace_program(&self, name: &str, script: &str) {
+        fs::write(self.path(name), script).unwrap();
+        fs::set_permissions(self.path(name), fs::Permissions::from_mode(0o755)).unwrap();
+    }
+
+    /// Makes a program change its output, but not the length of that.
+    fn corrupt_program(&self, name: &str) {
+        self.replace_program(name, &format!("#!/bin/sh\n/usr/bin/{name} \"$@\" | tr a b"));
     }
 
     async fn connect(&self) -> BoxedStream {
@@ -231,15 +245,8 @@ async fn terminal_follows_resize_and_ctrl_c() {
 
 #[tokio::test]
 async fn resize_before_the_terminal_exists_is_not_lost() {
-    let tools = tempfile::tempdir().unwrap();
-    let slow_script = tools.path().join("script");
-    fs::write(&slow_script, "#!/bin/sh\nread -r _; exec /usr/bin/script \"$@\"").unwrap();
-    fs::set_permissions(slow_script, fs::Permissions::from_mode(0o755)).unwrap();
-    let guest = TestGuest::start(
-        &format!("{}:{LINUX_PATH}", tools.path().display()),
-        "guest-fsfreeze-freeze",
-    )
-    .await;
+    let guest = TestGuest::linux().await;
+    guest.replace_program("script", "#!/bin/sh\nread -r _; exec /usr/bin/script \"$@\"");
     let command = GuestCommand {
         terminal: Some(TerminalSize::default()),
         ..shell("stty size")
@@ -278,7 +285,12 @@ async fn lease_ends_only_the_command_whose_host_is_gone() {
     attended.read_until("ready").await;
     let marker = guest.path("hung-up");
     let abandoned = shell(&format!("trap 'touch {marker}' HUP; sleep 600 & wait"));
-    assert!(Relay::start(&guest.agent, &abandoned).await.unwrap().is_some());
+    assert!(
+        Relay::start(&guest.agent, RelayDir::random(), &abandoned)
+            .await
+            .unwrap()
+            .is_some()
+    );
     eventually(|| Path::new(&marker).exists()).await;
     attended.send(Frame::Stdin("still here\n".into())).await;
     attended.read_until("still here\n[exit 0]").await;
@@ -323,6 +335,125 @@ async fn push_replaces_a_file_only_when_it_is_complete() {
             .await
             .unwrap_err();
         assert!(error.message.contains(cause), "{error}");
+    }
+}
+
+#[tokio::test]
+async fn input_survives_a_head_that_splices_and_a_reader_that_lags() {
+    const SPLICING_HEAD: &str = "#!/usr/bin/python3
+import os, sys
+left, file = int(sys.argv[2]), os.open(sys.argv[3], os.O_RDONLY)
+while left:
+    left -= os.splice(file, 1, left)";
+    let guest = TestGuest::linux().await;
+    guest.replace_program("head", SPLICING_HEAD);
+
+    let data = binary_data(600_000);
+    let slow_reader = shell("for _ in $(seq 20); do sleep 0.1; dd bs=16384 count=1 status=none; done; cat");
+    let (status, echoed, _) = guest.run(GuestRequest::Exec(slow_reader), &data).await.unwrap();
+    assert!(status == 0 && echoed == data);
+}
+
+#[tokio::test]
+async fn command_never_sees_the_end_of_damaged_input() {
+    let guest = TestGuest::linux().await;
+    guest.corrupt_program("head");
+
+    let command = shell(&format!("cat && touch {}", guest.path("committed")));
+    let result = guest.run(GuestRequest::Exec(command), b"data").await;
+
+    assert_eq!(result, Err(GuestAgentError::DamagedInput.into()));
+    assert!(!Path::new(&guest.path("committed")).exists());
+    assert_eq!(guest.open_session_files(), [] as [PathBuf; 0]);
+}
+
+#[tokio::test]
+async fn damaged_output_is_an_error() {
+    let guest = TestGuest::linux().await;
+    guest.replace_program("dd", "#!/bin/sh\nexec /usr/bin/dd conv=ucase \"$@\"");
+
+    for script in ["echo data", "echo data >&2"] {
+        let result = guest.run(GuestRequest::Exec(shell(script)), b"").await;
+        assert_eq!(result, Err(GuestAgentError::DamagedOutput.into()));
+    }
+}
+
+#[tokio::test]
+async fn damaged_push_keeps_the_existing_file() {
+    for program in ["head", "tee", "cat"] {
+        let guest = TestGuest::linux().await;
+        guest.corrupt_program(program);
+        let path = guest.path("file");
+        fs::write(&path, "before").unwrap();
+
+        let result = guest.run(GuestRequest::Push { path, mode: 0o600 }, b"data").await;
+
+        assert!(!matches!(result, Ok((0, ..))), "{program}");
+        assert_eq!(fs::read(guest.path("file")).unwrap(), b"before", "{program}");
+    }
+}
+
+#[tokio::test]
+async fn pull_fails_if_the_file_is_rewritten_meanwhile() {
+    for blocked in ["guest-fsfreeze-freeze", "guest-exec"] {
+        let guest = TestGuest::start(LINUX_PATH, blocked).await;
+        let path = guest.path("file");
+        // More than the session buffers, so that the host waits for the client.
+        fs::write(&path, vec![b'a'; 2 << 20]).unwrap();
+
+        let mut client = guest.interact(GuestRequest::Pull { path: path.clone() }).await;
+        client.read_until("a").await;
+        fs::write(&path, vec![b'b'; 2 << 20]).unwrap();
+
+        let last = loop {
+            match client.0.next().await.unwrap().unwrap() {
+                Frame::Stdout(_) => {}
+                last => break last,
+            }
+        };
+        assert_eq!(last, Frame::Error(GuestAgentError::CopyDiffers { path }.into()));
+    }
+}
+
+#[tokio::test]
+async fn growing_and_generated_files_can_be_pulled() {
+    for blocked in ["guest-fsfreeze-freeze", "guest-exec"] {
+        let guest = TestGuest::start(LINUX_PATH, blocked).await;
+        fs::write(guest.path("log"), "copied, and appended").unwrap();
+        let copied = StreamDigest::of(b"copied");
+        assert_eq!(guest.agent.verify_copy(&guest.path("log"), &copied).await, Ok(()));
+
+        let path = "/proc/sys/kernel/random/uuid".to_owned();
+        assert_eq!(guest.run(GuestRequest::Pull { path }, b"").await.unwrap().0, 0);
+    }
+}
+
+#[tokio::test]
+async fn output_of_a_container_is_verified_unless_its_init_is_older() {
+    for (digest, expected) in [
+        (None, Ok(0)),
+        (Some(StreamDigest::default()), Ok(0)),
+        (
+            Some(StreamDigest::of(b"a lost frame")),
+            Err(GuestAgentError::DamagedOutput),
+        ),
+    ] {
+        let mut reply = json!({"output": Frame::Exit(0).into_base64().unwrap(), "wants_input": true});
+        if let Some(digest) = digest {
+            reply["output_digest"] = digest.to_string().into();
+        }
+        let reply = json!({"return": reply}).to_string();
+
+        let dir = tempfile::tempdir().unwrap();
+        let socket = dir.path().join("socket");
+        let listener = tokio::net::UnixListener::bind(&socket).unwrap();
+        let agent = GuestAgent::at(&socket);
+        let (output, mut input) = tokio::sync::mpsc::channel(1);
+        let (result, _) = tokio::join!(
+            agent.run_container_session(GuestRequest::Exec(shell("true")), &mut input, &output),
+            fake_agent(listener, vec![&reply, r#"{"return": {}}"#])
+        );
+        assert_eq!(result, expected);
     }
 }
 
