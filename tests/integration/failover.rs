@@ -352,6 +352,7 @@ async fn wait_for_unreachable_alert(hosts: &[&AgentHost], description: &str, exp
         .unwrap_or_else(|err| panic!("{err}\n{}", hosts[0].agent.log()));
 }
 
+#[cfg(test)]
 mod long {
     use super::*;
 
@@ -462,7 +463,7 @@ mod long {
     }
 
     #[tokio::test(flavor = "multi_thread")]
-    async fn host_removed_while_off_does_not_take_the_virtual_ip() {
+    async fn host_removed_while_off_serves_neither_the_virtual_ip_nor_the_console() {
         let (mut atlas, borea) = (AgentHost::new(), AgentHost::new());
         let switch = TestHost::new().expect("switch is created");
         switch
@@ -470,6 +471,9 @@ mod long {
             .expect("hosts are connected to the switch");
         form_cluster(&[&atlas, &borea]).await;
         let removed_id = wait_for_peers(&atlas, 1).await.id;
+        let settings = serde_json::from_str("{}").expect("all settings have defaults");
+        let enabled = atlas.client.enable_web_console(&atlas.context, &settings).await;
+        enabled.expect("web console is enabled");
         set_virtual_ip(&borea).await;
         borea.create_with_open_port("web-1", None, true).await;
         wait_for_pages(&switch, &[("web-1", 80)]).await;
@@ -509,19 +513,42 @@ mod long {
         );
         borea.exec("nft", &[&drop_three_arp_probes]);
 
+        // The member's agent does not answer, so only the address in use holds the host back.
+        let mute = r#"table inet mute { chain input { type filter hook input priority 0; iifname "pond-link" drop; }; }"#;
+        borea.exec("nft", &[mute]);
         let restarted = atlas.agent.restart(support::ExecTarget::TestHost(&atlas.netns));
         restarted.expect("agent restarts");
-        let status = wait_until_async(
-            "the removed host takes the virtual IP or reports a conflict",
-            CLUSTER_TIMEOUT,
-            async || {
-                let state = atlas.info().await.pool_address;
-                state.filter(|state| state.is_here || state.trouble.is_some())
-            },
-        );
-        let status = status.await.expect("virtual IP state is reported");
-        assert!(!status.is_here, "{status:?}");
+        watch_removed_host(&atlas, "no other host", Duration::ZERO).await;
+
+        borea.exec("nft", &["delete table inet mute"]);
+        watch_removed_host(&atlas, "was removed", Duration::from_secs(60)).await;
         wait_for_pages(&switch, &[("web-1", 80)]).await;
+
+        // After the next boot, nobody tells it again.
+        set_link_state(&borea, "down");
+        atlas.netns.cut_power().expect("host powers off");
+        let restarted = atlas.agent.restart(support::ExecTarget::TestHost(&atlas.netns));
+        restarted.expect("agent restarts");
+        watch_removed_host(&atlas, "was removed", Duration::ZERO).await;
+    }
+
+    /// Checks that a host has neither the virtual IP nor a web console, for at least `period` and until it gives
+    /// `reason` for both.
+    async fn watch_removed_host(host: &AgentHost, reason: &str, period: Duration) {
+        let started = Instant::now();
+        let watch = wait_until_async(reason, period + CLUSTER_TIMEOUT, async || {
+            let console = host
+                .client
+                .web_console(&host.context)
+                .await
+                .expect("console is reported");
+            let address = host.info().await.pool_address?;
+            assert!(!address.is_here && !console.is_running, "{address:?} {console:?}");
+
+            let is_explained = address.trouble?.contains(reason) && console.problem?.contains(reason);
+            (is_explained && started.elapsed() >= period).then_some(())
+        });
+        watch.await.expect("the host gives the reason");
     }
 
     #[tokio::test(flavor = "multi_thread")]

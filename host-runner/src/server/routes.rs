@@ -296,7 +296,8 @@ pub fn for_members() -> Vec<Route> {
     routes
 }
 
-/// Returns the routes for hosts that the pool has removed. They learn only which instances they have lost.
+/// Returns the routes for hosts that the pool has removed. They learn only which instances they have lost and,
+/// from the absence of `GET_PEER_ANNOUNCEMENT`, that they were removed.
 pub fn for_removed_hosts() -> Vec<Route> {
     routes! {
         LIST_OWNERSHIP_CLAIMS => ownership::list_claims,

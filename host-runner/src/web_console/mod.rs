@@ -19,8 +19,9 @@ use tokio_util::sync::CancellationToken;
 
 use self::process::ServerProcess;
 use crate::cluster::certificates::PoolCertificate;
-use crate::cluster::mesh::ClusterNetwork;
+use crate::cluster::mesh::{ClusterNetwork, PoolStanding};
 use crate::cluster::records::WEB_CONSOLE_SETTINGS;
+use crate::scheduler::auto_balance::address_conflict::is_held_elsewhere;
 use crate::sys::paths::AgentPaths;
 use crate::sys::periodic::Periodic;
 use crate::sys::steady_clock::trusted_now;
@@ -150,6 +151,16 @@ impl WebConsole {
                 self.set_state(Ok(false));
                 continue;
             };
+
+            let permission = self.may_serve(started.is_some()).await;
+            if permission != Ok(true) {
+                if started.take().is_some() {
+                    server.stop().await;
+                }
+                self.set_state(permission);
+                continue;
+            }
+
             let port = settings.port;
             if started.is_some()
                 && tokio::net::TcpStream::connect((Ipv4Addr::LOCALHOST, port))
@@ -173,6 +184,25 @@ impl WebConsole {
         }
     }
 
+    /// Returns whether this host may serve the console yet, or why it must not. A removed host has the users and
+    /// credentials of its last day in the pool, and would admit people who have lost their access since.
+    async fn may_serve(&self, is_serving: bool) -> Result<bool, String> {
+        match (self.mesh.standing(), self.virtual_ip()) {
+            (PoolStanding::Removed(removal), _) => Err(removal.to_string()),
+            _ if is_serving => Ok(true),
+            (PoolStanding::Pending, _) => Ok(false),
+            // The pool goes on without this host, perhaps on hosts that have never known it.
+            (PoolStanding::Unconfirmed, Some(address)) if is_held_elsewhere(address).await => Err(format!(
+                "no other host confirms that this one is still in the pool; use the console at {address}"
+            )),
+            (PoolStanding::Unconfirmed | PoolStanding::Member, _) => Ok(true),
+        }
+    }
+
+    fn virtual_ip(&self) -> Option<Ipv4Addr> {
+        self.mesh.host_info().current().pool.as_ref()?.upkeep?.address
+    }
+
     fn set_state(&self, state: Result<bool, String>) {
         if self.state.send_replace(state.clone()) != state
             && let Err(reason) = state
@@ -183,18 +213,11 @@ impl WebConsole {
 
     /// Returns the names that stay the same whichever host answers: the domain and the virtual IP.
     fn pool_names(&self, settings: &WebConsoleSettings) -> Vec<String> {
-        let virtual_ip = self
-            .mesh
-            .host_info()
-            .current()
-            .pool
-            .as_ref()
-            .and_then(|pool| pool.upkeep?.address);
         settings
             .domain
             .iter()
             .cloned()
-            .chain(virtual_ip.map(|address| address.to_string()))
+            .chain(self.virtual_ip().map(|address| address.to_string()))
             .collect()
     }
 

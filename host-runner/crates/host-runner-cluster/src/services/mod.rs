@@ -50,7 +50,7 @@ use self::request_metrics::RequestMetrics;
 use self::stacks::roles::pending_dependencies;
 use self::status::service_status;
 use self::virtual_ip::{VirtualIp, interface_addresses, vrrp_config};
-use crate::cluster::mesh::ClusterNetwork;
+use crate::cluster::mesh::{ClusterNetwork, PoolStanding};
 use crate::cluster::records::WEB_CONSOLE_SETTINGS;
 use crate::cluster::service_registry::{ServiceError, ServiceRegistry, tombstone, validate_service};
 use crate::cluster::view::PoolView;
@@ -429,10 +429,13 @@ impl ServiceManager {
                 host_info.id,
             )
         });
-        let mut peers = host_info.links.iter().flat_map(|mesh| &mesh.machines);
-        let is_isolated = peers.all(|peer| peer.state != PeerState::Up);
+        let standing = match self.mesh.standing() {
+            // The pool may have removed this host since it was cut off.
+            PoolStanding::Member if self.mesh.reachable_peers().is_empty() => PoolStanding::Unconfirmed,
+            standing => standing,
+        };
         let candidacy = vrrp.as_ref().filter(|_| balancer_error.is_none());
-        let result = self.virtual_ip.reconcile(candidacy, is_isolated).await;
+        let result = self.virtual_ip.reconcile(candidacy, &standing).await;
         self.host_info
             .set_virtual_ip_status(vrrp.map(|vrrp| VirtualIpStatus {
                 is_here: vrrp.is_held(),

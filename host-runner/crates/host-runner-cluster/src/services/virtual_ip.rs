@@ -14,10 +14,11 @@ use if_addrs::IfAddr;
 use rustix::process::Signal;
 use uuid::Uuid;
 
+use crate::cluster::mesh::PoolStanding;
 use crate::cluster::service_registry::ServiceError;
 use crate::host::{LocalAddress, VIRTUAL_IP_LABEL};
 use crate::hypervisor::cap_log;
-use crate::scheduler::auto_balance::address_conflict::responds_to_arp;
+use crate::scheduler::auto_balance::address_conflict::{is_held_elsewhere, is_held_here};
 use crate::sys::daemon::{Daemon, detached_command, last_log_line};
 use crate::sys::fs::{create_private_dir, file_error};
 use crate::sys::packages::PackagedProgram;
@@ -114,8 +115,7 @@ pub fn vrrp_config(
 impl VrrpConfig {
     /// Returns whether this host currently has the virtual IP.
     pub fn is_held(&self) -> bool {
-        let interfaces = if_addrs::get_if_addrs().unwrap_or_default();
-        interfaces.iter().any(|interface| interface.ip() == self.address)
+        is_held_here(self.address)
     }
 
     /// Renders `keepalived.conf`. The only inputs are numbers and an interface name from the kernel, so
@@ -171,26 +171,44 @@ impl VirtualIp {
 
     /// Runs keepalived with this configuration, or stops it if there is none.
     ///
-    /// `is_isolated` means that no peer is reachable. Such a host may have been removed from the pool while
-    /// it was off and would then receive no VRRP advertisements, so it probes the address before it starts
-    /// keepalived.
+    /// A removed host receives no VRRP advertisements, so its keepalived would always claim the address.
+    /// `standing` therefore decides whether keepalived may start.
     ///
     /// # Errors
-    /// Fails if keepalived cannot be installed or started, or another host has the address.
-    pub async fn reconcile(&self, vrrp: Option<&VrrpConfig>, is_isolated: bool) -> Result<(), ServiceError> {
+    /// Fails if keepalived cannot be installed or started, or this host may not claim the address.
+    pub async fn reconcile(
+        &self,
+        vrrp: Option<&VrrpConfig>,
+        standing: &PoolStanding,
+    ) -> Result<(), ServiceError> {
         let Some(vrrp) = vrrp else {
             self.daemon().stop().await;
             return Ok(());
         };
-        let (path, text) = (self.directory.join("keepalived.conf"), vrrp.render());
+
         let is_running = self.daemon().pid().is_some();
+        match standing {
+            PoolStanding::Removed(removal) => {
+                self.daemon().stop().await;
+                return Err(ServiceError::NotAMember {
+                    reason: removal.to_string(),
+                });
+            }
+            // A restart of the agent does not move the address.
+            _ if is_running => {}
+            PoolStanding::Pending => return Err(ServiceError::MembershipPending),
+            PoolStanding::Unconfirmed if is_held_elsewhere(vrrp.address).await => {
+                return Err(ServiceError::VirtualIpInUse);
+            }
+            PoolStanding::Unconfirmed | PoolStanding::Member => {}
+        }
+
+        let path = self.directory.join("keepalived.conf");
+        let text = vrrp.render();
         if is_running && fs::read_to_string(&path).is_ok_and(|active| active == text) {
             return Ok(());
         }
         let failure = |reason| ServiceError::VirtualIpFailed { reason };
-        if !is_running && is_isolated && !vrrp.is_held() && responds_to_arp(vrrp.address).await {
-            return Err(ServiceError::VirtualIpInUse);
-        }
         KEEPALIVED.ensure_installed().await.map_err(failure)?;
         create_private_dir(&self.directory)?;
         fs::write(&path, text).map_err(file_error("write", &path))?;

@@ -8,6 +8,7 @@
 //! ```text
 //! STATE/link.json              this host's private keys; exists while it is joined
 //! STATE/door.json              keys and configuration of an ingress gateway (not a pool member)
+//! STATE/standing.json          the peers that refuse this host as removed
 //! RUNTIME/neighbours.json      cached remote instances, needed after a restart until peers respond
 //! pond-link                    the WireGuard interface
 //! ```
@@ -25,6 +26,7 @@ mod record_gossip;
 mod register_gossip;
 mod removed_hosts;
 mod same_lan;
+mod standing;
 mod tls;
 mod tombstone_gossip;
 mod virtual_ip_ports;
@@ -52,6 +54,7 @@ use wireguard_uapi::get;
 pub use self::error::ClusterNetworkError;
 pub use self::keys::EtcdCredentials;
 pub use self::peer_api::{PeerIdentity, PeerRouters};
+pub use self::standing::{PoolStanding, RemovedFromPool};
 pub use self::tls::{PinnedCertificates, client_config_from_der, fingerprint};
 
 use self::endpoint_discovery::{EndpointDiscovery, endpoint_candidates, order_endpoints};
@@ -59,6 +62,7 @@ use self::isolated_networks::PeerNetworks;
 use self::keys::{MeshKeys, WireGuardKey, decode_key};
 use self::peer_api::{PeerConnector, poll_announcements, serve_peers};
 use self::removed_hosts::{RemovedHost, removed_hosts};
+use self::standing::{PeerVerdict, StandingTracker};
 use self::wireguard::{PeerChange, WireGuardPeer};
 use crate::cluster::group_firewalls::GroupFirewalls;
 use crate::cluster::instance_register::InstanceRegister;
@@ -107,6 +111,7 @@ pub struct ClusterNetwork {
     peer_networks: PeerNetworks,
     /// When each peer last responded.
     responded_at: Mutex<BTreeMap<Uuid, Timestamp>>,
+    standing: StandingTracker,
     /// API clients for the peers' agents.
     clients: Mutex<BTreeMap<Uuid, Client>>,
     /// Status of this host's ports, if it is an ingress gateway.
@@ -153,6 +158,7 @@ impl ClusterNetwork {
             announced: Mutex::new(announced),
             peer_networks: PeerNetworks::load(&paths.runtime_dir),
             responded_at: Mutex::default(),
+            standing: StandingTracker::open(&paths.state_dir, host_info.current().id),
             clients: Mutex::default(),
             ingress_ports: Mutex::default(),
             announcement: watch::Sender::new(None),
@@ -318,6 +324,14 @@ impl ClusterNetwork {
     /// Returns the cached information about this host.
     pub fn host_info(&self) -> &Arc<HostInfoCache> {
         &self.host_info
+    }
+
+    /// Returns whether the other hosts still count this one as a member.
+    pub fn standing(&self) -> PoolStanding {
+        match self.host_info.cluster_config() {
+            Ok(pool) => self.standing.standing(&pool, Instant::now()),
+            Err(_) => PoolStanding::Pending,
+        }
     }
 
     /// Returns this host's instance network.
@@ -705,7 +719,10 @@ impl MeshReconciler {
         self.ensure_server(&keys, mesh, &peers, &removed).await?;
         self.sync_peers(&pool, &keys, (&peers, &removed), &local_addrs, &remote_instances)
             .await?;
-        self.publish_status(None);
+        self.publish_status(match self.cluster_network.standing() {
+            PoolStanding::Removed(removal) => Some(removal.to_string()),
+            _ => None,
+        });
         Ok(())
     }
 
@@ -944,8 +961,15 @@ impl MeshReconciler {
         };
         (self.cluster_network.clients()).insert(host, Client::new(Arc::new(connector.clone())));
         let cluster_network = Arc::clone(&self.cluster_network);
-        let polling = poll_announcements(connector, move |announcement| {
-            cluster_network.responded_at().insert(host, now());
+        let polling = poll_announcements(connector, move |verdict, announcement| {
+            if let Ok(pool) = cluster_network.host_info.cluster_config() {
+                cluster_network
+                    .standing
+                    .record(&pool, host, verdict, Instant::now());
+            }
+            if verdict == PeerVerdict::Accepted {
+                cluster_network.responded_at().insert(host, now());
+            }
             if let Some(announcement) = announcement {
                 cluster_network.apply_announcement(host, announcement);
             }

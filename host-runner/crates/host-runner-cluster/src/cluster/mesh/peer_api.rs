@@ -4,8 +4,8 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use api::PeerAnnouncement;
 use api::client::{Backoff, BoxedStream, BrokenConnection, Client, ClientError, Connector, RequestContext};
+use api::{ErrorCode, PeerAnnouncement};
 use async_trait::async_trait;
 use axum::Router;
 use hyper::Request;
@@ -18,6 +18,7 @@ use tokio_rustls::{TlsAcceptor, TlsConnector};
 use tokio_util::sync::CancellationToken;
 
 use super::removed_hosts::MemberStream;
+use super::standing::PeerVerdict;
 use super::tls::{PinnedCertificates, fingerprint};
 use crate::sys::http_server;
 
@@ -147,10 +148,11 @@ impl Connector for PeerConnector {
 /// it has changed.
 pub async fn poll_announcements(
     connector: PeerConnector,
-    on_response: impl Fn(Option<PeerAnnouncement>) + Send + 'static,
+    on_response: impl Fn(PeerVerdict, Option<PeerAnnouncement>) + Send + 'static,
 ) {
     let address = connector.address;
-    let client = Client::new(Arc::new(connector));
+    let connect = || Client::new(Arc::new(connector.clone()));
+    let mut client = connect();
     let mut backoff = Backoff::new(Duration::from_secs(1), Duration::from_secs(15));
     let mut known_revision: Option<String> = None;
     loop {
@@ -163,10 +165,16 @@ pub async fn poll_announcements(
                 backoff.after_success();
                 let has_changed = known_revision.replace(announcement.revision.clone()).as_ref()
                     != Some(&announcement.revision);
-                on_response(has_changed.then_some(announcement));
+                on_response(PeerVerdict::Accepted, has_changed.then_some(announcement));
             }
             Err(error) => {
                 tracing::debug!(%address, %error, "cannot fetch the peer's announcement");
+                // Agents of every version serve this route to members, and withhold it from removed hosts.
+                if error.to_api().code == ErrorCode::NoSuchEndpoint {
+                    on_response(PeerVerdict::Refused, None);
+                    // The peer decides once per connection, and this host may be added again.
+                    client = connect();
+                }
                 tokio::time::sleep(backoff.after_failure(rand::random())).await;
             }
         }

@@ -92,6 +92,10 @@ pub enum ServiceError {
     /// The virtual IP is in use, and this host may have been removed from the pool.
     #[error("cannot claim the virtual IP: another host has it, and no other host of the pool is reachable")]
     VirtualIpInUse,
+    #[error("cannot claim the virtual IP until the other hosts confirm that this one is still in the pool")]
+    MembershipPending,
+    #[error("cannot claim the virtual IP: {reason}")]
+    NotAMember { reason: String },
     #[error("cannot start HAProxy or keepalived")]
     Spawn(#[source] io::Error),
     #[error("cannot use the TLS certificate: {reason}")]
@@ -182,7 +186,8 @@ impl ServiceError {
             Self::Ipv6PortInUse { port } => error(ErrorCode::PortTaken)
                 .with("port", u32::from(*port))
                 .with("why", "ipv6"),
-            Self::LoadBalancerFailed { .. } | Self::VirtualIpFailed { .. } | Self::VirtualIpInUse | Self::Spawn(_) => {
+            Self::LoadBalancerFailed { .. } | Self::VirtualIpFailed { .. } | Self::VirtualIpInUse
+            | Self::MembershipPending | Self::NotAMember { .. } | Self::Spawn(_) => {
                 error(ErrorCode::Internal)
             }
         }

@@ -48,9 +48,20 @@ pub async fn validate_virtual_ip(text: &str, pool: &ClusterConfig) -> Result<Ipv
     Ok(address)
 }
 
+/// Returns whether one of this host's interfaces has the address.
+pub fn is_held_here(address: Ipv4Addr) -> bool {
+    let interfaces = if_addrs::get_if_addrs().unwrap_or_default();
+    interfaces.iter().any(|interface| interface.ip() == address)
+}
+
+/// Returns whether another device has the address, and this host does not.
+pub async fn is_held_elsewhere(address: Ipv4Addr) -> bool {
+    !is_held_here(address) && responds_to_arp(address).await
+}
+
 /// Returns whether a device in one of this host's subnets replies to ARP for the address. Firewalls do not
 /// block ARP. Sending a datagram to the address makes the kernel issue the request.
-pub async fn responds_to_arp(address: Ipv4Addr) -> bool {
+async fn responds_to_arp(address: Ipv4Addr) -> bool {
     if !local_addresses()
         .iter()
         .any(|local| local.is_same_subnet(address.into()))
