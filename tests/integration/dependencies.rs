@@ -83,6 +83,7 @@ const ALLOWED_DEPENDENCIES: [(&str, &[&str]); 22] = [
         "host-runner",
         &[
             "api",
+            "compose",
             "host-runner-backup",
             "host-runner-base",
             "host-runner-cli",

@@ -5,7 +5,9 @@ use std::fmt::Write as _;
 use std::time::Duration;
 
 use api::client::ssh::shell_quote;
+use api::stream_digest::StreamDigest;
 use api::{AppContainer, AppProject};
+use compose::{ComposeInvocation, DEFAULT_PROJECT_NAME};
 
 use crate::hypervisor::guest_agent::{GuestAgent, GuestAgentError};
 use crate::hypervisor::sanitize;
@@ -85,16 +87,38 @@ impl AppGuest {
 
 /// Returns the commands that write a project to the job's directory.
 fn staging_script(project: &AppProject) -> String {
-    let (mut script, mut compose) = (String::new(), String::new());
+    let stage = |path: &str, text: &str| {
+        let digest = StreamDigest::of(text.as_bytes());
+        format!("stage {} {} {digest}\n", shell_quote(path), shell_quote(text))
+    };
+
+    let mut script = String::new();
     for (path, text) in &project.files {
-        let _infallible = writeln!(script, "stage files/{} {}", shell_quote(path), shell_quote(text));
+        script += &stage(&format!("files/{path}"), text);
     }
+
+    let mut exports = String::new();
     for (name, value) in &project.secrets {
-        let _infallible = writeln!(compose, "export {name}={}", shell_quote(value));
+        let _infallible = writeln!(exports, "export {name}={}", shell_quote(value));
     }
-    let files = project.compose_files().join(" --file ");
-    let compose = format!("{compose}exec /usr/bin/docker compose --project-name app --file {files} \"$@\"\n");
-    format!("{script}stage compose {}\n", shell_quote(&compose))
+    script += &stage("compose", &exports);
+
+    let invocation = ComposeInvocation::of(project);
+    let name = invocation.name.as_deref().unwrap_or(DEFAULT_PROJECT_NAME);
+    let files = invocation
+        .files
+        .iter()
+        .map(|file| format!("--file {}", shell_quote(file)));
+    let env_files = invocation
+        .env_files
+        .iter()
+        .map(|file| format!("--env-file {}", shell_quote(file)));
+    let options = files.chain(env_files).collect::<Vec<_>>().join(" ");
+    format!(
+        "{script}stage_command {} {}\n",
+        shell_quote(name),
+        shell_quote(&options)
+    )
 }
 
 fn parse_containers(listing: &[u8]) -> Result<Vec<AppContainer>, GuestAgentError> {
@@ -156,6 +180,112 @@ pub(super) fn excerpt(log: &str, project: &AppProject) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    /// A directory that stands for a guest's data disk.
+    struct DataDisk(tempfile::TempDir);
+
+    impl DataDisk {
+        fn new() -> Self {
+            Self(tempfile::tempdir().unwrap())
+        }
+
+        /// Runs `commands` as a job, and returns their output.
+        fn run(&self, commands: &str) -> String {
+            let setup =
+                "root=$PWD jobs=$PWD/jobs; sync() { :; }; rm -rf jobs; mkdir -p jobs/1; cd jobs/1; exec 2>&1";
+            let mut shell = std::process::Command::new("sh");
+            shell.arg("-c").arg(format!("{SCRIPT}\n{setup}\n{commands}"));
+            String::from_utf8(shell.current_dir(&self.0).output().unwrap().stdout).unwrap()
+        }
+
+        /// Installs a project, and returns the command that would run it.
+        fn apply(&self, files: &[(&str, &str)]) -> String {
+            let project = AppProject {
+                files: files
+                    .iter()
+                    .map(|&(name, text)| (name.into(), text.into()))
+                    .collect(),
+                ..AppProject::default()
+            };
+            let show = r#"eval "$(sed s/^exec/echo/ $root/applied/compose)""#;
+            self.run(&format!("{}install_project; {show}", staging_script(&project)))
+        }
+    }
+
+    #[test]
+    fn env_file_keeps_the_writes_of_a_container_until_the_user_changes_it() {
+        let disk = DataDisk::new();
+        let apply = |env| disk.apply(&[("compose.yaml", ""), (".env", env)]);
+        apply("A=1\n");
+        disk.run("echo KEY=2 >>$root/project/.env");
+
+        apply("A=1\n");
+        assert_eq!(disk.run("cat $root/project/.env"), "A=1\nKEY=2\n");
+
+        apply("A=3\n");
+        assert_eq!(disk.run("cat $root/project/.env"), "A=3\n");
+
+        disk.apply(&[("compose.yaml", "")]);
+        assert_eq!(disk.run("ls -A $root/project"), "compose.yaml\n");
+    }
+
+    #[test]
+    fn project_keeps_the_name_of_its_first_deployment() {
+        let new = DataDisk::new();
+        let from_0_3_0 = DataDisk::new();
+        from_0_3_0.run("mkdir -p $root/applied/files");
+
+        for text in ["name: shop", "name: renamed", ""] {
+            assert!(
+                new.apply(&[("compose.yaml", text)])
+                    .contains("--project-name shop ")
+            );
+            assert!(
+                from_0_3_0
+                    .apply(&[("compose.yaml", text)])
+                    .contains("--project-name app ")
+            );
+        }
+    }
+
+    #[test]
+    fn older_agent_cannot_deploy_a_named_project() {
+        for (text, expected) in [("name: shop", "too old"), ("", "ran")] {
+            let disk = DataDisk::new();
+            disk.apply(&[("compose.yaml", text)]);
+            disk.run("compose_wrapper >$root/wrapper; echo echo ran >$root/applied/compose");
+
+            assert!(disk.run("env -i /bin/sh $root/wrapper").contains(expected));
+            assert_eq!(
+                disk.run("sh $root/wrapper; cd /; env -i /bin/sh $root/wrapper"),
+                "ran\nran\n"
+            );
+        }
+    }
+
+    #[test]
+    fn compose_runs_on_the_selected_files() {
+        let env = "COMPOSE_FILE=b.yaml:it's.yaml";
+        let command = DataDisk::new().apply(&[
+            (".env", env),
+            ("b.yaml", ""),
+            ("it's.yaml", ""),
+            ("compose.yaml", ""),
+        ]);
+        assert!(
+            command.ends_with("app --file b.yaml --file it's.yaml --env-file .env\n"),
+            "{command}"
+        );
+    }
+
+    #[test]
+    fn damaged_file_ends_the_job() {
+        let commands = format!("stage file other {}; echo continued", StreamDigest::of(b"text"));
+        assert_eq!(
+            DataDisk::new().run(&commands),
+            "file was damaged on its way; deploy again\n"
+        );
+    }
 
     #[test]
     fn staged_files_and_variables_arrive_unchanged() {

@@ -5,8 +5,9 @@
 #     docker/           images, containers and volumes
 #     project/          the Compose file, its files and the bind mounts
 #     applied/          the project as it was last deployed: files/, and `compose`, which runs Compose with its variables
+#     name              Compose's name for the project, unless that is `app`
 set -eu
-export HOME=/root
+export HOME=/root MILLPOND_READS_NAME=1
 root=/srv/app
 jobs=/run/millpond-app
 
@@ -35,8 +36,20 @@ stop_job() {
   systemctl stop millpond-app-job 2>/dev/null || true
 }
 
+# Prints Compose's name for the project, which is $1 for a new app. It never changes, because the volumes bear it.
+project_name() {
+  set -- "$1" $root/docker/volumes/app_*
+  if [ -s $root/name ]; then
+    cat $root/name
+  elif [ -e $root/applied ] || [ -e "$2" ]; then
+    echo app
+  else
+    echo "$1"
+  fi
+}
+
 container_ids() {
-  docker ps -aq --filter label=com.docker.compose.project=app --filter label=com.docker.compose.oneoff=False
+  docker ps -aq --filter "label=com.docker.compose.project=$(project_name app)" --filter label=com.docker.compose.oneoff=False
 }
 
 list_containers() {
@@ -65,6 +78,18 @@ mount_data_disk() {
   chmod 710 $root
 }
 
+# Prints `app-compose`. It refuses the jobs of an agent that takes every project for `app`, and so would start a
+# project of another name with empty volumes.
+compose_wrapper() {
+  cat <<END
+#!/bin/sh
+if [ -s $root/name ] && [ -z "\$MILLPOND_READS_NAME" ]; then
+  case \$PWD in $jobs/*) echo "this host's agent is too old for a named project; upgrade it" >&2 && exit 1 ;; esac
+fi
+cd $root/project && exec sh ../applied/compose "\$@"
+END
+}
+
 configure_system() {
   cd /etc/systemd
   mkdir -p system/docker.service.d resolved.conf.d
@@ -87,7 +112,7 @@ ExecStart=/usr/local/bin/app-compose start
 [Install]
 WantedBy=multi-user.target
 END
-  printf '#!/bin/sh\ncd %s/project && exec sh ../applied/compose "$@"\n' $root | install /dev/stdin /usr/local/bin/app-compose
+  compose_wrapper | install /dev/stdin /usr/local/bin/app-compose
   # Frees port 53 for DNS servers.
   printf '[Resolve]\nDNSStubListener=no\n' >resolved.conf.d/millpond.conf
   # Many Compose files mount this file, which Debian no longer has.
@@ -116,11 +141,40 @@ install_docker() {
   touch /var/lib/millpond-app-installed
 }
 
-# Writes the text $2 to the file $1 of the project that is being deployed.
+# Writes the text $2 to the file $1 of the project that is being deployed. $3 is the digest of the text.
 stage() {
   mkdir -p "$(dirname "staged/$1")"
   printf %s "$2" >"staged/$1"
+  [ "$(sha256sum <"staged/$1")" = "$3  -" ] || { echo "$1 was damaged on its way; deploy again" && exit 1; }
   case $2 in '#!'*) chmod +x "staged/$1" ;; esac
+}
+
+# Completes the staged `compose`, for a project that declares the name $1. $2 has the options that select its files.
+stage_command() {
+  name=$(project_name "$1")
+  [ "$name" = app ] || echo "$name" >staged/name
+  printf 'exec /usr/bin/docker compose --project-name %s %s "$@"\n' "$name" "$2" >>staged/compose
+}
+
+# Makes the staged project the applied one.
+install_project() {
+  [ ! -e staged/name ] || [ -s $root/name ] || { cp staged/name $root/name && sync; }
+
+  # Compose reads .env unasked, so unlike other files it goes when the user drops it.
+  if [ -f $root/applied/files/.env ] && [ ! -e staged/files/.env ]; then rm -f $root/project/.env; fi
+
+  # A container may have changed a mounted file, so only those that the user has changed are replaced.
+  (cd staged/files && find . -type f) | while IFS= read -r file; do
+    [ -e "$root/project/$file" ] && cmp -s "staged/files/$file" "$root/applied/files/$file" && continue
+    mkdir -p "$(dirname "$root/project/$file")"
+    # Docker creates a directory in place of a mounted file that is missing.
+    rmdir "$root/project/$file" 2>/dev/null || true
+    cp -T --preserve=mode "staged/files/$file" "$root/project/$file"
+    cmp "staged/files/$file" "$root/project/$file"
+  done
+
+  rm -rf $root/applied
+  cp -r staged $root/applied
 }
 
 # Its last line is `first`, `same` or `changed`, and a fingerprint of the images.
@@ -154,17 +208,7 @@ start_containers() {
   limit=$1
   shift
   if [ -d staged ]; then
-    rm -f $root/project/.env
-    # A container may have changed a mounted file, so only those that the user has changed are replaced.
-    (cd staged/files && find . -type f) | while IFS= read -r file; do
-      [ -e "$root/project/$file" ] && cmp -s "staged/files/$file" "$root/applied/files/$file" && continue
-      mkdir -p "$(dirname "$root/project/$file")"
-      # Docker creates a directory in place of a mounted file that is missing.
-      rmdir "$root/project/$file" 2>/dev/null || true
-      cp -T --preserve=mode "staged/files/$file" "$root/project/$file"
-    done
-    rm -rf $root/applied
-    cp -r staged $root/applied
+    install_project
     # Compose does not notice a change to a mounted file.
     set -- --force-recreate
   fi

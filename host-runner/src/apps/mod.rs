@@ -34,7 +34,7 @@ pub async fn deploy(
     id: Uuid,
     project: AppProject,
 ) -> Result<Instance, ApiError> {
-    project.validate()?;
+    compose::validate(&project)?;
     let project = Arc::new(project);
     change_app(instances, id, &|record| {
         if record.spec.disks.len() < 2 {

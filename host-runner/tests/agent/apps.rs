@@ -5,6 +5,7 @@ use hyper::{Method, StatusCode};
 use serde_json::{Value, json};
 use uuid::Uuid;
 
+use crate::management_cli::run_cli;
 use crate::support::{AgentOptions, BOOT_TIMEOUT, TestAgent, eventually, tiny_request};
 
 const PASSWORD: &str = "correct-horse";
@@ -32,6 +33,7 @@ async fn deployment_is_validated_hides_its_secrets_survives_a_crash_and_can_be_c
     let path = format!("/v1/instances/{id}/app/project");
     for invalid in [
         json!({"files": {}}),
+        json!({"files": {"compose.yaml": "", ".env": "COMPOSE_FILE=compose.yaml:absent.yaml"}}),
         json!({"files": {"compose.yaml": "", "../outside": ""}}),
         json!({"files": {"compose.yaml": "", "a": "", "a/b": ""}}),
         json!({"files": {"compose.yaml": ""}, "secrets": {"A;B": ""}}),
@@ -67,5 +69,56 @@ async fn deployment_is_validated_hides_its_secrets_survives_a_crash_and_can_be_c
             !agent.get::<Value>(listing).await.to_string().contains(PASSWORD),
             "{listing}"
         );
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn apply_finds_the_app_of_its_project_and_asks_before_it_replaces_another() {
+    let agent = TestAgent::start(AgentOptions::with_tiny_image()).await;
+    let dir = tempfile::tempdir().unwrap();
+    let folder = dir.path().join("docker");
+    std::fs::create_dir(&folder).unwrap();
+
+    let [docker, wiki] = [Uuid::now_v7(), Uuid::now_v7()];
+    for (id, name) in [(docker, "docker"), (wiki, "wiki")] {
+        let mut request = tiny_request(name);
+        request.start = false;
+        request.spec.disks = vec![DiskSpec::new(Mib(16)); 2];
+        request.spec.tags = Some(vec![compose::APP_TAG.to_owned()]);
+        agent
+            .create(id, &request)
+            .await
+            .expect::<Instance>(StatusCode::CREATED);
+        agent.wait_for_state(id, RunState::Stopped).await;
+    }
+
+    // Each step has the project's name and service, the options, and the app that gets it or the refusal.
+    let steps: [(_, _, &[&str], _); 8] = [
+        ("", "web", &[], Ok(docker)),
+        ("shop", "web", &[], Err("--name docker")),
+        // This leaves the app as version 0.3.0 created it.
+        ("shop", "web", &["--name", "docker"], Ok(docker)),
+        ("shop", "web", &[], Ok(docker)),
+        ("wiki", "web", &[], Ok(wiki)),
+        ("", "web", &[], Err("--yes")),
+        ("shop", "blog", &[], Err("--yes")),
+        ("shop", "blog", &["--yes"], Ok(docker)),
+    ];
+    for (step, (name, service, options, expected)) in steps.into_iter().enumerate() {
+        let text = format!("name: {name}\nservices: {{{service}: {{image: step-{step}}}}}");
+        std::fs::write(folder.join("compose.yaml"), &text).unwrap();
+        let command = ["app", "apply", folder.to_str().unwrap(), "--timeout", "0"];
+        let (_, _, stderr) = run_cli(&agent, &[&command, options].concat()).await;
+
+        assert!(
+            stderr.contains(expected.err().unwrap_or_default()),
+            "step {step}: {stderr}"
+        );
+        for id in [docker, wiki] {
+            let path = format!("/v1/instances/{id}/app/project");
+            let has_it = agent.instance(id).await.app.is_some()
+                && agent.get::<AppProject>(&path).await.files["compose.yaml"] == text;
+            assert_eq!(has_it, expected == Ok(id), "step {step}: {stderr}");
+        }
     }
 }

@@ -53,3 +53,22 @@ it('says what a rollback has discarded, opens a port, and hides stored passwords
   await user.click(screen.getByText('Edit file and variables'));
   expect(await screen.findByLabelText('DB_PASSWORD')).toHaveAttribute('type', 'password');
 });
+
+it('replaces all services of an app only after a confirmation', async () => {
+  const { user, platform, ...app } = openScene('app');
+  session = app.session;
+  await waitFor(() => expect(session.pool.getState().read).toBe(true));
+  const id = [...session.pool.getState().pool.instances.values()].flat()[0]?.id ?? '';
+  act(() => session.view.getState().navigate({ page: 'instance', id, tab: 'containers' }));
+  await user.click(await screen.findByText('Edit file and variables'));
+  const deployments = () => platform.commands.filter(({ name }) => name === 'compose_app_deploy');
+
+  fireEvent.change(await screen.findByLabelText('compose.yaml'), { target: { value: 'services: {wiki: {image: wiki}}' } });
+  const confirmation = await screen.findByLabelText(/Replace all services \(db, web\)/);
+  await user.click(screen.getByText('Deploy app'));
+  expect(deployments()).toEqual([]);
+
+  await user.click(confirmation);
+  await user.click(screen.getByText('Deploy app'));
+  await waitFor(() => expect(deployments()).toHaveLength(1));
+});

@@ -9,8 +9,9 @@ export function emptyProject(): AppProject {
   return { files: { [COMPOSE_FILES[0]]: '' }, secrets: {} };
 }
 
+/** The file that a form shows first. With `COMPOSE_FILE`, none may have a standard name. */
 export function composeFileOf({ files }: AppProject): string {
-  return COMPOSE_FILES.find((name) => name in files) ?? COMPOSE_FILES[0];
+  return COMPOSE_FILES.find((name) => name in files) ?? Object.keys(files).find(isComposeFile) ?? COMPOSE_FILES[0];
 }
 
 export function isComposeFile(path: string): boolean {

@@ -9,6 +9,8 @@ use std::path::Path;
 use api::{APP_PROJECT_BYTES_MAX, ApiError, AppProject, ErrorCode};
 
 use crate::built_in::NamedProject;
+use crate::invocation::{ComposeInvocation, ENV_FILE, env_files_for, selected_files};
+use crate::paths::within_folder;
 use crate::review::review;
 
 const IGNORED_NAMES: [&str; 4] = [".git", ".DS_Store", "Thumbs.db", "desktop.ini"];
@@ -17,51 +19,100 @@ const IGNORED_NAMES: [&str; 4] = [".git", ".DS_Store", "Thumbs.db", "desktop.ini
 pub fn read_project(path: &Path, secrets: BTreeMap<String, String>) -> Result<NamedProject, ApiError> {
     let path = fs::canonicalize(path).map_err(|error| unreadable(path, &error))?;
     let root = path.parent().filter(|_| !path.is_dir()).unwrap_or(&path);
-    let first_of = |names: [&'static str; 4]| names.into_iter().find(|name| root.join(name).is_file());
     let mut reader = FolderReader {
         root,
         project: AppProject {
             files: BTreeMap::new(),
             secrets,
         },
+        selected: Vec::new(),
         bytes_left: APP_PROJECT_BYTES_MAX,
     };
-    let name_source =
-        match first_of(AppProject::COMPOSE_FILES).filter(|name| path == root || path.ends_with(name)) {
-            Some(standard) => {
-                for name in [standard].into_iter().chain(first_of(AppProject::OVERRIDE_FILES)) {
-                    reader.add(name, &root.join(name))?;
-                }
-                root.file_name()
-            }
-            None if path == root || path.extension().is_none() => {
-                return Err(
-                    unreadable(&path, &"expected a YAML file, or a folder with a compose.yaml")
-                        .with("why", "no_project"),
-                );
-            }
-            None => {
-                reader.add(AppProject::COMPOSE_FILES[0], &path)?;
-                path.file_stem()
-            }
-        };
-    reader.add(".env", &root.join(".env"))?;
+
+    if path != root && path.extension().is_none() {
+        return Err(no_project(&path));
+    }
+    reader.add(ENV_FILE, &root.join(ENV_FILE))?;
+    reader.selected = selected_files(&reader.project);
+    if reader.selected.is_empty() {
+        reader.add_default_files(&path)?;
+    } else {
+        reader.add_selected_files(&path)?;
+    }
+
     for name in review(&reader.project)?.paths {
         reader.add(&name, &root.join(&name))?;
     }
+
+    let declared = ComposeInvocation::of(&reader.project).name;
     Ok(NamedProject {
-        name: instance_name(&name_source.unwrap_or_default().to_string_lossy()),
+        name: declared.map_or_else(|| name_from_path(&path), |name| instance_name(&name)),
         project: reader.project,
     })
+}
+
+/// Returns the instance name for a project that declares none: that of its folder, or of a Compose file with a name
+/// of its own.
+pub fn name_from_path(path: &Path) -> String {
+    let path = fs::canonicalize(path).unwrap_or_else(|_| path.to_owned());
+    let name = match path.parent() {
+        _ if path.is_dir() => path.file_name(),
+        Some(root) if standard_file(root, &path).is_some() => root.file_name(),
+        _ => path.file_stem(),
+    };
+    instance_name(&name.unwrap_or_default().to_string_lossy())
+}
+
+/// Returns the Compose file that Compose finds in `root` by itself, if `path` is that folder or that file.
+fn standard_file(root: &Path, path: &Path) -> Option<&'static str> {
+    first_in(root, AppProject::COMPOSE_FILES).filter(|name| path == root || path.ends_with(name))
+}
+
+fn first_in(root: &Path, names: [&'static str; 4]) -> Option<&'static str> {
+    names.into_iter().find(|name| root.join(name).is_file())
 }
 
 struct FolderReader<'a> {
     root: &'a Path,
     project: AppProject,
+    /// The entries of `COMPOSE_FILE`.
+    selected: Vec<String>,
     bytes_left: usize,
 }
 
 impl FolderReader<'_> {
+    fn add_default_files(&mut self, path: &Path) -> Result<(), ApiError> {
+        match standard_file(self.root, path) {
+            Some(standard) => [standard]
+                .into_iter()
+                .chain(first_in(self.root, AppProject::OVERRIDE_FILES))
+                .try_for_each(|name| self.add(name, &self.root.join(name))),
+            None if path == self.root => Err(no_project(path)),
+            None => self.add(AppProject::COMPOSE_FILES[0], path),
+        }
+    }
+
+    fn add_selected_files(&mut self, path: &Path) -> Result<(), ApiError> {
+        if path != self.root && !self.selected.iter().any(|name| self.root.join(name) == path) {
+            let cause = "COMPOSE_FILE selects other files; add this one to it, or choose the folder";
+            return Err(unreadable(path, &cause));
+        }
+
+        // The review reports the files that are missing or outside the folder.
+        let names = [self.selected.clone(), env_files_for(&self.selected)].concat();
+        for name in names.iter().filter_map(|name| within_folder("", name)) {
+            self.add(&name, &self.root.join(&name))?;
+        }
+        Ok(())
+    }
+
+    fn is_read_by_compose(&self, name: &str) -> bool {
+        AppProject::COMPOSE_FILES.contains(&name)
+            || AppProject::OVERRIDE_FILES.contains(&name)
+            || self.selected.iter().any(|selected| selected == name)
+            || name.rsplit('.').next() == Some("env")
+    }
+
     /// Adds a file or a directory under `name`, if it exists.
     fn add(&mut self, name: &str, path: &Path) -> Result<(), ApiError> {
         let failed = |error: std::io::Error| unreadable(path, &error);
@@ -92,7 +143,8 @@ impl FolderReader<'_> {
                 .and_then(|file| file.take(self.bytes_left as u64 + 1).read_to_end(&mut bytes))
                 .map_err(failed)?;
             self.spend(bytes.len())?;
-            let text = decode(name, bytes).map_err(|cause| unreadable(path, &cause))?;
+            let text =
+                decode(bytes, self.is_read_by_compose(name)).map_err(|cause| unreadable(path, &cause))?;
             self.project.files.insert(name.to_owned(), text);
         }
         Ok(())
@@ -108,10 +160,8 @@ impl FolderReader<'_> {
 }
 
 /// Converts the files that Compose reads to UTF-8 with Unix line ends. Those of the containers stay as they are.
-fn decode(name: &str, bytes: Vec<u8>) -> Result<String, String> {
-    let is_for_compose =
-        AppProject::COMPOSE_FILES.contains(&name) || AppProject::OVERRIDE_FILES.contains(&name);
-    if is_for_compose || name.rsplit('.').next() == Some("env") {
+fn decode(bytes: Vec<u8>, is_for_compose: bool) -> Result<String, String> {
+    if is_for_compose {
         let text = input::text::decode(bytes).map_err(|error| error.to_string())?;
         return Ok(text.replace("\r\n", "\n").replace('\r', "\n"));
     }
@@ -130,6 +180,10 @@ fn instance_name(file_name: &str) -> String {
     } else {
         words.join("-")
     }
+}
+
+fn no_project(path: &Path) -> ApiError {
+    unreadable(path, &"expected a YAML file, or a folder with a compose.yaml").with("why", "no_project")
 }
 
 fn unreadable(path: &Path, cause: &dyn Display) -> ApiError {

@@ -2,12 +2,13 @@
 
 use api::client::{Client, ClientError, RequestContext};
 use api::{
-    AppProject, CloudInitSettings, CreateInstance, DiskSpec, HypervisorRequest, Instance, InstanceSpec, Mib,
-    PortForwardSpec,
+    ApiError, AppProject, CloudInitSettings, CreateInstance, DiskSpec, ErrorCode, HypervisorRequest,
+    Instance, InstanceSpec, Mib, PortForwardSpec,
 };
 use serde::{Deserialize, Serialize};
 use ts_rs::TS;
 
+use crate::invocation::ComposeInvocation;
 use crate::review::ComposeReview;
 
 /// The first Debian release with Compose 2.
@@ -78,6 +79,8 @@ pub async fn deploy(
     instance: &Instance,
     project: &AppProject,
 ) -> Result<Instance, ClientError> {
+    check_agent(client, context, project).await?;
+
     let reviewed = |project: &AppProject| crate::review::review(project).unwrap_or_default();
     let previous = match instance.app {
         Some(_) => reviewed(&client.app_project(context, instance.id).await?),
@@ -94,4 +97,31 @@ pub async fn deploy(
         client.create(context, instance.id, &request).await?;
     }
     client.deploy_app(context, instance.id, project).await
+}
+
+/// Refuses an agent that would deploy other files than those that were reviewed.
+async fn check_agent(
+    client: &Client,
+    context: &RequestContext,
+    project: &AppProject,
+) -> Result<(), ClientError> {
+    if ComposeInvocation::of(project).files == project.compose_files() {
+        return Ok(());
+    }
+    let host = client.host(context).await?;
+    if host.supports_compose_file {
+        return Ok(());
+    }
+
+    let message = format!(
+        "cannot deploy the project: the agent of {} ignores COMPOSE_FILE; upgrade it",
+        host.hostname
+    );
+    Err(ClientError::Refused {
+        operation: "deploy an app",
+        status: 409,
+        error: ApiError::new(ErrorCode::AppFailed, message)
+            .with("why", "old_agent")
+            .with("host", host.hostname),
+    })
 }

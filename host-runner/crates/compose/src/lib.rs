@@ -1,4 +1,4 @@
-//! The client's side of apps: reads a Docker Compose project, and says what it will do before anything starts.
+//! Reads a Docker Compose project, and says what it will do before anything starts.
 //!
 //! The real Compose runs the project in the guest, and has the last word. This crate reads only what the instance
 //! around it needs, and what cannot work inside one.
@@ -7,7 +7,10 @@
 
 mod built_in;
 mod folder;
+mod identity;
 mod instance;
+mod invocation;
+mod paths;
 mod problem;
 mod review;
 #[cfg(test)]
@@ -16,8 +19,10 @@ mod variables;
 mod yaml;
 
 pub use built_in::{NamedProject, built_in_apps};
-pub use folder::read_project;
+pub use folder::{name_from_path, read_project};
+pub use identity::ProjectIdentity;
 pub use instance::{APP_TAG, AppSize, DEFAULT_IMAGE, deploy, instance_spec};
+pub use invocation::{ComposeInvocation, DEFAULT_PROJECT_NAME, validate};
 pub use problem::{ComposeProblem, ComposeProblemKind};
 pub use review::{ComposePort, ComposeReview, ComposeService, review};
 pub use variables::MissingVariable;

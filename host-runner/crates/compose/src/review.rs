@@ -7,6 +7,10 @@ use api::{ApiError, AppProject, ErrorCode, SPEC_BOUNDS};
 use serde::Serialize;
 use ts_rs::TS;
 
+use crate::invocation::{
+    ComposeInvocation, DEFAULT_PROJECT_NAME, ENV_FILE, NAME_VARIABLE, base_dir, validate_shape,
+};
+use crate::paths::within_folder;
 use crate::problem::{ComposeProblem, ComposeProblemKind as Kind};
 use crate::variables::{MissingVariable, UNKNOWN, Variables};
 use crate::yaml::{self, Node};
@@ -84,21 +88,40 @@ impl ComposeReview {
 
 /// Reviews a project. Fails only if it is too large, or is no project at all.
 pub fn review(project: &AppProject) -> Result<ComposeReview, ApiError> {
-    project.validate()?;
+    validate_shape(project)?;
+    let invocation = ComposeInvocation::of(project);
     let mut reviewer = Reviewer {
         project,
-        file: ".env",
-        review: ComposeReview::default(),
+        base_dir: base_dir(&invocation.files),
+        file: ENV_FILE,
+        review: ComposeReview {
+            problems: invocation.problems.into_iter().take(PROBLEMS_MAX).collect(),
+            ..ComposeReview::default()
+        },
         inactive: BTreeSet::new(),
         ports: BTreeSet::new(),
     };
+
     let mut variables = Variables::new(&project.secrets);
-    if let Some(Err((line, message))) = project.files.get(".env").map(|text| variables.load(text)) {
-        reviewer.report(line, Kind::Syntax, &message);
+    variables.define(
+        NAME_VARIABLE,
+        invocation.name.as_deref().unwrap_or(DEFAULT_PROJECT_NAME),
+    );
+    if !reviewer.base_dir.is_empty() {
+        // Compose runs in the project's folder, wherever its first file is.
+        let to_folder: Vec<_> = reviewer.base_dir.split('/').map(|_| "..").collect();
+        variables.define("PWD", &to_folder.join("/"));
     }
+    for file in &invocation.env_files {
+        reviewer.file = file;
+        if let Err((line, message)) = variables.load(&project.files[file]) {
+            reviewer.report(line, Kind::Syntax, &message);
+        }
+    }
+
     let profiles = variables.get("COMPOSE_PROFILES").unwrap_or_default().to_owned();
     let profiles = profiles.split(',').map(str::trim).collect();
-    for file in project.compose_files() {
+    for file in &invocation.files {
         reviewer.file = file;
         match yaml::load(&project.files[file], &mut |text| variables.interpolate(text)) {
             Ok(documents) => documents
@@ -107,6 +130,7 @@ pub fn review(project: &AppProject) -> Result<ComposeReview, ApiError> {
             Err((line, message)) => reviewer.report(line, Kind::Syntax, &message),
         }
     }
+
     if reviewer.review.services.is_empty() && reviewer.review.problems.is_empty() {
         reviewer.report(1, Kind::NoServices, "");
     }
@@ -116,7 +140,8 @@ pub fn review(project: &AppProject) -> Result<ComposeReview, ApiError> {
 
 struct Reviewer<'a> {
     project: &'a AppProject,
-    file: &'static str,
+    base_dir: &'a str,
+    file: &'a str,
     review: ComposeReview,
     /// The services whose profiles are not enabled.
     inactive: BTreeSet<String>,
@@ -257,7 +282,7 @@ impl Reviewer<'_> {
         if path.contains(UNKNOWN) || SYSTEM_PATHS.iter().chain(&VIRTUAL_DEVICES).any(is_within) {
             return;
         }
-        let Some(relative) = within_folder(path) else {
+        let Some(relative) = within_folder(self.base_dir, path) else {
             return self.report(
                 line,
                 if is_within(&"/dev") {
@@ -345,20 +370,4 @@ fn bind_source(volume: &str) -> Option<&str> {
     let has_drive_letter = volume.starts_with(char::is_alphabetic) && volume.find(':') == Some(1);
     let (end, _) = volume.match_indices(':').nth(has_drive_letter.into())?;
     Some(&volume[..end]).filter(|source| has_drive_letter || source.starts_with(['.', '/', '~', '\\']))
-}
-
-/// Normalizes a relative path, or returns `None` if it leaves the project's folder.
-fn within_folder(path: &str) -> Option<String> {
-    if path.starts_with(['/', '~']) || path.contains([':', '\\']) {
-        return None;
-    }
-    let mut names = Vec::new();
-    for name in path.split('/').filter(|name| !matches!(*name, "" | ".")) {
-        if name == ".." {
-            names.pop()?;
-        } else {
-            names.push(name);
-        }
-    }
-    Some(names.join("/"))
 }

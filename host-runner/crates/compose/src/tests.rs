@@ -8,7 +8,9 @@ use api::{AppProject, InstanceSpec, Mib};
 use proptest::prelude::*;
 
 use crate::ComposeProblemKind as Kind;
-use crate::{ComposeReview, built_in_apps, read_project, review};
+use crate::{
+    ComposeInvocation, ComposeReview, ProjectIdentity, built_in_apps, read_project, review, validate,
+};
 
 const WEB: &str = "services:\n  web:\n    image: nginx\n";
 
@@ -298,6 +300,124 @@ fn folder_gives_only_the_files_that_the_project_refers_to() {
         fs::File::create(&extra).unwrap().set_len(1 << 40),
         "exceed 128 KiB",
     );
+}
+
+/// Reads a folder named `docker` that has these files.
+fn read_folder(files: &[(&str, &str)], entry: &str) -> Result<crate::NamedProject, api::ApiError> {
+    let dir = tempfile::tempdir().unwrap();
+    let folder = dir.path().join("docker");
+    for (name, text) in files {
+        let path = folder.join(name);
+        fs::create_dir_all(path.parent().unwrap()).unwrap();
+        fs::write(path, text).unwrap();
+    }
+    read_project(&folder.join(entry), BTreeMap::new())
+}
+
+#[test]
+fn name_comes_from_the_variable_then_the_last_file_then_the_folder() {
+    for (env, base, overriding, expected) in [
+        ("", "", "", "docker"),
+        ("", "name: My_Shop", "", "my-shop"),
+        ("", "name: shop", "name: wiki", "wiki"),
+        ("STAGE=test", "name: shop-$STAGE", "", "shop-test"),
+        ("", "name: ${COMPOSE_PROJECT_NAME:-shop}", "", "shop"),
+        ("COMPOSE_PROJECT_NAME=blog", "name: shop", "", "blog"),
+        ("COMPOSE_PROJECT_NAME=", "name: shop", "", "shop"),
+    ] {
+        let files = [
+            (".env", env),
+            ("compose.yaml", base),
+            ("compose.override.yaml", overriding),
+        ];
+        assert_eq!(read_folder(&files, "").unwrap().name, expected);
+    }
+}
+
+#[test]
+fn compose_file_variable_selects_the_files() {
+    for env in [
+        "COMPOSE_FILE=base.yaml:./more/live.yaml",
+        "COMPOSE_FILE=base.yaml;more/live.yaml",
+        "COMPOSE_PATH_SEPARATOR=,\nSTAGE=live\nCOMPOSE_FILE=base.yaml,more/${STAGE}.yaml",
+    ] {
+        let files = [
+            (".env", env),
+            ("base.yaml", WEB),
+            (
+                "more/live.yaml",
+                "services: {dump: {image: dump, volumes: ['./rows:/rows']}}",
+            ),
+            ("compose.yaml", "services: {debug: {image: debug}}"),
+        ];
+        let project = read_folder(&files, "").unwrap().project;
+        let review = review(&project).unwrap();
+
+        assert_eq!(validate(&project), Ok(()));
+        assert_eq!(
+            ComposeInvocation::of(&project).files,
+            ["base.yaml", "more/live.yaml"]
+        );
+        assert!(review.services.keys().eq(["dump", "web"]));
+        assert!(review.paths.iter().eq(["rows"]));
+        assert_eq!(read_folder(&files, "base.yaml").unwrap().project, project);
+        assert!(
+            read_folder(&files, "compose.yaml")
+                .unwrap_err()
+                .message
+                .contains("COMPOSE_FILE")
+        );
+    }
+}
+
+#[test]
+fn paths_start_at_the_first_selected_file() {
+    let compose = format!("{WEB}    volumes: ['./$A:/a', '../$B:/b', '$PWD/c:/c']");
+    let files = [
+        (".env", "COMPOSE_FILE=deploy/site.yaml\nB=b"),
+        ("deploy/.env", "A=a\nB=overridden"),
+        ("deploy/site.yaml", &compose),
+    ];
+    let review = review(&read_folder(&files, "").unwrap().project).unwrap();
+    assert!(review.paths.iter().eq(["b", "c", "deploy/a"]), "{review:?}");
+}
+
+#[test]
+fn unusable_selection_is_refused_but_a_stored_one_runs_as_before() {
+    for (entry, kind) in [
+        ("live.yaml", Kind::MissingFile),
+        ("../live.yaml", Kind::OutsideFolder),
+    ] {
+        let env = format!("A=1\nCOMPOSE_FILE=compose.yaml:{entry}");
+        let files = [
+            (".env", env.as_str()),
+            ("compose.yaml", WEB),
+            ("../live.yaml", WEB),
+        ];
+        let project = read_folder(&files, "").unwrap().project;
+
+        assert_eq!(problems(&review(&project).unwrap()), [(2, kind)]);
+        assert!(validate(&project).is_err());
+        assert_eq!(ComposeInvocation::of(&project).files, ["compose.yaml"]);
+    }
+}
+
+#[test]
+fn project_continues_one_whose_name_and_a_service_it_keeps() {
+    let identity = |name: &str, service: &str| {
+        let text = format!("name: {name}\nservices: {{{service}: {{image: any}}}}");
+        ProjectIdentity::of(&read_folder(&[("compose.yaml", &text)], "").unwrap().project)
+    };
+
+    let shop = identity("shop", "web");
+    assert!(shop.continues(&shop) && shop.continues(&identity("", "web")));
+    for other in [
+        identity("wiki", "web"),
+        identity("", "web"),
+        identity("shop", "wiki"),
+    ] {
+        assert!(!other.continues(&shop), "{other:?}");
+    }
 }
 
 proptest! {

@@ -32,7 +32,7 @@ pub(crate) struct Variables<'a> {
 impl<'a> Variables<'a> {
     pub(crate) fn new(given: &'a BTreeMap<String, String>) -> Self {
         // Compose runs as root, in the project's folder.
-        let predefined = [("PWD", "."), ("HOME", "~"), ("COMPOSE_PROJECT_NAME", "app")];
+        let predefined = [("PWD", "."), ("HOME", "~")];
         let from_file = predefined
             .map(|(name, value)| (name.to_owned(), value.to_owned()))
             .into();
@@ -42,6 +42,11 @@ impl<'a> Variables<'a> {
             missing: BTreeSet::new(),
             expanded_bytes: 0,
         }
+    }
+
+    /// Sets a variable that Compose or its shell provides.
+    pub(crate) fn define(&mut self, name: &str, value: &str) {
+        self.from_file.insert(name.to_owned(), value.to_owned());
     }
 
     pub(crate) fn get(&self, name: &str) -> Option<&str> {

@@ -2907,6 +2907,10 @@ supports_firewall?: boolean,
  */
 supports_containers?: boolean, 
 /**
+ * Whether the agent deploys the files that an app's `COMPOSE_FILE` selects.
+ */
+supports_compose_file?: boolean, 
+/**
  * Whether the host is a witness: a member of the pool that runs no instances.
  */
 witness?: boolean, 

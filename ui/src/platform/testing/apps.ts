@@ -37,8 +37,9 @@ export const ROLLED_BACK_APP: AppStatus = {
   },
 };
 
-/** Reviews the sample, in which the user may have fixed the path and given the variables. */
+/** Reviews the sample, in which the user may have fixed the path and given the variables, or a wiki in its place. */
 export function reviewSample({ files, secrets }: AppProject): ComposeReview {
+  if (files['compose.yaml']?.includes('wiki:')) return { services: { wiki: { image: 'wiki', ports: [] } }, missing_variables: [], problems: [], paths: [] };
   const isFixed = !files['compose.yaml']?.includes('/srv/db');
   return {
     services: { db: { image: 'postgres:17', ports: [] }, web: { image: 'example/shop:2', ports: [{ number: 80, is_udp: false }] } },

@@ -38,7 +38,8 @@ impl AppProject {
         "docker-compose.override.yaml",
     ];
 
-    /// Returns the name of the Compose file, and that of its override file if there is one.
+    /// Returns the name of the Compose file, and that of its override file if there is one. `COMPOSE_FILE` can
+    /// select others.
     pub fn compose_files(&self) -> Vec<&'static str> {
         let find = |names: [&'static str; 4]| names.into_iter().find(|name| self.files.contains_key(*name));
         [Self::COMPOSE_FILES, Self::OVERRIDE_FILES]
@@ -47,8 +48,20 @@ impl AppProject {
             .collect()
     }
 
-    /// Checks that the project can be written to a guest. It does not read the Compose file.
+    /// Like [`validate_content`](Self::validate_content), and requires a Compose file with a standard name.
     pub fn validate(&self) -> Result<(), ApiError> {
+        self.validate_content()?;
+        if self.compose_files().is_empty() {
+            return Err(ApiError::new(
+                ErrorCode::MalformedRequest,
+                "the project has no compose.yaml",
+            ));
+        }
+        Ok(())
+    }
+
+    /// Checks that the project can be written to a guest. It does not read the Compose file.
+    pub fn validate_content(&self) -> Result<(), ApiError> {
         if serde_json::to_vec(self).is_ok_and(|json| json.len() > APP_PROJECT_BYTES_MAX) {
             return Err(Self::too_large());
         }
@@ -61,9 +74,7 @@ impl AppProject {
                 || path.split('/').any(|name| matches!(name, "" | "." | ".."))
         };
         let mut texts = self.files.iter().chain(&self.secrets);
-        let message = if self.compose_files().is_empty() {
-            "the project has no compose.yaml".to_owned()
-        } else if let Some(path) = self.files.keys().find(is_bad_path) {
+        let message = if let Some(path) = self.files.keys().find(is_bad_path) {
             format!("{path:?} is not the relative path of a file")
         } else if let Some(name) = self.secrets.keys().find(|name| !is_variable_name(name)) {
             format!("{name:?} is not the name of a variable")

@@ -204,6 +204,11 @@ pub struct HostInfo {
     #[ts(as = "Option<bool>", optional)]
     #[schema(required = false)]
     pub supports_containers: bool,
+    /// Whether the agent deploys the files that an app's `COMPOSE_FILE` selects.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    #[ts(as = "Option<bool>", optional)]
+    #[schema(required = false)]
+    pub supports_compose_file: bool,
     /// Whether the host is a witness: a member of the pool that runs no instances.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     #[ts(as = "Option<bool>", optional)]

@@ -91,6 +91,7 @@ pub fn facts() -> HostInfo {
         health: None,
         wakes_on: Vec::new(),
         supports_firewall: true,
+        supports_compose_file: true,
         supports_containers: true,
         witness: false,
         overcommit: Some(api::Overcommit::default()),

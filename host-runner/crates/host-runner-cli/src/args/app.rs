@@ -7,7 +7,7 @@ use clap::{Args, Subcommand};
 
 use super::guest_session::parse_variable;
 use super::size::parse_size;
-use super::{InstanceArgs, JsonArgs, PoolQueryArgs, TargetArgs, TerminalArgs, TimeoutArgs};
+use super::{ConfirmArgs, InstanceArgs, JsonArgs, PoolQueryArgs, TargetArgs, TerminalArgs, TimeoutArgs};
 use crate::schedule::ScheduleArgs;
 
 /// Subcommands of `app`.
@@ -31,7 +31,8 @@ pub enum AppCommand {
     },
     /// Create an app from a Compose project, or change an app, and wait until it is healthy
     ///
-    /// If a changed app does not become healthy, it is rolled back together with its data.
+    /// If a changed app does not become healthy, it is rolled back together with its data. Asks before it replaces
+    /// an app with a project that has another name, or none of its services.
     Apply(Box<AppApplyArgs>),
     /// Deploy an app's newest images, and roll back images and data if it does not become healthy
     Update {
@@ -121,7 +122,7 @@ pub struct AppApplyArgs {
     #[command(flatten)]
     pub project: ProjectArgs,
 
-    /// Name of the app's instance [default: that of the folder]
+    /// Name of the app's instance [default: the project's name, or else that of its folder]
     #[arg(long, value_name = "NAME")]
     pub name: Option<String>,
 
@@ -152,6 +153,9 @@ pub struct AppApplyArgs {
     /// File with cloud-init user-data for a new app, such as a registry's certificate
     #[arg(long, value_name = "FILE")]
     pub user_data: Option<PathBuf>,
+
+    #[command(flatten)]
+    pub confirm: ConfirmArgs,
 
     #[command(flatten)]
     pub limit: TimeoutArgs,

@@ -10,7 +10,7 @@ import { formatMib } from '../../../domain/format';
 import { uuidV7 } from '../../../domain/uuid';
 import { useI18n } from '../../../i18n/useI18n';
 import { Dialog } from '../../../primitives/Dialog';
-import { Field, Select } from '../../../primitives/Field';
+import { Checkbox, Field, Select } from '../../../primitives/Field';
 import { FormDialog } from '../../../primitives/FormDialog';
 import { Notice } from '../../../primitives/Panel';
 import { useSession } from '../../../session';
@@ -120,17 +120,29 @@ function EditAppForm({ host, instance, stored }: InstanceProps & { stored: AppPr
   const { isBusy, close, submit } = useDialogSubmit();
   const [project, setProject] = useState(stored);
   const review = useReview(project);
+
+  const deployed = Object.keys(useReview(stored).result?.services ?? {});
+  const kept = deployed.filter((name) => review.result?.services[name]);
+  const replacesAll = review.blocker === undefined && deployed.length > 0 && kept.length === 0;
+  const [isConfirmed, setConfirmed] = useState(false);
+  const blocker = replacesAll && !isConfirmed ? i18n.t('apps.blocked.replace') : review.blocker;
+
   return (
     <FormDialog
       title={i18n.t('apps.edit')}
       subtitle={i18n.t('apps.rollback.line')}
       closeLabel={i18n.t('dialog.close')}
       cancelLabel={i18n.t('dialog.cancel')}
-      submit={{ label: i18n.t('apps.deploy'), disabledReason: review.blocker }}
+      submit={{ label: i18n.t('apps.deploy'), disabledReason: blocker }}
       busyLabel={isBusy ? i18n.t('dialog.working') : undefined}
+      note={
+        replacesAll && (
+          <Checkbox label={i18n.t('apps.replace', { services: deployed.join(', ') })} hint={i18n.t('apps.replace.hint')} checked={isConfirmed} onCheck={setConfirmed} />
+        )
+      }
       onClose={close}
       onSubmit={() => {
-        if (!isBusy && review.blocker === undefined) void submit(platform.call('compose_app_deploy', { host: host.id, id: instance.id, project }));
+        if (!isBusy && blocker === undefined) void submit(platform.call('compose_app_deploy', { host: host.id, id: instance.id, project }));
       }}
     >
       <OpenProjectButton onOpen={(opened) => setProject({ ...project, files: opened.project.files })} />

@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 
 use api::client::ssh::{SshOptions, default_login};
-use api::{CreateInstance, ErrorCode};
-use compose::{AppSize, ComposeReview, NamedProject};
+use api::{AppProject, CreateInstance, ErrorCode};
+use compose::{AppSize, ComposeReview, NamedProject, ProjectIdentity};
 use planner::placement::PolicyName;
 
 use super::status::{app_of, follow_deployment};
@@ -12,7 +12,7 @@ use crate::args::{AppApplyArgs, CommonArgs, ProjectArgs};
 use crate::commands::client::{AgentClient, RequestError};
 use crate::commands::instance::{USER_DATA_BYTES_MAX, candidate_hosts, create_on_best};
 use crate::commands::instances::Located;
-use crate::commands::output::print_json;
+use crate::commands::output::{confirm, print_json};
 use crate::commands::table::{Align, Table};
 use crate::commands::wait::KnownTasks;
 use crate::commands::{CommandError, print, print_notice, refusal, text_file};
@@ -42,31 +42,42 @@ pub(super) fn check(args: &ProjectArgs, is_json: bool) -> Result<(), CommandErro
 }
 
 pub(super) async fn apply(common: &CommonArgs, args: AppApplyArgs) -> Result<(), CommandError> {
-    let name = args
-        .name
-        .clone()
-        .unwrap_or(load(&args.project, BTreeMap::new())?.0.name);
     let entry = AgentClient::connect(common, &args.target).await?;
-    let mut named = entry.all_instances_strict().await?;
-    named.retain(|found| found.name() == name);
-    let secrets = match named.as_slice() {
-        [] => BTreeMap::new(),
-        [Located { agent, instance }] if instance.app.is_some() => {
-            let project = agent.client.app_project(&agent.context, instance.id).await;
-            project.map_err(|err| agent.wrap_error(err))?.secrets
-        }
-        [found] if found.instance.spec.has_tag(compose::APP_TAG) => BTreeMap::new(),
+    let mut instances = entry.all_instances_strict().await?;
+    let name = match &args.name {
+        Some(name) => name.clone(),
+        None => default_name(&args.project, &instances).await?,
+    };
+
+    instances.retain(|found| found.name() == name);
+    let previous = match instances.as_slice() {
+        [] => None,
+        [found] if found.instance.app.is_some() => Some(stored_project(found).await?),
+        [found] if found.instance.spec.has_tag(compose::APP_TAG) => None,
         _ => {
-            return Err(refusal(
-                ErrorCode::NameTaken,
-                format!("another instance is named {name}; choose a name with --name"),
-            )
-            .into());
+            let message = format!("another instance is named {name}; choose a name with --name");
+            return Err(refusal(ErrorCode::NameTaken, message).into());
         }
     };
-    let (NamedProject { project, .. }, review) = load(&args.project, secrets)?;
+
+    let secrets = previous.as_ref().map(|previous| previous.secrets.clone());
+    let (NamedProject { project, .. }, review) = load(&args.project, secrets.unwrap_or_default())?;
     accept(&review)?;
-    let located = match named.pop() {
+
+    if let Some(previous) = previous.as_ref().map(ProjectIdentity::of)
+        && !ProjectIdentity::of(&project).continues(&previous)
+    {
+        let services = Vec::from_iter(previous.services).join(", ");
+        print_notice(&format!(
+            "{name} runs another project, with the services {services}; --name creates a separate app"
+        ));
+        confirm(
+            args.confirm,
+            &format!("replace the containers of {name}, and give its volumes to this project"),
+        )?;
+    }
+
+    let located = match instances.pop() {
         Some(existing) => existing,
         None => Box::pin(create(&entry, &args, name, &review)).await?,
     };
@@ -90,6 +101,45 @@ pub(super) async fn apply(common: &CommonArgs, args: AppApplyArgs) -> Result<(),
         ));
     }
     Box::pin(follow_deployment(located, &known, args.limit)).await
+}
+
+/// Returns the name of the instance that a project belongs in.
+///
+/// An app can be named after its folder although its project declares a name: version 0.3.0 named all apps so, and
+/// a project can gain a name later. The same command must not leave such an app behind for an empty one.
+async fn default_name(args: &ProjectArgs, instances: &[Located]) -> Result<String, RequestError> {
+    let find_app = |name: &str| {
+        instances
+            .iter()
+            .find(|found| found.name() == name && found.instance.app.is_some())
+    };
+    let folder = compose::name_from_path(&args.source);
+    let Some(namesake) = find_app(&folder) else {
+        return Ok(load(args, BTreeMap::new())?.0.name);
+    };
+
+    // The name can depend on the variables that the app has kept.
+    let stored = stored_project(namesake).await?;
+    let previous = ProjectIdentity::of(&stored);
+    let (NamedProject { name, project }, _) = load(args, stored.secrets)?;
+    let submitted = ProjectIdentity::of(&project);
+    if submitted.name == previous.name {
+        return Ok(folder);
+    }
+
+    // Unrelated projects share service names such as `db`, so only the user can tell.
+    if submitted.continues(&previous) && find_app(&name).is_none() {
+        let message = format!(
+            "the app {folder} may be an earlier version of the project {name}; add `--name {folder}` to change it, or `--name {name}` to create another"
+        );
+        return Err(refusal(ErrorCode::NameTaken, message));
+    }
+    Ok(name)
+}
+
+async fn stored_project(Located { agent, instance }: &Located) -> Result<AppProject, RequestError> {
+    let project = agent.client.app_project(&agent.context, instance.id).await;
+    project.map_err(|err| agent.wrap_error(err))
 }
 
 async fn create(
