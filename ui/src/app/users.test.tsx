@@ -215,3 +215,16 @@ it('connects at most 36 visible tiles, never types, and disconnects those that l
   fireEvent.click(screen.getByLabelText(/^Open the screen of Student 40 /));
   expect(session.view.getState().route).toMatchObject({ page: 'instance', tab: 'console' });
 });
+
+it('does not undo a change of role that was made while the form was open', async () => {
+  const { platform, saved, sent, press, choose } = await open({ page: 'users' }, ['Ada Lovelace']);
+  await choose('Actions for Ada Lovelace', /^Edit user/);
+  await fill('Name', 'Ada King');
+
+  const users = saved.map(({ user }) => ({ ...user.spec, role: 'viewer' as const }));
+  await platform.call('users_save', { request: { users, update_existing: true } });
+  await press('Save user');
+
+  expect(await screen.findByText(/Nothing was saved/)).toBeVisible();
+  expect(sent('users_save')).toHaveLength(1);
+});

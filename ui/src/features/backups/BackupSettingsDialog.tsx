@@ -1,6 +1,7 @@
 import { useState } from 'react';
 
 import type { BackupConfig, BackupDestination, BackupRetention, HostOutcome, PoolHost } from '../../api/generated/contract';
+import { EditDialog } from '../../components/EditDialog';
 import {
   BACKUP_INTERVALS_HOURS,
   DEFAULT_BACKUP_INTERVAL_HOURS,
@@ -14,7 +15,6 @@ import { createHostNamer } from '../../domain/displayNames';
 import { useI18n } from '../../i18n/useI18n';
 import { Dialog } from '../../primitives/Dialog';
 import { Checkbox, Select } from '../../primitives/Field';
-import { FormDialog } from '../../primitives/FormDialog';
 import { Progress } from '../../primitives/Progress';
 import { useSession } from '../../session';
 import { useCloseDialog } from '../../session/useCloseDialog';
@@ -25,6 +25,7 @@ import { OtherHostResults } from './OtherHostResults';
 import { RetentionField } from './RetentionField';
 import { TargetField } from './TargetField';
 import { useBackupAction } from './useBackupAction';
+import { useFreshReports } from './useFreshReports';
 import { useInitialReport } from './useInitialReport';
 
 /** Edits a host's own backup settings, which apply in addition to the pool's jobs and also work with older agents. */
@@ -64,6 +65,7 @@ function BackupSettingsForm({ host, config, onIncomplete }: BackupSettingsFormPr
   const session = useSession();
   const pool = session.pool((state) => state.pool);
   const { run, isBusy, error } = useBackupAction(host.id, 'inline');
+  const readReports = useFreshReports(host.id);
   const close = useCloseDialog();
   const [typedTarget, setTarget] = useState<BackupDestination>(config ?? { folder: '' });
   const target = normalizeTarget(typedTarget);
@@ -96,7 +98,9 @@ function BackupSettingsForm({ host, config, onIncomplete }: BackupSettingsFormPr
     else close();
   };
   return (
-    <FormDialog
+    <EditDialog
+      stored={config}
+      readStored={async () => (await readReports()).get(host.id)?.status?.keep}
       title={i18n.t(config ? 'backups.edit.of' : 'backups.enable.of', { host: createHostNamer(i18n).within(host) })}
       subtitle={i18n.t('backups.none.line')}
       closeLabel={i18n.t('dialog.close')}
@@ -122,6 +126,6 @@ function BackupSettingsForm({ host, config, onIncomplete }: BackupSettingsFormPr
       {canApplyToOthers && (
         <Checkbox label={i18n.t('backups.everywhere')} checked={applyToAll} onCheck={setApplyToAll} hint={i18n.t('backups.everywhere.hint')} />
       )}
-    </FormDialog>
+    </EditDialog>
   );
 }

@@ -1,6 +1,7 @@
 import { useState } from 'react';
 
 import type { BackupJob, BackupJobSpec, PoolHost } from '../../api/generated/contract';
+import { EditDialog } from '../../components/EditDialog';
 import { ProtectionPreview } from '../../components/ProtectionLosses';
 import { ScheduleField } from '../../components/ScheduleField';
 import type { BackupReports } from '../../domain/backupCoverage';
@@ -21,7 +22,6 @@ import { defaultSchedule, isValidSchedule } from '../../domain/schedule';
 import { useI18n } from '../../i18n/useI18n';
 import { Dialog } from '../../primitives/Dialog';
 import { Field } from '../../primitives/Field';
-import { FormDialog } from '../../primitives/FormDialog';
 import { Notice } from '../../primitives/Panel';
 import { Progress } from '../../primitives/Progress';
 import { useSession } from '../../session';
@@ -32,6 +32,7 @@ import { ErrorNotice } from './ErrorNotice';
 import { RetentionField } from './RetentionField';
 import { TargetField } from './TargetField';
 import { useBackupAction } from './useBackupAction';
+import { useFreshReports } from './useFreshReports';
 
 const NAME_CHARS_MAX = 64;
 
@@ -78,6 +79,7 @@ function JobForm({ job, fallbackHost, reports }: { job: BackupJob | undefined; f
   // A host with a selected instance tests the target before it accepts the job.
   const host = jobHosts.find(hasInstances) ?? jobHosts[0] ?? fallbackHost;
   const { run, isBusy, error } = useBackupAction(host.id, 'inline');
+  const readReports = useFreshReports(host.id);
   const peers = new Map(hosts.flatMap((member) => listBackupPeers(member, job?.spec.target.machine)).map((peer) => [peer.host, peer]));
 
   const namesOf = (list: readonly PoolHost[]) => formatNameList(list.map(createHostNamer(i18n).within), i18n);
@@ -103,7 +105,9 @@ function JobForm({ job, fallbackHost, reports }: { job: BackupJob | undefined; f
     if (await run({ kind: 'save_job', id, spec: result })) close();
   };
   return (
-    <FormDialog
+    <EditDialog
+      stored={job?.spec}
+      readStored={job && (async () => listPoolJobs(await readReports()).find((found) => found.job.id === id)?.job.spec)}
       title={job ? i18n.t('backup_jobs.edit.of', { name: job.spec.name }) : i18n.t('backup_jobs.new')}
       subtitle={i18n.t('backup_jobs.line')}
       closeLabel={i18n.t('dialog.close')}
@@ -162,6 +166,6 @@ function JobForm({ job, fallbackHost, reports }: { job: BackupJob | undefined; f
       <RetentionField value={spec.retention} onChange={(retention) => setSpec({ ...spec, retention })} />
       {outdated.length > 0 && <Notice tone="warn">{i18n.t('backup_jobs.outdated.form', { hosts: namesOf(outdated) })}</Notice>}
       {offline.length > 0 && <p>{i18n.t('backup_jobs.offline', { hosts: namesOf(offline) })}</p>}
-    </FormDialog>
+    </EditDialog>
   );
 }

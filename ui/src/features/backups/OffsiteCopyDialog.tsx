@@ -1,11 +1,11 @@
 import { useState } from 'react';
 
 import type { BackupDestination, BackupJob, OffsiteCopy, PoolHost } from '../../api/generated/contract';
+import { EditDialog } from '../../components/EditDialog';
 import { describeIncompleteForm, isSameTarget, listBackupHosts, listBackupPeers, normalizeTarget } from '../../domain/backups';
-import { listRemoteTargets, remoteFolderOf } from '../../domain/backupTargets';
+import { listRemoteTargets, remoteFolderOf, summarizeOffsiteCopy } from '../../domain/backupTargets';
 import { useI18n } from '../../i18n/useI18n';
 import { Checkbox, Field } from '../../primitives/Field';
-import { FormDialog } from '../../primitives/FormDialog';
 import { Notice } from '../../primitives/Panel';
 import { useSession } from '../../session';
 import { useBackupReports } from '../../session/useBackupReports';
@@ -14,6 +14,7 @@ import { ErrorNotice } from './ErrorNotice';
 import { RetentionField } from './RetentionField';
 import { TargetField } from './TargetField';
 import { useBackupAction } from './useBackupAction';
+import { useFreshReports } from './useFreshReports';
 
 const UPLOAD_MBIT_PER_S_MAX = 100_000;
 
@@ -36,6 +37,7 @@ function OffsiteCopyForm({ host, job, copy }: Omit<OffsiteCopyDialogProps, 'host
   const reports = useBackupReports();
   const close = useCloseDialog();
   const { run, isBusy, error } = useBackupAction(host.id, 'inline');
+  const readReports = useFreshReports(host.id);
   const [isEnabled, setEnabled] = useState(true);
   const [typedTarget, setTarget] = useState<BackupDestination>(
     () =>
@@ -68,7 +70,9 @@ function OffsiteCopyForm({ host, job, copy }: Omit<OffsiteCopyDialogProps, 'host
     if (await run({ kind: 'set_offsite_copy', job: job.id, ...(isEnabled && { copy: changed }) })) close();
   };
   return (
-    <FormDialog
+    <EditDialog
+      stored={copy}
+      readStored={async () => summarizeOffsiteCopy(await readReports(), job.id)?.copy}
       title={i18n.t('offsite.of', { name: job.spec.name })}
       subtitle={i18n.t('offsite.line')}
       closeLabel={i18n.t('dialog.close')}
@@ -97,6 +101,6 @@ function OffsiteCopyForm({ host, job, copy }: Omit<OffsiteCopyDialogProps, 'host
         </>
       )}
       {copy && (!isEnabled || !isSameTarget(copy.target, target)) && <Notice tone="warn">{i18n.t('offsite.left')}</Notice>}
-    </FormDialog>
+    </EditDialog>
   );
 }

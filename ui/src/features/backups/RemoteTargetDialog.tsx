@@ -1,6 +1,8 @@
 import { useState } from 'react';
 
 import type { PresentedHostKey, RemoteTarget, RemoteTargetTest, S3Bucket, SetRemoteTarget, SftpFolder } from '../../api/generated/contract';
+import { EditDialog } from '../../components/EditDialog';
+import { listRemoteTargets } from '../../domain/backupTargets';
 import { createHostNamer } from '../../domain/displayNames';
 import { useI18n } from '../../i18n/useI18n';
 import { Button } from '../../primitives/Button';
@@ -14,6 +16,7 @@ import { ConnectionTestResult } from './ConnectionTestResult';
 import { ErrorNotice } from './ErrorNotice';
 import { S3Fields, SftpFields } from './RemoteTargetFields';
 import { useBackupAction } from './useBackupAction';
+import { useFreshReports } from './useFreshReports';
 
 const NAME_CHARS_MAX = 64;
 const NEW_BUCKET: S3Bucket = { endpoint: '', bucket: '', prefix: '', region: '', access_key_id: '', is_dns_style: false };
@@ -58,6 +61,7 @@ export function RemoteTargetDialog({ hostId, target }: { hostId: string; target:
   const host = useSession().pool((state) => state.pool.hosts.get(hostId));
   const close = useCloseDialog();
   const { run, isBusy, error } = useBackupAction(hostId, 'inline');
+  const readReports = useFreshReports(hostId);
   const [id] = useState(() => target?.id ?? crypto.randomUUID());
   const [draft, setDraft] = useState<Draft>({
     name: target?.spec.name ?? '',
@@ -88,7 +92,9 @@ export function RemoteTargetDialog({ hostId, target }: { hostId: string; target:
     if (await run({ kind: 'save_target', id, target: request })) close();
   };
   return (
-    <FormDialog
+    <EditDialog
+      stored={target?.spec}
+      readStored={target && (async () => listRemoteTargets(await readReports()).find((found) => found.id === id)?.spec)}
       title={target ? i18n.t('backup_targets.edit.of', { name: target.spec.name }) : i18n.t('backup_targets.add')}
       subtitle={i18n.t('backup_targets.line')}
       closeLabel={i18n.t('dialog.close')}
@@ -132,7 +138,7 @@ export function RemoteTargetDialog({ hostId, target }: { hostId: string; target:
       ) : (
         <SftpFields hostId={hostId} targetId={id} folder={draft.sftp} onChange={(sftp) => setDraft({ ...draft, sftp })} />
       )}
-    </FormDialog>
+    </EditDialog>
   );
 }
 

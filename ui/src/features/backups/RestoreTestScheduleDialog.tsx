@@ -1,6 +1,7 @@
 import { useState } from 'react';
 
 import type { BackupJob, PoolHost, Schedule } from '../../api/generated/contract';
+import { EditDialog } from '../../components/EditDialog';
 import { ScheduleField } from '../../components/ScheduleField';
 import { listCoveredInstances, listJobHosts } from '../../domain/backupJobs';
 import { createHostNamer, formatNameList } from '../../domain/displayNames';
@@ -8,13 +9,13 @@ import { defaultRestoreTestSchedule, findRestoreTestSchedule } from '../../domai
 import { isValidSchedule } from '../../domain/schedule';
 import { useI18n } from '../../i18n/useI18n';
 import { Checkbox } from '../../primitives/Field';
-import { FormDialog } from '../../primitives/FormDialog';
 import { Notice } from '../../primitives/Panel';
 import { useSession } from '../../session';
 import { useBackupReports } from '../../session/useBackupReports';
 import { useCloseDialog } from '../../session/useCloseDialog';
 import { ErrorNotice } from './ErrorNotice';
 import { useBackupAction } from './useBackupAction';
+import { useFreshReports } from './useFreshReports';
 
 /** Sets or disables the schedule on which a job's instances are tested. */
 export function RestoreTestScheduleDialog({ job }: { job: BackupJob }) {
@@ -31,6 +32,7 @@ export function RestoreTestScheduleDialog({ job }: { job: BackupJob }) {
   const outdated = hosts.filter((host) => !reportsTests(host) && listCoveredInstances(job.spec, pool, host).length > 0);
   const host = hosts.find(reportsTests) ?? hosts[0];
   const { run, isBusy, error } = useBackupAction(host?.id ?? '', 'inline');
+  const readReports = useFreshReports(host?.id ?? '');
   const disabledReason = !host ? i18n.t('backups.no_host') : isEnabled && !isValidSchedule(schedule) ? i18n.t('schedule.start.invalid') : undefined;
   const save = async () => {
     if (!(await run({ kind: 'schedule_restore_tests', job: job.id, ...(isEnabled && { schedule }) }))) return;
@@ -38,7 +40,9 @@ export function RestoreTestScheduleDialog({ job }: { job: BackupJob }) {
     close();
   };
   return (
-    <FormDialog
+    <EditDialog
+      stored={findRestoreTestSchedule(job.id, reports)}
+      readStored={async () => findRestoreTestSchedule(job.id, await readReports())}
       title={i18n.t('restore_tests.schedule.of', { name: job.spec.name })}
       subtitle={i18n.t('restore_tests.line')}
       closeLabel={i18n.t('dialog.close')}
@@ -62,6 +66,6 @@ export function RestoreTestScheduleDialog({ job }: { job: BackupJob }) {
           )}
         </>
       )}
-    </FormDialog>
+    </EditDialog>
   );
 }

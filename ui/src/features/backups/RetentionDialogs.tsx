@@ -1,6 +1,7 @@
 import { useState } from 'react';
 
 import type { ApiError, RestorePoint } from '../../api/generated/contract';
+import { EditDialog } from '../../components/EditDialog';
 import { formatDateTime } from '../../domain/format';
 import { useI18n } from '../../i18n/useI18n';
 import { toCommandRefused } from '../../platform/platform';
@@ -27,6 +28,10 @@ export function ExpiryDialog({ request: { hosts, expiry, unconfirmed } }: { requ
   const problemOf = (days: string) =>
     Number.isInteger(Number(days)) && Number(days) >= 1 && Number(days) <= DAYS_MAX ? undefined : i18n.t('backup_expiry.range');
   const problem = problemOf(manual) ?? problemOf(deleted);
+  const readExpiry = async () => {
+    const result = await platform.call('host_backups', { machine: hosts[0] ?? '', action: { kind: 'list_restore_points' } });
+    return result.restore_points?.expiry;
+  };
   const save = () => {
     if (isBusy || problem !== undefined) return;
     setBusy(true);
@@ -37,7 +42,9 @@ export function ExpiryDialog({ request: { hosts, expiry, unconfirmed } }: { requ
     });
   };
   return (
-    <FormDialog
+    <EditDialog
+      stored={expiry}
+      readStored={readExpiry}
       title={i18n.t('backup_expiry.title')}
       subtitle={i18n.t('backup_expiry.never')}
       closeLabel={i18n.t('dialog.close')}
@@ -58,7 +65,7 @@ export function ExpiryDialog({ request: { hosts, expiry, unconfirmed } }: { requ
         problem={problemOf(deleted)}
       />
       {unconfirmed > 0 && <Notice tone="warn">{i18n.t('backup_expiry.confirm.effect', { number: unconfirmed })}</Notice>}
-    </FormDialog>
+    </EditDialog>
   );
 }
 

@@ -1,12 +1,12 @@
 import { Fragment, useState } from 'react';
 
 import type { Overcommit, PoolHost } from '../../api/generated/contract';
+import { EditDialog } from '../../components/EditDialog';
 import { createHostNamer } from '../../domain/displayNames';
 import { listStoragePools } from '../../domain/storagePools';
 import { parseInteger, parseSizeMib } from '../../domain/userInput';
 import { useI18n } from '../../i18n/useI18n';
 import { Checkbox, Field } from '../../primitives/Field';
-import { FormDialog } from '../../primitives/FormDialog';
 import { Section, Stack } from '../../primitives/Panel';
 import { useSession } from '../../session';
 import { useDialogSubmit } from '../../session/useDialogSubmit';
@@ -46,7 +46,8 @@ function OvercommitForm({ host, settings }: { host: PoolHost; settings: Overcomm
   const request = { page_sharing: sharesPages, thin: Object.fromEntries(enabled.map(({ name, thin }) => [name, thin])) };
   const hostName = createHostNamer(i18n).within(host);
   return (
-    <FormDialog
+    <EditDialog
+      stored={settings}
       title={i18n.t('overcommit.title.host', { host: hostName })}
       subtitle={i18n.t('overcommit.line')}
       closeLabel={i18n.t('dialog.close')}
@@ -98,6 +99,6 @@ function OvercommitForm({ host, settings }: { host: PoolHost; settings: Overcomm
           ))}
         </Stack>
       </Section>
-    </FormDialog>
+    </EditDialog>
   );
 }

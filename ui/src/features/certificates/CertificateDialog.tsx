@@ -2,11 +2,11 @@ import { useState } from 'react';
 
 import type { AcmeOrder } from '../../api/generated/contract';
 import { CertificateState } from '../../components/CertificateState';
+import { EditDialog } from '../../components/EditDialog';
 import { listServices } from '../../domain/services';
 import { findRecordHost, WEB_CONSOLE_CERTIFICATE } from '../../domain/webConsole';
 import { useI18n } from '../../i18n/useI18n';
 import { Field, Select, TextArea } from '../../primitives/Field';
-import { FormDialog } from '../../primitives/FormDialog';
 import { Disclosure, Stack } from '../../primitives/Panel';
 import { useSession } from '../../session';
 import { useDialogSubmit } from '../../session/useDialogSubmit';
@@ -24,7 +24,8 @@ export function CertificateDialog({ id, domain }: { id: string; domain: string |
   const pool = poolStore((state) => state.pool);
   const { service, host: serviceHost } = listServices(pool).find((reported) => reported.service.id === id) ?? {};
   const host = (id === WEB_CONSOLE_CERTIFICATE ? findRecordHost(pool.hosts) : serviceHost)?.id;
-  const stored = useQuery('list_certificates', host === undefined ? undefined : { host }, REFRESH_INTERVAL_MS).data?.find((found) => found.id === id);
+  const certificates = useQuery('list_certificates', host === undefined ? undefined : { host }, REFRESH_INTERVAL_MS).data;
+  const stored = certificates?.find((found) => found.id === id);
   const [chosenSource, setSource] = useState<string>();
   const [editedOrder, setOrder] = useState<AcmeOrder>();
   const [pem, setPem] = useState('');
@@ -44,11 +45,15 @@ export function CertificateDialog({ id, domain }: { id: string; domain: string |
     if (!service && !isEmpty) await platform.call('set_certificate', { host, id, request: { pem } });
     else if (stored) await platform.call('remove_certificate', { host, id });
   };
+  const readOrder = async () => (await platform.call('list_certificates', { host })).find((found) => found.id === id)?.acme;
   const saveOrder = () =>
     platform.call('set_certificate', { host, id, request: { acme: { ...order, domains: order.domains.join(' ').match(/[^\s,;，、]+/g) ?? [] } } });
   const owner = service ? 'services' : 'web_console';
   return (
-    <FormDialog
+    <EditDialog
+      stored={stored?.acme}
+      readStored={source === 'acme' ? readOrder : undefined}
+      isLoading={!certificates}
       title={i18n.t(`${owner}.certificate.ask`, { name: service?.name ?? '' })}
       subtitle={i18n.t(`${owner}.certificate.line`)}
       closeLabel={i18n.t('dialog.close')}
@@ -82,7 +87,7 @@ export function CertificateDialog({ id, domain }: { id: string; domain: string |
           isCode
         />
       )}
-    </FormDialog>
+    </EditDialog>
   );
 }
 

@@ -1,9 +1,9 @@
 import type { ReactNode } from 'react';
 
 import type { Instance, InstanceUpdate } from '../../api/generated/contract';
+import { EditDialog } from '../../components/EditDialog';
 import type { MessageKey } from '../../i18n/en';
 import { useI18n } from '../../i18n/useI18n';
-import { FormDialog } from '../../primitives/FormDialog';
 import { useSession } from '../../session';
 import { useCloseDialog } from '../../session/useCloseDialog';
 import { applyChange } from './applyChange';
@@ -14,6 +14,8 @@ interface ChangeDialogProps {
   submitLabel: string;
   isDanger?: boolean;
   instance: Instance;
+  /** The part of the spec that the change replaces as a whole. */
+  stored: unknown;
   /** Undefined while nothing has changed or a field is invalid. */
   change: InstanceUpdate | undefined;
   /** An update typical of this form, whose effect is announced until there is a `change`. */
@@ -30,13 +32,14 @@ function effectKey(instance: Instance, change: InstanceUpdate): MessageKey {
 }
 
 /** The frame of every form that updates an instance. It says beforehand whether the instance will restart. */
-export function ChangeDialog({ title, submitLabel, isDanger = false, instance, change, typicalChange, disabledReason, children }: ChangeDialogProps) {
+export function ChangeDialog({ title, submitLabel, isDanger = false, instance, stored, change, typicalChange, disabledReason, children }: ChangeDialogProps) {
   const session = useSession();
   const i18n = useI18n();
   const close = useCloseDialog();
   const effect = effectKey(instance, change ?? typicalChange);
   return (
-    <FormDialog
+    <EditDialog
+      stored={stored}
       title={title}
       subtitle={i18n.t(effect)}
       closeLabel={i18n.t('dialog.close')}
@@ -54,6 +57,6 @@ export function ChangeDialog({ title, submitLabel, isDanger = false, instance, c
       }}
     >
       {children}
-    </FormDialog>
+    </EditDialog>
   );
 }

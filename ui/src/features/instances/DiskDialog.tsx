@@ -28,6 +28,7 @@ function DiskForm({ host, instance, index }: InstanceProps & { index: number }) 
       title={i18n.t(disk ? 'disk.resize.title' : 'disk.add.title', { name: spec.name, number: index + 1 })}
       submitLabel={i18n.t(disk ? 'disk.resize.submit' : 'disk.add.submit')}
       instance={instance}
+      stored={disk}
       change={diskUpdate(spec, index, size, storage)}
       typicalChange={diskUpdate(spec, index, bounds.max, '') ?? {}}
     >

@@ -25,6 +25,14 @@ const TYPICAL_CHANGES: Readonly<Record<InstanceEditSubject, InstanceUpdate>> = {
   start_order: { autostart: { priority: 0, delay_s: 0 } },
 };
 
+/** The form sends only the fields that were edited, but these hold several values each. */
+const REPLACED_AS_A_WHOLE: Readonly<Partial<Record<InstanceEditSubject, (spec: InstanceSpec) => unknown>>> = {
+  name: (spec) => [spec.tags, spec.description],
+  access: (spec) => [spec.ports, spec.udp_ports],
+  ssh_keys: (spec) => spec.first_boot?.ssh_keys,
+  start_order: (spec) => spec.autostart,
+};
+
 /** Dialog that edits one subject of an instance's settings. */
 export function EditInstanceDialog({ id, subject = 'name' }: { id: string; subject?: InstanceEditSubject | undefined }) {
   const found = useInstance(id);
@@ -56,6 +64,7 @@ function EditInstanceForm({ host, instance, subject }: InstanceProps & { subject
       title={i18n.t(`change.title.${subject}`, { name: original.name })}
       submitLabel={i18n.t('change.save')}
       instance={instance}
+      stored={REPLACED_AS_A_WHOLE[subject]?.(instance.spec)}
       change={change}
       disabledReason={wouldDropNics ? i18n.t('change.access.pending') : undefined}
       typicalChange={TYPICAL_CHANGES[subject]}

@@ -77,6 +77,7 @@ export function PortForwardDialog({ id, guest, transport: initialTransport }: { 
       title={id === undefined ? i18n.t('port_forward.add.submit') : i18n.t(edited ? 'port_forward.edit.title' : 'port_forward.add.title', { name })}
       submitLabel={i18n.t(edited ? 'change.save' : 'port_forward.add.submit')}
       instance={instance}
+      stored={edited}
       change={port && !isUnchanged ? forwardsUpdate(transport, edited ? ports.with(ports.indexOf(edited), port) : [...ports, port]) : undefined}
       typicalChange={forwardsUpdate(transport, ports)}
       disabledReason={blocker && i18n.format(blocker)}

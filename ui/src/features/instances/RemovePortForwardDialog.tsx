@@ -18,6 +18,7 @@ export function RemovePortForwardDialog({ id, guest, transport }: { id: string; 
       submitLabel={i18n.t('port_forward.remove.submit')}
       isDanger
       instance={instance}
+      stored={forwardsOf(instance.spec, transport).find((port) => port.guest === guest)}
       change={change}
       typicalChange={change}
     >

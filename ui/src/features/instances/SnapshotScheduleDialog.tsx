@@ -1,11 +1,11 @@
 import { useState } from 'react';
 
+import { EditDialog } from '../../components/EditDialog';
 import { ScheduleField } from '../../components/ScheduleField';
 import { defaultSchedule, isValidSchedule } from '../../domain/schedule';
 import { DEFAULT_SCHEDULED_SNAPSHOTS, MAX_SCHEDULED_SNAPSHOTS, MAX_SNAPSHOTS, snapshotActionsDisabledReason } from '../../domain/snapshots';
 import { useI18n } from '../../i18n/useI18n';
 import { Select } from '../../primitives/Field';
-import { FormDialog } from '../../primitives/FormDialog';
 import { Notice } from '../../primitives/Panel';
 import { useSession } from '../../session';
 import { useDialogSubmit } from '../../session/useDialogSubmit';
@@ -38,7 +38,8 @@ function ScheduleForm({ host, instance }: InstanceProps) {
     void submit(platform.call('set_snapshot_schedule', { host: host.id, id: instance.id, request: { schedule, keep } }));
   };
   return (
-    <FormDialog
+    <EditDialog
+      stored={current?.policy}
       title={i18n.t('snapshot_schedule.dialog', { name: instance.spec.name })}
       subtitle={i18n.join(i18n.t('snapshot_schedule.dialog.line'), current ? undefined : i18n.t('snapshot_schedule.dialog.first'))}
       closeLabel={i18n.t('dialog.close')}
@@ -58,6 +59,6 @@ function ScheduleForm({ host, instance }: InstanceProps) {
       />
       {scheduled > keep && <Notice tone="warn">{i18n.t('snapshot_schedule.prunes', { deleted: scheduled + 1 - keep })}</Notice>}
       {lacksRoom && <Notice tone="warn">{i18n.t('snapshot_schedule.no_room', { manual, max: MAX_SNAPSHOTS })}</Notice>}
-    </FormDialog>
+    </EditDialog>
   );
 }

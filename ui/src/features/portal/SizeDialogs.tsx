@@ -3,13 +3,13 @@
 import { useEffect, useState, type ReactNode } from 'react';
 
 import type { ApiError, Instance, PortalImage, PortalSize } from '../../api/generated/contract';
+import { EditDialog } from '../../components/EditDialog';
 import { toInstanceName } from '../../domain/instanceNames';
 import { uuidV7 } from '../../domain/uuid';
 import { useI18n } from '../../i18n/useI18n';
 import { toCommandRefused } from '../../platform';
 import type { PortalClient } from '../../platform/portal';
 import { Field, Select, TextArea } from '../../primitives/Field';
-import { FormDialog } from '../../primitives/FormDialog';
 import { Notice } from '../../primitives/Panel';
 import { useRequest } from '../../session/useRequest';
 import { describeFailure } from './errors';
@@ -67,9 +67,10 @@ export function CreateDialog({ client, owner, ...dialog }: DialogProps & { owner
 export function ResizeDialog({ client, instance: { id, spec }, ...dialog }: DialogProps & { instance: Instance }) {
   const i18n = useI18n();
   const diskMib = spec.disks[0]?.size_mib;
-  const [size, setSize] = useState({ vcpus: spec.vcpus, memory_mib: spec.memory_mib, disk_mib: diskMib ?? 0 });
+  const stored = { vcpus: spec.vcpus, memory_mib: spec.memory_mib, disk_mib: diskMib ?? 0 };
+  const [size, setSize] = useState(stored);
   return (
-    <RequestDialog kind="resize" request={() => client.act(id, { kind: 'resize', size })} {...dialog}>
+    <RequestDialog kind="resize" stored={stored} request={() => client.act(id, { kind: 'resize', size })} {...dialog}>
       <SizeFields size={size} diskMinMib={diskMib} onChange={setSize} />
       {diskMib === undefined && <Notice tone="warn">{i18n.t('portal.loss.no_disk')}</Notice>}
     </RequestDialog>
@@ -101,16 +102,18 @@ function SizeFields({ size, diskMinMib, onChange }: { size: PortalSize; diskMinM
 
 interface RequestDialogProps extends Omit<DialogProps, 'client'> {
   kind: 'create' | 'resize';
+  stored?: PortalSize;
   /** Undefined while the form is loading. */
   request: (() => Promise<Instance>) | undefined;
   children: ReactNode;
 }
 
-function RequestDialog({ kind, request, onDone, onClose, children }: RequestDialogProps) {
+function RequestDialog({ kind, stored, request, onDone, onClose, children }: RequestDialogProps) {
   const i18n = useI18n();
   const { isBusy, error, run } = useRequest();
   return (
-    <FormDialog
+    <EditDialog
+      stored={stored}
       title={i18n.t(`portal.action.${kind}`)}
       subtitle={i18n.t(`portal.${kind}.line`)}
       closeLabel={i18n.t('dialog.close')}
@@ -122,6 +125,6 @@ function RequestDialog({ kind, request, onDone, onClose, children }: RequestDial
       onSubmit={() => request && run(() => request().then(onDone).then(onClose))}
     >
       {children}
-    </FormDialog>
+    </EditDialog>
   );
 }

@@ -1,5 +1,6 @@
 import { useState } from 'react';
 
+import { EditDialog } from '../../components/EditDialog';
 import { ReplicationSettingsFields } from '../../components/ReplicationSettingsFields';
 import { DEFAULT_REPLICATION_INTERVAL_MINUTES, findHostByAgentId, migrationDisabledReason, listDestinationsFor } from '../../domain/migration';
 import { checkHaAvailability } from '../../domain/highAvailability';
@@ -13,7 +14,6 @@ import { poolSynchronousDisabledReason, toReplicationRequest, type ReplicationSe
 import { SYNCHRONOUS_INTERVAL, synchronousDisabledReason } from '../../domain/synchronousReplication';
 import { useI18n } from '../../i18n/useI18n';
 import { Select } from '../../primitives/Field';
-import { FormDialog } from '../../primitives/FormDialog';
 import { Notice } from '../../primitives/Panel';
 import { useSession } from '../../session';
 import { showCommandError } from '../../session/instances';
@@ -64,7 +64,8 @@ export function ReplicationDialog({ id }: { id: string }) {
     }
   };
   return (
-    <FormDialog
+    <EditDialog
+      stored={replication && [replication.machine, replication.every_minutes, replication.failover]}
       title={i18n.t('replication.ask', { name })}
       subtitle={i18n.t(isSynchronous ? 'sync.line' : replicationSummaryKey(instance, host))}
       closeLabel={i18n.t('dialog.close')}
@@ -92,6 +93,6 @@ export function ReplicationDialog({ id }: { id: string }) {
       />
       {addresses.length > 0 && <p>{i18n.join(i18n.t('replication.reached', { addresses: formatList(addresses, i18n.locale) }), i18n.t('virtual_ip.tip'))}</p>}
       {disabledReason !== undefined && <Notice tone="warn">{disabledReason}</Notice>}
-    </FormDialog>
+    </EditDialog>
   );
 }

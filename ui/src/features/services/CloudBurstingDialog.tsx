@@ -1,10 +1,10 @@
 import { useState } from 'react';
 
+import { EditDialog } from '../../components/EditDialog';
 import { formatAmount, parseAmount, MAX_RENTED_SITES } from '../../domain/cloudBursting';
 import { type ReportedService, listServices, listSites } from '../../domain/services';
 import { useI18n } from '../../i18n/useI18n';
 import { Field } from '../../primitives/Field';
-import { FormDialog } from '../../primitives/FormDialog';
 import { useSession } from '../../session';
 import { useDialogSubmit } from '../../session/useDialogSubmit';
 
@@ -36,7 +36,8 @@ function BudgetForm({ reported: { service, host }, sites }: { reported: Reported
     await submit(session.platform.call('service_budget_set', { machine: host.id, service: service.id, rent: newBudget }));
   };
   return (
-    <FormDialog
+    <EditDialog
+      stored={budget}
       title={i18n.t('services.bursting.ask', { name: service.name })}
       subtitle={i18n.t('services.bursting.line')}
       closeLabel={i18n.t('dialog.close')}
@@ -67,6 +68,6 @@ function BudgetForm({ reported: { service, host }, sites }: { reported: Reported
         hint={i18n.t(service.keeps_data === true ? 'services.bursting.most.hint.keeps' : 'services.bursting.most.hint')}
         problem={amountError(budgetInput)}
       />
-    </FormDialog>
+    </EditDialog>
   );
 }

@@ -1,13 +1,13 @@
 import { useState } from 'react';
 
 import type { InstanceSpec, MemberUpdate } from '../../api/generated/contract';
+import { EditDialog } from '../../components/EditDialog';
 import { isContainerImage, parseImageReference } from '../../domain/containers';
 import { findInstance } from '../../domain/pool';
 import { listMemberImages, type ReportedService, listServices, parseBoundedInteger } from '../../domain/services';
 import { parseSizeMib } from '../../domain/userInput';
 import { useI18n } from '../../i18n/useI18n';
 import { Checkbox, Select, Field } from '../../primitives/Field';
-import { FormDialog } from '../../primitives/FormDialog';
 import { useSession } from '../../session';
 import { useDialogSubmit } from '../../session/useDialogSubmit';
 
@@ -50,7 +50,8 @@ function RollingUpdateForm({ reported: { service, host }, spec }: { reported: Re
     });
   };
   return (
-    <FormDialog
+    <EditDialog
+      stored={[spec.image, spec.vcpus, spec.memory_mib]}
       title={i18n.t('services.roll.ask', { name: service.name })}
       subtitle={i18n.t('services.roll.line')}
       closeLabel={i18n.t('dialog.close')}
@@ -82,6 +83,6 @@ function RollingUpdateForm({ reported: { service, host }, spec }: { reported: Re
       {isContainerImage(spec.image) && service.keeps_data !== true && (
         <Checkbox label={i18n.t('container.service.volumes.disposable')} checked={discardsVolumes} onCheck={setDiscardsVolumes} />
       )}
-    </FormDialog>
+    </EditDialog>
   );
 }

@@ -1,6 +1,7 @@
 import { useState } from 'react';
 
 import type { ServiceScale } from '../../api/generated/contract';
+import { EditDialog } from '../../components/EditDialog';
 import { canScaleToZero } from '../../domain/serviceMembers';
 import {
   type ReportedService,
@@ -14,7 +15,6 @@ import {
 } from '../../domain/services';
 import { useI18n } from '../../i18n/useI18n';
 import { Checkbox, Select, Field } from '../../primitives/Field';
-import { FormDialog } from '../../primitives/FormDialog';
 import { useSession } from '../../session';
 import { useDialogSubmit } from '../../session/useDialogSubmit';
 
@@ -69,7 +69,8 @@ function ScalingForm({ reported: { service, host } }: { reported: ReportedServic
     await submit(session.platform.call('service_scale', { machine: host.id, service: service.id, scale: newScale }));
   };
   return (
-    <FormDialog
+    <EditDialog
+      stored={scale}
       title={i18n.t('services.scale.ask', { name: service.name })}
       subtitle={i18n.t('services.scale.line')}
       closeLabel={i18n.t('dialog.close')}
@@ -134,6 +135,6 @@ function ScalingForm({ reported: { service, host } }: { reported: ReportedServic
           problem={rangeError(idleMinutes, IDLE_TIMEOUT_LIMITS_MINUTES)}
         />
       )}
-    </FormDialog>
+    </EditDialog>
   );
 }

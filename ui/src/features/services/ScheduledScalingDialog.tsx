@@ -1,9 +1,9 @@
 import { useState } from 'react';
 
+import { EditDialog } from '../../components/EditDialog';
 import { type ReportedService, SERVICE_MEMBER_LIMITS, listServices, parseBoundedInteger } from '../../domain/services';
 import { useI18n } from '../../i18n/useI18n';
 import { Checkbox, Field } from '../../primitives/Field';
-import { FormDialog } from '../../primitives/FormDialog';
 import { useSession } from '../../session';
 import { useDialogSubmit } from '../../session/useDialogSubmit';
 
@@ -37,11 +37,15 @@ function ScheduleForm({ reported: { service, host } }: { reported: ReportedServi
   const countError = count === undefined ? i18n.t('services.number', { min, max: upperBound }) : undefined;
   const disabledReason = isEnabled ? (timeError(from) ?? timeError(until) ?? countError) : undefined;
   const handleSubmit = async () => {
-    const hours = isEnabled ? [{ days: isWorkdaysOnly ? WORKDAYS : [], from, until, members_min: count ?? min }] : [];
+    // The CLI can set other days and further periods, which this form does not show.
+    const someDays = schedule && schedule.days.length > 0 ? schedule.days : WORKDAYS;
+    const edited = { ...schedule, days: isWorkdaysOnly ? someDays : [], from, until, members_min: count ?? min };
+    const hours = isEnabled ? [edited, ...(service.hours?.slice(1) ?? [])] : [];
     await submit(session.platform.call('service_schedule_set', { machine: host.id, service: service.id, hours }));
   };
   return (
-    <FormDialog
+    <EditDialog
+      stored={service.hours}
       title={i18n.t('services.schedule.ask', { name: service.name })}
       subtitle={i18n.t('services.schedule.line')}
       closeLabel={i18n.t('dialog.close')}
@@ -62,6 +66,6 @@ function ScheduleForm({ reported: { service, host } }: { reported: ReportedServi
           <Checkbox label={i18n.t('services.schedule.only')} checked={isWorkdaysOnly} onCheck={setWorkdaysOnly} />
         </>
       )}
-    </FormDialog>
+    </EditDialog>
   );
 }

@@ -1,11 +1,11 @@
 import { useState } from 'react';
 
 import type { SetUps, UpsSettings } from '../../api/generated/contract';
+import { EditDialog } from '../../components/EditDialog';
 import { formatError } from '../../domain/errors';
 import { useI18n } from '../../i18n/useI18n';
 import { CommandRefused } from '../../platform';
 import { Field } from '../../primitives/Field';
-import { FormDialog } from '../../primitives/FormDialog';
 import { Notice } from '../../primitives/Panel';
 import { useSession } from '../../session';
 import { useCloseDialog } from '../../session/useCloseDialog';
@@ -55,7 +55,9 @@ export function UpsDialog({ hostId, settings }: { hostId: string; settings: UpsS
     }
   };
   return (
-    <FormDialog
+    <EditDialog
+      stored={settings}
+      readStored={async () => (await session.platform.call('get_ups', { host: hostId })).settings ?? undefined}
       title={i18n.t('ups.dialog.title', { host: host.name })}
       subtitle={i18n.t('ups.dialog.line')}
       closeLabel={i18n.t('dialog.close')}
@@ -87,6 +89,6 @@ export function UpsDialog({ hostId, settings }: { hostId: string; settings: UpsS
           onValue={setPassword}
         />
       )}
-    </FormDialog>
+    </EditDialog>
   );
 }

@@ -1,11 +1,11 @@
 import { useState } from 'react';
 
 import type { User } from '../../api/generated/contract';
+import { EditDialog } from '../../components/EditDialog';
 import { findInstance } from '../../domain/pool';
 import { userLabel } from '../../domain/users';
 import { useI18n } from '../../i18n/useI18n';
 import { Select } from '../../primitives/Field';
-import { FormDialog } from '../../primitives/FormDialog';
 import { Notice } from '../../primitives/Panel';
 import { useSession } from '../../session';
 import { useDialogSubmit } from '../../session/useDialogSubmit';
@@ -23,7 +23,8 @@ export function ChangeOwnerDialog({ id, users }: { id: string; users: readonly U
   const disabledReason = group === current ? i18n.t('users.owner.unchanged') : undefined;
   const options = users.map((user) => ({ value: user.group, label: [userLabel(user), user.spec.class].filter(Boolean).join(' · ') }));
   return (
-    <FormDialog
+    <EditDialog
+      stored={current}
       title={i18n.t('users.owner.title', { name: found.instance.spec.name })}
       subtitle={i18n.t('users.owner.line')}
       closeLabel={i18n.t('dialog.close')}
@@ -38,6 +39,6 @@ export function ChangeOwnerDialog({ id, users }: { id: string; users: readonly U
     >
       <Select label={i18n.t('users.owner')} value={group} options={[{ value: '', label: i18n.t('instance.none') }, ...options]} onValue={setGroup} />
       {group !== current && <Notice tone="warn">{i18n.t(group === '' ? 'users.owner.ungrouped' : 'users.owner.exposed')}</Notice>}
-    </FormDialog>
+    </EditDialog>
   );
 }

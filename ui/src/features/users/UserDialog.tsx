@@ -1,13 +1,13 @@
 import { useState } from 'react';
 
 import type { ApiError, User } from '../../api/generated/contract';
+import { EditDialog } from '../../components/EditDialog';
 import { EndDateField } from '../../components/EndDate';
 import { formatError } from '../../domain/errors';
 import { isUnusableEndDay, toDayInput, userLabel } from '../../domain/users';
 import { useI18n } from '../../i18n/useI18n';
 import { toCommandRefused } from '../../platform/platform';
 import { Field, Select } from '../../primitives/Field';
-import { FormDialog } from '../../primitives/FormDialog';
 import { Notice } from '../../primitives/Panel';
 import { useNow } from '../../primitives/useNow';
 import { useSession } from '../../session';
@@ -50,7 +50,9 @@ export function UserDialog({ user }: { user: User | undefined }) {
   };
   const role = ROLES.find((candidate) => candidate === form.role);
   return (
-    <FormDialog
+    <EditDialog
+      stored={user?.spec}
+      readStored={user && (async () => (await session.platform.call('users_list', {})).users.find(({ id }) => id === user.id)?.spec)}
       title={user ? i18n.t('users.edit.title', { name: userLabel(user) }) : i18n.t('users.add.title')}
       subtitle={i18n.t(user ? 'users.edit.line' : 'users.add.line')}
       closeLabel={i18n.t('dialog.close')}
@@ -103,6 +105,6 @@ export function UserDialog({ user }: { user: User | undefined }) {
           />
         ))}
       </fieldset>
-    </FormDialog>
+    </EditDialog>
   );
 }

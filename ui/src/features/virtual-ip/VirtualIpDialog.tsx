@@ -1,10 +1,10 @@
 import { useState } from 'react';
 
+import { EditDialog } from '../../components/EditDialog';
 import { exampleVirtualIp } from '../../domain/virtualIp';
 import { poolAutomationOf } from '../../domain/services';
 import { useI18n } from '../../i18n/useI18n';
 import { Field } from '../../primitives/Field';
-import { FormDialog } from '../../primitives/FormDialog';
 import { useSession } from '../../session';
 import { useDialogSubmit } from '../../session/useDialogSubmit';
 
@@ -25,7 +25,8 @@ export function VirtualIpDialog() {
     await submit(session.platform.call('automation_set', { change: { address } }));
   };
   return (
-    <FormDialog
+    <EditDialog
+      stored={currentAddress}
       title={i18n.t('virtual_ip.ask')}
       subtitle={i18n.t('virtual_ip.line')}
       closeLabel={i18n.t('dialog.close')}
@@ -39,6 +40,6 @@ export function VirtualIpDialog() {
     >
       <Field label={i18n.t('virtual_ip.label')} value={input} onValue={setInput} problem={validationError} hint={i18n.t('virtual_ip.hint', { example })} />
       <p>{i18n.t('virtual_ip.more')}</p>
-    </FormDialog>
+    </EditDialog>
   );
 }

@@ -1,11 +1,11 @@
 import { useState } from 'react';
 
 import type { OidcSettings, UserRole, WebConsoleSettings } from '../../api/generated/contract';
+import { EditDialog } from '../../components/EditDialog';
 import { createHostNamer } from '../../domain/displayNames';
 import { formatError } from '../../domain/errors';
 import { useI18n } from '../../i18n/useI18n';
 import { Checkbox, Field, TextArea } from '../../primitives/Field';
-import { FormDialog } from '../../primitives/FormDialog';
 import { Notice } from '../../primitives/Panel';
 import { useSession } from '../../session';
 import { useRequest } from '../../session/useRequest';
@@ -40,7 +40,9 @@ export function WebConsoleDialog({ host, current, onSaved, onClose }: WebConsole
   };
   const origin = `https://${form.domain ?? '…'}${form.port === 443 ? '' : `:${String(form.port)}`}`;
   return (
-    <FormDialog
+    <EditDialog
+      stored={current}
+      readStored={async () => (await platform.call('get_web_console', { host })).settings ?? undefined}
       title={i18n.t('web_console.title')}
       subtitle={i18n.t('web_console.line')}
       closeLabel={i18n.t('dialog.close')}
@@ -107,7 +109,7 @@ export function WebConsoleDialog({ host, current, onSaved, onClose }: WebConsole
         onCheck={(isUsed) => change({ oidc: isUsed ? (current?.oidc ?? NEW_PROVIDER) : null })}
       />
       {form.oidc && <ProviderFields provider={form.oidc} hasSecret={form.oidc.issuer === current?.oidc?.issuer} onChange={(oidc) => change({ oidc })} />}
-    </FormDialog>
+    </EditDialog>
   );
 }
 

@@ -72,6 +72,8 @@ export const app = {
 
   'dialog.close': 'Close',
   'dialog.cancel': 'Cancel',
+  'dialog.stale': 'Nothing was saved, because these settings have changed since you opened this form. Close it, and open it again.',
+  'dialog.stale.reason': 'This form is out of date.',
   'dialog.working': 'Working…',
   'top.simulating': 'Simulation is on',
 } as const;

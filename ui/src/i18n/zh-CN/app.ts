@@ -71,6 +71,8 @@ export const app: InWords<typeof english> = {
   'details.technical': '技术详情',
   'dialog.close': '关闭',
   'dialog.cancel': '取消',
+  'dialog.stale': '未保存：打开此表单后，这些设置已被更改。请关闭后重新打开。',
+  'dialog.stale.reason': '此表单已过期。',
   'dialog.working': '正在处理…',
   'top.simulating': '模拟已开启',
 };

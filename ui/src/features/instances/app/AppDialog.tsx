@@ -3,6 +3,7 @@
 import { useState } from 'react';
 
 import type { AppProject, AppSize } from '../../../api/generated/contract';
+import { EditDialog } from '../../../components/EditDialog';
 import { emptyProject } from '../../../domain/apps';
 import { createHostNamer } from '../../../domain/displayNames';
 import { formatError } from '../../../domain/errors';
@@ -128,7 +129,9 @@ function EditAppForm({ host, instance, stored }: InstanceProps & { stored: AppPr
   const blocker = replacesAll && !isConfirmed ? i18n.t('apps.blocked.replace') : review.blocker;
 
   return (
-    <FormDialog
+    <EditDialog
+      stored={stored}
+      readStored={() => platform.call('get_app_project', { host: host.id, id: instance.id })}
       title={i18n.t('apps.edit')}
       subtitle={i18n.t('apps.rollback.line')}
       closeLabel={i18n.t('dialog.close')}
@@ -137,7 +140,12 @@ function EditAppForm({ host, instance, stored }: InstanceProps & { stored: AppPr
       busyLabel={isBusy ? i18n.t('dialog.working') : undefined}
       note={
         replacesAll && (
-          <Checkbox label={i18n.t('apps.replace', { services: deployed.join(', ') })} hint={i18n.t('apps.replace.hint')} checked={isConfirmed} onCheck={setConfirmed} />
+          <Checkbox
+            label={i18n.t('apps.replace', { services: deployed.join(', ') })}
+            hint={i18n.t('apps.replace.hint')}
+            checked={isConfirmed}
+            onCheck={setConfirmed}
+          />
         )
       }
       onClose={close}
@@ -147,6 +155,6 @@ function EditAppForm({ host, instance, stored }: InstanceProps & { stored: AppPr
     >
       <OpenProjectButton onOpen={(opened) => setProject({ ...project, files: opened.project.files })} />
       <ProjectFields project={project} review={review} onChange={setProject} />
-    </FormDialog>
+    </EditDialog>
   );
 }

@@ -1,12 +1,12 @@
 import { useState } from 'react';
 
 import type { AppSettings } from '../../../api/generated/contract';
+import { EditDialog } from '../../../components/EditDialog';
 import { ScheduleField } from '../../../components/ScheduleField';
 import { formatElapsed } from '../../../domain/format';
 import { defaultSchedule, isValidSchedule } from '../../../domain/schedule';
 import { useI18n } from '../../../i18n/useI18n';
 import { Checkbox, Select } from '../../../primitives/Field';
-import { FormDialog } from '../../../primitives/FormDialog';
 import { useSession } from '../../../session';
 import { useDialogSubmit } from '../../../session/useDialogSubmit';
 import { useInstance } from '../useInstance';
@@ -27,7 +27,8 @@ function SettingsForm({ host, id, stored }: { host: string; id: string; stored: 
   const [seconds, setSeconds] = useState(stored.health_timeout_s);
   const disabledReason = schedule && !isValidSchedule(schedule) ? i18n.t('schedule.start.invalid') : undefined;
   return (
-    <FormDialog
+    <EditDialog
+      stored={stored}
       title={i18n.t('apps.settings')}
       subtitle={i18n.t('apps.rollback.line')}
       closeLabel={i18n.t('dialog.close')}
@@ -51,6 +52,6 @@ function SettingsForm({ host, id, stored }: { host: string; id: string; stored: 
         }))}
         onValue={(value) => setSeconds(Number(value))}
       />
-    </FormDialog>
+    </EditDialog>
   );
 }

@@ -29,6 +29,7 @@ function EditContainerForm({ host, instance }: InstanceProps) {
       title={i18n.t('container.edit')}
       submitLabel={i18n.t('container.save')}
       instance={instance}
+      stored={[instance.spec.container, instance.spec.image]}
       change={changesImage || JSON.stringify(form) !== JSON.stringify(initial) ? change : undefined}
       typicalChange={change}
       disabledReason={problem && i18n.format(problem)}

@@ -1,11 +1,11 @@
 import type { ReactNode } from 'react';
 
 import type { HardwareConfig } from '../../../api/generated/contract';
+import { EditDialog } from '../../../components/EditDialog';
 import { isLiveResize } from '../../../domain/elastic';
 import { currentHardware, hardwareDisabledReason } from '../../../domain/hardware';
 import type { Message } from '../../../domain/message';
 import { useI18n } from '../../../i18n/useI18n';
-import { FormDialog } from '../../../primitives/FormDialog';
 import { Notice } from '../../../primitives/Panel';
 import { useSession } from '../../../session';
 import { useDialogSubmit } from '../../../session/useDialogSubmit';
@@ -41,7 +41,8 @@ export function HardwareForm({ context, title, submitLabel, changed, isLive = fa
   const reason: Message | undefined = hardwareDisabledReason(host) ?? conflict ?? (isChanged ? undefined : { key: 'change.none' });
   const notices = conflict ? [conflict] : changed ? listRisks(context, changed) : [];
   return (
-    <FormDialog
+    <EditDialog
+      stored={config}
       title={title}
       subtitle={i18n.t(
         !instance.wanted_running
@@ -65,6 +66,6 @@ export function HardwareForm({ context, title, submitLabel, changed, isLive = fa
       }}
     >
       {children}
-    </FormDialog>
+    </EditDialog>
   );
 }
