@@ -8,7 +8,6 @@ use uuid::Uuid;
 use super::other_histories;
 use super::store::StoredCatalog;
 use super::tables::Mark;
-use crate::compute::recycle_bin;
 use crate::retention::{Fate, JobPolicy, Policy};
 use crate::sys::clock::now;
 use crate::{BackupManager, lock};
@@ -31,7 +30,7 @@ impl BackupManager {
             deleted_jobs: jobs.deleted.iter().map(|job| (job.id, job.deleted_at)).collect(),
             hosts: self.host_policies(&catalog),
             // The register learns of a restored instance a moment later than its host.
-            fates: self.fates(backed_up.difference(&local).copied(), &catalog),
+            fates: self.fates(backed_up.difference(&local).copied()),
             pinned: pinned(&catalog),
             tested: backed_up
                 .iter()
@@ -42,7 +41,7 @@ impl BackupManager {
     }
 
     /// Returns those of the `instances` that the register records as lost or deleted.
-    fn fates(&self, instances: impl Iterator<Item = Uuid>, catalog: &StoredCatalog) -> BTreeMap<Uuid, Fate> {
+    fn fates(&self, instances: impl Iterator<Item = Uuid>) -> BTreeMap<Uuid, Fate> {
         let register = &self.replication.cluster_network().instance_register;
         let Ok(pool) = self.host_info.cluster_config() else {
             // Any host may have been removed, and a lost instance keeps the most.
@@ -51,19 +50,13 @@ impl BackupManager {
 
         let fate = |id| match register.presence(id, &pool)? {
             Presence::Lost => Some(Fate::Lost),
-            Presence::Deleted if !self.is_in_recycle_bin(id, catalog) => {
+            Presence::Deleted => {
                 let at = register.get(id, &pool).and_then(|entry| entry.deleted_at);
                 Some(Fate::Deleted { at })
             }
-            Presence::Deleted | Presence::Existing | Presence::Unknown => None,
+            Presence::Existing | Presence::Unknown => None,
         };
         instances.filter_map(|id| Some((id, fate(id)?))).collect()
-    }
-
-    fn is_in_recycle_bin(&self, id: Uuid, catalog: &StoredCatalog) -> bool {
-        // The bin holds an entry past its date after a jump of the clock, or after the host was off.
-        let entry = self.instances.recycle_bin.get(id);
-        entry.is_some_and(|entry| !catalog.clock.has_reached(recycle_bin::expires_at(&entry)))
     }
 
     fn last_tested_backup(&self, instance: Uuid) -> Option<String> {

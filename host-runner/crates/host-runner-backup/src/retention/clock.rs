@@ -32,11 +32,6 @@ impl ClockReadings {
             .filter(|_| self.0.len() == READINGS_MAX)
     }
 
-    /// Returns whether every reading is at or past `date`.
-    pub fn has_reached(&self, date: Timestamp) -> bool {
-        Some(date) <= self.confirmed_time()
-    }
-
     /// Returns whether the last reading is a jump and the one before it was not. A host that is switched on only now
     /// and then must still prune.
     pub fn has_just_jumped(&self) -> bool {
@@ -74,7 +69,7 @@ mod tests {
         let mut readings = ClockReadings::default();
         let reached = [365, 366, 4, 365, 366, 367].map(|days| {
             readings.observe(day(days));
-            readings.has_reached(day(11))
+            readings.confirmed_time() >= Some(day(11))
         });
         assert_eq!(reached, [false, false, false, false, false, true]);
     }

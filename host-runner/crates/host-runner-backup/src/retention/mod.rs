@@ -19,6 +19,7 @@ use uuid::Uuid;
 pub use self::calendar::JobPolicy;
 pub use self::clock::ClockReadings;
 use super::restic::{RetentionOwner, StoredBackup};
+use crate::compute::recycle_bin;
 
 const DAY_MS: i64 = 24 * 3_600_000;
 
@@ -162,7 +163,15 @@ fn apply_rules(candidates: &mut [Candidate], fate: Option<Fate>, policy: &Policy
         Some(Fate::Lost) => Verdict::Keep(RetentionReason::LostInstance),
         Some(Fate::Deleted { at }) => {
             let last_backup_at = candidates.first().map(|newest| newest.date);
-            after_deletion(RetentionReason::DeletedInstance, at, last_backup_at, policy)
+            let by_rule = after_deletion(RetentionReason::DeletedInstance, at, last_backup_at, policy);
+
+            // However short the rule, an instance that comes back from the recycle bin still has its backups.
+            let in_recycle_bin = Verdict::keep_for(
+                RetentionReason::DeletedInstance,
+                at.unwrap_or_default(),
+                recycle_bin::RETENTION_DAYS,
+            );
+            by_rule.or_longer(in_recycle_bin)
         }
     };
 

@@ -143,6 +143,17 @@ fn deleted_instance_keeps_its_backups_from_the_day_of_its_deletion() {
 
     assert_eq!(kept(&backups, &policy, 229), [0, 1, 2]);
     assert_eq!(kept(&backups, &policy, 230), [2]);
+
+    policy.expiry = Some(BackupExpiry {
+        manual_days: 1,
+        deleted_days: 1,
+    });
+    assert_eq!(
+        kept(&backups, &policy, 206),
+        [0, 1, 2],
+        "the recycle bin still has it"
+    );
+    assert_eq!(kept(&backups, &policy, 207), [2]);
 }
 
 #[test]
