@@ -13,7 +13,7 @@ use api::{ClusterConfig, Timestamp};
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
-use crate::sys::state_file::{OnCorruption, StateFile};
+use crate::sys::state_file::{BackupClass, OnCorruption, StateFile};
 
 /// How long a starting agent waits for any answer. The only survivor of a power cut gets none, and must still serve.
 const FIRST_ANSWER_TIMEOUT: Duration = Duration::from_secs(30);
@@ -89,7 +89,12 @@ pub(super) struct StandingTracker {
 
 impl StandingTracker {
     pub(super) fn open(state_dir: &Path, host: Uuid) -> Self {
-        let file = StateFile::new(state_dir.join("standing.json"), 1, OnCorruption::Discard);
+        let file = StateFile::new(
+            state_dir.join("standing.json"),
+            1,
+            OnCorruption::Discard,
+            BackupClass::HostSpecific,
+        );
         let answers = Answers {
             stored: file.load_or_log().unwrap_or_default(),
             ..Answers::default()
