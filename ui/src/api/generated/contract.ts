@@ -146,6 +146,10 @@ host: NamedHost,
  */
 lost_s: number | null, 
 /**
+ * Time of the last backup from before the failure, if it has newer data than the instance continued with.
+ */
+newer_backup_at?: Timestamp, 
+/**
  * Why the start failed.
  */
 error: string | null, 
@@ -157,7 +161,7 @@ is_protected: boolean, };
 /**
  * Progress of an instance in an incident.
  */
-export type AffectedState = "waiting" | "starting" | "failed_over" | "resumed" | "replica_lost" | "not_protected" | "replica_stale" | "replica_unreachable" | "failover_suspended" | "start_failed" | "gone" | "unknown";
+export type AffectedState = "waiting" | "starting" | "failed_over" | "resumed" | "replica_lost" | "not_protected" | "replica_stale" | "replica_unreachable" | "failover_suspended" | "start_failed" | "lost" | "gone" | "unknown";
 
 /**
  * An affinity or anti-affinity rule.
@@ -515,7 +519,7 @@ keyring?: string, };
 /**
  * An operation recorded in the audit log.
  */
-export type AuditAction = "instance_set" | "instance_start" | "instance_stop" | "instance_restart" | "instance_reset" | "instance_delete" | "console_open" | "screen_open" | "guest_session_open" | "app_deploy" | "app_read" | "app_update" | "app_configure" | "console_login" | "firewall_set" | "firewall_merge" | "snapshot_take" | "snapshot_delete" | "snapshot_revert" | "snapshot_clone" | "snapshot_schedule_set" | "snapshot_schedule_disable" | "copy_keep" | "copy_end" | "instance_move" | "move_cancel" | "pool_move_start" | "pool_move_abandon" | "pool_arrival_open" | "pool_arrival_abort" | "copy_start" | "copy_remove" | "backups_keep" | "backups_end" | "backups_run" | "backups_key" | "backups_find" | "backups_restore" | "backup_browse" | "backup_download" | "backups_check" | "backups_remove_damaged" | "backup_expiry_set" | "restore_point_pin" | "restore_point_delete" | "backup_job_set" | "backup_job_delete" | "backup_job_run" | "backup_jobs_merge" | "backup_target_set" | "backup_target_delete" | "backup_target_test" | "backup_targets_exchange" | "offsite_copy_set" | "restore_test_start" | "restore_test_schedule" | "plan_begin" | "plan_steer" | "plan_end" | "deleted_restore" | "deleted_remove" | "image_fetch" | "image_cancel" | "image_remove" | "registry_change" | "storage_add" | "storage_remove" | "storage_key_replace" | "host_change" | "door_open" | "door_close" | "host_power" | "rolling_update_start" | "host_update" | "ups_set" | "web_console_set" | "web_console_disable" | "sign_in" | "sign_out" | "credentials_set" | "certificate_set" | "certificate_remove" | "ups_disable" | "host_link" | "host_unlink" | "pool_join" | "member_add" | "member_remove" | "host_replace" | "quorum_recover" | "self_test_start" | "failover_drill" | "notifications_set" | "notifications_test" | "notifications_read" | "metrics_listener_enable" | "metrics_listener_disable" | "failover_begin" | "failover_end" | "upkeep_set" | "token_create" | "token_revoke" | "users_set" | "user_remove" | "user_secret" | "users_merge" | "service_set" | "service_scale" | "service_end" | "stack_set" | "stack_end" | "export_start" | "export_delete" | "task_delete" | "task_retry" | "import_scan" | "import_start" | "unknown";
+export type AuditAction = "instance_set" | "instance_start" | "instance_stop" | "instance_restart" | "instance_reset" | "instance_delete" | "console_open" | "screen_open" | "guest_session_open" | "app_deploy" | "app_read" | "app_update" | "app_configure" | "console_login" | "firewall_set" | "firewall_merge" | "snapshot_take" | "snapshot_delete" | "snapshot_revert" | "snapshot_clone" | "snapshot_schedule_set" | "snapshot_schedule_disable" | "copy_keep" | "copy_end" | "instance_move" | "move_cancel" | "pool_move_start" | "pool_move_abandon" | "pool_arrival_open" | "pool_arrival_abort" | "copy_start" | "copy_remove" | "backups_keep" | "backups_end" | "backups_run" | "backups_key" | "backups_find" | "backups_restore" | "backup_browse" | "backup_download" | "backups_check" | "backups_remove_damaged" | "instance_give_up" | "backup_expiry_set" | "restore_point_pin" | "restore_point_delete" | "backup_job_set" | "backup_job_delete" | "backup_job_run" | "backup_jobs_merge" | "backup_target_set" | "backup_target_delete" | "backup_target_test" | "backup_targets_exchange" | "offsite_copy_set" | "restore_test_start" | "restore_test_schedule" | "plan_begin" | "plan_steer" | "plan_end" | "deleted_restore" | "deleted_remove" | "image_fetch" | "image_cancel" | "image_remove" | "registry_change" | "storage_add" | "storage_remove" | "storage_key_replace" | "host_change" | "door_open" | "door_close" | "host_power" | "rolling_update_start" | "host_update" | "ups_set" | "web_console_set" | "web_console_disable" | "sign_in" | "sign_out" | "credentials_set" | "certificate_set" | "certificate_remove" | "ups_disable" | "host_link" | "host_unlink" | "pool_join" | "member_add" | "member_remove" | "host_replace" | "quorum_recover" | "self_test_start" | "failover_drill" | "notifications_set" | "notifications_test" | "notifications_read" | "metrics_listener_enable" | "metrics_listener_disable" | "failover_begin" | "failover_end" | "upkeep_set" | "token_create" | "token_revoke" | "users_set" | "user_remove" | "user_secret" | "users_merge" | "service_set" | "service_scale" | "service_end" | "stack_set" | "stack_end" | "export_start" | "export_delete" | "task_delete" | "task_retry" | "import_scan" | "import_start" | "unknown";
 
 /**
  * An entry in a host's audit log.
@@ -573,6 +577,23 @@ priority: number,
 delay_s: number, };
 
 /**
+ * The pool that a restore has found.
+ */
+export type BackedUpPool = { 
+/**
+ * Pool name.
+ */
+name: string, 
+/**
+ * When its settings were last saved.
+ */
+saved_at: Timestamp, 
+/**
+ * Whether this host belongs to it after the restore.
+ */
+is_joined: boolean, };
+
+/**
  * An operation on a host's backups, or on the pool's backup jobs by way of that host.
  */
 export type BackupAction = { "kind": "look" } | { "kind": "keep", 
@@ -596,7 +617,7 @@ only?: BackupSelection,
  * Applies the same settings to all other reachable hosts, so that an instance is backed up whichever
  * host runs it.
  */
-everywhere?: boolean, } | { "kind": "new_key" } | { "kind": "end" } | { "kind": "run" } | { "kind": "retry" } | { "kind": "save_job", id: string, spec: BackupJobSpec, } | { "kind": "delete_job", id: string, } | { "kind": "run_job", id: string, } | { "kind": "list_runs", id: string, } | { "kind": "save_target", id: string, target: SetRemoteTarget, } | { "kind": "delete_target", id: string, } | { "kind": "test_target", id: string, target: SetRemoteTarget, } | { "kind": "get_target_key", id: string, } | { "kind": "set_offsite_copy", job: string, copy?: OffsiteCopy, } | { "kind": "test_restore", instance: string, } | { "kind": "list_restore_tests", instance: string, } | { "kind": "schedule_restore_tests", job: string, schedule?: Schedule, } | { "kind": "list_restore_points" } | { "kind": "pin_restore_point", backup: string, is_pinned: boolean, } | { "kind": "delete_restore_point", backup: string, } | { "kind": "set_expiry", expiry: BackupExpiry, } | { "kind": "check" } | { "kind": "remove_damaged" } | { "kind": "restore", order: RestoreRequest, } | { "kind": "again" } | { "kind": "restore_all", place: BackupLocation, };
+everywhere?: boolean, } | { "kind": "new_key" } | { "kind": "end" } | { "kind": "run" } | { "kind": "retry" } | { "kind": "save_job", id: string, spec: BackupJobSpec, } | { "kind": "delete_job", id: string, } | { "kind": "run_job", id: string, } | { "kind": "list_runs", id: string, } | { "kind": "save_target", id: string, target: SetRemoteTarget, } | { "kind": "delete_target", id: string, } | { "kind": "test_target", id: string, target: SetRemoteTarget, } | { "kind": "get_target_key", id: string, } | { "kind": "set_offsite_copy", job: string, copy?: OffsiteCopy, } | { "kind": "test_restore", instance: string, } | { "kind": "list_restore_tests", instance: string, } | { "kind": "schedule_restore_tests", job: string, schedule?: Schedule, } | { "kind": "list_restore_points" } | { "kind": "pin_restore_point", backup: string, is_pinned: boolean, } | { "kind": "delete_restore_point", backup: string, } | { "kind": "set_expiry", expiry: BackupExpiry, } | { "kind": "check" } | { "kind": "remove_damaged" } | { "kind": "restore", order: RestoreRequest, } | { "kind": "again" } | { "kind": "restore_pool", request: PoolRestoreRequest, } | { "kind": "restore_all", place: BackupLocation, };
 
 /**
  * Result of a [`BackupAction`]: the host's backup status, or the outcome of setting a new recovery key.
@@ -2131,7 +2152,7 @@ export type EventCursor = string;
 /**
  * A part of an instance that an export does not carry as it is.
  */
-export type ExportCaveat = "uefi_variables" | "tpm_state" | "tpm_installation" | "disk_bus" | "nic_model" | "networks" | "cd_media" | "devices" | "snapshots" | "cloud_init" | "limits" | "unknown";
+export type ExportCaveat = "uefi_variables" | "tpm_state" | "tpm_installation" | "disk_bus" | "nic_model" | "networks" | "cd_media" | "devices" | "snapshots" | "cloud_init" | "limits" | "detached_disks" | "unknown";
 
 /**
  * Format of an export.
@@ -2483,7 +2504,11 @@ silent?: Array<string>,
 /**
  * Why HA is not working. Absent if it works.
  */
-trouble?: string, };
+trouble?: string, 
+/**
+ * Why this host cannot start the instances that failed over to it, by instance ID.
+ */
+start_failures?: { [key in string]: string }, };
 
 /**
  * Virtual hardware of an instance. Every field is optional: by default the image and the host decide. An
@@ -3512,7 +3537,7 @@ resolved_at: Timestamp | null,
  */
 failover_in_s: number | null, 
 /**
- * The instances that were on the host or had their replica there, except members of services without HA.
+ * The instances that were on the host or had their replica there, except stateless members of services without HA.
  */
 instances: Array<AffectedInstance>, 
 /**
@@ -4146,6 +4171,35 @@ problem?: ApiError,
 leaves_pool?: boolean, };
 
 /**
+ * What protects an instance.
+ */
+export type InstanceProtection = { 
+/**
+ * Instance ID.
+ */
+id: string, 
+/**
+ * Instance name.
+ */
+name: string, 
+/**
+ * Whether only its backups are left.
+ */
+is_deleted: boolean, 
+/**
+ * What it has.
+ */
+safeguards: Array<Safeguard>, 
+/**
+ * Number of its restore points.
+ */
+restore_points: number, 
+/**
+ * Time of the newest one.
+ */
+last_backup_at: Timestamp | null, };
+
+/**
  * What would happen to an instance if its host failed and did not return.
  */
 export type InstanceRecovery = { instance: string, outcome: RecoveryOutcome, data_loss: DataLoss, 
@@ -4603,6 +4657,31 @@ export type LoginPrompt = { text: string,
 echo: boolean, };
 
 /**
+ * A lost instance, and what it can be recovered from.
+ */
+export type LostInstance = { 
+/**
+ * Instance ID.
+ */
+id: string, 
+/**
+ * Instance name.
+ */
+name: string, 
+/**
+ * The host that had it last.
+ */
+host: NamedHost, 
+/**
+ * Its newest restore point.
+ */
+last_backup: RestorePoint | null, 
+/**
+ * Its newest replica on a host that responds.
+ */
+replica: SurvivingReplica | null, };
+
+/**
  * A migration chosen by the user.
  */
 export type ManualMigration = { instance: string, 
@@ -4614,7 +4693,11 @@ to: string, };
 /**
  * New configuration for a service's members. Their other settings are unchanged.
  */
-export type MemberUpdate = { image: string, vcpus: number, memory_mib: Mib, };
+export type MemberUpdate = { image: string, vcpus: number, memory_mib: Mib, 
+/**
+ * Whether a member's container volumes may be deleted with it. Unchanged if absent.
+ */
+disposable_volumes?: boolean, };
 
 /**
  * The state of a running guest that has a guarantee below its memory size.
@@ -5180,7 +5263,11 @@ name: string,
 /**
  * Point in time of the replica's data.
  */
-taken_at: Timestamp, };
+taken_at: Timestamp, 
+/**
+ * Time of the instance's last backup, if that has newer data than the replica.
+ */
+newer_backup_at?: Timestamp, };
 
 /**
  * An instance and its host.
@@ -5515,6 +5602,43 @@ why?: MigrationReason, };
 export type PlannedMigrationState = "waiting" | "moving" | "done" | "failed" | "unknown";
 
 /**
+ * One instance in the plan of a restore.
+ */
+export type PlannedRestore = { 
+/**
+ * Instance ID.
+ */
+id: string, 
+/**
+ * The last name that it had.
+ */
+name: string, 
+/**
+ * The name that it gets instead, because another instance has that one.
+ */
+new_name: string | null, 
+/**
+ * What is known about it.
+ */
+standing: RestoreStanding, 
+/**
+ * Its newest backup. Without one, it cannot be restored.
+ */
+backup: BackupInfo | null, 
+/**
+ * Whether it is to be restored: now, or after a restore of only the settings.
+ */
+is_selected: boolean, 
+/**
+ * The host that restores it.
+ */
+host: RestoreHost | null, 
+/**
+ * Why it may not start on that host, or why it has no host.
+ */
+problem: ApiError | null, };
+
+/**
  * A built-in placement policy.
  */
 export type PolicyName = "spread" | "pack" | "save_power";
@@ -5545,6 +5669,32 @@ address?: string,
  * Whether HA fails over after 10 seconds instead of 22. A stall of 5 seconds then stops a host's protected instances.
  */
 fast_failover?: boolean, };
+
+/**
+ * A kind of settings that the pool's backup holds. A restore applies them in this order.
+ */
+export type PoolBackupPart = "tombstones" | "pool" | "users" | "records" | "group_firewalls" | "instances" | "storages" | "overcommit" | "registries" | "notifications" | "services" | "backup_targets" | "backup_catalog" | "backup_jobs" | "host_backup_jobs" | "restore_test_schedules" | "templates" | "unknown";
+
+/**
+ * A change to the pool. Body of `POST /v1/protection/preview`; an empty one previews the pool as it is.
+ */
+export type PoolChange = { 
+/**
+ * The new host of each instance that migrates or fails over, by instance ID.
+ */
+destinations?: { [key in string]: string }, 
+/**
+ * ID of a host that leaves the pool.
+ */
+removed_host?: string, 
+/**
+ * ID of the host that takes over its replicas and backups.
+ */
+successor?: string, 
+/**
+ * The new targets of backup jobs, by job ID. The jobs that share a target change together.
+ */
+job_targets?: { [key in string]: BackupDestination }, };
 
 /**
  * The difference between two versions of the pool view. Hosts keep their order and new ones are appended;
@@ -5777,6 +5927,79 @@ export type PoolPlacementHost = { id: string, name: string,
  * False for this computer, to which no instance can move from another pool.
  */
 has_ssh: boolean, };
+
+/**
+ * What the restore of a pool does.
+ */
+export type PoolRestorePlan = { 
+/**
+ * The pool whose settings are beside the backups, if there are any.
+ */
+pool: BackedUpPool | null, 
+/**
+ * The requested scope, or the default.
+ */
+scope: PoolRestoreScope, 
+/**
+ * The settings that are restored.
+ */
+settings: Array<PoolBackupPart>, 
+/**
+ * Every instance that has a backup or that the pool had, by name.
+ */
+instances: Array<PlannedRestore>, 
+/**
+ * What to know before the restore.
+ */
+warnings: Array<PoolRestoreWarning>, };
+
+/**
+ * Body of `POST /v1/pool-restores` and of its preview.
+ */
+export type PoolRestoreRequest = { 
+/**
+ * Location of the backups, and the recovery key.
+ */
+place: BackupLocation, 
+/**
+ * Defaults to `everything`, or to `instances` if this host's pool stays and already has instances.
+ */
+scope?: PoolRestoreScope, 
+/**
+ * IDs of instances to restore although the plan leaves them out.
+ */
+include: Array<string>, 
+/**
+ * IDs of instances to leave out.
+ */
+exclude: Array<string>, 
+/**
+ * ID of the host for all instances. By default, they are spread over the hosts that can run them.
+ */
+host?: string, };
+
+/**
+ * What the restore of a pool brings back.
+ */
+export type PoolRestoreScope = "everything" | "settings" | "instances";
+
+/**
+ * Something that a restore cannot do, or does differently than the pool did.
+ */
+export type PoolRestoreWarning = { 
+/**
+ * What it is about.
+ */
+kind: PoolRestoreWarningKind, 
+/**
+ * The hosts, jobs or instances that it concerns.
+ */
+names: Array<string>, };
+
+/**
+ * The kinds of [`PoolRestoreWarning`].
+ */
+export type PoolRestoreWarningKind = "missing_repositories" | "unreadable_settings" | "older_format" | "deletions_unknown" | "new_addresses" | "unusable_hosts" | "needs_unknown" | "target_moved" | "target_missing" | "no_backup_job" | "former_hosts" | "unknown";
 
 /**
  * The complete pool view at one version.
@@ -6131,7 +6354,15 @@ folder: string,
 /**
  * Number of instances without a recent backup.
  */
-instances: number, } | { "kind": "backups_stay", 
+instances: number, } | { "kind": "instances_not_backed_up", 
+/**
+ * Names of the instances.
+ */
+instances: Array<string>, } | { "kind": "instances_lost", 
+/**
+ * Names of the instances.
+ */
+instances: Array<string>, } | { "kind": "backups_stay", 
 /**
  * The backup target.
  */
@@ -6228,6 +6459,62 @@ voters: number, } | { "kind": "ha_voter_failing",
  * The cause.
  */
 reason: string, } | { "kind": "unknown" };
+
+/**
+ * Promotes a replica to an instance. Body of `POST /v1/copies/{id}/start`.
+ */
+export type PromoteReplicaOptions = { 
+/**
+ * Set to false to promote the replica without starting the instance.
+ */
+start: boolean, 
+/**
+ * ID of the source host of a migration, which is asked to confirm the handover. Absent in a failover.
+ */
+given_by?: string, 
+/**
+ * Set to true to promote the replica even though the owner is up or another host has a newer replica. A
+ * reachable owner shuts the instance down first and keeps its disks as a stopped instance.
+ */
+force?: boolean, };
+
+/**
+ * Something that a change takes from an instance.
+ */
+export type ProtectionLoss = { 
+/**
+ * Instance ID.
+ */
+id: string, 
+/**
+ * Instance name.
+ */
+name: string, 
+/**
+ * What it loses. Of its restore points, it may lose only some.
+ */
+safeguard: Safeguard, 
+/**
+ * Number of restore points that it loses.
+ */
+restore_points: number, 
+/**
+ * Time of the newest backup that remains.
+ */
+last_backup_at: Timestamp | null, };
+
+/**
+ * Response of `POST /v1/protection/preview`.
+ */
+export type ProtectionPreview = { 
+/**
+ * The protection of each instance after the change, except those without data of their own.
+ */
+instances: Array<InstanceProtection>, 
+/**
+ * What the change takes away, the gravest first.
+ */
+losses: Array<ProtectionLoss>, };
 
 /**
  * A QR code without its quiet zone.
@@ -6662,6 +6949,10 @@ backup_jobs: Array<string>,
  */
 moves_vote: boolean, 
 /**
+ * What the replacement takes from the instances' protection, the gravest first.
+ */
+losses?: Array<ProtectionLoss>, 
+/**
  * Why the replacement cannot start.
  */
 obstacle: ApiError | null, };
@@ -6743,6 +7034,19 @@ stranded: number, };
  * When a container's process is started again after it has exited. Otherwise the instance stops.
  */
 export type RestartPolicy = "always" | "on_failure" | "never" | "unknown";
+
+/**
+ * The host that is chosen for a restore.
+ */
+export type RestoreHost = { 
+/**
+ * Host ID.
+ */
+id: string, 
+/**
+ * Host name.
+ */
+name: string, };
 
 /**
  * A backup, with its place in the order of backups and its retention.
@@ -6850,6 +7154,11 @@ new_name?: string,
 storage?: string, };
 
 /**
+ * What is known about an instance, which decides whether a restore selects it by default.
+ */
+export type RestoreStanding = "existing" | "lost" | "unrecorded" | "superseded" | "deleted" | "other_pool" | "present" | "unknown";
+
+/**
  * The result of a restore test.
  */
 export type RestoreTest = { 
@@ -6931,12 +7240,16 @@ instances: number,
 /**
  * Number of templates added back to the template list.
  */
-templates: number, };
+templates: number, 
+/**
+ * Why some settings or instances were not restored.
+ */
+problems?: Array<ApiError>, };
 
 /**
  * What decides how long a restore point is kept.
  */
-export type RetentionReason = "pinned" | "newest" | "tested" | "retained" | "paused" | "replaced" | "manual" | "deleted_job" | "deleted_instance" | "unconfirmed" | "unmanaged" | "unknown";
+export type RetentionReason = "pinned" | "newest" | "tested" | "retained" | "paused" | "replaced" | "manual" | "deleted_job" | "deleted_instance" | "lost_instance" | "diverged" | "unconfirmed" | "unmanaged" | "unknown";
 
 /**
  * A service's role in a stack.
@@ -7206,6 +7519,11 @@ is_dns_style: boolean,
  * CA certificates in PEM format, which are trusted instead of the host's.
  */
 ca_certificate?: string, };
+
+/**
+ * Something that an instance can lose, the gravest first.
+ */
+export type Safeguard = "host" | "restore_points" | "scheduled_backups" | "offsite_copy" | "replica" | "unknown";
 
 /**
  * A file that the app wrote for the user.
@@ -7563,6 +7881,11 @@ primary_path?: string,
  * replaced only after a user deletes it.
  */
 keeps_data?: boolean, 
+/**
+ * Whether a stateless member's container volumes may be deleted with it. Without this, a stateless service
+ * cannot have volumes. An update that omits it keeps the current value.
+ */
+disposable_volumes?: boolean, 
 /**
  * The service's role in a stack.
  */
@@ -8458,6 +8781,19 @@ host: string | null, };
 export type SuggestionSource = "pool" | "ssh_config";
 
 /**
+ * The replica of a lost instance.
+ */
+export type SurvivingReplica = { 
+/**
+ * The host that stores it.
+ */
+host: NamedHost, 
+/**
+ * Point in time of its data.
+ */
+taken_at: Timestamp, };
+
+/**
  * State of a running instance's synchronous replica.
  */
 export type SyncState = "in_sync" | "resynchronizing" | "stale" | "unknown";
@@ -9072,6 +9408,8 @@ export type Command = AppCommand
   | { name: "preview_rolling_update", args: { host: string, request: RollingUpdateOptions } }
   | { name: "start_rolling_update", args: { host: string, id: string, request: RollingUpdateOptions } }
   | { name: "get_console_login", args: { host: string, id: string } }
+  | { name: "list_lost_instances", args: { host: string } }
+  | { name: "give_up_instance", args: { host: string, id: string } }
   | { name: "purge_deleted_instance", args: { host: string, id: string } }
   | { name: "discard_pending_hardware", args: { host: string, id: string } }
   | { name: "move_disk", args: { host: string, id: string, request: MoveDisk } }
@@ -9100,8 +9438,11 @@ export type Command = AppCommand
   | { name: "list_certificates", args: { host: string } }
   | { name: "set_certificate", args: { host: string, id: string, request: SetCertificate } }
   | { name: "remove_certificate", args: { host: string, id: string } }
+  | { name: "promote_replica", args: { host: string, id: string, request: PromoteReplicaOptions } }
   | { name: "delete_service", args: { host: string, id: string } }
-  | { name: "delete_stack", args: { host: string, name: string } };
+  | { name: "delete_stack", args: { host: string, name: string } }
+  | { name: "preview_pool_restore", args: { host: string, request: PoolRestoreRequest } }
+  | { name: "preview_protection", args: { host: string, request: PoolChange } };
 
 export type CommandResults = AppCommandResults & {
   enable_witness: HostInfo,
@@ -9115,6 +9456,8 @@ export type CommandResults = AppCommandResults & {
   preview_rolling_update: UpdatePreview,
   start_rolling_update: RollingUpdate,
   get_console_login: ConsoleLogin | null,
+  list_lost_instances: Array<LostInstance>,
+  give_up_instance: null,
   purge_deleted_instance: null,
   discard_pending_hardware: Instance,
   move_disk: Instance,
@@ -9143,8 +9486,11 @@ export type CommandResults = AppCommandResults & {
   list_certificates: Array<CertificateStatus>,
   set_certificate: null,
   remove_certificate: null,
+  promote_replica: Instance,
   delete_service: null,
   delete_stack: null,
+  preview_pool_restore: PoolRestorePlan,
+  preview_protection: ProtectionPreview,
 };
 
 /** The ranges that every host accepts. Placement decides whether an instance fits. */
