@@ -147,6 +147,7 @@ async fn restore_pool(
     host: Uuid,
     request: &PoolRestoreRequest,
 ) -> Result<BackupActionResult, AppError> {
+    let templates_before = app.history().templates().await?;
     let started = app.hosts().client(host)?.restore_pool(context, request).await;
     let started = started.map_err(|err| app.agent_error(host, err))?;
 
@@ -159,7 +160,7 @@ async fn restore_pool(
                 .filter(|pool| pool.is_joined)
                 .map(|pool| pool.name),
             instances: u32::try_from(queued.count()).unwrap_or(u32::MAX),
-            templates: restore_templates(app, started.templates).await?,
+            templates: restore_templates(app, started.templates, &templates_before).await?,
             problems: started.problems,
         }),
         ..BackupActionResult::default()
@@ -174,11 +175,12 @@ async fn restore_all(
 ) -> Result<BackupActionResult, AppError> {
     let client = app.hosts().client(host)?;
     let agent_error = |err| app.agent_error(host, err);
+    let templates_before = app.history().templates().await?;
     let restored = client.restore_all(context, location).await.map_err(agent_error)?;
     Ok(BackupActionResult {
         backups: Some(client.backups(context).await.map_err(agent_error)?),
         restored: Some(RestoredPool {
-            templates: restore_templates(app, restored.templates).await?,
+            templates: restore_templates(app, restored.templates, &templates_before).await?,
             instances: u32::try_from(restored.instances.len()).unwrap_or(u32::MAX),
             name: restored.pool,
             problems: Vec::new(),
@@ -404,10 +406,9 @@ fn other_eligible_hosts(app: &App, host: Uuid, target_agent_id: Option<Uuid>) ->
     others
 }
 
-/// Adds the templates whose id and title are not yet in use, and returns how many were added.
-async fn restore_templates(app: &App, templates: Vec<Value>) -> Result<u32, AppError> {
+/// Adds the templates whose id and title are not yet in use, and returns how many are new since `before`.
+async fn restore_templates(app: &App, templates: Vec<Value>, before: &[Template]) -> Result<u32, AppError> {
     let existing = app.history().templates().await?;
-    let mut added = 0;
     // Templates written by a newer version fail to parse and remain only in the backups.
     let templates = templates
         .into_iter()
@@ -418,9 +419,12 @@ async fn restore_templates(app: &App, templates: Vec<Value>) -> Result<u32, AppE
             .all(|other| other.id != saved.id && other.title != saved.title)
     }) {
         app.history().save_template(&template).await?;
-        added += 1;
     }
-    Ok(added)
+
+    // Templates also arrive with the pool's records, possibly before the restore has responded.
+    let mut added = app.history().templates().await?;
+    added.retain(|template| before.iter().all(|known| known.id != template.id));
+    Ok(u32::try_from(added.len()).unwrap_or(u32::MAX))
 }
 
 /// Pushes the user's templates to a host. On failure, that host's backups do not include them.
