@@ -519,10 +519,17 @@ impl ApiResponse {
 /// Returns the contents of an instance's first disk as the guest sees them, with all layers merged.
 pub fn read_guest_disk(agent: &TestAgent, id: Uuid) -> Vec<u8> {
     let instance_dir = agent.state_dir().join(format!("instances/{id}"));
-    let chain = Disk::in_dir(&instance_dir, 0).chain().unwrap();
-    let flattened = tempfile::NamedTempFile::new().unwrap();
-    Disk::flatten(&chain, flattened.path(), &mut |_| ControlFlow::Continue(())).unwrap();
-    std::fs::read(flattened.path()).unwrap()
+    let disk = Disk::in_dir(&instance_dir, 0);
+    let read = || {
+        let flattened = tempfile::NamedTempFile::new().unwrap();
+        Disk::flatten(&disk.chain()?, flattened.path(), &mut |_| {
+            ControlFlow::Continue(())
+        })
+        .map(|()| std::fs::read(flattened.path()).unwrap())
+    };
+
+    // The agent merges the layers of a restored disk, which can remove one between the listing and the read.
+    read().or_else(|_| read()).unwrap()
 }
 
 /// Returns a request that creates and starts a Tiny Linux instance with 128 MiB of memory and port 80
