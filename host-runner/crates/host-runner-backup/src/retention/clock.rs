@@ -3,7 +3,8 @@
 use api::Timestamp;
 use serde::{Deserialize, Serialize};
 
-const DAY_MS: i64 = 24 * 3_600_000;
+use super::DAY_MS;
+
 /// Under a day, so that each daily pruning finds a new reading.
 const READING_INTERVAL_MS: i64 = 20 * 3_600_000;
 const READINGS_MAX: usize = 3;
