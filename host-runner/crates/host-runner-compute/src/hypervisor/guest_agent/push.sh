@@ -1,3 +1,4 @@
+# shellcheck shell=sh
 # Replaces the file $1 with standard input, once all of it has arrived intact. A new file gets the permissions $2.
 # When the input ends, the file $3 has the digest of what the host has sent.
 set -eu
