@@ -103,7 +103,7 @@ impl ReplacementCoordinator {
         ha: &Arc<HaManager>,
         backups: &Arc<BackupManager>,
     ) -> Arc<Self> {
-        let file = StateFile::new(
+        let file = StateFile::declare(
             paths.state_dir.join("host-replacement.json"),
             FORMAT_VERSION,
             OnCorruption::SetAside,

@@ -62,7 +62,7 @@ pub struct SelfTester {
 impl SelfTester {
     /// Loads the latest test. One that was running is not resumed, but [`run`](Self::run) cleans up after it.
     pub fn open(paths: &AgentPaths, replication: &Arc<ReplicationManager>) -> Arc<Self> {
-        let file = StateFile::new(
+        let file = StateFile::declare(
             paths.state_dir.join("self-test.json"),
             FORMAT_VERSION,
             OnCorruption::Discard,

@@ -219,7 +219,7 @@ pub struct RunStore {
 impl RunStore {
     pub fn open(state_dir: &Path) -> Self {
         // Without the history, the open runs are repeated once.
-        let file = StateFile::new(
+        let file = StateFile::declare(
             state_dir.join(FILE),
             VERSION,
             OnCorruption::Discard,

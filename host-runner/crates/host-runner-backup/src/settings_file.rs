@@ -24,7 +24,7 @@ pub struct SettingsFile {
 impl SettingsFile {
     pub fn new(state_dir: &Path) -> Self {
         let file = |name, remedy| {
-            StateFile::new(
+            StateFile::declare(
                 state_dir.join(name),
                 VERSION,
                 OnCorruption::Fail { remedy },

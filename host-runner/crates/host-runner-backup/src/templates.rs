@@ -45,7 +45,7 @@ impl TemplateStore {
     /// Loads the templates from the state directory.
     pub fn open(state_dir: &Path) -> Self {
         // Desktops send their templates again whenever they connect.
-        let file = StateFile::new(
+        let file = StateFile::declare(
             state_dir.join(TEMPLATES_FILE),
             1,
             OnCorruption::Discard,

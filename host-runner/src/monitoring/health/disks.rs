@@ -46,7 +46,7 @@ impl DiskUsageTracker {
     /// Loads the history from the state directory. An unreadable file is discarded, since only the forecasts
     /// depend on it.
     pub(super) fn open(state_dir: &Path) -> Self {
-        let file = StateFile::new(
+        let file = StateFile::declare(
             state_dir.join(HISTORY_FILE),
             VERSION,
             OnCorruption::Discard,

@@ -50,7 +50,7 @@ impl HistoryStore {
     }
 
     fn file(&self, id: Uuid) -> StateFile<Journal> {
-        StateFile::new(
+        StateFile::declare(
             self.dir(id).join(JOURNAL_FILE),
             FORMAT_VERSION,
             OnCorruption::Discard,

@@ -38,7 +38,7 @@ pub struct IncidentLog {
 impl IncidentLog {
     /// Loads the log. A corrupt file is discarded and refilled from the other hosts.
     pub fn open(state_dir: &Path) -> Self {
-        let file = StateFile::new(
+        let file = StateFile::declare(
             state_dir.join(FILE_NAME),
             FORMAT_VERSION,
             OnCorruption::Discard,

@@ -118,7 +118,7 @@ pub struct MetricsListener {
 impl MetricsListener {
     /// Loads the address stored in `state_dir`. Nothing is bound until the task runs.
     pub fn open(state_dir: &Path) -> (Self, ListenerTask) {
-        let file: StateFile<StoredListener> = StateFile::new(
+        let file: StateFile<StoredListener> = StateFile::declare(
             state_dir.join(STATE_FILE_NAME),
             FORMAT_VERSION,
             OnCorruption::SetAside,

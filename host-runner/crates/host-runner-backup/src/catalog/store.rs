@@ -42,7 +42,7 @@ pub struct CatalogStore {
 
 impl CatalogStore {
     pub fn open(state_dir: &Path) -> Self {
-        let file = StateFile::<StoredCatalog>::new(
+        let file = StateFile::<StoredCatalog>::declare(
             state_dir.join(FILE),
             VERSION,
             OnCorruption::SetAside,

@@ -62,7 +62,7 @@ pub struct CopyStates {
 
 impl CopyStates {
     pub fn open(state_dir: &Path) -> Self {
-        let file = StateFile::<StoredStates>::new(
+        let file = StateFile::<StoredStates>::declare(
             state_dir.join(FILE),
             VERSION,
             OnCorruption::Discard,

@@ -157,7 +157,7 @@ pub struct HistoryStore {
 
 impl HistoryStore {
     pub fn open(state_dir: &Path) -> Self {
-        let file = StateFile::<TestHistory>::new(
+        let file = StateFile::<TestHistory>::declare(
             state_dir.join(FILE),
             VERSION,
             OnCorruption::Discard,

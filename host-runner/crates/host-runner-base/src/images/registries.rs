@@ -25,7 +25,7 @@ pub struct RegistryStore {
 impl RegistryStore {
     pub(super) fn new(state_dir: &Path) -> Self {
         Self {
-            file: StateFile::new(
+            file: StateFile::declare(
                 state_dir.join("registries.json"),
                 1,
                 OnCorruption::SetAside,

@@ -370,7 +370,7 @@ impl ImageStore {
     }
 
     fn origin_file(&self, name: &str) -> StateFile<OriginRecord> {
-        StateFile::new(
+        StateFile::declare(
             self.paths.origins.join(to_file_stem(name) + ".json"),
             1,
             OnCorruption::Discard,

@@ -44,7 +44,7 @@ pub struct AddressReservations {
 impl AddressReservations {
     /// Loads the table. A corrupt file is discarded and refilled from the other hosts.
     pub fn open(state_dir: &Path) -> Self {
-        let file = StateFile::new(
+        let file = StateFile::declare(
             state_dir.join(FILE_NAME),
             FORMAT_VERSION,
             OnCorruption::Discard,

@@ -198,7 +198,7 @@ impl InstanceManifest {
 
     fn file(dir: &Path) -> StateFile<Self> {
         let remedy = "the disks in that directory are left untouched";
-        StateFile::new(
+        StateFile::declare(
             dir.join(FILE_NAME),
             1,
             OnCorruption::Fail { remedy },

@@ -80,8 +80,19 @@ pub struct StateFile<T> {
 }
 
 impl<T> StateFile<T> {
+    /// Like [`declare`](Self::declare), for a file that the pool's backup does not hold.
+    #[deprecated = "use `declare`, which says whether the pool's backup holds the file"]
+    pub fn new(path: PathBuf, version: u32, on_corruption: OnCorruption) -> Self {
+        Self::declare(path, version, on_corruption, BackupClass::HostSpecific)
+    }
+
     /// Describes the file at `path`. `version` is the newest format version that this agent understands.
-    pub fn new(path: PathBuf, version: u32, on_corruption: OnCorruption, backup_class: BackupClass) -> Self {
+    pub fn declare(
+        path: PathBuf,
+        version: u32,
+        on_corruption: OnCorruption,
+        backup_class: BackupClass,
+    ) -> Self {
         Self {
             path,
             version,
@@ -197,7 +208,7 @@ impl<T: Serialize> StateFile<T> {
             content: &'a T,
         }
         let version = self.version;
-        StateFile::new(self.path.clone(), version, self.on_corruption, self.backup_class)
+        StateFile::declare(self.path.clone(), version, self.on_corruption, self.backup_class)
             .save(&Versioned { version, content })
     }
 }
@@ -245,7 +256,7 @@ mod tests {
     }
 
     fn counter_file(dir: &Path, policy: OnCorruption) -> StateFile<Counter> {
-        StateFile::new(dir.join("counter.json"), 2, policy, BackupClass::Derived)
+        StateFile::declare(dir.join("counter.json"), 2, policy, BackupClass::Derived)
     }
 
     #[test]
@@ -260,6 +271,18 @@ mod tests {
         let mode = fs::metadata(file.path()).unwrap().permissions().mode();
         assert_eq!(mode & 0o777, 0o600);
         assert_eq!(fs::read_dir(dir.path()).unwrap().count(), 1);
+    }
+
+    #[test]
+    #[expect(deprecated, reason = "programs written against release 0.3.0 call it")]
+    fn released_constructor_describes_the_same_file() {
+        let dir = tempfile::tempdir().unwrap();
+        let released = StateFile::new(dir.path().join("counter.json"), 2, FAIL);
+
+        released.save(&Counter { count: 7 }).unwrap();
+
+        let loaded = counter_file(dir.path(), FAIL).load().unwrap();
+        assert_eq!(loaded, Some(Counter { count: 7 }));
     }
 
     #[test]

@@ -263,7 +263,7 @@ pub fn dispute() {
 /// Continues the history stored in `state_dir`, and returns the job that saves it until `cancel` fires. Call this
 /// before anything expires.
 pub fn open(state_dir: &Path, boot_id: &str, cancel: &CancellationToken) -> impl Future<Output = ()> + use<> {
-    let file = StateFile::new(
+    let file = StateFile::declare(
         state_dir.join(FILE_NAME),
         FORMAT_VERSION,
         OnCorruption::Discard,

@@ -150,7 +150,7 @@ impl Notifier {
     /// Loads the state from `state_dir`. A corrupt file is set aside, so that it does not prevent the agent
     /// from starting.
     pub fn open(state_dir: &Path) -> Self {
-        let file = StateFile::new(
+        let file = StateFile::declare(
             state_dir.join(STATE_FILE),
             VERSION,
             OnCorruption::SetAside,

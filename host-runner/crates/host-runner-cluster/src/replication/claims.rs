@@ -45,7 +45,7 @@ pub struct ClaimTable {
 impl ClaimTable {
     /// Loads the table. A corrupt file is discarded and refilled from the other hosts.
     pub fn open(state_dir: &Path) -> Self {
-        let file = StateFile::<StoredClaims>::new(
+        let file = StateFile::<StoredClaims>::declare(
             state_dir.join(CLAIMS_FILE),
             FORMAT_VERSION,
             OnCorruption::Discard,

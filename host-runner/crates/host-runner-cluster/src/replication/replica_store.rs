@@ -71,7 +71,7 @@ impl ReplicaStore {
 
     fn metadata_file(&self, id: Uuid) -> StateFile<ReplicaMetadata> {
         let remedy = "the replica cannot be started until its owner has replicated again";
-        StateFile::new(
+        StateFile::declare(
             self.dir(id).join(METADATA_FILE),
             FORMAT_VERSION,
             OnCorruption::Fail { remedy },

@@ -83,7 +83,7 @@ impl DemandSeries {
 impl DemandForecaster {
     /// Loads the history stored in `state_dir`, or starts empty if it is unreadable.
     pub fn open(state_dir: &Path) -> Self {
-        let file = StateFile::<StoredHistory>::new(
+        let file = StateFile::<StoredHistory>::declare(
             state_dir.join(STATE_FILE_NAME),
             FORMAT_VERSION,
             OnCorruption::Discard,

@@ -55,7 +55,7 @@ pub struct UpsMonitor {
 impl UpsMonitor {
     /// Loads the settings. Nothing is polled until [`run`](Self::run) is called.
     pub fn open(state_dir: &Path, ha: &Arc<HaManager>, events: &Arc<EventLog>) -> Arc<Self> {
-        let file = StateFile::new(
+        let file = StateFile::declare(
             state_dir.join("ups.json"),
             FORMAT_VERSION,
             OnCorruption::SetAside,

@@ -43,7 +43,7 @@ pub struct QuotaLedger {
 impl QuotaLedger {
     pub fn open(state_dir: &Path) -> Self {
         // Losing the file is safe: usage cannot grow while a host has no report.
-        let file = StateFile::<StoredReports>::new(
+        let file = StateFile::<StoredReports>::declare(
             state_dir.join(FILE),
             VERSION,
             OnCorruption::Discard,

@@ -168,7 +168,7 @@ fn write_config(state_dir: &Path, config: &ClusterConfig) -> Result<(), HostErro
 
 fn state_file(state_dir: &Path) -> StateFile<ClusterConfig> {
     let remedy = "check the file's permissions and the disk that holds it";
-    StateFile::new(
+    StateFile::declare(
         config_path(state_dir),
         1,
         OnCorruption::Fail { remedy },

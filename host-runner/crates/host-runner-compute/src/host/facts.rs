@@ -191,7 +191,7 @@ impl HostProbe {
     }
 
     pub(super) fn overcommit_file(&self) -> StateFile<api::Overcommit> {
-        StateFile::new(
+        StateFile::declare(
             self.settings.state_dir.join("overcommit.json"),
             1,
             OnCorruption::SetAside,

@@ -25,7 +25,7 @@ pub struct PeerCpuModels {
 
 impl PeerCpuModels {
     pub fn load(state_dir: &Path) -> Self {
-        let file = StateFile::new(
+        let file = StateFile::declare(
             state_dir.join(FILE_NAME),
             1,
             OnCorruption::Discard,

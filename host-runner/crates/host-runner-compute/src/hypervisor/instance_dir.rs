@@ -874,7 +874,7 @@ fn read_pool_dir_names(dir: &Path) -> Result<BTreeMap<String, String>, FileError
 
 fn pool_dirs_file(dir: &Path) -> StateFile<BTreeMap<String, String>> {
     let remedy = r#"rewrite it as {"STORAGE": "DIRECTORY"}, naming the instance's directory under millpond/instances on each storage"#;
-    StateFile::new(
+    StateFile::declare(
         dir.join(POOL_DIRS_FILE),
         1,
         OnCorruption::Fail { remedy },

@@ -27,7 +27,7 @@ pub struct Checkpoint {
 }
 
 fn state_file(dir: &Path) -> StateFile<Checkpoint> {
-    StateFile::new(
+    StateFile::declare(
         dir.join(FILE_NAME),
         FORMAT_VERSION,
         OnCorruption::Discard,

@@ -55,7 +55,7 @@ pub struct ImportRequest {
 }
 
 fn state_file(dir: &Path) -> StateFile<ImportRequest> {
-    StateFile::new(
+    StateFile::declare(
         dir.join(FILE_NAME),
         FORMAT_VERSION,
         OnCorruption::Discard,

@@ -15,7 +15,7 @@ pub(super) const RETENTION_PERIOD: Duration = Duration::from_secs(7 * 24 * 3600)
 const REQUEST_FILE_SUFFIX: &str = ".json";
 
 fn request_file(dir: &Path, image: &str) -> StateFile<DownloadImage> {
-    StateFile::new(
+    StateFile::declare(
         dir.join(to_file_stem(image) + REQUEST_FILE_SUFFIX),
         1,
         OnCorruption::Discard,

@@ -62,7 +62,7 @@ pub struct TaskLog {
 impl TaskLog {
     /// Loads the tasks stored in `state_dir`. Nothing is written until [`run`](Self::run) is called.
     pub fn open(state_dir: &Path, events: &Arc<EventLog>) -> Arc<Self> {
-        let file: StateFile<StoredTasks> = StateFile::new(
+        let file: StateFile<StoredTasks> = StateFile::declare(
             state_dir.join(STATE_FILE_NAME),
             FORMAT_VERSION,
             OnCorruption::SetAside,

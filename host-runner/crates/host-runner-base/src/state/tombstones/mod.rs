@@ -50,7 +50,7 @@ pub struct Tombstones {
 impl Tombstones {
     pub fn open(state_dir: &Path) -> Self {
         // The other hosts have the content too.
-        let file: StateFile<StoredTombstones> = StateFile::new(
+        let file: StateFile<StoredTombstones> = StateFile::declare(
             state_dir.join(FILE_NAME),
             FORMAT_VERSION,
             OnCorruption::SetAside,

@@ -370,7 +370,7 @@ impl StoragePools {
         // Without the list, disks in these pools would appear to be missing, and a failover would prefer
         // older replicas to them.
         let remedy = "repair the file, or remove it and add each storage pool again under its old name; the disks are unaffected";
-        let config_file = StateFile::new(
+        let config_file = StateFile::declare(
             state_dir.join(CONFIG_FILE),
             1,
             OnCorruption::Fail { remedy },

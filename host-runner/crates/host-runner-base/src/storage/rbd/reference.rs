@@ -77,7 +77,7 @@ impl ImageReference {
 
 fn state_file(path: &Path) -> StateFile<ImageReference> {
     let remedy = "restore the instance from a backup, or delete it";
-    StateFile::new(
+    StateFile::declare(
         path.to_owned(),
         1,
         OnCorruption::Fail { remedy },

@@ -47,7 +47,7 @@ impl IngressState {
 
     fn state_file(state_dir: &Path) -> StateFile<Self> {
         let remedy = "set this host up as an ingress gateway again to give it new keys";
-        StateFile::new(
+        StateFile::declare(
             state_path(state_dir),
             1,
             OnCorruption::Fail { remedy },

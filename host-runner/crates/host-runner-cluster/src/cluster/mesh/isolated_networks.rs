@@ -24,7 +24,7 @@ pub struct PeerNetworks {
 
 impl PeerNetworks {
     pub fn load(runtime_dir: &Path) -> Self {
-        let file = StateFile::new(
+        let file = StateFile::declare(
             runtime_dir.join("isolated-networks.json"),
             1,
             OnCorruption::Discard,

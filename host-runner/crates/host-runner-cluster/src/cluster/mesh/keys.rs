@@ -139,7 +139,7 @@ impl MeshKeys {
 
     fn state_file(state_dir: &Path) -> StateFile<Self> {
         let remedy = "join this host to the cluster network again to generate new keys";
-        StateFile::new(
+        StateFile::declare(
             key_file_path(state_dir),
             1,
             OnCorruption::Fail { remedy },

@@ -133,7 +133,8 @@ impl ClusterNetwork {
         services: &Arc<ServiceRegistry>,
     ) -> Result<Self, FileError> {
         let announced_file = paths.runtime_dir.join("neighbours.json");
-        let announced_file = StateFile::new(announced_file, 1, OnCorruption::Discard, BackupClass::Derived);
+        let announced_file =
+            StateFile::declare(announced_file, 1, OnCorruption::Discard, BackupClass::Derived);
         let announced: BTreeMap<Uuid, Vec<RemoteInstance>> = announced_file.load_or_log().unwrap_or_default();
         if let Ok(pool) = host_info.cluster_config()
             && network.addresses().awaits_peers(&pool, host_info.current().id)

@@ -89,7 +89,7 @@ pub(super) struct StandingTracker {
 
 impl StandingTracker {
     pub(super) fn open(state_dir: &Path, host: Uuid) -> Self {
-        let file = StateFile::new(
+        let file = StateFile::declare(
             state_dir.join("standing.json"),
             1,
             OnCorruption::Discard,

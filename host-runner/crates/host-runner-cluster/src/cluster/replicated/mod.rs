@@ -76,7 +76,7 @@ impl<T: ReplicatedState> Replicated<T> {
     }
 
     fn file(state_dir: &Path) -> StateFile<T> {
-        StateFile::new(
+        StateFile::declare(
             state_dir.join(T::FILE_NAME),
             T::FORMAT_VERSION,
             T::ON_CORRUPTION,

@@ -50,7 +50,7 @@ pub(super) struct ArrivalTable(Arc<Shared>);
 
 impl ArrivalTable {
     pub(super) fn open(state_dir: &Path) -> Self {
-        let file: StateFile<StoredArrivals> = StateFile::new(
+        let file: StateFile<StoredArrivals> = StateFile::declare(
             state_dir.join(FILE_NAME),
             FORMAT_VERSION,
             OnCorruption::SetAside,

@@ -59,7 +59,7 @@ impl LinkStore {
     fn destination_file(&self, arrival: Uuid) -> StateFile<StoredDestination> {
         let remedy = "cancel the move, or abandon it with `millpondctl pool-move abandon`";
         let path = self.dir(arrival).join(DESTINATION_FILE);
-        StateFile::new(
+        StateFile::declare(
             path,
             FORMAT_VERSION,
             OnCorruption::Fail { remedy },

@@ -67,7 +67,7 @@ pub struct PlanExecutor {
 impl PlanExecutor {
     /// Loads the plans stored in `state_dir`.
     pub fn open(state_dir: &Path, replication: &Arc<ReplicationManager>, events: &Arc<EventLog>) -> Self {
-        let file = StateFile::new(
+        let file = StateFile::declare(
             state_dir.join(STATE_FILE_NAME),
             1,
             OnCorruption::SetAside,

@@ -109,7 +109,7 @@ impl HostUpdater {
         ha: &Arc<HaManager>,
         events: &Arc<EventLog>,
     ) -> Arc<Self> {
-        let file = StateFile::new(
+        let file = StateFile::declare(
             state_dir.join("host-update.json"),
             FORMAT_VERSION,
             OnCorruption::Discard,

@@ -36,7 +36,7 @@ impl TrustedSources {
     }
 
     fn file(state_dir: &Path) -> StateFile<Self> {
-        StateFile::new(
+        StateFile::declare(
             state_dir.join(FILE_NAME),
             FORMAT_VERSION,
             OnCorruption::SetAside,

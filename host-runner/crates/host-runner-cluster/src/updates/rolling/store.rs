@@ -19,7 +19,7 @@ pub struct UpdateStore {
 
 impl UpdateStore {
     pub fn open(state_dir: &Path, task_log: &Arc<TaskLog>) -> Self {
-        let file = StateFile::new(
+        let file = StateFile::declare(
             state_dir.join("rolling-update.json"),
             FORMAT_VERSION,
             OnCorruption::SetAside,

@@ -77,7 +77,7 @@ impl HostDevices {
         Self {
             root: root.to_owned(),
             is_privileged,
-            file: StateFile::new(
+            file: StateFile::declare(
                 state_dir.join(ASSIGNMENTS_FILE),
                 FORMAT_VERSION,
                 OnCorruption::SetAside,

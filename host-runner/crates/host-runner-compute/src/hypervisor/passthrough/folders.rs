@@ -65,7 +65,7 @@ impl SharedFolders {
     pub fn new(state_dir: &Path) -> Self {
         Self {
             state_dir: state_dir.to_owned(),
-            file: StateFile::new(
+            file: StateFile::declare(
                 state_dir.join(FOLDERS_FILE),
                 FORMAT_VERSION,
                 OnCorruption::SetAside,
