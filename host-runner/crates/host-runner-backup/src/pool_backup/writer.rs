@@ -12,7 +12,7 @@ use crate::host::revision;
 use crate::settings::TargetConfig;
 use crate::sys::clock::now;
 use crate::sys::periodic::Periodic;
-use crate::sys::state_file::saved_state_changed;
+use crate::sys::state_file::subscribe_to_saved_state;
 use crate::target::CLUSTER_METADATA_FILE;
 use crate::{BackupError, BackupManager, BackupSetup, RETRY_DELAY, configured_target};
 
@@ -49,6 +49,7 @@ impl TargetProgress {
 impl BackupManager {
     /// Keeps the pool's backup up to date until `cancel` is triggered.
     pub(crate) async fn run_pool_backup(&self, cancel: &CancellationToken) {
+        let mut changes = subscribe_to_saved_state();
         let mut schedule = Periodic::fixed_delay(RETRY_POLL_INTERVAL, cancel);
         let mut targets: Vec<TargetProgress> = Vec::new();
         let mut last_pool = None;
@@ -56,7 +57,7 @@ impl BackupManager {
         loop {
             let mut has_changed = false;
             let change = async {
-                saved_state_changed().await;
+                let _never_closed = changes.changed().await;
                 has_changed = true;
                 tokio::time::sleep(DEBOUNCE).await;
             };

@@ -9,18 +9,19 @@ use std::fs;
 use std::io;
 use std::marker::PhantomData;
 use std::path::{Path, PathBuf};
+use std::sync::LazyLock;
 
 use api::PoolBackupPart;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
-use tokio::sync::Notify;
+use tokio::sync::watch;
 
 use crate::sys::fs::{FileError, file_error, rename, write_json};
 
 /// Appended to the name of a file that was set aside.
 const SET_ASIDE_SUFFIX: &str = ".damaged";
 
-static SAVED_STATE_CHANGED: Notify = Notify::const_new();
+static SAVED_STATE_CHANGED: LazyLock<watch::Sender<()>> = LazyLock::new(|| watch::Sender::new(()));
 
 /// Whether the pool's backup holds a file's content, and if not, why a restored pool does without it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -39,9 +40,11 @@ pub enum BackupClass {
     History,
 }
 
-/// Completes when a [saved](BackupClass::Saved) file has been written since the last call. For one caller only.
-pub async fn saved_state_changed() {
-    SAVED_STATE_CHANGED.notified().await;
+/// Returns a receiver that is notified whenever this process writes a [saved](BackupClass::Saved) file. Its channel
+/// never closes.
+#[doc(hidden)]
+pub fn subscribe_to_saved_state() -> watch::Receiver<()> {
+    SAVED_STATE_CHANGED.subscribe()
 }
 
 /// What [`StateFile::load`] does with a file that exists but cannot be read or parsed.
@@ -194,7 +197,7 @@ impl<T: Serialize> StateFile<T> {
         write_json(&self.path, content)?;
 
         if matches!(self.backup_class, BackupClass::Saved(_)) {
-            SAVED_STATE_CHANGED.notify_one();
+            SAVED_STATE_CHANGED.send_replace(());
         }
         Ok(())
     }
@@ -283,6 +286,20 @@ mod tests {
 
         let loaded = counter_file(dir.path(), FAIL).load().unwrap();
         assert_eq!(loaded, Some(Counter { count: 7 }));
+    }
+
+    #[test]
+    fn write_to_a_saved_file_reaches_every_subscriber() {
+        let dir = tempfile::tempdir().unwrap();
+        let class = BackupClass::Saved(PoolBackupPart::Services);
+        let file = StateFile::declare(dir.path().join("counter.json"), 2, FAIL, class);
+        let subscribers = [subscribe_to_saved_state(), subscribe_to_saved_state()];
+
+        file.save(&Counter { count: 1 }).unwrap();
+
+        for subscriber in subscribers {
+            assert!(subscriber.has_changed().unwrap());
+        }
     }
 
     #[test]
