@@ -78,6 +78,7 @@ pub(super) async fn set(
         if service.spec.keeps_data && existing.is_some_and(|existing| existing.revision != service.revision) {
             print_notice("its members are stateful, so the existing ones keep their image and size");
         }
+        warn_of_undeclared_volume(&service.spec);
         service
     };
     if let Some(waiter) = waiter {
@@ -100,10 +101,25 @@ pub(super) async fn scale(
     let service = scaled.map_err(|err| agent.wrap_error(err))?;
     let (name, min, max) = (&service.spec.name, scale.members_min, scale.members_max);
     print_notice(&format!("service {name} scales from {min} to {max} members"));
+    warn_of_undeclared_volume(&service.spec);
     if let Some(waiter) = Waiter::if_requested(wait) {
         Box::pin(wait_until_healthy(agent, &service, &waiter)).await?;
     }
     Ok(())
+}
+
+/// Warns of a volume in the settings of a stateless service, which release 0.3.0 accepted without a declaration.
+fn warn_of_undeclared_volume(spec: &ServiceSpec) {
+    if spec.keeps_data || spec.disposable_volumes == Some(true) {
+        return;
+    }
+
+    let settings = spec.member.container.as_ref();
+    if let Some(path) = settings.and_then(|settings| settings.volumes.keys().next()) {
+        print_notice(&format!(
+            "the volume {path} goes to the recycle bin with each member that is removed; create a service with --stateful to keep it"
+        ));
+    }
 }
 
 /// Applies the options. A limit that was not given yields to one that was.

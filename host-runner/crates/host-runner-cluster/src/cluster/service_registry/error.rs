@@ -36,11 +36,6 @@ pub enum ServiceError {
         "the volume {path} would be deleted with its member at every update, failure or scale-in; create a stateful service (--stateful, keeps_data), or accept that (--disposable-volumes, disposable_volumes)"
     )]
     StatelessVolume { path: String },
-    /// The image of a stateless service cannot be inspected.
-    #[error(
-        "cannot tell whether {image} has volumes, which stateless members lose: {reason}; add the image to this host, or accept their loss (--disposable-volumes, disposable_volumes)"
-    )]
-    UnknownVolumes { image: String, reason: String },
     /// A role of a stack is invalid.
     #[error("invalid role {role}: {rule}")]
     InvalidRole { role: String, rule: &'static str },
@@ -164,10 +159,6 @@ impl ServiceError {
             Self::StatelessVolume { path } => error(ErrorCode::ConflictingSpec)
                 .with("why", "stateless_volume")
                 .with("path", path.as_str()),
-            Self::UnknownVolumes { image, reason } => error(ErrorCode::ConflictingSpec)
-                .with("why", "unknown_volumes")
-                .with("image", image.as_str())
-                .with("reason", reason.as_str()),
             Self::InvalidRole { .. } => error(ErrorCode::MalformedRequest).with("field", "roles"),
             Self::NameTaken { name } => error(ErrorCode::NameTaken).with("name", name.as_str()),
             Self::NoPoolNetwork => error(ErrorCode::NoNetwork).with("why", "stack").with(
