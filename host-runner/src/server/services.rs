@@ -31,7 +31,7 @@ pub async fn scale(
     PathId(id): PathId,
     JsonBody(scale): JsonBody<ServiceScale>,
 ) -> Result<JsonResponse<Service>, ErrorResponse> {
-    let scaled = api.services.set_scale(id, scale).await;
+    let scaled = api.services.set_scale(id, scale);
     scaled
         .map(JsonResponse)
         .map_err(|error| ErrorResponse::from(error.to_api()))

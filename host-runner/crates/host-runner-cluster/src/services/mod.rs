@@ -154,11 +154,12 @@ impl ServiceManager {
         }
         volumes::check_volumes(&self.instances.admission.images, current, &request.spec).await?;
 
+        let _guard = self.lock_updates();
         self.store(id, request)
     }
 
+    /// Validates and stores a request. The caller holds the update lock.
     fn store(&self, id: Uuid, request: SetService) -> Result<Service, ServiceError> {
-        let _guard = self.lock_updates();
         let service = self.prepare(id, request, &self.list())?;
         self.registry.merge(vec![service.clone()])?;
         Ok(service)
@@ -248,7 +249,10 @@ impl ServiceManager {
     }
 
     /// Changes the size limits and autoscaling targets of a service.
-    pub async fn set_scale(&self, id: Uuid, scale: ServiceScale) -> Result<Service, ServiceError> {
+    pub fn set_scale(&self, id: Uuid, scale: ServiceScale) -> Result<Service, ServiceError> {
+        // The generation is chosen and stored under one lock, so concurrent requests never pick the same one.
+        let _guard = self.lock_updates();
+
         let current = self
             .registry
             .get(id)
@@ -257,7 +261,7 @@ impl ServiceManager {
         let mut spec = current.spec;
         spec.scale = scale;
         let generation = current.generation.saturating_add(1);
-        self.set(id, SetService { generation, spec }).await
+        self.store(id, SetService { generation, spec })
     }
 
     /// Deletes a service; its members are then removed. Succeeds if the service does not exist.
