@@ -9,11 +9,17 @@ use std::path::Path;
 use api::{APP_PROJECT_BYTES_MAX, ApiError, AppProject, ErrorCode};
 
 use crate::built_in::NamedProject;
-use crate::invocation::{ComposeInvocation, ENV_FILE, env_files_for, selected_files};
+use crate::invocation::{CHOSEN_FILE_MARKER, ComposeInvocation, ENV_FILE, env_files_for, selected_files};
 use crate::paths::within_folder;
 use crate::review::review;
 
-const IGNORED_NAMES: [&str; 4] = [".git", ".DS_Store", "Thumbs.db", "desktop.ini"];
+const IGNORED_NAMES: [&str; 5] = [
+    ".git",
+    ".DS_Store",
+    "Thumbs.db",
+    "desktop.ini",
+    CHOSEN_FILE_MARKER,
+];
 
 /// Reads the project in a folder, or that of a Compose file with any name. The paths in it can depend on `secrets`.
 pub fn read_project(path: &Path, secrets: BTreeMap<String, String>) -> Result<NamedProject, ApiError> {
@@ -94,8 +100,7 @@ impl FolderReader<'_> {
 
     fn add_selected_files(&mut self, path: &Path) -> Result<(), ApiError> {
         if path != self.root && !self.selected.iter().any(|name| self.root.join(name) == path) {
-            let cause = "COMPOSE_FILE selects other files; add this one to it, or choose the folder";
-            return Err(unreadable(path, &cause));
+            return self.add_unselected_file(path);
         }
 
         // The review reports the files that are missing or outside the folder.
@@ -104,6 +109,20 @@ impl FolderReader<'_> {
             self.add(&name, &self.root.join(&name))?;
         }
         Ok(())
+    }
+
+    /// Adds a Compose file that the user has chosen although `COMPOSE_FILE` does not list it.
+    fn add_unselected_file(&mut self, path: &Path) -> Result<(), ApiError> {
+        // The standard file also stands for its folder, so choosing it does not show that the variable is unwanted.
+        if standard_file(self.root, path).is_some() {
+            let cause = "COMPOSE_FILE selects other files; add this one to it, or choose the folder";
+            return Err(unreadable(path, &cause));
+        }
+
+        self.selected.clear();
+        let note = "While this file exists, COMPOSE_FILE is ignored.\n".to_owned();
+        self.project.files.insert(CHOSEN_FILE_MARKER.to_owned(), note);
+        self.add_default_files(path)
     }
 
     fn is_read_by_compose(&self, name: &str) -> bool {

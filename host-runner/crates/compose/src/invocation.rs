@@ -14,6 +14,9 @@ pub const DEFAULT_PROJECT_NAME: &str = "app";
 pub(crate) const ENV_FILE: &str = ".env";
 pub(crate) const NAME_VARIABLE: &str = "COMPOSE_PROJECT_NAME";
 const FILE_VARIABLE: &str = "COMPOSE_FILE";
+/// A project has this file if the user has chosen its Compose file in spite of `COMPOSE_FILE`, as with Compose's `--file`.
+/// Changing the variable instead would change `.env`, which a container may have mounted.
+pub(crate) const CHOSEN_FILE_MARKER: &str = ".millpond-chosen-file";
 
 /// The options of `docker compose` for a project.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -79,8 +82,12 @@ pub(crate) fn validate_shape(project: &AppProject) -> Result<(), ApiError> {
     }
 }
 
-/// Returns the entries of `COMPOSE_FILE`. Those within the project's folder are normalized.
+/// Returns the entries of `COMPOSE_FILE`, if it applies. Those within the project's folder are normalized.
 pub(crate) fn selected_files(project: &AppProject) -> Vec<String> {
+    if project.files.contains_key(CHOSEN_FILE_MARKER) {
+        return Vec::new();
+    }
+
     let variables = load_variables(project, &[ENV_FILE.to_owned()]);
     let list = variables.get(FILE_VARIABLE).unwrap_or_default();
     let separator = match variables.get("COMPOSE_PATH_SEPARATOR") {

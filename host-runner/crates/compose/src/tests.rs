@@ -371,6 +371,28 @@ fn compose_file_variable_selects_the_files() {
 }
 
 #[test]
+fn file_with_a_name_of_its_own_overrides_the_variable() {
+    let env = "COMPOSE_FILE=compose.yaml:debug.yaml";
+    let debug = "services: {debug: {image: debug}}";
+    let files = [
+        (".env", env),
+        ("compose.yaml", debug),
+        ("debug.yaml", debug),
+        ("live.yaml", WEB),
+    ];
+
+    let project = read_folder(&files, "live.yaml").unwrap().project;
+    let review = review(&project).unwrap();
+
+    assert_eq!(validate(&project), Ok(()));
+    assert!(review.problems.is_empty(), "{review:?}");
+    assert!(review.services.keys().eq(["web"]));
+    assert_eq!(project.files[".env"], env);
+    // An agent that ignores the variable runs the same file.
+    assert_eq!(ComposeInvocation::of(&project).files, project.compose_files());
+}
+
+#[test]
 fn paths_start_at_the_first_selected_file() {
     let compose = format!("{WEB}    volumes: ['./$A:/a', '../$B:/b', '$PWD/c:/c']");
     let files = [
