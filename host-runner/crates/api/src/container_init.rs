@@ -14,6 +14,7 @@ pub const VSOCK_PORT: u32 = 1025;
 /// The directory of an image's disk that is the container's root.
 pub const ROOT_DIRECTORY: &str = "rootfs";
 /// The directory of a writable disk that has a subdirectory for each volume on that disk.
+#[doc(hidden)]
 pub const VOLUMES_DIRECTORY: &str = "volumes";
 /// How much of a container's output the init keeps.
 pub const LOG_BYTES_MAX: usize = 1 << 20;
@@ -32,11 +33,13 @@ pub const SESSION: &str = "millpond-session";
 pub const CLOSE_SESSION: &str = "millpond-close-session";
 
 /// Returns the name in [`VOLUMES_DIRECTORY`] of the volume at this path in the container.
+#[doc(hidden)]
 pub fn volume_name(path: &str) -> String {
     path.trim_matches('/').replace('%', "%25").replace('/', "%2F")
 }
 
 /// The inverse of [`volume_name`].
+#[doc(hidden)]
 pub fn volume_path(name: &str) -> String {
     format!("/{name}").replace("%2F", "/").replace("%25", "%")
 }

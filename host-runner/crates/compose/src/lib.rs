@@ -19,9 +19,13 @@ mod variables;
 mod yaml;
 
 pub use built_in::{NamedProject, built_in_apps};
-pub use folder::{name_from_path, read_project};
+#[doc(hidden)]
+pub use folder::name_from_path;
+pub use folder::read_project;
+#[doc(hidden)]
 pub use identity::ProjectIdentity;
 pub use instance::{APP_TAG, AppSize, DEFAULT_IMAGE, deploy, instance_spec};
+#[doc(hidden)]
 pub use invocation::{ComposeInvocation, DEFAULT_PROJECT_NAME, validate};
 pub use problem::{ComposeProblem, ComposeProblemKind};
 pub use review::{ComposePort, ComposeReview, ComposeService, review};

@@ -16,7 +16,9 @@ pub use archive::ImageArchive;
 pub use error::ContainerImageError;
 pub use layer::RootFileSystem;
 pub use manifest::{Digest, ResolvedImage};
-pub use registry::{PullProgress, REFERENCE_RULE, check_registry, is_valid_reference, pull, pull_settings};
+#[doc(hidden)]
+pub use registry::pull_settings;
+pub use registry::{PullProgress, REFERENCE_RULE, check_registry, is_valid_reference, pull};
 
 /// Size limit of all layers of an image together, compressed and uncompressed.
 pub const LAYER_BYTES_MAX: u64 = 32 << 30;

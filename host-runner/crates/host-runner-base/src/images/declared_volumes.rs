@@ -12,6 +12,7 @@ const REGISTRY_TIMEOUT: Duration = Duration::from_secs(10);
 
 impl ImageStore {
     /// Returns the paths of the volumes of this host's version of an image, or else of the registry's.
+    #[doc(hidden)]
     pub async fn declared_volumes(&self, name: &str) -> Result<Vec<String>, ApiError> {
         let settings = match self.describe(name).await {
             Ok(boot) => boot.container.map(|image| image.settings).unwrap_or_default(),

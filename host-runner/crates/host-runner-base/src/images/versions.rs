@@ -116,6 +116,7 @@ impl ImageStore {
     }
 
     /// Returns whether the store has an intact copy of the very version that `image` is bound to. Blocks.
+    #[doc(hidden)]
     pub fn has_bound_version(&self, image: &ImageRef) -> bool {
         let digest = image.digest.as_ref();
         digest.is_some_and(|digest| self.intact_version(&image.name, digest).is_some())

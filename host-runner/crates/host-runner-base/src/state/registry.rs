@@ -252,6 +252,7 @@ impl InstanceRegistry {
 
     /// Sends the last state of each removed record to `removals`, before any reader finds the record missing. Only the
     /// first call has an effect.
+    #[doc(hidden)]
     pub fn report_removals_to(&self, removals: mpsc::Sender<InstanceRecord>) {
         self.removals.get_or_init(|| removals);
     }

@@ -183,7 +183,11 @@ pub fn refusal_error(name: &str, refusals: &[Refusal]) -> Option<ApiError> {
 }
 
 /// Like [`refusal_error`], if the first refusal is about a storage that is thin-provisioned with these limits.
-pub fn thin_refusal_error(name: &str, refusals: &[Refusal], thin: ThinProvisioning) -> Option<ApiError> {
+pub(crate) fn thin_refusal_error(
+    name: &str,
+    refusals: &[Refusal],
+    thin: ThinProvisioning,
+) -> Option<ApiError> {
     let storage = full_storage(refusals.first()?)?;
     let error = refusal_error(name, refusals)?;
 
@@ -201,7 +205,7 @@ pub fn thin_refusal_error(name: &str, refusals: &[Refusal], thin: ThinProvisioni
 }
 
 /// Returns the name of the storage, if the refusal is for lack of disk space.
-pub fn full_storage(refusal: &Refusal) -> Option<&str> {
+pub(crate) fn full_storage(refusal: &Refusal) -> Option<&str> {
     match refusal {
         Refusal::InsufficientDisk { .. } => Some(api::planner_input::DEFAULT_STORAGE),
         Refusal::StorageFull { storage, .. } => Some(storage),

@@ -8,7 +8,7 @@ use planner::inventory::InventoryError;
 use uuid::Uuid;
 
 use crate::compute::admission;
-use crate::compute::container_volumes::VolumeError;
+pub use crate::compute::container_volumes::VolumeError;
 use crate::compute::disk_move_error::DiskMoveError;
 use crate::hypervisor::HypervisorError;
 use crate::images::ImageError;

@@ -3,7 +3,7 @@
 
 pub mod admission;
 mod container_log;
-pub mod container_volumes;
+mod container_volumes;
 mod disk_deletion;
 pub mod disk_move;
 pub mod disk_move_error;

@@ -26,8 +26,10 @@ use crate::sys::fs::{FileError, create_private_dir, file_error, rename, sync_dir
 use crate::sys::periodic::Periodic;
 use crate::sys::steady_clock::{expiry_time, untrusted_jump_ms};
 
-/// How long a deleted instance is retained, unless its space is needed.
+/// [`RETENTION_PERIOD`] in days.
+#[doc(hidden)]
 pub const RETENTION_DAYS: u32 = 7;
+/// How long a deleted instance is retained, unless its space is needed.
 pub const RETENTION_PERIOD: Duration = Duration::from_secs(RETENTION_DAYS as u64 * 24 * 60 * 60);
 const PURGE_INTERVAL: Duration = Duration::from_secs(2);
 /// Free space to maintain: about what guests can write to a fast disk within [`PURGE_INTERVAL`]. Capped at 5%

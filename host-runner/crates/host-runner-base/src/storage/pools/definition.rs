@@ -28,6 +28,7 @@ impl StorageDefinition {
 
 impl StoragePools {
     /// Describes all storage pools, available or not.
+    #[doc(hidden)]
     pub fn definitions(&self) -> Result<Vec<StorageDefinition>, FileError> {
         let entries = self.entries();
         entries
@@ -59,6 +60,7 @@ impl StoragePools {
     }
 
     /// Verifies and adds a storage pool, and returns its name.
+    #[doc(hidden)]
     pub async fn add_defined(&self, definition: StorageDefinition) -> Result<String, StorageError> {
         match definition {
             StorageDefinition::Folder(request) => self.add(request).await,

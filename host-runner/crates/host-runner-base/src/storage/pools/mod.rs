@@ -21,6 +21,7 @@ use serde::{Deserialize, Serialize};
 use tokio_util::sync::CancellationToken;
 use uuid::Uuid;
 
+#[doc(hidden)]
 pub use self::definition::StorageDefinition;
 use self::layout::UnsuitableDirectory;
 pub use self::layout::{instance_disk_dir, read_heartbeat};

@@ -79,7 +79,7 @@ impl Share {
     }
 
     /// The inverse of [`from_request`](Self::from_request). `read_credentials` returns the credentials file.
-    pub fn to_request<E>(
+    pub(crate) fn to_request<E>(
         &self,
         name: Option<String>,
         read_credentials: impl FnOnce() -> Result<String, E>,

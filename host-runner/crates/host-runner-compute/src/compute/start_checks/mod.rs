@@ -31,7 +31,8 @@ use crate::state::registry::{InstanceRecords, InstanceRegistry};
 use crate::state::validation;
 use crate::storage::pools::StorageStatus;
 
-pub use self::image_binding::{bind, binding_to};
+pub use self::image_binding::bind;
+pub(crate) use self::image_binding::binding_to;
 
 /// Gathers the inputs for admission decisions and allocates resources to starting instances.
 #[derive(Debug)]
@@ -554,7 +555,7 @@ impl AdmissionInputs {
     }
 
     /// Checks that the first disk is large enough to be created from the image.
-    pub fn check_image_fits_disk(&self, spec: &InstanceSpec) -> Result<(), InstanceError> {
+    pub(crate) fn check_image_fits_disk(&self, spec: &InstanceSpec) -> Result<(), InstanceError> {
         if let Some(disk) = self.boot.as_ref().and_then(|boot| boot.disk.as_ref()) {
             validation::check_disk_for_image(spec, disk.size)?;
         }
