@@ -54,7 +54,18 @@ pub enum BackupCommand {
     /// Restore an instance from a backup and start it
     Restore(Box<BackupRestoreArgs>),
     /// Restore a pool's settings and instances after all hosts have failed; shows its plan first
-    RestoreAll(Box<PoolRestoreArgs>),
+    RestoreAll {
+        #[command(flatten)]
+        target: TargetArgs,
+        #[command(flatten)]
+        source: BackupSourceArgs,
+        #[command(flatten)]
+        options: Box<PoolRestoreArgs>,
+        #[command(flatten)]
+        confirmation: ConfirmArgs,
+        #[command(flatten)]
+        wait: WaitArgs,
+    },
     /// Retry the restores that failed within the last day
     RetryRestore {
         #[command(flatten)]
@@ -183,12 +194,6 @@ pub enum RestoreScopeArg {
 /// Options of `backup restore-all`.
 #[derive(Debug, Args)]
 pub struct PoolRestoreArgs {
-    #[command(flatten)]
-    pub target: TargetArgs,
-
-    #[command(flatten)]
-    pub source: BackupSourceArgs,
-
     /// What to restore [default: everything; only instances if this host's pool stays and already has some]
     #[arg(long, value_name = "SCOPE")]
     pub scope: Option<RestoreScopeArg>,
@@ -205,15 +210,9 @@ pub struct PoolRestoreArgs {
     #[arg(long)]
     pub dry_run: bool,
 
-    /// Print the plan as JSON
-    #[arg(long, requires = "dry_run")]
+    /// Print JSON on success, and all text on stderr; with --dry-run, the JSON is the plan
+    #[arg(long)]
     pub json: bool,
-
-    #[command(flatten)]
-    pub confirmation: ConfirmArgs,
-
-    #[command(flatten)]
-    pub wait: WaitArgs,
 }
 
 /// Options of `backup restore`.

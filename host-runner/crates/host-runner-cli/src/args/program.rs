@@ -202,6 +202,14 @@ mod tests {
         Cli::from_arg_matches(&Program::Millpondctl.command().try_get_matches_from(arguments)?)
     }
 
+    #[test]
+    fn restore_of_a_pool_takes_json_with_and_without_a_dry_run() {
+        for option in ["--yes", "--dry-run"] {
+            let parsed = parse(&format!("backup restore-all --json {option}"));
+            assert!(parsed.is_ok(), "{option}");
+        }
+    }
+
     /// Returns the conventions that the commands below `parent` break, and collects the paths of those commands.
     fn check(parent: &Command, prefix: &str, paths: &mut Vec<String>) -> Vec<String> {
         let mut problems = Vec::new();

@@ -46,7 +46,16 @@ pub async fn run(common: &CommonArgs, command: BackupCommand) -> Result<ExitCode
         }
         BackupCommand::Expiry(args) => Box::pin(backup_retention::expiry(common, &args)).await?,
         BackupCommand::Restore(args) => Box::pin(backup_restore::restore(common, *args)).await?,
-        BackupCommand::RestoreAll(args) => Box::pin(pool_restore::run(common, &args)).await?,
+        BackupCommand::RestoreAll {
+            target,
+            source,
+            options,
+            confirmation,
+            wait,
+        } => {
+            let agent = connect(target).await?;
+            Box::pin(pool_restore::run(&agent, &source, &options, confirmation, wait)).await?;
+        }
         BackupCommand::RetryRestore { target, wait } => {
             let agent = connect(target).await?;
             Box::pin(backup_restore::retry(&agent, Waiter::if_requested(wait))).await?;

@@ -150,6 +150,9 @@ pub enum CommandError {
     Output(#[from] std::io::Error),
 }
 
+/// What `--json` prints for a command that has no result of its own.
+const SUCCESS_JSON: &str = r#"{"succeeded": true}"#;
+
 /// Whether stdout is reserved for the outcome as JSON, so that text goes to stderr.
 static PRINTS_OUTCOME: AtomicBool = AtomicBool::new(false);
 
@@ -226,7 +229,7 @@ async fn dispatch(cli: Cli, agent: Agent) -> ExitCode {
     };
     match result {
         Ok(code) if code == ExitCode::SUCCESS && cli.common.prints_outcome => {
-            write_stdout(r#"{"succeeded": true}"#).map_or(ExitCode::FAILURE, |()| ExitCode::SUCCESS)
+            write_stdout(SUCCESS_JSON).map_or(ExitCode::FAILURE, |()| ExitCode::SUCCESS)
         }
         Ok(code) => code,
         Err(error) => {

@@ -16,16 +16,21 @@ use super::lookup::LookupError;
 use super::output::{confirm, print_json};
 use super::table::{Align, Table};
 use super::wait::Waiter;
-use super::{CommandError, print, print_notice, refusal};
-use crate::args::{CommonArgs, PoolRestoreArgs, RestoreScopeArg};
+use super::{CommandError, SUCCESS_JSON, print, print_notice, refusal};
+use crate::args::{BackupSourceArgs, ConfirmArgs, PoolRestoreArgs, RestoreScopeArg, WaitArgs};
 
 /// Number of names that a notice lists.
 const NAMES_MAX: usize = 10;
 
-pub(super) async fn run(common: &CommonArgs, args: &PoolRestoreArgs) -> Result<(), CommandError> {
-    let agent = AgentClient::connect(common, &args.target).await?;
+pub(super) async fn run(
+    agent: &AgentClient,
+    source: &BackupSourceArgs,
+    args: &PoolRestoreArgs,
+    confirmation: ConfirmArgs,
+    wait: WaitArgs,
+) -> Result<(), CommandError> {
     let mut request = PoolRestoreRequest {
-        place: resolve_source(&agent, &args.source).await?,
+        place: resolve_source(agent, source).await?,
         scope: args.scope.map(|scope| match scope {
             RestoreScopeArg::Everything => PoolRestoreScope::Everything,
             RestoreScopeArg::Settings => PoolRestoreScope::Settings,
@@ -39,7 +44,8 @@ pub(super) async fn run(common: &CommonArgs, args: &PoolRestoreArgs) -> Result<(
     let needs_plan = has_choices || args.scope.is_some() || args.dry_run;
     let mut plan = match agent.client.preview_pool_restore(&agent.context, &request).await {
         Err(error) if error.to_api().code == ErrorCode::NoSuchEndpoint && !needs_plan => {
-            return Box::pin(restore_on_older_agent(&agent, &request.place, args)).await;
+            Box::pin(restore_on_older_agent(agent, &request.place, confirmation, wait)).await?;
+            return report_success(args);
         }
         result => result.map_err(|error| agent.wrap_error(error))?,
     };
@@ -50,17 +56,27 @@ pub(super) async fn run(common: &CommonArgs, args: &PoolRestoreArgs) -> Result<(
         plan = revised.map_err(|error| agent.wrap_error(error))?;
     }
 
-    if args.json {
-        return print_json(&plan);
+    match (args.json, args.dry_run) {
+        (true, true) => print_json(&plan)?,
+        (true, false) => eprintln!("{}", sanitize(&describe_plan(&plan))),
+        (false, _) => print(&sanitize(&describe_plan(&plan)))?,
     }
-    print(&sanitize(&describe_plan(&plan)))?;
     if args.dry_run {
         return Ok(());
     }
-    confirm(args.confirmation, "restore the pool by this plan")?;
+    confirm(confirmation, "restore the pool by this plan")?;
 
     request.scope = Some(plan.scope);
-    Box::pin(carry_out(&agent, &request, Waiter::if_requested(args.wait))).await
+    Box::pin(carry_out(agent, &request, Waiter::if_requested(wait))).await?;
+    report_success(args)
+}
+
+/// Answers `--json` like the commands that have no result of their own.
+fn report_success(args: &PoolRestoreArgs) -> Result<(), CommandError> {
+    if args.json {
+        print(SUCCESS_JSON)?;
+    }
+    Ok(())
 }
 
 async fn carry_out(
@@ -118,20 +134,18 @@ async fn carry_out(
 async fn restore_on_older_agent(
     agent: &AgentClient,
     location: &BackupLocation,
-    args: &PoolRestoreArgs,
+    confirmation: ConfirmArgs,
+    wait: WaitArgs,
 ) -> Result<(), CommandError> {
     let host = agent.host_name();
     print_notice(&format!(
         "warning: the agent of {host} makes no plan, restores deleted instances too, and restores few settings; update it first"
     ));
-    confirm(
-        args.confirmation,
-        &format!("restore all missing instances on {host}"),
-    )?;
+    confirm(confirmation, &format!("restore all missing instances on {host}"))?;
 
     let queued = agent.client.restore_all(&agent.context, location).await;
     announce(&queued.map_err(|error| agent.wrap_error(error))?.instances);
-    if let Some(waiter) = Waiter::if_requested(args.wait) {
+    if let Some(waiter) = Waiter::if_requested(wait) {
         follow_queue(agent, &waiter).await?;
     }
     Ok(())
