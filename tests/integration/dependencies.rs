@@ -43,6 +43,7 @@ const ALLOWED_DEPENDENCIES: [(&str, &[&str]); 22] = [
         &[
             "api",
             "catalogue",
+            "compose",
             "host-runner-base",
             "host-runner-compute",
             "http-client",

@@ -71,6 +71,17 @@ impl AppGuest {
         self.call("stop_job").await.map(drop)
     }
 
+    /// Returns whether the guest runs `project` under another name than the default one.
+    pub(super) async fn uses_own_name(&self, project: &AppProject) -> Result<bool, GuestAgentError> {
+        let declared = ComposeInvocation::of(project).name;
+        let declared = declared.as_deref().unwrap_or(DEFAULT_PROJECT_NAME);
+
+        let used = self
+            .call(&format!("project_name {}", shell_quote(declared)))
+            .await?;
+        Ok(used.trim_ascii() != DEFAULT_PROJECT_NAME.as_bytes())
+    }
+
     pub(super) async fn containers(&self) -> Result<Vec<AppContainer>, GuestAgentError> {
         parse_containers(&self.call("list_containers").await?)
     }

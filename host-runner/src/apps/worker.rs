@@ -117,7 +117,14 @@ impl DeploymentWorker {
             call: format!("{function} {}", app.settings.health_timeout_s),
             project: (deployment.cause == DeploymentCause::NewProject).then_some(&app.project),
         };
-        Ok(match guest.drive(&job).await? {
+        let state = guest.drive(&job).await?;
+
+        // The name is on record before the first container bears it.
+        if deployment.step == DeploymentStep::Pull && matches!(state, JobState::Succeeded { .. }) {
+            self.record_name(guest.uses_own_name(&app.project).await?).await?;
+        }
+
+        Ok(match state {
             JobState::Running => None,
             JobState::Failed { log } => Some(Err(with_log(app_error(why, message), &log, &app.project))),
             JobState::Succeeded { .. } if deployment.step != DeploymentStep::Pull => {
@@ -132,6 +139,17 @@ impl DeploymentWorker {
                 }))
             }
         })
+    }
+
+    async fn record_name(&self, has_own_name: bool) -> Result<(), ApiError> {
+        let stored = self.instances.update_intent(self.id, |current, _| {
+            let mut record = current.clone();
+            if let Some(app) = &mut record.intent.app {
+                app.has_own_name = has_own_name;
+            }
+            Ok((record != *current).then_some(record))
+        });
+        stored.await.map(drop).map_err(|error| error.to_api())
     }
 
     async fn verify(&mut self, guest: &AppGuest, app: &AppRecord) -> Result<StepPoll, ApiError> {

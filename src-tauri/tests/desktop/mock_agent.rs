@@ -114,7 +114,7 @@ pub fn host_info(name: &str, number: u128) -> HostInfo {
         health: None,
         wakes_on: Vec::new(),
         supports_firewall: false,
-        supports_compose_file: true,
+        api_revision: Some(api::ApiRevision::CURRENT),
         supports_containers: false,
         witness: false,
         overcommit: None,

@@ -16,6 +16,8 @@
 pub mod admission;
 pub mod client;
 #[doc(hidden)]
+pub mod compatibility;
+#[doc(hidden)]
 pub mod container_init;
 pub mod contract_1;
 mod deprecated;

@@ -15,9 +15,10 @@ use planner::inventory::{
 };
 use uuid::Uuid;
 
+use crate::compatibility::{InstancePart, parts_of_instance, parts_of_spec};
 use crate::{
-    Architecture, GuestOs, HostInfo, HostUsage, HypervisorKind, Image, ImageState, Instance, InstanceSpec,
-    Mib, NetworkMode, NicAttachment, RunState,
+    ApiRevision, Architecture, GuestOs, HostInfo, HostUsage, HypervisorKind, Image, ImageState, Instance,
+    InstanceSpec, Mib, NetworkMode, NicAttachment, RunState,
 };
 
 pub(crate) use self::hardware::device_requirement;
@@ -161,6 +162,7 @@ pub fn placed_instance(
 ) -> inventory::Instance {
     let mut needs = needs_of(&instance.spec, host_ids);
     require_architecture(&mut needs, instance.architecture);
+    require_revision(&mut needs.features, parts_of_instance(instance));
     for disk in &mut needs.disks {
         // A migration may put the disks on the destination's default storage pool.
         disk.may_leave = true;
@@ -234,6 +236,11 @@ fn provided_features(host: &HostInfo) -> Vec<HostFeature> {
     }
     features.extend(host.overcommit.is_some().then_some(HostFeature::Elasticity));
     features.extend(host.supports_containers.then_some(HostFeature::Containers));
+
+    let newest = host.revision().min(ApiRevision::CURRENT);
+    let revisions = ApiRevision::V0_2.0..=newest.0;
+    features.extend(revisions.map(|revision| HostFeature::ApiRevision { revision }));
+
     let name = host.architecture();
     features.extend((!name.is_default()).then_some(HostFeature::Architecture { name }));
     features
@@ -249,7 +256,28 @@ fn required_features(spec: &InstanceSpec) -> Vec<HostFeature> {
             .then_some(HostFeature::Elasticity),
     );
     features.extend(spec.is_container().then_some(HostFeature::Containers));
+    require_revision(&mut features, parts_of_spec(spec));
     features
+}
+
+/// Requires an agent that keeps all `parts`, unless a feature with a more telling name already does.
+fn require_revision(features: &mut Vec<HostFeature>, parts: impl IntoIterator<Item = InstancePart>) {
+    let implied_by = |feature: &HostFeature| match feature {
+        HostFeature::HardwareSettings | HostFeature::Firewall | HostFeature::UdpForwards => ApiRevision::V0_2,
+        HostFeature::Elasticity | HostFeature::Containers => ApiRevision::V0_3,
+        HostFeature::ApiRevision { revision } => ApiRevision(*revision),
+        _ => ApiRevision::CONTRACT_2,
+    };
+    let implied = features
+        .iter()
+        .map(implied_by)
+        .max()
+        .unwrap_or(ApiRevision::CONTRACT_2);
+
+    let needed = parts.into_iter().map(|part| part.since).max();
+    if let Some(ApiRevision(revision)) = needed.filter(|needed| *needed > implied) {
+        features.push(HostFeature::ApiRevision { revision });
+    }
 }
 
 /// Returns whether a connected NIC has firewall rules, or is on a LAN or an isolated network. User-mode

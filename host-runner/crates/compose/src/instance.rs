@@ -109,7 +109,7 @@ async fn check_agent(
         return Ok(());
     }
     let host = client.host(context).await?;
-    if host.supports_compose_file {
+    if host.revision() >= api::ApiRevision::V0_4 {
         return Ok(());
     }
 

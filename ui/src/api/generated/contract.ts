@@ -229,6 +229,11 @@ message: string,
 details: { [key in string]: DetailValue }, };
 
 /**
+ * Tells which members of an instance a program knows. Every release that adds one raises the number.
+ */
+export type ApiRevision = number;
+
+/**
  * A command from the UI.
  *
  * A host argument is the host's id in this desktop's pool, unless stated otherwise. A command on an instance
@@ -2807,7 +2812,11 @@ name: string, } | { "kind": "architecture",
 /**
  * The architecture.
  */
-name: Architecture, };
+name: Architecture, } | { "kind": "api_revision", 
+/**
+ * The revision. A host lists each one that it knows.
+ */
+revision: number, };
 
 /**
  * Properties of a host. Changes are published within seconds as a `host_changed` event.
@@ -2932,10 +2941,6 @@ supports_firewall?: boolean,
  */
 supports_containers?: boolean, 
 /**
- * Whether the agent deploys the files that an app's `COMPOSE_FILE` selects.
- */
-supports_compose_file?: boolean, 
-/**
  * Whether the host is a witness: a member of the pool that runs no instances.
  */
 witness?: boolean, 
@@ -2954,7 +2959,11 @@ agent_version: string,
 /**
  * API version; see [`API_VERSION`](super::API_VERSION).
  */
-api_version: string, };
+api_version: string, 
+/**
+ * Which members of an instance the agent knows. Absent up to release 0.3.0.
+ */
+api_revision?: ApiRevision, };
 
 /**
  * One host's metrics listener, or why its status is unknown.

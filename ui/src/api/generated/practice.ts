@@ -298,7 +298,11 @@ name: string, } | { "kind": "architecture",
 /**
  * The architecture.
  */
-name: Architecture, };
+name: Architecture, } | { "kind": "api_revision", 
+/**
+ * The revision. A host lists each one that it knows.
+ */
+revision: number, };
 
 /**
  * Why one host cannot take an instance.

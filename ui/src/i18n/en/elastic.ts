@@ -21,6 +21,7 @@ export const elastic = {
   'problem.memory_shortage': '{{name}} is short of memory',
   'problem.memory_shortage.line': 'Its host cannot lend it more. Migrate it, or raise its guaranteed memory.',
   'execution.why.memory': 'Its host could not lend it enough memory.',
+  'refusal.feature.api_revision': 'has settings that the agent on {{host}} would drop: update the agent',
   'refusal.feature.elasticity': 'has elastic sizing, which the agent on {{host}} does not support: update the agent',
   'overcommit.title': 'Overcommitment',
   'overcommit.title.host': 'Overcommitment on {{host}}',

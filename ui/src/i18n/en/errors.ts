@@ -136,6 +136,8 @@ export const errors = {
   'error.no_network': 'The host has no network for one of the instance’s network interfaces.',
   'error.backup_failed': 'The backup operation failed.',
   'error.import_failed': 'The import failed.',
+  'error.copy_failed.old_agent': 'The agent on {{machine}} is too old for {{name}}, and would drop some of its settings. Upgrade that host.',
+  'error.placement_rule.old_agent': 'The agent on {{machine}} is too old for {{name}}, and would drop some of its settings. Upgrade that host.',
   'error.copy_failed': 'The transfer between hosts failed.',
   'error.guest_panicked': 'The guest crashed during boot.',
   'error.guest_panicked.remedy': 'Check the console for the cause. Choose “Force stop”, then start the instance again.',

@@ -23,6 +23,7 @@ export const elastic: InWords<typeof english> = {
   'problem.memory_shortage': '{{name}} 内存不足',
   'problem.memory_shortage.line': '所在主机无法再借出内存。请迁移该实例，或提高其保证内存。',
   'execution.why.memory': '所在主机无法借给它足够的内存。',
+  'refusal.feature.api_revision': '有些设置会被 {{host}} 上的代理丢弃，请更新代理',
   'refusal.feature.elasticity': '使用了弹性规格，但 {{host}} 上的代理不支持，请更新代理',
   'overcommit.title': '超额分配',
   'overcommit.title.host': '{{host}} 的超额分配',

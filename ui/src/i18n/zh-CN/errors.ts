@@ -138,6 +138,8 @@ export const errors: InWords<typeof english> = {
   'error.no_network': '主机上没有可供实例某块网卡使用的网络。',
   'error.backup_failed': '备份操作失败。',
   'error.import_failed': '导入失败。',
+  'error.copy_failed.old_agent': '{{machine}} 上的代理版本过旧，会丢弃 {{name}} 的部分设置。请升级该主机。',
+  'error.placement_rule.old_agent': '{{machine}} 上的代理版本过旧，会丢弃 {{name}} 的部分设置。请升级该主机。',
   'error.copy_failed': '主机间传输失败。',
   'error.guest_panicked': '客户机在引导时崩溃。',
   'error.guest_panicked.remedy': '请在控制台中查看原因。选择“强制停止”后，再重新启动实例。',

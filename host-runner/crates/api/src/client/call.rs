@@ -10,6 +10,7 @@ use serde::Serialize;
 
 use super::{ClientError, invalid_response};
 use crate::operations::Operation;
+use crate::{ApiRevision, REVISION_HEADER};
 
 /// An API request with its timeout and response size limit.
 pub(super) struct ApiCall {
@@ -39,7 +40,10 @@ impl ApiCall {
             method: operation.method.clone(),
             path: segments.collect::<Vec<_>>().join("/"),
             body: Bytes::new(),
-            headers: Vec::new(),
+            headers: vec![(
+                HeaderName::from_static(REVISION_HEADER),
+                ApiRevision::CURRENT.0.into(),
+            )],
             timeout: operation.timeout,
             response_bytes_max: operation.response_bytes_max,
         }

@@ -7,6 +7,7 @@ use uuid::Uuid;
 
 use super::ssh::{self, SshSession};
 use super::{Client, ClientError, RequestContext};
+use crate::compatibility::{AgentTooOld, parts_of_instance};
 use crate::{ApiError, ErrorCode, Instance, OpenArrival, SshEndpoint, StartPoolMove, Task};
 
 const AUTHORIZE_TIMEOUT: Duration = Duration::from_secs(30);
@@ -28,6 +29,13 @@ impl Client {
         address: Option<&str>,
     ) -> Result<Task, ApiError> {
         let (receiver, arrival) = (Client::new(Arc::new(destination.clone())), Uuid::now_v7());
+
+        // The two agents cannot tell: a released one does not describe itself to another pool.
+        let host = receiver.host(context).await.map_err(|error| error.to_api())?;
+        let parts = parts_of_instance(instance);
+        AgentTooOld::check(&instance.spec.name, &parts, &host.hostname, host.revision())
+            .map_err(|refusal| refusal.to_api())?;
+
         let request = OpenArrival {
             instance: instance.id,
             name: instance.spec.name.clone(),

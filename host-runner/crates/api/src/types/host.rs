@@ -204,11 +204,6 @@ pub struct HostInfo {
     #[ts(as = "Option<bool>", optional)]
     #[schema(required = false)]
     pub supports_containers: bool,
-    /// Whether the agent deploys the files that an app's `COMPOSE_FILE` selects.
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    #[ts(as = "Option<bool>", optional)]
-    #[schema(required = false)]
-    pub supports_compose_file: bool,
     /// Whether the host is a witness: a member of the pool that runs no instances.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     #[ts(as = "Option<bool>", optional)]
@@ -224,6 +219,10 @@ pub struct HostInfo {
     pub agent_version: String,
     /// API version; see [`API_VERSION`](super::API_VERSION).
     pub api_version: String,
+    /// Which members of an instance the agent knows. Absent up to release 0.3.0.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[ts(optional)]
+    pub api_revision: Option<super::ApiRevision>,
 }
 
 impl HostInfo {

@@ -47,6 +47,7 @@ mod record;
 mod replication;
 mod restore_point;
 mod restore_test;
+mod revision;
 pub mod schedule;
 mod self_test;
 mod service;
@@ -194,6 +195,7 @@ pub use restore_test::{
     JobRestoreTests, RESTORE_TEST_BOOT_TIMEOUT_S_MAX, RestoreTest, RestoreTestOutcome, RestoreTestSchedule,
     RestoreTestScheduleSet, RestoreTestStatus, StartRestoreTest,
 };
+pub use revision::{ApiRevision, REVISION_HEADER};
 pub use schedule::{SCHEDULE_INTERVAL_HOURS_MAX, Schedule, ScheduleError};
 pub use self_test::{
     CheckKind, CheckOutcome, LinkProbe, SelfTest, SelfTestCheck, SelfTestHost, SkipReason, StartSelfTest,

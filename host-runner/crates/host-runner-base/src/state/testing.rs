@@ -91,7 +91,7 @@ pub fn facts() -> HostInfo {
         health: None,
         wakes_on: Vec::new(),
         supports_firewall: true,
-        supports_compose_file: true,
+        api_revision: Some(api::ApiRevision::CURRENT),
         supports_containers: true,
         witness: false,
         overcommit: Some(api::Overcommit::default()),

@@ -35,14 +35,9 @@ pub enum ReplicationError {
         /// The host's display name.
         host: String,
     },
-    /// The destination's agent predates the hardware section.
-    #[error("the other host's agent does not support this instance's hardware settings; upgrade that agent")]
-    HardwareUnsupported,
-    /// The destination's agent would store snapshots without the container images that they need.
-    #[error(
-        "the agent of {host} cannot keep the images of this container's snapshots; upgrade it, or delete the snapshots of earlier images"
-    )]
-    SnapshotImagesUnsupported { host: String },
+    /// The destination's agent would drop part of the instance.
+    #[error(transparent)]
+    AgentTooOld(#[from] api::compatibility::AgentTooOld),
     /// The source or the destination refuses a move between pools.
     #[error("cannot move {name} to the other pool: {reason}")]
     PoolMoveRefused {
@@ -57,11 +52,6 @@ pub enum ReplicationError {
         /// The arrival's ID.
         id: Uuid,
     },
-    /// The destination's agent predates firewall rules and UDP port forwards.
-    #[error(
-        "the other host's agent does not support the firewall rules or UDP port forwards of this instance or its group; upgrade that agent"
-    )]
-    FirewallUnsupported,
     /// The replication interval is out of range.
     #[error(
         "the replication interval must be 1 to {REPLICATION_MINUTES_MAX} minutes, not {minutes}; \
@@ -257,6 +247,7 @@ impl ReplicationError {
         let message = self.to_string();
         match self {
             Self::Refused(error) => error.clone(),
+            Self::AgentTooOld(error) => error.to_api(),
             Self::Instance(error) => error.to_api(),
             Self::File(error) => error.to_api(),
             Self::Hypervisor(error) => error.to_api(),
@@ -317,9 +308,6 @@ impl ReplicationError {
             | Self::MirrorReplaced
             | Self::SyncStateNotRecorded { .. }
             | Self::StaleReplica
-            | Self::HardwareUnsupported
-            | Self::SnapshotImagesUnsupported { .. }
-            | Self::FirewallUnsupported
             | Self::InstanceIsLocal { .. }
             | Self::StopTimeout
             | Self::CheckpointFailed { .. }

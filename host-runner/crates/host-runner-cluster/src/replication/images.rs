@@ -6,8 +6,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
-use api::client::ClientError;
-use api::{ErrorCode, OfferedImage, ReplicaOffer};
+use api::{OfferedImage, ReplicaOffer};
 use tokio_util::sync::CancellationToken;
 
 use super::{ReplicationError, ReplicationManager};
@@ -197,11 +196,4 @@ impl CheckpointImages {
         self.files.extend(files);
         Some(offered)
     }
-}
-
-/// Returns whether an offer was refused by an agent of release 0.3.0 or earlier, for having the images of snapshots.
-/// Those agents name the unknown member only in their message.
-pub fn predates_snapshot_images(error: &ClientError) -> bool {
-    matches!(error, ClientError::Refused { error, .. }
-        if error.code == ErrorCode::MalformedRequest && error.message.contains("`snapshot_images`"))
 }

@@ -98,6 +98,7 @@ impl ReplicationManager {
         let is_synchronous = settings.is_synchronous();
         let can_store = |host: Uuid| async move {
             let peer = self.client(host)?.snapshot(&RequestContext::generate()).await?;
+            self.check_host_keeps(&peer.host, record)?;
             self.check_reaches_ceph(record, host).await?;
             if is_synchronous {
                 self.check_mirror_host(record.id, &record.spec, host).await?;

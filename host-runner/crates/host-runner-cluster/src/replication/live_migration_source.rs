@@ -69,13 +69,6 @@ impl<E: Into<ReplicationError>> From<E> for MigrationAbort {
     }
 }
 
-/// Returns whether a peer's agent knows the hardware section. Peers serve their facts only as part of the
-/// snapshot.
-async fn has_hardware_support(peer: &Client) -> Result<bool, ClientError> {
-    let snapshot = peer.snapshot(&RequestContext::generate()).await?;
-    Ok(snapshot.host.hardware.is_some())
-}
-
 /// Checks that the destination, which admits only the guarantee, also has the borrowed memory that the guest uses.
 async fn check_can_lend(peer: &Client, record: &InstanceRecord) -> Result<(), ReplicationError> {
     let wanted = record.loan().map(|loan| loan.wanted_mib);
@@ -119,7 +112,11 @@ impl ReplicationManager {
         if hypervisor != Some(HypervisorKind::Qemu) {
             return Ok(Some("a microVM cannot announce its new location to the LAN"));
         }
-        if !has_hardware_support(&self.client(destination)?).await? {
+        let peer = self
+            .client(destination)?
+            .snapshot(&RequestContext::generate())
+            .await?;
+        if peer.host.hardware.is_none() {
             return Ok(Some(
                 "the destination's agent is too old to take over a LAN address",
             ));
@@ -171,7 +168,10 @@ impl ReplicationManager {
             return unsupported(&obstacle);
         }
         let client = self.client(migration.destination)?;
-        if record.has_tuned_hardware() && !has_hardware_support(&client).await? {
+        // The destination gets the present manifest, which may be newer than its replica's.
+        let destination = client.snapshot(&RequestContext::generate()).await?.host;
+        self.check_host_keeps(&destination, record)?;
+        if record.has_tuned_hardware() && destination.hardware.is_none() {
             return unsupported("the destination's agent is too old for the guest's virtual hardware");
         }
         check_can_lend(&client, record).await?;

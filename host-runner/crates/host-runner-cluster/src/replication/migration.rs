@@ -66,7 +66,6 @@ impl ReplicationManager {
         if let Some(record) = &record {
             self.check_can_keep_mirror(record, request.machine).await?;
             self.check_reaches_ceph(record, request.machine).await?;
-            self.check_keeps_firewall(record, request.machine).await?;
         }
         let new = record.filter(|record| {
             record
@@ -104,7 +103,7 @@ impl ReplicationManager {
         Ok(instance)
     }
 
-    /// Fails if a host can never run the instance. Returns the host's facts, if it responds. They are fetched anew,
+    /// Fails if a host cannot run the instance whole. Returns the host's facts, if it responds. They are fetched anew,
     /// because a plan's return migrations start as soon as draining ends.
     pub(super) async fn check_can_host(
         &self,
@@ -141,6 +140,7 @@ impl ReplicationManager {
                 ..refusal.to_api()
             }));
         }
+        self.check_host_keeps(&peer.host, record)?;
         Ok(Some(peer.host))
     }
 

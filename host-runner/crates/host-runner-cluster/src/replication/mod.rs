@@ -27,6 +27,7 @@ mod ceph_backup;
 mod ceph_disks;
 mod ceph_failover;
 mod claims;
+mod compatibility;
 mod cpu_compatibility;
 mod disk_move;
 mod error;

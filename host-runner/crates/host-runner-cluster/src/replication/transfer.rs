@@ -21,7 +21,8 @@ use tokio::sync::mpsc;
 use uuid::Uuid;
 
 use super::ceph_disks::{find_ceph_disks, set_offered_ceph_disks};
-use super::images::{CheckpointImages, predates_snapshot_images};
+use super::compatibility::TPM_STATE;
+use super::images::CheckpointImages;
 use super::replica_metadata::MEMORY_SIDECAR;
 use super::replica_store::SIDECAR_FILES;
 use super::shared_storage::{find_shared_disks, set_offered_shared_disks};
@@ -298,30 +299,12 @@ impl ReplicationManager {
         id: Uuid,
         checkpoint: &PinnedCheckpoint,
     ) -> Result<(), ReplicationError> {
-        let (context, started_at) = (RequestContext::generate(), Instant::now());
-        let (record, mut offer) = (self.get_record(id).await?, checkpoint.offer.clone());
-        let needs_support = record.spec.needs_hardware_support();
-        let has_newer_sidecars = offer.beside.keys().any(|name| is_newer_sidecar(name));
-        // An agent that takes instances from another pool supports both, and shows that pool nothing else.
-        let is_peer = record
-            .active_migration()
-            .is_none_or(|migration| migration.arrival.is_none());
-        let lacks_support = |host: api::HostInfo| {
-            host.hardware.is_none()
-                || (host.overcommit.is_none() && record.spec.hardware().has_elastic_settings())
-        };
-        if is_peer
-            && (needs_support || has_newer_sidecars)
-            && lacks_support(client.snapshot(&context).await?.host)
-        {
-            // An older agent would store the replica, and later start it with other hardware or not at all. A
-            // replica can do without the state of a TPM that is turned off, but a migration would destroy it.
-            if needs_support || record.active_migration().is_some() {
-                return Err(ReplicationError::HardwareUnsupported);
-            }
-            omit_newer_sidecars(&mut offer.beside, &mut offer.files);
-        }
+        let record = self.get_record(id).await?;
+        let offer = self.fit_offer(client, &record, checkpoint.offer.clone()).await?;
         self.prepare_firewall(client, &record).await?;
+
+        let context = RequestContext::generate();
+        let started_at = Instant::now();
         let (mut offers, mut retries) = (0, 0);
         while offers < OFFERS_MAX {
             let response = match client.offer_replica(&context, id, &offer).await {
@@ -333,10 +316,6 @@ impl ReplicationManager {
                     retries += 1;
                     tokio::time::sleep(RETRY_DELAY).await;
                     continue;
-                }
-                Err(error) if predates_snapshot_images(&error) => {
-                    let host = self.name_of_receiver(client, &context).await;
-                    return Err(ReplicationError::SnapshotImagesUnsupported { host });
                 }
                 response => response?,
             };
@@ -358,12 +337,30 @@ impl ReplicationManager {
         })
     }
 
-    async fn name_of_receiver(&self, client: &Client, context: &RequestContext) -> String {
-        match client.snapshot(context).await {
-            Ok(snapshot) => self.host_name(snapshot.host.id),
-            // A host in another pool does not describe itself.
-            Err(_) => "the destination".to_owned(),
+    /// Returns the offer in a form that the agent behind `client` accepts. Fails if that agent would drop part of the
+    /// instance. Every transfer checks this, because the instance may have been edited since the request.
+    async fn fit_offer(
+        &self,
+        client: &Client,
+        record: &InstanceRecord,
+        mut offer: ReplicaOffer,
+    ) -> Result<ReplicaOffer, ReplicationError> {
+        let mut parts = self.parts_at_risk(record);
+        let has_newer_sidecars = offer.beside.keys().any(|name| is_newer_sidecar(name));
+        if parts.is_empty() && !has_newer_sidecars {
+            return Ok(offer);
         }
+
+        if has_newer_sidecars && record.active_migration().is_some() {
+            parts.push(TPM_STATE);
+        }
+        let receiver = self.identify_receiver(client, record).await?;
+        receiver.check(record, &parts)?;
+
+        if !receiver.keeps(TPM_STATE) {
+            omit_newer_sidecars(&mut offer.beside, &mut offer.files);
+        }
+        Ok(offer)
     }
 
     async fn upload_files(

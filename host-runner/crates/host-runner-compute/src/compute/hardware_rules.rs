@@ -41,16 +41,12 @@ pub fn replace_spec(record: &mut InstanceRecord, spec: InstanceSpec, new_mac: im
 /// Fills in the hardware section of an update that has none, and normalizes it.
 ///
 /// A client that predates the section sends specs without it, which must not take a guest's firmware or TPM
-/// away. Such a client can remove NICs, so their settings go with them.
+/// away.
 pub fn complete_hardware(spec: &mut InstanceSpec, current: Option<&InstanceSpec>) {
     if spec.hardware.is_none()
         && let Some(current) = current
     {
-        let (mut inherited, nics) = (current.hardware().clone(), spec.networks.len());
-        inherited.nics.truncate(nics);
-        (inherited.boot_order)
-            .retain(|device| device.kind != api::BootDeviceKind::Nic || usize::from(device.index) < nics);
-        spec.hardware = Some(Box::new(inherited));
+        api::compatibility::inherit_hardware(spec, current);
     }
     if let Some(hardware) = &mut spec.hardware {
         hardware.normalize();

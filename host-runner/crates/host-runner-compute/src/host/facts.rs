@@ -124,7 +124,7 @@ impl HostProbe {
             wakes_on: wake_on_lan_macs(),
             hardware: Some(Box::new(hardware)),
             supports_firewall: true,
-            supports_compose_file: true,
+            api_revision: Some(api::ApiRevision::CURRENT),
             supports_containers: crate::images::tiny::supports_containers(),
             overcommit: Some(self.overcommit_file().load_or_log().unwrap_or_default()),
             capabilities,

@@ -44,6 +44,11 @@ pub enum HostFeature {
         /// The architecture.
         name: Architecture,
     },
+    /// An agent that knows the settings of this revision of the API. An older one would drop them.
+    ApiRevision {
+        /// The revision. A host lists each one that it knows.
+        revision: u32,
+    },
 }
 
 impl HostFeature {
@@ -59,9 +64,11 @@ impl HostFeature {
     /// Returns a clause that says why a host lacks the feature, or how to add it.
     pub(crate) fn remedy(&self) -> &'static str {
         match self {
-            Self::HardwareSettings | Self::Firewall | Self::UdpForwards | Self::Elasticity => {
-                "which the host's agent does not support: update the agent"
-            }
+            Self::HardwareSettings
+            | Self::Firewall
+            | Self::UdpForwards
+            | Self::Elasticity
+            | Self::ApiRevision { .. } => "which the host's agent does not support: update the agent",
             Self::Containers => "which takes a current agent on Debian or Ubuntu",
             Self::Uefi | Self::SecureBoot => "which the host lacks: install ovmf",
             Self::Tpm => "which the host cannot emulate: install swtpm",
@@ -80,6 +87,7 @@ impl fmt::Display for HostFeature {
             Self::UdpForwards => f.write_str("UDP port forwards"),
             Self::Containers => f.write_str("support for container images"),
             Self::Elasticity => f.write_str("elastic sizing"),
+            Self::ApiRevision { .. } => f.write_str("settings of a newer release"),
             Self::Uefi => f.write_str("UEFI firmware"),
             Self::SecureBoot => f.write_str("Secure Boot firmware"),
             Self::Tpm => f.write_str("a TPM"),

@@ -21,6 +21,9 @@ pub struct AppRecord {
     /// Fingerprint of the images that were last started. If they do not run, they were rolled back, automatically or
     /// by the user, and the schedule does not try them again.
     pub tried_images: Option<String>,
+    /// Whether the guest runs the project under a name that it declares, which its volumes bear too.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub has_own_name: bool,
 }
 
 /// A deployment in progress.
@@ -77,6 +80,7 @@ impl AppRecord {
     pub fn for_copy(&self) -> Box<Self> {
         Box::new(Self {
             project: Arc::clone(&self.project),
+            has_own_name: self.has_own_name,
             ..Self::default()
         })
     }

@@ -169,6 +169,7 @@ mod tests {
             state: ArrivalState::Open,
             error: None,
             opened_at: api::Timestamp::default(),
+            api_revision: None,
         }
     }
 

@@ -101,6 +101,7 @@ impl ReplicationManager {
             state: ArrivalState::Open,
             error: None,
             opened_at: now(),
+            api_revision: Some(api::ApiRevision::CURRENT),
         };
         self.pool_moves.arrivals.insert(arrival.clone());
         if let Err(error) = self.pool_moves.arrivals.save().await {
