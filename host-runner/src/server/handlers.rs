@@ -19,6 +19,7 @@ use super::caller::Caller;
 use super::contract::JsonResponse;
 use super::error::ErrorResponse;
 use super::extract::{Filter, JsonBody, PathId, PathText};
+use super::older_clients::Edit;
 use super::preconditions::RequestPrecondition;
 use crate::compute::manager::{CreateOutcome, InstanceError, InstanceManager};
 use crate::host::{HostError, MergeConfigError};
@@ -196,8 +197,11 @@ pub async fn create(
     Extension(caller): Extension<Caller>,
     PathId(id): PathId,
     RequestPrecondition(precondition): RequestPrecondition,
-    JsonBody(body): JsonBody<CreateInstance>,
+    edit: Edit<CreateInstance>,
 ) -> InstanceResult {
+    // Should the instance change before the write, its generation refuses the request.
+    let body = edit.complete(api.instances.get(id).await.ok().as_ref());
+
     let login = caller.resolve_user().await;
     let work = |instances: Arc<InstanceManager>| async move {
         instances.create(id, body, precondition, login).await

@@ -11,14 +11,17 @@ use super::contract::JsonResponse;
 use super::error::ErrorResponse;
 use super::extract::{JsonBody, PathId};
 use super::handlers::{InstanceResult, run_write};
+use super::older_clients::Edit;
 use super::replication::run_detached;
 use crate::compute::manager::InstanceManager;
 
 pub async fn set(
     State(api): State<ApiState>,
     PathId(id): PathId,
-    JsonBody(config): JsonBody<HardwareConfig>,
+    edit: Edit<HardwareConfig>,
 ) -> InstanceResult {
+    let config = edit.complete(&api.instances.get(id).await?);
+
     let work = |instances: Arc<InstanceManager>| async move { instances.set_hardware(id, config).await };
     Ok((
         StatusCode::OK,

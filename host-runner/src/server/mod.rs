@@ -47,6 +47,7 @@ mod mirrors;
 mod name_claims;
 mod negotiation;
 mod notifications;
+mod older_clients;
 mod openapi;
 mod overcommit;
 mod ownership;

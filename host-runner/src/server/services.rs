@@ -1,7 +1,11 @@
 //! Endpoints for services, including those through which a service's managing host adds and removes members
 //! on this host.
 
-use api::{CreateInstance, Instance, Service, ServiceScale, SetService};
+use api::compatibility::{AgentTooOld, parts_of_spec};
+use api::{
+    ApiError, ApiRevision, CreateInstance, ErrorCode, Instance, Service, ServiceScale, ServiceSpec,
+    SetService,
+};
 use axum::extract::State;
 use axum::http::StatusCode;
 
@@ -10,6 +14,7 @@ use super::contract::JsonResponse;
 use super::error::ErrorResponse;
 use super::extract::{JsonBody, PathId};
 use super::handlers::InstanceResult;
+use super::older_clients::Edit;
 
 pub async fn list(State(api): State<ApiState>) -> JsonResponse<Vec<Service>> {
     JsonResponse(api.services.list())
@@ -18,12 +23,46 @@ pub async fn list(State(api): State<ApiState>) -> JsonResponse<Vec<Service>> {
 pub async fn set(
     State(api): State<ApiState>,
     PathId(id): PathId,
-    JsonBody(request): JsonBody<SetService>,
+    edit: Edit<SetService>,
 ) -> Result<JsonResponse<Service>, ErrorResponse> {
+    let current = api.services.list().into_iter().find(|service| service.id == id);
+    let request = edit.complete(current.as_ref());
+    check_agents_keep_member(&api, &request.spec, current.as_ref()).await?;
+
     let service = api.services.set(id, request).await;
     service
         .map(JsonResponse)
         .map_err(|error| ErrorResponse::from(error.to_api()))
+}
+
+/// Refuses new settings of the members that an agent of the pool would drop. Every agent has a copy of the service,
+/// and may come to create its members.
+async fn check_agents_keep_member(
+    api: &ApiState,
+    spec: &ServiceSpec,
+    current: Option<&Service>,
+) -> Result<(), ApiError> {
+    // What the service has already must not block other changes, such as its scale.
+    let present: Vec<_> = current
+        .iter()
+        .flat_map(|current| parts_of_spec(&current.spec.member))
+        .collect();
+    let mut added: Vec<_> = parts_of_spec(&spec.member).collect();
+    added.retain(|part| part.since > ApiRevision::CONTRACT_2 && !present.contains(part));
+    if added.is_empty() {
+        return Ok(());
+    }
+
+    for snapshot in api.pool_view.snapshots().await {
+        let host = api.replication.host_name(snapshot.host.id);
+        AgentTooOld::check(&spec.name, &added, &host, snapshot.host.revision()).map_err(|refusal| {
+            ApiError {
+                code: ErrorCode::PlacementRule,
+                ..refusal.to_api()
+            }
+        })?;
+    }
+    Ok(())
 }
 
 pub async fn scale(
