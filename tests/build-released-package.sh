@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Builds the agent's package of the latest release as DIR/millpond-agent.deb, from which `make test-real-hosts` updates. Fast if it
+# Builds the agent's package of release 0.2.0 as DIR/millpond-agent.deb, from which `make test-real-hosts` updates. Fast if it
 # is already there. Needs cargo-zigbuild on the PATH, as `make package` has it.
 #
 #   tests/build-released-package.sh DIR

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use api::membership::{JoiningHost, converge};
 use api::{HostInfo, JoinClusterNetwork, PeerState, Timestamp};
-use support::wait_until_async;
+use support::{TestHost, wait_until_async};
 
 use crate::agent_host::AgentHost;
 
@@ -67,6 +67,18 @@ pub async fn wait_for_peers(host: &AgentHost, peer_count: usize) -> HostInfo {
     });
     let connected = connected.await;
     connected.unwrap_or_else(|err| panic!("{err}; last seen: {last:?}\n{}", host.agent.log()))
+}
+
+/// Joins the hosts to a pool, in which the second is named `machine-2`. Returns their switch.
+pub async fn connect_pool(hosts: &[AgentHost]) -> TestHost {
+    let switch = TestHost::new().expect("switch is created");
+    let connected = switch.act_as_switch(hosts.iter().map(|host| &host.netns));
+    connected.expect("hosts are connected to the switch");
+    form_cluster(&hosts.iter().collect::<Vec<_>>()).await;
+    for host in hosts {
+        wait_for_peers(host, hosts.len() - 1).await;
+    }
+    switch
 }
 
 /// Returns whether the host can ping `address`.

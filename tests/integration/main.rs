@@ -49,6 +49,7 @@ mod lab;
 mod ledger;
 mod limits;
 mod migration;
+mod mixed_versions;
 mod module_graph;
 mod opentofu;
 mod plan_execution;

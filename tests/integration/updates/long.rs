@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use api::{HaState, RunState, StartUpdateOperation, TaskState, UpdateAction};
-use support::{TestHost, run, wait_until_async};
+use support::{run, wait_until_async};
 use uuid::Uuid;
 
 use super::serve_until_finished;
@@ -14,23 +14,12 @@ use super::stand_ins::{
     cli, cli_error, cli_ok, host_with_stand_ins, install_in_opt, restart_agent, start_agent, upgrades,
 };
 use crate::agent_host::{AgentHost, SETTLE_TIMEOUT, read_marker};
-use crate::cluster_setup::{CLUSTER_TIMEOUT, form_cluster, wait_for_peers};
+use crate::cluster_setup::{CLUSTER_TIMEOUT, connect_pool};
 use crate::failover::{create_protected_instance, form_ha_pool};
 use crate::guest_console::run_in_guest;
+use crate::mixed_versions::{RELEASE_0_1, released_agent};
 
 const VERSION: &str = env!("CARGO_PKG_VERSION");
-
-/// Joins the hosts to a pool, in which the second is named `machine-2`. Returns their switch.
-async fn connect(hosts: &[AgentHost]) -> TestHost {
-    let switch = TestHost::new().expect("switch is created");
-    let connected = switch.act_as_switch(hosts.iter().map(|host| &host.netns));
-    connected.expect("hosts are connected to the switch");
-    form_cluster(&hosts.iter().collect::<Vec<_>>()).await;
-    for host in hosts {
-        wait_for_peers(host, hosts.len() - 1).await;
-    }
-    switch
-}
 
 /// Waits until `update preview` finds no obstacle, and returns its table.
 async fn wait_for_preview(coordinator: &AgentHost, arguments: &[&str]) -> String {
@@ -133,7 +122,7 @@ async fn newer_agent_is_installed_only_from_a_host_that_root_trusts() {
         let binary = install_in_opt(&netns, &agent_with_version(netns.dir(), version), version);
         start_agent(netns, Some(binary), false)
     });
-    let _switch = connect(&hosts).await;
+    let _switch = connect_pool(&hosts).await;
     let error = cli_error(&hosts[0], &["update", "start", "--no-reboot", "--yes"]);
     assert!(error.contains("does not trust"), "{error}");
 
@@ -183,23 +172,11 @@ async fn newer_agent_is_installed_only_from_a_host_that_root_trusts() {
     assert!(cli_error(&hosts[0], &["update", "preview", "--no-reboot"]).contains("nothing to do"));
 }
 
-/// Returns the agent that `tests/build-released-agent.sh` has built for `make test-long`.
-fn released_agent() -> PathBuf {
-    let current = support::host_runner().expect("agent binary is built");
-    let path = current.with_file_name("released-agent").join("host-runner");
-    assert!(
-        path.exists(),
-        "run tests/build-released-agent.sh {}",
-        path.with_file_name("").display()
-    );
-    path
-}
-
 #[tokio::test(flavor = "multi_thread")]
 async fn released_agent_is_not_updated_but_takes_instances_meanwhile() {
-    let mut hosts =
-        [None, Some(released_agent())].map(|binary| start_agent(host_with_stand_ins(), binary, true));
-    let _switch = connect(&hosts).await;
+    let mut hosts = [None, Some(released_agent(RELEASE_0_1))]
+        .map(|binary| start_agent(host_with_stand_ins(), binary, true));
+    let _switch = connect_pool(&hosts).await;
     let id = hosts[0].create_instance("web-1", None).await;
     hosts[0].wait_until_ready(id).await;
     let error = cli_error(&hosts[0], &["update", "start", "--yes"]);

@@ -1,0 +1,171 @@
+//! No released agent or client drops a setting that it does not know.
+
+use std::process::Command;
+
+use api::{CreateInstance, DiskSpec, Instance, InstanceSpec, Mib, RunState};
+use support::{TestHost, wait_until_async};
+use uuid::Uuid;
+
+use super::{RELEASE_0_2, RELEASE_0_3, released_agent};
+use crate::agent_host::{AgentHost, SETTLE_TIMEOUT};
+use crate::cluster_setup::connect_pool;
+use crate::updates::stand_ins::{cli_error, cli_ok};
+
+/// Returns a pool of the current agent, `machine-1`, and that of `release`, `machine-2`, and their switch.
+async fn mixed_pool(release: &str) -> ([AgentHost; 2], TestHost) {
+    let start = |program| AgentHost::in_netns(TestHost::new().expect("host namespace is created"), program);
+    let hosts = [start(None), start(Some(released_agent(release)))];
+
+    let switch = connect_pool(&hosts).await;
+    (hosts, switch)
+}
+
+async fn wait_for(host: &AgentHost, id: Uuid, what: &str, condition: impl Fn(&Instance) -> bool) -> Instance {
+    let found = async || {
+        host.client
+            .instance(&host.context, id)
+            .await
+            .ok()
+            .filter(&condition)
+    };
+    let waited = wait_until_async(what, SETTLE_TIMEOUT, found).await;
+    waited.unwrap_or_else(|err| panic!("{err}\n{}", host.agent.log()))
+}
+
+/// Creates a stopped instance with two disks.
+async fn create(host: &AgentHost, name: &str) -> Uuid {
+    let spec = InstanceSpec {
+        disks: vec![DiskSpec::new(Mib(16)); 2],
+        ..InstanceSpec::new(name, "tiny-linux", 1, Mib(256))
+    };
+    let request = CreateInstance {
+        generation: 1,
+        spec,
+        start: false,
+    };
+
+    let id = Uuid::now_v7();
+    let created = host.client.create(&host.context, id, &request).await;
+    created.expect("instance is created");
+    wait_for(host, id, "the instance is stopped", |instance| {
+        instance.state == RunState::Stopped
+    })
+    .await;
+    id
+}
+
+fn words(line: &str) -> Vec<&str> {
+    line.split(' ').collect()
+}
+
+fn run_released_cli(release: &str, host: &AgentHost, line: &str) {
+    let mut command = Command::new(released_agent(release));
+    command
+        .arg("--socket")
+        .arg(host.netns.run_path("host-runner/api.sock"));
+
+    let output = command.args(words(line)).output().expect("command runs");
+    assert!(output.status.success(), "{release} {line}: {output:?}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn instance_reaches_release_0_2_only_without_newer_settings() {
+    let ([current, released], _switch) = mixed_pool(RELEASE_0_2).await;
+    let id = create(&current, "db").await;
+    let refusal = "too old for db, and would drop its detached disks; upgrade the agent on machine-2";
+
+    cli_ok(&current, &words("hardware set db disks.1.detached=true"));
+    for line in [
+        "instance migrate db --to machine-2",
+        "replication enable db --to machine-2",
+    ] {
+        let error = cli_error(&current, &words(line));
+        assert!(error.contains(refusal), "{line}: {error}");
+    }
+    let replicas = released.client.replicas(&released.context).await;
+    assert_eq!(replicas.expect("replicas are listed"), []);
+
+    // A setting that is added later stops the replication, which says why.
+    cli_ok(&current, &words("hardware set db disks.1.detached="));
+    cli_ok(&current, &words("replication enable db --to machine-2 --wait"));
+    cli_ok(&current, &words("hardware set db disks.1.detached=true"));
+    let problem = |instance: &Instance| instance.copy.as_ref()?.problem.clone();
+    let failing = wait_for(&current, id, "replication fails", |instance| {
+        problem(instance).is_some()
+    })
+    .await;
+    assert!(
+        problem(&failing).is_some_and(|problem| problem.message.contains(refusal)),
+        "{failing:?}"
+    );
+
+    cli_ok(&current, &words("hardware set db disks.1.detached="));
+    cli_ok(&current, &words("instance migrate db --to machine-2 --wait"));
+    wait_for(&released, id, "the instance has arrived", |_| true).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn service_with_newer_settings_is_refused_while_the_pool_has_release_0_2() {
+    let ([current, _released], _switch) = mixed_pool(RELEASE_0_2).await;
+    create(&current, "model").await;
+    cli_ok(&current, &words("hardware set model guaranteed_memory_mib=128"));
+
+    let error = cli_error(
+        &current,
+        &words("service create web --like model --member-port 80"),
+    );
+
+    assert!(
+        error.contains("drop its memory guarantee; upgrade the agent on machine-2"),
+        "{error}"
+    );
+    let services = current.client.services(&current.context).await;
+    assert_eq!(services.expect("services are listed"), []);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn instance_keeps_its_settings_on_the_way_to_release_0_3_and_back() {
+    let ([current, released], _switch) = mixed_pool(RELEASE_0_3).await;
+    let id = create(&current, "db").await;
+    cli_ok(&current, &words("instance edit db --tag prod"));
+    cli_ok(
+        &current,
+        &words("hardware set db disks.1.detached=true guaranteed_memory_mib=128"),
+    );
+    let before = wait_for(&current, id, "the instance exists", |_| true).await.spec;
+
+    for (host, name) in [(&released, "machine-2"), (&current, "machine-1")] {
+        cli_ok(&current, &["instance", "migrate", "db", "--to", name, "--wait"]);
+        let arrived = wait_for(host, id, "the instance has arrived", |instance| {
+            instance.moving.is_none()
+        })
+        .await;
+        assert_eq!(arrived.spec, before, "on {name}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn released_cli_removes_only_the_settings_that_it_knows() {
+    let host = AgentHost::new();
+    let id = create(&host, "db").await;
+    cli_ok(&host, &words("instance edit db --tag prod"));
+    cli_ok(
+        &host,
+        &words("hardware set db disks.1.detached=true guaranteed_memory_mib=128"),
+    );
+    let spec = async || wait_for(&host, id, "the instance exists", |_| true).await.spec;
+    let mut expected = spec().await;
+
+    run_released_cli(RELEASE_0_2, &host, "hardware set db clock=local");
+    run_released_cli(RELEASE_0_2, &host, "instance edit db --memory 320");
+    expected.hardware_mut().clock = Some(api::ClockBase::Local);
+    expected.memory_mib = Mib(320);
+    assert_eq!(spec().await, expected);
+
+    // The second request has no member left that shows its release.
+    run_released_cli(RELEASE_0_3, &host, "hardware set db guaranteed_memory_mib=");
+    run_released_cli(RELEASE_0_3, &host, "hardware set db disks.1.detached=");
+    expected.hardware_mut().guaranteed_memory_mib = None;
+    expected.hardware_mut().disks.clear();
+    assert_eq!(spec().await, expected);
+}
