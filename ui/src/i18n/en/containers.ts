@@ -59,8 +59,6 @@ export const containers = {
   'error.image_not_found.snapshot.remedy': 'The snapshot was taken with it. Download or upload it to that host, then try again.',
   'error.conflicting_spec.stateless_volume': 'The volume {{path}} would be deleted at every update, failure or scale-in.',
   'error.conflicting_spec.stateless_volume.remedy': 'Create a stateful service, or choose “Delete volumes with their member” when you create or update it.',
-  'error.conflicting_spec.unknown_volumes': 'The host cannot tell whether {{image}} has volumes: {{reason}}.',
-  'error.conflicting_spec.unknown_volumes.remedy': 'Add the image to the host, or choose “Delete volumes with their member”.',
   'error.container_failed': 'The container does not work.',
   'error.export_failed.container': 'A container cannot be exported as a VM.',
   'error.pull_failed': 'The registry did not deliver the image.',

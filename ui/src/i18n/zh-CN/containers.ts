@@ -62,8 +62,6 @@ export const containers: InWords<typeof english> = {
   'error.image_not_found.snapshot.remedy': '该快照使用此镜像创建。请将其下载或上传到该主机，然后重试。',
   'error.conflicting_spec.stateless_volume': '每次更新、故障或缩容都会删除卷 {{path}}。',
   'error.conflicting_spec.stateless_volume.remedy': '请创建有状态服务，或在创建或更新服务时选择“随成员一起删除卷”。',
-  'error.conflicting_spec.unknown_volumes': '主机无法确定 {{image}} 是否有卷：{{reason}}。',
-  'error.conflicting_spec.unknown_volumes.remedy': '请将镜像添加到主机，或选择“随成员一起删除卷”。',
   'error.container_failed': '容器运行异常。',
   'error.export_failed.container': '容器无法导出为虚拟机。',
   'error.pull_failed': '无法从镜像仓库获取镜像。',
