@@ -7,7 +7,7 @@ import { gradeLesson, type LessonGrade } from '../../domain/lessonGrades';
 import { recordOf, type Progress } from '../../domain/lessonProgress';
 import { LANGUAGES } from '../../i18n';
 import type { PracticeController } from '../../platform';
-import { readStored, writeStored } from './storage';
+import { readStored, writeStored } from '../browserStorage';
 
 const STORAGE_KEY = 'millpond-lessons/1';
 

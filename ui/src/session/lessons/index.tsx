@@ -6,6 +6,7 @@ import { create, type StoreApi, type UseBoundStore } from 'zustand';
 import { useSession, type Session } from '..';
 import { progressFileName, type Progress } from '../../domain/lessonProgress';
 import type { PracticeController } from '../../platform';
+import { readStored, writeStored } from '../browserStorage';
 import { downloadFile } from '../download';
 import { usePractice } from '../usePractice';
 import { BUILT_IN_LESSONS } from './builtIn';
@@ -15,7 +16,6 @@ import { readProgressFile } from './files';
 import { createGradebook, type Gradebook } from './gradebook';
 import { createLessonPlayer, type LessonPlayer } from './player';
 import { createProgressKeeper, type ProgressKeeper } from './progress';
-import { readStored, writeStored } from './storage';
 
 export type LessonDialog =
   | { readonly kind: 'save' | 'clear' }

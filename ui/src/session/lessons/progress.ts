@@ -4,7 +4,7 @@ import { create, type StoreApi, type UseBoundStore } from 'zustand';
 
 import { emptyProgress, parseProgress, PROGRESS_FORMAT, withRecord, type LessonRecord, type Progress } from '../../domain/lessonProgress';
 import { uuidV7 } from '../../domain/uuid';
-import { readStored, writeStored } from './storage';
+import { readStored, writeStored } from '../browserStorage';
 
 /** The key contains the format's version, so that an older page never overwrites what a newer one has stored. */
 const STORAGE_KEY = PROGRESS_FORMAT;
