@@ -5,6 +5,7 @@ import { afterEach, beforeEach, expect, it } from 'vitest';
 
 // Preload the on-demand components, so that queries do not time out on a busy computer.
 import './pages/BackupsPage';
+import './pages/HostPage';
 import './pages/InstancesPage';
 import '../features/backups/BackupDialogs';
 import '../features/hosts/RemoveHostDialog';
@@ -32,6 +33,22 @@ it('lists lost instances until each is recovered or given up', async () => {
   await user.click(await screen.findByText('Give up instance'));
   await waitFor(() => expect(card).not.toBeInTheDocument());
   expect(platform.commands.filter(({ name }) => name === 'give_up_instance')).toMatchObject([{ args: { id: 'lost-photos' } }]);
+});
+
+it('reports lost instances as a problem of the pool, not of the host that reports them', async () => {
+  const { user, ...app } = openScene('lost_instances');
+  session = app.session;
+  const alerts = within(await screen.findByRole('region', { name: 'Needs attention' }));
+  expect(await alerts.findByText('The pool has lost instances')).toBeVisible();
+  // The map would show it a second time, on the host.
+  expect(screen.getAllByText(/has lost instances/)).toHaveLength(1);
+
+  await user.click(alerts.getByRole('button', { name: 'Review lost instances' }));
+  expect(await screen.findByRole('region', { name: 'Lost instances' })).toBeVisible();
+
+  act(() => session.view.getState().navigate({ page: 'host', id: session.pool.getState().pool.order[0] ?? '' }));
+  await screen.findByRole('heading', { name: 'kvm-01' });
+  expect(screen.queryByText(/has lost instances/)).toBeNull();
 });
 
 it('names what the removal of a host would lose', async () => {

@@ -9,7 +9,7 @@ import { createHostNamer, formatNameList, formatNameWithNote } from './displayNa
 import { describeError } from './errors';
 import { findFailoverCleanups } from './failoverCleanup';
 import { formatList } from './format';
-import { isUnexpectedlyDown, listHostProblems, urgentProblems } from './health';
+import { isUnexpectedlyDown, listHostProblems, listLostInstanceNames, urgentProblems } from './health';
 import { summarizeHa } from './highAvailability';
 import { describeIncident, isDown, lacksVoters } from './incidents';
 import { phaseOf } from './lifecycle';
@@ -32,7 +32,7 @@ export type RemedyPage = 'storage' | 'network' | 'backups' | 'ha' | 'settings';
 export type Remedy =
   | { readonly kind: 'open_page'; readonly page: RemedyPage }
   | { readonly kind: 'open_host' | 'replace_host' | 'fail_over' | 'simulate_failure'; readonly host: string }
-  | { readonly kind: 'set_up_backups' }
+  | { readonly kind: 'set_up_backups' | 'review_lost_instances' }
   | { readonly kind: 'open_instance' | 'migrate'; readonly instance: string }
   | { readonly kind: 'open_incident'; readonly incident: string }
   | { readonly kind: 'open_service'; readonly service: ServiceState }
@@ -81,6 +81,7 @@ export function listAlerts({ pool, report, backups, incidents, nowMs }: PoolObse
     ...quorumAlerts(pool, i18n),
     ...hosts.flatMap((host) => refusedHostAlerts(host, nowMs, i18n)),
     ...failures,
+    ...lostInstanceAlerts(hosts, incidents, i18n),
     ...failedInstanceAlerts(pool, i18n),
     ...outOfSyncItems(pool, incidents, 'stale', i18n),
     // A problem that several hosts report has one id.
@@ -144,7 +145,8 @@ export function incidentRemedies({ host: failed, instances, remaining }: Inciden
   const remedies = remaining.flatMap(({ kind }): Remedy[] => {
     switch (kind) {
       case 'recover_instances':
-        return host !== undefined && canFailOver ? [{ kind: 'fail_over', host }] : [{ kind: 'open_page', page: 'backups' }];
+        if (host !== undefined && canFailOver) return [{ kind: 'fail_over', host }];
+        return instances.some(({ state }) => state === 'lost') ? [{ kind: 'review_lost_instances' }] : [{ kind: 'open_page', page: 'backups' }];
       case 'restore_host':
         return host === undefined
           ? []
@@ -198,6 +200,23 @@ function unreachableHostAlert(pool: Pool, host: PoolHost, i18n: I18n): Attention
     ),
     remedies: [{ kind: 'open_host', host: id }, ...(canFailOver ? [{ kind: 'fail_over', host: id } as const] : [])],
   };
+}
+
+/** Names the lost instances, except those that an incident names as lost. */
+function lostInstanceAlerts(hosts: readonly PoolHost[], incidents: readonly Incident[], i18n: I18n): AttentionItem[] {
+  const told = incidents.flatMap(({ instances }) => instances.filter(({ state }) => state === 'lost').map(({ name }) => name));
+  const names = listLostInstanceNames(hosts).filter((name) => !told.includes(name));
+  if (names.length === 0) return [];
+
+  return [
+    {
+      id: 'lost instances',
+      tone: 'no',
+      title: i18n.t('problem.instances_lost'),
+      detail: i18n.t('problem.instances_lost.line', { names: formatNameList(names, i18n) }),
+      remedies: [{ kind: 'review_lost_instances' }],
+    },
+  ];
 }
 
 function failedInstanceAlerts(pool: Pool, i18n: I18n): AttentionItem[] {
@@ -254,7 +273,6 @@ const PAGE_BY_PROBLEM: Readonly<Partial<Record<MessageKey, RemedyPage>>> = {
   'problem.offsite_copy_late': 'backups',
   'problem.backup_settings_unreadable': 'backups',
   'problem.restore_test_failed': 'backups',
-  'problem.instances_lost': 'backups',
   'problem.instances_not_backed_up': 'backups',
   'problem.restore_tests_overdue': 'backups',
   'problem.replication_failing': 'ha',

@@ -1,4 +1,4 @@
-// Collects a host's problems for display, and distinguishes planned from unplanned downtime.
+// Collects the problems of hosts and of the pool for display, and distinguishes planned from unplanned downtime.
 
 import type { Instance, PoolHost, Problem } from '../api/generated/contract';
 import { formatDay, formatDuration, formatList } from './format';
@@ -25,11 +25,20 @@ export interface HostProblem {
   readonly instanceToMigrate?: string;
 }
 
+/** A problem of the host that reports it, as opposed to one that it reports for the whole pool. */
+type OwnProblem = Exclude<Problem, { kind: 'instances_lost' }>;
+
+/** Names the pool's lost instances. One host reports them for all, and two may while that duty changes hands. */
+export function listLostInstanceNames(hosts: Iterable<PoolHost>): readonly string[] {
+  const problems = [...hosts].flatMap(({ link, host }) => (link.state === 'connected' ? (host?.health?.problems ?? []) : []));
+  return [...new Set(problems.flatMap((problem) => (problem.kind === 'instances_lost' ? problem.instances : [])))];
+}
+
 /** A host's problems, most urgent first. Empty for a disconnected host, whose state is unknown. */
 export function listHostProblems(host: PoolHost, locale: string): readonly HostProblem[] {
   if (host.link.state !== 'connected') return [];
   const { health } = host.host ?? {};
-  const own = health?.problems.filter((problem) => !isPartOfHostFailure(problem, host));
+  const own = health?.problems.filter((problem) => problem.kind !== 'instances_lost').filter((problem) => !isPartOfHostFailure(problem, host));
   const reported = own ? own.map((problem) => describeProblem(problem, locale)) : legacyAgentProblems(host);
   // The agent's comparison with the other hosts says more than one with this computer.
   const hasReportedSkew = health?.problems.some(({ kind }) => kind === 'clock_skew');
@@ -80,7 +89,7 @@ function clockSkewProblem(aheadSeconds: number, locale: string): HostProblem | u
   return { id: 'clock', title, description: { key: 'problem.clock.line' }, canWait: true };
 }
 
-function describeProblem(problem: Problem, locale: string): HostProblem {
+function describeProblem(problem: OwnProblem, locale: string): HostProblem {
   const { kind } = problem;
   switch (problem.kind) {
     case 'lacks': {
@@ -155,7 +164,6 @@ function describeProblem(problem: Problem, locale: string): HostProblem {
         { key: 'problem.restore_test_failed.line' },
       );
     case 'restore_tests_overdue':
-    case 'instances_lost':
     case 'instances_not_backed_up':
       return createProblem(
         kind,

@@ -1,6 +1,7 @@
 import { afterEach, expect, it, vi } from 'vitest';
 
 import type { PoolHost, Problem } from '../api/generated/contract';
+import { initI18n } from '../i18n';
 import { buildHost } from '../platform/testing/scenes';
 import { TEST_SETTINGS, ScriptedPlatform } from '../platform/testing/scripted';
 import { startSession, type Session } from '.';
@@ -33,4 +34,22 @@ it('does not notify while focused, or about existing or non-urgent problems', ()
   expect(notificationsAfter(atlas([]), atlas([DEGRADED]), true)).toEqual([]);
   expect(notificationsAfter(atlas([DEGRADED]), atlas([DEGRADED]), false)).toEqual([]);
   expect(notificationsAfter(atlas([]), atlas([{ kind: 'restart_pending' }]), false)).toEqual([]);
+});
+
+it('notifies about lost instances once and for the pool, whichever host reports them', async () => {
+  await initI18n('en');
+  vi.spyOn(document, 'hasFocus').mockReturnValue(false);
+  const lost: Problem[] = [{ kind: 'instances_lost', instances: ['photos'] }];
+  const borea = (problems: readonly Problem[]) => buildHost({ number: 2, name: 'borea', gib: 16, problems });
+  const picture = { version: 0, machines: [atlas([]), borea([])], instances: [] };
+  const platform = new ScriptedPlatform({ pool: picture });
+  session = startSession(platform, TEST_SETTINGS, { settings: TEST_SETTINGS, templates: [], picture, version: '' });
+
+  for (const hosts of [
+    [atlas(lost), borea([])],
+    [atlas([]), borea(lost)],
+  ]) {
+    session.pool.setState(({ pool }) => ({ pool: { ...pool, hosts: new Map(hosts.map((host) => [host.id, host])) } }));
+  }
+  expect(platform.notifications).toEqual([{ title: 'The pool has lost instances', text: 'Restore or give up photos on the Backups page.' }]);
 });

@@ -1,9 +1,11 @@
-// Desktop notifications for host health problems.
+// Desktop notifications for the health problems of hosts and of the pool.
 
 import i18next from 'i18next';
 
-import { listHostProblems } from '../domain/health';
+import { formatNameList } from '../domain/displayNames';
+import { listHostProblems, listLostInstanceNames } from '../domain/health';
 import type { Pool } from '../domain/pool';
+import { currentI18n } from '../i18n/useI18n';
 import type { Platform } from '../platform';
 import type { PoolStore } from './pool';
 
@@ -23,8 +25,24 @@ interface Dependencies {
 export function watchHealthAlerts({ platform, pool, getHostName }: Dependencies): { readonly dispose: () => void } {
   /** When each problem was last observed, by host ID and problem ID. */
   const lastSeenByHost = new Map<string, Map<string, number>>();
+  /** When each lost instance was last observed, by name: the host that reports it may change. */
+  const lastSeenLost = new Map<string, number>();
+
+  const checkLostInstances = (hosts: Pool['hosts'], now: number) => {
+    const isUnseen = (name: string) => now - (lastSeenLost.get(name) ?? -Infinity) >= RENOTIFY_AFTER_MS;
+    const knownHosts = [...hosts.values()].filter(({ id }) => lastSeenByHost.has(id));
+    const names = listLostInstanceNames(knownHosts).filter(isUnseen);
+    for (const name of listLostInstanceNames(hosts.values())) lastSeenLost.set(name, now);
+    if (names.length === 0 || document.hasFocus()) return;
+
+    const i18n = currentI18n();
+    platform.notify(i18n.t('problem.instances_lost'), i18n.t('problem.instances_lost.line', { names: formatNameList(names, i18n) }));
+  };
+
   const checkHosts = ({ hosts }: Pool) => {
     const now = Date.now();
+    checkLostInstances(hosts, now);
+
     for (const host of hosts.values()) {
       if (host.link.state !== 'connected' || !host.host?.health) continue;
       const previouslySeen = lastSeenByHost.get(host.id);

@@ -44,6 +44,8 @@ function resolveRemedy(remedy: Remedy, session: Session, i18n: I18n): readonly [
       return [i18n.t('cluster_network.join'), () => openDialog({ kind: 'join_cluster_network' })];
     case 'replicate':
       return [i18n.t('attention.replicate'), () => openDialog({ kind: 'bulk_replication', ids: remedy.ids })];
+    case 'review_lost_instances':
+      return [i18n.t('lost.review'), () => navigate({ page: 'backups' })];
     case 'set_up_backups':
       return [i18n.t('attention.set_up_backups'), () => openDialog({ kind: 'backup_job' })];
   }
