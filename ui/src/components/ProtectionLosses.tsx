@@ -1,9 +1,8 @@
-import type { PoolChange, ProtectionLoss } from '../api/generated/contract';
-import { chooseInformedHost, describeLoss } from '../domain/protection';
+import type { ProtectionLoss } from '../api/generated/contract';
+import { describeLoss } from '../domain/protection';
 import { useI18n } from '../i18n/useI18n';
 import { Notice } from '../primitives/Panel';
-import { useSession } from '../session';
-import { useQuery } from '../session/useQuery';
+import type { ProtectionPreview } from '../session/useProtectionPreview';
 
 /** Names what a change takes from each instance. Renders nothing if it takes nothing. */
 export function ProtectionLosses({ losses }: { losses: readonly ProtectionLoss[] }) {
@@ -20,14 +19,9 @@ export function ProtectionLosses({ losses }: { losses: readonly ProtectionLoss[]
   );
 }
 
-/** Asks the pool what a change would take from its instances. */
-export function ProtectionPreview({ change }: { change: PoolChange }) {
-  const session = useSession();
+/** Shows a preview's losses, or why they are not known. */
+export function ProtectionNotice({ preview: { state, losses } }: { preview: ProtectionPreview }) {
   const i18n = useI18n();
-  const host = session.pool((state) => chooseInformedHost(state.pool)?.id);
-  const query = host !== undefined && session.supports('backups') ? { host, request: change } : undefined;
-  const { data, error } = useQuery('preview_protection', query);
-
-  if (data) return <ProtectionLosses losses={data.losses} />;
-  return query ? <p>{i18n.t(error ? 'protection.unchecked' : 'protection.checking')}</p> : null;
+  if (state === 'idle' || state === 'ready' || losses.length > 0) return <ProtectionLosses losses={losses} />;
+  return state === 'checking' ? <p>{i18n.t('protection.checking')}</p> : <Notice tone="warn">{i18n.t(`protection.preview.${state}`)}</Notice>;
 }

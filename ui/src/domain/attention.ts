@@ -1,6 +1,6 @@
 // What needs the user's attention in the pool, each with its remedies.
 
-import type { HostFailureReport, Incident, PoolHost, Problem, ServiceState } from '../api/generated/contract';
+import type { HostFailureReport, Incident, PoolHost, Problem, Safeguard, ServiceState } from '../api/generated/contract';
 import type { MessageKey } from '../i18n/en';
 import type { I18n } from '../i18n/useI18n';
 import { listBackupCoverage, type BackupReports } from './backupCoverage';
@@ -20,6 +20,7 @@ import { describePlanProgress, planProgressPercent } from './planExecution';
 import { describeFailoverCapacity } from './plans';
 import { SECTION_FEATURES, type PlatformFeature } from './platformFeatures';
 import { countFailedInstances, NO_INSTANCES, type Pool } from './pool';
+import { describeOutcome, type ProtectionCheck, type UnannouncedLoss } from './protectionCheck';
 import { degradedServices, describeServiceProblem } from './serviceMembers';
 import { listServices } from './services';
 import { listStoragePools } from './storagePools';
@@ -38,6 +39,7 @@ export type Remedy =
   | { readonly kind: 'open_service'; readonly service: ServiceState }
   | { readonly kind: 'delete_orphans' | 'replicate'; readonly ids: readonly string[] }
   | { readonly kind: 'fail_back'; readonly host: string; readonly ids: readonly string[] }
+  | { readonly kind: 'check_again' | 'dismiss_check'; readonly check: string }
   | { readonly kind: 'add_hosts' | 'join_cluster_network' };
 
 /** Returns the platform feature that a remedy needs, if any. */
@@ -53,6 +55,8 @@ export interface AttentionItem {
   readonly tone: 'no' | 'warn' | 'plain' | 'ok';
   readonly title: string;
   readonly detail: string;
+  /** Paragraphs below `detail`. */
+  readonly lines?: readonly string[];
   readonly progress?: { readonly text: string; readonly percent: number } | undefined;
   /** Shown in place of `detail`. */
   readonly incident?: Incident;
@@ -67,13 +71,14 @@ export interface PoolObservation {
   readonly backups: BackupReports;
   /** The open incidents. */
   readonly incidents: readonly Incident[];
+  readonly protectionChecks: readonly ProtectionCheck[];
   /** False on a platform without backups. */
   readonly hasBackups?: boolean;
   readonly nowMs: number;
 }
 
 /** Lists the pool's alerts, most urgent first: what is broken now comes before what a host failure would break. */
-export function listAlerts({ pool, report, backups, incidents, nowMs }: PoolObservation, i18n: I18n): readonly AttentionItem[] {
+export function listAlerts({ pool, report, backups, incidents, protectionChecks, nowMs }: PoolObservation, i18n: I18n): readonly AttentionItem[] {
   const hosts = [...pool.hosts.values()];
   const failures = [...incidents.map((incident) => incidentAlert(incident, pool, i18n)), ...unrecordedFailureAlerts(pool, incidents, i18n)];
   const isQuorumRiskTold = incidents.some(lacksVoters) || summarizeHa(pool)?.voters.some(isUnexpectedlyDown) === true;
@@ -82,6 +87,7 @@ export function listAlerts({ pool, report, backups, incidents, nowMs }: PoolObse
     ...hosts.flatMap((host) => refusedHostAlerts(host, nowMs, i18n)),
     ...failures,
     ...lostInstanceAlerts(hosts, incidents, i18n),
+    ...protectionChecks.flatMap((check) => protectionAlerts(check, i18n)),
     ...failedInstanceAlerts(pool, i18n),
     ...outOfSyncItems(pool, incidents, 'stale', i18n),
     // A problem that several hosts report has one id.
@@ -217,6 +223,40 @@ function lostInstanceAlerts(hosts: readonly PoolHost[], incidents: readonly Inci
       remedies: [{ kind: 'review_lost_instances' }],
     },
   ];
+}
+
+/** The gravest first. */
+const SAFEGUARDS: readonly Safeguard[] = ['host', 'restore_points', 'scheduled_backups', 'offsite_copy', 'replica', 'unknown'];
+
+/** Tells what a change cost beyond its preview, or that this is not known. */
+function protectionAlerts({ id, change, before, outcome }: ProtectionCheck, i18n: I18n): AttentionItem[] {
+  if (!outcome || outcome.kind === 'as_announced') return [];
+  const alert = { id: `protection ${id}`, title: i18n.format(describeOutcome(change, outcome.kind)) };
+  const checkAgain: Remedy[] = before ? [{ kind: 'check_again', check: id }] : [];
+  const dismiss: Remedy = { kind: 'dismiss_check', check: id };
+
+  if (outcome.kind === 'unchecked') {
+    return [{ ...alert, tone: 'warn', detail: i18n.t('protection.unchecked.line'), remedies: [...checkAgain, dismiss] }];
+  }
+
+  const { losses } = outcome;
+  const lines = SAFEGUARDS.flatMap((safeguard) => {
+    const names = losses.filter((loss) => loss.safeguard === safeguard).map(({ name }) => name);
+    return names.length === 0 ? [] : [i18n.t(`protection.lost.${safeguard}`, { names: formatList(names, i18n.locale), count: names.length })];
+  });
+  return [{ ...alert, tone: 'no', detail: '', lines, remedies: [...lossRemedies(losses), ...checkAgain, dismiss] }];
+}
+
+function lossRemedies(losses: readonly UnannouncedLoss[]): Remedy[] {
+  const unreplicated = losses.filter(({ safeguard }) => safeguard === 'replica').map(({ id }) => id);
+  const remedies: Remedy[] = [];
+
+  // The lost instances are on the Backups page too.
+  if (losses.some(({ safeguard }) => safeguard === 'host')) remedies.push({ kind: 'review_lost_instances' });
+  else if (unreplicated.length < losses.length) remedies.push({ kind: 'open_page', page: 'backups' });
+
+  if (unreplicated.length > 0) remedies.push({ kind: 'replicate', ids: unreplicated });
+  return remedies;
 }
 
 function failedInstanceAlerts(pool: Pool, i18n: I18n): AttentionItem[] {

@@ -1,11 +1,14 @@
 // Describes lost instances, and the protection that a change to the pool costs.
 
-import type { LostInstance, Move, PoolChange, PoolHost, ProtectionLoss } from '../api/generated/contract';
+import type { BackupSelection, Instance, LostInstance, Move, PoolChange, PoolHost, ProtectionLoss } from '../api/generated/contract';
 import type { I18n } from '../i18n/useI18n';
-import { listBackupHosts } from './backups';
+import { isSelected } from './backupJobs';
+import { listBackupHosts, listBackupPeers } from './backups';
 import { formatDateTime } from './format';
 import { listNetworkHosts } from './hostReplacement';
 import type { Pool } from './pool';
+import type { AnnouncedLoss } from './protectionCheck';
+import { isOlderVersion } from './version';
 
 type Words = Pick<I18n, 't' | 'locale' | 'join'>;
 
@@ -13,13 +16,45 @@ function formatTime(time: string, i18n: Words): string {
   return formatDateTime(new Date(time), i18n.locale);
 }
 
-/** Returns a host to ask about the whole pool. One outside the cluster network knows only of itself and its past. */
-export function chooseInformedHost(pool: Pick<Pool, 'hosts'>): PoolHost | undefined {
-  return listNetworkHosts(pool)[0] ?? listBackupHosts(pool.hosts.values()).find(({ link }) => link.state === 'connected');
+/**
+ * Returns a host to ask about the whole pool: the newest agent, because during an update the others may lack the route.
+ * A host outside the cluster network knows only of itself and its past, so among those the caller may prefer one.
+ */
+export function chooseInformedHost(pool: Pick<Pool, 'hosts'>, preferredId?: string): PoolHost | undefined {
+  const members = listNetworkHosts(pool);
+  const versionOf = ({ host }: PoolHost) => host?.agent_version ?? '';
+  const newest = members.find((member) => !members.some((other) => isOlderVersion(versionOf(member), versionOf(other))));
+
+  const connected = listBackupHosts(pool.hosts.values()).filter(({ link }) => link.state === 'connected');
+  return newest ?? connected.find(({ id }) => id === preferredId) ?? connected[0];
 }
 
-/** Converts a plan's migrations, which name hosts by this app's IDs, to the agents' IDs. */
-export function changeOfMigrations(pool: Pick<Pool, 'hosts'>, moves: readonly Move[]): PoolChange {
+/** Lists the IDs of the hosts that can verify a change, starting with the one that previewed it. A removed host no longer sees the pool. */
+export function listVerifyingHosts(pool: Pick<Pool, 'hosts'>, previewedBy: string | undefined, removedAgentId: string | undefined): readonly string[] {
+  const remaining = listBackupHosts(pool.hosts.values()).filter(({ host }) => host?.id !== removedAgentId);
+  const peers = remaining.filter(({ id, host }) => id !== previewedBy && host?.links !== undefined);
+  return [...remaining.filter(({ id }) => id === previewedBy), ...peers].map(({ id }) => id);
+}
+
+/** Returns the change that removes a host, or undefined if it has no peers whose protection could depend on it. */
+export function changeOfRemoval(host: PoolHost | undefined): PoolChange | undefined {
+  return host?.host && listBackupPeers(host).length > 0 ? { removed_host: host.host.id } : undefined;
+}
+
+/** Lists the backups that the user ends on purpose, by leaving instances out of a job. */
+export function listDeselected(pool: Pick<Pool, 'instances'>, before: BackupSelection | undefined, after: BackupSelection | undefined): AnnouncedLoss[] {
+  const isDeselected = ({ id, spec }: Instance) =>
+    isSelected(before, id, spec.placement?.group ?? undefined) && !isSelected(after, id, spec.placement?.group ?? undefined);
+  return [...pool.instances.values()]
+    .flat()
+    .filter(isDeselected)
+    .flatMap(({ id }) => (['scheduled_backups', 'offsite_copy'] as const).map((safeguard) => ({ id, safeguard, last_backup_at: null })));
+}
+
+/** Converts a plan's migrations, which name hosts by this app's IDs, to the agents' IDs. Undefined without any. */
+export function changeOfMigrations(pool: Pick<Pool, 'hosts'>, moves: readonly Move[]): PoolChange | undefined {
+  if (moves.length === 0) return undefined;
+
   const destinations = moves.flatMap(({ instance, to }) => {
     const agent = pool.hosts.get(to)?.host;
     return agent ? [[instance, agent.id] as const] : [];

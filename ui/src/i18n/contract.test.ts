@@ -95,7 +95,7 @@ const REQUIRED_KEYS: Readonly<Record<string, ((value: string) => readonly string
   // `running` is displayed as either the `booting` or the `ready` phase and has no message of its own.
   RunState: (state) => (state === 'running' ? ['phase.booting', 'phase.ready'] : [`phase.${state}`, `blocked.${state}`]),
   RosterProblem: (problem) => [`classes.roster.${problem}`],
-  Safeguard: (safeguard) => [`protection.loss.${safeguard}`],
+  Safeguard: (safeguard) => [`protection.loss.${safeguard}`, `protection.lost.${safeguard}_other`],
   ScalingReason: (reason) => [`services.why.${reason}`],
   ScsiController: (controller) => [`hardware.scsi.${controller}`],
   ShareProtocol: (protocol) => [`storage.kind.${protocol}`],

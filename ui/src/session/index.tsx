@@ -23,10 +23,11 @@ import { createImageUploadController, type ImageUploadController } from './image
 import { createImportController, type ImportController } from './imports';
 import { watchIncidents, type IncidentStore } from './incidents';
 import { createInstanceActions, showCommandError, type InstanceActions } from './instances';
-import { createLayoutController, type LayoutController } from './layout';
+import { createLayoutController, showAlerts, type LayoutController } from './layout';
 import { createPlanController, type PlanController } from './plans';
 import { scheduleOnNextFrame, createPoolFeed, type PoolStore } from './pool';
 import { createPoolsController, type PoolsController } from './pools';
+import { createProtectionChecker, type ProtectionChecker } from './protectionChecks';
 import { watchRecovery, type RecoveryStore } from './recovery';
 import { watchFailovers } from './failoverToasts';
 import { watchReturningHosts } from './failbackToasts';
@@ -74,6 +75,8 @@ export interface Session {
   readonly services: ServiceTracker;
   readonly backups: BackupMonitor;
   readonly restores: RestoreTracker;
+  /** Verifies that a change cost no more protection than announced. */
+  readonly protection: ProtectionChecker;
   readonly dragController: DragController;
   readonly plans: PlanController;
   /** Simulated migrations. */
@@ -128,6 +131,13 @@ export function startSession(platform: Platform, settings: Settings, initialStat
   const services = createServiceTracker(feed.store);
   const backups = createBackupMonitor(platform, feed.store);
   const restores = createRestoreTracker(platform, toasts);
+  const layout = createLayoutController(platform, settingsController);
+  const protection = createProtectionChecker({
+    platform,
+    pool: feed.store,
+    toasts,
+    showAlerts: () => showAlerts({ settings: settingsController, layout, view }),
+  });
   const reloadAll = () => {
     void feed.reload();
     void pools.reload();
@@ -233,7 +243,7 @@ export function startSession(platform: Platform, settings: Settings, initialStat
     templates,
     toasts,
     view,
-    layout: createLayoutController(platform, settingsController),
+    layout,
     drag,
     pointer: createPointerTracker(),
     settings: settingsController,
@@ -243,6 +253,7 @@ export function startSession(platform: Platform, settings: Settings, initialStat
     services,
     backups,
     restores,
+    protection,
     dragController: dragActions,
     plans,
     simulation,
@@ -268,6 +279,7 @@ export function startSession(platform: Platform, settings: Settings, initialStat
       services.dispose();
       backups.dispose();
       restores.dispose();
+      protection.dispose();
     },
   };
 }

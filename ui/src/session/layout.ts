@@ -65,3 +65,13 @@ export function toggleMapOnly({ layout, settings, view }: Dependencies): void {
   layout.setCollapsed({ shelf_folded: shouldEnter, panel_folded: shouldEnter });
   if (shouldEnter) view.getState().navigate({ page: 'pool' });
 }
+
+export const ATTENTION_CARD_ID = 'needs-attention';
+
+/** Brings "Needs attention" into view. */
+export function showAlerts({ settings, layout, view }: Dependencies): void {
+  if (settings.store.getState().settings.panel_folded) layout.setCollapsed({ panel_folded: false });
+  view.getState().navigate({ page: 'pool' });
+  // On a phone, the card is below the map.
+  requestAnimationFrame(() => document.getElementById(ATTENTION_CARD_ID)?.scrollIntoView({ block: 'nearest' }));
+}

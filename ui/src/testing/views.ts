@@ -346,6 +346,34 @@ export const VIEWS: Readonly<Record<string, View>> = {
     },
   },
   'lost instances': { scene: 'lost_instances', open: ({ session }) => showPageWith(session, { page: 'backups' }, 'main li [data-tone="no"]') },
+  'lost instances: alert': { scene: 'lost_instances', open: () => waitForElement('#needs-attention li [data-tone="no"]') },
+  'enter maintenance: losses': {
+    scene: 'lost_instances',
+    open: async ({ session, platform }) => {
+      const { order, hosts } = session.pool.getState().pool;
+      platform.backupTargetHost = hosts.get(order[2] ?? '')?.host?.id;
+      await showDialog(session, { kind: 'enter_maintenance', host: order[1] ?? '' });
+      await waitForElement('dialog [role=status] [data-tone="warn"] b');
+    },
+  },
+  'unannounced losses': {
+    scene: 'office',
+    open: ({ session }) => {
+      const losses = [
+        { id: 'erp', name: 'erp', safeguard: 'scheduled_backups' },
+        { id: 'wiki', name: 'wiki', safeguard: 'scheduled_backups' },
+        { id: 'db-01', name: 'db-01', safeguard: 'replica' },
+      ] as const;
+      const check = { hosts: [], before: [], announced: [] };
+      session.protection.store.setState({
+        checks: [
+          { ...check, id: 'drain', change: { kind: 'drain', name: 'kvm-01', plan: '' }, outcome: { kind: 'losses', losses } },
+          { ...check, id: 'job', change: { kind: 'job_target', name: 'Nightly' }, outcome: { kind: 'unchecked' } },
+        ],
+      });
+      return waitForElement('#needs-attention li [data-tone="no"]');
+    },
+  },
   'give up an instance': {
     scene: 'lost_instances',
     open: ({ session }) =>
@@ -853,6 +881,8 @@ export function resetView({ session, platform }: Stage): void {
   session.drag.setState(IDLE_DRAG);
   session.simulation.discard();
   session.imports.close();
+  session.protection.store.setState({ checks: [] });
+  platform.backupTargetHost = undefined;
   for (const { id } of session.toasts.getState().toasts) session.toasts.getState().dismiss(id);
   openDialog(undefined);
   showTaskDrawer(false);

@@ -9,12 +9,11 @@ import type { IconName } from '../../primitives/Icon';
 import { Card, Item, Items } from '../../primitives/Page';
 import { Progress } from '../../primitives/Progress';
 import { useSession } from '../../session';
+import { ATTENTION_CARD_ID } from '../../session/layout';
 import styles from './Attention.module.css';
 import { IncidentProgress } from './IncidentProgress';
 import { RemedyButton } from './RemedyButton';
 import { useAlerts } from './useAlerts';
-
-export const ATTENTION_CARD_ID = 'needs-attention';
 
 /** A power cut can raise hundreds of alerts. The rest appear on request. */
 const INITIAL_ITEM_COUNT = 8;
@@ -39,7 +38,7 @@ export function AttentionCard() {
       <Items>
         {!isCurrent && <Item icon="warning" tone="warn" title={i18n.t('attention.stale')} />}
         {isCurrent && alerts.length === 0 && <Item icon="check" tone="ok" title={i18n.t('attention.none')} />}
-        {shown.map(({ id, tone, title, detail, incident, progress, remedies }) => (
+        {shown.map(({ id, tone, title, detail, lines, incident, progress, remedies }) => (
           <Item
             key={id}
             icon={ICONS[tone]}
@@ -48,6 +47,11 @@ export function AttentionCard() {
             actions={remedies.length > 0 ? remedies.map((remedy) => <RemedyButton key={remedy.kind} remedy={remedy} />) : undefined}
           >
             {incident ? <IncidentProgress incident={incident} instancesMax={INCIDENT_INSTANCE_COUNT} /> : detail}
+            {lines?.map((line) => (
+              <p key={line} className={styles.line}>
+                {line}
+              </p>
+            ))}
             {progress && <Progress {...progress} />}
           </Item>
         ))}

@@ -4,8 +4,8 @@ import { countHostsByHealth } from '../../domain/placement';
 import { useI18n } from '../../i18n/useI18n';
 import { Status, type Tone } from '../../primitives/Page';
 import { useSession } from '../../session';
+import { showAlerts } from '../../session/layout';
 import styles from './Attention.module.css';
-import { ATTENTION_CARD_ID } from './AttentionCard';
 import { useAlerts } from './useAlerts';
 
 /** The pool's status in the app header. A click leads to "Needs attention". */
@@ -21,15 +21,9 @@ export function PoolStatus() {
     : alerts.length > 0
       ? [alerts.some((alert) => alert.tone === 'no') ? 'no' : 'warn', { key: 'attention.alerts', values: { count: alerts.length } }]
       : describeHosts([...observation.pool.hosts.values()]);
-  const showAlerts = () => {
-    if (session.settings.store.getState().settings.panel_folded) session.layout.setCollapsed({ panel_folded: false });
-    session.view.getState().navigate({ page: 'pool' });
-    // On a phone, the card is below the map.
-    requestAnimationFrame(() => document.getElementById(ATTENTION_CARD_ID)?.scrollIntoView({ block: 'nearest' }));
-  };
   return (
     <div className={styles.status} role="status">
-      <button type="button" onClick={showAlerts}>
+      <button type="button" onClick={() => showAlerts(session)}>
         <Status tone={tone}>{i18n.format(message)}</Status>
       </button>
     </div>

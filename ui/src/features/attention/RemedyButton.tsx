@@ -1,3 +1,5 @@
+import { useState } from 'react';
+
 import type { Remedy } from '../../domain/attention';
 import { useI18n, type I18n } from '../../i18n/useI18n';
 import { Button } from '../../primitives/Button';
@@ -5,15 +7,24 @@ import { useSession, type Session } from '../../session';
 
 /** The button that carries out a remedy. */
 export function RemedyButton({ remedy }: { remedy: Remedy }) {
-  const [label, run] = resolveRemedy(remedy, useSession(), useI18n());
+  const i18n = useI18n();
+  const [label, run] = resolveRemedy(remedy, useSession(), i18n);
+  const [isBusy, setBusy] = useState(false);
+
+  const start = () => {
+    const running = run();
+    if (!running) return;
+    setBusy(true);
+    void running.finally(() => setBusy(false));
+  };
   return (
-    <Button small onClick={run}>
+    <Button small disabledReason={isBusy ? i18n.t('dialog.working') : undefined} onClick={start}>
       {label}
     </Button>
   );
 }
 
-function resolveRemedy(remedy: Remedy, session: Session, i18n: I18n): readonly [label: string, run: () => void] {
+function resolveRemedy(remedy: Remedy, session: Session, i18n: I18n): readonly [label: string, run: () => Promise<void> | void] {
   const { navigate, openDialog } = session.view.getState();
   switch (remedy.kind) {
     case 'open_page':
@@ -46,6 +57,10 @@ function resolveRemedy(remedy: Remedy, session: Session, i18n: I18n): readonly [
       return [i18n.t('attention.replicate'), () => openDialog({ kind: 'bulk_replication', ids: remedy.ids })];
     case 'review_lost_instances':
       return [i18n.t('lost.review'), () => navigate({ page: 'backups' })];
+    case 'check_again':
+      return [i18n.t('protection.check_again'), () => session.protection.recheck(remedy.check)];
+    case 'dismiss_check':
+      return [i18n.t('protection.dismiss'), () => session.protection.dismiss(remedy.check)];
     case 'set_up_backups':
       return [i18n.t('attention.set_up_backups'), () => openDialog({ kind: 'backup_job' })];
   }

@@ -15,12 +15,13 @@ export function useAlerts(): { readonly alerts: readonly AttentionItem[]; readon
   const session = useSession();
   const report = session.recovery((state) => state.report);
   const incidents = session.incidents((state) => state.open);
+  const protectionChecks = session.protection.store((state) => state.checks);
   const hasBackups = session.supports('backups');
   const backups = useBackupReports();
   // A service becomes degraded when a member has been unhealthy for some seconds.
   const nowMs = useNow(hasUnhealthyMember(pool) ? 1000 : 60_000);
   return useMemo(() => {
-    const observation = { pool, report, backups, incidents, hasBackups, nowMs };
+    const observation = { pool, report, backups, incidents, protectionChecks, hasBackups, nowMs };
     return { alerts: listAlerts(observation, i18n), observation };
-  }, [pool, report, backups, incidents, hasBackups, nowMs, i18n]);
+  }, [pool, report, backups, incidents, protectionChecks, hasBackups, nowMs, i18n]);
 }

@@ -2,7 +2,7 @@ import { useState } from 'react';
 
 import type { BackupJob, BackupJobSpec, PoolHost } from '../../api/generated/contract';
 import { EditDialog } from '../../components/EditDialog';
-import { ProtectionPreview } from '../../components/ProtectionLosses';
+import { ProtectionNotice } from '../../components/ProtectionLosses';
 import { ScheduleField } from '../../components/ScheduleField';
 import type { BackupReports } from '../../domain/backupCoverage';
 import { listCoveredInstances, listJobHosts, listOutdatedHosts, listPoolJobs } from '../../domain/backupJobs';
@@ -18,6 +18,7 @@ import {
 } from '../../domain/backups';
 import { isRemoteFolder } from '../../domain/backupTargets';
 import { createHostNamer, formatNameList } from '../../domain/displayNames';
+import { listDeselected } from '../../domain/protection';
 import { defaultSchedule, isValidSchedule } from '../../domain/schedule';
 import { useI18n } from '../../i18n/useI18n';
 import { Dialog } from '../../primitives/Dialog';
@@ -27,6 +28,7 @@ import { Progress } from '../../primitives/Progress';
 import { useSession } from '../../session';
 import { useBackupReports } from '../../session/useBackupReports';
 import { useCloseDialog } from '../../session/useCloseDialog';
+import { useProtectionPreview } from '../../session/useProtectionPreview';
 import { BackupSelectionField } from './BackupSelectionField';
 import { ErrorNotice } from './ErrorNotice';
 import { RetentionField } from './RetentionField';
@@ -35,6 +37,8 @@ import { useBackupAction } from './useBackupAction';
 import { useFreshReports } from './useFreshReports';
 
 const NAME_CHARS_MAX = 64;
+/** A preview surveys every host, so it waits until the user has stopped typing the folder. */
+const PREVIEW_DELAY_MS = 400;
 
 /** Creates a backup job, or edits `job`. */
 export function JobDialog({ job }: { job: BackupJob | undefined }) {
@@ -94,15 +98,20 @@ function JobForm({ job, fallbackHost, reports }: { job: BackupJob | undefined; f
     return inUse && !movesWithJob && !isSameTarget(inUse, result.target) ? [{ member, inUse }] : [];
   });
 
+  const hasNewTarget = job !== undefined && !isSameTarget(job.spec.target, result.target);
+  const protection = useProtectionPreview(hasNewTarget ? { job_targets: { [id]: result.target } } : undefined, { host: host.id, delayMs: PREVIEW_DELAY_MS });
+
   const incomplete =
     result.name === ''
       ? 'backups.restore.name.missing'
       : !isValidSchedule(spec.schedule)
         ? 'schedule.start.invalid'
         : describeIncompleteForm(result.target, spec.selection);
-  const disabledReason = isBusy ? i18n.t('backups.busy') : incomplete && i18n.t(incomplete);
+  const disabledReason = isBusy ? i18n.t('backups.busy') : incomplete ? i18n.t(incomplete) : protection.disabledReason;
   const save = async () => {
-    if (await run({ kind: 'save_job', id, spec: result })) close();
+    if (!(await run({ kind: 'save_job', id, spec: result }))) return;
+    protection.verify({ kind: 'job_target', name: result.name }, listDeselected(pool, job?.spec.selection, result.selection));
+    close();
   };
   return (
     <EditDialog
@@ -135,7 +144,7 @@ function JobForm({ job, fallbackHost, reports }: { job: BackupJob | undefined; f
         value={spec.target}
         onChange={(target) => setSpec({ ...spec, target })}
       />
-      {job && !isSameTarget(job.spec.target, result.target) && (
+      {hasNewTarget && (
         <Notice tone="warn">
           {i18n.join(
             i18n.t('backup_jobs.target.changed'),
@@ -150,10 +159,7 @@ function JobForm({ job, fallbackHost, reports }: { job: BackupJob | undefined; f
           )}
         </Notice>
       )}
-      {/* What a new folder costs is among the conflicts below, which need no request for each keystroke. */}
-      {job && result.target.machine !== job.spec.target.machine && result.target.machine !== undefined && (
-        <ProtectionPreview change={{ job_targets: { [id]: result.target } }} />
-      )}
+      <ProtectionNotice preview={protection} />
       {conflicts[0] && (
         <Notice tone="warn">
           {i18n.t('backup_jobs.target.conflict', {

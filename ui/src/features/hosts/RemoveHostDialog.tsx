@@ -1,18 +1,20 @@
 import { useState } from 'react';
 
-import { ProtectionPreview } from '../../components/ProtectionLosses';
+import { ProtectionNotice } from '../../components/ProtectionLosses';
 import { listBackupPeers } from '../../domain/backups';
 import { formatError } from '../../domain/errors';
 import { HA_MIN_HOSTS, isNeededForQuorum } from '../../domain/highAvailability';
 import { partitionByRecoverability } from '../../domain/migration';
 import { createHostNamer, formatNameList } from '../../domain/displayNames';
 import { NO_INSTANCES } from '../../domain/pool';
+import { changeOfRemoval } from '../../domain/protection';
 import { useI18n } from '../../i18n/useI18n';
 import { CommandRefused } from '../../platform';
 import { FormDialog } from '../../primitives/FormDialog';
 import { Notice } from '../../primitives/Panel';
 import { useSession } from '../../session';
 import { useCloseDialog } from '../../session/useCloseDialog';
+import { useProtectionPreview } from '../../session/useProtectionPreview';
 
 /** Confirmation dialog that removes a host from the pool and explains the effect on its instances. */
 export function RemoveHostDialog({ id }: { id: string }) {
@@ -25,7 +27,9 @@ export function RemoveHostDialog({ id }: { id: string }) {
   const [isBusy, setBusy] = useState(false);
   const [errorMessage, setErrorMessage] = useState<string | undefined>(undefined);
   const close = useCloseDialog();
+  const protection = useProtectionPreview(changeOfRemoval(host));
   if (!host) return null;
+
   const name = createHostNamer(i18n).within(host);
   const hasPeers = listBackupPeers(host).length > 0;
   const hostReturnWarning = i18n.join(
@@ -34,11 +38,14 @@ export function RemoveHostDialog({ id }: { id: string }) {
     i18n.t('host.remove.returns.remedy'),
     hasPeers ? i18n.t('host.remove.returns.cluster_network') : undefined,
   );
+  const disabledReason = isBusy ? i18n.t('host.remove.busy') : protection.disabledReason;
+
   const remove = async () => {
     setBusy(true);
     setErrorMessage(undefined);
     try {
       await session.platform.call('host_remove', { machine: id });
+      protection.verify({ kind: 'removal', name });
       close();
       session.view.getState().navigate({ page: 'hosts' }, { replace: true });
       session.toasts.getState().show({ kind: 'said', message: { key: 'host.removed', values: { host: name } } });
@@ -54,10 +61,10 @@ export function RemoveHostDialog({ id }: { id: string }) {
       subtitle={i18n.join(hasPeers ? i18n.t('host.remove.cluster_network') : undefined, i18n.t('host.remove.line'))}
       closeLabel={i18n.t('dialog.close')}
       cancelLabel={i18n.t('dialog.cancel')}
-      submit={{ label: i18n.t('host.remove.yes'), icon: 'bin', isDanger: true, disabledReason: isBusy ? i18n.t('host.remove.busy') : undefined }}
+      submit={{ label: i18n.t('host.remove.yes'), icon: 'bin', isDanger: true, disabledReason }}
       onClose={close}
       onSubmit={() => {
-        if (!isBusy) void remove();
+        if (disabledReason === undefined) void remove();
       }}
     >
       {instances.length > 0 && (
@@ -71,8 +78,7 @@ export function RemoveHostDialog({ id }: { id: string }) {
           })}
         </p>
       )}
-      {hasPeers && host.host && <ProtectionPreview change={{ removed_host: host.host.id }} />}
-      {/* After removal, failover to the replicas is no longer offered. */}
+      <ProtectionNotice preview={protection} />
       {host.link.state === 'unreachable' && recoverableCount > 0 && (
         <Notice tone="warn">{i18n.t('host.remove.replicated', { count: recoverableCount })}</Notice>
       )}

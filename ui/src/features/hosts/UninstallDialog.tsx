@@ -1,7 +1,9 @@
 import { useState } from 'react';
 
+import { ProtectionNotice } from '../../components/ProtectionLosses';
 import { describeError } from '../../domain/errors';
 import { NO_INSTANCES } from '../../domain/pool';
+import { changeOfRemoval } from '../../domain/protection';
 import { useI18n } from '../../i18n/useI18n';
 import { CommandRefused } from '../../platform';
 import { Button } from '../../primitives/Button';
@@ -10,6 +12,7 @@ import { FormDialog } from '../../primitives/FormDialog';
 import { Actions, Notice } from '../../primitives/Panel';
 import { useSession } from '../../session';
 import { useCloseDialog } from '../../session/useCloseDialog';
+import { useProtectionPreview } from '../../session/useProtectionPreview';
 
 /** Dialog that uninstalls host-runner from a host and removes the host from the pool. */
 export function UninstallDialog({ id }: { id: string }) {
@@ -26,6 +29,8 @@ export function UninstallDialog({ id }: { id: string }) {
   const close = useCloseDialog();
   const hasInstances = instances.length > 0;
   const hasOtherHosts = session.pool((state) => state.pool.order.length > 1);
+  const protection = useProtectionPreview(changeOfRemoval(host));
+
   const uninstall = async () => {
     setBusy(true);
     setErrorMessage(undefined);
@@ -43,6 +48,7 @@ export function UninstallDialog({ id }: { id: string }) {
         if (outcome.refused !== null) setErrorMessage(i18n.t('install.sudo.refused', { output: outcome.refused }));
         return;
       }
+      protection.verify({ kind: 'removal', name: host?.name ?? '' });
       close();
       session.view.getState().navigate({ page: 'hosts' }, { replace: true });
       session.toasts.getState().show({ kind: 'said', message: { key: 'uninstall.done', values: { host: host?.name ?? '' } } });
@@ -57,7 +63,7 @@ export function UninstallDialog({ id }: { id: string }) {
   if (!host) return null;
   const { name } = host;
   const incompleteReason =
-    hasInstances && !leaveInstances ? i18n.t('uninstall.stay.first') : needsPassword && password === '' ? i18n.t('uninstall.sudo') : undefined;
+    hasInstances && !leaveInstances ? i18n.t('uninstall.stay.first') : needsPassword && password === '' ? i18n.t('uninstall.sudo') : protection.disabledReason;
   return (
     <FormDialog
       title={i18n.t('uninstall.title', { host: name })}
@@ -93,6 +99,7 @@ export function UninstallDialog({ id }: { id: string }) {
           onCheck={setDeleteData}
         />
       )}
+      <ProtectionNotice preview={protection} />
       {needsPassword && <Field type="password" label={i18n.t('uninstall.sudo')} hint={i18n.t('install.sudo.line')} value={password} onValue={setPassword} />}
       {errorMessage !== undefined && (
         <Notice tone="no">

@@ -3,6 +3,7 @@
 import { useState } from 'react';
 
 import type { GeneratedPlan, Move, PlanRequest } from '../../api/generated/contract';
+import { ProtectionNotice } from '../../components/ProtectionLosses';
 import { createHostNamer, formatNameList, instanceLabel } from '../../domain/displayNames';
 import { endpointsOnHost } from '../../domain/endpoints';
 import { describeError } from '../../domain/errors';
@@ -20,6 +21,7 @@ import {
   type NameLookup,
 } from '../../domain/plans';
 import { findInstance, listDuplicateNotes, NO_INSTANCES, type Pool } from '../../domain/pool';
+import { changeOfMigrations } from '../../domain/protection';
 import { useI18n, type I18n } from '../../i18n/useI18n';
 import { Button } from '../../primitives/Button';
 import { Checkbox } from '../../primitives/Field';
@@ -29,6 +31,7 @@ import { useSession } from '../../session';
 import { PLAN_CHECK_INTERVAL_MS } from '../../session/plans';
 import { useDialogSubmit } from '../../session/useDialogSubmit';
 import { useNameLookup } from '../../session/useNameLookup';
+import { useProtectionPreview } from '../../session/useProtectionPreview';
 import { useQuery } from '../../session/useQuery';
 import styles from './EnterMaintenanceDialog.module.css';
 
@@ -47,6 +50,8 @@ export function EnterMaintenanceDialog({ hostId }: { hostId: string }) {
     reloadValidity();
   };
   const nameOf = useNameLookup(plan?.added);
+  const migrations = plan ? plannedMigrations(plan.report) : [];
+  const protection = useProtectionPreview(changeOfMigrations(pool, migrations));
   const host = pool.hosts.get(hostId);
   if (!host) return null;
 
@@ -54,7 +59,6 @@ export function EnterMaintenanceDialog({ hostId }: { hostId: string }) {
   const { compare } = new Intl.Collator(i18n.locale, { numeric: true });
   const instances = [...(pool.instances.get(hostId) ?? NO_INSTANCES)].sort((a, b) => compare(a.spec.name, b.spec.name));
   const stranded = plan?.report.stranded ?? [];
-  const migrations = plan ? plannedMigrations(plan.report) : [];
   const isStale = validity !== undefined && validity.standing !== 'holds';
   const failure = error && describeError(error, i18n);
   const networkBlocker = migrations.length > 0 ? executeDisabledReason(pool, request) : undefined;
@@ -63,13 +67,13 @@ export function EnterMaintenanceDialog({ hostId }: { hostId: string }) {
     if (!plan) return i18n.t('plan.asking');
     if (isStale) return i18n.t('plan.stale');
     if (stranded.length > 0) return i18n.t('maintenance.blocked');
-    return networkBlocker && i18n.format(networkBlocker);
+    return networkBlocker ? i18n.format(networkBlocker) : protection.disabledReason;
   };
   const disabledReason = findDisabledReason();
   const enter = (planId: string) => {
     const entered = session.platform.call('maintenance_enter', { host: hostId, plan: planId });
     // The usual cause of a refusal is that the pool has changed.
-    entered.catch(recalculate);
+    entered.then(() => protection.verify({ kind: 'drain', name: namer.within(host), plan: planId }), recalculate);
     void submit(entered, { key: 'maintenance.entered', values: { host: namer.title(host) } });
   };
   const previewOnMap = () => {
@@ -105,6 +109,7 @@ export function EnterMaintenanceDialog({ hostId }: { hostId: string }) {
             </Actions>
           )}
           {networkBlocker && <Notice tone="warn">{i18n.format(networkBlocker)}</Notice>}
+          {!networkBlocker && <ProtectionNotice preview={protection} />}
         </div>
       }
       onClose={close}

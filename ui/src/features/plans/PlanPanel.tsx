@@ -2,7 +2,7 @@
 // executes it.
 
 import type { HostDisks, GeneratedPlan, Move, PlanRequest, PlanReport, PoolState, PowerChange } from '../../api/generated/contract';
-import { ProtectionPreview } from '../../components/ProtectionLosses';
+import { ProtectionNotice } from '../../components/ProtectionLosses';
 import { executeDisabledReason, listPlanExecutions, findRevertingPlan } from '../../domain/planExecution';
 import { describeError } from '../../domain/errors';
 import { formatAge, formatDuration, formatList, formatPercent } from '../../domain/format';
@@ -39,6 +39,7 @@ import { useNow } from '../../primitives/useNow';
 import { useSession } from '../../session';
 import { showCommandError } from '../../session/instances';
 import { useRestrictions } from '../../session/usePractice';
+import { useProtectionPreview, type ProtectionPreview } from '../../session/useProtectionPreview';
 import { PlanExecutionSection } from './PlanExecutionSection';
 import { MetricsTable } from './MetricsTable';
 import styles from './PlanPanel.module.css';
@@ -122,6 +123,8 @@ function PlanDetails({ request, generated: { id, report, added: hypotheticalHost
   const migrationCount = plannedMigrations(report).length;
   const pool = session.pool((state) => state.pool);
   const execution = listPlanExecutions(pool).find(({ plan }) => plan.id === id);
+  const isExecutable = report.kind !== 'what_if' && request.ask !== 'failure' && !execution;
+  const protection = useProtectionPreview(isExecutable ? changeOfMigrations(pool, plannedMigrations(report)) : undefined);
   if (execution) return <PlanExecutionSection execution={findRevertingPlan(pool, execution.plan) ?? execution} />;
   const impacts = request.ask === 'failure' ? assessFailureImpact(pool, request.machine) : [];
   // Free capacity on other hosts is irrelevant if no instance can fail over without its disk.
@@ -148,16 +151,14 @@ function PlanDetails({ request, generated: { id, report, added: hypotheticalHost
       ) : (
         <DataLossSection hosts={report.disks_lost} nameOf={nameOf} />
       )}
-      {report.kind !== 'what_if' && request.ask !== 'failure' && migrationCount > 0 && (
-        <ProtectionPreview change={changeOfMigrations(pool, plannedMigrations(report))} />
-      )}
+      <ProtectionNotice preview={protection} />
       {/* The metrics of a partial drain count the host twice: once drained, and once with its excluded instances. */}
       {!isUnrecoverable && !(request.ask === 'drain' && request.excluded?.length) && <MetricsSection plan={report} nameOf={nameOf} />}
       <PowerChangesSection changes={report.power} nameOf={nameOf} />
       {request.ask !== 'failure' && <MigrationsSection plan={report} nameOf={nameOf} />}
       <UnchangedSection plan={report} nameOf={nameOf} />
       {/* A capacity simulation describes a hypothetical pool, so it cannot be executed. */}
-      {report.kind !== 'what_if' && migrationCount + report.power.length > 0 && <ExecutePlanButton request={request} planId={id} />}
+      {report.kind !== 'what_if' && migrationCount + report.power.length > 0 && <ExecutePlanButton request={request} planId={id} protection={protection} />}
       {request.ask !== 'failure' && (
         <p className={styles.found}>
           {i18n.t(report.found_by.proven_optimal ? 'plan.found.best' : 'plan.found.search', {
@@ -170,8 +171,9 @@ function PlanDetails({ request, generated: { id, report, added: hypotheticalHost
 }
 
 /** Button that executes the plan or, for a host failure, opens the manual failover dialog. */
-function ExecutePlanButton({ request, planId }: { request: PlanRequest; planId: string }) {
+function ExecutePlanButton({ request, planId, protection }: { request: PlanRequest; planId: string; protection: ProtectionPreview }) {
   const session = useSession();
+  const nameOf = useNameLookup();
   const restrictionOn = useRestrictions();
   const i18n = useI18n();
   const pool = session.pool((state) => state.pool);
@@ -187,11 +189,12 @@ function ExecutePlanButton({ request, planId }: { request: PlanRequest; planId: 
       </div>
     );
   }
-  const disabledReason = restrictionOn('execute_plan') ?? (blocker ? i18n.format(blocker) : stale ? i18n.t('plan.stale') : undefined);
+  const disabledReason = restrictionOn('execute_plan') ?? (blocker ? i18n.format(blocker) : stale ? i18n.t('plan.stale') : protection.disabledReason);
   const execute = async () => {
     try {
       if (request.ask === 'drain') await session.platform.call('maintenance_enter', { host: request.machine, plan: planId });
       else await session.platform.call('plan_apply', { plan: planId });
+      protection.verify(request.ask === 'drain' ? { kind: 'drain', name: nameOf(request.machine), plan: planId } : { kind: 'plan', plan: planId });
     } catch (thrown) {
       showCommandError(session.toasts, thrown);
       // Nothing has migrated, so recalculate the plan immediately.

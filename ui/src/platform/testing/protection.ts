@@ -1,6 +1,6 @@
 // Scripted lost instances and losses of protection.
 
-import type { LostInstance, PoolChange, PoolSnapshot, ProtectionLoss } from '../../api/generated/contract';
+import type { InstanceProtection, LostInstance, PoolChange, PoolSnapshot, ProtectionLoss, ProtectionPreview, Safeguard } from '../../api/generated/contract';
 
 const TAKEN_AT = '2026-03-02T02:00:00Z';
 
@@ -23,14 +23,31 @@ export function listLostInstances({ machines }: PoolSnapshot): LostInstance[] {
   });
 }
 
-/** A removed host takes its instances and the replicas on it. */
-export function listLosses({ machines, instances }: PoolSnapshot, { removed_host: removed }: PoolChange): ProtectionLoss[] {
-  if (removed === undefined) return [];
-  const leaving = machines.find(({ host }) => host?.id === removed);
+/** Every instance is backed up, unless it is on the host with the agent ID `backupTarget`. */
+export function previewProtection(pool: PoolSnapshot, backupTarget: string | undefined, change: PoolChange): ProtectionPreview {
+  const before = listProtection(pool, backupTarget, {});
+  const instances = listProtection(pool, backupTarget, change);
 
-  return instances.flatMap(({ machine, instance: { id, spec, copy } }): ProtectionLoss[] => {
-    const loss = { id, name: spec.name, restore_points: 0, last_backup_at: TAKEN_AT };
-    if (machine === leaving?.id) return [{ ...loss, safeguard: 'host' }];
-    return copy?.machine === removed ? [{ ...loss, safeguard: 'replica' }] : [];
+  const losses = instances.flatMap(({ id, name, safeguards }, index): ProtectionLoss[] => {
+    const lost = before[index]?.safeguards.filter((safeguard) => !safeguards.includes(safeguard)) ?? [];
+    const named = lost.includes('host') ? (['host'] as const) : lost;
+    return named.map((safeguard) => ({ id, name, safeguard, restore_points: 0, last_backup_at: TAKEN_AT }));
+  });
+  return { instances, losses };
+}
+
+function listProtection({ machines, instances }: PoolSnapshot, backupTarget: string | undefined, change: PoolChange): InstanceProtection[] {
+  const [newTarget] = Object.values(change.job_targets ?? {});
+  const target = newTarget ? newTarget.machine : backupTarget;
+
+  return instances.map(({ machine, instance: { id, spec, copy } }) => {
+    const host = change.destinations?.[id] ?? machines.find((candidate) => candidate.id === machine)?.host?.id;
+    const safeguards: Safeguard[] = ['restore_points'];
+    if (host !== change.removed_host) {
+      safeguards.push('host');
+      if (host !== target) safeguards.push('scheduled_backups');
+      if (copy && copy.machine !== change.removed_host) safeguards.push('replica');
+    }
+    return { id, name: spec.name, is_deleted: false, safeguards, restore_points: 1, last_backup_at: TAKEN_AT };
   });
 }

@@ -43,7 +43,7 @@ import { listSizingAdvice } from './elastic';
 import { isExportCommand, ScriptedExports } from './exports';
 import { applyHardware, applyPendingHardware, withoutPendingHardware } from './hardware';
 import { listMembers, previewReplacement, startReplacement } from './hostReplacement';
-import { listLosses, listLostInstances } from './protection';
+import { listLostInstances, previewProtection } from './protection';
 import { CONTAINER_LOG, reviewSample, ROLLED_BACK_APP, SAMPLE_APP, SAMPLE_CONTAINERS } from './apps';
 import { createSelfTest } from './selfTest';
 import { ScriptedHostUpdates } from './hostUpdates';
@@ -184,6 +184,8 @@ export class ScriptedPlatform implements Platform {
   private settings: Settings;
   /** Remaining results for `host_add`. */
   readonly addHostResults: (AddHostOutcome | ApiError)[];
+  /** Agent ID of the host whose instances a preview of protection counts as not backed up. */
+  backupTargetHost: string | undefined;
   private readonly settledLosses = new Set<string>();
 
   constructor(private readonly script: Script) {
@@ -473,7 +475,7 @@ export class ScriptedPlatform implements Platform {
         this.settledLosses.add(command.args.id);
         return null;
       case 'preview_protection':
-        return { instances: [], losses: listLosses(this.pool, command.args.request) };
+        return previewProtection(this.pool, this.backupTargetHost, command.args.request);
       case 'list_sizing_advice':
         return listSizingAdvice(this.pool);
       case 'set_overcommit': {
