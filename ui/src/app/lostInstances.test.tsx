@@ -57,5 +57,5 @@ it('names what the removal of a host would lose', async () => {
   await waitFor(() => expect(findHost()).toBeDefined());
 
   act(() => session.view.getState().openDialog({ kind: 'remove_host', host: findHost()?.id ?? '' }));
-  expect(await screen.findByText(/^web is lost with the host\. The last backup that remains/)).toBeVisible();
+  expect(await screen.findByText(/^web will be lost with the host\. The last backup that remains/)).toBeVisible();
 });

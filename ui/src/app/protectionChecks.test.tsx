@@ -83,7 +83,7 @@ it('reports what a removal cost beyond its preview, until the protection is back
   vi.spyOn(document, 'hasFocus').mockReturnValue(false);
   const { platform, press, setReplica } = await openPool();
   openDialog({ kind: 'remove_host', host: ATLAS });
-  await screen.findByText(/^web is lost with the host/);
+  await screen.findByText(/^web will be lost with the host/);
   await press('Remove host');
   const previews = platform.commands.length;
   setReplica(false);
@@ -112,7 +112,7 @@ it('verifies an uninstallation as a removal', async () => {
     name === 'agent_uninstall' ? Promise.resolve({ outcome: 'removed' } as never) : call(name, args),
   );
   openDialog({ kind: 'uninstall', host: ATLAS });
-  await screen.findByText(/^web is lost with the host/);
+  await screen.findByText(/^web will be lost with the host/);
   await user.click(screen.getByRole('checkbox'));
   await press('Uninstall');
   setReplica(false);
@@ -124,7 +124,7 @@ it('names the losses of a drain beforehand, and stays quiet if it costs no more'
   const { platform, press, setReplica, setDrain } = await openPool();
   platform.backupTargetHost = BOREA_AGENT;
   openDialog({ kind: 'enter_maintenance', host: ATLAS });
-  expect(await screen.findByText('web is no longer backed up.')).toBeVisible();
+  expect(await screen.findByText('web will no longer be backed up.')).toBeVisible();
   await press('Enter maintenance');
   setDrain('done');
 

@@ -3,6 +3,7 @@ import { describeLoss } from '../domain/protection';
 import { useI18n } from '../i18n/useI18n';
 import { Notice } from '../primitives/Panel';
 import type { ProtectionPreview } from '../session/useProtectionPreview';
+import styles from './ProtectionLosses.module.css';
 
 /** Names what a change takes from each instance. Renders nothing if it takes nothing. */
 export function ProtectionLosses({ losses }: { losses: readonly ProtectionLoss[] }) {
@@ -12,9 +13,11 @@ export function ProtectionLosses({ losses }: { losses: readonly ProtectionLoss[]
   return (
     <Notice tone="warn">
       <b>{i18n.t('protection.losses')}</b>
-      {losses.map((loss) => (
-        <p key={`${loss.id} ${loss.safeguard}`}>{describeLoss(loss, i18n)}</p>
-      ))}
+      <ul className={styles.losses}>
+        {losses.map((loss) => (
+          <li key={`${loss.id} ${loss.safeguard}`}>{describeLoss(loss, i18n)}</li>
+        ))}
+      </ul>
     </Notice>
   );
 }

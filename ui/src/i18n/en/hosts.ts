@@ -46,8 +46,9 @@ export const hosts = {
   'host.remove.returns.remedy': 'If that happens, add the host again and stop the duplicate instances.',
   'host.remove.instances_one': '{{names}} remains on the host unchanged but is no longer shown. Add the host again to see it.',
   'host.remove.instances_other': '{{names}} remain on the host unchanged but are no longer shown. Add the host again to see them.',
-  'host.remove.replicated_one': '1 instance can fail over to its replica on another host. Do that first: failover is not offered after removal.',
-  'host.remove.replicated_other': '{{count}} instances can fail over to their replicas on other hosts. Do that first: failover is not offered after removal.',
+  'host.remove.replicated_one': '1 instance can fail over to its replica on another host. Do that first, or it stays down until you recover it.',
+  'host.remove.replicated_other':
+    '{{count}} instances can fail over to their replicas on other hosts. Do that first, or they stay down until you recover them.',
   'host.remove.needed': 'Automatic failover stops until another host replaces this one: {{count}} hosts cannot keep quorum through a failure.',
   'host.remove.yes': 'Remove host',
   'host.remove.busy': 'Removing the host.',
