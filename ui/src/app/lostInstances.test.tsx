@@ -35,6 +35,25 @@ it('lists lost instances until each is recovered or given up', async () => {
   expect(platform.commands.filter(({ name }) => name === 'give_up_instance')).toMatchObject([{ args: { id: 'lost-photos' } }]);
 });
 
+it('does not promise a restore when an instance without a backup is given up', async () => {
+  const { user, ...app } = openScene('lost_instances');
+  session = app.session;
+  act(() => session.view.getState().navigate({ page: 'backups' }));
+  const [, ledger] = await screen.findAllByRole('button', { name: 'Give up…' });
+  await user.click(ledger ?? document.body);
+
+  const dialog = await screen.findByRole('dialog', { name: 'Give up ledger?' });
+  expect(dialog).toHaveTextContent(/you cannot restore it later\.Its newest data is in the replica on kvm-01/);
+  expect(dialog).not.toHaveTextContent('you can still restore it');
+});
+
+it('says so if the lost instances cannot be listed', async () => {
+  const refusal = { code: 'internal', message: 'timed out', details: {} } as const;
+  session = openScene('lost_instances', { refuse: ({ name }) => (name === 'list_lost_instances' ? refusal : undefined) }).session;
+  act(() => session.view.getState().navigate({ page: 'backups' }));
+  expect(await screen.findByRole('region', { name: 'Lost instances' })).toHaveTextContent('The list could not be read');
+});
+
 it('reports lost instances as a problem of the pool, not of the host that reports them', async () => {
   const { user, ...app } = openScene('lost_instances');
   session = app.session;

@@ -1,8 +1,9 @@
 import { expect, it } from 'vitest';
 
+import { listLostInstances } from '../platform/testing/protection';
 import { buildPool, fixtureId } from '../platform/testing/scenes';
 import { poolFromSnapshot } from './pool';
-import { chooseInformedHost, listDeselected, listVerifyingHosts } from './protection';
+import { chooseInformedHost, findNewestCopy, listDeselected, listVerifyingHosts } from './protection';
 
 const peers = [{ machine: fixtureId(70), name: 'other', state: 'up' as const }];
 const [LAPTOP, ATLAS, BOREA] = [fixtureId(1), fixtureId(2), fixtureId(3)];
@@ -47,4 +48,11 @@ it('counts the backups of an instance that a job no longer selects as given up',
     { id: db, safeguard: 'scheduled_backups' },
     { id: db, safeguard: 'offsite_copy' },
   ]);
+});
+
+it('finds whether the backup or the replica of a lost instance is newer', () => {
+  const lost = listLostInstances(buildPool([{ number: 2, name: 'atlas', gib: 8, problems: [{ kind: 'instances_lost', instances: ['photos'] }] }], []));
+  const newestWithReplicaFrom = (time: string) => lost.map((instance) => findNewestCopy({ ...instance, replica: { host: instance.host, taken_at: time } }));
+  expect(newestWithReplicaFrom('2026-03-01T00:00:00Z')).toEqual(['backup']);
+  expect(newestWithReplicaFrom('2026-03-03T00:00:00Z')).toEqual(['replica']);
 });

@@ -76,10 +76,18 @@ export function describeNewerBackup(takenAt: string | undefined, i18n: Words): s
   return takenAt === undefined ? undefined : i18n.t('protection.newer_backup', { time: formatTime(takenAt, i18n) });
 }
 
-export function describeLostInstance({ host, last_backup: backup, replica }: LostInstance, i18n: Words): string {
+/** Returns what has the newest data of a lost instance, if anything has. */
+export function findNewestCopy({ last_backup: backup, replica }: LostInstance): 'backup' | 'replica' | undefined {
+  if (!replica) return backup ? 'backup' : undefined;
+  return backup && Date.parse(backup.taken_at) > Date.parse(replica.taken_at) ? 'backup' : 'replica';
+}
+
+export function describeLostInstance(instance: LostInstance, i18n: Words): string {
+  const { host, last_backup: backup, replica } = instance;
   return i18n.join(
     i18n.t('lost.host', { host: host.name }),
     backup ? i18n.t('lost.backup', { time: formatTime(backup.taken_at, i18n) }) : i18n.t('lost.backup.none'),
     replica ? i18n.t('lost.replica', { host: replica.host.name, time: formatTime(replica.taken_at, i18n) }) : undefined,
+    replica && findNewestCopy(instance) === 'backup' ? i18n.t('lost.backup.newer') : undefined,
   );
 }

@@ -9,11 +9,12 @@ import type {
   BackupJob,
   BackupLocation,
   Firewall,
-  InstanceAction,
-  NamedProject,
-  InstanceRequest,
   HostAddress,
   HostOutcome,
+  InstanceAction,
+  InstanceRequest,
+  LostInstance,
+  NamedProject,
   OffsiteCopy,
   PoolSummary,
   PowerAction,
@@ -22,8 +23,8 @@ import type {
   SavedUser,
   StackTemplate,
   Template,
-  User,
   UpsSettings,
+  User,
 } from '../api/generated/contract';
 import type { FirewallSubject } from '../domain/firewall';
 import type { AddablePart, HardwareTarget } from '../domain/hardware';
@@ -156,7 +157,7 @@ export type OpenDialog =
   | { readonly kind: 'backup_expiry'; readonly hosts: readonly string[]; readonly expiry: BackupExpiry; readonly unconfirmed: number }
   | { readonly kind: 'delete_restore_point'; readonly host: string; readonly point: RestorePoint }
   /** Count a lost instance as deleted. `host` accepts the change. */
-  | { readonly kind: 'give_up_instance'; readonly host: string; readonly id: string; readonly name: string }
+  | { readonly kind: 'give_up_instance'; readonly host: string; readonly instance: LostInstance }
   /** Show the runs of a backup job. */
   | { readonly kind: 'backup_runs'; readonly job: string; readonly name: string }
   /** Schedule the restore tests of a backup job. */

@@ -376,8 +376,11 @@ export const VIEWS: Readonly<Record<string, View>> = {
   },
   'give up an instance': {
     scene: 'lost_instances',
-    open: ({ session }) =>
-      showDialog(session, { kind: 'give_up_instance', host: session.pool.getState().pool.order[0] ?? '', id: 'lost-photos', name: 'photos' }),
+    open: async ({ session }) => {
+      const host = session.pool.getState().pool.order[0] ?? '';
+      const [instance] = await session.platform.call('list_lost_instances', { host });
+      if (instance) await showDialog(session, { kind: 'give_up_instance', host, instance });
+    },
   },
   'backup jobs': { scene: 'office', open: ({ session }) => showBackupJob(session) },
   'new backup job': {

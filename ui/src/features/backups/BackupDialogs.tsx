@@ -57,7 +57,7 @@ export function BackupDialogs({ dialog }: { dialog: BackupDialog }) {
     case 'delete_restore_point':
       return <DeleteRestorePointDialog hostId={dialog.host} point={dialog.point} />;
     case 'give_up_instance':
-      return <GiveUpDialog hostId={dialog.host} id={dialog.id} name={dialog.name} />;
+      return <GiveUpDialog hostId={dialog.host} instance={dialog.instance} />;
     case 'backup_runs':
       return <RunHistoryDialog key={dialog.job} jobId={dialog.job} name={dialog.name} />;
     case 'backup_settings':

@@ -2,16 +2,18 @@
 
 import { useEffect } from 'react';
 
-import type { LostInstance, SurvivingReplica } from '../../api/generated/contract';
+import type { LostInstance } from '../../api/generated/contract';
 import { chooseRestoreHost } from '../../domain/backups';
 import { formatNameList } from '../../domain/displayNames';
+import { formatError } from '../../domain/errors';
+import { listLostInstanceNames } from '../../domain/health';
 import { listNetworkHosts } from '../../domain/hostReplacement';
-import { chooseInformedHost, describeLostInstance } from '../../domain/protection';
+import { chooseInformedHost, describeLostInstance, findNewestCopy } from '../../domain/protection';
 import { useI18n } from '../../i18n/useI18n';
 import { Button } from '../../primitives/Button';
 import { FormDialog } from '../../primitives/FormDialog';
 import { Card, Item, Items } from '../../primitives/Page';
-import { Notice } from '../../primitives/Panel';
+import { Notice, Stack } from '../../primitives/Panel';
 import { useSession } from '../../session';
 import { useDialogSubmit } from '../../session/useDialogSubmit';
 import { useQuery } from '../../session/useQuery';
@@ -23,7 +25,7 @@ const POLL_INTERVAL_MS = 10_000;
 function useLostInstances() {
   const session = useSession();
   const hostId = session.pool((state) => chooseInformedHost(state.pool)?.id);
-  const { data: lost = [], reload } = useQuery('list_lost_instances', hostId === undefined ? undefined : { host: hostId }, POLL_INTERVAL_MS);
+  const { data: lost = [], error, reload } = useQuery('list_lost_instances', hostId === undefined ? undefined : { host: hostId }, POLL_INTERVAL_MS);
 
   // A dialog may have given one up.
   useEffect(
@@ -34,7 +36,7 @@ function useLostInstances() {
     [session, reload],
   );
 
-  return { hostId, lost, reload };
+  return { hostId, lost, error, reload };
 }
 
 /** Names the lost instances above a list that lacks them. */
@@ -58,12 +60,20 @@ export function LostInstancesNotice() {
 
 export function LostInstancesCard() {
   const i18n = useI18n();
-  const { hostId, lost, reload } = useLostInstances();
-  if (hostId === undefined || lost.length === 0) return null;
+  const { hostId, lost, error, reload } = useLostInstances();
+  // The pool's alert leads here, so the card must not be absent only because its list cannot be read.
+  const isReported = useSession().pool(({ pool }) => listLostInstanceNames(pool.hosts.values()).length > 0);
+  const listError = isReported ? error : undefined;
+  if (hostId === undefined || (lost.length === 0 && !listError)) return null;
 
   return (
     <Card title={i18n.t('lost.title')} hint={i18n.t('lost.hint')}>
       <Items>
+        {listError && (
+          <Item icon="warning" tone="warn" title={i18n.t('lost.unreadable')}>
+            {formatError(listError, i18n)}
+          </Item>
+        )}
         {lost.map((instance) => (
           <LostInstanceItem key={instance.id} instance={instance} hostId={hostId} onChange={reload} />
         ))}
@@ -77,19 +87,40 @@ function LostInstanceItem({ instance, hostId, onChange }: { instance: LostInstan
   const i18n = useI18n();
   const { id, name, last_backup: backup, replica } = instance;
   const { openDialog } = session.view.getState();
+  const replicaHostId = session.pool(({ pool }) => listNetworkHosts(pool).find(({ host }) => replica !== null && host?.id === replica.host.id)?.id);
+  const { run, isBusy, error } = useRequest();
 
   const restore = () => {
     // A host does not restore over its replica.
-    const candidates = listNetworkHosts(session.pool.getState().pool).filter(({ host }) => host?.id !== replica?.host.id);
+    const candidates = listNetworkHosts(session.pool.getState().pool).filter((candidate) => candidate.id !== replicaHostId && !candidate.host?.witness);
     openDialog({ kind: 'restore', host: chooseRestoreHost(candidates)?.id ?? hostId, instance: id, fromOtherHost: true });
   };
+  const startReplica = async (host: string, hostName: string) => {
+    await session.platform.call('promote_replica', { host, id, request: { start: true, force: false } });
+    session.toasts.getState().show({ kind: 'said', message: { key: 'lost.fail_over.done', values: { name, host: hostName } } });
+    onChange();
+  };
+
+  const newest = findNewestCopy(instance);
+  const offlineReason = replica && replicaHostId === undefined ? i18n.t('lost.fail_over.offline', { host: replica.host.name }) : undefined;
   const actions = (
     <>
-      <Button small disabledReason={backup ? undefined : i18n.t('lost.backup.none')} onClick={restore}>
+      <Button small kind={newest === 'backup' ? 'primary' : 'plain'} disabledReason={backup ? undefined : i18n.t('lost.backup.none')} onClick={restore}>
         {i18n.t('backups.restore')}
       </Button>
-      {replica && <StartReplicaButton id={id} replica={replica} onStart={onChange} />}
-      <Button small onClick={() => openDialog({ kind: 'give_up_instance', host: hostId, id, name })}>
+      {replica && (
+        <Button
+          small
+          kind={newest === 'replica' ? 'primary' : 'plain'}
+          disabledReason={isBusy ? i18n.t('dialog.working') : offlineReason}
+          onClick={() => {
+            if (replicaHostId !== undefined) run(() => startReplica(replicaHostId, replica.host.name));
+          }}
+        >
+          {i18n.t('lost.fail_over')}
+        </Button>
+      )}
+      <Button small onClick={() => openDialog({ kind: 'give_up_instance', host: hostId, instance })}>
         {i18n.t('lost.give_up')}
       </Button>
     </>
@@ -97,34 +128,17 @@ function LostInstanceItem({ instance, hostId, onChange }: { instance: LostInstan
 
   return (
     <Item icon="error" tone="no" title={name} actions={actions}>
-      {describeLostInstance(instance, i18n)}
+      <Stack>
+        <p>{describeLostInstance(instance, i18n)}</p>
+        <ErrorNotice error={error} />
+      </Stack>
     </Item>
   );
 }
 
-function StartReplicaButton({ id, replica, onStart }: { id: string; replica: SurvivingReplica; onStart: () => void }) {
-  const session = useSession();
-  const i18n = useI18n();
-  const hostId = session.pool((state) => listNetworkHosts(state.pool).find(({ host }) => host?.id === replica.host.id)?.id);
-  const { run, isBusy, error } = useRequest();
-
-  const offline = hostId === undefined ? i18n.t('lost.fail_over.offline', { host: replica.host.name }) : undefined;
-  const start = () => {
-    if (hostId !== undefined) run(() => session.platform.call('promote_replica', { host: hostId, id, request: { start: true, force: false } }).then(onStart));
-  };
-
-  return (
-    <>
-      <Button small disabledReason={isBusy ? i18n.t('dialog.working') : offline} onClick={start}>
-        {i18n.t('lost.fail_over')}
-      </Button>
-      <ErrorNotice error={error} />
-    </>
-  );
-}
-
 /** Asks before a lost instance counts as deleted. */
-export function GiveUpDialog({ hostId, id, name }: { hostId: string; id: string; name: string }) {
+export function GiveUpDialog({ hostId, instance }: { hostId: string; instance: LostInstance }) {
+  const { id, name, last_backup: backup, replica } = instance;
   const session = useSession();
   const i18n = useI18n();
   const { isBusy, close, submit } = useDialogSubmit();
@@ -142,7 +156,8 @@ export function GiveUpDialog({ hostId, id, name }: { hostId: string; id: string;
         if (!isBusy) void submit(session.platform.call('give_up_instance', { host: hostId, id }));
       }}
     >
-      <p>{i18n.t('lost.give_up.effect')}</p>
+      {backup ? <p>{i18n.t('lost.give_up.effect')}</p> : <Notice tone="warn">{i18n.t('lost.give_up.no_backup')}</Notice>}
+      {replica && findNewestCopy(instance) === 'replica' && <Notice tone="warn">{i18n.t('lost.give_up.replica', { host: replica.host.name })}</Notice>}
     </FormDialog>
   );
 }
