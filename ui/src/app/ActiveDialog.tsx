@@ -174,6 +174,7 @@ export function ActiveDialog() {
     case 'backup_settings':
     case 'restore':
     case 'pool_restore':
+    case 'pool_restore_problems':
     case 'restore_test_schedule':
     case 'replace_recovery_key':
     case 'recovery_key':

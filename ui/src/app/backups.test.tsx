@@ -357,6 +357,40 @@ it('shows the plan for a pool, and restores the instances that the user chooses'
   expect(actionsSent(platform).map(({ action }) => action)).toEqual([{ kind: 'restore_pool', request }]);
 });
 
+it('plans the restore of a pool again after a failure, without asking for the key again', async () => {
+  let attempts = 0;
+  const { user } = await openPoolPlan({
+    refuse: ({ name }) => (name === 'preview_pool_restore' && ++attempts === 1 ? { code: 'internal', message: 'timed out', details: {} } : undefined),
+  });
+  await user.click(await screen.findByRole('button', { name: 'Recalculate' }));
+  expect(await screen.findByText('Instances (2 of 3 selected)')).toBeVisible();
+  expect(screen.getByRole('button', { name: 'Restore pool' })).toHaveAttribute('aria-disabled', 'false');
+});
+
+it('does not start a restore of the pool that includes nothing', async () => {
+  const { user, platform } = await openPoolPlan();
+  await user.selectOptions(await screen.findByLabelText('What to restore'), 'Only the instances');
+  await user.click(screen.getByRole('checkbox', { name: /^files/ }));
+  await user.click(screen.getByRole('checkbox', { name: /^wiki/ }));
+  await screen.findByText('Instances (0 of 3 selected)');
+  await user.click(screen.getByRole('button', { name: 'Restore pool' }));
+  expect(actionsSent(platform)).toEqual([]);
+  expect(screen.queryByText(/would be duplicated/)).toBeNull();
+});
+
+it('lists what a restore of the pool left out, even if its form was closed meanwhile', async () => {
+  const { user, platform } = await openPoolPlan();
+  await screen.findByText('Instances (2 of 3 selected)');
+  const restored = { instances: 2, templates: 0, problems: [{ code: 'internal', message: 'cannot restore the storages', details: {} }] };
+  let finish: (result: never) => void = () => undefined;
+  vi.spyOn(platform, 'call').mockImplementationOnce(() => new Promise((resolve) => (finish = resolve)));
+  await user.click(screen.getByRole('button', { name: 'Restore pool' }));
+  await user.click(screen.getByRole('button', { name: 'Cancel' }));
+
+  finish({ restored } as never);
+  expect(await screen.findByText('The restore has started, except for the following.')).toBeVisible();
+});
+
 it('warns before an older agent restores a pool without a plan', async () => {
   const { user, platform } = await openPoolPlan({
     refuse: ({ name }) => (name === 'preview_pool_restore' ? { code: 'no_such_endpoint', message: 'no such endpoint', details: {} } : undefined),

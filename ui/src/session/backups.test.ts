@@ -23,6 +23,24 @@ it('shows one toast when the host finishes the restore', async () => {
   expect(toasts.getState().toasts).toMatchObject([{ body: { message: { key: 'backups.restore.done.named', values: { name: 'web' } } } }]);
 });
 
+it('reports the restore of a pool as complete once, when its last host has finished', async () => {
+  vi.useFakeTimers();
+  const busy = new Set(['borea']);
+  const call = vi
+    .fn()
+    .mockImplementation((_: string, { machine }: { machine: string }) =>
+      Promise.resolve({ backups: { instances: [], work: { is_restore: busy.has(machine) } } }),
+    );
+  const toasts = createToastStore();
+  createRestoreTracker({ call }, toasts).trackPool(['atlas', 'borea']);
+  await vi.advanceTimersByTimeAsync(10_000);
+  expect(toasts.getState().toasts).toEqual([]);
+
+  busy.clear();
+  await vi.advanceTimersByTimeAsync(10_000);
+  expect(toasts.getState().toasts).toMatchObject([{ body: { message: { key: 'backups.restore.done' } } }]);
+});
+
 it('does not report a failed restore as successful', () => {
   expect(describeRestoreOutcome(restore, { instances: [], problem: failure('').problem }).key).toBe('backups.restore.failed');
   expect(describeRestoreOutcome(restore, { instances: [], failed: [failure('web')] }).key).toBe('backups.restore.failed.named');

@@ -50,6 +50,8 @@ export interface Restore {
 /** Polls running restores until they finish. */
 export interface RestoreTracker {
   readonly track: (restore: Restore) => void;
+  /** Follows a restore that several hosts share. It is complete only when all of them have finished. */
+  readonly trackPool: (hosts: readonly string[]) => void;
   readonly dispose: () => void;
 }
 
@@ -68,16 +70,38 @@ export function describeRestoreOutcome({ name }: Restore, status: BackupStatus):
 /** Creates a tracker that shows each restore's outcome in a toast, even if its dialog was closed long before. */
 export function createRestoreTracker(platform: Pick<Platform, 'call'>, toasts: ToastStore): RestoreTracker {
   let isActive = true;
-  const schedulePoll = (restore: Restore, failedPolls: number) => void setTimeout(() => void poll(restore, failedPolls), POLL_INTERVAL_MS);
-  const poll = async (restore: Restore, failedPolls: number) => {
-    if (!isActive || failedPolls === FAILED_POLLS_MAX) return;
-    const result = await platform.call('host_backups', { machine: restore.host, action: { kind: 'look' } }).catch(() => undefined);
-    if (!result?.backups) schedulePoll(restore, failedPolls + 1);
-    else if (result.backups.work?.is_restore) schedulePoll(restore, 0);
-    else toasts.getState().show({ kind: 'said', message: describeRestoreOutcome(restore, result.backups) }, { durationMs: TOAST_DURATION_MS });
+
+  /** Resolves to undefined if the host stops answering, or the session ends. */
+  const awaitOutcome = async (restore: Restore): Promise<Message | undefined> => {
+    let failedPolls = 0;
+    while (failedPolls < FAILED_POLLS_MAX) {
+      await new Promise((resolve) => setTimeout(resolve, POLL_INTERVAL_MS));
+      if (!isActive) return undefined;
+
+      const result = await platform.call('host_backups', { machine: restore.host, action: { kind: 'look' } }).catch(() => undefined);
+      if (result?.backups && !result.backups.work?.is_restore) return describeRestoreOutcome(restore, result.backups);
+      failedPolls = result?.backups ? 0 : failedPolls + 1;
+    }
+    return undefined;
   };
+  const show = (message: Message | undefined) => {
+    if (message) toasts.getState().show({ kind: 'said', message }, { durationMs: TOAST_DURATION_MS });
+  };
+
+  const followPool = async (hosts: readonly string[]) => {
+    const followHost = async (host: string) => {
+      const outcome = await awaitOutcome({ host, name: undefined });
+      const isComplete = outcome?.key === 'backups.restore.done';
+      if (!isComplete) show(outcome);
+      return isComplete;
+    };
+    const results = await Promise.all(hosts.map(followHost));
+    if (results.length > 0 && results.every(Boolean)) show({ key: 'backups.restore.done' });
+  };
+
   return {
-    track: (restore) => schedulePoll(restore, 0),
+    track: (restore) => void awaitOutcome(restore).then(show),
+    trackPool: (hosts) => void followPool(hosts),
     dispose: () => {
       isActive = false;
     },

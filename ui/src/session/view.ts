@@ -170,6 +170,8 @@ export type OpenDialog =
    */
   | { readonly kind: 'restore'; readonly host: string; readonly instance?: string; readonly point?: string; readonly fromOtherHost?: true }
   | { readonly kind: 'pool_restore'; readonly host: string; readonly place: BackupLocation }
+  /** List what a restore of the pool has left out. */
+  | { readonly kind: 'pool_restore_problems'; readonly problems: readonly ApiError[] }
   /** Replace the recovery key on all hosts with one that `host` generates. */
   | { readonly kind: 'replace_recovery_key'; readonly host: string }
   /** Show a new backup recovery key, and any error that may have kept a host from accepting it. */

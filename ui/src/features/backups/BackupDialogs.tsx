@@ -5,7 +5,7 @@ import { BackupFilesDialog } from './files/BackupFilesDialog';
 import { JobDialog } from './JobDialog';
 import { GiveUpDialog } from './LostInstances';
 import { OffsiteCopyDialog } from './OffsiteCopyDialog';
-import { PoolRestoreDialog } from './PoolRestoreDialog';
+import { PoolRestoreDialog, PoolRestoreProblemsDialog } from './PoolRestoreDialog';
 import { RecoveryKeyDialog } from './RecoveryKeyDialog';
 import { DeleteRemoteTargetDialog, RemoteTargetDialog } from './RemoteTargetDialog';
 import { ReplaceKeyDialog } from './ReplaceKeyDialog';
@@ -31,6 +31,7 @@ type BackupDialog = Extract<
       | 'backup_settings'
       | 'restore'
       | 'pool_restore'
+      | 'pool_restore_problems'
       | 'restore_test_schedule'
       | 'replace_recovery_key'
       | 'recovery_key';
@@ -66,6 +67,8 @@ export function BackupDialogs({ dialog }: { dialog: BackupDialog }) {
       return <RestoreDialog request={dialog} />;
     case 'pool_restore':
       return <PoolRestoreDialog hostId={dialog.host} place={dialog.place} />;
+    case 'pool_restore_problems':
+      return <PoolRestoreProblemsDialog problems={dialog.problems} />;
     case 'restore_test_schedule':
       return <RestoreTestScheduleDialog key={dialog.job.id} job={dialog.job} />;
     case 'replace_recovery_key':

@@ -2,14 +2,23 @@
 
 import { useState } from 'react';
 
-import type { ApiError, BackupLocation, PlannedRestore, PoolRestorePlan, PoolRestoreRequest, PoolRestoreScope } from '../../api/generated/contract';
+import type {
+  ApiError,
+  BackupLocation,
+  PlannedRestore,
+  PoolRestorePlan,
+  PoolRestoreRequest,
+  PoolRestoreScope,
+  PoolRestoreWarningKind,
+} from '../../api/generated/contract';
 import { formatError } from '../../domain/errors';
 import { formatDateTime, formatList } from '../../domain/format';
 import { useI18n } from '../../i18n/useI18n';
+import { Button } from '../../primitives/Button';
 import { Dialog } from '../../primitives/Dialog';
 import { Checkbox, Select } from '../../primitives/Field';
 import { FormDialog } from '../../primitives/FormDialog';
-import { Notice, Section, Stack } from '../../primitives/Panel';
+import { Actions, Notice, Section, Stack } from '../../primitives/Panel';
 import { Progress } from '../../primitives/Progress';
 import { useSession } from '../../session';
 import { useCloseDialog } from '../../session/useCloseDialog';
@@ -18,6 +27,8 @@ import { ErrorNotice } from './ErrorNotice';
 import { useBackupAction } from './useBackupAction';
 
 const SCOPES: readonly PoolRestoreScope[] = ['everything', 'settings', 'instances'];
+/** The warnings that another attempt may resolve, if need be after the user has mounted a folder or updated an agent. */
+const RETRYABLE_WARNINGS: readonly PoolRestoreWarningKind[] = ['needs_unknown', 'missing_repositories', 'unusable_hosts'];
 
 /** The host `hostId` reads the backups at `place`, and coordinates the restore. */
 export function PoolRestoreDialog({ hostId, place }: { hostId: string; place: BackupLocation }) {
@@ -26,49 +37,58 @@ export function PoolRestoreDialog({ hostId, place }: { hostId: string; place: Ba
   const close = useCloseDialog();
   const { run, isBusy, error: startError } = useBackupAction(hostId, 'inline');
   const [request, setRequest] = useState<PoolRestoreRequest>({ place, include: [], exclude: [] });
-  const [problems, setProblems] = useState<readonly ApiError[]>([]);
 
   // The previous plan stays on the screen while the host revises it, but cannot be started.
-  const { data: plan, error } = useQuery('preview_pool_restore', { host: hostId, request });
+  const { data: plan, error, reload } = useQuery('preview_pool_restore', { host: hostId, request });
   const [previousPlan, setPreviousPlan] = useState<PoolRestorePlan | undefined>(undefined);
   const shown = plan ?? previousPlan;
   const isOlderAgent = error?.code === 'no_such_endpoint';
+  const placed = plan?.instances.filter(({ host }) => host !== null) ?? [];
+
+  const response = error ?? plan;
+  const [discarded, setDiscarded] = useState<typeof response>(undefined);
+  const isPlanning = response === undefined || response === discarded;
+  const planAgain = () => {
+    setDiscarded(response);
+    reload();
+  };
 
   const revise = (change: Partial<PoolRestoreRequest>) => {
     setPreviousPlan(shown);
     setRequest({ ...request, ...change });
   };
-  const choose = (id: string, isChosen: boolean) => {
+  const isChosen = ({ id, is_selected: isSelected }: PlannedRestore) => request.include.includes(id) || (isSelected && !request.exclude.includes(id));
+  const choose = (id: string, isIncluded: boolean) => {
     const include = request.include.filter((other) => other !== id);
     const exclude = request.exclude.filter((other) => other !== id);
-    revise(isChosen ? { include: [...include, id], exclude } : { include, exclude: [...exclude, id] });
+    revise(isIncluded ? { include: [...include, id], exclude } : { include, exclude: [...exclude, id] });
   };
 
   const start = async () => {
     const result = await run(plan ? { kind: 'restore_pool', request: { ...request, scope: plan.scope } } : { kind: 'restore_all', place });
     if (!result) return;
 
-    for (const { id, host } of session.pool.getState().pool.hosts.values()) {
-      const hasRestores = plan ? plan.instances.some((entry) => entry.host !== null && entry.host.id === host?.id) : id === hostId;
-      if (hasRestores) session.restores.track({ host: id, name: undefined });
-    }
-    if (result.restored?.problems?.length) setProblems(result.restored.problems);
+    const hosts = [...session.pool.getState().pool.hosts.values()];
+    const restoring = hosts.filter(({ id, host }) => (plan ? placed.some((entry) => entry.host?.id === host?.id) : id === hostId));
+    session.restores.trackPool(restoring.map(({ id }) => id));
+
+    // The problems get their own dialog, so that they are shown even if the user has left the form meanwhile.
+    const problems = result.restored?.problems ?? [];
+    if (problems.length > 0) session.view.getState().openDialog({ kind: 'pool_restore_problems', problems });
     else close();
   };
 
-  if (problems.length > 0) {
-    return (
-      <Dialog title={i18n.t('pool_restore.title')} subtitle={i18n.t('pool_restore.incomplete')} closeLabel={i18n.t('dialog.close')} onClose={close}>
-        <Stack>
-          {problems.map((problem) => (
-            <ErrorNotice key={problem.message} error={problem} />
-          ))}
-        </Stack>
-      </Dialog>
-    );
-  }
+  const findDisabledReason = () => {
+    if (isBusy) return i18n.t('backups.busy');
+    if (isOlderAgent) return undefined;
+    if (!plan || error || isPlanning) return i18n.t('pool_restore.no_plan');
+    return placed.length + plan.settings.length === 0 ? i18n.t('pool_restore.nothing') : undefined;
+  };
+  const disabledReason = findDisabledReason();
 
-  const disabledReason = isBusy ? i18n.t('backups.busy') : plan || isOlderAgent ? undefined : i18n.t('pool_restore.no_plan');
+  const mayDuplicate = isOlderAgent || placed.length > 0;
+  // Closing the dialog to try again would cost the user the recovery key that they have typed.
+  const offersReplanning = !isOlderAgent && (error !== undefined || plan?.warnings.some(({ kind }) => RETRYABLE_WARNINGS.includes(kind)) === true);
   return (
     <FormDialog
       title={i18n.t('pool_restore.title')}
@@ -82,12 +102,19 @@ export function PoolRestoreDialog({ hostId, place }: { hostId: string; place: Ba
       submit={{ label: i18n.t('pool_restore.submit'), icon: 'rewind', disabledReason }}
       note={
         <>
-          {isBusy || !(plan ?? error) ? (
+          {isBusy || isPlanning ? (
             <Progress text={i18n.t('backups.restore.opening')} percent={null} />
           ) : (
-            <Notice tone="warn">{i18n.t('backups.restore.all.twice')}</Notice>
+            mayDuplicate && <Notice tone="warn">{i18n.t('backups.restore.all.twice')}</Notice>
           )}
-          <ErrorNotice error={startError ?? (isOlderAgent ? undefined : error)} />
+          <ErrorNotice error={startError ?? (isOlderAgent || isPlanning ? undefined : error)} />
+          {offersReplanning && !isPlanning && !isBusy && (
+            <Actions>
+              <Button small icon="again" onClick={planAgain}>
+                {i18n.t('plan.again')}
+              </Button>
+            </Actions>
+          )}
         </>
       }
       onClose={close}
@@ -111,21 +138,31 @@ export function PoolRestoreDialog({ hostId, place }: { hostId: string; place: Ba
             </Notice>
           ))}
           <RestoredSettings plan={shown} />
-          <Section title={i18n.t('pool_restore.instances')}>
+          <Section title={i18n.t('pool_restore.instances', { selected: shown.instances.filter(isChosen).length, total: shown.instances.length })}>
             <Stack>
+              {shown.scope === 'settings' && <p>{i18n.t('pool_restore.instances.later')}</p>}
               {shown.instances.map((entry) => (
-                <InstanceChoice
-                  key={entry.id}
-                  entry={entry}
-                  isChosen={request.include.includes(entry.id) || (entry.is_selected && !request.exclude.includes(entry.id))}
-                  onChoose={(isChosen) => choose(entry.id, isChosen)}
-                />
+                <InstanceChoice key={entry.id} entry={entry} isChosen={isChosen(entry)} onChoose={(isIncluded) => choose(entry.id, isIncluded)} />
               ))}
             </Stack>
           </Section>
         </>
       )}
     </FormDialog>
+  );
+}
+
+export function PoolRestoreProblemsDialog({ problems }: { problems: readonly ApiError[] }) {
+  const i18n = useI18n();
+  const close = useCloseDialog();
+  return (
+    <Dialog title={i18n.t('pool_restore.title')} subtitle={i18n.t('pool_restore.incomplete')} closeLabel={i18n.t('dialog.close')} onClose={close}>
+      <Stack>
+        {problems.map((problem) => (
+          <ErrorNotice key={problem.message} error={problem} />
+        ))}
+      </Stack>
+    </Dialog>
   );
 }
 

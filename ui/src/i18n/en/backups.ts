@@ -85,7 +85,7 @@ export const backups = {
   'backups.restore.host': 'Backups of any host, stored on {{host}}',
   'backups.restore.all': 'All instances and pool configuration',
   'backups.restore.all.hint':
-    'For disaster recovery after losing the hosts. Restores each instance from its latest backup with its original identity, along with the pool’s IP addresses and your templates.',
+    'For disaster recovery after losing the hosts. Restores the pool’s settings, and its instances from their latest backups. You see the plan first.',
   'backups.restore.all.twice': 'Instances that still run on another host would be duplicated.',
   'backups.restored_one': 'Restoring 1 instance.',
   'backups.restored_other': 'Restoring {{count}} instances.',

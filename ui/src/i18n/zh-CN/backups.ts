@@ -84,7 +84,7 @@ export const backups: InWords<typeof english> = {
   'backups.restore.held': '存储在此主机上的其他主机的备份',
   'backups.restore.host': '存储在 {{host}} 上的任意主机的备份',
   'backups.restore.all': '全部实例和资源池配置',
-  'backups.restore.all.hint': '用于主机损毁后的灾难恢复。各实例将从最新备份还原并保留原有标识，资源池的 IP 地址和您的模板也将一并还原。',
+  'backups.restore.all.hint': '用于主机损毁后的灾难恢复。将还原资源池的设置，并从最新备份还原各实例。开始前会先显示计划。',
   'backups.restore.all.twice': '仍在其他主机上运行的实例将出现重复。',
   'backups.restored_one': '正在还原 {{count}} 个实例。',
   'backups.restored_other': '正在还原 {{count}} 个实例。',
