@@ -223,31 +223,39 @@ async fn update_member(app: &App, id: Uuid, update: impl FnOnce(&mut PoolMember)
 
 /// Records on another member that a host has left the pool. If another desktop app still manages the host,
 /// that app adds it again.
-pub(crate) async fn mark_departed(app: &App, id: Uuid) {
-    let Some(departed) = app.pool().read(|view| view.host(id).cloned()) else {
-        return;
+///
+/// # Errors
+/// Fails if members are connected and none of them records it. The host then still has a member's access.
+pub(crate) async fn mark_departed(app: &App, id: Uuid) -> Result<(), AppError> {
+    let departed = app.pool().read(|view| {
+        let agent = view.host(id)?.info.as_ref()?;
+        Some((agent.id, agent.pool.as_ref()?.id))
+    });
+    let Some((agent, pool)) = departed else {
+        return Ok(());
     };
-    let Some((agent, membership)) = departed
-        .info
-        .as_ref()
-        .and_then(|agent| Some((agent.id, agent.pool.as_ref()?)))
-    else {
-        return;
-    };
-    let others = connected_memberships(app);
-    let mut others = others
-        .iter()
-        .filter(|(id, other)| *id != departed.id && other.id == membership.id);
-    let Some((other, _)) = others.next() else { return };
-    let Ok(client) = app.hosts().client(*other) else {
-        return;
-    };
-    let Ok(config) = client.pool(&RequestContext::generate()).await else {
-        return;
-    };
-    if let Some(changed) = change_member(&config, agent, |member| member.left = true)
-        && let Err(error) = push_cluster_config(app, *other, changed).await
-    {
-        tracing::warn!(host = %departed.name, %error, "cannot record that the host has left the pool");
+
+    // One member is enough, because gossip tells the others.
+    let mut outcome = Ok(());
+    for (member, membership) in connected_memberships(app) {
+        if member == id || membership.id != pool {
+            continue;
+        }
+        outcome = record_departure(app, member, agent).await;
+        if outcome.is_ok() {
+            break;
+        }
+    }
+    outcome
+}
+
+async fn record_departure(app: &App, member: Uuid, departed_agent: Uuid) -> Result<(), AppError> {
+    let client = app.hosts().client(member)?;
+    let config = client.pool(&RequestContext::generate()).await;
+    let config = config.map_err(|err| app.agent_error(member, err))?;
+
+    match change_member(&config, departed_agent, |departed| departed.left = true) {
+        Some(changed) => push_cluster_config(app, member, changed).await.map(drop),
+        None => Ok(()),
     }
 }

@@ -2,6 +2,7 @@
 
 use api::membership::JoiningHost;
 use api::{ClusterConfig, EventBody, Timestamp};
+use millpond::contract::{Command, PoolHost};
 use serde_json::json;
 use uuid::Uuid;
 
@@ -52,4 +53,32 @@ async fn replaced_host_leaves_the_app_instead_of_rejoining_the_pool() {
         .wait_until("the host is gone", |snapshot| snapshot.hosts.len() == 1)
         .await;
     assert_eq!(fixture.agent.state().pool, Some(pool));
+}
+
+#[tokio::test]
+async fn host_stays_listed_until_a_member_has_recorded_its_removal() {
+    let fixture = setup().await;
+    let boreas = fixture.add_boreas().await;
+    let pool = pool_of(10, &[1, 2]);
+    set_pool(&fixture.agent, pool.clone());
+    set_pool(&boreas, pool.clone());
+    let is_member = |host: &PoolHost| host.info.as_ref().is_some_and(|info| info.pool.is_some());
+    let desktop = &fixture.desktop;
+    desktop
+        .wait_until("both hosts are members", |snapshot| {
+            snapshot.hosts.iter().all(is_member)
+        })
+        .await;
+    let host = desktop.connected_host("boreas").await.id;
+
+    fixture.agent.state().pool = None;
+    desktop.call_err(Command::HostRemove { host }).await;
+    assert_eq!(desktop.snapshot().await.hosts.len(), 2);
+
+    fixture.agent.state().pool = Some(pool);
+    desktop
+        .call::<()>(Command::HostRemove { host })
+        .await
+        .expect("host is removed");
+    assert_eq!(desktop.snapshot().await.hosts.len(), 1);
 }

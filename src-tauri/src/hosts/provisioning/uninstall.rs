@@ -80,7 +80,11 @@ pub(crate) async fn uninstall_agent(
     )
     .await?;
     progress.finish(&stderr)?;
-    membership::mark_departed(app, id).await;
+
+    // The agent and its keys are gone, so a stale entry in the pool gives nobody access.
+    if let Err(error) = membership::mark_departed(app, id).await {
+        tracing::warn!(host = %name, %error, "cannot record that the host has left the pool");
+    }
     hosts::remove(app.hosts(), app.history(), id, &name).await?;
     Ok(UninstallOutcome::Uninstalled)
 }
