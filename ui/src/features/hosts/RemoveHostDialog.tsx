@@ -34,7 +34,8 @@ export function RemoveHostDialog({ id }: { id: string }) {
   const hasPeers = listBackupPeers(host).length > 0;
   const hostReturnWarning = i18n.join(
     i18n.t('host.remove.returns'),
-    host.host?.pool_address && i18n.t('host.remove.returns.address'),
+    // An agent that states its revision asks the other hosts before it claims the address.
+    host.host?.pool_address && host.host.api_revision === undefined ? i18n.t('host.remove.returns.address') : undefined,
     i18n.t('host.remove.returns.remedy'),
     hasPeers ? i18n.t('host.remove.returns.cluster_network') : undefined,
   );
