@@ -90,6 +90,13 @@ impl TargetConfig {
     }
 }
 
+/// Where a host writes the pool's backup. A deleted job's targets stay listed until they have learned of the deletion.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+pub struct PoolBackupTargets {
+    pub pool: Uuid,
+    pub targets: Vec<TargetConfig>,
+}
+
 /// The contents of `backups.json`.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct BackupSettings {
@@ -116,6 +123,8 @@ pub struct BackupSettings {
     pub restore_queue: Vec<PendingRestore>,
     #[serde(default)]
     pub integrity: IntegrityState,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub pool_backup: Option<PoolBackupTargets>,
 }
 
 impl BackupSettings {
@@ -140,6 +149,7 @@ impl BackupSettings {
             instances: BTreeMap::new(),
             restore_queue: Vec::new(),
             integrity: IntegrityState::default(),
+            pool_backup: None,
         }
     }
 

@@ -32,8 +32,16 @@ impl BackupManager {
         let started_at = now();
         self.wait_for_repository(&setup.target).await;
         self.ensure_repository_exists(&setup.target).await?;
+
+        // With a repository, the copy is a target of the pool's backup, without which it is not complete.
         let repository = self.open_copy(setup, copy, state.has_repository).await?;
         (self.offsite.states).update(job.id, |state| state.has_repository = true);
+        let config = TargetConfig {
+            destination: copy.target.clone(),
+            ..setup.target_config.clone()
+        };
+        self.pool_writer.flush(config).await?;
+
         repository.unlock().await?;
         let originals = self.backups_to_keep_offsite(&setup.repository, job).await?;
         let missing = selection::missing(originals, repository.stored_backups().await?);
@@ -75,13 +83,8 @@ impl BackupManager {
         if repository.id().await? == setup.repository.id().await? {
             return Err(BackupError::OffsiteIsPrimary);
         }
-        let config = TargetConfig {
-            destination: copy.target.clone(),
-            ..setup.target_config.clone()
-        };
-        self.write_metadata_files(&target, self.recovery_files(&config.recovery_key)?)
+        self.write_metadata_files(&target, self.recovery_files(&setup.target_config.recovery_key)?)
             .await?;
-        self.write_pool_backup(&config, None).await?;
         Ok(repository)
     }
 

@@ -7,6 +7,7 @@ mod file;
 mod host_settings;
 mod parts;
 mod recovered;
+mod schedule;
 mod writer;
 
 use std::sync::Arc;

@@ -1,48 +1,44 @@
 //! Writes the pool's backup to this host's targets after every change. It runs beside the backup worker, which may be
 //! busy for hours.
 
+use std::sync::Mutex;
 use std::time::{Duration, Instant};
 
-use api::client::Backoff;
-use tokio::sync::Mutex;
+use api::ApiError;
+use futures::stream::{FuturesUnordered, StreamExt as _};
+use tokio::sync::{Notify, oneshot};
 use tokio_util::sync::CancellationToken;
 
 use super::file::PoolCopy;
+use super::schedule::{FIRST_RETRY_DELAY, PoolWrite, WriteSchedule, WriteTarget, WriteWaiter};
 use crate::host::revision;
-use crate::settings::TargetConfig;
+use crate::settings::{PoolBackupTargets, TargetConfig};
 use crate::sys::clock::now;
 use crate::sys::periodic::Periodic;
 use crate::sys::state_file::subscribe_to_saved_state;
 use crate::target::CLUSTER_METADATA_FILE;
-use crate::{BackupError, BackupManager, BackupSetup, RETRY_DELAY, configured_target};
+use crate::{BackupError, BackupManager, BackupSetup, configured_target, lock};
 
 /// Changes within this time are written together.
 const DEBOUNCE: Duration = Duration::from_millis(250);
-const RETRY_POLL_INTERVAL: Duration = Duration::from_secs(15);
 const WRITE_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// Serializes the writes, so that an older state never replaces a newer one.
+/// The writes that other jobs wait for. Only [`BackupManager::run_pool_backup`] writes, so that it can keep the order.
 #[derive(Debug, Default)]
-pub struct PoolWriter(Mutex<()>);
-
-/// What the writer knows about one target.
-struct TargetProgress {
-    config: TargetConfig,
-    /// Revision of the settings that the target has.
-    written: Option<String>,
-    /// `None` while the target is up to date.
-    due_at: Option<Instant>,
-    backoff: Backoff,
+pub struct PoolWriter {
+    requests: Mutex<Vec<(TargetConfig, WriteWaiter)>>,
+    wake: Notify,
 }
 
-impl TargetProgress {
-    fn new(config: TargetConfig) -> Self {
-        Self {
-            config,
-            written: None,
-            due_at: Some(Instant::now()),
-            backoff: Backoff::new(RETRY_POLL_INTERVAL, RETRY_DELAY),
-        }
+impl PoolWriter {
+    /// Waits until one of this host's targets has the present settings.
+    pub async fn flush(&self, config: TargetConfig) -> Result<(), ApiError> {
+        let (waiter, result) = oneshot::channel();
+        lock(&self.requests).push((config, waiter));
+        self.wake.notify_one();
+
+        // Without a result, the target or its key was replaced meanwhile, and there is nothing to wait for.
+        result.await.unwrap_or(Ok(()))
     }
 }
 
@@ -50,9 +46,9 @@ impl BackupManager {
     /// Keeps the pool's backup up to date until `cancel` is triggered.
     pub(crate) async fn run_pool_backup(&self, cancel: &CancellationToken) {
         let mut changes = subscribe_to_saved_state();
-        let mut schedule = Periodic::fixed_delay(RETRY_POLL_INTERVAL, cancel);
-        let mut targets: Vec<TargetProgress> = Vec::new();
-        let mut last_pool = None;
+        let mut passes = Periodic::fixed_delay(FIRST_RETRY_DELAY, cancel);
+        let mut schedule = WriteSchedule::default();
+        let mut writes = FuturesUnordered::new();
 
         loop {
             let mut has_changed = false;
@@ -61,37 +57,74 @@ impl BackupManager {
                 has_changed = true;
                 tokio::time::sleep(DEBOUNCE).await;
             };
-            if !schedule.next_pass_or(change).await {
-                return;
+            tokio::select! {
+                is_running = passes.next_pass_or(change) => {
+                    if !is_running {
+                        return;
+                    }
+                }
+                () = self.pool_writer.wake.notified() => {}
+                Some((write, result)) = writes.next() => schedule.finish(write, result, Instant::now()),
             }
 
-            // When the last job is deleted, its targets get one more write, or a restore would bring the job back.
-            // A replaced key and the targets of a former pool get none: they must not learn the present secrets.
-            let current = self.pool_backup_targets();
-            let pool = self.host_info.cluster_config().ok().map(|pool| pool.id);
-            let is_final_write = current.is_empty() && self.jobs().jobs.is_empty() && pool == last_pool;
-            last_pool = pool;
-            targets.retain(|target| is_final_write || current.contains(&target.config));
-            for config in current {
-                if targets.iter().all(|target| target.config != config) {
-                    targets.push(TargetProgress::new(config));
-                }
+            // The requests come first, so that the targets include any that was set up just before its request.
+            let requests = std::mem::take(&mut *lock(&self.pool_writer.requests));
+            let now = Instant::now();
+            schedule.set_targets(self.update_pool_backup_targets(), now);
+            for (config, waiter) in requests {
+                schedule.request(&config, waiter, now);
+            }
+            if has_changed {
+                schedule.note_change(now);
             }
 
-            for target in &mut targets {
-                if has_changed {
-                    target.due_at.get_or_insert_with(Instant::now);
-                }
-                Box::pin(self.write_if_due(target)).await;
-            }
-            if is_final_write {
-                targets.clear();
+            for write in schedule.begin_due(now) {
+                writes.push(Box::pin(async move {
+                    let result = self.carry_out_write(&write).await;
+                    (write, result)
+                }));
             }
         }
     }
 
+    /// Returns the targets that get the pool's backup, and records them for the time after the last job's deletion.
+    fn update_pool_backup_targets(&self) -> Vec<WriteTarget> {
+        let Ok(pool) = self.host_info.cluster_config() else {
+            return Vec::new();
+        };
+        let in_use = self.targets_in_use();
+        let recorded = lock(&self.settings).pool_backup.clone();
+
+        // Read after the targets, so that a deletion in between does not pass for a change of target.
+        let has_host_job = lock(&self.settings).config.is_some();
+        let is_final = !has_host_job && self.jobs().jobs.is_empty();
+
+        // When the last job is deleted, its targets need one more write, or a restore would bring the job back.
+        // Those of a former pool get none: they must not learn the present secrets.
+        let targets = if is_final {
+            let of_this_pool = recorded.iter().filter(|recorded| recorded.pool == pool.id);
+            of_this_pool
+                .flat_map(|recorded| recorded.targets.clone())
+                .filter(|config| self.may_still_write_to(config))
+                .collect()
+        } else {
+            in_use
+        };
+
+        let record = (!targets.is_empty()).then(|| PoolBackupTargets {
+            pool: pool.id,
+            targets: targets.clone(),
+        });
+        if record != recorded {
+            self.update_settings_or_log(|settings| settings.pool_backup = record);
+        }
+
+        let to_target = |config| WriteTarget { config, is_final };
+        targets.into_iter().map(to_target).collect()
+    }
+
     /// Returns this host's target, followed by those of its off-site copies.
-    fn pool_backup_targets(&self) -> Vec<TargetConfig> {
+    fn targets_in_use(&self) -> Vec<TargetConfig> {
         // The worker may be too busy to notice that the jobs have another key, or were discarded.
         let is_current = |setup: &BackupSetup| {
             let mut wanted = setup.schedules.jobs.iter().map(TargetConfig::from_job);
@@ -104,6 +137,7 @@ impl BackupManager {
         else {
             return Vec::new();
         };
+
         let copies = self
             .offsite_destinations()
             .into_iter()
@@ -114,39 +148,47 @@ impl BackupManager {
         std::iter::once(primary.clone()).chain(copies).collect()
     }
 
-    async fn write_if_due(&self, target: &mut TargetProgress) {
-        if target.due_at.is_none_or(|at| at > Instant::now()) {
-            return;
-        }
+    /// Returns whether the pool still has the target of a deleted job, and has not replaced its key.
+    fn may_still_write_to(&self, config: &TargetConfig) -> bool {
+        let is_key_replaced = self
+            .jobs()
+            .key_rotation
+            .is_some_and(|rotation| rotation.replaced_keys.contains(&config.recovery_key));
+        let is_host_removed = config
+            .destination
+            .machine
+            .is_some_and(|host| !self.replication.is_configured_peer(host));
 
-        match self
-            .write_pool_backup(&target.config, target.written.as_deref())
-            .await
-        {
-            Ok(written) => {
-                *target = TargetProgress {
-                    written,
-                    due_at: None,
-                    ..TargetProgress::new(target.config.clone())
-                };
-            }
+        !is_key_replaced && !is_host_removed && self.ensure_target_is_known(&config.destination).is_ok()
+    }
+
+    /// Returns the revision of the settings that the target has afterwards.
+    async fn carry_out_write(&self, write: &PoolWrite) -> Result<Option<String>, ApiError> {
+        let WriteTarget { config, is_final } = &write.target;
+        let result = self.write_pool_backup(config, write.written.as_deref()).await;
+
+        match &result {
+            // Only now may the target be forgotten. Until then, a restarted agent goes on trying.
+            Ok(_) if *is_final => self.update_settings_or_log(|settings| {
+                if let Some(recorded) = &mut settings.pool_backup {
+                    recorded.targets.retain(|target| target != config);
+                }
+            }),
+            Ok(_) => {}
             Err(error) => {
-                let name = self.target_name(&target.config.destination);
+                let name = self.target_name(&config.destination);
                 tracing::warn!(backup_target = name, %error, "cannot write the pool's backup");
-                // A write that has timed out may still take effect.
-                target.written = None;
-                target.due_at = Some(Instant::now() + target.backoff.after_failure(Backoff::NO_JITTER));
             }
         }
+        result.map_err(|error| error.to_api())
     }
 
     /// Writes the present settings to a target, unless they have the revision `written`. Returns their revision.
-    pub(crate) async fn write_pool_backup(
+    async fn write_pool_backup(
         &self,
         config: &TargetConfig,
         written: Option<&str>,
     ) -> Result<Option<String>, BackupError> {
-        let _writing = self.pool_writer.0.lock().await;
         let parts = self.save_parts()?;
         let revision = revision(&parts);
         if written.is_some() && written == revision.as_deref() {
