@@ -26,6 +26,7 @@ use uuid::Uuid;
 pub use self::gossip::CatalogChanges;
 pub use self::reach::RepositoryReach;
 pub use self::saved::SavedCatalog;
+pub use self::tables::SealedSettings;
 
 use self::store::{CatalogStore, StoredCatalog};
 use self::tables::{Adoption, Listing, Mark, Password};

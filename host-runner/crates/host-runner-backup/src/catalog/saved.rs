@@ -6,7 +6,7 @@ use api::BackupDestination;
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
-use super::tables::{Catalog, Listing, Mark, Password, Table};
+use super::tables::{Catalog, Listing, Mark, Password, SealedSettings, Table};
 use crate::restic::StoredBackup;
 use crate::sys::clock::now;
 use crate::target::RepositoryOwner;
@@ -15,7 +15,7 @@ use crate::{BackupError, BackupManager, lock};
 /// The users' decisions, and the repositories with their passwords.
 #[derive(Debug, Default, Serialize, Deserialize)]
 pub struct SavedCatalog {
-    /// Only the marks and the expiry rule.
+    /// Only the marks, the expiry rule and the hosts' sealed settings.
     decisions: Catalog,
     /// Of two listings that have the same backup, the first keeps it.
     repositories: Vec<Listing>,
@@ -43,6 +43,10 @@ impl SavedCatalog {
             change(&mut listing.destination);
         }
         self.keep_first_listings();
+    }
+
+    pub fn sealed_settings(&self, host: Uuid) -> Option<&SealedSettings> {
+        self.decisions.host_settings.get(&host.to_string())
     }
 
     /// Returns the hosts that have a repository at a target.
@@ -88,12 +92,26 @@ impl SavedCatalog {
 }
 
 impl BackupManager {
+    pub(crate) fn has_sealed_settings(&self) -> bool {
+        let host = self.replication.host_id().to_string();
+        self.catalog.store.get().shared.host_settings.get(&host).is_some()
+    }
+
+    pub(crate) fn set_sealed_settings(&self, sealed: SealedSettings) -> Result<(), BackupError> {
+        let host = self.replication.host_id().to_string();
+        self.catalog
+            .store
+            .update(|catalog| catalog.shared.host_settings.set(host, sealed, now()))?;
+        Ok(())
+    }
+
     pub(crate) fn save_catalog(&self) -> SavedCatalog {
         let catalog = self.catalog.store.get();
         let Catalog {
             repositories,
             marks,
             expiry,
+            host_settings,
             // Results of hosts that a restored pool does not have.
             histories: _,
             // A restored pool asks its user again, and looks for itself.
@@ -121,6 +139,7 @@ impl BackupManager {
             decisions: Catalog {
                 marks: marks.clone(),
                 expiry: expiry.clone(),
+                host_settings: host_settings.clone(),
                 ..Catalog::default()
             },
             repositories: repositories.values().map(save).collect(),
@@ -140,6 +159,8 @@ impl BackupManager {
                 (known.backups.is_empty() || known.password.is_none()) && !listing.backups.is_empty()
             })
         });
+        // They are restored as parts of their own, which each new host then seals for itself.
+        decisions.host_settings = Table::default();
         // A shorter rule must not expire the backups that this pool already has.
         if current.shared.expiry.get("").is_some() {
             decisions.expiry = Table::default();

@@ -169,6 +169,10 @@ pub enum Whereabouts {
     LeftBehind,
 }
 
+/// A host's own settings, encrypted with each job's recovery key and Base64-encoded.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct SealedSettings(pub Vec<String>);
+
 /// The versions of the entries that a host has.
 #[derive(Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
@@ -179,6 +183,7 @@ pub struct CatalogVersions {
     expiry: BTreeMap<String, Version>,
     adoptions: BTreeMap<String, Version>,
     whereabouts: BTreeMap<String, Version>,
+    host_settings: BTreeMap<String, Version>,
 }
 
 /// What the hosts of a pool share about their backups.
@@ -197,6 +202,8 @@ pub struct Catalog {
     pub adoptions: Table<Adoption>,
     /// By [`Listing::key`].
     pub whereabouts: Table<Whereabouts>,
+    /// By host ID.
+    pub host_settings: Table<SealedSettings>,
 }
 
 impl Catalog {
@@ -208,6 +215,7 @@ impl Catalog {
             expiry: self.expiry.versions(),
             adoptions: self.adoptions.versions(),
             whereabouts: self.whereabouts.versions(),
+            host_settings: self.host_settings.versions(),
         }
     }
 
@@ -219,6 +227,7 @@ impl Catalog {
             expiry: self.expiry.newer_than(&known.expiry),
             adoptions: self.adoptions.newer_than(&known.adoptions),
             whereabouts: self.whereabouts.newer_than(&known.whereabouts),
+            host_settings: self.host_settings.newer_than(&known.host_settings),
         }
     }
 
@@ -234,6 +243,7 @@ impl Catalog {
         self.expiry.merge(&other.expiry);
         self.adoptions.merge(&other.adoptions);
         self.whereabouts.merge(&other.whereabouts);
+        self.host_settings.merge(&other.host_settings);
     }
 
     /// Records a listing. A repository that was copied to another target has the same backups twice; they belong to
@@ -263,6 +273,10 @@ impl Catalog {
         (self.marks).retain(|backup, mark| *mark == Mark::Pinned || listed.contains(backup));
         self.histories.retain(|host, _| {
             (host.parse()).is_ok_and(|host: Uuid| !removed_hosts.contains(&host) || authors.contains(&host))
+        });
+        self.host_settings.retain(|host, _| {
+            host.parse()
+                .is_ok_and(|host: Uuid| !removed_hosts.contains(&host))
         });
     }
 

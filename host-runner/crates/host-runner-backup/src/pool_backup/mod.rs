@@ -8,6 +8,7 @@ mod host_settings;
 mod parts;
 mod recovered;
 mod schedule;
+mod sealed;
 mod writer;
 
 use std::sync::Arc;

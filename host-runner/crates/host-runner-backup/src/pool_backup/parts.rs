@@ -32,7 +32,7 @@ impl BackupManager {
         Ok(parts)
     }
 
-    fn save_part(&self, part: Part) -> Result<Value, BackupError> {
+    pub(super) fn save_part(&self, part: Part) -> Result<Value, BackupError> {
         let cluster = self.replication.cluster_network();
         Ok(match part {
             Part::Tombstones => json!(self.host_info.tombstones().for_peer(None).deleted),

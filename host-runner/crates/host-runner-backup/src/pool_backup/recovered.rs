@@ -47,6 +47,8 @@ pub struct RecoveredPool {
     pub saved_at: Timestamp,
     /// The targets as which its members knew this location. Empty if they ran 0.3.0 or earlier.
     pub destinations: Vec<BackupDestination>,
+    /// The hosts that have saved it at this location.
+    pub writers: BTreeSet<Uuid>,
     /// The hosts that have saved another pool at this location.
     pub foreign_hosts: BTreeSet<Uuid>,
 }
@@ -90,6 +92,7 @@ impl RecoveredPool {
                 .fold(chosen.clone(), |merged, (_, config, _)| merged.merged(config)),
             saved_at: newest.written_at,
             destinations: Vec::new(),
+            writers: own.iter().map(|(writer, ..)| *writer).collect(),
             foreign_hosts: foreign.iter().map(|(writer, ..)| *writer).collect(),
         };
         let mut settings = RecoveredSettings::default();
@@ -134,7 +137,7 @@ impl Relocation {
 pub struct RecoveredSettings(BTreeMap<Part, Vec<Value>>);
 
 impl RecoveredSettings {
-    fn add(&mut self, part: Part, value: &Value) {
+    pub(super) fn add(&mut self, part: Part, value: &Value) {
         let copies = self.0.entry(part).or_default();
         if !copies.contains(value) {
             copies.push(value.clone());

@@ -11,6 +11,7 @@ use tokio_util::sync::CancellationToken;
 
 use super::file::PoolCopy;
 use super::schedule::{FIRST_RETRY_DELAY, PoolWrite, WriteSchedule, WriteTarget, WriteWaiter};
+use super::sealed::SealProgress;
 use crate::host::revision;
 use crate::settings::{PoolBackupTargets, TargetConfig};
 use crate::sys::clock::now;
@@ -49,6 +50,7 @@ impl BackupManager {
         let mut passes = Periodic::fixed_delay(FIRST_RETRY_DELAY, cancel);
         let mut schedule = WriteSchedule::default();
         let mut writes = FuturesUnordered::new();
+        let mut sealing = SealProgress::default();
 
         loop {
             let mut has_changed = false;
@@ -65,6 +67,14 @@ impl BackupManager {
                 }
                 () = self.pool_writer.wake.notified() => {}
                 Some((write, result)) = writes.next() => schedule.finish(write, result, Instant::now()),
+            }
+
+            if has_changed || !sealing.is_current {
+                let shared = self.share_host_settings(&mut sealing);
+                sealing.is_current = shared.is_ok();
+                if let Err(error) = shared {
+                    tracing::warn!(%error, "cannot pass this host's settings on for the pool's backup");
+                }
             }
 
             // The requests come first, so that the targets include any that was set up just before its request.

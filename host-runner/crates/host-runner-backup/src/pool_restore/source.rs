@@ -30,7 +30,7 @@ pub struct SourceContents {
     /// Names of the hosts whose repository is unreadable or missing.
     pub missing_repositories: BTreeSet<String>,
     /// Names of the hosts whose copy of the pool's backup is.
-    pub missing_copies: Vec<String>,
+    pub missing_copies: BTreeSet<String>,
     /// Names of the jobs that continue at this location instead of their former target.
     pub moved_jobs: Vec<String>,
 }
@@ -47,12 +47,13 @@ impl BackupManager {
                 let encrypted = self.read_cluster_metadata(&opened.target).await.ok().flatten();
                 match encrypted.and_then(|encrypted| PoolCopy::decrypt(&encrypted, key)) {
                     Some(copy) => copies.push((opened.owner.id, copy)),
-                    None => contents.missing_copies.push(opened.owner.name.clone()),
+                    None => _ = contents.missing_copies.insert(opened.owner.name.clone()),
                 }
             }
-            if let Some((pool, settings)) =
+            if let Some((pool, mut settings)) =
                 RecoveredPool::combine(copies, self.host_info.cluster_config()?.id, now())
             {
+                contents.missing_copies.extend(settings.add_sealed(&pool, key));
                 contents.pool = Some(pool);
                 contents.settings = settings;
             }
