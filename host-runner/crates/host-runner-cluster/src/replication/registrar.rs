@@ -40,12 +40,33 @@ struct HostInventory {
     accounted: BTreeSet<Uuid>,
 }
 
+/// For each host, since when it has lacked each instance that is registered there.
+#[derive(Debug, Default)]
+struct Absences(BTreeMap<Uuid, BTreeMap<Uuid, Instant>>);
+
+impl Absences {
+    /// Notes which instances a host lacks, and returns those that it has lacked for [`ABSENCE_GRACE`].
+    fn track(&mut self, host: Uuid, absent: &[Uuid], now: Instant) -> BTreeSet<Uuid> {
+        // An instance that is back gets the whole grace period next time.
+        let earlier = self.0.remove(&host).unwrap_or_default();
+
+        let mut overdue = BTreeSet::new();
+        for id in absent {
+            let since = earlier.get(id).copied().unwrap_or(now);
+            self.0.entry(host).or_default().insert(*id, since);
+            if now.saturating_duration_since(since) >= ABSENCE_GRACE {
+                overdue.insert(*id);
+            }
+        }
+        overdue
+    }
+}
+
 /// Reports instances to the register, and exchanges it with the other hosts.
 #[derive(Debug)]
 pub struct Registrar {
     replication: Arc<ReplicationManager>,
-    /// For each host, since when it has lacked each instance that is registered there.
-    absences: Mutex<BTreeMap<Uuid, BTreeMap<Uuid, Instant>>>,
+    absences: Mutex<Absences>,
 }
 
 impl Registrar {
@@ -94,7 +115,7 @@ impl Registrar {
                 .read(|records| self.own_inventory(records, &mut removals, &mut deletions))
                 .await;
             let recycle_bin = &self.replication.instances.recycle_bin;
-            let changes = self.changes(&inventory, |id| recycle_bin.get(id)?.deleted_at);
+            let changes = self.changes(&inventory, |id| recycle_bin.get(id)?.deleted_at, Instant::now());
 
             // The deletions are kept until they are stored, because a full disk is a usual reason for one.
             match self.replication.mesh.register_instances(&changes).await {
@@ -144,6 +165,7 @@ impl Registrar {
         &self,
         inventory: &HostInventory,
         recycled_at: impl Fn(Uuid) -> Option<Timestamp>,
+        now: Instant,
     ) -> Vec<RegisteredInstance> {
         let register = &self.replication.mesh.instance_register;
         let Ok(pool) = self.replication.host_info.cluster_config() else {
@@ -157,7 +179,11 @@ impl Registrar {
 
         let mut absent = register.existing_on(inventory.host);
         absent.retain(|id| !inventory.accounted.contains(id));
-        let overdue = self.track_absences(inventory.host, &absent);
+        let overdue = self
+            .absences
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
+            .track(inventory.host, &absent, now);
 
         for entry in absent.into_iter().filter_map(|id| register.get(id, &pool)) {
             // A takeover comes first: the recycle bin may have an earlier copy of an instance that has moved on.
@@ -175,22 +201,6 @@ impl Registrar {
     fn takeover_of(&self, entry: &RegisteredInstance) -> Option<OwnershipClaim> {
         let latest = self.replication.claims.latest(entry.id)?;
         (latest.created_at == entry.created_at && latest.epoch > entry.epoch).then_some(latest)
-    }
-
-    /// Notes which instances a host lacks, and returns those that it has lacked for [`ABSENCE_GRACE`].
-    fn track_absences(&self, host: Uuid, absent: &[Uuid]) -> BTreeSet<Uuid> {
-        let mut absences = self.absences.lock().unwrap_or_else(PoisonError::into_inner);
-        let earlier = absences.remove(&host).unwrap_or_default();
-
-        let mut overdue = BTreeSet::new();
-        for id in absent {
-            let since = earlier.get(id).copied().unwrap_or_else(Instant::now);
-            absences.entry(host).or_default().insert(*id, since);
-            if since.elapsed() >= ABSENCE_GRACE {
-                overdue.insert(*id);
-            }
-        }
-        overdue
     }
 
     async fn run_gossip(&self, cancel: &CancellationToken) {
@@ -248,7 +258,7 @@ impl Registrar {
             .await
             .unwrap_or_default();
         let recycled_at = |id| Some(recycled.iter().find(|deleted| deleted.id == id)?.deleted_at);
-        Ok(self.changes(&inventory, recycled_at))
+        Ok(self.changes(&inventory, recycled_at, Instant::now()))
     }
 }
 
@@ -264,4 +274,23 @@ fn is_deletion(record: &InstanceRecord) -> bool {
 
     let is_elsewhere = record.has_migrated() || record.is_incoming() || record.intent.superseded_by.is_some();
     record.intent.deleting && !is_elsewhere
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_an_unbroken_absence_from_one_host_becomes_overdue() {
+        let [atlas, borea, db, web] = [1, 2, 3, 4].map(Uuid::from_u128);
+        let start = Instant::now();
+        let mut absences = Absences::default();
+
+        assert!(absences.track(atlas, &[db, web], start).is_empty());
+        assert!(absences.track(atlas, &[db], start + ABSENCE_GRACE / 2).is_empty());
+
+        let end = start + ABSENCE_GRACE;
+        assert!(absences.track(borea, &[db], end).is_empty());
+        assert_eq!(absences.track(atlas, &[db, web], end), BTreeSet::from([db]));
+    }
 }
