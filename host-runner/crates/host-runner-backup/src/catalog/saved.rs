@@ -49,6 +49,11 @@ impl SavedCatalog {
         self.decisions.host_settings.get(&host.to_string())
     }
 
+    /// Returns the hosts that have a repository anywhere.
+    pub fn owners(&self) -> BTreeSet<Uuid> {
+        self.repositories.iter().map(|listing| listing.owner).collect()
+    }
+
     /// Returns the hosts that have a repository at a target.
     pub fn owners_at(&self, destination: &BackupDestination) -> BTreeSet<Uuid> {
         let listings = self

@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use api::{
     BackupConfig, BackupDestination, BackupJobSet, ClusterConfig, DeletedRemoteTarget, NotificationTarget,
-    PoolBackupPart as Part, RemoteTargetSet, Service, Timestamp,
+    PoolBackupPart as Part, PoolMember, RemoteTargetSet, Service, Timestamp,
 };
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
@@ -15,6 +15,7 @@ use serde_json::{Value, json};
 use uuid::Uuid;
 
 use super::file::PoolCopy;
+use crate::catalog::SavedCatalog;
 use crate::job_rules::unless_in_future;
 
 /// Returns whether each host has its own version of a part, which no gossip spreads.
@@ -49,15 +50,17 @@ pub struct RecoveredPool {
     pub destinations: Vec<BackupDestination>,
     /// The hosts that have saved it at this location.
     pub writers: BTreeSet<Uuid>,
-    /// The hosts that have saved another pool at this location.
+    /// The hosts that have saved another pool at this location, except one from which this pool was restored.
     pub foreign_hosts: BTreeSet<Uuid>,
 }
 
 impl RecoveredPool {
-    /// Chooses a pool and combines its copies, each of which comes with its writer. `current` is this host's pool.
+    /// Chooses a pool and combines its copies, each of which comes with its writer. `current` is this host's pool,
+    /// and `responding` are those of its hosts that are up.
     pub fn combine(
         mut copies: Vec<(Uuid, PoolCopy)>,
         current: Uuid,
+        responding: &BTreeSet<Uuid>,
         now: Timestamp,
     ) -> Option<(Self, RecoveredSettings)> {
         copies.sort_by_key(|(_, copy)| {
@@ -76,7 +79,9 @@ impl RecoveredPool {
         };
         let (_, chosen, newest) = copies.iter().min_by_key(|(writer, config, _)| {
             // This pool may have begun to back up to the location, but has lost no host whose instances it would want.
-            let is_intact = config.id == current && config.members.iter().all(|member| !member.left);
+            // A pool that this host has just taken over from its backups is not intact: its hosts do not respond.
+            let is_up = |member: &PoolMember| !member.left && responding.contains(&member.machine);
+            let is_intact = config.id == current && config.members.iter().all(is_up);
             (
                 is_intact,
                 config.id != current,
@@ -93,7 +98,7 @@ impl RecoveredPool {
             saved_at: newest.written_at,
             destinations: Vec::new(),
             writers: own.iter().map(|(writer, ..)| *writer).collect(),
-            foreign_hosts: foreign.iter().map(|(writer, ..)| *writer).collect(),
+            foreign_hosts: BTreeSet::new(),
         };
         let mut settings = RecoveredSettings::default();
         for (writer, _, copy) in own {
@@ -111,6 +116,18 @@ impl RecoveredPool {
         }
         settings.keep_latest_notification_target();
         settings.unite_host_jobs();
+
+        // A pool lists the repository of a host that was never its member only if it was restored from it.
+        let mut adopted = SavedCatalog::merged(settings.copies(Part::BackupCatalog)).owners();
+        adopted.retain(|owner| pool.config.members.iter().all(|member| member.machine != *owner));
+
+        // A host that had left that earlier pool may still run its instances.
+        for (writer, config, _) in foreign {
+            if !adopted.contains(writer) || has_left_another_pool(*writer, config.id) {
+                pool.foreign_hosts.insert(*writer);
+            }
+        }
+
         Some((pool, settings))
     }
 }
@@ -330,7 +347,7 @@ mod tests {
     }
 
     fn combine(copies: Vec<(Uuid, PoolCopy)>) -> (RecoveredPool, RecoveredSettings) {
-        RecoveredPool::combine(copies, id(99), at(1000)).unwrap()
+        RecoveredPool::combine(copies, id(99), &[id(9)].into(), at(1000)).unwrap()
     }
 
     fn job(number: u128, target: &BackupDestination) -> Value {
@@ -382,6 +399,34 @@ mod tests {
             assert_eq!(pool.config.id, id(1));
             assert!(!settings.parts().contains(&Part::Registries));
         }
+    }
+
+    /// Returns the copies of pool 5, and of pool 6, which was restored from it and went on at the same location.
+    fn copies_after_a_restore() -> Vec<(Uuid, PoolCopy)> {
+        let adopted = json!({
+            "owner": id(5), "owner_name": "kvm", "destination": BackupDestination::remote(id(7)), "password": "secret",
+            "recovery_key": "", "is_sound": true, "damaged": [], "backups": [],
+        });
+        let restored = json!({"backup_catalog": {"decisions": {}, "repositories": [adopted]}});
+        vec![copy(5, 5, 10, &json!({})), copy(6, 6, 20, &restored)]
+    }
+
+    #[test]
+    fn second_loss_recovers_the_later_pool_in_both_steps() {
+        // In the second step, the new host is a member of that pool.
+        for current in [id(99), id(6)] {
+            let combined =
+                RecoveredPool::combine(copies_after_a_restore(), current, &[id(9)].into(), at(1000));
+            let (pool, _) = combined.unwrap();
+            assert_eq!(pool.config.id, id(6));
+            assert!(pool.foreign_hosts.is_empty());
+        }
+    }
+
+    #[test]
+    fn pool_that_has_all_its_hosts_goes_on_restoring_the_earlier_one() {
+        let combined = RecoveredPool::combine(copies_after_a_restore(), id(6), &[id(6)].into(), at(1000));
+        assert_eq!(combined.unwrap().0.config.id, id(5));
     }
 
     #[test]

@@ -50,9 +50,12 @@ impl BackupManager {
                     None => _ = contents.missing_copies.insert(opened.owner.name.clone()),
                 }
             }
-            if let Some((pool, mut settings)) =
-                RecoveredPool::combine(copies, self.host_info.cluster_config()?.id, now())
-            {
+
+            let current = self.host_info.cluster_config()?.id;
+            let peers = self.replication.cluster_network().reachable_peers();
+            let mut responding: BTreeSet<Uuid> = peers.into_iter().map(|(host, _)| host).collect();
+            responding.insert(self.replication.host_id());
+            if let Some((pool, mut settings)) = RecoveredPool::combine(copies, current, &responding, now()) {
                 contents.missing_copies.extend(settings.add_sealed(&pool, key));
                 contents.pool = Some(pool);
                 contents.settings = settings;
