@@ -178,6 +178,10 @@ pub enum BackupError {
     UnreadablePart,
     #[error("{}; add each where it is available", causes.join("; "))]
     StoragesNotAdded { causes: Vec<String> },
+    #[error(
+        "cannot restore the settings on {host}: {cause}; correct that and restore the pool again, or restore only the instances"
+    )]
+    SettingsNotRestored { host: String, cause: String },
     #[error("the host already has {name}, or a replica of it")]
     AlreadyPresent { name: String },
     /// Another component or host has refused, as when a quota does not admit the instance.

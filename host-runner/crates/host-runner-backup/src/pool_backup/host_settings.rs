@@ -18,8 +18,10 @@ impl BackupManager {
         let mut causes = Vec::new();
         for definition in saved {
             let name = definition.name().to_owned();
-            if let Err(error) = Box::pin(self.restore_storage(definition)).await {
-                causes.push(format!("{name}: {error}"));
+            match Box::pin(self.restore_storage(definition)).await {
+                Ok(()) => {}
+                Err(error) if self.is_own_disk_full(&error.to_api()) => return Err(error),
+                Err(error) => causes.push(format!("{name}: {error}")),
             }
         }
 

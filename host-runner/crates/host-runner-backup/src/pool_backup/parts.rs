@@ -1,9 +1,12 @@
 //! Saves and restores each part of the pool's backup. Neither match may get a wildcard.
 
 use std::collections::BTreeMap;
+use std::path::Path;
 
 use api::membership::JoiningHost;
-use api::{ApiError, BackupJobSet, ClusterConfig, NetworkMode, PoolBackupPart as Part};
+use api::{
+    ApiError, BackupJobSet, ClusterConfig, DetailValue, ErrorCode, NetworkMode, PoolBackupPart as Part,
+};
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 use uuid::Uuid;
@@ -62,11 +65,21 @@ impl BackupManager {
     }
 
     /// Applies recovered settings to this host, and returns what failed. Idempotent.
-    pub(crate) async fn restore_settings(&self, settings: &RecoveredSettings) -> Vec<ApiError> {
+    ///
+    /// # Errors
+    /// Fails if this host's disk is full, because the rest would fail too.
+    pub(crate) async fn restore_settings(
+        &self,
+        settings: &RecoveredSettings,
+    ) -> Result<Vec<ApiError>, BackupError> {
         let mut problems = Vec::new();
         for (part, copy) in settings.iter() {
             if let Err(error) = Box::pin(self.restore_part(part, copy)).await {
                 let cause = error.to_api();
+                if self.is_own_disk_full(&cause) {
+                    return Err(error);
+                }
+
                 let subject = json!(part).as_str().unwrap_or_default().replace('_', " ");
                 let message = format!(
                     "cannot restore the {subject} on {}: {}",
@@ -78,7 +91,16 @@ impl BackupManager {
             }
         }
         problems.dedup();
-        problems
+        Ok(problems)
+    }
+
+    /// A full storage or backup target does not count: it must not keep the pool from being restored.
+    pub(super) fn is_own_disk_full(&self, error: &ApiError) -> bool {
+        let is_state_file = matches!(
+            error.details.get("path"),
+            Some(DetailValue::Text(path)) if Path::new(path).starts_with(&self.state_dir)
+        );
+        error.code == ErrorCode::DiskFull && is_state_file
     }
 
     /// Restores one copy of a part. A gossiped store merges it like that of a peer, so the latest change wins,

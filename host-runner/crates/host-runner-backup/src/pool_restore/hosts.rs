@@ -143,7 +143,7 @@ impl BackupManager {
     /// Restores settings and queues instances. Returns why it could not restore some settings.
     ///
     /// # Errors
-    /// Fails if another restore is in progress, or if one would replace an instance or a replica.
+    /// Fails if the disk is full, if another restore is in progress, or if one would replace an instance or a replica.
     pub async fn accept_assignment(
         &self,
         assignment: RestoreAssignment,
@@ -156,7 +156,7 @@ impl BackupManager {
         if coordinator != self.replication.host_id() {
             Box::pin(self.fetch_jobs(vec![coordinator])).await;
         }
-        let problems = self.restore_settings(&settings).await;
+        let problems = self.restore_settings(&settings).await?;
 
         let local = self.local_instances().await;
         for restore in &mut restores {

@@ -22,7 +22,7 @@ use uuid::Uuid;
 pub use self::hosts::HostReadiness;
 pub use self::plan::NeedsCache;
 
-use self::hosts::RestoreAssignment;
+use self::hosts::{HostSurvey, RestoreAssignment};
 use self::plan::PreparedRestore;
 use self::source::SourceContents;
 use crate::cluster::instance_register::RecoveredRegister;
@@ -113,24 +113,26 @@ impl BackupManager {
         };
         // Before the services are back, or they would create empty members under the names of the restored ones.
         self.announce_members(&plan, &settings).await?;
-        problems.extend(self.restore_settings(&settings).await);
 
-        let coordinator = self.replication.host_id();
+        // No instance is queued before every host has the settings: once the pool has one, a repeated request
+        // restores only instances.
+        if plan.scope != PoolRestoreScope::Instances {
+            problems.extend(self.spread_settings(&settings, &hosts).await?);
+        }
+
         let mut requests = Vec::new();
         for &host in hosts.readiness.keys() {
             let entries = plan.instances.iter().filter(|entry| goes_to(entry, host));
             let assignment = RestoreAssignment {
-                coordinator,
-                settings: if host == coordinator {
-                    RecoveredSettings::default()
-                } else {
-                    settings.for_peers()
-                },
+                coordinator: self.replication.host_id(),
+                settings: RecoveredSettings::default(),
                 restores: entries
                     .filter_map(|entry| self.queue_entry(entry, &source, &register))
                     .collect(),
             };
-            requests.push(async move { (host, self.assign(host, assignment).await) });
+            if !assignment.restores.is_empty() {
+                requests.push(async move { (host, self.assign(host, assignment).await) });
+            }
         }
         for (host, result) in join_all(requests).await {
             match result {
@@ -144,6 +146,39 @@ impl BackupManager {
             problems,
             templates: source.settings.templates(),
         })
+    }
+
+    /// Restores the settings here, and then on the other hosts. Returns why some were not restored.
+    ///
+    /// # Errors
+    /// Fails if a host does not confirm that it has dealt with them.
+    async fn spread_settings(
+        &self,
+        settings: &RecoveredSettings,
+        hosts: &HostSurvey,
+    ) -> Result<Vec<ApiError>, BackupError> {
+        let coordinator = self.replication.host_id();
+        let failed_on = |host: Uuid, error: BackupError| BackupError::SettingsNotRestored {
+            host: self.replication.host_name(host),
+            cause: error.to_api().message,
+        };
+
+        let restored = self.restore_settings(settings).await;
+        let mut problems = restored.map_err(|error| failed_on(coordinator, error))?;
+
+        let mut requests = Vec::new();
+        for &host in hosts.readiness.keys().filter(|host| **host != coordinator) {
+            let assignment = RestoreAssignment {
+                coordinator,
+                settings: settings.for_peers(),
+                restores: Vec::new(),
+            };
+            requests.push(async move { (host, self.assign(host, assignment).await) });
+        }
+        for (host, result) in join_all(requests).await {
+            problems.extend(result.map_err(|error| failed_on(host, error))?);
+        }
+        Ok(problems)
     }
 
     /// Tells the services which of their members to wait for.

@@ -56,6 +56,23 @@ fn default_scope(can_join: bool, hosts: &HostSurvey) -> PoolRestoreScope {
     }
 }
 
+/// Returns whether `host` takes over the `saved` pool, which only one that is alone does.
+fn has_yet_to_join(saved: &ClusterConfig, current: &ClusterConfig, host: Uuid) -> bool {
+    if saved.id != current.id {
+        return current.is_alone(host);
+    }
+
+    // An interrupted restore may have made it a member, but not of the cluster network.
+    let mut newcomers = current
+        .active_members()
+        .filter(|member| saved.member(member.machine).is_none());
+    let is_only_newcomer = newcomers
+        .next()
+        .is_some_and(|member| member.machine == host && member.link.is_none())
+        && newcomers.next().is_none();
+    is_only_newcomer && saved.active_members().any(|member| member.link.is_some())
+}
+
 impl BackupManager {
     pub(super) async fn prepare_pool_restore(
         &self,
@@ -76,12 +93,11 @@ impl BackupManager {
         }
 
         let current = self.host_info.cluster_config()?;
-        let is_alone = current.is_alone(self.replication.host_id());
         let joinable = source
             .pool
             .as_ref()
             .map(|pool| &pool.config)
-            .filter(|saved| is_alone && saved.id != current.id);
+            .filter(|saved| has_yet_to_join(saved, &current, self.replication.host_id()));
         let scope = request
             .scope
             .unwrap_or_else(|| default_scope(joinable.is_some(), &hosts));
