@@ -192,10 +192,20 @@ impl BackupManager {
         for instance in hosts.snapshots.iter().flat_map(|snapshot| &snapshot.instances) {
             facts.present.insert(instance.id, instance.spec.name.clone());
         }
-        for readiness in hosts.readiness.values() {
-            facts.present.extend(readiness.replicas.clone());
+        for (id, name) in hosts.readiness.values().flat_map(|readiness| &readiness.replicas) {
+            // The replica of a deleted instance does not keep the name from its successor.
+            let is_deleted = matches!(facts.register.get(id), Some((_, Presence::Deleted)));
+            let name = if is_deleted { String::new() } else { name.clone() };
+            facts.present.entry(*id).or_insert(name);
         }
-        // A member that has stopped responding may still run what it last announced.
+
+        // A member that has stopped responding may still run its instances.
+        for entry in cluster.instances_of_known_peers() {
+            if !hosts.is_reachable(entry.host) {
+                facts.present.entry(entry.id).or_insert(entry.name);
+            }
+        }
+        // The register lacks those of a member that has been down since before the upgrade.
         for (_, remote) in cluster.remote_instances() {
             facts.present.entry(remote.id).or_insert(remote.name);
         }

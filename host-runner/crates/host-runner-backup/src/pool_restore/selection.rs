@@ -6,6 +6,7 @@ use api::{BackupInfo, PlannedRestore, PoolRestoreRequest, Presence, RestoreStand
 use uuid::Uuid;
 
 use crate::BackupError;
+use crate::state::validation::check_name;
 
 /// Leaves room for the suffix of a name that is taken.
 const NAME_STEM_CHARS_MAX: usize = 48;
@@ -50,9 +51,11 @@ impl InstanceFacts {
         };
 
         let backed_up = self.backups.iter().map(|backup| {
-            // The instance may have been renamed since.
+            // The instance may have been renamed since. Any member can write to the register, and nothing checks that.
             let registered = self.register.get(&backup.instance).map(|(name, _)| name);
-            let name = registered.filter(|name| !name.is_empty()).unwrap_or(&backup.name);
+            let name = registered
+                .filter(|name| check_name(name).is_ok())
+                .unwrap_or(&backup.name);
             entry(backup.instance, name, Some(backup.clone()))
         });
         let ids: BTreeSet<Uuid> = self.backups.iter().map(|backup| backup.instance).collect();
@@ -203,6 +206,20 @@ mod tests {
             .register
             .insert(id(1), ("archive".to_owned(), Presence::Existing));
         assert_eq!(restored(&facts, &[], &[]), ["1 archive", "2 db"]);
+    }
+
+    #[test]
+    fn hostile_or_overlong_name_never_becomes_that_of_an_instance() {
+        let longest = "n".repeat(63);
+        let mut facts = facts(&[("db", None), (&longest, None), (&longest, None)]);
+        let hostile = ("../\u{1b}[2J$(reboot)".to_owned(), Presence::Existing);
+        facts.register.insert(id(1), hostile);
+
+        let lines = restored(&facts, &[3], &[]);
+        assert_eq!((lines.len(), lines[0].as_str()), (3, "1 db"));
+        for line in lines {
+            assert!(check_name(line.split_once(' ').unwrap().1).is_ok(), "{line}");
+        }
     }
 
     #[test]

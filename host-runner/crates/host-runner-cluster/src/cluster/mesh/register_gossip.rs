@@ -25,6 +25,15 @@ impl ClusterNetwork {
         self.instance_register.presence(id, &pool)
     }
 
+    /// Lists the instances that exist on the peers from which this host has ever heard. That leaves out the members
+    /// that it knows only from the backup of a pool.
+    pub fn instances_of_known_peers(&self) -> Vec<RegisteredInstance> {
+        let mut entries = self.registered_instances();
+        let announced = self.announced();
+        entries.retain(|entry| entry.presence == Presence::Existing && announced.contains_key(&entry.host));
+        entries
+    }
+
     /// Discards the entries of a pool that this host has left. Call it before they are exchanged.
     pub fn scope_register(&self) -> Result<(), ApiError> {
         let Ok(pool) = self.host_info.cluster_config() else {
