@@ -17,19 +17,43 @@ use uuid::Uuid;
 use self::model::{BackupPlan, ModelInstance, PoolModel};
 use crate::backup::BackupManager;
 use crate::cluster::mesh::ClusterNetwork;
+use crate::replication::ReplicationManager;
+use crate::sys::blocking::spawn_blocking_thread;
 
 const PEER_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Previews a change. `snapshots` are those of the hosts that respond.
 pub async fn preview(
-    network: &ClusterNetwork,
+    replication: &ReplicationManager,
     backups: &BackupManager,
     snapshots: &[HostSnapshot],
     change: &PoolChange,
 ) -> Result<ProtectionPreview, ApiError> {
-    Ok(Box::pin(observe(network, backups, snapshots))
-        .await?
-        .preview(change))
+    let mut model = Box::pin(observe(replication.cluster_network(), backups, snapshots)).await?;
+
+    // An instance whose host does not respond reports no replica, and yet that may be all that is left of it.
+    if let Some(host) = change.removed_host.filter(|host| model.responding.contains(host)) {
+        for id in replicas_on(replication, host).await? {
+            model.add_unreported_replica(id, host);
+        }
+    }
+    Ok(model.preview(change))
+}
+
+/// Returns the IDs of the instances of which a host has a replica.
+async fn replicas_on(replication: &ReplicationManager, host: Uuid) -> Result<Vec<Uuid>, ApiError> {
+    let replicas = if host == replication.host_id() {
+        let store = replication.replicas.clone();
+        let listed = spawn_blocking_thread(move || store.list()).await;
+        listed.map_err(|error| ApiError::new(ErrorCode::Internal, error.to_string()))?
+    } else {
+        let client = replication.client(host).map_err(|error| error.to_api())?;
+        client
+            .for_host(host)
+            .replicas(&RequestContext::generate())
+            .await?
+    };
+    Ok(replicas.into_iter().map(|replica| replica.id).collect())
 }
 
 async fn observe(

@@ -3,8 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use api::{
-    BackupDestination, BackupInfo, BackupSelection, InstanceProtection, PoolChange, ProtectionPreview,
-    Safeguard, Timestamp,
+    BackupDestination, BackupInfo, BackupSelection, InstanceProtection, PoolChange, ProtectionLoss,
+    ProtectionPreview, Safeguard, Timestamp,
 };
 use uuid::Uuid;
 
@@ -40,6 +40,15 @@ pub struct PoolModel {
 }
 
 impl PoolModel {
+    /// Records a replica on `host`, unless the instance's own host responds and so knows better.
+    pub fn add_unreported_replica(&mut self, id: Uuid, host: Uuid) {
+        if let Some(instance) = self.instances.get_mut(&id)
+            && !self.responding.contains(&instance.host)
+        {
+            instance.replica_host = Some(host);
+        }
+    }
+
     pub fn preview(mut self, change: &PoolChange) -> ProtectionPreview {
         // A host can be replaced after its removal, and the preview still names what was lost with it.
         self.members.extend(change.removed_host);
@@ -56,7 +65,29 @@ impl PoolModel {
             }
         }
 
-        ProtectionPreview::new(&before, self.protection())
+        let mut preview = ProtectionPreview::new(&before, self.protection());
+        let replicas = self.last_replicas_on(change.removed_host, &preview.instances);
+        preview.losses.extend(replicas);
+        preview
+    }
+
+    /// Names the lost instances whose replica leaves with a host. A comparison misses them: they have no safeguards.
+    fn last_replicas_on(&self, removed: Option<Uuid>, after: &[InstanceProtection]) -> Vec<ProtectionLoss> {
+        let is_affected = |protection: &&InstanceProtection| {
+            self.instances.get(&protection.id).is_some_and(|instance| {
+                removed.is_some()
+                    && instance.replica_host == removed
+                    && !self.members.contains(&instance.host)
+            })
+        };
+        let to_loss = |protection: &InstanceProtection| ProtectionLoss {
+            id: protection.id,
+            name: protection.name.clone(),
+            safeguard: Safeguard::Replica,
+            restore_points: 0,
+            last_backup_at: protection.last_backup_at,
+        };
+        after.iter().filter(is_affected).map(to_loss).collect()
     }
 
     fn move_instances(&mut self, destinations: &BTreeMap<Uuid, Uuid>) {
@@ -85,7 +116,8 @@ impl PoolModel {
     /// Gives the successor what the `old` host stored for others.
     fn hand_over(&mut self, old: Uuid, successor: Uuid) {
         for instance in self.instances.values_mut() {
-            if instance.replica_host == Some(old) {
+            // Only an instance's own host can make another replica.
+            if instance.replica_host == Some(old) && self.responding.contains(&instance.host) {
                 instance.replica_host = self.members.iter().copied().find(|host| *host != instance.host);
             }
         }
@@ -291,6 +323,24 @@ mod tests {
         let mut with_copy = pool();
         with_copy.jobs.get_mut(&JOB).unwrap().offsite = Some(on_host(SPARE));
         assert_eq!(losses(with_copy, &removal(SPARE, None)), [OffsiteCopy]);
+    }
+
+    #[test]
+    fn replica_of_a_silent_or_lost_instance_does_not_leave_unnoticed() {
+        for (is_lost, successor) in [
+            (false, None),
+            (false, Some(SPARE)),
+            (true, None),
+            (true, Some(SPARE)),
+        ] {
+            let mut pool = pool();
+            pool.responding.retain(|host| *host != OWNER);
+            pool.members.retain(|host| *host != OWNER || !is_lost);
+            pool.instances.get_mut(&DB).unwrap().replica_host = None;
+
+            pool.add_unreported_replica(DB, STANDBY);
+            assert_eq!(losses(pool, &removal(STANDBY, successor)), [Replica]);
+        }
     }
 
     #[test]

@@ -210,13 +210,7 @@ impl ReplacementCoordinator {
         survey: &PoolSurvey,
         change: &PoolChange,
     ) -> Result<ProtectionPreview, ApiError> {
-        protection::preview(
-            self.replication.cluster_network(),
-            &self.backups,
-            &survey.snapshots,
-            change,
-        )
-        .await
+        protection::preview(&self.replication, &self.backups, &survey.snapshots, change).await
     }
 
     fn busy(&self) -> ApiError {

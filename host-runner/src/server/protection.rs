@@ -13,6 +13,6 @@ pub async fn preview(
     JsonBody(change): JsonBody<PoolChange>,
 ) -> Result<Json<ProtectionPreview>, ErrorResponse> {
     let snapshots = api.pool_view.snapshots().await;
-    let preview = crate::protection::preview(&api.cluster_network, &api.backups, &snapshots, &change);
+    let preview = crate::protection::preview(&api.replication, &api.backups, &snapshots, &change);
     Ok(Json(preview.await?))
 }
