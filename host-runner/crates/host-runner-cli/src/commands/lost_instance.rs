@@ -12,6 +12,7 @@ use super::output::{confirm, print_json};
 use super::table::{Align, Table};
 use super::{CommandError, print, print_notice};
 use crate::args::{CommonArgs, ConfirmArgs, LostInstanceCommand};
+use crate::state::validation::check_name;
 
 /// Runs a `lost-instance` subcommand.
 pub async fn run(common: &CommonArgs, command: LostInstanceCommand) -> Result<ExitCode, CommandError> {
@@ -105,9 +106,55 @@ fn recovery_command(instance: &LostInstance) -> Option<String> {
     let backup = instance.last_backup.as_ref().map(|point| &point.info);
     let replicated_at = instance.replica.as_ref().map(|replica| replica.taken_at);
     if replicated_at > backup.map(|backup| backup.taken_at) {
-        return Some(format!("millpondctl replica promote {}", instance.name));
+        return Some(format!(
+            "millpondctl replica promote {}",
+            command_argument(instance)
+        ));
     }
 
     let id: String = backup?.backup.chars().take(SHORT_ID_CHARS).collect();
     Some(format!("millpondctl backup restore {id} --replace"))
+}
+
+/// Names an instance in a command that the user pastes into a shell. Any member can write a name to the register.
+fn command_argument(instance: &LostInstance) -> String {
+    match check_name(&instance.name) {
+        Ok(()) => instance.name.clone(),
+        Err(_) => instance.id.to_string(),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use api::{NamedHost, SurvivingReplica};
+    use uuid::Uuid;
+
+    use super::*;
+
+    #[test]
+    fn hostile_name_reaches_neither_the_terminal_nor_the_offered_command() {
+        let host = NamedHost {
+            id: Uuid::nil(),
+            name: "atlas".to_owned(),
+        };
+        let lost = |name: &str| LostInstance {
+            id: Uuid::max(),
+            name: name.to_owned(),
+            host: host.clone(),
+            last_backup: None,
+            replica: Some(SurvivingReplica {
+                host: host.clone(),
+                taken_at: Timestamp::default(),
+            }),
+        };
+
+        assert!(format_table(&[lost("db")]).trim_end().ends_with("promote db"));
+
+        let table = format_table(&[lost("db\u{1b}[2J; reboot")]);
+        assert!(!table.contains('\u{1b}'), "{table}");
+        assert!(
+            table.trim_end().ends_with(&format!("promote {}", Uuid::max())),
+            "{table}"
+        );
+    }
 }
