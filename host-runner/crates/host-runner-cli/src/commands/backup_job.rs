@@ -177,9 +177,10 @@ async fn set(common: &CommonArgs, args: BackupJobSetArgs) -> Result<(), CommandE
             job_targets: [(id, request.spec.target.clone())].into(),
             ..PoolChange::default()
         };
-        // What a new selection leaves out is the user's choice, and would fail the verification.
-        announcement = Some(Announcement::print(&agent, &change).await?)
-            .filter(|_| previous.spec.selection == request.spec.selection);
+        // What a new selection or a pause leaves out is the user's choice, and would fail the verification.
+        let is_pausing = request.spec.is_paused && !previous.spec.is_paused;
+        let is_verifiable = previous.spec.selection == request.spec.selection && !is_pausing;
+        announcement = Some(Announcement::print(&agent, &change).await?).filter(|_| is_verifiable);
     }
 
     let previous_jobs = jobs;
