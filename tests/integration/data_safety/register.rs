@@ -98,6 +98,41 @@ mod long {
     }
 
     #[tokio::test(flavor = "multi_thread")]
+    async fn lost_instance_comes_back_under_its_last_name_unless_that_is_taken() {
+        let mut cluster = Cluster::with_instance().await;
+        let backup = cluster.back_up(0).await;
+        cluster
+            .wait_for_retention(1, &backup.backup, RetentionReason::Newest)
+            .await;
+        cluster.hosts[0].succeed("instance stop db --force");
+        cluster.hosts[0].succeed("instance rename db orders");
+        let is_renamed = async || {
+            let AgentHost { client, context, .. } = &cluster.hosts[1];
+            let mut entries = client.registered_instances(context).await.ok()?.into_iter();
+            entries.find(|entry| entry.name == "orders")
+        };
+        cluster.wait("the register has the new name", is_renamed).await;
+
+        cluster.power_off(0);
+        let [old, new, _] = cluster.host_ids;
+        let as_copy = format!("backup restore {} --as orders", backup.backup);
+        cluster.hosts[1].fail(&as_copy, REFUSED, "which does not respond");
+
+        cluster.hosts[1].succeed(&format!("host remove {old} --force --yes"));
+        for name in ["db", "orders"] {
+            let (id, _) = cluster.create_bystander(2, name).await;
+            cluster.wait_for_presence(1, id, Presence::Existing).await;
+        }
+
+        // The backup is named `db`, which now means another instance.
+        let host = &cluster.hosts[1];
+        assert_ne!(host.run(&format!("backup restore db --replace --on {new}")).0, 0);
+        host.succeed(&format!("backup restore orders --replace --on {new} --wait"));
+        let restored = host.client.instance(&host.context, cluster.id).await;
+        assert_eq!(restored.expect("instance is back").spec.name, "orders-restored");
+    }
+
+    #[tokio::test(flavor = "multi_thread")]
     async fn backup_from_before_a_rollback_outlasts_the_expiry_rule() {
         let mut cluster = Cluster::with_instance().await;
         cluster.hosts[0].succeed("backup expiry --manual-days 1 --deleted-days 1 --yes");

@@ -19,6 +19,7 @@ use super::restored_epoch::raise_epoch;
 use super::target::{BackupTarget, RepositoryOwner, SearchLocation};
 use super::unpack::BackupContents;
 use super::{BackupError, BackupManager, ceph_placement, location_destination, lock, recovery_key};
+use crate::cluster::instance_register::names::name_for_recovery;
 use crate::host::fs_usage;
 use crate::hypervisor::instance_dir::InstanceFiles;
 use crate::replication::check_kind_of_host;
@@ -159,14 +160,26 @@ impl BackupManager {
                     .await?
             }
         };
-        let current_name = self.instances.registry.get(request.instance).await;
-        let current_name = current_name.map(|record| record.spec.name).unwrap_or_default();
+
+        // The name may have changed since the backup, or have gone to another instance.
+        let name = match (
+            &request.new_name,
+            self.instances.registry.get(request.instance).await,
+        ) {
+            (Some(new_name), _) => Some(new_name.clone()),
+            (None, Some(current)) => Some(current.spec.name),
+            (None, None) => {
+                let register = self.replication.cluster_network().registered_instances();
+                name_for_recovery(&register, request.instance)
+            }
+        };
+
         Ok(PendingRestore {
             id: match request.new_name {
                 Some(_) => Uuid::now_v7(),
                 None => request.instance,
             },
-            name: request.new_name.clone().unwrap_or(current_name),
+            name: name.unwrap_or_default(),
             backup: request.backup,
             source,
             new_name: request.new_name,
@@ -243,10 +256,9 @@ impl BackupManager {
             ..contents.offer
         };
         raise_epoch(&mut offer, restore.epoch_floor);
-        if restore.preserve_run_state
+        if !restore.name.is_empty()
             && let Some(name) = offer.instance.pointer_mut("/spec/name")
         {
-            // The plan for the pool has chosen the name, which may have changed since the backup.
             *name = restore.name.as_str().into();
         }
         let (store, new_name, bases) = (

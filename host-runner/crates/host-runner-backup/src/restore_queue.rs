@@ -25,7 +25,7 @@ const EXPIRY_POLL_INTERVAL: Duration = Duration::from_secs(60);
 pub struct PendingRestore {
     /// ID of the restored instance.
     pub id: Uuid,
-    /// Instance name; empty if unknown.
+    /// The name that the instance gets; empty to keep the one in the backup.
     pub name: String,
     /// restic snapshot ID.
     pub backup: String,
@@ -36,7 +36,7 @@ pub struct PendingRestore {
     /// The storage pool that the user chose for the disks.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub storage: Option<String>,
-    /// Set in the restore of a pool. The instance gets `name`, and starts only if it was running at backup time and
+    /// Set in the restore of a pool. The instance starts only if it was running at backup time and
     /// the host can run it.
     #[serde(rename = "as_it_was")]
     pub preserve_run_state: bool,

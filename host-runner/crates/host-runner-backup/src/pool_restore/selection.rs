@@ -6,10 +6,8 @@ use api::{BackupInfo, PlannedRestore, PoolRestoreRequest, Presence, RestoreStand
 use uuid::Uuid;
 
 use crate::BackupError;
+use crate::cluster::instance_register::names::reserve_name;
 use crate::state::validation::check_name;
-
-/// Leaves room for the suffix of a name that is taken.
-const NAME_STEM_CHARS_MAX: usize = 48;
 
 /// What is known about the instances.
 #[derive(Debug, Default)]
@@ -120,17 +118,6 @@ fn is_wanted_by_default(standing: Standing) -> bool {
         standing,
         Standing::Existing | Standing::Lost | Standing::Unrecorded
     )
-}
-
-fn reserve_name(name: &str, reserved: &mut BTreeSet<String>) -> String {
-    let stem: String = name.chars().take(NAME_STEM_CHARS_MAX).collect();
-    let mut candidate = format!("{stem}-restored");
-    let mut number = 1_u32;
-    while !reserved.insert(candidate.clone()) {
-        number += 1;
-        candidate = format!("{stem}-restored-{number}");
-    }
-    candidate
 }
 
 #[cfg(test)]

@@ -5,20 +5,22 @@ use std::time::Duration;
 
 use api::client::ClientError;
 use api::{
-    BackupDestination, BackupInfo, BackupLocation, ErrorCode, RestorePoint, RestoreRequest, RetentionReason,
-    TaskKind, TaskState,
+    BackupDestination, BackupInfo, BackupLocation, ErrorCode, Presence, RegisteredInstance, RestorePoint,
+    RestoreRequest, RetentionReason, TaskKind, TaskState,
 };
 
 use super::backup_job::resolve_target;
 use super::client::{AgentClient, RequestError};
 use super::formatting::{pluralize, suggest_names};
 use super::hosts::{flatten, partition, warn_skipped};
+use super::instance::check_name_is_free;
 use super::lookup::LookupError;
 use super::output::print_json;
 use super::table::{Align, Table};
 use super::wait::{KnownTasks, Waiter};
 use super::{CommandError, error_chain, print, print_notice, recovery_key, refusal};
 use crate::args::{BackupListArgs, BackupRestoreArgs, BackupSourceArgs, CommonArgs};
+use crate::cluster::instance_register::names::name_for_recovery;
 
 /// Number of characters to which backup IDs are shortened, as in restic.
 pub(super) const SHORT_ID_CHARS: usize = 8;
@@ -199,6 +201,25 @@ async fn host_of(agent: &AgentClient, backup: &BackupInfo) -> Option<AgentClient
     found.map(|(host, _)| host)
 }
 
+/// Returns the instance register, which is empty for an older agent.
+async fn read_register(agent: &AgentClient) -> Vec<RegisteredInstance> {
+    let listed = agent.client.registered_instances(&agent.context).await;
+    listed.unwrap_or_default()
+}
+
+/// Returns whether `name` means the instance of a backup, which bears the name that the instance had then.
+fn is_named(register: &[RegisteredInstance], backup: &BackupInfo, name: &str) -> bool {
+    let mut undeleted = register
+        .iter()
+        .filter(|entry| entry.presence != Presence::Deleted);
+    let Some(own) = undeleted.clone().find(|entry| entry.id == backup.instance) else {
+        return backup.name == name;
+    };
+
+    // A former name must not lead to this instance once another one has it: a restore would replace the wrong data.
+    own.name == name || (backup.name == name && !undeleted.any(|other| other.name == name))
+}
+
 /// Finds a backup by its ID, or the newest one of an instance.
 pub(super) async fn find(
     agent: &AgentClient,
@@ -208,7 +229,11 @@ pub(super) async fn find(
     let is_id = query.len() >= SHORT_ID_CHARS && query.bytes().all(|byte| byte.is_ascii_hexdigit());
     let (backups, failures) = Box::pin(find_all(agent, location)).await?;
     let has_id = |backup: &BackupInfo| is_id && backup.backup.starts_with(query);
-    let mut named = backups.iter().filter(|(_, point)| point.info.name == query);
+
+    let register = read_register(agent).await;
+    let mut named = backups
+        .iter()
+        .filter(|(_, point)| is_named(&register, &point.info, query));
     let by_name = named.next();
     if let Some(failure) = failures.first().filter(|_| !is_id) {
         // After a failover, the failed host has no newer backup than the instance's present host knows of.
@@ -269,7 +294,13 @@ pub(super) async fn restore(common: &CommonArgs, args: BackupRestoreArgs) -> Res
     } else {
         None
     };
-    let name = args.new_name.clone().unwrap_or(backup.name);
+
+    let name = if let Some(new_name) = &args.new_name {
+        Box::pin(check_name_is_free(&agent, new_name)).await?;
+        new_name.clone()
+    } else {
+        name_for_recovery(&read_register(&agent).await, backup.instance).unwrap_or(backup.name)
+    };
     let request = RestoreRequest {
         backup: backup.backup,
         machine: backup.machine,

@@ -58,6 +58,9 @@ async fn promote(common: &CommonArgs, args: ReplicaPromoteArgs) -> Result<(), Co
     let promoted = (agent.client).promote_replica_with_options(&agent.context, replica.id, request);
     let instance = promoted.await.map_err(|err| agent.wrap_error(err))?;
     print_notice(&format!("promoted {outcome}"));
+    if instance.spec.name != *name {
+        print_notice(&format!("its name is now {}", instance.spec.name));
+    }
     if !args.stopped {
         let located = Located { agent, instance };
         located

@@ -27,6 +27,7 @@ use super::ownership::{OwnershipSurvey, find_live_owner, find_newer_replica};
 use super::replica_metadata::ReplicaMetadata;
 use super::shared_storage::{CurrentDisks, adopt_current_state, has_owner_stopped_writing};
 use super::{ReplicationError, ReplicationManager};
+use crate::cluster::instance_register::names::name_for_recovery;
 use crate::network::GUEST_PROBE_PORT;
 use crate::state::db::{InstanceRecord, Mirror};
 use crate::sys::blocking::spawn_blocking_thread;
@@ -388,7 +389,12 @@ impl ReplicationManager {
                     &[this_host, former_owner],
                     choose_replica_host(survey).or(fallback),
                 );
+                // A restore has named its instance already.
                 if !metadata.is_backup {
+                    if let Some(name) = name_for_recovery(&self.mesh.registered_instances(), record.id) {
+                        record.spec.name = name;
+                    }
+
                     let failed_at = self.mesh.last_alive(former_owner).unwrap_or_else(now);
                     record.intent.recovered = Some(failover_record(former_owner, failed_at));
                 }

@@ -53,8 +53,11 @@ async fn ask_hosts<T>(
     agent.on_all_hosts(call, remedy).await
 }
 
-/// Refuses a new name for a clone or a renamed instance. With `--on`, only that host counts.
-pub(super) async fn check_name_is_free(agent: &AgentClient, name: &str) -> Result<(), RequestError> {
+/// Refuses a new name for a clone, a restored copy or a renamed instance. With `--on`, only that host counts.
+pub(in crate::commands) async fn check_name_is_free(
+    agent: &AgentClient,
+    name: &str,
+) -> Result<(), RequestError> {
     let names = [name.to_owned()];
     let listed = ask_hosts(agent, async |host| host.client.instances(&host.context).await).await?;
 

@@ -3,6 +3,7 @@
 //! Absence is not deletion. An instance counts as deleted only once its host has reported that, or a user has given it
 //! up. One that the register does not know may exist.
 
+pub mod names;
 mod recovered;
 pub mod rules;
 
