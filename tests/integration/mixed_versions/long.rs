@@ -11,7 +11,7 @@ use crate::agent_host::{AgentHost, SETTLE_TIMEOUT};
 use crate::cluster_setup::connect_pool;
 use crate::updates::stand_ins::{cli_error, cli_ok};
 
-/// Returns a pool of the current agent, `machine-1`, and that of `release`, `machine-2`, and their switch.
+/// Returns a pool of the current agent and that of `release`, which is named `machine-2`, and their switch.
 async fn mixed_pool(release: &str) -> ([AgentHost; 2], TestHost) {
     let start = |program| AgentHost::in_netns(TestHost::new().expect("host namespace is created"), program);
     let hosts = [start(None), start(Some(released_agent(release)))];
@@ -134,8 +134,9 @@ async fn instance_keeps_its_settings_on_the_way_to_release_0_3_and_back() {
     );
     let before = wait_for(&current, id, "the instance exists", |_| true).await.spec;
 
-    for (host, name) in [(&released, "machine-2"), (&current, "machine-1")] {
-        cli_ok(&current, &["instance", "migrate", "db", "--to", name, "--wait"]);
+    for host in [&released, &current] {
+        let name = host.info().await.id.to_string();
+        cli_ok(&current, &["instance", "migrate", "db", "--to", &name, "--wait"]);
         let arrived = wait_for(host, id, "the instance has arrived", |instance| {
             instance.moving.is_none()
         })
