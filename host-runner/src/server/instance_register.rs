@@ -39,9 +39,18 @@ pub async fn list_lost(State(api): State<ApiState>) -> Result<Json<Vec<LostInsta
     let describe = |entry: RegisteredInstance| {
         let own_replicas = replicas.iter().filter(|(_, replica)| replica.id == entry.id);
         let newest_replica = own_replicas.max_by_key(|(_, replica)| replica.taken_at);
+
+        let mut host = named(&pool, entry.host);
+        if pool.members.iter().all(|member| member.machine != entry.host)
+            && let Some(point) = points.iter().find(|point| point.info.machine == entry.host)
+        {
+            // After a restore into another pool, only its backups know the host's name.
+            host.name.clone_from(&point.info.machine_name);
+        }
+
         LostInstance {
             id: entry.id,
-            host: named(&pool, entry.host),
+            host,
             last_backup: points
                 .iter()
                 .find(|point| point.info.instance == entry.id)

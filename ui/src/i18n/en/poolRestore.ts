@@ -55,6 +55,7 @@ export const poolRestore = {
   'pool_restore.warning.target_moved': 'These backup jobs continue at this source instead of their former target: {{names}}.',
   'pool_restore.warning.target_missing': 'These backup jobs have lost their target, and need another: {{names}}.',
   'pool_restore.warning.no_backup_job': 'No job backs up the restored instances. Create one afterwards.',
+  'pool_restore.warning.names_taken': 'This pool has its own users, services or backup jobs named {{names}}. Delete those first, or it will have both.',
   'pool_restore.warning.former_hosts': 'Afterwards, remove the former hosts: {{names}}.',
   'pool_restore.warning.unknown': 'The agent has a warning that this version cannot show. Update the app.',
 } as const;

@@ -57,6 +57,7 @@ export const poolRestore: InWords<typeof english> = {
   'pool_restore.warning.target_moved': '以下备份作业将改用此来源作为目标：{{names}}。',
   'pool_restore.warning.target_missing': '以下备份作业的目标已不存在，需要另选目标：{{names}}。',
   'pool_restore.warning.no_backup_job': '没有作业会备份还原后的实例，请在还原后创建。',
+  'pool_restore.warning.names_taken': '此资源池已有名为 {{names}} 的用户、服务或备份作业。请先将其删除，否则还原后会同时存在两份。',
   'pool_restore.warning.former_hosts': '还原后请移除原有主机：{{names}}。',
   'pool_restore.warning.unknown': '代理给出了此版本无法显示的警告，请更新应用。',
 };

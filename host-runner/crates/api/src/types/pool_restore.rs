@@ -222,6 +222,8 @@ pub enum PoolRestoreWarningKind {
     NoBackupJob,
     /// These hosts stay listed as unreachable until they are removed.
     FormerHosts,
+    /// This pool has other users, services or backup jobs of these names, and will then have both.
+    NamesTaken,
     /// A value added in a newer version.
     #[serde(other)]
     Unknown,

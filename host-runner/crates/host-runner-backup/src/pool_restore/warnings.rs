@@ -1,12 +1,16 @@
 //! Finds what a user should know before the restore of a pool.
 
+use std::collections::{BTreeMap, BTreeSet};
+
 use api::{
-    BackupDestination, PlannedRestore, PoolRestorePlan, PoolRestoreScope, PoolRestoreWarning,
-    PoolRestoreWarningKind as Kind, RestoreStanding,
+    BackupDestination, BackupJobSet, PlannedRestore, PoolBackupPart, PoolRestorePlan, PoolRestoreScope,
+    PoolRestoreWarning, PoolRestoreWarningKind as Kind, RestoreStanding, Service, UserSet,
 };
+use uuid::Uuid;
 
 use super::hosts::HostSurvey;
 use super::source::SourceContents;
+use crate::pool_backup::RecoveredSettings;
 use crate::target::TargetState;
 use crate::{BackupManager, configured_target, ensure_is_mounted, lock};
 
@@ -21,6 +25,19 @@ fn warning_if(kind: Kind, applies: bool) -> Option<PoolRestoreWarning> {
         kind,
         names: Vec::new(),
     })
+}
+
+/// Returns the names of the `saved` objects that another of the `present` ones has.
+fn shared_names(
+    saved: impl IntoIterator<Item = (Uuid, String)>,
+    present: impl IntoIterator<Item = (Uuid, String)>,
+) -> BTreeSet<String> {
+    let present: BTreeMap<String, Uuid> = present.into_iter().map(|(id, name)| (name, id)).collect();
+
+    let shared = saved
+        .into_iter()
+        .filter(|(id, name)| present.get(name).is_some_and(|other| other != id));
+    shared.map(|(_, name)| name).collect()
 }
 
 impl BackupManager {
@@ -62,6 +79,10 @@ impl BackupManager {
             has_host_job |= !source.settings.host_jobs().is_empty();
             warnings.push(warning_if(Kind::OlderFormat, pool.destinations.is_empty()));
             warnings.push(warning_about(Kind::TargetMoved, source.moved_jobs.clone()));
+            warnings.push(warning_about(
+                Kind::NamesTaken,
+                self.taken_names(&source.settings),
+            ));
         }
 
         let mut stranded = Vec::new();
@@ -78,6 +99,31 @@ impl BackupManager {
         warnings.into_iter().flatten().collect()
     }
 
+    /// Returns the names that restored objects share with others of their kind in this pool. A restore merges by ID.
+    fn taken_names(&self, saved: &RecoveredSettings) -> BTreeSet<String> {
+        let jobs = |set: BackupJobSet| set.jobs.into_iter().map(|job| (job.id, job.spec.name));
+        let mut taken = shared_names(jobs(saved.jobs()), jobs(self.jobs()));
+
+        let services = |list: Vec<Service>| {
+            let live = list.into_iter().filter(|service| !service.ended);
+            live.map(|service| (service.id, service.spec.name))
+        };
+        taken.extend(shared_names(
+            services(saved.services()),
+            services(self.pool.services.list()),
+        ));
+
+        let users = |set: UserSet| {
+            set.users
+                .into_iter()
+                .map(|record| (record.user.id, record.user.spec.name))
+        };
+        let saved_users = saved.copies(PoolBackupPart::Users).into_iter().flat_map(users);
+        taken.extend(shared_names(saved_users, users(self.users.registry.user_set())));
+
+        taken
+    }
+
     /// A remote target counts as present, because its credentials may not be restored yet.
     async fn is_target_gone(&self, destination: &BackupDestination, hosts: &HostSurvey) -> bool {
         if let Some(host) = destination.machine {
@@ -91,5 +137,19 @@ impl BackupManager {
             .await;
         matches!(state, Ok(TargetState::DirectoryMissing) | Err(_))
             || ensure_is_mounted(destination).await.is_err()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn name_is_shared_only_with_another_object() {
+        let objects = |list: [(u128, &str); 3]| list.map(|(id, name)| (Uuid::from_u128(id), name.to_owned()));
+        let saved = objects([(1, "nightly"), (2, "back-already"), (3, "weekly")]);
+        let present = objects([(4, "nightly"), (2, "back-already"), (5, "hourly")]);
+
+        assert_eq!(Vec::from_iter(shared_names(saved, present)), ["nightly"]);
     }
 }

@@ -160,7 +160,7 @@ pub struct BackupExpiryArgs {
     #[arg(long, value_name = "DAYS")]
     pub deleted_days: Option<u32>,
 
-    /// Apply retention and the rule to the backups from before the upgrade too; any change does so as well
+    /// Apply retention and the rule to the backups from before the upgrade or the pool's restore too; any change does so as well
     #[arg(long)]
     pub confirm: bool,
 

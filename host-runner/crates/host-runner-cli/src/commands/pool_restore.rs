@@ -116,6 +116,9 @@ async fn carry_out(
             results.push((host, result));
         }
         require_all(results)?;
+        if !queued.is_empty() {
+            print_notice(&format!("restored {}", pluralize(queued.len(), "instance")));
+        }
     }
 
     match unplaced.iter().find_map(|entry| entry.problem.as_ref()) {
@@ -162,17 +165,21 @@ fn announce(names: &[String]) {
 /// Finds instances of the plan by name or ID.
 fn find_instances(plan: &PoolRestorePlan, queries: &[String]) -> Result<Vec<Uuid>, RequestError> {
     let find = |query: &String| {
-        let mut matches = plan
-            .instances
-            .iter()
-            .filter(|entry| entry.name == *query || entry.id.to_string() == *query);
-        match (matches.next(), matches.next()) {
-            (Some(entry), None) => Ok(entry.id),
-            (Some(_), Some(_)) => {
+        let mut matches: Vec<_> = plan.instances.iter().collect();
+        matches.retain(|entry| entry.name == *query || entry.id.to_string() == *query);
+
+        // Only an instance with a backup can be meant.
+        if matches.iter().any(|entry| entry.backup.is_some()) {
+            matches.retain(|entry| entry.backup.is_some());
+        }
+
+        match matches.as_slice() {
+            [entry] => Ok(entry.id),
+            [_, ..] => {
                 let message = format!("several instances were named {query}; give an ID from --dry-run");
                 Err(refusal(ErrorCode::MalformedRequest, message))
             }
-            (None, _) => Err(RequestError::from(LookupError::NotFound {
+            [] => Err(RequestError::from(LookupError::NotFound {
                 kind: "instance",
                 name: query.clone(),
                 scope: "in these backups",
@@ -284,6 +291,7 @@ fn describe_warning(warning: &PoolRestoreWarning) -> String {
         Kind::TargetMissing => format!("backup jobs have lost their target: {names}; give them another with `backup job set`"),
         Kind::NoBackupJob => "no job backs up the restored instances; create one with `backup job set`".to_owned(),
         Kind::FormerHosts => format!("afterwards, remove the former hosts: {names}"),
+        Kind::NamesTaken => format!("this pool has its own users, services or backup jobs named {names}; delete those first, or it will have both"),
         Kind::Unknown => "the agent has a warning that this version cannot show; update millpondctl".to_owned(),
     }
 }
