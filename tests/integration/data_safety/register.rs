@@ -7,6 +7,7 @@ use super::cluster::{Cluster, HostSlot};
 use crate::agent_host::AgentHost;
 use crate::pool_cli::CommandLine as _;
 
+const NOT_FOUND: i32 = 4;
 const REFUSED: i32 = 5;
 
 impl Cluster {
@@ -55,15 +56,96 @@ async fn register_tells_deleted_instances_from_those_of_a_failed_or_removed_host
     assert_eq!(host.column("lost-instance list", "/name"), ["db"]);
     cluster.wait_for_presence(2, cluster.id, Presence::Lost).await;
 
+    host.fail(
+        "lost-instance give-up ../db --yes",
+        NOT_FOUND,
+        "among the lost ones",
+    );
     host.succeed("lost-instance give-up db --yes");
     cluster.wait_for_presence(2, cluster.id, Presence::Deleted).await;
 }
 
 mod long {
+    use std::fs;
+
     use api::{BackupDestination, Problem, RetentionReason};
+    use support::{AgentOptions, TestHost, wait_until_async};
 
     use super::*;
+    use crate::agent_host::SETTLE_TIMEOUT;
     use crate::backup_jobs::daily_job;
+    use crate::chaos::faults::{Fault, FillableDisk};
+    use crate::cluster_setup::{form_cluster, wait_for_peers};
+    use crate::data_safety::journal;
+
+    async fn presence(host: &AgentHost, name: &str) -> Option<Presence> {
+        let mut entries = host
+            .client
+            .registered_instances(&host.context)
+            .await
+            .ok()?
+            .into_iter();
+        Some(entries.find(|entry| entry.name == name)?.presence)
+    }
+
+    async fn wait_until_recorded(host: &AgentHost, name: &str, expected: Presence) {
+        let is_recorded = async || (presence(host, name).await == Some(expected)).then_some(());
+        let recorded = wait_until_async("the register has the change", SETTLE_TIMEOUT, is_recorded).await;
+        recorded.unwrap_or_else(|err| panic!("{name} is not {expected:?}: {err}\n{}", host.agent.log()));
+    }
+
+    #[tokio::test(flavor = "multi_thread")]
+    async fn deletion_is_recorded_despite_a_cut_link_a_killed_agent_and_a_full_disk() {
+        let disk = FillableDisk::mount();
+        let [mut owner, peer] = [Some(disk.state_dir()), None].map(|state_dir| {
+            let options = AgentOptions {
+                state_dir,
+                ..AgentOptions::default()
+            };
+            AgentHost::start(TestHost::new().expect("host namespace is created"), options)
+        });
+        let switch = TestHost::new().expect("switch is created");
+        switch
+            .act_as_switch([&owner.netns, &peer.netns])
+            .expect("hosts are connected");
+        form_cluster(&[&owner, &peer]).await;
+        let owner_id = wait_for_peers(&owner, 1).await.id;
+
+        journal::import_image(&owner);
+        for name in ["cut", "killed", "full", "kept"] {
+            owner.succeed(&format!(
+                "instance create {name} --image journal --memory 64MiB --disk 8MiB --stopped --on {owner_id}"
+            ));
+            wait_until_recorded(&peer, name, Presence::Existing).await;
+        }
+
+        // Only the register knows of this deletion afterwards.
+        Fault::Partitioned.inject(&mut owner);
+        owner.succeed(&format!("instance delete cut --wait --on {owner_id}"));
+        owner.succeed(&format!("recycle-bin purge cut --yes --on {owner_id}"));
+        wait_until_recorded(&owner, "cut", Presence::Deleted).await;
+
+        // The agent dies after the deletion, and before the register has stored it.
+        let file = owner.agent.state_dir().join("instance-register.json");
+        let earlier = fs::read(&file).expect("the register is read");
+        owner.succeed(&format!("instance delete killed --wait --on {owner_id}"));
+        Fault::AgentKilled.inject(&mut owner);
+        fs::write(&file, earlier).expect("the register is put back");
+
+        assert_eq!(presence(&peer, "cut").await, Some(Presence::Existing));
+        Fault::AgentKilled.clear(&mut owner, None);
+        for name in ["cut", "killed"] {
+            wait_until_recorded(&peer, name, Presence::Deleted).await;
+        }
+
+        Fault::DiskFull.inject(&mut owner);
+        owner.succeed(&format!("instance delete full --wait --on {owner_id}"));
+        Fault::DiskFull.clear(&mut owner, None);
+        for host in [&owner, &peer] {
+            wait_until_recorded(host, "full", Presence::Deleted).await;
+            assert_eq!(presence(host, "kept").await, Some(Presence::Existing));
+        }
+    }
 
     #[tokio::test(flavor = "multi_thread")]
     async fn lost_instance_keeps_its_backups_and_comes_back_from_the_listed_one() {
