@@ -111,8 +111,8 @@ impl Cluster {
         }
     }
 
-    /// Starts a host at this port of the switch, and joins it to the pool through `member`.
-    pub async fn join_host(&self, number: usize, member: HostSlot) -> (AgentHost, Uuid) {
+    /// Starts a host at this port of the switch.
+    fn plug_in_host(&self, number: usize) -> AgentHost {
         let (new, port) = (start_host(), format!("port{number}"));
         (self.switch.add_veth_pair(&port, &new.netns, "to-switch")).expect("the cable is plugged in");
         run_script(&self.switch, &format!("ip link set {port} master switch"));
@@ -120,6 +120,24 @@ impl Cluster {
             &new.netns,
             &format!("ip address add 198.19.7.{number}/24 dev to-switch"),
         );
+        new
+    }
+
+    /// Destroys all hosts, and starts a new one that is alone in place of the first.
+    pub async fn start_over(&mut self) {
+        for host in HOSTS {
+            self.power_off(host);
+        }
+        run_script(&self.switch, "ip link delete port1");
+
+        self.hosts[0] = self.plug_in_host(1);
+        self.host_ids[0] = self.hosts[0].info().await.id;
+        self.is_up[0] = true;
+    }
+
+    /// Starts a host at this port of the switch, and joins it to the pool through `member`.
+    pub async fn join_host(&self, number: usize, member: HostSlot) -> (AgentHost, Uuid) {
+        let new = self.plug_in_host(number);
 
         let AgentHost { client, context, .. } = &self.hosts[member];
         let request = EnterPool {

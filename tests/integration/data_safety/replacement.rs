@@ -219,6 +219,48 @@ mod long {
     }
 
     #[tokio::test(flavor = "multi_thread")]
+    async fn restored_pool_gets_its_quorum_back_and_fails_over() {
+        let mut cluster = Cluster::with_replica(true).await;
+        let AgentHost { client, context, .. } = &cluster.hosts[0];
+        let synchronous = ReplicationConfig {
+            machine: cluster.host_ids[1],
+            every_minutes: 0,
+            failover: true,
+        };
+        client
+            .enable_replication(context, cluster.id, &synchronous)
+            .await
+            .expect("replication is enabled");
+        cluster.protected_owner().await;
+        let address = cluster.wait_for_address(0, cluster.id).await;
+
+        let dir = tempfile::tempdir().expect("temporary directory is created");
+        let (folder, key) = (dir.path().join("backups"), dir.path().join("key"));
+        let place = format!("{} --key-file {}", folder.display(), key.display());
+        cluster.hosts[0].succeed(&format!("backup job set nightly --to {place}"));
+        cluster.hosts[0].succeed("backup job run nightly --wait");
+        let failed = cluster.host_ids.map(|id| id.to_string()).join(",");
+
+        // The instance runs although the cluster store is gone.
+        cluster.start_over().await;
+        cluster.hosts[0].succeed(&format!("backup restore-all --from {place} --yes --wait"));
+        let written = format!("0{}", cluster.append(0).await);
+
+        cluster.hosts[0].succeed(&format!("ha recover --yes --timeout 120 --failed {failed}"));
+        cluster.hosts[0].succeed("backup job run nightly --wait");
+        for host in [1, 2] {
+            cluster.swap_hardware(host).await;
+        }
+        cluster.wait_until_all_vote().await;
+
+        let owner = cluster.protected_owner().await;
+        cluster.power_off(owner);
+        let owner = cluster.protected_owner().await;
+        assert_eq!(cluster.wait_for_address(owner, cluster.id).await, address);
+        assert_eq!(journal::read(&cluster.instance_dir(owner)), Some(written));
+    }
+
+    #[tokio::test(flavor = "multi_thread")]
     async fn voter_rejoins_after_losing_its_data_and_defragments_its_database() {
         const FILL: &str = r#"cd "$1"/store/*/
             post() { curl -fsk --noproxy '*' --cert own.pem --key key.pem "https://$2:7775/v3/$1" -d @-; }
