@@ -3,17 +3,22 @@
 mod long {
     use std::collections::{BTreeMap, BTreeSet};
     use std::fs;
-    use std::path::Path;
+    use std::os::unix::fs::PermissionsExt as _;
+    use std::path::{Path, PathBuf};
     use std::process::Command;
     use std::time::UNIX_EPOCH;
 
-    use api::{EnterPool, PoolRestorePlan, RestoreStanding};
+    use api::{
+        BackupLocation, EnterPool, PoolRestorePlan, PoolRestoreRequest, PoolRestoreWarningKind,
+        RestoreStanding,
+    };
     use serde_json::{Value, json};
-    use support::{TestHost, host_runner, run, wait_until_async};
+    use support::{AgentOptions, TestHost, host_runner, run, wait_until_async};
     use tempfile::TempDir;
 
     use crate::agent_host::{AgentHost, SETTLE_TIMEOUT, read_marker, write_marker};
     use crate::backups::find_instance_id;
+    use crate::chaos::faults::{Fault, FillableDisk};
     use crate::cluster_setup::{form_cluster, wait_for_peers};
     use crate::pool_cli::CommandLine;
 
@@ -106,6 +111,13 @@ script = "true"
 
     const SMALL_INSTANCE: &str = "--image tiny-linux --memory 128MiB --disk 64MiB --stopped";
 
+    /// Holds back a run whose arguments match the pattern in the file `gate`, and says so in `gate.reached`.
+    const GATED_RESTIC: &str = r#"#!/bin/sh
+PATH=${PATH#*:} gate=${0%/*}/gate
+while echo "$*" | grep -qsf "$gate" 2>/dev/null; do touch "$gate.reached"; sleep 0.1; done
+exec restic "$@"
+"#;
+
     /// The distinct items that the hosts return, by route.
     type Listings = BTreeMap<&'static str, BTreeSet<String>>;
 
@@ -131,7 +143,10 @@ script = "true"
 
     impl<'a, const N: usize> Site<'a, N> {
         fn start(dir: &'a TempDir) -> Self {
-            let hosts: [AgentHost; N] = std::array::from_fn(|_| AgentHost::new());
+            Self::connect(dir, std::array::from_fn(|_| AgentHost::new()))
+        }
+
+        fn connect(dir: &'a TempDir, hosts: [AgentHost; N]) -> Self {
             let switch = TestHost::new().expect("switch is created");
             switch
                 .act_as_switch(hosts.iter().map(|host| &host.netns))
@@ -218,6 +233,46 @@ script = "true"
                 instances.find(|entry| entry.name == name && entry.standing == RestoreStanding::Deleted)
             });
             saved.await.expect(name);
+        }
+    }
+
+    /// Stops a host's restic at a chosen command.
+    struct ResticGate(PathBuf);
+
+    impl ResticGate {
+        /// Starts a host with a gate, which is open.
+        fn start_host() -> (AgentHost, Self) {
+            let netns = TestHost::new().expect("host namespace is created");
+            let wrapper = netns.dir().join("restic");
+            fs::write(&wrapper, GATED_RESTIC).expect("the wrapper is written");
+            fs::set_permissions(&wrapper, fs::Permissions::from_mode(0o755)).expect("it is executable");
+
+            let path = format!(
+                "{}:{}",
+                netns.dir().display(),
+                std::env::var("PATH").expect("PATH is set")
+            );
+            let options = AgentOptions {
+                environment: vec![("PATH", path.into())],
+                ..AgentOptions::default()
+            };
+            let gate = Self(netns.dir().join("gate"));
+            (AgentHost::start(netns, options), gate)
+        }
+
+        fn close(&self, pattern: &str) {
+            let _absent_at_first = fs::remove_file(self.0.with_extension("reached"));
+            fs::write(&self.0, pattern).expect("the gate closes");
+        }
+
+        async fn wait_until_reached(&self) {
+            let is_reached = async || self.0.with_extension("reached").exists().then_some(());
+            let reached = wait_until_async("restic waits at the gate", SETTLE_TIMEOUT, is_reached).await;
+            reached.expect("restic runs");
+        }
+
+        fn open(&self) {
+            fs::remove_file(&self.0).expect("the gate opens");
         }
     }
 
@@ -484,5 +539,182 @@ script = "true"
 
         new.succeed(&format!("backup restore retired --replace {SOURCE} --wait"));
         assert!(matches!(counts(), [0, 2, 1] | [0, 1, 2]));
+    }
+
+    /// Leaves the backups of `db` and `archive`, from a pool in which only a host without backups had the storage `nas`.
+    async fn back_up_pool_with_an_idle_host(dir: &TempDir) {
+        fs::create_dir(dir.path().join("nas")).expect("storage directory is created");
+
+        let old = Site::<2>::start(dir);
+        old.form_pool().await;
+        old.succeed("storage add folder @/nas --name nas --on machine-2");
+        for name in ["db", "files"] {
+            old.succeed(&format!("instance create {name} --on machine-1 {SMALL_INSTANCE}"));
+        }
+        create_job(&old);
+        old.succeed("backup job run nightly --wait");
+
+        let bystander = old.hosts[1].info().await.id;
+        let catalog = old.hosts[0].agent.state_dir().join("backups-catalog.json");
+        let has_settings = async || {
+            let catalog: Value = serde_json::from_slice(&fs::read(&catalog).ok()?).ok()?;
+            catalog["shared"]["host_settings"]
+                .get(bystander.to_string())
+                .map(drop)
+        };
+        let passed_on = wait_until_async("the settings are passed on", SETTLE_TIMEOUT, has_settings).await;
+        passed_on.expect("the other host has them");
+
+        // The copy that has this later change has those settings too.
+        old.succeed("instance rename files archive");
+        let is_saved = async || {
+            old.plan("--from @/backups --key-file @/key")
+                .instances
+                .iter()
+                .any(|entry| entry.name == "archive")
+                .then_some(())
+        };
+        wait_until_async("a later change is saved", SETTLE_TIMEOUT, is_saved)
+            .await
+            .expect("it is saved");
+        assert!(
+            !dir.path()
+                .join(format!("backups/millpond-backups/{bystander}"))
+                .exists()
+        );
+    }
+
+    #[tokio::test(flavor = "multi_thread")]
+    async fn restore_is_completed_after_a_cut_link_a_full_disk_and_a_killed_agent() {
+        const SOURCE: &str = "--from @/backups --key-file @/key";
+        const FAILED: i32 = 1;
+        let dir = tempfile::tempdir().expect("temporary directory is created");
+        back_up_pool_with_an_idle_host(&dir).await;
+
+        let disk = FillableDisk::mount();
+        let (first, gate) = ResticGate::start_host();
+        let options = AgentOptions {
+            state_dir: Some(disk.state_dir()),
+            ..AgentOptions::default()
+        };
+        let second = AgentHost::start(TestHost::new().expect("host namespace is created"), options);
+        let mut new = Site::connect(&dir, [first, second]);
+        new.form_pool().await;
+
+        // The link fails after the hosts were surveyed, while the plan reads the backups.
+        let request = PoolRestoreRequest {
+            place: BackupLocation {
+                folder: Some(dir.path().join("backups").display().to_string()),
+                machine: None,
+                key: fs::read_to_string(dir.path().join("key"))
+                    .expect("the key is read")
+                    .lines()
+                    .find(|line| line.starts_with("AGE-"))
+                    .map(str::to_owned),
+            },
+            ..PoolRestoreRequest::default()
+        };
+        gate.close("ls --json");
+        let [first, second] = &mut new.hosts;
+        let (result, ()) = tokio::join!(first.client.restore_pool(&first.context, &request), async {
+            gate.wait_until_reached().await;
+            Fault::Partitioned.inject(second);
+            gate.open();
+        });
+        let error = result.expect_err("the restore fails").to_api();
+        assert!(error.message.contains("settings on machine-2"), "{error:?}");
+        assert!(items(first, "/v1/instances").is_empty());
+
+        // Full before it is reachable again, in case the request is still on its way.
+        Fault::DiskFull.inject(second);
+        Fault::Partitioned.clear(second, None);
+        new.wait_until_connected().await;
+        let reaches_both = async || {
+            let mut warnings = new.plan(SOURCE).warnings.into_iter();
+            let is_usable = warnings.all(|warning| warning.kind != PoolRestoreWarningKind::UnusableHosts);
+            let (status, ..) = new.run("instance list --on machine-2");
+            (is_usable && status == 0).then_some(())
+        };
+        wait_until_async("both hosts take part", SETTLE_TIMEOUT, reaches_both)
+            .await
+            .expect("the link is back");
+        new.fail(&format!("backup restore-all {SOURCE} --yes"), FAILED, "is full");
+        Fault::DiskFull.clear(&mut new.hosts[1], None);
+
+        // The agent dies while it unpacks a disk.
+        gate.close("dump .*/layer-");
+        new.succeed(&format!("backup restore-all {SOURCE} --yes"));
+        gate.wait_until_reached().await;
+        Fault::AgentKilled.inject(&mut new.hosts[0]);
+        gate.open();
+        Fault::AgentKilled.clear(&mut new.hosts[0], None);
+
+        for name in ["db", "archive"] {
+            new.host_of(name).await;
+        }
+        let instances = new.hosts.iter().flat_map(|host| items(host, "/v1/instances"));
+        assert_eq!(instances.count(), 2);
+        for host in &new.hosts {
+            let storages = items(host, "/v1/storages");
+            assert!(
+                storages.iter().any(|storage| storage.contains(r#""name":"nas""#)),
+                "{storages:?}"
+            );
+        }
+        new.wait_until_connected().await;
+        assert!(new.plan(SOURCE).instances.iter().all(|entry| !entry.is_selected));
+    }
+
+    #[tokio::test(flavor = "multi_thread")]
+    async fn deleted_job_stays_deleted_although_its_target_was_away_and_the_agent_was_killed() {
+        const SOURCE: &str = "--from @/backups --key-file @/key";
+        let dir = tempfile::tempdir().expect("temporary directory is created");
+        let mut old = Site::<1>::start(&dir);
+        old.succeed(&format!("instance create db {SMALL_INSTANCE}"));
+        create_job(&old);
+        old.succeed("backup job run nightly --wait");
+
+        let new = Site::<1>::start(&dir);
+        let has_job = || {
+            let mut warnings = new.plan(SOURCE).warnings.into_iter();
+            warnings.all(|warning| warning.kind != PoolRestoreWarningKind::NoBackupJob)
+        };
+        assert!(has_job());
+
+        let (target, away) = (dir.path().join("backups"), dir.path().join("away"));
+        fs::rename(&target, &away).expect("the target disappears");
+        old.succeed("backup job delete nightly --yes");
+        let has_failed = async || {
+            old.hosts[0]
+                .agent
+                .log()
+                .contains("cannot write the pool's backup")
+                .then_some(())
+        };
+        wait_until_async("the write fails", SETTLE_TIMEOUT, has_failed)
+            .await
+            .expect("a write is attempted");
+        Fault::AgentKilled.inject(&mut old.hosts[0]);
+        fs::rename(&away, &target).expect("the target is back");
+        Fault::AgentKilled.clear(&mut old.hosts[0], None);
+
+        let is_saved = async || (!has_job()).then_some(());
+        wait_until_async("the deletion is saved", SETTLE_TIMEOUT, is_saved)
+            .await
+            .expect("the write is retried");
+
+        // The name of a repository's host is not encrypted, so whoever can write to the target chooses it.
+        let repository = target.join(format!("millpond-backups/{}", old.hosts[0].info().await.id));
+        drop(old);
+        let path = repository.join("machine.json");
+        let mut owner: Value =
+            serde_json::from_slice(&fs::read(&path).expect("the file is read")).expect("it is JSON");
+        owner["name"] = json!("../hostile\u{1b}[2J");
+        fs::write(&path, owner.to_string()).expect("the file is written");
+        fs::write(repository.join("pool.age"), "damaged").expect("the file is written");
+
+        let plan = new.succeed(&format!("backup restore-all {SOURCE} --yes --wait"));
+        assert!(plan.contains("hostile") && !plan.contains('\u{1b}'), "{plan}");
+        new.host_of("db").await;
     }
 }
