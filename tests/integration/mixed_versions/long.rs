@@ -1,21 +1,24 @@
 //! No released agent or client drops a setting that it does not know.
 
+use std::path::PathBuf;
 use std::process::Command;
 
-use api::{CreateInstance, DiskSpec, Instance, InstanceSpec, Mib, RunState};
+use api::{CreateInstance, DiskSpec, Instance, InstanceSpec, Mib, RetentionReason, RunState};
 use support::{TestHost, wait_until_async};
 use uuid::Uuid;
 
 use super::{RELEASE_0_2, RELEASE_0_3, released_agent};
 use crate::agent_host::{AgentHost, SETTLE_TIMEOUT};
-use crate::cluster_setup::connect_pool;
+use crate::cluster_setup::{CLUSTER_TIMEOUT, connect_pool};
 use crate::updates::stand_ins::{cli_error, cli_ok};
+
+fn start_host(program: Option<PathBuf>) -> AgentHost {
+    AgentHost::in_netns(TestHost::new().expect("host namespace is created"), program)
+}
 
 /// Returns a pool of the current agent and that of `release`, which is named `machine-2`, and their switch.
 async fn mixed_pool(release: &str) -> ([AgentHost; 2], TestHost) {
-    let start = |program| AgentHost::in_netns(TestHost::new().expect("host namespace is created"), program);
-    let hosts = [start(None), start(Some(released_agent(release)))];
-
+    let hosts = [None, Some(released_agent(release))].map(start_host);
     let switch = connect_pool(&hosts).await;
     (hosts, switch)
 }
@@ -82,6 +85,16 @@ async fn instance_reaches_release_0_2_only_without_newer_settings() {
         let error = cli_error(&current, &words(line));
         assert!(error.contains(refusal), "{line}: {error}");
     }
+
+    // The CLI has refused the migration by itself, and the agent does so too.
+    let request = api::MigrateInstance {
+        machine: released.info().await.id,
+    };
+    let refused = current
+        .client
+        .migrate_instance(&current.context, id, &request)
+        .await;
+    assert!(refused.is_err_and(|error| error.to_api().message.contains(refusal)));
     let replicas = released.client.replicas(&released.context).await;
     assert_eq!(replicas.expect("replicas are listed"), []);
 
@@ -102,6 +115,12 @@ async fn instance_reaches_release_0_2_only_without_newer_settings() {
     cli_ok(&current, &words("hardware set db disks.1.detached="));
     cli_ok(&current, &words("instance migrate db --to machine-2 --wait"));
     wait_for(&released, id, "the instance has arrived", |_| true).await;
+
+    let error = cli_error(&current, &words("instance edit db --tag prod"));
+    assert!(
+        error.contains("machine-2") && error.contains("upgrade it"),
+        "{error}"
+    );
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -169,4 +188,48 @@ async fn released_cli_removes_only_the_settings_that_it_knows() {
     expected.hardware_mut().guaranteed_memory_mib = None;
     expected.hardware_mut().disks.clear();
     assert_eq!(spec().await, expected);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn release_0_3_keeps_the_backups_of_a_lost_instance() {
+    let hosts = [None, Some(released_agent(RELEASE_0_3)), None].map(start_host);
+    let _switch = connect_pool(&hosts).await;
+    let [survivor, released, failing] = &hosts;
+    create(failing, "db").await;
+
+    let folder = tempfile::tempdir().expect("temporary directory is created");
+    cli_ok(
+        failing,
+        &[
+            "backup",
+            "job",
+            "set",
+            "nightly",
+            "--to",
+            &folder.path().display().to_string(),
+        ],
+    );
+    for _ in 0..2 {
+        cli_ok(failing, &words("backup job run nightly --wait"));
+    }
+    let wait_for_points = async |host: &AgentHost, what: &str, condition: fn(RetentionReason) -> bool| {
+        let holds = async || {
+            let points = host.client.restore_points(&host.context).await.ok()?.points;
+            (points.len() >= 2 && points.iter().all(|point| condition(point.retention))).then_some(())
+        };
+        let waited = wait_until_async(what, CLUSTER_TIMEOUT, holds).await;
+        waited.unwrap_or_else(|err| panic!("{err}\n{}", survivor.agent.log()));
+    };
+    wait_for_points(survivor, "the backups are listed", |reason| {
+        reason != RetentionReason::Pinned
+    })
+    .await;
+
+    failing.netns.cut_power().expect("power is cut");
+    cli_ok(survivor, &words("host remove machine-3 --force --yes"));
+
+    wait_for_points(released, "the older agent has the pins", |reason| {
+        reason == RetentionReason::Pinned
+    })
+    .await;
 }

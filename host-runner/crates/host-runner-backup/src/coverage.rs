@@ -81,8 +81,8 @@ impl BackupManager {
     }
 }
 
-/// Returns false in doubt, so that a slow answer does not raise the problem a second time.
-async fn predates_register(peer: &Client, digest: &str) -> bool {
+/// Returns false in doubt, as for a slow answer.
+pub(crate) async fn predates_register(peer: &Client, digest: &str) -> bool {
     let context = RequestContext::generate();
     let answer = tokio::time::timeout(PEER_TIMEOUT, peer.register_entries(&context, digest)).await;
     matches!(answer, Ok(Err(error)) if error.to_api().code == ErrorCode::NoSuchEndpoint)

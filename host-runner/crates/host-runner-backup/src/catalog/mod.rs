@@ -6,6 +6,7 @@
 mod gossip;
 mod listings;
 mod maintenance;
+mod older_agents;
 mod policy;
 mod reach;
 mod saved;
