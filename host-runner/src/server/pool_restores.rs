@@ -67,7 +67,7 @@ pub async fn start_here(
     JsonBody(location): JsonBody<BackupLocation>,
 ) -> Accepted<RestoreAllResponse> {
     let backups = Arc::clone(&api.backups);
-    let started = complete(&api, async move { backups.restore_all(location).await }).await?;
+    let started = complete(&api, async move { backups.restore_all(&location).await }).await?;
     Ok((StatusCode::ACCEPTED, JsonResponse(started)))
 }
 

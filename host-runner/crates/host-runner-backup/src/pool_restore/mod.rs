@@ -64,9 +64,9 @@ impl BackupManager {
     }
 
     /// Restores a pool for a client that follows only this host's queue.
-    pub async fn restore_all(&self, place: BackupLocation) -> Result<RestoreAllResponse, BackupError> {
+    pub async fn restore_all(&self, location: &BackupLocation) -> Result<RestoreAllResponse, BackupError> {
         let request = PoolRestoreRequest {
-            place,
+            place: location.clone(),
             host: Some(self.replication.host_id()),
             ..PoolRestoreRequest::default()
         };
