@@ -289,6 +289,15 @@ fn entry_label(address: Option<&SshAddress>) -> String {
     address.map_or_else(|| "local host".to_owned(), ToString::to_string)
 }
 
+/// The CLI sends only the routes and members of its own version. Agents have no code of their own for an unknown member.
+fn is_from_older_agent(error: &api::ApiError) -> bool {
+    match error.code {
+        api::ErrorCode::NoSuchEndpoint => true,
+        api::ErrorCode::MalformedRequest => error.message.starts_with("invalid request body: unknown field"),
+        _ => false,
+    }
+}
+
 fn wrap_error(host: &str, mut err: ClientError) -> RequestError {
     if let ClientError::Refused { error, .. } = &mut err
         && let Some(api::DetailValue::Text(remedy)) = error.details.get("remedy")
@@ -296,6 +305,12 @@ fn wrap_error(host: &str, mut err: ClientError) -> RequestError {
     {
         error.message = format!("{}; {remedy}", error.message);
     }
+    if let ClientError::Refused { error, .. } = &mut err
+        && is_from_older_agent(error)
+    {
+        error.message = format!("{}; its agent is too old for this, so upgrade it", error.message);
+    }
+
     RequestError::Agent {
         host: host.to_owned(),
         hint: ssh_hint(&err),
