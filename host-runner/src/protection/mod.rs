@@ -3,7 +3,7 @@
 
 mod model;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use api::client::RequestContext;
@@ -69,8 +69,8 @@ async fn observe(
         backups.survey_restore_points(&responding),
         backup_statuses_of_peers(network, &responding)
     );
-    let mut own_status = backups.status().await;
-    let jobs = own_status.jobs.take().unwrap_or_default();
+    let own_status = backups.status().await;
+    let jobs = own_status.jobs.clone().unwrap_or_default();
     statuses.push((network.host_info().current().id, own_status));
 
     Ok(PoolModel {
@@ -79,7 +79,7 @@ async fn observe(
         instances: instances(network, snapshots),
         jobs: jobs
             .into_iter()
-            .map(|status| (status.job.id, job_plan(status)))
+            .map(|status| (status.job.id, job_plan(status, &statuses)))
             .collect(),
         host_settings: statuses
             .into_iter()
@@ -142,13 +142,20 @@ async fn backup_statuses_of_peers(network: &ClusterNetwork, hosts: &[Uuid]) -> V
         .collect()
 }
 
-fn job_plan(status: BackupJobStatus) -> BackupPlan {
+fn job_plan(status: BackupJobStatus, hosts: &[(Uuid, BackupStatus)]) -> BackupPlan {
+    let is_failing = |other: &BackupJobStatus| other.job.id == status.job.id && other.problem.is_some();
+    let failing = hosts
+        .iter()
+        .filter(|(_, backups)| backups.jobs.iter().flatten().any(is_failing));
+    let failing_hosts = failing.map(|(host, _)| *host).collect();
+
     let spec = status.job.spec;
     BackupPlan {
         selection: spec.selection,
         target: spec.target,
         offsite: status.offsite.map(|offsite| offsite.copy.target),
         is_paused: spec.is_paused,
+        failing_hosts,
     }
 }
 
@@ -159,5 +166,6 @@ fn host_plan(status: BackupStatus) -> Option<BackupPlan> {
         selection: config.only,
         offsite: None,
         is_paused: false,
+        failing_hosts: BTreeSet::new(),
     })
 }

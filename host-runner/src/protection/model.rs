@@ -26,6 +26,8 @@ pub struct BackupPlan {
     pub target: BackupDestination,
     pub offsite: Option<BackupDestination>,
     pub is_paused: bool,
+    /// The hosts that report that they cannot use the target.
+    pub failing_hosts: BTreeSet<Uuid>,
 }
 
 #[derive(Debug)]
@@ -52,6 +54,13 @@ impl PoolModel {
     pub fn preview(mut self, change: &PoolChange) -> ProtectionPreview {
         // A host can be replaced after its removal, and the preview still names what was lost with it.
         self.members.extend(change.removed_host);
+
+        // That a target fails because its host is down must not hide what the host's removal makes final.
+        for plan in self.jobs.values_mut() {
+            if change.removed_host.is_some() && plan.target.machine == change.removed_host {
+                plan.failing_hosts.clear();
+            }
+        }
         let before = self.protection();
 
         self.move_instances(&change.destinations);
@@ -108,7 +117,9 @@ impl PoolModel {
         let previous = self.jobs.get(&job).map(|plan| plan.target.clone());
         for plan in self.jobs.values_mut() {
             if previous.as_ref() == Some(&plan.target) {
+                // Whether the new target works shows only once the hosts have tried it.
                 plan.target.clone_from(target);
+                plan.failing_hosts.clear();
             }
         }
     }
@@ -190,6 +201,7 @@ impl PoolModel {
         let plans: Vec<&BackupPlan> = jobs
             .chain(own)
             .filter(|plan| !plan.is_paused && self.serves(&plan.target, instance.host))
+            .filter(|plan| !plan.failing_hosts.contains(&instance.host))
             .filter(|plan| {
                 plan.selection
                     .as_ref()
@@ -267,6 +279,7 @@ mod tests {
             target: on_host(VAULT),
             offsite: None,
             is_paused: false,
+            failing_hosts: BTreeSet::new(),
         };
         let backup = BackupInfo {
             backup: "1".to_owned(),
@@ -394,5 +407,38 @@ mod tests {
             on_spare.unannounced_losses(&emptied.preview(&PoolChange::default()).instances),
             []
         );
+    }
+
+    #[test]
+    fn job_protects_nothing_on_a_host_that_cannot_use_its_target() {
+        let failing_on = |host: Uuid| {
+            let mut pool = pool();
+            pool.jobs.get_mut(&JOB).unwrap().failing_hosts.insert(host);
+            pool
+        };
+        let change = PoolChange {
+            destinations: [(DB, SPARE)].into(),
+            ..PoolChange::default()
+        };
+        assert_eq!(losses(failing_on(SPARE), &change), [ScheduledBackups]);
+
+        // The new target was announced to work, and does not.
+        let change = PoolChange {
+            job_targets: [(JOB, on_host(SPARE))].into(),
+            ..PoolChange::default()
+        };
+        let announced = pool().preview(&change);
+        let actual = failing_on(OWNER).preview(&PoolChange::default());
+        assert!(announced.losses.is_empty());
+        assert_eq!(
+            announced.unannounced_losses(&actual.instances)[0].safeguard,
+            ScheduledBackups
+        );
+
+        let change = PoolChange {
+            removed_host: Some(VAULT),
+            ..PoolChange::default()
+        };
+        assert!(losses(failing_on(OWNER), &change).contains(&ScheduledBackups));
     }
 }

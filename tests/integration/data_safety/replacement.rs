@@ -138,6 +138,32 @@ mod long {
     }
 
     #[tokio::test(flavor = "multi_thread")]
+    async fn no_move_or_new_target_ends_the_backups_in_silence() {
+        let cluster = Cluster::start(false).await;
+        cluster.create_bystander(1, "wiki").await;
+        let host = &cluster.hosts[1];
+        let [first, _, third] = cluster.host_ids;
+
+        // Whichever host the planner likes better, it passes over the one that stores the backups.
+        for target in [first, third] {
+            host.succeed(&format!("backup job set nightly --to host:{target}"));
+            let (status, plan, warnings) = host.run("host drain machine-2 --dry-run");
+            assert!(status == 0 && plan.contains("wiki"), "{plan}{warnings}");
+            assert!(!warnings.contains("no longer backed up"), "{warnings}");
+        }
+
+        let typo = "backup job set nightly --to /mnt/no-such-disk";
+        host.fail(typo, REFUSED, "wiki is no longer backed up");
+
+        host.succeed("backup job set nightly --to host:machine-3");
+        let (status, _, warnings) = host.run("instance migrate wiki --to machine-3 --wait");
+        assert!(
+            status == 0 && warnings.contains("wiki is no longer backed up"),
+            "{warnings}"
+        );
+    }
+
+    #[tokio::test(flavor = "multi_thread")]
     async fn retiring_host_hands_over_everything_although_the_new_one_restarts() {
         let mut cluster = Cluster::with_replica(true).await;
         let (bystander, _) = cluster.create_bystander(1, "wiki").await;

@@ -1,11 +1,14 @@
 //! `instance migrate` and `instance cancel-migration`.
 
-use api::{Instance, MigrateInstance, RunState, Task, TaskKind};
+use api::compatibility::{AgentTooOld, parts_of_instance};
+use api::{ApiRevision, Instance, MigrateInstance, PoolChange, RunState, Task, TaskKind};
 
 use crate::args::{CommonArgs, InstanceArgs, InstanceMigrateArgs};
+use crate::commands::client::{AgentClient, RequestError};
 use crate::commands::instances::Located;
+use crate::commands::protection::{Announcement, backup_hosts};
 use crate::commands::wait::{KnownTasks, Waiter};
-use crate::commands::{CommandError, print_notice};
+use crate::commands::{CommandError, error_chain, print_notice};
 
 pub(super) async fn start(common: &CommonArgs, args: InstanceMigrateArgs) -> Result<(), CommandError> {
     let Located { agent, instance } = super::locate(common, &args.instance).await?;
@@ -15,6 +18,10 @@ pub(super) async fn start(common: &CommonArgs, args: InstanceMigrateArgs) -> Res
         print_notice(&format!("instance {name} is already on {host}"));
         return Ok(());
     }
+
+    check_destination_keeps(&instance, &destination).await?;
+    Box::pin(announce_lost_backups(&instance, &destination)).await;
+
     let before = KnownTasks::fetch(&agent).await?;
     let request = MigrateInstance {
         machine: destination.host_id(),
@@ -39,6 +46,46 @@ pub(super) async fn start(common: &CommonArgs, args: InstanceMigrateArgs) -> Res
     arrived.wait_until(&waiter, "start", is_settled).await?;
     print_notice(&format!("migrated {name} to {host}"));
     Ok(())
+}
+
+/// Makes the check that the instance's agent omits up to release 0.3.0.
+async fn check_destination_keeps(instance: &Instance, destination: &AgentClient) -> Result<(), RequestError> {
+    let mut parts = parts_of_instance(instance);
+    parts.retain(|part| part.since > ApiRevision::CONTRACT_2);
+    if parts.is_empty() {
+        return Ok(());
+    }
+
+    // The instance's agent reports a destination that cannot be reached.
+    let Ok(host) = destination.fetch_info().await else {
+        return Ok(());
+    };
+    AgentTooOld::check(
+        &instance.spec.name,
+        &parts,
+        destination.host_name(),
+        host.revision(),
+    )
+    .map_err(|refusal| RequestError::Failed(refusal.to_api()))
+}
+
+/// Warns of what an instance loses on a host that stores a job's backups, because the job leaves it out there.
+async fn announce_lost_backups(instance: &Instance, destination: &AgentClient) {
+    let entry = destination.entry_host();
+    if !backup_hosts(&entry).await.contains(&destination.host_id()) {
+        return;
+    }
+
+    let change = PoolChange {
+        destinations: [(instance.id, destination.host_id())].into(),
+        ..PoolChange::default()
+    };
+    if let Err(error) = Announcement::print(&entry, &change).await {
+        print_notice(&format!(
+            "warning: cannot tell what the migration costs: {}",
+            error_chain(&error)
+        ));
+    }
 }
 
 pub(super) async fn cancel(common: &CommonArgs, args: &InstanceArgs) -> Result<(), CommandError> {
