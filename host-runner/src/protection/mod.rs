@@ -36,6 +36,8 @@ pub async fn preview(
         for id in replicas_on(replication, host).await? {
             model.add_unreported_replica(id, host);
         }
+        model.copied_only_to_removed_host =
+            Box::pin(backups.instances_copied_only_to(host, &model.responding)).await;
     }
     Ok(model.preview(change))
 }
@@ -86,6 +88,7 @@ async fn observe(
             .filter_map(|(host, status)| Some((host, host_plan(status)?)))
             .collect(),
         restore_points,
+        copied_only_to_removed_host: BTreeSet::new(),
     })
 }
 

@@ -39,6 +39,18 @@ pub struct PoolModel {
     pub host_settings: BTreeMap<Uuid, BackupPlan>,
     /// Newest first.
     pub restore_points: Vec<(BackupInfo, RepositoryReach)>,
+    /// The instances whose off-site copies so far are on a disk of the host that the change removes.
+    pub copied_only_to_removed_host: BTreeSet<Uuid>,
+}
+
+fn loss(protection: &InstanceProtection, safeguard: Safeguard) -> ProtectionLoss {
+    ProtectionLoss {
+        id: protection.id,
+        name: protection.name.clone(),
+        safeguard,
+        restore_points: 0,
+        last_backup_at: protection.last_backup_at,
+    }
 }
 
 impl PoolModel {
@@ -77,6 +89,8 @@ impl PoolModel {
         let mut preview = ProtectionPreview::new(&before, self.protection());
         let replicas = self.last_replicas_on(change.removed_host, &preview.instances);
         preview.losses.extend(replicas);
+        let copies = self.offsite_copies_left_behind(&preview);
+        preview.losses.extend(copies);
         preview
     }
 
@@ -89,14 +103,30 @@ impl PoolModel {
                     && !self.members.contains(&instance.host)
             })
         };
-        let to_loss = |protection: &InstanceProtection| ProtectionLoss {
-            id: protection.id,
-            name: protection.name.clone(),
-            safeguard: Safeguard::Replica,
-            restore_points: 0,
-            last_backup_at: protection.last_backup_at,
-        };
-        after.iter().filter(is_affected).map(to_loss).collect()
+        let affected = after.iter().filter(is_affected);
+        affected
+            .map(|protection| loss(protection, Safeguard::Replica))
+            .collect()
+    }
+
+    /// Names the instances whose past off-site copies leave with a host. A comparison misses those that get new ones.
+    fn offsite_copies_left_behind(&self, preview: &ProtectionPreview) -> Vec<ProtectionLoss> {
+        let mut unnamed = self.copied_only_to_removed_host.clone();
+        for named in preview
+            .losses
+            .iter()
+            .filter(|loss| loss.safeguard == Safeguard::OffsiteCopy)
+        {
+            unnamed.remove(&named.id);
+        }
+
+        let affected = preview
+            .instances
+            .iter()
+            .filter(|protection| unnamed.contains(&protection.id));
+        affected
+            .map(|protection| loss(protection, Safeguard::OffsiteCopy))
+            .collect()
     }
 
     fn move_instances(&mut self, destinations: &BTreeMap<Uuid, Uuid>) {
@@ -297,6 +327,7 @@ mod tests {
             jobs: [(JOB, job)].into(),
             host_settings: BTreeMap::new(),
             restore_points: vec![(backup, RepositoryReach::Hosted(VAULT))],
+            copied_only_to_removed_host: BTreeSet::new(),
         }
     }
 
@@ -440,5 +471,19 @@ mod tests {
             ..PoolChange::default()
         };
         assert!(losses(failing_on(OWNER), &change).contains(&ScheduledBackups));
+    }
+
+    #[test]
+    fn past_offsite_copies_leave_with_the_only_host_that_has_their_folder() {
+        let pool = PoolModel {
+            copied_only_to_removed_host: [DB].into(),
+            ..pool()
+        };
+        let change = PoolChange {
+            removed_host: Some(SPARE),
+            ..PoolChange::default()
+        };
+
+        assert_eq!(losses(pool, &change), [OffsiteCopy]);
     }
 }

@@ -215,6 +215,23 @@ mod long {
     }
 
     #[tokio::test(flavor = "multi_thread")]
+    async fn listed_restore_passes_over_the_host_of_an_older_replica() {
+        let mut cluster = Cluster::with_replica(false).await;
+        let written = cluster.append(0).await;
+        let backup = cluster.back_up(0).await;
+        cluster
+            .wait_for_retention(1, &backup.backup, RetentionReason::Newest)
+            .await;
+
+        cluster.power_off(0);
+        let host = &cluster.hosts[1];
+        host.succeed(&format!("host remove {} --force --yes", cluster.host_ids[0]));
+        host.succeed(&format!("backup restore {} --replace --wait", backup.backup));
+
+        assert_eq!(cluster.journals(2), [written.to_string()]);
+    }
+
+    #[tokio::test(flavor = "multi_thread")]
     async fn backup_from_before_a_rollback_outlasts_the_expiry_rule() {
         let mut cluster = Cluster::with_instance().await;
         cluster.hosts[0].succeed("backup expiry --manual-days 1 --deleted-days 1 --yes");

@@ -23,21 +23,58 @@ pub enum RepositoryReach {
 }
 
 impl BackupManager {
-    /// Returns the keys of the repositories that this host finds in their folders.
+    /// Returns the keys of the repositories and off-site copies that this host finds in their folders.
     pub async fn repositories_in_reach(&self) -> Vec<String> {
         let catalog = self.catalog.store.get();
         let listings: Vec<&Listing> = catalog.shared.repositories.values().collect();
 
-        let mut probes = Vec::new();
-        for listing in listings {
-            if listing.is_in_folder() && !listing.backups.is_empty() {
-                probes.push(async move {
-                    let found = self.ensure_repository_exists(&self.target_of(listing)).await;
-                    found.ok().map(|()| listing.key())
-                });
+        let mut repositories = BTreeMap::new();
+        for listing in listings.into_iter().filter(|listing| !listing.backups.is_empty()) {
+            if listing.is_in_folder() {
+                repositories.insert(listing.key(), self.target_of(listing));
+            }
+            for copy in self.offsite_folders_of(listing) {
+                repositories.insert(copy.key(), self.target_of(&copy));
             }
         }
+
+        let probes = repositories.into_iter().map(|(key, target)| async move {
+            self.ensure_repository_exists(&target).await.ok().map(|()| key)
+        });
         join_all(probes).await.into_iter().flatten().collect()
+    }
+
+    /// Returns the places in folders where the jobs put the off-site copies of a repository.
+    fn offsite_folders_of(&self, listing: &Listing) -> Vec<Listing> {
+        let jobs = self.jobs().jobs.into_iter();
+        let copies = jobs.filter_map(|job| self.targets.offsite_copy(job.id));
+
+        let places = copies.map(|copy| {
+            Listing::without_password(listing.owner, &listing.owner_name, copy.target, Vec::new())
+        });
+        places.filter(Listing::is_in_folder).collect()
+    }
+
+    /// Returns the instances with backups in a repository whose off-site copy is in a folder that only `host` has.
+    pub async fn instances_copied_only_to(&self, host: Uuid, responding: &[Uuid]) -> BTreeSet<Uuid> {
+        let catalog = self.catalog.store.get();
+        let mut copies = Vec::new();
+        for listing in catalog.shared.repositories.values() {
+            copies.extend(
+                self.offsite_folders_of(listing)
+                    .iter()
+                    .map(|copy| (listing, copy.key())),
+            );
+        }
+        if copies.is_empty() {
+            return BTreeSet::new();
+        }
+
+        let finders = self.survey_folders(responding).await;
+        copies.retain(|(_, key)| finders.get(key) == Some(&BTreeSet::from([host])));
+
+        let backups = copies.iter().flat_map(|(listing, _)| &listing.backups);
+        backups.map(|backup| backup.instance).collect()
     }
 
     /// Asks this host and `hosts`, and returns those that find each repository, by its key.

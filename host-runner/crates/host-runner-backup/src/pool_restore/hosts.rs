@@ -60,6 +60,12 @@ impl HostSurvey {
             .collect()
     }
 
+    pub fn has_replica(&self, host: Uuid, instance: Uuid) -> bool {
+        self.readiness
+            .get(&host)
+            .is_some_and(|readiness| readiness.replicas.contains_key(&instance))
+    }
+
     pub fn reaches_backups(&self, host: Uuid) -> bool {
         self.readiness
             .get(&host)

@@ -291,11 +291,20 @@ impl BackupManager {
 
         // If no host has the storage, the restore itself says so.
         let with_storage = hosts.with_storage(request.storage.as_deref());
-        let can_restore =
-            |host| hosts.reaches_backups(host) && (with_storage.is_empty() || with_storage.contains(&host));
+        let mut eligible: Vec<Uuid> = hosts.readiness.keys().copied().collect();
+        eligible.retain(|host| hosts.reaches_backups(*host));
+        eligible.retain(|host| with_storage.is_empty() || with_storage.contains(host));
+
+        // A host refuses to restore over its replica. If no other is left, that refusal has the remedy.
+        let is_in_the_way =
+            |host: &Uuid| request.new_name.is_none() && hosts.has_replica(*host, request.instance);
+        if !eligible.iter().all(is_in_the_way) {
+            eligible.retain(|host| !is_in_the_way(host));
+        }
+
         let name = request.new_name.as_deref().unwrap_or("the instance");
         let place = |only: Option<Uuid>| {
-            let is_eligible = |host| can_restore(host) && only.is_none_or(|only| only == host);
+            let is_eligible = |host| eligible.contains(&host) && only.is_none_or(|only| only == host);
             RestorePlacer::new(&hosts.snapshots, is_eligible)?.place(Uuid::now_v7(), name, &needs)
         };
         let placement = match place(Some(self.replication.host_id())) {

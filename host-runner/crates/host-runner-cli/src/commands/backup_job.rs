@@ -317,6 +317,7 @@ fn format_jobs(agent: &AgentClient, status: &BackupStatus) -> String {
                 (None, None) => spec.target.folder.clone(),
             },
             match &spec.selection {
+                Some(only) if only.groups.is_empty() => only.instances.len().to_string(),
                 Some(only) => format!(
                     "{} and {}",
                     only.instances.len(),

@@ -263,6 +263,12 @@ impl AgentClient {
         self.is_entry_host() && self.entry_address().is_none()
     }
 
+    /// Returns whether the pool has recorded the removal of a host.
+    pub(super) fn has_left(&self, host: Uuid) -> bool {
+        let mut members = self.entry.pool.iter().flat_map(|pool| &pool.members);
+        members.any(|member| member.machine == host && member.left)
+    }
+
     /// Adds the host's name and a hint to a client error.
     pub(super) fn wrap_error(&self, err: ClientError) -> RequestError {
         if self.is_entry_host() {

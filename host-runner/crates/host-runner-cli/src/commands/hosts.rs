@@ -14,6 +14,10 @@ impl AgentClient {
     pub(super) fn hosts(&self) -> Vec<Self> {
         let entry = self.entry_host();
         let peers = self.entry_info().links.iter().flat_map(|status| &status.machines);
+
+        // The status of the cluster network lists a removed host for a few more seconds.
+        let peers = peers.filter(|peer| !self.has_left(peer.machine));
+
         let mut hosts: Vec<Self> = peers.map(|peer| self.for_host(peer.machine)).collect();
         hosts.push(entry);
         hosts.sort_by(|left, right| left.host_name().cmp(right.host_name()));

@@ -280,7 +280,7 @@ fn describe_action(entry: &PlannedRestore) -> String {
 fn describe_warning(warning: &PoolRestoreWarning) -> String {
     let names = format_list(&warning.names, NAMES_MAX);
     match warning.kind {
-        Kind::MissingRepositories => format!("cannot read the backups of {names} here; they may be newer"),
+        Kind::MissingRepositories => format!("cannot read the backups of {names}, which may be newer; they are in another place, or need another recovery key: try the latest key first, and then the one before"),
         Kind::UnreadableSettings => format!("cannot read the settings that {names} saved"),
         Kind::OlderFormat => "an older version saved no services, backup jobs, pins, storages or notification target; set them up again".to_owned(),
         Kind::DeletionsUnknown => format!("the backups do not say whether {names} had been deleted; choose with --exclude and --include"),
