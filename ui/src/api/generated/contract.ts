@@ -6008,7 +6008,7 @@ names: Array<string>, };
 /**
  * The kinds of [`PoolRestoreWarning`].
  */
-export type PoolRestoreWarningKind = "missing_repositories" | "unreadable_settings" | "older_format" | "deletions_unknown" | "new_addresses" | "unusable_hosts" | "needs_unknown" | "target_moved" | "target_missing" | "no_backup_job" | "former_hosts" | "unknown";
+export type PoolRestoreWarningKind = "missing_repositories" | "unreadable_settings" | "older_format" | "deletions_unknown" | "new_addresses" | "unusable_hosts" | "needs_unknown" | "target_moved" | "target_missing" | "no_backup_job" | "former_hosts" | "names_taken" | "unknown";
 
 /**
  * The complete pool view at one version.
