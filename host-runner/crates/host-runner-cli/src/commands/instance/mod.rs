@@ -27,7 +27,7 @@ use uuid::Uuid;
 pub(super) use self::create::{USER_DATA_BYTES_MAX, create_on, create_on_best, read_template};
 pub(super) use self::exec::attach;
 use self::lifecycle::Action;
-pub(super) use self::names::{candidate_hosts, check_name_is_free};
+pub(super) use self::names::{candidate_hosts, check_name_is_free, check_name_is_free_elsewhere};
 pub(super) use self::placement::place_together;
 pub(super) use self::ssh::GuestRoute;
 use super::client::{AgentClient, RequestError};

@@ -68,6 +68,22 @@ pub(in crate::commands) async fn check_name_is_free(
     check_registered(agent, &listed, &names).await
 }
 
+/// Refuses a name that the register has for an instance on another host than `host`.
+pub(in crate::commands) async fn check_name_is_free_elsewhere(
+    host: &AgentClient,
+    name: &str,
+) -> Result<(), RequestError> {
+    let registered = host.existing_instances().await?.unwrap_or_default();
+
+    match registered
+        .iter()
+        .find(|other| other.name == name && other.host != host.host_id())
+    {
+        Some(taken) => Err(name_taken(name, &host.name_of(taken.host))),
+        None => Ok(()),
+    }
+}
+
 fn check_listed(listed: &[(AgentClient, Vec<Instance>)], names: &[String]) -> Result<(), RequestError> {
     for (host, instances) in listed {
         if let Some(taken) = instances.iter().find(|other| names.contains(&other.spec.name)) {
