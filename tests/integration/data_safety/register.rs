@@ -38,13 +38,16 @@ async fn register_tells_deleted_instances_from_those_of_a_failed_or_removed_host
     cluster.hosts[0].succeed("recycle-bin purge purged --yes");
     cluster.wait_for_presence(1, purged, Presence::Deleted).await;
 
+    let (binned, _) = cluster.create_bystander(1, "binned").await;
+    cluster.delete(1, binned).await;
+
     cluster.power_off(0);
-    super::journal::import_image(&cluster.hosts[1]);
     let host = &cluster.hosts[1];
     let create = |name| {
         format!("instance create {name} --image journal --memory 64MiB --disk 8MiB --stopped --place spread")
     };
     host.fail(&create("db"), REFUSED, "which does not respond");
+    host.fail("recycle-bin restore binned --as db", REFUSED, "already exists on");
     host.succeed(&create("purged"));
     cluster.hosts[2].succeed("instance delete purged");
 
@@ -229,6 +232,56 @@ mod long {
         host.succeed(&format!("backup restore {} --replace --wait", backup.backup));
 
         assert_eq!(cluster.journals(2), [written.to_string()]);
+    }
+
+    #[tokio::test(flavor = "multi_thread")]
+    async fn lost_stateful_member_takes_the_place_of_its_empty_successor() {
+        let mut cluster = Cluster::with_instance().await;
+        let folder = tempfile::tempdir().expect("temporary directory is created");
+        cluster.hosts[0].succeed("service create kv --like db --member-port 80 --stateful --members 1");
+        let find_member = async |host: &AgentHost| {
+            let mut entries = host
+                .client
+                .registered_instances(&host.context)
+                .await
+                .ok()?
+                .into_iter();
+            entries.find(|entry| entry.name == "kv-1" && entry.presence == Presence::Existing)
+        };
+
+        // Only the first host has the image so far.
+        let original = cluster
+            .wait("the member exists", async || find_member(&cluster.hosts[1]).await)
+            .await;
+        assert_eq!(original.host, cluster.host_ids[0]);
+        cluster.start_backup_job(0, daily_job(folder.path())).await;
+        cluster.hosts[0].succeed("backup job run Nightly --wait");
+        let is_listed = async || {
+            let points = cluster.hosts[1].column("backup list --on machine-2", "/name");
+            points.iter().any(|name| name == "kv-1").then_some(())
+        };
+        cluster.wait("another host lists its backup", is_listed).await;
+
+        super::super::journal::import_image(&cluster.hosts[1]);
+        cluster.power_off(0);
+        let host = &cluster.hosts[1];
+        host.succeed(&format!("host remove {} --force --yes", cluster.host_ids[0]));
+        let successor = cluster
+            .wait("the member is recreated", async || find_member(host).await)
+            .await;
+
+        let (status, _, error) = host.run("backup restore kv-1 --replace --on machine-2 --wait");
+        assert!(status != 0 && error.contains("delete that one"), "{error}");
+        host.succeed("instance delete kv-1");
+        cluster
+            .wait_for_presence(1, successor.id, Presence::Deleted)
+            .await;
+        host.succeed("backup retry-restore --wait");
+
+        let restored = cluster
+            .wait("the member is back", async || find_member(host).await)
+            .await;
+        assert_eq!(restored.id, original.id);
     }
 
     #[tokio::test(flavor = "multi_thread")]

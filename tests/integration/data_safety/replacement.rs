@@ -153,7 +153,8 @@ mod long {
         }
 
         let typo = "backup job set nightly --to /mnt/no-such-disk";
-        host.fail(typo, REFUSED, "wiki is no longer backed up");
+        // A host with instances would refuse the folder by itself.
+        cluster.hosts[2].fail(typo, REFUSED, "wiki is no longer backed up");
 
         host.succeed("backup job set nightly --to host:machine-3");
         let (status, _, warnings) = host.run("instance migrate wiki --to machine-3 --wait");

@@ -131,7 +131,7 @@ async fn service_with_newer_settings_is_refused_while_the_pool_has_release_0_2()
 
     let error = cli_error(
         &current,
-        &words("service create web --like model --member-port 80"),
+        &words("service create web --like model --member-port 80 --members 1"),
     );
 
     assert!(

@@ -54,6 +54,7 @@ mod restore;
 mod restore_queue;
 mod restore_test;
 mod restored_epoch;
+mod restored_member;
 mod retention;
 mod run_history;
 mod scratch;

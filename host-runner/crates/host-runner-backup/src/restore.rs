@@ -239,7 +239,9 @@ impl BackupManager {
         self.wait_for_repository(&target).await;
         self.ensure_remote_is_reachable(&target).await?;
         let contents = BackupContents::read(&repository, backup).await?;
-        check_kind_of_host(&self.instances, &parse_manifest(&contents.offer)?)?;
+        let manifest = parse_manifest(&contents.offer)?;
+        check_kind_of_host(&self.instances, &manifest)?;
+        let name = self.claim_name(restore, &manifest.spec).await?;
         self.check_quota(restore, &contents.offer).await?;
         let on_ceph = self.choose_ceph_storages(restore, &contents.offer)?;
         let storage = self.choose_storage(restore, &contents.offer)?;
@@ -256,10 +258,8 @@ impl BackupManager {
             ..contents.offer
         };
         raise_epoch(&mut offer, restore.epoch_floor);
-        if !restore.name.is_empty()
-            && let Some(name) = offer.instance.pointer_mut("/spec/name")
-        {
-            *name = restore.name.as_str().into();
+        if let Some(stored) = offer.instance.pointer_mut("/spec/name") {
+            *stored = name.into();
         }
         let (store, new_name, bases) = (
             self.replication.replicas.clone(),

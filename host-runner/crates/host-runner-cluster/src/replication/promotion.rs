@@ -391,7 +391,9 @@ impl ReplicationManager {
                 );
                 // A restore has named its instance already.
                 if !metadata.is_backup {
-                    if let Some(name) = name_for_recovery(&self.mesh.registered_instances(), record.id) {
+                    // A service finds its stateful members by name.
+                    let name = name_for_recovery(&self.mesh.registered_instances(), record.id);
+                    if let Some(name) = name.filter(|_| !record.spec.placement.keeps_data) {
                         record.spec.name = name;
                     }
 

@@ -11,8 +11,13 @@ use super::ServiceManager;
 use super::stateful::member_ordinal;
 use crate::cluster::records::RecordStore;
 
-fn key_prefix(service: &Service) -> String {
-    format!("awaited-members/{}/", service.id)
+fn key_prefix(service: Uuid) -> String {
+    format!("awaited-members/{service}/")
+}
+
+/// Returns the record that makes a service wait for one member.
+pub fn awaiting(records: &RecordStore, service: Uuid, member: Uuid, name: &str) -> PoolRecord {
+    records.edit(&format!("{}{member}", key_prefix(service)), json!(name))
 }
 
 /// Returns the records that make `services` wait for the members that a plan selects, and for no other of its instances.
@@ -23,7 +28,7 @@ pub fn changes(records: &RecordStore, services: &[Service], instances: &[Planned
             .iter()
             .filter(|entry| member_ordinal(service, &entry.name).is_some())
         {
-            let key = format!("{}{}", key_prefix(service), member.id);
+            let key = format!("{}{}", key_prefix(service.id), member.id);
             let awaited = (member.is_selected && member.new_name.is_none()).then(|| member.name.clone());
             if records.get::<String>(&key) != awaited {
                 changes.push(records.edit(&key, json!(awaited)));
@@ -40,7 +45,7 @@ impl ServiceManager {
         service: &Service,
         snapshots: &[HostSnapshot],
     ) -> Option<ApiError> {
-        let prefix = key_prefix(service);
+        let prefix = key_prefix(service.id);
         let mut awaited = None;
         let mut ended = Vec::new();
         for record in self.mesh.records.list(&prefix) {
@@ -63,7 +68,7 @@ impl ServiceManager {
 
         let name = awaited?;
         let message = format!(
-            "waiting for {name} to be restored from its backup; to get an empty member instead, restore the pool again without {name}"
+            "waiting for {name} to be restored from its backup; to get an empty member instead, give it up as a lost instance, or restore the pool again without {name}"
         );
         Some(ApiError::new(ErrorCode::BackupFailed, message).with("name", name))
     }
