@@ -231,7 +231,7 @@ mod long {
         host.succeed(&format!("host remove {} --force --yes", cluster.host_ids[0]));
         host.succeed(&format!("backup restore {} --replace --wait", backup.backup));
 
-        assert_eq!(cluster.journals(2), [written.to_string()]);
+        assert_eq!(cluster.journals(2), [format!("0{written}")]);
     }
 
     #[tokio::test(flavor = "multi_thread")]
