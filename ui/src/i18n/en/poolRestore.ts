@@ -44,7 +44,8 @@ export const poolRestore = {
   'pool_restore.host': 'Goes to {{host}}.',
   'pool_restore.host.stopped': 'Goes to {{host}}, and may stay stopped.',
   'pool_restore.renamed': 'It gets the name {{name}}.',
-  'pool_restore.warning.missing_repositories': 'The backups of {{names}} cannot be read, and may be newer. They are in another place, or need another recovery key: try the latest key first, and then the one before.',
+  'pool_restore.warning.missing_repositories':
+    'The backups of {{names}} cannot be read, and may be newer. They are in another place, or need another recovery key: try the latest key first, and then the one before.',
   'pool_restore.warning.unreadable_settings': 'The settings that {{names}} saved cannot be read.',
   'pool_restore.warning.older_format': 'An older version saved no services, backup jobs, pins, storages or notification target. Set them up again.',
   'pool_restore.warning.deletions_unknown': 'The backups do not say whether {{names}} had been deleted. Deselect any that you do not want back.',

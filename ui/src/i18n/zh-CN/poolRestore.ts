@@ -47,7 +47,8 @@ export const poolRestore: InWords<typeof english> = {
   'pool_restore.host': '将还原到 {{host}} 上。',
   'pool_restore.host.stopped': '将还原到 {{host}} 上，可能保持停止。',
   'pool_restore.renamed': '将命名为 {{name}}。',
-  'pool_restore.warning.missing_repositories': '无法读取 {{names}} 的备份，其中可能有更新的数据。这些备份位于其他位置，或需要另一个恢复密钥：请先试最新的密钥，再试之前的密钥。',
+  'pool_restore.warning.missing_repositories':
+    '无法读取 {{names}} 的备份，其中可能有更新的数据。这些备份位于其他位置，或需要另一个恢复密钥：请先试最新的密钥，再试之前的密钥。',
   'pool_restore.warning.unreadable_settings': '无法读取 {{names}} 保存的设置。',
   'pool_restore.warning.older_format': '旧版本未保存服务、备份作业、固定标记、存储和通知目标，请重新设置。',
   'pool_restore.warning.deletions_unknown': '备份中未记录 {{names}} 是否已被删除。请取消勾选不需要的实例。',
