@@ -401,6 +401,12 @@ impl Step<'_> {
 
     /// Waits until no instance and no backup depends on the old host any more.
     async fn verify(&self, old: Uuid) -> Attempt {
+        // The host of a replica may not have answered during the evacuation, when this host had only just joined.
+        let survey = self.survey(old).await?;
+        if survey.snapshot(old).is_none() {
+            self.fail_over(&survey).await?;
+        }
+
         let survey = self.survey(old).await?;
         // A migration or a failover may have chosen the old host for a replica since the earlier step.
         if survey.replicated_to(old).next().is_some() {
