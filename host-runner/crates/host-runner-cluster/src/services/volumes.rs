@@ -67,8 +67,11 @@ fn added_volume(
     // A service from release 0.3.0 can have volumes without a declaration. Its clients cannot make one, and must still
     // be able to update and scale it, so those volumes may stay.
     let tolerated = undeclared_member(current).map(all_volumes).unwrap_or_default();
-    let wanted = all_volumes(&requested.member);
-    wanted.into_iter().find(|path| !tolerated.contains(path))
+
+    // The user's own volumes come first, because the user knows of them.
+    let own = own_volumes(&requested.member).into_iter();
+    own.chain(all_volumes(&requested.member))
+        .find(|path| !tolerated.contains(path))
 }
 
 /// Returns the member of an existing service whose volumes, if any, have no declaration.
