@@ -377,6 +377,7 @@ fn show_manual(console: &tauri::WebviewWindow, path: &str) -> tauri::Result<()> 
         .title("Millpond manual")
         .inner_size(1200.0, 800.0)
         .prevent_overflow()
+        .zoom_hotkeys_enabled(true)
         .disable_drag_drop_handler()
         .on_navigation(stays_in_window)
         .build()?;
