@@ -6,7 +6,10 @@
 )]
 
 use std::fs;
-use std::process::Command;
+use std::process::{Command, Stdio};
+use std::time::Duration;
+
+use rustix::process::{Pid, Signal, kill_process};
 
 const STAGES: &str = "\
 stage sound 'echo sound >>target/ran'
@@ -59,13 +62,19 @@ impl Repository {
         self.git("rev-parse --short=8 HEAD")
     }
 
-    fn check(&self, arguments: &[&str]) -> GateRun {
-        let output = Command::new("bash")
-            .arg(self.dir.path().join("tests/release-check"))
-            .args(arguments)
+    fn gate(&self) -> Command {
+        let mut bash = Command::new("bash");
+        bash.arg(self.dir.path().join("tests/release-check"))
             .env("LAST_RELEASE", &self.release)
+            .env_remove("CARGO_TARGET_DIR");
+        bash
+    }
+
+    fn check(&self, arguments: &[&str]) -> GateRun {
+        let output = self
+            .gate()
+            .args(arguments)
             .env("STAGE_DEADLINE_S", "3")
-            .env_remove("CARGO_TARGET_DIR")
             .output()
             .unwrap();
 
@@ -161,6 +170,34 @@ fn result_holds_neither_on_another_branch_nor_for_uncommitted_files() {
     let run = repository.check(&["broken"]);
     assert!(!run.is_success && run.stages.is_empty(), "{run:?}");
     assert!(!repository.check(&["sound"]).is_success);
+}
+
+/// Here too, a command that outlived the gate would keep its output open.
+#[test]
+fn signal_ends_the_running_stage_and_starts_no_other() {
+    if lacks_git() {
+        return;
+    }
+
+    for signal in [Signal::HUP, Signal::TERM] {
+        let repository = Repository::new();
+        let record = repository.dir.path().join("target/ran");
+        let mut gate = repository.gate();
+        let gate = gate
+            .args(["hanging", "sound"])
+            .stdout(Stdio::piped())
+            .spawn()
+            .unwrap();
+
+        let has_started = || fs::read_to_string(&record).ok().filter(|ran| !ran.is_empty());
+        support::wait_until("the stage runs", Duration::from_secs(60), has_started).unwrap();
+        kill_process(Pid::from_child(&gate), signal).unwrap();
+        assert_eq!(gate.wait_with_output().unwrap().status.code(), Some(130));
+
+        let summary = repository.check(&["--summary"]);
+        assert_eq!(summary.stages, "hanging");
+        assert!(summary.printed.contains("hanging interrupted"), "{summary:?}");
+    }
 }
 
 #[test]
