@@ -49,7 +49,8 @@ LONG_stacks := test(/^(stack_guests|stack_scripts)::long::/)
 LONG_debian := test(/^(apps|arm|foreign_vms)::long::|^elastic::long::debian_/)
 LONG_provider := test(/^opentofu::long::/)
 LONG_solver := (package(planner) & test(/^plans::/)) | (package(host-runner) & test(/^plan_solver::/))
-LONG_main := test(/(^|::)long::/) - ($(LONG_lab-rest)) - ($(LONG_stacks)) - ($(LONG_debian)) - ($(LONG_provider)) - ($(LONG_solver))
+LONG_released := test(/^mixed_versions::long::|^updates::long::released_agent_/)
+LONG_main := test(/(^|::)long::/) - ($(LONG_released)) - ($(LONG_lab-rest)) - ($(LONG_stacks)) - ($(LONG_debian)) - ($(LONG_provider)) - ($(LONG_solver))
 # For the test targets: only the Rust tests whose names match this regular expression.
 FILTER ?= .
 # For `make release-check`: the stages to run, by default those that are due.
@@ -223,13 +224,13 @@ test-system: ## Run the tests with agents, daemons and browsers; most need root:
 	run_suite 'Rust: agents, hosts and guests' $(NEXTEST) $(SYSTEM_TESTS) -E 'test(/$(FILTER)/)'
 	report_suites
 
-test-long: ## Run a group of the long tests, as root: make test-long [GROUP=main|lab|lab-rest|stacks|debian|provider|solver] [FILTER=REGEX]
+test-long: ## Run a group of the long tests, as root: make test-long [GROUP=main|released|lab|lab-rest|stacks|debian|provider|solver] [FILTER=REGEX]
 	[ -n '$(LONG_$(GROUP))' ] || { echo 'make test-long: unknown group $(GROUP); `make help` lists them' >&2; exit 2; }
 	tests/setup.sh test-long
 	$(EMBEDDED_PARTS)
 	features=()
 	case $(GROUP) in
-		main) CARGO='$(CARGO)' tests/build-released-agent.sh $(BUILT)/debug/released-agent ;;
+		released) CARGO='$(CARGO)' tests/build-released-agent.sh $(BUILT)/debug/released-agent ;;
 		solver) features=(--features host-runner/optimal) ;;
 		provider)
 			$(CARGO) clippy $(PROVIDER) --all-targets -- -D warnings
