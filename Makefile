@@ -260,10 +260,14 @@ test-arm-host: package ## Add an emulated ARM host to a pool as a witness, fail 
 	$(BUILD_SYSTEM_TESTS)
 	PROGRAMS=$$(realpath $(PROGRAMS)) $(RUN_IGNORED) arm::emulated_host::
 
-test-real-hosts: package ## Take a pool of emulated hosts through an update, power cuts and a total loss (hours): make test-real-hosts [STEPS=ups,restore] [HOLD=1]
-	tests/setup.sh test-long
-	PATH="$$(realpath $(BUILT))/zig/bin:$$PATH" CARGO='$(CARGO)' tests/build-released-package.sh $(BUILT)/released
+test-real-hosts: ## Take a pool of emulated hosts through an update, power cuts and a total loss (hours): make test-real-hosts [STEPS=ups,restore] [HOLD=1]
+	tests/setup.sh test-long package
+	$(EMBEDDED_PARTS)
 	$(BUILD_SYSTEM_TESTS)
+	# Only the published agent for x86-64: the app and the ARM agent would each take as long again.
+	$(BUILD_PORTABLE_AGENT)
+	$(BUILT)/debug/make-packages --agent $(PROGRAMS) --out $(BUILT)/packages
+	PATH="$$(realpath $(BUILT))/zig/bin:$$PATH" CARGO='$(CARGO)' tests/build-released-package.sh $(BUILT)/released
 	export PACKAGE=$$(realpath $(BUILT))/packages/millpond-agent_$(VERSION)_amd64.deb RELEASED_PACKAGE=$$(realpath $(BUILT))/released/millpond-agent.deb
 	$(RUN_IGNORED) real_hosts::
 
