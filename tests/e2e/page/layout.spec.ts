@@ -23,7 +23,8 @@ for (const { name, width, height, isSmallest } of VIEWPORTS) {
   for (const language of LANGUAGES) {
     const tag = isSmallest && language === 'en' ? [] : ['@long'];
     test(`every control is reachable in every view: ${name}, ${language}`, { tag }, async ({ page, context }) => {
-      test.setTimeout(300_000);
+      // Over 200 views take about three minutes on one core.
+      test.setTimeout(600_000);
       await page.setViewportSize({ width, height });
       await serveTestPage(context);
       const problems: string[] = [];
