@@ -1,6 +1,6 @@
 //! The Tiny Linux guest image: persistent disk, automatic network setup and hostname.
 
-use api::{DiskSpec, HostSnapshot, Instance, Mib, StopInstance};
+use api::{DiskSpec, HostSnapshot, Instance, Mib, RunState, StopInstance};
 use hyper::StatusCode;
 use uuid::Uuid;
 
@@ -18,6 +18,31 @@ async fn boot_with_disk(agent: &TestAgent, name: &str) -> (Uuid, Console) {
         .expect::<Instance>(StatusCode::CREATED);
     agent.wait_until_ready(id).await;
     (id, Console::open_shell(agent, id).await)
+}
+
+/// An instance without a disk needs its image only at its launch, which cannot tell why the image is missing.
+#[tokio::test]
+async fn failed_build_is_the_failure_of_the_instance() {
+    if prerequisites::lacks_program("apt-get") {
+        return;
+    }
+
+    // This apt knows no package, and has no mirror to ask.
+    let apt_dir = tempfile::tempdir().unwrap();
+    let apt_config = apt_dir.path().join("apt.conf");
+    std::fs::write(&apt_config, format!("Dir \"{}\";", apt_dir.path().display())).unwrap();
+    let agent = TestAgent::start(AgentOptions {
+        environment: vec![("APT_CONFIG".into(), apt_config.into())],
+        ..AgentOptions::default()
+    })
+    .await;
+
+    let id = Uuid::now_v7();
+    let created = agent.create(id, &tiny_request("first")).await;
+    created.expect::<Instance>(StatusCode::CREATED);
+
+    let failure = agent.wait_for_state(id, RunState::Failed).await.failure.unwrap();
+    assert!(failure.message.contains("cannot build Tiny Linux"), "{failure:?}");
 }
 
 mod long {

@@ -65,15 +65,21 @@ impl CreationJob<'_> {
 
     async fn create(&self) -> Result<(), ApiError> {
         let (files, id, spec) = (&self.context.files, self.record.id, &self.record.spec);
-        // Staged files are already complete. Other disks start from the image and cannot be created without
-        // it.
         let resolved = tokio::select! {
             resolved = self.boot_files() => resolved,
             () = self.cancelled() => return Ok(()),
         };
+
+        // Staged files are already complete. Other disks start from the image and cannot be created without it.
+        let needs_copy = !spec.disks.is_empty() && !files.is_staged(id);
+        // A launch neither knows why a download has failed nor repeats it, so the instance fails here instead.
+        let boots_download = spec.disks.is_empty()
+            && self.record.intent.wanted_running
+            && self.context.downloads.can_provide(&spec.image);
+
         let boot = match resolved {
             Ok(boot) => Some(boot),
-            Err(error) if !spec.disks.is_empty() && !files.is_staged(id) => return Err(error),
+            Err(error) if needs_copy || boots_download => return Err(error),
             Err(error) if self.record.awaits_container_image() => return Err(error),
             Err(_) => None,
         };
