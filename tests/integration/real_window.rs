@@ -16,6 +16,22 @@ fn template_dragged_onto_a_host_boots_an_instance() {
     assert!(status.expect("the demo starts").success());
 }
 
+#[test]
+fn app_without_a_display_names_the_alternative_and_starts_no_agent() {
+    let home = tempfile::tempdir().unwrap();
+    let mut app = Command::new(host_runner().unwrap().with_file_name("millpond"));
+    app.env_clear()
+        .env("HOME", home.path())
+        .env("XDG_RUNTIME_DIR", home.path());
+
+    let output = app.output().unwrap();
+
+    let printed = String::from_utf8_lossy(&output.stderr);
+    assert_eq!(output.status.code(), Some(1), "{printed}");
+    assert!(printed.contains("run `millpond serve`"), "{printed}");
+    assert!(!home.path().join(".local/share/millpond/millpond.sqlite").exists());
+}
+
 /// Opens the window on a private display, with no agent and an optional extra environment variable.
 async fn open_window(env_var: Option<(&str, &str)>) -> (AppWindow, VirtualDisplay, tempfile::TempDir) {
     open_window_in_home(

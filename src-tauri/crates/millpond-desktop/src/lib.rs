@@ -94,6 +94,12 @@ fn open_window(data_dir: &Path, context: LoadContext, started_at: Instant) -> Re
             None
         }
     };
+
+    // Tauri would panic without a display, and only after the app has started this computer's agent.
+    #[cfg(target_os = "linux")]
+    gtk::init()
+        .map_err(|_| "cannot open a window: no display; to use a browser instead, run `millpond serve`")?;
+
     let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build()?;
     tauri::async_runtime::set(runtime.handle().clone());
     let app = runtime.block_on(App::start_on_system(data_dir))?;

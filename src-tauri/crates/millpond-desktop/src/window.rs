@@ -330,7 +330,12 @@ async fn page_open(address: String) -> Result<(), CommandError> {
     let url = allowed_url(&address).ok_or_else(|| {
         malformed_request("only local ports, HTTPS URLs and HTTP URLs with an IP address can be opened")
     })?;
-    open::that_detached(url).map_err(|error| malformed_request(&format!("cannot open the browser: {error}")))
+
+    open::that_detached(url).map_err(|error| {
+        let mut failure = malformed_request(&format!("cannot open the browser: {error}"));
+        failure.error = failure.error.with("why", "browser");
+        failure
+    })
 }
 
 /// Returns the URL for an allowed address: a loopback port, an HTTPS URL, or an HTTP URL with an IP address
