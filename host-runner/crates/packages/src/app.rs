@@ -73,6 +73,7 @@ pub fn app_package(dir: &Path, agent: &AgentBinaries, version: &str) -> Result<V
         .file("usr/share/doc/millpond/copyright", 0o644, LICENSE.as_bytes());
     // Next to the agent's binaries, so that the licences and the manual are installed on other hosts with them.
     let files = agent.manual.add_sources(files, "usr/lib/millpond");
+    let files = agent.manual.install_for_app(files)?;
     let mut files = agent.add_documents(files, "usr/lib/millpond");
     if !agent.html_manual.is_empty() {
         files = files.link(
@@ -89,7 +90,7 @@ pub fn app_package(dir: &Path, agent: &AgentBinaries, version: &str) -> Result<V
         )
     });
     let control = format!(
-        "Depends: libc6 (>= {libc}), libwebkit2gtk-4.1-0 (>= 2.38)\nRecommends: openssh-client, {}\n\
+        "Depends: libc6 (>= {libc}), libwebkit2gtk-4.1-0 (>= 2.38)\nRecommends: openssh-client, xdg-utils, {}\n\
          Description: virtual machine manager for a pool of KVM hosts\n Manages this computer and hosts reachable over SSH, and starts an instance\n \
          when a template is dropped onto a host.\n",
         recommends_field(agent.platform())

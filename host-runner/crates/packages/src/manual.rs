@@ -12,19 +12,20 @@ use crate::tree::FileTree;
 /// Directory next to the binaries that holds the output of `host-runner man`. The packages are also built where
 /// the agent cannot run, so they cannot generate the pages themselves.
 const PAGES_DIR: &str = "man";
+const BASH_COMPLETION: &str = include_str!("../agent/completion.bash");
+const ZSH_COMPLETION: &str = include_str!("../agent/completion.zsh");
 const COMPLETIONS: [(&str, &str); 3] = [
-    (
-        "bash-completion/completions/host-runner",
-        include_str!("../agent/completion.bash"),
-    ),
+    ("bash-completion/completions/host-runner", BASH_COMPLETION),
     (
         "fish/vendor_completions.d/host-runner.fish",
         include_str!("../agent/completion.fish"),
     ),
-    (
-        "zsh/vendor-completions/_host-runner",
-        include_str!("../agent/completion.zsh"),
-    ),
+    ("zsh/vendor-completions/_host-runner", ZSH_COMPLETION),
+];
+/// Other paths that the shells search, because two packages cannot own the same file.
+const APP_COMPLETIONS: [(&str, &str); 2] = [
+    ("bash-completion/completions/millpondctl.bash", BASH_COMPLETION),
+    ("zsh/vendor-functions/_millpondctl", ZSH_COMPLETION),
 ];
 
 /// The manual pages, by file name. Empty for a plain build directory.
@@ -67,16 +68,34 @@ impl Manual {
             }
         }
         for (name, page) in &self.0 {
-            let mut compressed = GzEncoder::new(Vec::new(), Compression::best());
-            compressed.write_all(page)?;
+            files = files.file(&format!("{share}/man/man1/{name}.gz"), 0o644, compress(page)?);
+        }
+        Ok(files)
+    }
+
+    /// Installs the pages and completions of `millpondctl` alone, under names that the agent's package does not have.
+    pub(crate) fn install_for_app<'a>(&self, mut files: FileTree<'a>) -> io::Result<FileTree<'a>> {
+        for (path, script) in APP_COMPLETIONS {
+            let script = script.replace("host-runner", "millpondctl");
+            files = files.file(&format!("usr/share/{path}"), 0o644, script.into_bytes());
+        }
+
+        // `man` also finds a page whose section has a suffix, as in `openssl.1ssl`.
+        for (name, page) in self.0.iter().filter(|(name, _)| name.starts_with("millpondctl")) {
             files = files.file(
-                &format!("{share}/man/man1/{name}.gz"),
+                &format!("usr/share/man/man1/{name}app.gz"),
                 0o644,
-                compressed.finish()?,
+                compress(page)?,
             );
         }
         Ok(files)
     }
+}
+
+fn compress(page: &[u8]) -> io::Result<Vec<u8>> {
+    let mut compressed = GzEncoder::new(Vec::new(), Compression::best());
+    compressed.write_all(page)?;
+    compressed.finish()
 }
 
 #[cfg(test)]

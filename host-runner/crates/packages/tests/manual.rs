@@ -3,6 +3,7 @@
 #![cfg(test)]
 #![cfg(all(target_os = "linux", target_arch = "x86_64"))]
 
+use std::collections::BTreeSet;
 use std::fs;
 use std::path::Path;
 use std::process::Command;
@@ -41,6 +42,15 @@ fn extract_deb(package: &[u8]) -> TempDir {
     let status = dpkg.arg("--extract").arg(file).arg(root.path()).status();
     assert!(status.unwrap().success());
     root
+}
+
+fn list_files(package: &[u8]) -> BTreeSet<String> {
+    let root = extract_deb(package);
+    let mut find = Command::new("find");
+    find.current_dir(&root).args(["usr", "-not", "-type", "d"]);
+
+    let listing = String::from_utf8(find.output().unwrap().stdout).unwrap();
+    listing.lines().map(str::to_owned).collect()
 }
 
 fn assert_has_manual(dir: &Path) {
@@ -91,6 +101,31 @@ fn installed_app_builds_the_same_agent_package() {
 
     assert_has_manual(&root.path().join("usr/share/doc/millpond"));
     assert!(agent_deb(&root.path().join("usr/lib/millpond")) == agent_deb(programs.path()));
+}
+
+#[test]
+fn both_packages_have_the_help_of_millpondctl_in_files_of_their_own() {
+    let programs = programs();
+    fs::create_dir(programs.path().join("man")).unwrap();
+    fs::write(programs.path().join("man/millpondctl.1"), "page").unwrap();
+    let agent = AgentBinaries::read(programs.path()).unwrap();
+
+    let app_files = list_files(&app_package(programs.path(), &agent, VERSION).unwrap());
+    let agent_files = list_files(&agent_deb(programs.path()));
+
+    for files in [&app_files, &agent_files] {
+        for prefix in [
+            "man/man1/millpondctl.1",
+            "bash-completion/completions/millpondctl",
+        ] {
+            let prefix = format!("usr/share/{prefix}");
+            assert!(files.iter().any(|file| file.starts_with(&prefix)), "{prefix}");
+        }
+    }
+
+    // The app's package diverts this one. dpkg would refuse any other.
+    let shared: Vec<_> = app_files.intersection(&agent_files).collect();
+    assert_eq!(shared, ["usr/bin/millpondctl"]);
 }
 
 #[test]
