@@ -25,6 +25,8 @@ const TOPICS: [(&str, &str); 8] = [
     ("This program", "remote completions man"),
 ];
 
+const MANUAL_HINT: &str = "The packages install the manual in /usr/share/doc/millpond*/manual/index.html.";
+
 /// Replaces the flat list of commands in the help of `program`.
 pub(super) fn group_by_topic(program: Command) -> Command {
     let mut sections = String::new();
@@ -34,7 +36,7 @@ pub(super) fn group_by_topic(program: Command) -> Command {
 
     let style = program.get_styles().get_header();
     let template = format!(
-        "{{about-with-newline}}\n{{usage-heading}} {{usage}}\n\n{sections}{style}Options:{style:#}\n{{options}}"
+        "{{about-with-newline}}\n{{usage-heading}} {{usage}}\n\n{sections}{style}Options:{style:#}\n{{options}}\n\n{MANUAL_HINT}"
     );
     program.help_template(template)
 }

@@ -18,7 +18,7 @@ const ROOT_UID: u32 = 0;
 #[derive(Debug, thiserror::Error)]
 pub enum ConnectError {
     #[error(
-        "no agent is listening on {}; start one with `systemctl start host-runner`, or with `host-runner serve` as an unprivileged user",
+        "no agent is listening on {}; open the Millpond app, or start one with `systemctl start host-runner`, or with `host-runner serve` as an unprivileged user",
         join_paths(paths)
     )]
     NoAgent {

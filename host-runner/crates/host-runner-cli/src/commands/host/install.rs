@@ -59,7 +59,8 @@ pub(super) async fn run(address: &SshAddress, is_witness: bool) -> Result<(), Co
         )
     };
     let plan = plans.first().ok_or_else(failed)?;
-    print_notice(&describe(plan, &facts, address));
+    print_notice(&describe_host(&facts, address));
+    print_notice(&describe_plan(plan, &facts, is_witness));
 
     let package = agent_install::build_package(&binaries, plan)?;
     let dir = upload(address, &package).await?;
@@ -91,18 +92,41 @@ async fn probe(address: &SshAddress) -> Result<ProbeFacts, CommandError> {
         .ok_or_else(|| refusal(ErrorCode::Unreachable, format!("cannot inspect {address}")).into())
 }
 
-fn describe(plan: &InstallPlan, facts: &ProbeFacts, address: &SshAddress) -> String {
-    let version = &plan.version;
-    match plan.method {
-        InstallMethod::Package | InstallMethod::Directory => {
-            format!("uploading agent {version} to {address}")
-        }
-        InstallMethod::Home => format!(
-            "uploading agent {version} to {address}, for the user {} only",
-            facts.user
-        ),
-        InstallMethod::StartExisting => format!("starting agent {version}, which is installed on {address}"),
+fn describe_host(facts: &ProbeFacts, address: &SshAddress) -> String {
+    let host = &facts.summary;
+    let mut text = format!(
+        "{address} runs {}, with {} CPU threads and {} MiB of memory",
+        host.os, host.threads, host.memory_mib.0
+    );
+
+    if !host.hardware_virtualization {
+        text += "; it has no hardware virtualization, so instances will be emulated";
     }
+    text
+}
+
+fn describe_plan(plan: &InstallPlan, facts: &ProbeFacts, is_witness: bool) -> String {
+    let version = &plan.version;
+    let mut text = match plan.method {
+        InstallMethod::Package | InstallMethod::Directory => format!("installing agent {version}"),
+        InstallMethod::Home => format!("installing agent {version} for the user {} only", facts.user),
+        InstallMethod::StartExisting => format!("starting agent {version}, which is already installed"),
+    };
+
+    let packages = if is_witness {
+        &plan.witness_packages
+    } else {
+        &plan.packages
+    };
+    if !packages.is_empty() {
+        text += "; adding the packages ";
+        text += &packages.join(", ");
+    }
+
+    if !plan.starts_at_boot {
+        text += "; the host has no systemd, so you must start the agent after each reboot";
+    }
+    text
 }
 
 /// Uploads the install script and the package, and returns their directory on the host.
@@ -179,6 +203,22 @@ async fn run_with_input(
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn plan_names_the_packages_and_a_missing_systemd() {
+        let output = "system=Linux\narch=x86_64\nuser=root\nuid=0\nlibc=glibc 2.36\ndisk=9000000\nend=yes\n";
+        let facts = ProbeFacts::parse(output.lines(), clock::now()).unwrap();
+        let mut plans = agent_install::install_plans(&facts, "1.0.0", "2.28".parse().unwrap()).unwrap();
+        plans[0].packages = vec!["passt".to_owned()];
+
+        let text = describe_plan(&plans[0], &facts, false);
+
+        assert!(
+            text.contains("packages passt") && text.contains("no systemd"),
+            "{text}"
+        );
+        assert!(!describe_plan(&plans[0], &facts, true).contains("passt"));
+    }
 
     #[test]
     fn installation_excludes_the_memory_of_other_vms() {

@@ -85,7 +85,10 @@ impl ClusterNetworkError {
     /// Returns what the administrator can do about the error.
     fn remedy(&self) -> Option<&'static str> {
         match self {
-            Self::NoPoolNetworking => Some("run `millpondctl doctor` for details"),
+            Self::NoPoolNetworking => Some(
+                "it needs an agent that runs as root, such as that of the package millpond-agent; if this one does, \
+                 run `millpondctl doctor` for details",
+            ),
             Self::WireGuardUnavailable(_) => {
                 Some("use Linux 5.6 or later, which includes WireGuard, or install wireguard-go")
             }
