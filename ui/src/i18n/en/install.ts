@@ -103,7 +103,7 @@ export const install = {
   'error.agent_missing.not_allowed': 'host-runner is running on this computer, but you have no permission to use it yet.',
   'error.agent_missing.not_allowed.remedy': 'Run “sudo usermod -aG millpond $USER”, then log out and back in.',
   'error.agent_missing.broken_here': 'host-runner failed to start on this computer.',
-  'error.agent_missing.broken_here.remedy': 'Run “host-runner doctor” to see what is missing.',
+  'error.agent_missing.broken_here.remedy': 'Run “millpondctl doctor” to see what is missing.',
   'error.agent_missing.other_platform': 'Instances run on Linux hosts; this computer can only manage them.',
   'error.agent_missing.other_platform.remedy': 'Add a host over SSH.',
   'error.agent_missing.went_back': 'The new host-runner failed to start, so the upgrade was rolled back.',

@@ -60,7 +60,7 @@ export const pools = {
   'pools.move.starting': 'Connecting the hosts…',
   'pools.move.started': '{{name}} is moving to {{pool}}.',
   'pools.move.destination': 'another pool',
-  'pools.move.stuck': 'The instance stays stopped until the destination answers. If that host is gone for good, run “host-runner pool-move abandon {{name}}”.',
+  'pools.move.stuck': 'The instance stays stopped until the destination answers. If that host is gone for good, run “millpondctl pool-move abandon {{name}}”.',
   'pools.move.this_computer': 'An instance cannot move to this computer, which has no SSH address.',
   'pools.move.blocked.service': 'A member of a service cannot leave its pool.',
   'pools.move.blocked.replication': 'Disable replication first, so that no replica can be started in this pool.',
@@ -72,5 +72,5 @@ export const pools = {
   'audit.pool_arrival_open': 'let another pool deliver {{subject}}',
   'audit.pool_arrival_abort': 'aborted the delivery of {{subject}} from another pool',
   'error.wrong_state.in_other_pool': 'This host, or its cluster, is in another pool of this app.',
-  'error.wrong_state.in_other_pool.remedy': 'To add it here, first remove it from that pool, both in the app and with “host-runner host remove”.',
+  'error.wrong_state.in_other_pool.remedy': 'To add it here, first remove it from that pool, both in the app and with “millpondctl host remove”.',
 } as const;

@@ -105,7 +105,7 @@ export const install: InWords<typeof english> = {
   'error.agent_missing.not_allowed': '本机的 host-runner 正在运行，但您尚无使用权限。',
   'error.agent_missing.not_allowed.remedy': '请运行“sudo usermod -aG millpond $USER”，然后注销并重新登录。',
   'error.agent_missing.broken_here': '本机的 host-runner 启动失败。',
-  'error.agent_missing.broken_here.remedy': '请运行“host-runner doctor”查看缺失项。',
+  'error.agent_missing.broken_here.remedy': '请运行“millpondctl doctor”查看缺失项。',
   'error.agent_missing.other_platform': '实例需在 Linux 主机上运行，本机仅可用于管理。',
   'error.agent_missing.other_platform.remedy': '请通过 SSH 添加主机。',
   'error.agent_missing.went_back': '新版 host-runner 启动失败，升级已回滚。',

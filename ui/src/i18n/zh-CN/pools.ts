@@ -62,7 +62,7 @@ export const pools: InWords<typeof english> = {
   'pools.move.starting': '正在连接主机…',
   'pools.move.started': '正在将 {{name}} 移动到 {{pool}}。',
   'pools.move.destination': '其他资源池',
-  'pools.move.stuck': '在目标主机响应之前，实例保持停止。如果该主机已永久丢失，请运行“host-runner pool-move abandon {{name}}”。',
+  'pools.move.stuck': '在目标主机响应之前，实例保持停止。如果该主机已永久丢失，请运行“millpondctl pool-move abandon {{name}}”。',
   'pools.move.this_computer': '本机没有 SSH 地址，无法将实例移动到本机。',
   'pools.move.blocked.service': '服务的成员不能离开其资源池。',
   'pools.move.blocked.replication': '请先禁用复制，以免在本资源池中启动副本。',
@@ -74,5 +74,5 @@ export const pools: InWords<typeof english> = {
   'audit.pool_arrival_open': '允许其他资源池传送 {{subject}}',
   'audit.pool_arrival_abort': '中止了从其他资源池传送 {{subject}}',
   'error.wrong_state.in_other_pool': '此主机或其集群已在本应用的另一个资源池中。',
-  'error.wrong_state.in_other_pool.remedy': '如需添加到此处，请先在本应用中以及用“host-runner host remove”将其从该资源池中移除。',
+  'error.wrong_state.in_other_pool.remedy': '如需添加到此处，请先在本应用中以及用“millpondctl host remove”将其从该资源池中移除。',
 };
