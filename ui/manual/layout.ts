@@ -2,7 +2,7 @@
 
 import { posix } from 'node:path';
 
-import { escapeHtml, htmlPathOf, readPage } from '../plugins/manualSources';
+import { escapeHtml, htmlPathOf, readPage, readVersion } from '../plugins/manualSources';
 import type { Section } from './markdown';
 
 /** A heading of the contents page, with the pages in the table below it. */
@@ -38,7 +38,7 @@ export function renderLayout(page: string, content: string, sections: readonly S
 <body>
 <a class="skip" href="#page-content">Skip to the text</a>
 <header>
-<a class="home" href="${root}/index.html">Millpond <span>manual</span></a>
+<a class="home" href="${root}/index.html">Millpond <span>${readVersion()} manual</span></a>
 <button id="history-back" type="button" hidden>‹ Back</button>
 <div class="search" role="search">
 <input id="search-field" type="search" placeholder="Search the manual" aria-label="Search the manual" autocomplete="off" spellcheck="false">

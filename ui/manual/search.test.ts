@@ -33,12 +33,26 @@ it.each([
   ['change ram', 'hardware.html#change-the-hardware'],
   ['install windows', 'windows.html#install-windows'],
   ['install ansible', 'ansible.html#install-the-collection'],
+  ['how do I back up a vm', 'backups.html#create-a-backup-job'],
+  ['clone vm', 'storage.html#clone-an-instance'],
+  ['logs', 'troubleshooting.html#collect-logs-and-other-information'],
+  ['log in', 'instances.html#log-in-to-an-instance'],
+  ['vnc', 'instances.html#log-in-to-an-instance'],
+  ['which ports', 'hosts.html#which-ports-to-open'],
+  ['smtp', 'hosts.html#set-up-notifications'],
   ['migrati', 'migration.html#migration'],
   ['wachdog', 'high-availability.html#watchdog'],
 ])('finds "%s" among the first three', (query, address) => expect(topThree(query)).toContain(address));
 
 it('ranks the main guides above the pages for one tool', () => {
   expect(topThree('install').filter((address) => /^(ansible|opentofu|cli)\./.test(address))).toEqual([]);
+});
+
+it('finds an identifier only where it is written as one', () => {
+  const texts = search('MILLPOND_HOST').hits.map(({ entry }) => `${entry.heading} ${entry.text}`.toUpperCase());
+
+  expect(texts).not.toEqual([]);
+  expect(texts.filter((text) => !text.includes('MILLPOND_HOST'))).toEqual([]);
 });
 
 it('highlights the forms and synonyms that the manual uses', () => {

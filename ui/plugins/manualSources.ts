@@ -16,6 +16,11 @@ export const BUILT_MANUAL_DIR = join(REPOSITORY_DIR, 'target/manual/html');
 /** Holds the site's digest once it is complete. The app's build script watches this file, and creates it empty. */
 export const BUILT_MANUAL_STAMP = join(REPOSITORY_DIR, 'target/manual/digest');
 
+/** Returns the version of the product that the manual describes. */
+export function readVersion(): string {
+  return /^version = "(.+)"$/m.exec(readFileSync(join(REPOSITORY_DIR, 'Cargo.toml'), 'utf8'))?.[1] ?? '';
+}
+
 /** The files of a site, by path. */
 export type Site = Map<string, string | Buffer>;
 

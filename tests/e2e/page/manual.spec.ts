@@ -71,7 +71,7 @@ test('the search forgives a typing error, and says when nothing matches', async 
   await expect(results.first()).toContainText('Watchdog');
 
   await field.fill('<b>(zzzzqq');
-  await expect(page.getByRole('status')).toHaveText('Nothing found. Try fewer or other words.');
+  await expect(page.getByRole('status')).toHaveText('Nothing found. Try fewer or other words, in English.');
   await expect(results).toHaveCount(0);
 });
 

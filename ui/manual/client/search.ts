@@ -2,7 +2,7 @@
 
 import MiniSearch from 'minisearch';
 
-import { splitWords, termOf } from './terms';
+import { listIndexedWords, splitWords, termOf } from './terms';
 
 /** A section of the manual. */
 export interface SearchEntry {
@@ -58,7 +58,7 @@ export function createSearch(entries: readonly SearchEntry[]): Search {
 
   const index = new MiniSearch({
     fields: Object.keys(FIELD_WEIGHTS),
-    tokenize: splitWords,
+    tokenize: listIndexedWords,
     processTerm: learnWord,
     searchOptions: { tokenize: (term) => [term], processTerm: (term) => term },
   });

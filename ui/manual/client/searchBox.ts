@@ -94,14 +94,14 @@ function loadSearch(): Promise<Search> {
 }
 
 function describeResult({ hits: { length: count }, isPartial }: SearchResult): string {
-  if (count === 0) return 'Nothing found. Try fewer or other words.';
+  if (count === 0) return 'Nothing found. Try fewer or other words, in English.';
   if (isPartial) return 'No section has all of these words. These have some of them.';
   if (count > RESULTS_MAX) return `The best ${RESULTS_MAX} of ${count} sections`;
   return count === 1 ? '1 section' : `${count} sections`;
 }
 
 function renderHit({ entry, words }: SearchHit): HTMLElement {
-  // Words have only letters and digits, so they need no escaping.
+  // Words have only letters, digits and underscores, so they need no escaping.
   const pattern = new RegExp(`(?<![a-z0-9])(${words.join('|')})(?![a-z0-9])`, 'i');
   const place = entry.heading === entry.title ? entry.title : `${entry.title} › ${entry.heading}`;
 

@@ -25,14 +25,18 @@ const SYNONYMS = [
   ['fixed', 'static', 'permanent', 'reserved'],
   ['lost', 'lose', 'forgot', 'forgotten'],
   ['totp', '2fa', 'mfa'],
+  ['email', 'mail', 'smtp'],
 ] as const;
 
-/** Synonyms of two words, which mean something else apart. */
+/** Synonyms of two words, which mean something else apart, and other spellings. */
 const PHRASES = [
   [/\bvirtual machines?\b/g, 'instance'],
   [/\bhard (disk|drive)s?\b/g, 'disk'],
   [/\b(dark|light|night) (mode|theme)\b/g, 'theme'],
   [/\btwo.factor\b/g, 'totp'],
+  [/\bback(s|ed|ing)? up\b/g, 'backup'],
+  [/\blog(s|ged|ging)? in\b/g, 'login'],
+  [/\bcloudinit\b/g, 'cloud init'],
 ] as const;
 
 const TERM_BY_STEM = new Map(SYNONYMS.flatMap(([first, ...others]) => others.map((word) => [stemmer(word), stemmer(first)])));
@@ -40,11 +44,17 @@ const TERM_BY_STEM = new Map(SYNONYMS.flatMap(([first, ...others]) => others.map
 /** Returns the words of a text in lower case, without stop words unless it has no others. */
 export function splitWords(text: string): string[] {
   const reworded = PHRASES.reduce((result, [phrase, word]) => result.replace(phrase, word), text.toLowerCase());
-  const words = reworded.match(/[\p{L}\p{N}]+/gu) ?? [];
+  // An identifier such as MILLPOND_HOST is one word.
+  const words = reworded.match(/[\p{L}\p{N}_]+/gu) ?? [];
   const significant = words.filter((word) => !STOP_WORDS.has(word));
 
   // A query such as "in" is the start of a longer word.
   return significant.length > 0 ? significant : words;
+}
+
+/** Like `splitWords`, with the parts of each identifier too, so that "memory" finds `memory_mib`. */
+export function listIndexedWords(text: string): string[] {
+  return splitWords(text).flatMap((word) => (word.includes('_') ? [word, ...word.split('_').filter(Boolean)] : word));
 }
 
 export function termOf(word: string): string {

@@ -75,7 +75,7 @@ const BY_HOST_TAB: AddressTable<HostTab> = {
   network: 'networking.html#join-hosts-to-the-cluster-network',
   devices: 'devices.html',
   shell: 'hosts.html#prepare-a-host-for-maintenance',
-  logs: 'troubleshooting.html#collect-information',
+  logs: 'troubleshooting.html#collect-logs-and-other-information',
   system: 'hosts.html#requirements',
   tasks: 'tasks.html#follow-tasks',
 };
@@ -127,7 +127,7 @@ export const MANUAL_BY_PROBLEM: AddressTable<ProblemKind> = {
   service_degraded: 'troubleshooting.html#services',
   ledger_damaged: 'formats.html#instance-database',
   state_file_damaged: 'formats.html#state-files',
-  agent_errors: 'troubleshooting.html#collect-information',
+  agent_errors: 'troubleshooting.html#collect-logs-and-other-information',
 
   backups_failed: 'backups.html#check-the-last-backups',
   backups_late: 'backups.html#check-the-last-backups',
