@@ -25,7 +25,7 @@ pub enum ConnectError {
         /// The sockets that were tried.
         paths: Vec<PathBuf>,
     },
-    #[error("cannot connect to {}", path.display())]
+    #[error("cannot connect to {}{}", path.display(), access_hint(err))]
     Connect {
         path: PathBuf,
         #[source]
@@ -40,6 +40,13 @@ pub enum ConnectError {
     },
     #[error("lost the connection to the agent")]
     Disconnected(#[source] io::Error),
+}
+
+fn access_hint(error: &io::Error) -> &'static str {
+    match error.kind() {
+        io::ErrorKind::PermissionDenied => " (use sudo, or join the group millpond and log in again)",
+        _ => "",
+    }
 }
 
 fn join_paths(paths: &[PathBuf]) -> String {
