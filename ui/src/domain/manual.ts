@@ -96,7 +96,7 @@ const BY_LESSONS_TAB: AddressTable<LessonsTab> = {
 
 /** A problem without a section of its own leads to its table under "Health problems". */
 export const MANUAL_BY_PROBLEM: AddressTable<ProblemKind> = {
-  lacks: 'hosts.html#requirements',
+  lacks: 'hosts.html#host-and-disks',
   disk_almost_full: 'storage.html#see-what-uses-the-space',
   disk_filling: 'storage.html#see-what-uses-the-space',
   array_degraded: 'hosts.html#host-and-disks',
@@ -119,7 +119,7 @@ export const MANUAL_BY_PROBLEM: AddressTable<ProblemKind> = {
   host_refused: 'troubleshooting.html#hosts',
   host_unreachable: 'troubleshooting.html#the-app-cannot-connect-to-a-host',
   hosts_not_added: 'hosts.html#add-a-host',
-  cluster_network_down: 'networking.html#join-hosts-to-the-cluster-network',
+  cluster_network_down: 'troubleshooting.html#a-cluster-peer-is-unreachable',
 
   instance_failed: 'troubleshooting.html#instances',
   duplicate_address: 'hosts.html#instances-and-agent',
