@@ -40,7 +40,7 @@ PROVIDER := --locked --manifest-path $(PROVIDER_DIR)/Cargo.toml --target-dir $(B
 # The scripts that ShellCheck checks. Add each new one.
 CHECKED_SCRIPTS := .ci/run tests/setup.sh tests/setup/apt-install tests/release-check tests/boot-guest tests/*-wrapper tests/build-released-*.sh
 
-# The groups of `make test-long`, as filters of nextest. `main` has what no other has, so no test is left out.
+# The groups of `make test-long`, as filters of nextest. `main` and `pools` have what no other has, so no test is left out.
 GROUP ?= main
 LONG_lab := test(/^lab::(kvm_guest_|watchdog::|interrupted_launch::|saved_state::|network::microvm_live_|hypervisors::instance_operations_)/) \
 	| test(/^lab::guests::(debian_boots_|devices_work_|guests_resume_|vcpus_disks_)/)
@@ -50,7 +50,9 @@ LONG_debian := test(/^(apps|arm|foreign_vms)::long::|^elastic::long::debian_/)
 LONG_provider := test(/^opentofu::long::/)
 LONG_solver := (package(planner) & test(/^plans::/)) | (package(host-runner) & test(/^plan_solver::/))
 LONG_released := test(/^mixed_versions::long::|^updates::long::released_agent_/)
-LONG_main := test(/(^|::)long::/) - ($(LONG_released)) - ($(LONG_lab-rest)) - ($(LONG_stacks)) - ($(LONG_debian)) - ($(LONG_provider)) - ($(LONG_solver))
+LONG_UNGROUPED := test(/(^|::)long::/) - ($(LONG_released)) - ($(LONG_lab-rest)) - ($(LONG_stacks)) - ($(LONG_debian)) - ($(LONG_provider)) - ($(LONG_solver))
+LONG_pools := ($(LONG_UNGROUPED)) & package(tests)
+LONG_main := ($(LONG_UNGROUPED)) - package(tests)
 # For the test targets: only the Rust tests whose names match this regular expression.
 FILTER ?= .
 # For `make release-check`: the stages to run, by default those that are due.
@@ -224,7 +226,7 @@ test-system: ## Run the tests with agents, daemons and browsers; most need root:
 	run_suite 'Rust: agents, hosts and guests' $(NEXTEST) $(SYSTEM_TESTS) -E 'test(/$(FILTER)/)'
 	report_suites
 
-test-long: ## Run a group of the long tests, as root: make test-long [GROUP=main|released|lab|lab-rest|stacks|debian|provider|solver] [FILTER=REGEX]
+test-long: ## Run a group of the long tests, as root: make test-long [GROUP=main|pools|released|lab|lab-rest|stacks|debian|provider|solver] [FILTER=REGEX]
 	[ -n '$(LONG_$(GROUP))' ] || { echo 'make test-long: unknown group $(GROUP); `make help` lists them' >&2; exit 2; }
 	tests/setup.sh test-long
 	$(EMBEDDED_PARTS)

@@ -6,6 +6,7 @@ readonly CRATES=host-runner/crates CLUSTER=host-runner/crates/host-runner-cluste
 stage ci .ci/run
 stage packages 'make package-local'
 stage long 'make test-long GROUP=main'
+stage pools 'make test-long GROUP=pools'
 stage released 'make test-long GROUP=released'
 stage lab 'make test-long GROUP=lab'
 stage hosts 'make test-real-hosts STEPS=update,failover,restore && make soak DAYS=28'
