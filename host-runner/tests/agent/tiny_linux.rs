@@ -20,9 +20,9 @@ async fn boot_with_disk(agent: &TestAgent, name: &str) -> (Uuid, Console) {
     (id, Console::open_shell(agent, id).await)
 }
 
-/// An instance without a disk needs its image only at its launch, which cannot tell why the image is missing.
+/// These instances need their image only at the launch, because no disk is copied from it.
 #[tokio::test]
-async fn failed_build_is_the_failure_of_the_instance() {
+async fn failed_build_is_the_failure_of_the_instance_and_a_start_repeats_it() {
     if prerequisites::lacks_program("apt-get") {
         return;
     }
@@ -32,17 +32,35 @@ async fn failed_build_is_the_failure_of_the_instance() {
     let apt_config = apt_dir.path().join("apt.conf");
     std::fs::write(&apt_config, format!("Dir \"{}\";", apt_dir.path().display())).unwrap();
     let agent = TestAgent::start(AgentOptions {
-        environment: vec![("APT_CONFIG".into(), apt_config.into())],
+        environment: vec![("APT_CONFIG".into(), apt_config.clone().into())],
         ..AgentOptions::default()
     })
     .await;
 
-    let id = Uuid::now_v7();
-    let created = agent.create(id, &tiny_request("first")).await;
-    created.expect::<Instance>(StatusCode::CREATED);
+    let diskless = Uuid::now_v7();
+    let with_disk = Uuid::now_v7();
+    let mut request_with_disk = tiny_request("with-disk");
+    request_with_disk.spec.disks = vec![DiskSpec::new(Mib(64))];
 
-    let failure = agent.wait_for_state(id, RunState::Failed).await.failure.unwrap();
-    assert!(failure.message.contains("cannot build Tiny Linux"), "{failure:?}");
+    for (id, request) in [
+        (diskless, tiny_request("diskless")),
+        (with_disk, request_with_disk),
+    ] {
+        let created = agent.create(id, &request).await;
+        created.expect::<Instance>(StatusCode::CREATED);
+        let first = agent.wait_for_state(id, RunState::Failed).await.failure.unwrap();
+        assert!(first.message.contains("cannot build Tiny Linux"), "{first:?}");
+
+        agent.start_instance(id).await;
+        let second = agent.wait_for_state(id, RunState::Failed).await.failure.unwrap();
+        assert!(second.at > first.at, "{second:?}");
+        assert!(second.message.contains("cannot build Tiny Linux"), "{second:?}");
+    }
+
+    // apt now has the system's settings.
+    std::fs::write(&apt_config, "").unwrap();
+    agent.start_instance(with_disk).await;
+    agent.wait_until_ready(with_disk).await;
 }
 
 mod long {

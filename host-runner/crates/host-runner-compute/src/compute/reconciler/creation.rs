@@ -8,15 +8,13 @@ use tokio::sync::{Notify, watch};
 use tokio_util::sync::CancellationToken;
 
 use super::disk_steps::next_step;
-use super::{ObservedGuest, ReconcilerContext};
-use crate::compute::error::InstanceError;
+use super::{ObservedGuest, ReconcilerContext, image_download};
 use crate::compute::recycle_bin::reclaim_space;
 use crate::compute::start_checks::bind;
 use crate::hypervisor::instance_dir::NewDisks;
-use crate::images::{BootFiles, ImageError, ImageRef};
+use crate::images::ImageRef;
 use crate::state::db::InstanceRecord;
 use crate::state::tasks::{TaskKey, TaskOutcome, TaskSpec};
-use crate::state::validation;
 use crate::sys::blocking::spawn_blocking_thread;
 use crate::sys::fs::FileError;
 
@@ -66,24 +64,18 @@ impl CreationJob<'_> {
     async fn create(&self) -> Result<(), ApiError> {
         let (files, id, spec) = (&self.context.files, self.record.id, &self.record.spec);
         let resolved = tokio::select! {
-            resolved = self.boot_files() => resolved,
+            resolved = image_download::resolve_or_download(self.context, self.record) => resolved,
             () = self.cancelled() => return Ok(()),
         };
 
         // Staged files are already complete. Other disks start from the image and cannot be created without it.
         let needs_copy = !spec.disks.is_empty() && !files.is_staged(id);
-        // A launch neither knows why a download has failed nor repeats it, so the instance fails here instead.
-        let boots_download = spec.disks.is_empty()
-            && self.record.intent.wanted_running
-            && self.context.downloads.can_provide(&spec.image);
-
-        let boot = match resolved {
-            Ok(boot) => Some(boot),
-            Err(error) if needs_copy || boots_download => return Err(error),
-            Err(error) if self.record.awaits_container_image() => return Err(error),
-            Err(_) => None,
+        let boot = match &resolved {
+            Err(error) if needs_copy || self.record.awaits_container_image() => return Err(error.clone()),
+            resolved => resolved.as_ref().ok(),
         };
-        if let Some(boot) = &boot
+
+        if let Some(boot) = boot
             && self.record.container_digest().is_none()
             && ImageRef::from(self.record) != ImageRef::new(&spec.image, Some(&boot.digest))
         {
@@ -102,7 +94,7 @@ impl CreationJob<'_> {
         if spec.is_container() && files.is_provisioned(id) {
             return Ok(());
         }
-        let mut disks = NewDisks::from_image(&spec.disks, boot.as_ref());
+        let mut disks = NewDisks::from_image(&spec.disks, boot);
         if !files.is_staged(id) {
             let images = self.context.start_checks.disk_images(spec).await;
             disks = disks.with_images(&images.map_err(|error| error.to_api())?);
@@ -131,33 +123,16 @@ impl CreationJob<'_> {
         };
         let abort = self.cancel.child_token();
         match self.create_files(disks, &abort).await? {
-            Err(error) if !abort.is_cancelled() => Err(error.to_api()),
-            Ok(()) | Err(_) => Ok(()),
+            Err(_) if abort.is_cancelled() => return Ok(()),
+            created => created.map_err(|error| error.to_api())?,
         }
-    }
 
-    /// Resolves the image's boot files. A missing or corrupt catalogue image is downloaded first.
-    async fn boot_files(&self) -> Result<BootFiles, ApiError> {
-        let (images, downloads) = (&self.context.images, &self.context.downloads);
-        let spec = &self.record.spec;
-        let missing = match images.resolve(self.record).await {
-            Ok(boot) => return Ok(boot),
-            Err(missing) => missing,
-        };
-        let needs_download = matches!(missing, ImageError::NotFound { .. } | ImageError::Corrupt { .. });
-        if !needs_download || !downloads.can_provide(&spec.image) {
-            return Err(missing.to_api());
+        // The launch would repeat at once the download that has just failed, or that the user has cancelled.
+        let launch_is_next = self.record.intent.wanted_running;
+        if launch_is_next && image_download::is_needed_for_launch(self.context, self.record).await {
+            resolved?;
         }
-        downloads.download_and_wait(&spec.image).await?;
-        let boot = images
-            .resolve(&spec.image)
-            .await
-            .map_err(|error| error.to_api())?;
-        if let Some(disk) = &boot.disk {
-            let fits = validation::check_disk_for_image(spec, disk.size);
-            fits.map_err(|violation| InstanceError::from(violation).to_api())?;
-        }
-        Ok(boot)
+        Ok(())
     }
 
     async fn create_files(

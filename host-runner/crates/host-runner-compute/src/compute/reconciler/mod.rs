@@ -15,6 +15,7 @@ mod elastic;
 mod failure;
 mod guest_network;
 mod hardware;
+mod image_download;
 mod io_readings;
 mod launch;
 mod migration;

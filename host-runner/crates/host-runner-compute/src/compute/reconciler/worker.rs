@@ -17,6 +17,7 @@ use super::disk_move::{self, DiskMover, MoveProgress};
 use super::disk_steps::{self, DiskStep, DiskStepError};
 use super::failure::{GuestFailureCause, guest_failure, message_with_remedy};
 use super::hardware::{self, LiveHardware};
+use super::image_download;
 use super::launch::GuestLauncher;
 use super::network_fallback;
 use super::orphan::orphan_instance;
@@ -824,6 +825,9 @@ impl InstanceWorker {
         match step {
             ReconcileStep::Idle => {}
             ReconcileStep::CreateFiles => self.create_files(record).await,
+            ReconcileStep::Launch if image_download::is_needed_for_launch(&self.context, record).await => {
+                self.download_image(record).await;
+            }
             ReconcileStep::Launch => self.launch(record).await?,
             ReconcileStep::PowerOn => self.power_on(record).await?,
             ReconcileStep::Resume => self.resume(record).await?,
@@ -852,6 +856,33 @@ impl InstanceWorker {
             cancel: &self.cancel,
         };
         if let Err(error) = job.run().await {
+            self.fail(record, &error).await;
+        }
+    }
+
+    /// Downloads the image that the launch lacks. The next pass checks the instance against it, and launches it.
+    async fn download_image(&self, record: &InstanceRecord) {
+        let start_withdrawn = async {
+            loop {
+                self.wake_up.notified().await;
+                let current = self.context.registry.get(self.id).await;
+                let is_wanted = current.is_some_and(|current| {
+                    current.intent.wanted_running
+                        && !current.intent.deleting
+                        && current.spec.image == record.spec.image
+                });
+                if !is_wanted {
+                    return;
+                }
+            }
+        };
+
+        let downloaded = tokio::select! {
+            downloaded = image_download::resolve_or_download(&self.context, record) => downloaded,
+            () = start_withdrawn => return,
+            () = self.cancel.cancelled() => return,
+        };
+        if let Err(error) = downloaded {
             self.fail(record, &error).await;
         }
     }
