@@ -328,6 +328,9 @@ mod long {
             run(command.args(line.split(' '))).unwrap_or_else(|err| panic!("{err}"))
         };
         let address = format!("{USER}@{}", fixture.host.address());
+        millpondctl(&format!("host install {address} --dry-run"));
+        assert_eq!(fixture.exec("command -v millpondctl; true"), "");
+
         for _repeated in 0..2 {
             millpondctl(&format!("host install {address}"));
         }

@@ -25,13 +25,7 @@ pub enum HostCommand {
     ///
     /// The login must be root or may use sudo, which asks for its password if it needs one. On Debian and Ubuntu, QEMU
     /// and the other programs that the agent uses are installed too. Continue with `host add`.
-    Install {
-        /// [ssh://][USER@]HOST[:PORT], or an alias from your SSH configuration
-        address: SshAddress,
-        /// Make the host a witness, which runs no instances and needs no QEMU
-        #[arg(long)]
-        witness: bool,
-    },
+    Install(HostInstallArgs),
     /// Add a host to the pool and its cluster network
     ///
     /// The new host needs the agent (see `host install`), and keeps its instances. Repeating the command is harmless,
@@ -210,6 +204,19 @@ pub struct HostDrainArgs {
 
     #[command(flatten)]
     pub wait: WaitArgs,
+}
+
+/// Options of `host install`.
+#[derive(Debug, Args)]
+pub struct HostInstallArgs {
+    /// [ssh://][USER@]HOST[:PORT], or an alias from your SSH configuration
+    pub address: SshAddress,
+    /// Make the host a witness, which runs no instances and needs no QEMU
+    #[arg(long)]
+    pub witness: bool,
+    /// Inspect the host and print the plan, without changing anything
+    #[arg(long)]
+    pub dry_run: bool,
 }
 
 /// Options of the commands that power a host down.

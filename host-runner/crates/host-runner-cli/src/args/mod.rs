@@ -88,7 +88,8 @@ pub use guest_session::{FileCommand, GuestPath, InstanceExecArgs, TerminalArgs};
 pub use ha::HaCommand;
 pub use hardware::{HardwareCommand, HardwareInstanceArgs, HardwareSetting};
 pub use host::{
-    HostAddArgs, HostCommand, HostDrainArgs, HostNameArgs, HostPowerArgs, HostReplaceArgs, OptionalHostArgs,
+    HostAddArgs, HostCommand, HostDrainArgs, HostInstallArgs, HostNameArgs, HostPowerArgs, HostReplaceArgs,
+    OptionalHostArgs,
 };
 pub use image::{
     DiskFormat, ImageCommand, ImageImportArgs, ImageListArgs, ImageNameArgs, ImageSaveArgs, NewImageArgs,

@@ -14,7 +14,7 @@ use packages::{AgentBinaries, INSTALL_SCRIPT};
 use tokio::io::AsyncWriteExt as _;
 use tokio::process::Command;
 
-use crate::args::SshAddress;
+use crate::args::{HostInstallArgs, SshAddress};
 use crate::commands::client::AgentClient;
 use crate::commands::{CommandError, print_notice, refusal};
 use crate::sys::clock;
@@ -28,7 +28,8 @@ const UPLOAD_SCRIPT: &str = r#"d=$(mktemp -d /tmp/millpond-join-XXXXXX) || exit
 dd bs=1 count="$1" of="$d/script" 2>/dev/null && cat >"$d/agent.deb" || { rm -rf "$d"; exit 1; }
 echo "dir=$d""#;
 
-pub(super) async fn run(address: &SshAddress, is_witness: bool) -> Result<(), CommandError> {
+pub(super) async fn run(args: &HostInstallArgs) -> Result<(), CommandError> {
+    let address = &args.address;
     if let Ok(agent) = AgentClient::over_ssh(address).await {
         let version = &agent.entry_info().agent_version;
         print_notice(&format!(
@@ -60,7 +61,11 @@ pub(super) async fn run(address: &SshAddress, is_witness: bool) -> Result<(), Co
     };
     let plan = plans.first().ok_or_else(failed)?;
     print_notice(&describe_host(&facts, address));
-    print_notice(&describe_plan(plan, &facts, is_witness));
+    print_notice(&describe_plan(plan, &facts, args.witness));
+    if args.dry_run {
+        print_notice("this was a dry run; nothing has been changed");
+        return Ok(());
+    }
 
     let package = agent_install::build_package(&binaries, plan)?;
     let dir = upload(address, &package).await?;
@@ -69,10 +74,14 @@ pub(super) async fn run(address: &SshAddress, is_witness: bool) -> Result<(), Co
         dir: &dir,
         package: &package,
     };
-    let status = ssh(address, "-t", &install_command(&facts, plan, upload, is_witness))
-        .stdout(io::stderr())
-        .status()
-        .await;
+    let status = ssh(
+        address,
+        "-t",
+        &install_command(&facts, plan, upload, args.witness),
+    )
+    .stdout(io::stderr())
+    .status()
+    .await;
     if !status.map_err(file_error("run", Path::new("ssh")))?.success() {
         return Err(failed().into());
     }
@@ -218,6 +227,26 @@ mod tests {
             "{text}"
         );
         assert!(!describe_plan(&plans[0], &facts, true).contains("passt"));
+    }
+
+    #[test]
+    fn interrupted_installation_removes_the_upload() {
+        use std::os::unix::process::CommandExt as _;
+
+        // Like Ctrl-C at a terminal, this signals the whole process group.
+        let dir = tempfile::tempdir().unwrap();
+        let script = dir.path().join("script");
+        std::fs::write(&script, "kill -INT 0").unwrap();
+
+        let status = std::process::Command::new("sh")
+            .args(["-c", include_str!("install.sh"), "install"])
+            .args([dir.path(), Path::new(""), &script])
+            .process_group(0)
+            .status()
+            .unwrap();
+
+        assert_eq!(status.code(), Some(130));
+        assert!(!dir.path().exists());
     }
 
     #[test]

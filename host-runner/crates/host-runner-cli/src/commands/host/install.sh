@@ -13,6 +13,9 @@ describe_step() {
   esac
 }
 
+# Ctrl-C also ends the reader below, before it has removed the upload. The shell runs this after the script has ended.
+trap 'rm -rf "$dir"; exit 130' INT
+
 $sudo sh "$@" | {
   status=1
   while read -r _ kind rest; do

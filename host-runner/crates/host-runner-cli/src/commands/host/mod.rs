@@ -29,7 +29,7 @@ pub async fn run(common: &CommonArgs, command: HostCommand) -> Result<ExitCode, 
         HostCommand::Show { host, output } => {
             status::show(&connect_or_default(common, &host).await?, output).await?;
         }
-        HostCommand::Install { address, witness } => Box::pin(install::run(&address, witness)).await?,
+        HostCommand::Install(args) => Box::pin(install::run(&args)).await?,
         HostCommand::Add(args) => Box::pin(membership::add(common, args)).await?,
         HostCommand::Remove { host, force, confirm } => {
             membership::remove(&connect(common, &host).await?, force, confirm).await?;
