@@ -169,6 +169,12 @@ test('an owner signs in with a password and a code, and manages instances within
     return response.ok();
   };
   await press(page, 'Sign out');
+
+  // A user who is locked out reaches the manual without a session.
+  const [manual] = await Promise.all([page.context().waitForEvent('page'), page.getByRole('link', { name: 'Lost your password' }).click()]);
+  await expect(manual.getByRole('heading', { name: 'Reset a forgotten password' })).toBeInViewport();
+  await manual.close();
+
   expect([await signIn(usedCode), await signIn(recoveryCode, 'wrong'), await signIn(recoveryCode)]).toEqual([false, false, true]);
   await press(page, 'Sign out');
   expect([await signIn(recoveryCode), await signIn(totp.generate({ timestamp: Date.now() + 30_000 }))]).toEqual([false, true]);

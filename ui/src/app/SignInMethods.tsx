@@ -1,6 +1,7 @@
 import { useState } from 'react';
 
 import type { SignInOptions } from '../api/generated/contract';
+import { MANUAL_PASSWORD_RESET, manualUrl } from '../domain/manual';
 import { useI18n } from '../i18n/useI18n';
 import { signInWithPasskey, signInWithPassword, signInWithProvider, type SignedOut } from '../platform';
 import { Button } from '../primitives/Button';
@@ -43,6 +44,9 @@ export function SignInMethods({ options: { origin, has_identity_provider: hasPro
       <Button wide kind={isAtDomain ? 'plain' : 'primary'} type="submit" disabledReason={busyReason}>
         {i18n.t('sign_in.with_password')}
       </Button>
+      <a href={manualUrl(MANUAL_PASSWORD_RESET)} target="_blank" rel="noopener">
+        {i18n.t('sign_in.forgotten')}
+      </a>
     </form>
   );
 }

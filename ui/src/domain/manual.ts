@@ -30,6 +30,7 @@ export type ProblemKind =
 type AddressTable<Key extends string> = Readonly<Record<Key, ManualAddress>>;
 
 export const MANUAL_CONTENTS: ManualAddress = 'index.html';
+export const MANUAL_PASSWORD_RESET: ManualAddress = 'web-console.html#reset-a-forgotten-password';
 
 const BY_PAGE: AddressTable<Exclude<Section, 'tasks' | 'lessons'> | 'class'> = {
   pool: 'console.html#pages',
@@ -183,7 +184,7 @@ export function manualAddressOf(route: Route): ManualAddress {
 export function listManualAddresses(): readonly ManualAddress[] {
   const tables = [BY_PAGE, BY_POOL_PANEL, BY_INSTANCE_TAB, BY_HOST_TAB, BY_TASKS_TAB, BY_LESSONS_TAB, MANUAL_BY_PROBLEM];
 
-  return [MANUAL_CONTENTS, ...tables.flatMap((table) => Object.values(table))];
+  return [MANUAL_CONTENTS, MANUAL_PASSWORD_RESET, ...tables.flatMap((table) => Object.values(table))];
 }
 
 /** Returns the URL of an address, relative to the console's page. */

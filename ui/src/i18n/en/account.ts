@@ -8,6 +8,7 @@ export const account = {
   'sign_in.password': 'Password',
   'sign_in.code': 'One-time code',
   'sign_in.code.hint': 'From your authenticator app. A recovery code works too.',
+  'sign_in.forgotten': 'Lost your password or authenticator?',
   'sign_in.first_time': 'Use an access key',
   'sign_in.wrong_password': 'The user name, password or code is wrong.',
   'sign_in.wrong_password.remedy': 'Each code works once. After five wrong codes, wait 15 minutes.',

@@ -11,6 +11,7 @@ export const account: InWords<typeof english> = {
   'sign_in.password': '密码',
   'sign_in.code': '动态验证码',
   'sign_in.code.hint': '来自你的身份验证器应用，也可以输入恢复码。',
+  'sign_in.forgotten': '忘记密码或丢失身份验证器？',
   'sign_in.first_time': '使用访问密钥',
   'sign_in.wrong_password': '用户名、密码或验证码不正确。',
   'sign_in.wrong_password.remedy': '每个验证码只能使用一次。输错五次验证码后，请等待 15 分钟。',
