@@ -129,7 +129,8 @@ async fn migration_is_cancelled_and_plans_are_paused_resumed_and_cancelled() {
     // A plan waits for a destination that is down.
     borea.agent.kill();
     atlas.fail("pool plans cancel", UNREACHABLE, "not on any host that responds");
-    atlas.fail("firewall clear web", UNREACHABLE, "another host may also have");
+    // The register rules out that the host which is down has another instance of this name.
+    atlas.succeed("firewall clear web");
     let cancelled = start_plan(&atlas, &web, borea_id).await;
     atlas.succeed("pool plans cancel");
     succeed_with_notice(
