@@ -51,7 +51,9 @@ LONG_provider := test(/^opentofu::long::/)
 LONG_solver := (package(planner) & test(/^plans::/)) | (package(host-runner) & test(/^plan_solver::/))
 LONG_released := test(/^mixed_versions::long::|^updates::long::released_agent_/)
 LONG_UNGROUPED := test(/(^|::)long::/) - ($(LONG_released)) - ($(LONG_lab-rest)) - ($(LONG_stacks)) - ($(LONG_debian)) - ($(LONG_provider)) - ($(LONG_solver))
-LONG_pools := ($(LONG_UNGROUPED)) & package(tests)
+LONG_pools-rest := ($(LONG_UNGROUPED)) & package(tests) \
+	& test(/^(agent_install|automation_clients|cli_guides|cli_verbs|containers|firewall_rules|firewalls|ingress|pool_network|self_test|services)::/)
+LONG_pools := (($(LONG_UNGROUPED)) & package(tests)) - ($(LONG_pools-rest))
 LONG_main := ($(LONG_UNGROUPED)) - package(tests)
 # For the test targets: only the Rust tests whose names match this regular expression.
 FILTER ?= .
@@ -226,8 +228,8 @@ test-system: ## Run the tests with agents, daemons and browsers; most need root:
 	run_suite 'Rust: agents, hosts and guests' $(NEXTEST) $(SYSTEM_TESTS) -E 'test(/$(FILTER)/)'
 	report_suites
 
-test-long: ## Run a group of the long tests, as root: make test-long [GROUP=main|pools|released|lab|lab-rest|stacks|debian|provider|solver] [FILTER=REGEX]
-	[ -n '$(LONG_$(GROUP))' ] || { echo 'make test-long: unknown group $(GROUP); `make help` lists them' >&2; exit 2; }
+test-long: ## Run a group of the long tests, as root: make test-long [GROUP=main|pools|pools-rest|ui|released|lab|lab-rest|stacks|debian|provider|solver] [FILTER=REGEX]
+	[ -n '$(LONG_$(GROUP))' ] || [ '$(GROUP)' = ui ] || { echo 'make test-long: unknown group $(GROUP); `make help` lists them' >&2; exit 2; }
 	tests/setup.sh test-long
 	$(EMBEDDED_PARTS)
 	features=()
@@ -241,8 +243,11 @@ test-long: ## Run a group of the long tests, as root: make test-long [GROUP=main
 	esac
 	$(BUILD_SYSTEM_TESTS) "$${features[@]}"
 	$(SUITES)
-	[ '$(GROUP) $(FILTER)' != 'main .' ] || run_suite 'UI: long browser tests' npm --prefix tests/e2e run --silent test-long
-	run_suite 'Rust: long tests' $(NEXTEST) "$${features[@]}" --lib --test '*' --profile long --run-ignored all -E '($(LONG_$(GROUP))) & test(/$(FILTER)/)'
+	if [ $(GROUP) = ui ]; then
+		run_suite 'UI: long browser tests' npm --prefix tests/e2e run --silent test-long
+	else
+		run_suite 'Rust: long tests' $(NEXTEST) "$${features[@]}" --lib --test '*' --profile long --run-ignored all -E '($(LONG_$(GROUP))) & test(/$(FILTER)/)'
+	fi
 	report_suites
 
 test-opentofu: ## The same as `make test-long GROUP=provider`
