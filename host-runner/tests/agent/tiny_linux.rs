@@ -1,5 +1,7 @@
 //! The Tiny Linux guest image: persistent disk, automatic network setup and hostname.
 
+use std::path::{Path, PathBuf};
+
 use api::{DiskSpec, HostSnapshot, Instance, Mib, RunState, StopInstance};
 use hyper::StatusCode;
 use uuid::Uuid;
@@ -20,6 +22,19 @@ async fn boot_with_disk(agent: &TestAgent, name: &str) -> (Uuid, Console) {
     (id, Console::open_shell(agent, id).await)
 }
 
+/// Starts an agent that cannot build Tiny Linux until the returned configuration of apt is emptied.
+async fn start_without_packages(apt_dir: &Path) -> (TestAgent, PathBuf) {
+    // This apt knows no package, and has no mirror to ask.
+    let apt_config = apt_dir.join("apt.conf");
+    std::fs::write(&apt_config, format!("Dir \"{}\";", apt_dir.display())).unwrap();
+
+    let options = AgentOptions {
+        environment: vec![("APT_CONFIG".into(), apt_config.clone().into())],
+        ..AgentOptions::default()
+    };
+    (TestAgent::start(options).await, apt_config)
+}
+
 /// These instances need their image only at the launch, because no disk is copied from it.
 #[tokio::test]
 async fn failed_build_is_the_failure_of_the_instance_and_a_start_repeats_it() {
@@ -27,25 +42,14 @@ async fn failed_build_is_the_failure_of_the_instance_and_a_start_repeats_it() {
         return;
     }
 
-    // This apt knows no package, and has no mirror to ask.
     let apt_dir = tempfile::tempdir().unwrap();
-    let apt_config = apt_dir.path().join("apt.conf");
-    std::fs::write(&apt_config, format!("Dir \"{}\";", apt_dir.path().display())).unwrap();
-    let agent = TestAgent::start(AgentOptions {
-        environment: vec![("APT_CONFIG".into(), apt_config.clone().into())],
-        ..AgentOptions::default()
-    })
-    .await;
+    let (agent, _) = start_without_packages(apt_dir.path()).await;
 
-    let diskless = Uuid::now_v7();
-    let with_disk = Uuid::now_v7();
-    let mut request_with_disk = tiny_request("with-disk");
-    request_with_disk.spec.disks = vec![DiskSpec::new(Mib(64))];
+    for (name, disks) in [("diskless", vec![]), ("with-disk", vec![DiskSpec::new(Mib(64))])] {
+        let id = Uuid::now_v7();
+        let mut request = tiny_request(name);
+        request.spec.disks = disks;
 
-    for (id, request) in [
-        (diskless, tiny_request("diskless")),
-        (with_disk, request_with_disk),
-    ] {
         let created = agent.create(id, &request).await;
         created.expect::<Instance>(StatusCode::CREATED);
         let first = agent.wait_for_state(id, RunState::Failed).await.failure.unwrap();
@@ -56,15 +60,28 @@ async fn failed_build_is_the_failure_of_the_instance_and_a_start_repeats_it() {
         assert!(second.at > first.at, "{second:?}");
         assert!(second.message.contains("cannot build Tiny Linux"), "{second:?}");
     }
-
-    // apt now has the system's settings.
-    std::fs::write(&apt_config, "").unwrap();
-    agent.start_instance(with_disk).await;
-    agent.wait_until_ready(with_disk).await;
 }
 
 mod long {
     use super::*;
+
+    #[tokio::test]
+    async fn start_builds_the_image_once_the_mirror_is_back() {
+        if prerequisites::lacks_program("apt-get") {
+            return;
+        }
+
+        let apt_dir = tempfile::tempdir().unwrap();
+        let (agent, apt_config) = start_without_packages(apt_dir.path()).await;
+        let id = Uuid::now_v7();
+        let created = agent.create(id, &tiny_request("first")).await;
+        created.expect::<Instance>(StatusCode::CREATED);
+        agent.wait_for_state(id, RunState::Failed).await;
+
+        std::fs::write(&apt_config, "").unwrap();
+        agent.start_instance(id).await;
+        agent.wait_until_ready(id).await;
+    }
 
     #[tokio::test]
     async fn disk_with_unknown_contents_is_not_formatted() {
