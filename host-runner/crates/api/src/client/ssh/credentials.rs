@@ -34,13 +34,24 @@ pub trait AuthPrompter: fmt::Debug + Send + Sync {
     async fn answer(&self, challenge: AuthChallenge) -> Option<Vec<Zeroizing<String>>>;
 }
 
-/// Passwords keyed by login (`user@host:port`) and passphrases keyed by identity file path.
+/// Passwords keyed by login (`user@host:port`), passphrases keyed by identity file path, and the contents of identity
+/// files that are not on this computer.
 ///
 /// The values are zeroed on drop and never appear in `Debug` output.
 #[derive(Clone, Default, PartialEq, Eq)]
 pub struct Secrets(HashMap<String, Zeroizing<String>>);
 
 impl Secrets {
+    /// Precedes the name of an identity file in the key of its contents.
+    #[doc(hidden)]
+    pub const IDENTITY_PREFIX: &str = "identity:";
+
+    /// Returns the contents that stand in for an identity file.
+    #[doc(hidden)]
+    pub fn identity(&self, name: &str) -> Option<&Zeroizing<String>> {
+        self.get(&format!("{}{name}", Self::IDENTITY_PREFIX))
+    }
+
     /// Returns the secret for a login or an identity file.
     pub fn get(&self, key: &str) -> Option<&Zeroizing<String>> {
         self.0.get(key)

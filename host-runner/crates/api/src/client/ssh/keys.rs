@@ -41,9 +41,19 @@ impl KeyMaterial {
 /// Returns [`SshError::ReadFile`] or [`SshError::BadKey`].
 pub(super) async fn load(path: &Path, secrets: &Secrets) -> Result<Option<KeyMaterial>, SshError> {
     let path = path.to_owned();
-    let passphrase = secrets.get(&path.display().to_string()).cloned();
+    let name = path.display().to_string();
+    let passphrase = secrets.get(&name).cloned();
+    let contents = secrets.identity(&name).cloned();
+
     // Key derivation from a passphrase is deliberately slow.
-    super::run_blocking(move || load_blocking(&path, passphrase.as_ref().map(|text| text.as_str()))).await
+    super::run_blocking(move || {
+        let passphrase = passphrase.as_ref().map(|text| text.as_str());
+        match contents {
+            Some(text) => parse(&path, &text, passphrase).map(Some),
+            None => load_blocking(&path, passphrase),
+        }
+    })
+    .await
 }
 
 /// Loads user certificates, skipping files that do not contain one.
@@ -69,40 +79,49 @@ fn load_blocking(path: &Path, passphrase: Option<&str>) -> Result<Option<KeyMate
             read_public_key(&with_suffix(path, ".pub")).map(|key| KeyMaterial::PublicOnly(Box::new(key)))
         );
     };
+
+    // A path to the `.pub` file refers to the key pair.
+    let private = path.with_extension("");
+    let is_public = path.extension().is_some_and(|extension| extension == "pub")
+        && PublicKey::from_openssh(text.trim()).is_ok();
+    if is_public && private.is_file() {
+        return load_blocking(&private, passphrase);
+    }
+    parse(path, &text, passphrase).map(Some)
+}
+
+fn parse(path: &Path, text: &str, passphrase: Option<&str>) -> Result<KeyMaterial, SshError> {
     if let Ok(public) = PublicKey::from_openssh(text.trim()) {
-        // A path to the `.pub` file refers to the key pair.
-        let private = path.with_extension("");
-        if path.extension().is_some_and(|extension| extension == "pub") && private.is_file() {
-            return load_blocking(&private, passphrase);
-        }
-        return Ok(Some(KeyMaterial::PublicOnly(Box::new(public))));
+        return Ok(KeyMaterial::PublicOnly(Box::new(public)));
     }
-    if let Some(public) = find_public_key(path, &text).filter(is_security_key) {
-        return Ok(Some(KeyMaterial::PublicOnly(Box::new(public))));
+    if let Some(public) = find_public_key(path, text).filter(is_security_key) {
+        return Ok(KeyMaterial::PublicOnly(Box::new(public)));
     }
+
     let bad_key = |err| SshError::BadKey {
         path: path.to_owned(),
         err,
     };
-    let decode_error = match decode(&text, None) {
-        Ok(key) => return Ok(Some(KeyMaterial::Decrypted(Box::new(key)))),
+    let decode_error = match decode(text, None) {
+        Ok(key) => return Ok(KeyMaterial::Decrypted(Box::new(key))),
         Err(err) => err,
     };
-    if !is_encrypted(&text, &decode_error) {
+    if !is_encrypted(text, &decode_error) {
         return Err(bad_key(decode_error));
     }
+
     if let Some(passphrase) = passphrase {
-        match decode(&text, Some(passphrase)) {
-            Ok(key) => return Ok(Some(KeyMaterial::Decrypted(Box::new(key)))),
+        match decode(text, Some(passphrase)) {
+            Ok(key) => return Ok(KeyMaterial::Decrypted(Box::new(key))),
             // A different passphrase would not help.
             Err(err @ russh::keys::Error::UnsupportedKeyType { .. }) => return Err(bad_key(err)),
             Err(_) => {}
         }
     }
-    Ok(Some(KeyMaterial::Encrypted {
-        public: find_public_key(path, &text),
+    Ok(KeyMaterial::Encrypted {
+        public: find_public_key(path, text),
         wrong_passphrase: passphrase.is_some(),
-    }))
+    })
 }
 
 fn decode(text: &str, passphrase: Option<&str>) -> Result<PrivateKey, russh::keys::Error> {
