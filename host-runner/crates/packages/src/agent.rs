@@ -245,12 +245,6 @@ impl AgentBinaries {
     /// Builds a gzipped tar archive for hosts without dpkg. Its systemd units expect it to be extracted below
     /// [`INSTALL_DIR`].
     pub fn build_archive(&self) -> Result<Vec<u8>, PackageError> {
-        let relocate_unit = |text: &str| {
-            text.replace(
-                "/usr/bin/host-runner",
-                &format!("{INSTALL_DIR}/current/bin/host-runner"),
-            )
-        };
         let files = self
             .add_binaries(FileTree::default(), "bin")
             .file("host-runner.service", 0o644, relocate_unit(UNIT).into_bytes())
@@ -263,6 +257,14 @@ impl AgentBinaries {
         let files = self.manual.install(files, "share")?;
         Ok(self.add_documents(files, "").to_tar_gz()?)
     }
+}
+
+/// Adapts a systemd unit of the Debian package to the tar archive.
+pub(crate) fn relocate_unit(unit: &str) -> String {
+    unit.replace(
+        "/usr/bin/host-runner",
+        &format!("{INSTALL_DIR}/current/bin/host-runner"),
+    )
 }
 
 pub(crate) fn read_binary(dir: &Path, name: &str) -> Result<Vec<u8>, PackageError> {

@@ -1,9 +1,12 @@
-//! Writer for Debian binary packages. Source: deb(5).
+//! The container format of Debian binary packages. Source: deb(5).
 
 use std::io;
 
 use crate::Platform;
 use crate::tree::FileTree;
+
+const AR_MAGIC: &[u8] = b"!<arch>\n";
+const AR_HEADER_BYTES: usize = 60;
 
 /// Metadata, maintainer scripts and files of a Debian package.
 pub(crate) struct DebianPackage<'a> {
@@ -41,7 +44,7 @@ impl DebianPackage<'_> {
             control_files.file(name, 0o755, text.as_bytes())
         });
         // Every dpkg supports gzip, whereas even Debian 11's lacks zstd.
-        let mut package = b"!<arch>\n".to_vec();
+        let mut package = AR_MAGIC.to_vec();
         append_ar_member(&mut package, "debian-binary", b"2.0\n");
         append_ar_member(&mut package, "control.tar.gz", &control_files.to_tar_gz()?);
         append_ar_member(&mut package, "data.tar.gz", &files.to_tar_gz()?);
@@ -63,5 +66,21 @@ fn append_ar_member(archive: &mut Vec<u8>, name: &str, bytes: &[u8]) {
     archive.extend_from_slice(bytes);
     if bytes.len() % 2 == 1 {
         archive.push(b'\n');
+    }
+}
+
+/// Returns the content of a file in an `ar` archive, or `None` if the archive lacks it or is cut short.
+pub(crate) fn find_ar_member<'a>(archive: &'a [u8], name: &str) -> Option<&'a [u8]> {
+    let mut rest = archive.strip_prefix(AR_MAGIC)?;
+    loop {
+        let (header, body) = rest.split_at_checked(AR_HEADER_BYTES)?;
+        let header = std::str::from_utf8(header).ok()?;
+        let size: usize = header.get(48..58)?.trim().parse().ok()?;
+
+        // GNU ar ends a name with a slash.
+        if header.get(..16)?.trim_end().trim_end_matches('/') == name {
+            return body.get(..size);
+        }
+        rest = body.get(size.checked_next_multiple_of(2)?..)?;
     }
 }

@@ -4,6 +4,7 @@
 //! installs on a host is the same as what `make package` builds from the same binaries.
 
 mod agent;
+mod agent_package;
 mod app;
 mod debian;
 mod html_manual;
@@ -20,6 +21,7 @@ pub use agent::{
     AGENT_PACKAGE, AgentBinaries, INSTALL_DIR, INSTALL_SCRIPT, RUNTIME_DEPENDENCIES, RuntimeDependency,
     WEB_CONSOLE_PROGRAM,
 };
+pub use agent_package::{AgentPackage, InvalidPackage};
 pub use app::app_package;
 pub use libc::{LibcVersion, required_libc};
 pub use platform::{Platform, is_needed_by_witness};
