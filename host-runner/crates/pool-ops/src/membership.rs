@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use api::client::{Client, ClientError, RequestContext, Retry};
-use api::{ClusterConfig, JoinClusterNetwork, PoolMember};
+use api::{ClusterConfig, EnterPool, JoinClusterNetwork, NewMember, PoolMember};
 use uuid::Uuid;
 
 /// For requests that time out while the host installs wireguard-go.
@@ -30,4 +30,57 @@ pub async fn join_cluster_network(
     let request = JoinClusterNetwork { hosts: endpoints };
     let join = || agent.join_cluster_network(context, &request);
     WIREGUARD_RETRY.run(join, ClientError::is_timeout).await
+}
+
+/// A member of a pool, and a host that is to join it. The two need no connection to each other yet.
+#[doc(hidden)]
+#[derive(Debug, Clone, Copy)]
+pub struct HostAdmission<'a> {
+    pub member: &'a Client,
+    pub joiner: &'a Client,
+    pub context: &'a RequestContext,
+}
+
+/// Which request of a [`HostAdmission`] has failed.
+#[doc(hidden)]
+#[derive(Debug)]
+pub enum AdmissionError {
+    Member(ClientError),
+    Joiner(ClientError),
+}
+
+impl HostAdmission<'_> {
+    /// Makes the joiner enter the pool. Until [`admit`](Self::admit) succeeds, the pool does not know of it.
+    pub async fn enter(&self, request: &EnterPool) -> Result<NewMember, AdmissionError> {
+        let enter = || self.joiner.enter_pool(self.context, request);
+        let entered = WIREGUARD_RETRY.run(enter, ClientError::is_timeout).await;
+        entered.map_err(AdmissionError::Joiner)
+    }
+
+    /// Makes the pool accept the joiner, and returns the cluster configuration.
+    pub async fn admit(&self, new: &NewMember) -> Result<ClusterConfig, AdmissionError> {
+        let pool = self.member.add_pool_member(self.context, new).await;
+        let pool = pool.map_err(AdmissionError::Member)?;
+
+        // If another host joined at the same time, this one was renumbered and cannot learn that over the network.
+        let merged = self.joiner.join_pool(self.context, pool).await;
+        merged.map_err(AdmissionError::Joiner)
+    }
+
+    /// Gives the joiner the default notification target, which is not gossiped.
+    pub async fn copy_notification_target(&self) -> Result<(), AdmissionError> {
+        let info = self.member.host(self.context).await;
+        let health = info.map_err(AdmissionError::Member)?.health;
+        if health.is_some_and(|health| health.notifications.generation == 0) {
+            return Ok(());
+        }
+
+        let target = self.member.notification_target(self.context).await;
+        let target = target.map_err(AdmissionError::Member)?;
+        if target.generation > 0 {
+            let copied = self.joiner.set_notification_target(self.context, &target).await;
+            copied.map_err(AdmissionError::Joiner)?;
+        }
+        Ok(())
+    }
 }

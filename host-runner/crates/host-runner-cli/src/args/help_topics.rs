@@ -12,7 +12,10 @@ const TOPICS: [(&str, &str); 8] = [
     ),
     ("Images and storage", "image registry proxy storage disk capacity"),
     ("Services and apps", "service stack app container"),
-    ("Hosts and the pool", "host pool plan update ups pool-move doctor"),
+    (
+        "Hosts and the pool",
+        "setup host pool plan update ups pool-move doctor",
+    ),
     (
         "Availability and backups",
         "ha replication replica backup lost-instance incident",

@@ -149,8 +149,8 @@ pub use update::{UpdateCommand, UpdateScopeArgs, UpdateStartArgs, UpdateStatusAr
 pub use ups::{UpsCommand, UpsSetArgs, UpsStatusArgs};
 pub use user::{Clearable, RoleChoice, UserCommand, UserListArgs, UserNameArgs, UserSettingsArgs};
 pub use web_console::{
-    CertificateCommand, CertificateOwnerArgs, CertificateSetArgs, WebConsoleCommand, WebConsoleEnableArgs,
-    WebConsoleProxyArgs,
+    CertificateCommand, CertificateOwnerArgs, CertificateSetArgs, SetupArgs, WebConsoleCommand,
+    WebConsoleEnableArgs, WebConsoleProxyArgs,
 };
 
 /// Millpond host agent: runs and manages the instances (VMs) of a host.
@@ -347,6 +347,11 @@ pub enum Command {
         #[command(subcommand)]
         command: FirewallCommand,
     },
+    /// Start the web console, and print a link that signs an administrator in
+    ///
+    /// Run it again if you are locked out: the new link replaces that administrator's passkeys, password and sessions.
+    /// Everything else stays as it is.
+    Setup(SetupArgs),
     /// Serve the console to browsers from the pool's hosts
     WebConsole {
         #[command(subcommand)]

@@ -1,4 +1,4 @@
-//! Arguments of `millpondctl web-console` and `millpondctl certificate`.
+//! Arguments of `millpondctl setup`, `millpondctl web-console` and `millpondctl certificate`.
 
 use std::net::IpAddr;
 use std::path::PathBuf;
@@ -7,6 +7,21 @@ use clap::{ArgGroup, Args, Subcommand};
 use uuid::Uuid;
 
 use super::{ConfirmArgs, JsonArgs, TargetArgs, WaitArgs};
+
+/// Options of `setup`.
+#[derive(Debug, Args)]
+pub struct SetupArgs {
+    #[command(flatten)]
+    pub query: PoolQueryArgs,
+
+    /// Name of the administrator
+    #[arg(long, value_name = "NAME", default_value = "admin")]
+    pub user: String,
+
+    /// TCP port of the console [default: 4170, or the one that it has]
+    #[arg(long)]
+    pub port: Option<u16>,
+}
 
 /// Subcommands of `web-console`.
 #[derive(Debug, Subcommand)]

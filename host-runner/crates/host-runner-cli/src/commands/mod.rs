@@ -62,6 +62,7 @@ mod restore_test;
 mod save;
 mod service;
 mod service_change;
+mod setup;
 mod simulate;
 mod snapshot;
 mod snapshot_schedule;
@@ -197,6 +198,7 @@ async fn dispatch(cli: Cli, agent: Agent) -> ExitCode {
         Command::Import { command } => Box::pin(import::run(&cli.common, command)).await,
         Command::Firewall { command } => Box::pin(firewall::run(&cli.common, command)).await,
         Command::Metrics(args) => Box::pin(metrics::run(&cli.common, args)).await,
+        Command::Setup(args) => Box::pin(setup::run(&cli.common, args)).await,
         Command::WebConsole { command } => Box::pin(web_console::run(&cli.common, command)).await,
         Command::Certificate { command } => Box::pin(certificate::run(&cli.common, command)).await,
         Command::Prometheus { command } => Box::pin(prometheus::run(&cli.common, command)).await,

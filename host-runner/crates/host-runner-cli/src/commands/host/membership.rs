@@ -1,8 +1,7 @@
 //! `host add`, `host remove` and `host set`.
 
-use api::client::ClientError;
-use api::{ApiError, ClusterConfig, EnterPool, ErrorCode, NewMember, POOL_TEXT_CHARS_MAX, PoolChange};
-use pool_ops::membership::WIREGUARD_RETRY;
+use api::{ApiError, EnterPool, ErrorCode, POOL_TEXT_CHARS_MAX, PoolChange};
+use pool_ops::membership::{AdmissionError, HostAdmission};
 
 use crate::args::{CommonArgs, ConfirmArgs, HostAddArgs};
 use crate::commands::client::{AgentClient, RequestError};
@@ -39,16 +38,24 @@ pub(super) async fn add(common: &CommonArgs, args: HostAddArgs) -> Result<(), Co
         hosts: joiner.endpoints(args.endpoints, &pool),
         pool,
     };
-    let enter = || joiner.client.enter_pool(&joiner.context, &request);
-    let new = WIREGUARD_RETRY.run(enter, ClientError::is_timeout).await;
-    let new = new.map_err(|err| joiner.wrap_error(err))?;
+
+    let admission = HostAdmission {
+        member: &member.client,
+        joiner: &joiner.client,
+        context: &member.context,
+    };
+    let wrap_error = |error| match error {
+        AdmissionError::Member(err) => member.wrap_error(err),
+        AdmissionError::Joiner(err) => joiner.wrap_error(err),
+    };
+    let new = admission.enter(&request).await.map_err(wrap_error)?;
     let (id, name) = (new.member.machine, &new.member.name);
-    let pool = admit(&member, &joiner, &new).await.inspect_err(|_| {
+    let pool = admission.admit(&new).await.map_err(wrap_error).inspect_err(|_| {
         print_notice(&format!(
             "the host is only half added; repeat the command, or undo it with `millpondctl host remove {id} --force --host {address}`"
         ));
     })?;
-    if let Err(error) = copy_notification_target(&member, &joiner).await {
+    if let Err(error) = admission.copy_notification_target().await.map_err(wrap_error) {
         print_notice(&format!(
             "warning: cannot set up notifications: {}",
             error_chain(&error)
@@ -65,39 +72,6 @@ pub(super) async fn add(common: &CommonArgs, args: HostAddArgs) -> Result<(), Co
             "repeat `millpondctl pool gateway enable` for {}, so that it forwards to the new host",
             gateway.name
         ));
-    }
-    Ok(())
-}
-
-async fn admit(
-    member: &AgentClient,
-    joiner: &AgentClient,
-    new: &NewMember,
-) -> Result<ClusterConfig, RequestError> {
-    let pool = member.client.add_pool_member(&member.context, new).await;
-    let pool = pool.map_err(|err| member.wrap_error(err))?;
-    // If another host joined at the same time, this one was renumbered and cannot learn that over the network.
-    joiner.push_pool(pool).await
-}
-
-/// Notification targets are not gossiped, so each host needs its own copy.
-async fn copy_notification_target(member: &AgentClient, joiner: &AgentClient) -> Result<(), RequestError> {
-    let status = member
-        .fetch_info()
-        .await?
-        .health
-        .map(|health| health.notifications);
-    if status.is_some_and(|status| status.generation == 0) {
-        return Ok(());
-    }
-    let target = member.client.notification_target(&member.context).await;
-    let target = target.map_err(|err| member.wrap_error(err))?;
-    if target.generation > 0 {
-        let copied = joiner
-            .client
-            .set_notification_target(&joiner.context, &target)
-            .await;
-        copied.map_err(|err| joiner.wrap_error(err))?;
     }
     Ok(())
 }
