@@ -1,10 +1,19 @@
 //! The web console and ACME certificates across hosts. `tests/e2e` covers the ways to sign in.
 
 mod long {
-    use serde_json::{Value, json};
-    use support::Process;
+    use std::fs::File;
+    use std::path::Path;
+    use std::process::Command;
 
+    use packages::AgentBinaries;
+    use serde_json::{Value, json};
+    use support::{
+        DebianRootfs, ExecTarget, PASSWORD, Process, SshServer, SshServerOptions, TestHost, USER, run,
+    };
+
+    use crate::boot_sector::import_image;
     use crate::cli_guides::lan::{HOST_NAMES, Lan, VIRTUAL_IP};
+    use crate::systemd_host::stripped_binaries;
 
     const ORDER: &str = "--directory https://198.19.7.254:14000/dir --directory-ca pebble.pem --wait";
     /// Short enough to see a renewal.
@@ -13,12 +22,17 @@ mod long {
     const ADD_ADMIN: &str =
         r#"millpondctl user add mei --role admin --json | grep -o 'secret": *"[^"]*' | cut -d'"' -f3"#;
 
-    fn start_pool() -> Lan {
+    fn start_hosts() -> Lan {
         let lan = Lan::new();
         for host in HOST_NAMES {
             // The package would create a group for the socket.
             lan.expect(&format!("ssh {host} 'cd /run/host-runner && chgrp 4711 api.sock && chmod 660 api.sock && chmod o+x .'"), "");
         }
+        lan
+    }
+
+    fn start_pool() -> Lan {
+        let lan = start_hosts();
         for line in [
             "host add root@borea --wait",
             "host add root@cygnus --wait",
@@ -236,6 +250,125 @@ mod long {
         }
     }
 
+    /// Returns the command that runs a file of `tests/e2e/lan` on the desktop.
+    fn browser_command(lan: &Lan, spec: &str, variables: &[String]) -> Command {
+        let mut browser = lan.desktop.0.command("env");
+        browser.args(["--chdir", concat!(env!("CARGO_MANIFEST_DIR"), "/e2e")]);
+        browser.args(variables);
+        browser.args(["npx", "playwright", "test", "--config", "lan.config.ts", spec]);
+        browser
+    }
+
+    /// Runs `setup` on a host, and returns the link for its address on the LAN.
+    fn set_up(lan: &Lan, host: &str) -> String {
+        let output = lan.try_shell(&format!("MILLPOND_HOST=root@{host} millpondctl setup"));
+        let output = output.expect("setup succeeds");
+        assert!(output.contains("SHA-256 fingerprint"), "{output}");
+
+        let mut words = output.split_whitespace();
+        let link = words.find(|word| word.starts_with("https://198.19.7."));
+        link.expect("setup prints a link").to_owned()
+    }
+
+    /// Connects a Debian host without an agent to the LAN, as 198.19.7.4.
+    fn start_clean_host(lan: &Lan) -> (SshServer, TestHost) {
+        let target = Path::new(env!("CARGO_TARGET_TMPDIR")).join("..");
+        let root = DebianRootfs::clean("trixie").ensure_built(&target);
+        let host = TestHost::with_rootfs(&root.expect("Debian is built"), 2000).expect("host is created");
+
+        let plugged = lan.desktop.0.add_veth_pair("port4", &host, "to-switch");
+        plugged.expect("host is plugged in");
+        let attach = ["link", "set", "port4", "master", "switch"];
+        run(lan.desktop.0.command("ip").args(attach)).expect("port is attached");
+
+        let prepare = format!(
+            "ip address add 198.19.7.4/24 dev to-switch; echo '{USER} ALL=(ALL) ALL' >/etc/sudoers.d/user"
+        );
+        run(host.command("sh").args(["-ec", &prepare])).expect("host is prepared");
+
+        // In place of the kernel's WireGuard, which the computer that runs the test may lack.
+        let mut copy = host.command("install");
+        copy.args(["/dev/stdin", "/usr/bin/wireguard-go"]);
+        copy.stdin(File::open("/usr/bin/wireguard-go").expect("wireguard-go is installed"));
+        assert!(copy.status().expect("install starts").success());
+
+        let options = SshServerOptions {
+            config: "PasswordAuthentication yes".to_owned(),
+            ..SshServerOptions::default()
+        };
+        let server = SshServer::start(ExecTarget::TestHost(&host), &options);
+        (server.expect("sshd starts"), host)
+    }
+
+    #[test]
+    fn browser_builds_a_pool_from_the_link_of_setup() {
+        let lan = start_hosts();
+        let _clean_host = start_clean_host(&lan);
+        let home = lan.desktop.home();
+
+        let binaries = stripped_binaries().expect("binaries are stripped");
+        let binaries = AgentBinaries::read(binaries.path()).expect("binaries are readable");
+        let package = binaries
+            .build_deb(env!("CARGO_PKG_VERSION"))
+            .expect("package is built");
+        std::fs::write(home.join("agent.deb"), package).expect("package is written");
+
+        // Tiny Linux has no boot disk to export.
+        import_image(&lan.hosts[0], "idle", &[]);
+        lan.expect(
+            "millpondctl instance create files --image idle --memory 128MiB --disk 64MiB --stopped",
+            "",
+        );
+
+        // Someone who runs `setup` on every host must not lose the first one's console when the others join.
+        let link = set_up(&lan, "atlas");
+        let foreign_link = set_up(&lan, "borea");
+
+        let variables = [
+            format!("LOGIN_LINK={link}"),
+            format!("PRIVATE_KEY={}/.ssh/id_ed25519", home.display()),
+            format!("AGENT_PACKAGE={}/agent.deb", home.display()),
+            format!("SSH_USER={USER}"),
+            format!("SSH_PASSWORD={PASSWORD}"),
+        ];
+        let status = browser_command(&lan, "firstPool", &variables).status();
+        assert!(status.expect("browser starts").success());
+
+        let request = |address: &str, path: &str| {
+            format!("curl -ks -m 10 -H content-type:application/json https://{address}:4170/api/{path}")
+        };
+        let log_in = |link: &str| {
+            let (_, key) = link.split_once("#key=").expect("link has a key");
+            let response = lan.try_shell(&format!(
+                "{} -d '{}'",
+                request("198.19.7.1", "login"),
+                json!({"key": key})
+            ));
+            let grant: Value =
+                serde_json::from_str(&response.expect("console responds")).expect("response is JSON");
+            grant["token"].as_str().map(str::to_owned)
+        };
+        assert_eq!(log_in(&foreign_link), None);
+
+        // Only the server that has seen the sign-in knows that it is recent.
+        let token = log_in(&link).expect("link still works");
+        let join =
+            json!({"request_id": "1", "command": {"name": "cluster_network_join", "args": {"machines": []}}});
+        let call = |address| format!("{} --oauth2-bearer {token} -d '{join}'", request(address, "call"));
+        lan.expect(&call("198.19.7.1"), "[]");
+        lan.wait_for_output(
+            &format!("{} | grep -o stale_session", call("198.19.7.3")),
+            "stale_session",
+        );
+
+        // Run again, it replaces the administrator's access.
+        lan.expect("millpondctl user set admin --role viewer", "");
+        let new_link = set_up(&lan, "atlas");
+        assert_eq!(log_in(&link), None);
+        assert!(log_in(&new_link).is_some());
+        lan.expect("millpondctl user list | grep -c 'admin .*admin'", "1");
+    }
+
     #[test]
     fn open_page_follows_the_virtual_ip_to_another_host() {
         let lan = start_pool();
@@ -244,10 +377,8 @@ mod long {
         let origin = format!("https://{VIRTUAL_IP}:4170");
         lan.wait_for_output(&format!("curl -fks -m 10 -o /dev/null {origin}"), "");
 
-        let mut browser = lan.desktop.0.command("env");
-        browser.args(["--chdir", concat!(env!("CARGO_MANIFEST_DIR"), "/e2e")]);
-        browser.arg(format!("LOGIN_LINK={origin}/#key={}", key.trim()));
-        browser.args("npx playwright test --config failover.config.ts".split(' '));
+        let link = format!("LOGIN_LINK={origin}/#key={}", key.trim());
+        let mut browser = browser_command(&lan, "openPage", &[link]);
         let log = lan.desktop.home().join("browser.log");
         let mut browser = Process::start("the browser", &mut browser, &log).expect("browser starts");
         let mut wait_for = |text: &str| {

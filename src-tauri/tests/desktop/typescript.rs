@@ -12,7 +12,7 @@ use api::{ErrorCode, Hardware, HostSnapshot, SPEC_BOUNDS, SpecBounds, VIRTIO_WIN
 use millpond::contract::{
     AccountChange, AccountOverview, Challenge, CommandError, CommandRequest, CommandResults, PortalAction,
     PortalImage, PortalInstance, PortalOverview, SessionGrant, SignInOptions, SignInProof, TotpSetup,
-    UiEvent,
+    UiEvent, UploadedPackage,
 };
 use ts_rs::TypeVisitor;
 
@@ -100,6 +100,7 @@ fn generate_bindings() -> String {
     declarations.visit::<AccountOverview>();
     declarations.visit::<AccountChange>();
     declarations.visit::<TotpSetup>();
+    declarations.visit::<UploadedPackage>();
     declarations.visit::<ErrorCode>();
     declarations.visit::<HostSnapshot>();
     declarations.visit::<SpecBounds>();

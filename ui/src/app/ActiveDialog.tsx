@@ -1,5 +1,5 @@
 import { CommandPalette } from '../features/palette/CommandPalette';
-import { DESKTOP_DIALOGS, DesktopOnlyDialog } from '../features/web-console/DesktopOnlyDialog';
+import { GUARDED_DIALOGS, RecentSignInGate } from '../features/web-console/RecentSignInGate';
 import { useSession } from '../session';
 import { onDemand } from './onDemand';
 
@@ -95,10 +95,24 @@ const NewInstanceDialog = onDemand(async () => (await import('../features/create
 
 /** Renders the open dialog, if any. */
 export function ActiveDialog() {
+  const { platform, view, exports } = useSession();
+  const dialog = view((state) => state.dialog);
+  const { account } = platform;
+
+  // An export that has begun can take longer than a sign-in stays recent.
+  const hasBegun = exports.store(({ jobs }) => dialog?.kind === 'export' && jobs.has(dialog.id));
+  if (!account || !dialog || !GUARDED_DIALOGS.has(dialog.kind) || hasBegun) return <DialogOfKind />;
+  return (
+    <RecentSignInGate key={dialog.kind} account={account}>
+      <DialogOfKind />
+    </RecentSignInGate>
+  );
+}
+
+function DialogOfKind() {
   const session = useSession();
   const dialog = session.view((state) => state.dialog);
   const isSimulating = session.simulation.store((state) => state.on);
-  if (dialog && session.platform.account && DESKTOP_DIALOGS.has(dialog.kind)) return <DesktopOnlyDialog />;
   switch (dialog?.kind) {
     case 'add_host':
       return <AddHostDialog retryAddress={dialog.again} upgradeHostId={dialog.upgrade} />;

@@ -123,15 +123,15 @@ it('asks before removing a host and explains what happens to its instances', asy
   expect(await screen.findByText('atlas was removed from the pool. Nothing on it was deleted.')).toBeVisible();
 });
 
-it('disables the removal of a host in the web console, and says why', async () => {
+it('disables uninstalling in the web console, and names the command for it', async () => {
   const { user, platform } = setup('replicated');
   Object.assign(platform, { account: { overview: () => new Promise(() => undefined) } });
   await user.click(await screen.findByRole('button', { name: /^atlas: / }));
   await user.click(await screen.findByRole('button', { name: 'More' }));
 
-  const removal = screen.getByRole('menuitem', { name: /^Remove from pool…/ });
-  expect(removal).toHaveAttribute('aria-disabled', 'true');
-  expect(removal).toHaveTextContent('Use the desktop app for this');
+  const uninstall = screen.getByRole('menuitem', { name: /^Uninstall host-runner…/ });
+  expect(uninstall).toHaveAttribute('aria-disabled', 'true');
+  expect(uninstall).toHaveTextContent('apt purge millpond-agent');
 });
 
 it('shows what is missing on a host that failed to join the cluster network, and the command to install it', async () => {

@@ -29,6 +29,8 @@ const REQUIRED_KEYS: Readonly<Record<string, ((value: string) => readonly string
   RestoreStanding: (standing) => (standing === 'existing' || standing === 'unknown' ? [] : [`pool_restore.standing.${standing}`]),
   CertificateWarning: (kind) => [`certificate.warning.${kind}`],
   ChartKind: (kind) => [`metrics.chart.${kind}`],
+  ChecklistState: 'only selects an icon',
+  ChecklistStep: (step) => [`checklist.${step}`, `checklist.${step}.line`, `checklist.${step}.done`],
   ClockBase: (clock) => [`hardware.clock.${clock}`],
   ConnectionState: (state) => [`connection.${state}`],
   Consistency: (state) => [`snapshots.${state}`],

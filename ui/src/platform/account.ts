@@ -15,6 +15,7 @@ export function createAccountClient(token: string): AccountClient | undefined {
     overview: async () => ({ ...(await request<AccountOverview>('account')), ...(await request<SignInOptions>('sign-in')) }),
     change,
     beginTotp: () => request<TotpSetup>('account/totp', {}),
+    isRecent: () => request<boolean>('account/recent'),
     addPasskey: async (name) => {
       const challenge = await request<Challenge>('account/passkey', {});
       let credential: unknown;

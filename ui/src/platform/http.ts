@@ -1,6 +1,6 @@
 // `Platform` implementation for a browser: HTTP for commands, and WebSockets for events and streams.
 
-import type { BackupDownload, BackupSessionRef, CommandResults } from '../api/generated/contract';
+import type { CommandResults, UploadedPackage } from '../api/generated/contract';
 import { FIRST_POOL } from '../domain/pools';
 import { uuidV7 } from '../domain/uuid';
 import { createAccountClient } from './account';
@@ -36,7 +36,9 @@ export function createHttpPlatform(token: string, pool = FIRST_POOL): Platform {
       const path = `/api/uploads/${host}/${upload}/${encodeURIComponent(file.name)}?at=${String(start)}&total=${String(file.size)}${query.replace('?', '&')}`;
       return requestJson(token, path, uuidV7(), file.slice(start, end));
     },
-    downloadInBrowser: (session, download) => downloadInBrowser(token, query, session, download),
+    downloadInBrowser: (session, download) => downloadInBrowser(token, query, { session, download }),
+    downloadExport: isWebConsoleToken(token) ? (download) => downloadInBrowser(token, query, download) : undefined,
+    uploadPackage: isWebConsoleToken(token) ? (file, onProgress) => uploadPackage(token, file, onProgress) : undefined,
     isRemote: !['localhost', '127.0.0.1', '[::1]'].includes(location.hostname),
     openInBrowser,
     openManual,
@@ -54,9 +56,23 @@ function call<Name extends CommandName>(token: string, query: string, name: Name
   return requestJson(token, `/api/call${query}`, requestId, { request_id: requestId, command: { name, args } });
 }
 
+/** The size of a request that the manual asks a reverse proxy to accept. */
+const PACKAGE_CHUNK_BYTES = 4 * 2 ** 20;
+
+async function uploadPackage(token: string, file: File, onProgress: (percent: number) => void): Promise<UploadedPackage> {
+  const id = uuidV7();
+  for (let at = 0; ; at += PACKAGE_CHUNK_BYTES) {
+    const path = `/api/packages/${id}?at=${String(at)}&total=${String(file.size)}`;
+    // The server answers the last chunk with the package or with an error.
+    const uploaded = await requestJson<UploadedPackage | null>(token, path, uuidV7(), file.slice(at, at + PACKAGE_CHUNK_BYTES));
+    if (uploaded) return uploaded;
+    onProgress(Math.floor((100 * (at + PACKAGE_CHUNK_BYTES)) / file.size));
+  }
+}
+
 /** A link cannot send the token, so it carries a ticket that works once. */
-async function downloadInBrowser(token: string, query: string, session: BackupSessionRef, download: BackupDownload): Promise<void> {
-  const ticket = await requestJson<string>(token, `/api/downloads${query}`, uuidV7(), { session, download });
+async function downloadInBrowser(token: string, query: string, request: object): Promise<void> {
+  const ticket = await requestJson<string>(token, `/api/downloads${query}`, uuidV7(), request);
   Object.assign(document.createElement('a'), { href: `/api/downloads/${ticket}`, download: '' }).click();
 }
 

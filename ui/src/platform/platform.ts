@@ -9,11 +9,13 @@ import type {
   Command,
   CommandError,
   CommandResults,
+  ExportFile,
   InitialState,
   SignInOptions,
   TotpSetup,
   UiEvent,
   UploadedFile,
+  UploadedPackage,
 } from '../api/generated/contract';
 import type { ManualAddress } from '../domain/manual';
 import type { PlatformFeature } from '../domain/platformFeatures';
@@ -76,6 +78,16 @@ export interface AccountClient {
   change(change: AccountChange): Promise<string[]>;
   addPasskey(name: string): Promise<void>;
   beginTotp(): Promise<TotpSetup>;
+  /** Whether the user has signed in recently enough to change the pool's hosts. */
+  isRecent(): Promise<boolean>;
+}
+
+/** A file of an export that is ready on its host. */
+export interface ExportDownload {
+  readonly host: string;
+  readonly instance: string;
+  readonly export: string;
+  readonly file: ExportFile;
 }
 
 /**
@@ -126,7 +138,11 @@ export interface Platform {
   readonly downloadInBrowser?: (session: BackupSessionRef, download: BackupDownload) => Promise<void>;
   /** Sends a range of a file's bytes to an upload on a host. Available only in a browser. */
   readonly uploadChunk?: (host: string, upload: string, file: File, start: number, end: number) => Promise<UploadedFile>;
-  /** Available only in the web console, which has neither SSH nor files of its own. */
+  /** Hands an exported file to the browser. Without it, the backend saves the files in a folder. */
+  readonly downloadExport?: ((download: ExportDownload) => Promise<void>) | undefined;
+  /** Gives the web console an agent's package to install on hosts. */
+  readonly uploadPackage?: ((file: File, onProgress: (percent: number) => void) => Promise<UploadedPackage>) | undefined;
+  /** Available only in the web console, which has neither SSH keys nor files of its own. */
   readonly account?: AccountClient | undefined;
   /** Ends the session. Available only in a browser. */
   readonly signOut?: () => Promise<void>;

@@ -1,8 +1,8 @@
-// Exports of instances to a folder on this computer. They continue while their dialog is closed.
+// Exports of instances to a folder on this computer, or for the browser to download. They continue while their dialog is closed.
 
 import { create, type StoreApi, type UseBoundStore } from 'zustand';
 
-import type { ApiError, ExportProgress, ExportTarget, Instance, StartExport } from '../api/generated/contract';
+import type { ApiError, ExportFile, ExportProgress, ExportTarget, Instance, StartExport } from '../api/generated/contract';
 import { uuidV7 } from '../domain/uuid';
 import { toCommandRefused, type Platform } from '../platform/platform';
 import { showCommandError } from './instances';
@@ -14,6 +14,8 @@ export interface ExportJob {
   readonly name: string;
   readonly target: ExportTarget;
   readonly progress: ExportProgress;
+  /** The files that wait on the host for the browser to download them. */
+  readonly downloads?: readonly ExportFile[];
   /** Why the export has stopped. */
   readonly error?: ApiError;
 }
@@ -27,12 +29,26 @@ export interface ExportController {
   readonly resume: (instance: string) => void;
   /** Forgets an export, and deletes its files unless they are complete. */
   readonly discard: (instance: string) => void;
+  /** Forgets an export, and deletes the files that wait on the host. That ends their downloads. */
+  readonly deleteDownloads: (instance: string) => void;
 }
 
 interface Dependencies {
-  readonly platform: Pick<Platform, 'call'>;
+  readonly platform: Pick<Platform, 'call' | 'downloadExport'>;
   readonly toasts: ToastStore;
   readonly view: ViewStore;
+}
+
+const POLL_INTERVAL_MS = 500;
+
+/** Returns the job with the state of the host's conversion, after a pause. */
+async function pollConversion(platform: Dependencies['platform'], job: ExportJob): Promise<ExportJob> {
+  await new Promise((resolve) => setTimeout(resolve, POLL_INTERVAL_MS));
+  const { task, files, caveats } = await platform.call('get_export', { host: job.host, id: job.target.instance, export: job.target.export });
+
+  if (task.state === 'running') return { ...job, progress: { ...job.progress, percent: task.percent ?? 0, caveats } };
+  if (task.state === 'succeeded') return { ...job, downloads: files, progress: { stage: 'saved', percent: 100, files: [], caveats } };
+  return { ...job, error: task.error ?? { code: 'cancelled', message: 'the export was cancelled', details: {} } };
 }
 
 export function createExportController({ platform, toasts, view }: Dependencies): ExportController {
@@ -40,8 +56,17 @@ export function createExportController({ platform, toasts, view }: Dependencies)
   const find = (instance: string) => store.getState().jobs.get(instance);
   const save = (job: ExportJob) => store.setState(({ jobs }) => ({ jobs: new Map(jobs).set(job.target.instance, job) }));
   const isRunning = ({ progress, error }: ExportJob) => progress.stage !== 'saved' && error === undefined;
-  const deleteFiles = ({ host, target }: ExportJob) =>
-    platform.call('export_discard', { host, target }).catch((thrown: unknown) => showCommandError(toasts, thrown));
+  const forget = (instance: string) => store.setState(({ jobs }) => ({ jobs: new Map([...jobs].filter(([id]) => id !== instance)) }));
+  const isForBrowser = platform.downloadExport !== undefined;
+
+  const deleteFiles = async ({ host, target }: ExportJob) => {
+    try {
+      if (isForBrowser) await platform.call('delete_export', { host, id: target.instance, export: target.export });
+      else await platform.call('export_discard', { host, target });
+    } catch (thrown) {
+      showCommandError(toasts, thrown);
+    }
+  };
 
   const announceEnd = ({ name, target, error }: ExportJob) => {
     const { dialog, openDialog } = view.getState();
@@ -59,7 +84,7 @@ export function createExportController({ platform, toasts, view }: Dependencies)
     save(job);
     while (isRunning(job)) {
       try {
-        job = { ...job, progress: await platform.call('export_step', { host, target }) };
+        job = isForBrowser ? await pollConversion(platform, job) : { ...job, progress: await platform.call('export_step', { host, target }) };
       } catch (thrown) {
         job = { ...job, error: toCommandRefused(thrown, '').error };
       }
@@ -77,7 +102,8 @@ export function createExportController({ platform, toasts, view }: Dependencies)
     store,
     start: async (host, instance, folder, request) => {
       const target = { instance: instance.id, export: uuidV7(), folder };
-      await platform.call('export_start', { host, target, request });
+      if (isForBrowser) await platform.call('export_prepare', { host, id: instance.id, export: target.export, request });
+      else await platform.call('export_start', { host, target, request });
       void run({ host, name: instance.spec.name, target, progress: { stage: 'converting', percent: 0, files: [], caveats: [] } });
     },
     resume: (instance) => {
@@ -86,8 +112,13 @@ export function createExportController({ platform, toasts, view }: Dependencies)
     },
     discard: (instance) => {
       const job = find(instance);
-      store.setState(({ jobs }) => ({ jobs: new Map([...jobs].filter(([id]) => id !== instance)) }));
+      forget(instance);
       if (job?.error) void deleteFiles(job);
+    },
+    deleteDownloads: (instance) => {
+      const job = find(instance);
+      forget(instance);
+      if (job) void deleteFiles(job);
     },
   };
 }

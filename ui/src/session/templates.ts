@@ -2,9 +2,14 @@ import { create, type StoreApi, type UseBoundStore } from 'zustand';
 
 import type { Template } from '../api/generated/contract';
 import type { Platform } from '../platform';
+import { downloadFile } from './download';
 import { showCommandError } from './instances';
+import { readBase64 } from './readBase64';
 import type { ToastStore } from './toasts';
 import { toInstanceRequest, type ViewStore } from './view';
+
+/** Fits into a command. A longer file is no template, and its beginning is refused as one. */
+const UPLOAD_BYTES_MAX = 180_000;
 
 /** The instance templates in the template list. */
 export interface TemplateState {
@@ -44,18 +49,27 @@ interface Dependencies {
  * Opens a template file in the new instance form. The file is untrusted, so the user reviews it before anything
  * starts.
  */
-export async function openTemplateFile({ platform, toasts, view }: Dependencies, path: string): Promise<void> {
+export async function openTemplateFile({ platform, toasts, view }: Dependencies, file: string | File): Promise<void> {
   try {
-    const template = await platform.call('template_read', { path });
+    const template =
+      typeof file === 'string'
+        ? await platform.call('template_read', { path: file })
+        : await platform.call('template_file_parse', { name: file.name, base64: await readBase64(file.slice(0, UPLOAD_BYTES_MAX)) });
     view.getState().openDialog({ kind: 'new_instance', template });
   } catch (thrown) {
     showCommandError(toasts, thrown);
   }
 }
 
-/** Exports a template to a file and shows the file's path. */
+/** Exports a template to a file and shows the file's path. In the web console, the file is a download. */
 export async function exportTemplate({ platform, toasts }: Dependencies, { id }: Template): Promise<void> {
   try {
+    if (platform.account) {
+      const { name, text } = await platform.call('template_file_get', { id });
+      downloadFile(toasts, name, 'application/json', text);
+      return;
+    }
+
     const { path } = await platform.call('template_export', { id });
     toasts.getState().show({ kind: 'said', message: { key: 'palette.exported', values: { path } } });
   } catch (thrown) {

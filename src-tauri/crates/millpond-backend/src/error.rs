@@ -96,7 +96,7 @@ pub enum AppError {
     #[error("this would end your own access as an administrator; ask another administrator")]
     OwnAccess,
     #[error(
-        "this needs SSH or your computer's files, which the web console does not have; use the desktop app or millpondctl"
+        "this needs your computer's files or SSH keys, which the web console does not have; use the desktop app or millpondctl"
     )]
     NeedsDesktop,
     #[error("an instance cannot move to this computer, which has no SSH address; choose another host")]
@@ -208,6 +208,39 @@ pub enum AppError {
     WakeOnLan(#[source] std::io::Error),
     #[error("cannot encode the response as JSON")]
     Encode(#[from] serde_json::Error),
+    #[error(transparent)]
+    Membership(#[from] MembershipError),
+    #[error("sign in again to change the pool's hosts or to export an instance")]
+    StaleSession,
+}
+
+/// Why the web console refuses to add, upgrade or remove a host.
+#[doc(hidden)]
+#[derive(Debug, thiserror::Error)]
+pub enum MembershipError {
+    #[error("{name} serves this page; open the console at another host's address, and repeat this there")]
+    IsServingHost { name: String },
+    #[error(
+        "{name} is a member of the pool {pool}; remove it there, or run `sudo millpondctl host remove {name} --force` on it"
+    )]
+    MemberOfOtherPool { name: String, pool: String },
+    #[error("{address} is another host than {name}; check the address")]
+    OtherHostAtAddress { address: String, name: String },
+}
+
+impl MembershipError {
+    fn to_api(&self) -> ApiError {
+        let refusal = |why: &str, name: &str| {
+            ApiError::new(ErrorCode::NotAllowed, self.to_string())
+                .with("why", why)
+                .with("name", name)
+        };
+        match self {
+            Self::IsServingHost { name } => refusal("serving_host", name),
+            Self::OtherHostAtAddress { name, .. } => refusal("other_host", name),
+            Self::MemberOfOtherPool { name, pool } => refusal("other_pool", name).with("pool", pool.as_str()),
+        }
+    }
 }
 
 impl From<DuplicateHostError> for AppError {
@@ -273,6 +306,8 @@ impl AppError {
                 self.with_code(ErrorCode::WrongState).with("why", "pools")
             }
             Self::NeedsDesktop => self.with_code(ErrorCode::NotAllowed).with("why", "needs_desktop"),
+            Self::StaleSession => self.with_code(ErrorCode::NotAllowed).with("why", "stale_session"),
+            Self::Membership(error) => error.to_api(),
             Self::OwnAccess => self.with_code(ErrorCode::NotAllowed).with("why", "own_access"),
             Self::OtherPoolsNotAllowed => self.with_code(ErrorCode::NotAllowed).with("why", "pools"),
             Self::MoveToThisComputer => self.with_code(ErrorCode::CopyFailed).with("why", "pools"),

@@ -10,15 +10,26 @@ use axum::http::{HeaderMap, StatusCode, header};
 use axum::response::{IntoResponse as _, Response};
 use axum::{Extension, Json};
 use millpond_backend::app::App;
-use millpond_backend::commands::{command_error, dispatch_for, malformed_request, spans_pools};
+use millpond_backend::commands::{
+    command_error, dispatch_for, malformed_request, needs_recent_sign_in, spans_pools,
+};
 use millpond_backend::contract::{CommandError, CommandRequest};
 use millpond_backend::error::AppError;
 
 use super::sessions::Session;
 
+/// Marks a request to the web console whose user has not signed in recently.
+#[derive(Debug, Clone, Copy)]
+#[cfg_attr(
+    not(feature = "web-console"),
+    allow(dead_code, reason = "only the web console has such a limit")
+)]
+pub(super) struct StaleSignIn;
+
 pub(super) async fn call(
     Extension(app): Extension<Arc<App>>,
     Extension(session): Extension<Session>,
+    stale: Option<Extension<StaleSignIn>>,
     headers: HeaderMap,
     body: Result<Bytes, BytesRejection>,
 ) -> Response {
@@ -43,11 +54,10 @@ pub(super) async fn call(
         Err(error) => return error_response(malformed_request(&error.to_string())),
     };
     if session.belongs_to_user() && spans_pools(&request.command) {
-        return error_response(command_error(
-            &AppError::OtherPoolsNotAllowed,
-            None,
-            &RequestContext::generate(),
-        ));
+        return refusal(&AppError::OtherPoolsNotAllowed);
+    }
+    if stale.is_some() && needs_recent_sign_in(&request.command) {
+        return refusal(&AppError::StaleSession);
     }
     match dispatch_for(&app, request, session.user_name.as_deref()).await {
         Ok(result) => Json(result).into_response(),
@@ -59,6 +69,11 @@ pub(super) async fn no_such_endpoint() -> Response {
     let mut error = malformed_request("no such endpoint");
     error.error.code = ErrorCode::NoSuchEndpoint;
     error_response(error)
+}
+
+/// Returns the response for an error of a request that is not a command.
+pub(super) fn refusal(error: &AppError) -> Response {
+    error_response(command_error(error, None, &RequestContext::generate()))
 }
 
 pub(super) fn error_response(error: CommandError) -> Response {

@@ -1,4 +1,4 @@
-//! Streams a file from a backup to the browser's download manager.
+//! Streams a file from a backup or an export to the browser's download manager.
 //!
 //! A browser cannot add the session's token to a download, so the page first exchanges it for a ticket in the URL.
 
@@ -6,19 +6,19 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
-use api::BackupDownload;
-use api::client::{Client, RequestContext};
+use api::client::{Client, ClientError, RequestContext};
+use api::{BackupDownload, ExportChunk, ExportFile};
 use axum::body::{Body, Bytes};
 use axum::extract::{Path, State};
 use axum::http::header;
 use axum::response::{IntoResponse as _, Response};
 use axum::{Extension, Json};
 use millpond_backend::app::App;
-use millpond_backend::commands::command_error;
 use millpond_backend::contract::BackupSessionRef;
 use serde::Deserialize;
+use uuid::Uuid;
 
-use super::call::error_response;
+use super::call::refusal;
 use super::rejection::Rejection;
 use super::sessions::{Session, Sessions};
 
@@ -38,10 +38,70 @@ impl Downloads {
 }
 
 #[derive(Debug, Clone, Deserialize)]
-#[serde(deny_unknown_fields)]
-pub(super) struct TicketRequest {
-    session: BackupSessionRef,
-    download: BackupDownload,
+#[serde(untagged, deny_unknown_fields)]
+pub(super) enum TicketRequest {
+    Backup {
+        session: BackupSessionRef,
+        download: BackupDownload,
+    },
+    Export {
+        host: Uuid,
+        instance: Uuid,
+        export: Uuid,
+        file: ExportFile,
+    },
+}
+
+impl TicketRequest {
+    fn host(&self) -> Uuid {
+        match self {
+            Self::Backup { session, .. } => session.host,
+            Self::Export { host, .. } => *host,
+        }
+    }
+
+    fn file_name(&self) -> String {
+        match self {
+            Self::Backup { download, .. } => download.local_name(),
+            Self::Export { file, .. } => file.name.clone(),
+        }
+    }
+
+    fn size_bytes(&self) -> Option<u64> {
+        match self {
+            Self::Backup { download, .. } => download.size_bytes,
+            Self::Export { file, .. } => Some(file.size_bytes),
+        }
+    }
+
+    async fn read_chunk(&self, client: &Client, at: u64) -> Result<Bytes, ClientError> {
+        let context = &RequestContext::generate();
+        match self {
+            Self::Backup { session, download } => {
+                let bytes = client.backup_chunk(context, session.id, download, at).await?;
+
+                // A body of known length is not read to its end, so the host would wait for a further request.
+                if download.size_bytes == Some(at + bytes.len() as u64)
+                    && let Err(error) = client.end_backup_download(context, session.id, download.id).await
+                {
+                    tracing::debug!(%error, "cannot end a complete download");
+                }
+                Ok(bytes)
+            }
+            Self::Export {
+                instance,
+                export,
+                file,
+                ..
+            } => {
+                let chunk = ExportChunk {
+                    file: file.name.clone(),
+                    at,
+                };
+                client.export_chunk(context, *instance, *export, &chunk).await
+            }
+        }
+    }
 }
 
 #[derive(Clone)]
@@ -66,9 +126,9 @@ pub(super) async fn issue_ticket(
     Extension(issuer): Extension<Session>,
     Json(request): Json<TicketRequest>,
 ) -> Response {
-    let client = match app.hosts().client(request.session.host) {
+    let client = match app.hosts().client(request.host()) {
         Ok(client) => client,
-        Err(error) => return error_response(command_error(&error, None, &RequestContext::generate())),
+        Err(error) => return refusal(&error),
     };
     let token = downloads.tickets.start(
         None,
@@ -94,10 +154,8 @@ pub(super) async fn download(
         .find(&token, millpond_backend::clock::uptime())
         .ok_or(Rejection::NoSession)?;
     ticket.validity.sign_out();
-    let (name, size_bytes) = (
-        ticket.request.download.local_name(),
-        ticket.request.download.size_bytes,
-    );
+    let name = ticket.request.file_name();
+    let size_bytes = ticket.request.size_bytes();
     let name: String = url::form_urlencoded::byte_serialize(name.as_bytes()).collect();
     // A guest's HTML must never be displayed under the console's origin.
     let headers = [
@@ -119,24 +177,15 @@ pub(super) async fn download(
 
 /// An error breaks the connection, so that the browser does not take a part for the whole file.
 async fn next_chunk((ticket, at): (Ticket, u64)) -> io::Result<Option<(Bytes, (Ticket, u64))>> {
-    let (TicketRequest { session, download }, context) = (&ticket.request, RequestContext::generate());
-    if download.size_bytes == Some(at) && at > 0 {
+    if ticket.request.size_bytes() == Some(at) && at > 0 {
         return Ok(None);
     }
+
     let bytes = tokio::select! {
         biased;
         () = ticket.issuer.clone().ended() => return Err(io::Error::other("the browser session has ended")),
-        bytes = Box::pin(ticket.client.backup_chunk(&context, session.id, download, at)) => bytes.map_err(io::Error::other)?,
+        bytes = Box::pin(ticket.request.read_chunk(&ticket.client, at)) => bytes.map_err(io::Error::other)?,
     };
     let next = at + bytes.len() as u64;
-    // A body of known length is not read to its end, so the host would wait for a further request.
-    if download.size_bytes == Some(next)
-        && let Err(error) = ticket
-            .client
-            .end_backup_download(&context, session.id, download.id)
-            .await
-    {
-        tracing::debug!(%error, "cannot end a complete download");
-    }
     Ok((!bytes.is_empty()).then_some((bytes, (ticket, next))))
 }

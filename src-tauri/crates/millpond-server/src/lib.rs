@@ -6,7 +6,8 @@
 //!   `/api/events/socket`.
 //! - `/api/console/{machine}/{instance}`, `/api/screen/{machine}/{instance}` and `/api/shell/{machine}` are
 //!   WebSockets.
-//! - `POST /api/downloads` returns a ticket, with which `GET /api/downloads/{ticket}` sends a file from a backup.
+//! - `POST /api/downloads` returns a ticket, with which `GET /api/downloads/{ticket}` sends a file from a backup
+//!   or an export.
 //! - `POST /api/uploads/{host}/{upload}/{file}` takes a chunk of a file.
 //! - `/api/portal` has the only routes that a user without the admin role can reach.
 //! - All other paths serve the UI's files.

@@ -240,7 +240,7 @@ export type ApiRevision = number;
  * names the host that has the instance. A command on a service or stack can name any host that knows the
  * service or stack.
  */
-export type AppCommand = { "name": "window_open", "args": Record<symbol, never> } | { "name": "pool_get", "args": Record<symbol, never> } | { "name": "templates_list", "args": Record<symbol, never> } | { "name": "template_save", "args": { title: string, request: InstanceRequest, } } | { "name": "template_remove", "args": { id: string, } } | { "name": "template_export", "args": { id: string, } } | { "name": "template_read", "args": { 
+export type AppCommand = { "name": "window_open", "args": Record<symbol, never> } | { "name": "pool_get", "args": Record<symbol, never> } | { "name": "templates_list", "args": Record<symbol, never> } | { "name": "template_save", "args": { title: string, request: InstanceRequest, } } | { "name": "template_remove", "args": { id: string, } } | { "name": "template_export", "args": { id: string, } } | { "name": "template_file_get", "args": { id: string, } } | { "name": "template_file_parse", "args": { name: string, base64: string, } } | { "name": "template_read", "args": { 
 /**
  * Path on this computer.
  */
@@ -261,7 +261,7 @@ machine: string | null, request: InstanceRequest, } } | { "name": "batch_preview
 /**
  * Where to search, if not in the host's own backup target.
  */
-place: BackupLocation, } } | { "name": "host_add", "args": { request: AddHostRequest, } } | { "name": "host_remove", "args": { machine: string, } } | { "name": "host_drain_set", "args": { machine: string, draining: boolean, } } | { "name": "maintenance_enter", "args": { host: string, 
+place: BackupLocation, } } | { "name": "host_add", "args": { request: AddHostRequest, } } | { "name": "host_add_from_package", "args": { request: AddHostRequest, package: string, } } | { "name": "host_remove", "args": { machine: string, } } | { "name": "host_drain_set", "args": { machine: string, draining: boolean, } } | { "name": "maintenance_enter", "args": { host: string, 
 /**
  * A recently generated drain plan for the host that strands no instance.
  */
@@ -278,7 +278,11 @@ accepted_agent?: string, } } | { "name": "login_answer", "args": { questions: st
 /**
  * One answer per prompt.
  */
-answers: Array<string>, } } | { "name": "agent_install", "args": { answer: InstallConfirmation, } } | { "name": "agent_install_cancel", "args": { question: string, } } | { "name": "agent_upgrade", "args": { machine: string, } } | { "name": "agent_uninstall", "args": { request: UninstallRequest, } } | { "name": "host_suggest", "args": Record<symbol, never> } | { "name": "host_power_set", "args": { machine: string, action: PowerAction, } } | { "name": "pool_members_list", "args": { machine: string, } } | { "name": "quorum_recover", "args": { machine: string, failed: Array<string>, } } | { "name": "unlisted_host_remove", "args": { machine: string, agent: string, } } | { "name": "host_wake", "args": { machine: string, } } | { "name": "cluster_network_join", "args": { machines: Array<string>, } } | { "name": "service_set", "args": { 
+answers: Array<string>, } } | { "name": "agent_install", "args": { answer: InstallConfirmation, } } | { "name": "agent_install_cancel", "args": { question: string, } } | { "name": "agent_upgrade", "args": { machine: string, } } | { "name": "agent_upgrade_with_login", "args": { host: string, login: AddHostRequest, 
+/**
+ * An upload to the web console. If absent, the host gets the agent of the host that serves the console.
+ */
+package: string | null, } } | { "name": "agent_uninstall", "args": { request: UninstallRequest, } } | { "name": "host_suggest", "args": Record<symbol, never> } | { "name": "host_power_set", "args": { machine: string, action: PowerAction, } } | { "name": "pool_members_list", "args": { machine: string, } } | { "name": "quorum_recover", "args": { machine: string, failed: Array<string>, } } | { "name": "unlisted_host_remove", "args": { machine: string, agent: string, } } | { "name": "host_wake", "args": { machine: string, } } | { "name": "cluster_network_join", "args": { machines: Array<string>, } } | { "name": "service_set", "args": { 
 /**
  * Host that receives the request.
  */
@@ -338,7 +342,7 @@ target: string | null, } } | { "name": "notifications_test", "args": Record<symb
 /**
  * Whether to leave out the resolved ones.
  */
-open: boolean, } } | { "name": "instance_history_get", "args": { machine: string, instance: string, } } | { "name": "task_control", "args": { machine: string, task: string, action: TaskAction, } } | { "name": "backup_session_open", "args": { session: BackupSessionRef, request: OpenBackup, } } | { "name": "backup_session_get", "args": { session: BackupSessionRef, } } | { "name": "backup_session_close", "args": { session: BackupSessionRef, } } | { "name": "backup_session_list", "args": { session: BackupSessionRef, query: BackupListingQuery, } } | { "name": "backup_download_start", "args": { session: BackupSessionRef, request: StartBackupDownload, } } | { "name": "backup_download_step", "args": { session: BackupSessionRef, download: BackupDownload, } } | { "name": "backup_download_discard", "args": { session: BackupSessionRef, download: BackupDownload, } } | { "name": "export_start", "args": { host: string, target: ExportTarget, request: StartExport, } } | { "name": "export_step", "args": { host: string, target: ExportTarget, } } | { "name": "export_discard", "args": { host: string, target: ExportTarget, } } | { "name": "import_scan", "args": { host: string, source: ImportSource, } } | { "name": "import_key_get", "args": { host: string, } } | { "name": "import_files_list", "args": { path: string, } } | { "name": "import_upload", "args": { host: string, folder: string, files: Array<string>, } } | { "name": "import_upload_discard", "args": { host: string, upload: string, } } | { "name": "import_place", "args": { request: ImportPlacementRequest, } } | { "name": "import_start", "args": { host: string, id: string, request: StartImport, } } | { "name": "import_request_get", "args": { id: string, } } | { "name": "host_audit", "args": { machine: string, 
+open: boolean, } } | { "name": "instance_history_get", "args": { machine: string, instance: string, } } | { "name": "task_control", "args": { machine: string, task: string, action: TaskAction, } } | { "name": "backup_session_open", "args": { session: BackupSessionRef, request: OpenBackup, } } | { "name": "backup_session_get", "args": { session: BackupSessionRef, } } | { "name": "backup_session_close", "args": { session: BackupSessionRef, } } | { "name": "backup_session_list", "args": { session: BackupSessionRef, query: BackupListingQuery, } } | { "name": "backup_download_start", "args": { session: BackupSessionRef, request: StartBackupDownload, } } | { "name": "backup_download_step", "args": { session: BackupSessionRef, download: BackupDownload, } } | { "name": "backup_download_discard", "args": { session: BackupSessionRef, download: BackupDownload, } } | { "name": "export_start", "args": { host: string, target: ExportTarget, request: StartExport, } } | { "name": "export_step", "args": { host: string, target: ExportTarget, } } | { "name": "export_discard", "args": { host: string, target: ExportTarget, } } | { "name": "export_prepare", "args": { host: string, id: string, export: string, request: StartExport, } } | { "name": "import_scan", "args": { host: string, source: ImportSource, } } | { "name": "import_key_get", "args": { host: string, } } | { "name": "import_files_list", "args": { path: string, } } | { "name": "import_upload", "args": { host: string, folder: string, files: Array<string>, } } | { "name": "import_upload_discard", "args": { host: string, upload: string, } } | { "name": "import_place", "args": { request: ImportPlacementRequest, } } | { "name": "import_start", "args": { host: string, id: string, request: StartImport, } } | { "name": "import_request_get", "args": { id: string, } } | { "name": "host_audit", "args": { machine: string, 
 /**
  * The `earlier` cursor of the next newer page; absent for the newest page.
  */
@@ -370,7 +374,7 @@ before: number | null,
 /**
  * Page size, 1..=200.
  */
-limit: number, } } | { "name": "plan_generate", "args": { ask: PlanRequest, } } | { "name": "plan_check", "args": { plan: string, } } | { "name": "recovery_check", "args": Record<symbol, never> } | { "name": "recovery_report", "args": Record<symbol, never> } | { "name": "pools_list", "args": Record<symbol, never> } | { "name": "pools_place", "args": { request: InstanceRequest, is_move: boolean, } } | { "name": "pool_create", "args": { name: string, } } | { "name": "pool_rename", "args": { pool: string, name: string, } } | { "name": "pool_forget", "args": { pool: string, } } | { "name": "pool_move_start", "args": { machine: string, instance: string, target: PoolMoveTarget, } } | { "name": "inventory_save", "args": Record<symbol, never> } | { "name": "settings_set", "args": { settings: Settings, } } | { "name": "release_check", "args": { 
+limit: number, } } | { "name": "plan_generate", "args": { ask: PlanRequest, } } | { "name": "plan_check", "args": { plan: string, } } | { "name": "recovery_check", "args": Record<symbol, never> } | { "name": "recovery_report", "args": Record<symbol, never> } | { "name": "checklist_get", "args": Record<symbol, never> } | { "name": "checklist_dismiss", "args": { is_dismissed: boolean, } } | { "name": "recovery_key_confirm", "args": Record<symbol, never> } | { "name": "pools_list", "args": Record<symbol, never> } | { "name": "pools_place", "args": { request: InstanceRequest, is_move: boolean, } } | { "name": "pool_create", "args": { name: string, } } | { "name": "pool_rename", "args": { pool: string, name: string, } } | { "name": "pool_forget", "args": { pool: string, } } | { "name": "pool_move_start", "args": { machine: string, instance: string, target: PoolMoveTarget, } } | { "name": "inventory_save", "args": Record<symbol, never> } | { "name": "inventory_file_get", "args": Record<symbol, never> } | { "name": "settings_set", "args": { settings: Settings, } } | { "name": "release_check", "args": { 
 /**
  * URL of the app's git repository.
  */
@@ -387,7 +391,7 @@ instance: string | null, range: MetricsRange, style: ChartStyle, } };
 /**
  * Result type of each command, keyed by the command's name. Used only to generate TypeScript.
  */
-export type AppCommandResults = { window_open: InitialState, pool_get: PoolSnapshot, templates_list: Array<Template>, template_save: Template, template_remove: null, template_export: SavedFile, template_read: Template, placement_preview: PlacementPreview, placement_reserve: Array<ReserveViolation>, instance_create: Instance, batch_preview: BatchPreview, batch_create: BatchOutcome, instance_act: Instance | null, instance_snapshot: Instance, group_firewalls_list: Array<GroupFirewall>, group_firewall_set: SavedGroupFirewall, host_storage: string | null, host_backups: BackupActionResult, backups_find: Array<BackupInfo>, host_add: AddHostOutcome, host_remove: null, host_drain_set: PoolHost, maintenance_enter: null, maintenance_exit: null, host_reconnect: LoginChallenge | null, login_answer: AddHostOutcome | null, agent_install: AddHostOutcome | null, agent_install_cancel: boolean, agent_upgrade: AddHostOutcome | null, agent_uninstall: UninstallOutcome, host_suggest: Array<HostSuggestion>, host_power_set: null, pool_members_list: Array<PoolMember>, quorum_recover: Task, unlisted_host_remove: null, host_wake: null, cluster_network_join: Array<HostOutcome>, service_set: null, service_scale: null, service_certificate_set: null, service_schedule_set: null, service_budget_set: null, service_roll_out: null, service_roll_back: null, compose_built_in: Array<NamedProject>, compose_read: NamedProject, compose_review: ComposeReview, compose_app_create: Instance, compose_app_deploy: Instance, stack_templates: Array<StackTemplate>, stack_plan: StackPlan, stack_start: StackPlan, stack_kubeconfig: string, stack_secrets: Array<Role>, ingress_enable: null, ingress_ports_set: null, ingress_disable: null, ha_enable: null, ha_disable: null, automation_set: null, tokens_list: Array<PoolToken>, token_create: CreatedToken, token_revoke: null, users_list: UserDirectory, users_save: Array<SavedUser>, user_secret_issue: SavedUser, user_remove: null, roster_decode: RosterFile, class_preview: ClassPreview, student_enroll: Enrollment, qr_encode: Array<QrSymbol>, instance_migrate: Instance, instance_migrate_to_storages: Instance, replica_promote: null, plan_apply: string, migrations_apply: string, plan_control: null, cluster_network_leave: null, host_log: Array<LogLine>, notifications_set: Array<HostOutcome>, notifications_test: Array<HostOutcome>, tasks_list: TaskList, incidents_list: Array<Incident>, instance_history_get: InstanceHistory, task_control: null, backup_session_open: BackupSession, backup_session_get: BackupSession, backup_session_close: null, backup_session_list: BackupListing, backup_download_start: BackupDownload, backup_download_step: BackupSaveProgress, backup_download_discard: null, export_start: null, export_step: ExportProgress, export_discard: null, import_scan: Array<SourceVm>, import_key_get: ImportKey, import_files_list: LocalVmFiles, import_upload: ImportUpload, import_upload_discard: null, import_place: Array<PlacementPreview>, import_start: Task, import_request_get: StartImport | null, host_audit: AuditPage, host_site_set: null, user_key_authorize: null, port_tunnel_open: PortTunnel, file_upload: FileUpload, file_upload_cancel: boolean, recycle_bin_list: Array<RecycleBinItem>, instance_update: Instance, hardware_set: Instance, image_upload: null, image_download_cancel: null, container_log: ContainerLog, default_login_get: DefaultLogin, recycle_bin_restore: Instance, activity_list: ActivityPage, plan_generate: GeneratedPlan, plan_check: PlanValidity, recovery_check: HostFailureReport, recovery_report: Array<HostRecovery>, pools_list: Array<PoolSummary>, pools_place: Array<PoolPlacement>, pool_create: string, pool_rename: null, pool_forget: null, pool_move_start: Task, inventory_save: SavedFile, settings_set: Settings, release_check: ReleaseInfo, metrics_listeners_list: MetricsListeners, metrics_listeners_set: Array<HostOutcome>, metrics_charts: Array<MetricsChart>, };
+export type AppCommandResults = { window_open: InitialState, pool_get: PoolSnapshot, templates_list: Array<Template>, template_save: Template, template_remove: null, template_export: SavedFile, template_file_get: TextFile, template_file_parse: Template, template_read: Template, placement_preview: PlacementPreview, placement_reserve: Array<ReserveViolation>, instance_create: Instance, batch_preview: BatchPreview, batch_create: BatchOutcome, instance_act: Instance | null, instance_snapshot: Instance, group_firewalls_list: Array<GroupFirewall>, group_firewall_set: SavedGroupFirewall, host_storage: string | null, host_backups: BackupActionResult, backups_find: Array<BackupInfo>, host_add: AddHostOutcome, host_add_from_package: AddHostOutcome, host_remove: null, host_drain_set: PoolHost, maintenance_enter: null, maintenance_exit: null, host_reconnect: LoginChallenge | null, login_answer: AddHostOutcome | null, agent_install: AddHostOutcome | null, agent_install_cancel: boolean, agent_upgrade: AddHostOutcome | null, agent_upgrade_with_login: AddHostOutcome | null, agent_uninstall: UninstallOutcome, host_suggest: Array<HostSuggestion>, host_power_set: null, pool_members_list: Array<PoolMember>, quorum_recover: Task, unlisted_host_remove: null, host_wake: null, cluster_network_join: Array<HostOutcome>, service_set: null, service_scale: null, service_certificate_set: null, service_schedule_set: null, service_budget_set: null, service_roll_out: null, service_roll_back: null, compose_built_in: Array<NamedProject>, compose_read: NamedProject, compose_review: ComposeReview, compose_app_create: Instance, compose_app_deploy: Instance, stack_templates: Array<StackTemplate>, stack_plan: StackPlan, stack_start: StackPlan, stack_kubeconfig: string, stack_secrets: Array<Role>, ingress_enable: null, ingress_ports_set: null, ingress_disable: null, ha_enable: null, ha_disable: null, automation_set: null, tokens_list: Array<PoolToken>, token_create: CreatedToken, token_revoke: null, users_list: UserDirectory, users_save: Array<SavedUser>, user_secret_issue: SavedUser, user_remove: null, roster_decode: RosterFile, class_preview: ClassPreview, student_enroll: Enrollment, qr_encode: Array<QrSymbol>, instance_migrate: Instance, instance_migrate_to_storages: Instance, replica_promote: null, plan_apply: string, migrations_apply: string, plan_control: null, cluster_network_leave: null, host_log: Array<LogLine>, notifications_set: Array<HostOutcome>, notifications_test: Array<HostOutcome>, tasks_list: TaskList, incidents_list: Array<Incident>, instance_history_get: InstanceHistory, task_control: null, backup_session_open: BackupSession, backup_session_get: BackupSession, backup_session_close: null, backup_session_list: BackupListing, backup_download_start: BackupDownload, backup_download_step: BackupSaveProgress, backup_download_discard: null, export_start: null, export_step: ExportProgress, export_discard: null, export_prepare: InstanceExport, import_scan: Array<SourceVm>, import_key_get: ImportKey, import_files_list: LocalVmFiles, import_upload: ImportUpload, import_upload_discard: null, import_place: Array<PlacementPreview>, import_start: Task, import_request_get: StartImport | null, host_audit: AuditPage, host_site_set: null, user_key_authorize: null, port_tunnel_open: PortTunnel, file_upload: FileUpload, file_upload_cancel: boolean, recycle_bin_list: Array<RecycleBinItem>, instance_update: Instance, hardware_set: Instance, image_upload: null, image_download_cancel: null, container_log: ContainerLog, default_login_get: DefaultLogin, recycle_bin_restore: Instance, activity_list: ActivityPage, plan_generate: GeneratedPlan, plan_check: PlanValidity, recovery_check: HostFailureReport, recovery_report: Array<HostRecovery>, checklist_get: Array<ChecklistItem>, checklist_dismiss: null, recovery_key_confirm: null, pools_list: Array<PoolSummary>, pools_place: Array<PoolPlacement>, pool_create: string, pool_rename: null, pool_forget: null, pool_move_start: Task, inventory_save: SavedFile, inventory_file_get: TextFile, settings_set: Settings, release_check: ReleaseInfo, metrics_listeners_list: MetricsListeners, metrics_listeners_set: Array<HostOutcome>, metrics_charts: Array<MetricsChart>, };
 
 /**
  * A container of an app, as the guest reports it.
@@ -1511,6 +1515,19 @@ export type CheckKind = "agent" | "link" | "mtu" | "throughput" | "image" | "qem
 export type CheckOutcome = "running" | "passed" | "warning" | "failed" | "skipped" | "unknown";
 
 /**
+ * One line of the checklist.
+ */
+export type ChecklistItem = { step: ChecklistStep, state: ChecklistState, 
+/**
+ * For backups that are set up, the number of instances that still have none.
+ */
+instances: number, };
+
+export type ChecklistState = "open" | "waiting" | "done";
+
+export type ChecklistStep = "second_host" | "third_host" | "backups" | "recovery_key" | "notifications" | "self_test";
+
+/**
  * The students of a roster, and the instances that they still need.
  */
 export type ClassPlan = { 
@@ -2308,6 +2325,19 @@ export type EventCursor = string;
  * A part of an instance that an export does not carry as it is.
  */
 export type ExportCaveat = "uefi_variables" | "tpm_state" | "tpm_installation" | "disk_bus" | "nic_model" | "networks" | "cd_media" | "devices" | "snapshots" | "cloud_init" | "limits" | "detached_disks" | "unknown";
+
+/**
+ * A file of an export.
+ */
+export type ExportFile = { 
+/**
+ * File name, of `a-z`, `0-9`, `-` and `.`.
+ */
+name: string, 
+/**
+ * File size, in bytes.
+ */
+size_bytes: number, };
 
 /**
  * Format of an export.
@@ -4304,6 +4334,23 @@ error: string | null, };
  * What happened to an instance.
  */
 export type InstanceEventKind = "created" | "started" | "stopped" | "failed" | "arrived" | "failed_over" | "unknown";
+
+/**
+ * An export on a host.
+ */
+export type InstanceExport = { 
+/**
+ * The task that writes the files.
+ */
+task: Task, 
+/**
+ * The files. Empty until the task has succeeded.
+ */
+files: Array<ExportFile>, 
+/**
+ * What the files do not carry, or what needs a manual step.
+ */
+caveats: Array<ExportCaveat>, };
 
 /**
  * The events and finished tasks of an instance on all hosts that have run it.
@@ -9613,6 +9660,11 @@ image_origin?: ImageOrigin, };
 export type TermName = "cpu_left" | "memory_left" | "disk_left" | "evenness" | "packed" | "headroom" | "awake" | "empties" | "hint" | "affinity" | "stay" | "stationary";
 
 /**
+ * A file for a browser to save.
+ */
+export type TextFile = { name: string, text: string, };
+
+/**
  * Colour theme of the UI.
  */
 export type ThemeChoice = "system" | "light" | "dark";
@@ -9783,6 +9835,15 @@ received: number,
  * File size, in bytes.
  */
 total: number, };
+
+/**
+ * Response of `POST /api/packages/{id}` to the last chunk of an agent's package.
+ */
+export type UploadedPackage = { id: string, version: string, 
+/**
+ * As Debian names it, such as `amd64`.
+ */
+architecture: string, };
 
 /**
  * The UPS that powers a host.
@@ -10094,6 +10155,8 @@ export type Command = AppCommand
   | { name: "disable_snapshot_schedule", args: { host: string, id: string } }
   | { name: "get_firewall", args: { host: string, id: string } }
   | { name: "set_firewall", args: { host: string, id: string, request: SetFirewall } }
+  | { name: "get_export", args: { host: string, id: string, export: string } }
+  | { name: "delete_export", args: { host: string, id: string, export: string } }
   | { name: "list_uploaded_files", args: { host: string, upload: string } }
   | { name: "get_app_project", args: { host: string, id: string } }
   | { name: "update_app", args: { host: string, id: string } }
@@ -10172,6 +10235,8 @@ export type CommandResults = AppCommandResults & {
   disable_snapshot_schedule: Instance,
   get_firewall: FirewallStatus,
   set_firewall: FirewallStatus,
+  get_export: InstanceExport,
+  delete_export: null,
   list_uploaded_files: Array<UploadedFile>,
   get_app_project: AppProject,
   update_app: Instance,

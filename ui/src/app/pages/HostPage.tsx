@@ -53,7 +53,9 @@ export function HostPage({ id, tab }: { id: string; tab: HostTab }) {
       </Page>
     );
   }
-  const tabs = TABS.filter((candidate) => session.supports(HOST_TAB_FEATURES[candidate]) && !(host.host?.door && NON_GATEWAY_TABS.includes(candidate)));
+  // The web console has no shell on any host.
+  const isOffered = (candidate: HostTab) => session.supports(HOST_TAB_FEATURES[candidate]) && !(candidate === 'shell' && session.platform.account);
+  const tabs = TABS.filter((candidate) => isOffered(candidate) && !(host.host?.door && NON_GATEWAY_TABS.includes(candidate)));
   const selected = tabs.includes(tab) ? tab : 'overview';
   return (
     // The key keeps input and open streams from carrying over to another host.

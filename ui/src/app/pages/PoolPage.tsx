@@ -11,6 +11,7 @@ import { EmptyPoolCard } from '../../features/pools/EmptyPoolCard';
 import { StackPlacementPanel } from '../../features/stacks/StackPlacementPanel';
 import { TemplateDock } from '../../features/templates/TemplateDock';
 import { FirstRunGuide } from '../../features/welcome/FirstRunGuide';
+import { ProtectionChecklist } from '../../features/welcome/ProtectionChecklist';
 import { HelpCard } from '../../features/welcome/HelpCard';
 import { useI18n } from '../../i18n/useI18n';
 import { Button } from '../../primitives/Button';
@@ -77,6 +78,7 @@ function DetailsPanel({ panel }: { panel: PoolPanel | undefined }) {
             <FirstRunGuide />
             <LatestPlanCard />
             <AttentionCard />
+            <ProtectionChecklist />
             <RightSizingCard />
             <HelpCard />
           </>

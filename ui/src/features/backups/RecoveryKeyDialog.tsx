@@ -44,6 +44,12 @@ export function RecoveryKeyDialog({ hostId, recoveryKey, problem, otherOutcomes 
     .filter(({ id, link }) => link.state !== 'connected' && !coveredIds.includes(id))
     .map(createHostNamer(i18n).within);
   const [printedAt, setPrintedAt] = useState<Date | undefined>(undefined);
+
+  const confirm = () => {
+    // After a problem, the pool may still use another key. Without a confirmation, the checklist asks again.
+    if (!problem) session.platform.call('recovery_key_confirm', {}).catch(() => undefined);
+    session.view.getState().openDialog(undefined);
+  };
   return (
     <Dialog title={i18n.t('backups.key')} subtitle={i18n.t('backups.key.line')}>
       <div className={styles.sheet}>
@@ -54,7 +60,7 @@ export function RecoveryKeyDialog({ hostId, recoveryKey, problem, otherOutcomes 
         <ErrorNotice error={problem} />
         <OtherHostResults outcomes={otherOutcomes.filter(({ error }) => error !== null)} />
         <Actions>
-          <Button kind="primary" onClick={() => session.view.getState().openDialog(undefined)}>
+          <Button kind="primary" onClick={confirm}>
             {i18n.t('backups.key.yes')}
           </Button>
           <Button icon="print" onClick={() => setPrintedAt(new Date())}>

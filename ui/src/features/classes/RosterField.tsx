@@ -7,19 +7,11 @@ import { Button } from '../../primitives/Button';
 import { TextArea } from '../../primitives/Field';
 import { Notice } from '../../primitives/Panel';
 import { useSession } from '../../session';
+import { readBase64 } from '../../session/readBase64';
 import styles from './Classes.module.css';
 
 /** Leaves room for base64 within the size limit of a command. */
 const FILE_BYTES_MAX = 128 * 1024;
-
-function readBase64(file: File): Promise<string> {
-  return new Promise((resolve, reject) => {
-    const reader = new FileReader();
-    reader.onload = () => resolve(typeof reader.result === 'string' ? (reader.result.split(',')[1] ?? '') : '');
-    reader.onerror = () => reject(reader.error ?? new Error(file.name));
-    reader.readAsDataURL(file);
-  });
-}
 
 /** The text of a roster. A chosen file is decoded into it, so that the teacher can read and correct it. */
 export function RosterField({ text, onText, problem }: { text: string; onText: (text: string) => void; problem: string | undefined }) {

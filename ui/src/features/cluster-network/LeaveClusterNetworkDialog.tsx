@@ -47,6 +47,7 @@ export function LeaveClusterNetworkDialog({ hostId }: { hostId: string }) {
       }}
     >
       {endsFailover && <Notice tone="warn">{i18n.t('host.remove.needed', { count: HA_MIN_HOSTS - 1 })}</Notice>}
+      {session.platform.account && <Notice tone="warn">{i18n.t('web_console.leave_network')}</Notice>}
       {errorMessage !== undefined && (
         <Notice tone="no">
           <b>{errorMessage}</b>

@@ -1,6 +1,6 @@
 // Wizard that adds a host over SSH or upgrades its agent. The stages and transitions are in `addHostFlow.ts`.
 
-import { useEffect, useId, useRef, useState, type ReactNode } from 'react';
+import { useEffect, useRef, useState, type ReactNode } from 'react';
 
 import type {
   AddHostRequest,
@@ -32,35 +32,38 @@ import {
   ADD_HOST_STEPS,
   requestFromForm,
   formFromAddress,
-  parseHostList,
-  isValidPort,
+  EMPTY_FORM,
   NO_CREDENTIALS,
-  displayNameFromForm,
   splitAddress,
   stageAfterOutcome,
   stageAfterError,
   stepForStage,
   withSecret,
+  withKeyFile,
   type AddressForm,
   type AddHostStage,
   type AddHostStep,
 } from './addHostFlow';
+import { AddressStep } from './AddressStep';
 import { InstallForm, InstallProgress } from './InstallSteps';
 import { LoginChallengeForm, shortLogin } from './LoginChallengeForm';
+import { useLoginFiles } from './LoginFileFields';
+import { outliveRestart } from './outliveRestart';
 import { authorizeKey, SshKeyOption } from './SshKeyOption';
 import { SshKeyHelp } from './SshKeyHelp';
 
-const EMPTY_FORM: AddressForm = { host: '', name: undefined, user: '', port: '', key: '' };
-
 /**
  * Prompts for the host key, credentials and installation as each becomes necessary, and never asks twice. With
- * `retryAddress` or `upgradeHostId`, it connects immediately.
+ * `retryAddress`, it connects immediately. So does an upgrade in the desktop app, which is logged in to the host.
  */
 export function AddHostDialog({ retryAddress, upgradeHostId }: { retryAddress: HostAddress | undefined; upgradeHostId: string | undefined }) {
   const session = useSession();
   const i18n = useI18n();
   const hostToUpgrade = session.pool((state) => (upgradeHostId === undefined ? undefined : state.pool.hosts.get(upgradeHostId)));
-  const [form, setForm] = useState(retryAddress?.kind === 'ssh' ? formFromAddress(retryAddress) : EMPTY_FORM);
+  const isWebConsole = session.platform.account !== undefined;
+  const upgradesOverSession = upgradeHostId !== undefined && !isWebConsole;
+  const files = useLoginFiles();
+  const [form, setForm] = useState(() => initialForm(retryAddress, hostToUpgrade));
   const [stage, setStage] = useState<AddHostStage>({ kind: 'address' });
   // The remaining hosts of a pasted list.
   const [queuedHosts, setQueuedHosts] = useState<readonly string[]>([]);
@@ -93,11 +96,11 @@ export function AddHostDialog({ retryAddress, upgradeHostId }: { retryAddress: H
     } catch (thrown) {
       if (!(thrown instanceof CommandRefused)) throw thrown;
       const nextStage = stageAfterError(thrown.error);
-      if (nextStage.kind !== 'address' || upgradeHostId === undefined) {
+      if (nextStage.kind !== 'address' || !upgradesOverSession) {
         setStage(nextStage);
         return;
       }
-      // An upgrade has no address step to return to.
+      // Such an upgrade has no address step to return to.
       closeDialog();
       session.toasts.getState().show({ kind: 'said', message: { key: 'install.aborted' } });
     }
@@ -106,9 +109,17 @@ export function AddHostDialog({ retryAddress, upgradeHostId }: { retryAddress: H
     setStage({ kind: 'connecting', step });
     await applyOutcome(pending);
   };
+  const send = (request: AddHostRequest) => {
+    const uploaded = files.agentPackage?.content?.id;
+    if (upgradeHostId !== undefined)
+      return session.platform.call('agent_upgrade_with_login', { host: upgradeHostId, login: request, package: uploaded ?? null });
+    return uploaded === undefined
+      ? session.platform.call('host_add', { request })
+      : session.platform.call('host_add_from_package', { request, package: uploaded });
+  };
   const submitRequest = (request: AddHostRequest, step: AddHostStep) => {
     requestRef.current = request;
-    return connect(step, session.platform.call('host_add', { request }));
+    return connect(step, send(withKeyFile(request, files.key?.content)));
   };
   const resubmit = (update: (credentials: LoginCredentials) => LoginCredentials, step: AddHostStep) => {
     if (requestRef.current) void submitRequest({ ...requestRef.current, answers: update(requestRef.current.answers) }, step);
@@ -119,11 +130,13 @@ export function AddHostDialog({ retryAddress, upgradeHostId }: { retryAddress: H
   };
   const install = async (proposal: InstallProposal, plan: number, password: string | null, witness: boolean) => {
     setStage({ kind: 'installing', proposal });
-    await applyOutcome(session.platform.call('agent_install', { answer: { question: proposal.id, plan, password, ...(witness && { witness }) } }));
+    const pending = session.platform.call('agent_install', { answer: { question: proposal.id, plan, password, ...(witness && { witness }) } });
+    const mayRestartServer = isWebConsole && upgradeHostId !== undefined;
+    await applyOutcome(mayRestartServer ? outliveRestart(session, pending, upgradeHostId, proposal.plans[plan]?.version ?? '') : pending);
   };
   const cancelInstall = (proposalId: string) => void session.platform.call('agent_install_cancel', { question: proposalId }).catch(() => undefined);
   const startRef = useRef(() => {
-    if (upgradeHostId !== undefined) void connect('look', session.platform.call('agent_upgrade', { machine: upgradeHostId }));
+    if (upgradesOverSession) void connect('look', session.platform.call('agent_upgrade', { machine: upgradeHostId }));
     else if (retryAddress && !requestRef.current) void submitRequest({ address: retryAddress, name: null, answers: NO_CREDENTIALS }, 'address');
   });
   useEffect(() => {
@@ -134,7 +147,9 @@ export function AddHostDialog({ retryAddress, upgradeHostId }: { retryAddress: H
   const backToAddress = () => setStage({ kind: 'address' });
   const loadHostList = ([host = '', ...remaining]: readonly string[]) => {
     const name = suggestions.find((suggestion) => suggestion.source === 'pool' && suggestion.host === host)?.name;
-    const firstForm = splitAddress({ ...EMPTY_FORM, host, name });
+    // On the desktop, the SSH configuration has each host's user and port.
+    const login = isWebConsole && { user: form.user, port: form.port };
+    const firstForm = splitAddress({ ...EMPTY_FORM, ...login, host, name });
     setForm(firstForm);
     setQueuedHosts(remaining);
     return firstForm;
@@ -149,7 +164,9 @@ export function AddHostDialog({ retryAddress, upgradeHostId }: { retryAddress: H
     <Dialog
       title={hostToUpgrade ? i18n.t('install.upgrade.title', { host: hostToUpgrade.name }) : i18n.t('add_host.title')}
       // Omit the subtitle while the installation plan is shown, so that it fits on a laptop screen.
-      {...((hostToUpgrade !== undefined || stage.kind !== 'install') && { subtitle: i18n.t(hostToUpgrade ? 'install.upgrade.line' : 'add_host.line') })}
+      {...((hostToUpgrade !== undefined || stage.kind !== 'install') && {
+        subtitle: i18n.t(hostToUpgrade ? 'install.upgrade.line' : isWebConsole ? 'add_host.web.line' : 'add_host.line'),
+      })}
       closeLabel={i18n.t('dialog.close')}
       onClose={close}
       ignoreBackdropClick={stage.kind !== 'address'}
@@ -164,6 +181,8 @@ export function AddHostDialog({ retryAddress, upgradeHostId }: { retryAddress: H
             suggestions={suggestions}
             queuedHosts={queuedHosts}
             isAborted={stage.isAborted === true}
+            isUpgrade={upgradeHostId !== undefined}
+            files={isWebConsole ? files : undefined}
             onFormChange={setForm}
             onHostList={loadHostList}
             onCancel={close}
@@ -191,14 +210,14 @@ export function AddHostDialog({ retryAddress, upgradeHostId }: { retryAddress: H
           <SecretStep
             key={`${stage.login}-${String(stage.refused)}`}
             title={i18n.t('add_host.password.title', { user: shortLogin(stage.login) })}
-            description={i18n.t('add_host.password.line')}
+            description={i18n.t(isWebConsole ? 'add_host.web.password.line' : 'add_host.password.line')}
             skippedKeys={stage.skippedKeys}
             label={i18n.t('add_host.password.field')}
             error={stage.refused ? i18n.t('add_host.password.refused') : undefined}
             onBack={backToAddress}
             onSubmit={(password) => logIn(stage.login, password)}
           >
-            <SshKeyOption checked={shouldAuthorizeKey} onCheck={setShouldAuthorizeKey} />
+            {!isWebConsole && <SshKeyOption checked={shouldAuthorizeKey} onCheck={setShouldAuthorizeKey} />}
             {acceptedCredentials && !stage.refused && (
               <Button icon="key" onClick={() => logIn(stage.login, acceptedCredentials.password)}>
                 {i18n.t('add_host.password.same', { user: shortLogin(acceptedCredentials.login) })}
@@ -249,14 +268,28 @@ export function AddHostDialog({ retryAddress, upgradeHostId }: { retryAddress: H
           <FailedStep
             error={stage.error}
             title={i18n.t(hostToUpgrade ? 'install.upgrade.failed' : 'add_host.failed.title')}
-            onBack={hostToUpgrade ? close : backToAddress}
-            onRetry={() => (hostToUpgrade ? startRef.current() : resubmit((credentials) => credentials, stage.step))}
+            onBack={upgradesOverSession ? close : backToAddress}
+            onRetry={() => (upgradesOverSession ? startRef.current() : resubmit((credentials) => credentials, stage.step))}
           />
         )}
-        {stage.kind === 'added' && <AddedStep host={stage.host} queuedHosts={queuedHosts} suggestions={suggestions} onNext={addNextHost} onClose={close} />}
+        {stage.kind === 'added' && (
+          <AddedStep
+            host={stage.host}
+            isUpgrade={upgradeHostId !== undefined}
+            queuedHosts={queuedHosts}
+            suggestions={suggestions}
+            onNext={addNextHost}
+            onClose={close}
+          />
+        )}
       </div>
     </Dialog>
   );
+}
+
+function initialForm(retryAddress: HostAddress | undefined, hostToUpgrade: PoolHost | undefined): AddressForm {
+  if (retryAddress?.kind === 'ssh') return formFromAddress(retryAddress);
+  return { ...EMPTY_FORM, host: hostToUpgrade?.host?.addresses?.[0] ?? '' };
 }
 
 function StepIndicator({ current, isComplete }: { current: AddHostStep; isComplete: boolean }) {
@@ -277,107 +310,6 @@ function StepIndicator({ current, isComplete }: { current: AddHostStep; isComple
   );
 }
 
-interface AddressStepProps {
-  form: AddressForm;
-  suggestions: readonly HostSuggestion[];
-  /** Hosts to add after this one. */
-  queuedHosts: readonly string[];
-  /** Whether the user has just stopped waiting for an installation. */
-  isAborted: boolean;
-  /** Called when the user enters or pastes several hosts. */
-  onHostList: (hosts: readonly string[]) => void;
-  onFormChange: (form: AddressForm) => void;
-  onCancel: () => void;
-  onSubmit: (request: AddHostRequest) => void;
-}
-
-function AddressStep({ form, suggestions, queuedHosts, isAborted, onFormChange, onHostList, onCancel, onSubmit }: AddressStepProps) {
-  const i18n = useI18n();
-  const poolMembers = suggestions.filter(({ source }) => source === 'pool');
-  const datalistId = useId();
-  const [hasSubmitted, setHasSubmitted] = useState(false);
-  const setField = (field: keyof AddressForm) => (value: string) => onFormChange({ ...form, [field]: value });
-  const setHost = (host: string) => {
-    const updated = { ...form, host };
-    // A pasted address is complete and can be split into fields. One that is still being typed cannot.
-    onFormChange(host.length > form.host.length + 1 ? splitAddress(updated) : updated);
-  };
-  return (
-    <form
-      className={styles.form}
-      onSubmit={(event) => {
-        event.preventDefault();
-        const hosts = parseHostList(form.host);
-        const [first = ''] = hosts;
-        if (hosts.length > 1) onHostList(hosts);
-        setHasSubmitted(true);
-        const request = requestFromForm(hosts.length > 1 ? splitAddress({ ...EMPTY_FORM, host: first }) : form);
-        if (request) onSubmit(request);
-      }}
-    >
-      {isAborted && <p className={styles.quiet}>{i18n.t('install.aborted')}</p>}
-      {poolMembers.length > 0 && (
-        <div className={styles.members}>
-          <span>{i18n.t('add_host.members')}</span>
-          {poolMembers.map(({ host, name }) => (
-            <Button key={host} onClick={() => onFormChange(splitAddress({ ...EMPTY_FORM, host, name }))}>
-              {name}
-            </Button>
-          ))}
-          {poolMembers.length > 1 && <Button onClick={() => onHostList(poolMembers.map(({ host }) => host))}>{i18n.t('add_host.members.all')}</Button>}
-        </div>
-      )}
-      <datalist id={datalistId}>
-        {suggestions.map(({ host, name }) => (
-          <option key={host} value={host} label={name} />
-        ))}
-      </datalist>
-      <div className={styles.pair}>
-        <Field
-          list={datalistId}
-          onPaste={(event) => {
-            const hosts = parseHostList(event.clipboardData.getData('text'));
-            if (hosts.length < 2) return;
-            event.preventDefault();
-            onHostList(hosts);
-          }}
-          label={i18n.t('add_host.host')}
-          hint={i18n.t('add_host.host.hint')}
-          value={form.host}
-          onValue={setHost}
-          onBlur={() => {
-            // A list is split only on submit, so that the layout does not shift under the pointer.
-            if (parseHostList(form.host).length < 2) onFormChange(splitAddress(form));
-          }}
-          problem={hasSubmitted && form.host.trim() === '' ? i18n.t('add_host.host.bad') : undefined}
-        />
-        <Field label={i18n.t('add_host.name')} hint={i18n.t('add_host.name.hint')} value={displayNameFromForm(form)} onValue={setField('name')} />
-      </div>
-      <div className={styles.pair}>
-        <Field label={i18n.t('add_host.user')} hint={i18n.t('add_host.user.hint')} value={form.user} onValue={setField('user')} />
-        <Field
-          label={i18n.t('add_host.port')}
-          inputMode="numeric"
-          placeholder="22"
-          value={form.port}
-          onValue={setField('port')}
-          problem={isValidPort(form.port) ? undefined : i18n.t('add_host.port.bad')}
-        />
-      </div>
-      <Field label={i18n.t('add_host.key')} hint={i18n.t('add_host.key.hint')} placeholder="~/.ssh/id_ed25519" value={form.key} onValue={setField('key')} />
-      {queuedHosts.length > 0 && <p className={styles.quiet}>{i18n.t('add_host.later', { names: queuedHosts.join(', ') })}</p>}
-      <StepFooter>
-        <Button kind="quiet" onClick={onCancel}>
-          {i18n.t('dialog.cancel')}
-        </Button>
-        <Button kind="primary" type="submit" icon="arrow">
-          {i18n.t('add_host.submit')}
-        </Button>
-      </StepFooter>
-    </form>
-  );
-}
-
 /** Returns hosts that could be added; empty while loading or if the lookup fails. */
 function useSuggestions(): readonly HostSuggestion[] {
   const { platform, pool } = useSession();
@@ -385,6 +317,8 @@ function useSuggestions(): readonly HostSuggestion[] {
   const missingCount = pool((state) => unaddedPeerNames([...state.pool.hosts.values()]).length);
   const [suggestions, setSuggestions] = useState<readonly HostSuggestion[]>([]);
   useEffect(() => {
+    // The web console lists all members already, and has no SSH configuration.
+    if (platform.account) return;
     platform
       .call('host_suggest', {})
       .then(setSuggestions)
@@ -456,6 +390,7 @@ interface SecretStepProps {
 }
 
 function SecretStep({ title, description, label, error, skippedKeys = [], onBack, onSubmit, children }: SecretStepProps) {
+  const { platform } = useSession();
   const i18n = useI18n();
   const [secret, setSecret] = useState('');
   return (
@@ -473,7 +408,7 @@ function SecretStep({ title, description, label, error, skippedKeys = [], onBack
       <Field
         type="password"
         label={label}
-        hint={i18n.t('add_host.secret.line')}
+        hint={i18n.t(platform.account ? 'add_host.web.secret.line' : 'add_host.secret.line')}
         value={secret}
         onValue={setSecret}
         problem={secret === '' ? error : undefined}
@@ -558,13 +493,14 @@ function FailedStep({ error, title, onBack, onRetry }: FailedStepProps) {
 
 interface AddedStepProps {
   host: PoolHost;
+  isUpgrade: boolean;
   queuedHosts: readonly string[];
   suggestions: readonly HostSuggestion[];
   onNext: (hosts: readonly string[]) => void;
   onClose: () => void;
 }
 
-function AddedStep({ host, queuedHosts, suggestions, onNext, onClose }: AddedStepProps) {
+function AddedStep({ host, isUpgrade, queuedHosts, suggestions, onNext, onClose }: AddedStepProps) {
   const session = useSession();
   const i18n = useI18n();
   const name = hostDisplayName(host, i18n.t('host.this_computer'));
@@ -579,8 +515,13 @@ function AddedStep({ host, queuedHosts, suggestions, onNext, onClose }: AddedSte
       <span className={styles.seal}>
         <Icon name="check" size={22} />
       </span>
-      <h3>{i18n.t('add_host.done.title', { host: name })}</h3>
-      {host.host && <p className={styles.quiet}>{i18n.t('add_host.done.line', { memory: host.host.memory_offered_mib, threads: host.host.threads })}</p>}
+      <h3>
+        {isUpgrade ? i18n.t('install.upgrade.done', { host: name, version: host.host?.agent_version ?? '' }) : i18n.t('add_host.done.title', { host: name })}
+      </h3>
+      {host.address.kind === 'member' && host.link.state !== 'connected' && <Notice tone="warn">{i18n.t('add_host.done.unreachable')}</Notice>}
+      {host.host && !isUpgrade && (
+        <p className={styles.quiet}>{i18n.t('add_host.done.line', { memory: host.host.memory_offered_mib, threads: host.host.threads })}</p>
+      )}
       {target !== undefined && target !== name && <p className={styles.quiet}>{target}</p>}
       {queuedHosts[0] !== undefined && (
         <Button kind="primary" icon="arrow" onClick={() => onNext(queuedHosts)}>

@@ -114,7 +114,7 @@ export function installProgressPercent({ step, percent }: InstallStatus): number
 }
 
 /** The `agent_missing` reasons that arise while inspecting a host, before any installation. */
-const PROBE_FAILURE_REASONS: readonly string[] = ['system', 'arch', 'libc', 'disk', 'no_programs', 'no_answer'];
+const PROBE_FAILURE_REASONS: readonly string[] = ['system', 'arch', 'libc', 'disk', 'no_programs', 'no_answer', 'wrong_platform', 'needs_root'];
 
 /** Infers the step that failed. For example, a login error implies that the host was reached and its key accepted. */
 function stepForError({ code, details }: ApiError): AddHostStep {
@@ -185,6 +185,23 @@ export function displayNameFromForm({ name, host }: Pick<AddressForm, 'name' | '
   if (name !== undefined) return name;
   const input = host.trim();
   return /^[\d.]+$|[:,;，；、\s]/.test(input) ? '' : input;
+}
+
+export const EMPTY_FORM: AddressForm = { host: '', name: undefined, user: '', port: '', key: '' };
+
+/** A private key that the user has chosen in a browser. */
+export interface KeyFile {
+  readonly name: string;
+  readonly text: string;
+}
+
+/** Returns the request with the key's contents, since the backend cannot read the file. */
+export function withKeyFile(request: AddHostRequest, key: KeyFile | undefined): AddHostRequest {
+  if (!key || request.address.kind !== 'ssh') return request;
+
+  // The backend refuses a name that looks like a path.
+  const name = key.name.replaceAll(/[/~]/g, '_');
+  return { ...request, address: { ...request.address, identity_file: name }, answers: withSecret(request.answers, `identity:${name}`, key.text) };
 }
 
 export const NO_CREDENTIALS: LoginCredentials = { accepted_fingerprints: [], secrets: {} };

@@ -9,6 +9,7 @@ import type { MessageKey } from '../../i18n/en';
 import { useI18n } from '../../i18n/useI18n';
 import type { MenuAction } from '../../primitives/MenuButton';
 import { useSession } from '../../session';
+import { desktopOnlyReason } from '../../session/desktopOnly';
 import { showCommandError } from '../../session/instances';
 
 const POWER_ACTIONS: readonly PowerAction[] = ['restart', 'sleep', 'off'];
@@ -39,6 +40,8 @@ function removalBlocker(host: PoolHost): Blocker {
 
 function upgradeBlocker(host: PoolHost, appVersion: string): Blocker {
   if (host.address.kind === 'local') return 'host.blocked.upgrade.local';
+  // The web console has a login of its own, and takes a package of any version.
+  if (host.address.kind === 'member') return undefined;
   if (host.link.state !== 'connected' || !host.host) return 'blocked.link';
   return isOlderVersion(host.host.agent_version, appVersion) ? undefined : 'host.blocked.upgrade.current';
 }
@@ -50,12 +53,14 @@ export function useHostActions(host: PoolHost) {
   const isGatewayCandidate = session.pool(({ pool }) => canBecomeGateway(pool, host));
   const { navigate, openDialog } = session.view.getState();
   const { id } = host;
-  // Only the web console has an account, and it has no SSH.
-  const desktopBlocker: Blocker = session.platform.account ? 'web_console.desktop_only' : undefined;
   const action = (label: MessageKey, blocker: Blocker, run: () => void): MenuAction => ({
     label: i18n.t(label),
     disabledReason: blocker && i18n.t(blocker),
     run,
+  });
+  const onDesktop = (kind: 'gateway' | 'uninstall', menuAction: MenuAction): MenuAction => ({
+    ...menuAction,
+    disabledReason: desktopOnlyReason(session, i18n, kind) ?? menuAction.disabledReason,
   });
   const sendWakePacket = async () => {
     try {
@@ -69,7 +74,7 @@ export function useHostActions(host: PoolHost) {
     navigate({ page: 'host', id, tab: 'shell' }),
   );
   const wake = action('power.wake', wakeBlocker(host), () => void sendWakePacket());
-  const upgrade = action('host.upgrade', upgradeBlocker(host, session.version) ?? desktopBlocker, () => openDialog({ kind: 'add_host', upgrade: id }));
+  const upgrade = action('host.upgrade', upgradeBlocker(host, session.version), () => openDialog({ kind: 'add_host', upgrade: id }));
   const power = [
     ...POWER_ACTIONS.map((kind) => action(`power.${kind}`, powerBlocker(host), () => openDialog({ kind: 'power', host: id, action: kind }))),
     wake,
@@ -87,8 +92,11 @@ export function useHostActions(host: PoolHost) {
     action('audit.open', connectionBlocker(host) ?? (host.host?.pool ? undefined : 'host.blocked.old_agent'), () =>
       navigate({ page: 'tasks', tab: 'audit', subject: id }),
     ),
-    action('ingress.enable', gatewayBlocker ?? (isGatewayCandidate ? desktopBlocker : 'ingress.requirements'), () =>
-      openDialog({ kind: 'enable_ingress', host: id }),
+    onDesktop(
+      'gateway',
+      action('ingress.enable', gatewayBlocker ?? (isGatewayCandidate ? undefined : 'ingress.requirements'), () =>
+        openDialog({ kind: 'enable_ingress', host: id }),
+      ),
     ),
     action(
       `host.${witnessCommand}`,
@@ -97,9 +105,12 @@ export function useHostActions(host: PoolHost) {
     ),
     upgrade,
     { ...action('replace.open', gatewayBlocker, () => openDialog({ kind: 'replace_host', host: id })), separated: true },
-    { ...action('host.remove', removalBlocker(host) ?? desktopBlocker, () => openDialog({ kind: 'remove_host', host: id })), isDanger: true },
+    { ...action('host.remove', removalBlocker(host), () => openDialog({ kind: 'remove_host', host: id })), isDanger: true },
     {
-      ...action('uninstall.open', removalBlocker(host) ?? connectionBlocker(host) ?? desktopBlocker, () => openDialog({ kind: 'uninstall', host: id })),
+      ...onDesktop(
+        'uninstall',
+        action('uninstall.open', removalBlocker(host) ?? connectionBlocker(host), () => openDialog({ kind: 'uninstall', host: id })),
+      ),
       isDanger: true,
     },
   ];

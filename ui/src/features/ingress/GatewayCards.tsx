@@ -12,6 +12,7 @@ import { MenuButton } from '../../primitives/MenuButton';
 import { Card, Item, Items } from '../../primitives/Page';
 import { Disclosure } from '../../primitives/Panel';
 import { useSession } from '../../session';
+import { desktopOnlyReason } from '../../session/desktopOnly';
 import { showCommandError } from '../../session/instances';
 
 /** The pool's gateways, and the hosts that could become one. */
@@ -22,11 +23,12 @@ export function GatewaysCard({ pool }: { pool: Pool }) {
   const enableActions = [...pool.hosts.values()]
     .filter((host) => canBecomeGateway(pool, host))
     .map(({ id, name }) => ({ label: name, run: () => session.view.getState().openDialog({ kind: 'enable_ingress', host: id }) }));
+  const desktopReason = desktopOnlyReason(session, i18n, 'gateway');
   const enableButton =
-    enableActions.length > 0 ? (
+    enableActions.length > 0 && desktopReason === undefined ? (
       <MenuButton small label={i18n.t('ingress.yes')} actions={enableActions} />
     ) : (
-      <Button small disabledReason={i18n.t('ingress.requirements')}>
+      <Button small disabledReason={desktopReason ?? i18n.t('ingress.requirements')}>
         {i18n.t('ingress.yes')}
       </Button>
     );
@@ -62,7 +64,11 @@ export function HostGatewayCard({ host }: { host: PoolHost }) {
   }
   if (!isCandidate) return null;
   const enableButton = (
-    <Button small onClick={() => session.view.getState().openDialog({ kind: 'enable_ingress', host: host.id })}>
+    <Button
+      small
+      disabledReason={desktopOnlyReason(session, i18n, 'gateway')}
+      onClick={() => session.view.getState().openDialog({ kind: 'enable_ingress', host: host.id })}
+    >
       {i18n.t('ingress.enable')}
     </Button>
   );
@@ -97,7 +103,7 @@ function GatewayItem({ agentId, name, host }: { agentId: string; name: string; h
       <MenuButton
         compact
         label={i18n.t('hosts.actions', { name })}
-        actions={[{ label: i18n.t('ingress.disable'), isDanger: true, run: () => void disable() }]}
+        actions={[{ label: i18n.t('ingress.disable'), disabledReason: desktopOnlyReason(session, i18n, 'gateway'), isDanger: true, run: () => void disable() }]}
       />
     ),
   };

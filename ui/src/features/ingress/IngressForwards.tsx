@@ -6,6 +6,7 @@ import { CopyableCode } from '../../primitives/CopyableCode';
 import { Card } from '../../primitives/Page';
 import { Actions } from '../../primitives/Panel';
 import { useSession } from '../../session';
+import { desktopOnlyReason } from '../../session/desktopOnly';
 import { removeIngressForward } from '../../session/ingress';
 
 /**
@@ -17,6 +18,7 @@ export function IngressForwards({ id }: { id: string }) {
   const i18n = useI18n();
   const gateways = listGateways(session.pool((state) => state.pool));
   if (gateways.length === 0) return null;
+  const disabledReason = desktopOnlyReason(session, i18n, 'gateway');
   return (
     <>
       {ingressRoutesTo(gateways, id).map(({ gateway, port: forward }) => (
@@ -27,13 +29,13 @@ export function IngressForwards({ id }: { id: string }) {
             text={publicEndpoint(gateway, forward.port)}
             copyLabels={[i18n.t('login.copy'), i18n.t('login.copied')]}
           />
-          <Button small kind="quiet" onClick={() => void removeIngressForward(session, gateway.machine, forward.port)}>
+          <Button small kind="quiet" disabledReason={disabledReason} onClick={() => void removeIngressForward(session, gateway.machine, forward.port)}>
             {i18n.t('ingress.remove_forward')}
           </Button>
         </Actions>
       ))}
       <Actions>
-        <Button small onClick={() => session.view.getState().openDialog({ kind: 'expose_port', id })}>
+        <Button small disabledReason={disabledReason} onClick={() => session.view.getState().openDialog({ kind: 'expose_port', id })}>
           {i18n.t('ingress.expose')}
         </Button>
       </Actions>

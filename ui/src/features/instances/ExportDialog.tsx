@@ -1,6 +1,6 @@
 import { useState } from 'react';
 
-import type { ExportFormat } from '../../api/generated/contract';
+import type { ExportFile, ExportFormat } from '../../api/generated/contract';
 import { formatError } from '../../domain/errors';
 import { findInstance } from '../../domain/pool';
 import { isFullyStopped } from '../../domain/snapshots';
@@ -41,7 +41,8 @@ function ExportForm({ host, instance, snapshot }: InstanceProps & { snapshot: st
   const [isBusy, setBusy] = useState(false);
   const snapshots = (instance.snapshots ?? []).filter(({ consistency }) => consistency !== undefined);
   const sourceProblem = source === CURRENT_DISKS && !isFullyStopped(instance) ? i18n.t('export.source.running') : undefined;
-  const disabledReason = sourceProblem ?? (folder.trim() === '' ? i18n.t('export.folder.none') : undefined);
+  const needsFolder = session.platform.downloadExport === undefined;
+  const disabledReason = sourceProblem ?? (needsFolder && folder.trim() === '' ? i18n.t('export.folder.none') : undefined);
   const start = async () => {
     setBusy(true);
     try {
@@ -81,26 +82,35 @@ function ExportForm({ host, instance, snapshot }: InstanceProps & { snapshot: st
         onValue={setSource}
         problem={sourceProblem}
       />
-      <FileField
-        label={i18n.t('export.folder')}
-        value={folder}
-        placeholder="~/exports"
-        onValue={setFolder}
-        choose={session.platform.chooseFolder}
-        chooseLabel={i18n.t('export.folder.choose')}
-      />
+      {needsFolder && (
+        <FileField
+          label={i18n.t('export.folder')}
+          value={folder}
+          placeholder="~/exports"
+          onValue={setFolder}
+          choose={session.platform.chooseFolder}
+          chooseLabel={i18n.t('export.folder.choose')}
+        />
+      )}
       <Notice tone="warn">{i18n.t('export.secrets')}</Notice>
     </FormDialog>
   );
 }
 
-function ExportStatus({ job: { name, target, progress, error } }: { job: ExportJob }) {
+function ExportStatus({ job: { host, name, target, progress, downloads, error } }: { job: ExportJob }) {
   const session = useSession();
   const i18n = useI18n();
   const close = useCloseDialog();
   const isSaved = progress.stage === 'saved';
   // Otherwise the task on the host has failed, and only a new export helps.
   const canResume = error !== undefined && (progress.stage === 'downloading' || error.code === 'unreachable' || error.code === 'timed_out');
+  const { downloadExport } = session.platform;
+  const download = (file: ExportFile) =>
+    downloadExport?.({ host, instance: target.instance, export: target.export, file }).catch((thrown: unknown) => showCommandError(session.toasts, thrown));
+  const deleteDownloads = () => {
+    close();
+    session.exports.deleteDownloads(target.instance);
+  };
   const discard = () => {
     close();
     session.exports.discard(target.instance);
@@ -108,20 +118,27 @@ function ExportStatus({ job: { name, target, progress, error } }: { job: ExportJ
   return (
     <Dialog
       title={i18n.t('export.title', { name })}
-      subtitle={i18n.t(isSaved ? 'export.line' : 'export.background')}
+      subtitle={i18n.t(isSaved ? 'export.line' : downloadExport ? 'export.background.web' : 'export.background')}
       closeLabel={i18n.t('dialog.close')}
-      onClose={isSaved ? discard : close}
+      onClose={isSaved && !downloads ? discard : close}
       sheet
     >
       <Stack>
         <div role="status">
           <Progress
-            text={error ? i18n.t('export.stopped', { name }) : i18n.t(`export.stage.${progress.stage}`, { folder: target.folder })}
+            text={error ? i18n.t('export.stopped', { name }) : i18n.t(downloads ? 'export.ready' : `export.stage.${progress.stage}`, { folder: target.folder })}
             percent={isSaved || error ? undefined : progress.percent}
             error={error && formatError(error, i18n)}
           />
         </div>
-        {isSaved && <Log label={i18n.t('export.files')} text={progress.files.join('\n')} />}
+        {isSaved && !downloads && <Log label={i18n.t('export.files')} text={progress.files.join('\n')} />}
+        {downloads?.map((file) => (
+          <Actions key={file.name}>
+            <Button kind="primary" icon="down" onClick={() => void download(file)}>
+              {i18n.t('export.download', { name: file.name, size: Math.ceil(file.size_bytes / 2 ** 20) })}
+            </Button>
+          </Actions>
+        ))}
         {progress.caveats.length > 0 && (
           <Section title={i18n.t('export.caveats')}>
             <Stack>
@@ -138,6 +155,7 @@ function ExportStatus({ job: { name, target, progress, error } }: { job: ExportJ
             </Button>
           )}
           <Button onClick={discard}>{i18n.t(isSaved ? 'export.done' : 'export.cancel')}</Button>
+          {downloads && <Button onClick={deleteDownloads}>{i18n.t('export.delete')}</Button>}
         </Actions>
       </Stack>
     </Dialog>

@@ -7,6 +7,7 @@ import { Checkbox } from '../../primitives/Field';
 import { Card } from '../../primitives/Page';
 import { Actions, Disclosure, Stack } from '../../primitives/Panel';
 import { useSession } from '../../session';
+import { desktopOnlyReason } from '../../session/desktopOnly';
 import { showCommandError } from '../../session/instances';
 import { ConsolePassword } from './ConsolePassword';
 import { UnverifiedUserNote } from './UnverifiedUserNote';
@@ -40,7 +41,12 @@ export function LoginCard({ host, instance }: { host: PoolHost; instance: Instan
       <Actions>
         <ConsolePassword host={host} instance={instance} />
         {command !== undefined && canAppLogIn(instance) && (
-          <Button onClick={() => session.view.getState().openDialog({ kind: 'send_file', id: instance.id })}>{i18n.t('file.open')}</Button>
+          <Button
+            disabledReason={desktopOnlyReason(session, i18n, 'send_file')}
+            onClick={() => session.view.getState().openDialog({ kind: 'send_file', id: instance.id })}
+          >
+            {i18n.t('file.open')}
+          </Button>
         )}
       </Actions>
     </Card>

@@ -4,6 +4,7 @@ import { editPortsDisabledReason } from '../../domain/ports';
 import { useI18n } from '../../i18n/useI18n';
 import { MenuButton, type MenuAction } from '../../primitives/MenuButton';
 import { useSession } from '../../session';
+import { desktopOnlyReason } from '../../session/desktopOnly';
 import { removeIngressForward } from '../../session/ingress';
 
 /** The actions for one row of the exposure table. */
@@ -12,9 +13,10 @@ export function ExposureMenu({ exposure }: { exposure: Exposure }) {
   const i18n = useI18n();
   const hasGateway = session.pool(({ pool }) => listGateways(pool).length > 0);
   const { openDialog } = session.view.getState();
+  const desktopReason = desktopOnlyReason(session, i18n, 'gateway');
   const expose = (id: string, hasAddress: boolean, port?: number): MenuAction => ({
     label: i18n.t('ingress.expose'),
-    disabledReason: !hasGateway ? i18n.t('ingress.blocked.no_gateway') : hasAddress ? undefined : i18n.t('ingress.blocked.no_address'),
+    disabledReason: !hasGateway ? i18n.t('ingress.blocked.no_gateway') : hasAddress ? desktopReason : i18n.t('ingress.blocked.no_address'),
     run: () => openDialog({ kind: 'expose_port', id, ...(port !== undefined && { port }) }),
   });
   const listActions = (): readonly MenuAction[] => {
@@ -23,6 +25,7 @@ export function ExposureMenu({ exposure }: { exposure: Exposure }) {
       return [
         {
           label: i18n.t('ingress.remove_forward'),
+          disabledReason: desktopReason,
           isDanger: true,
           run: () => void removeIngressForward(session, exposure.gateway.machine, exposure.publicPort),
         },

@@ -27,6 +27,12 @@ function actionsOf({ view, plans }: Session, i18n: I18n, host: PoolHost): Comman
   };
   if (host.link.state !== 'connected') return [failure, replace];
   const powerActions = canControlPower(host) ? (['restart', 'sleep', 'off'] as const) : [];
+  const shell: Command = {
+    ...titled(i18n, 'palette.host.shell', 'palette.also.host.shell', values),
+    icon: 'terminal',
+    needs: 'host_agents',
+    run: () => navigate({ page: 'host', id, tab: 'shell' }),
+  };
   return [
     { ...titled(i18n, 'palette.drain', 'palette.also.drain', values), icon: 'migrate', run: () => openDialog({ kind: 'enter_maintenance', host: id }) },
     {
@@ -35,12 +41,7 @@ function actionsOf({ view, plans }: Session, i18n: I18n, host: PoolHost): Comman
       needs: 'host_agents',
       run: () => navigate({ page: 'host', id, tab: 'logs' }),
     },
-    {
-      ...titled(i18n, 'palette.host.shell', 'palette.also.host.shell', values),
-      icon: 'terminal',
-      needs: 'host_agents',
-      run: () => navigate({ page: 'host', id, tab: 'shell' }),
-    },
+    ...(host.address.kind === 'member' ? [] : [shell]),
     {
       ...titled(i18n, 'palette.add_storage', 'palette.also.add_storage', values),
       icon: 'disk',

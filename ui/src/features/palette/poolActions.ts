@@ -9,6 +9,7 @@ import { executeSimulationDisabledReason } from '../../domain/simulation';
 import { stackTitle } from '../../domain/stacks';
 import type { I18n } from '../../i18n/useI18n';
 import type { Session } from '../../session';
+import { downloadFile } from '../../session/download';
 import { showCommandError } from '../../session/instances';
 import { toInstanceRequest } from '../../session/view';
 import { titled, type Command } from './command';
@@ -120,6 +121,12 @@ function planActions(session: Session, i18n: I18n): Command[] {
 /** Saves the pool inventory in the format that `millpondctl plan` reads, and shows the file's path. */
 async function exportInventory(session: Session): Promise<void> {
   try {
+    if (session.platform.account) {
+      const { name, text } = await session.platform.call('inventory_file_get', {});
+      downloadFile(session.toasts, name, 'application/json', text);
+      return;
+    }
+
     const { path } = await session.platform.call('inventory_save', {});
     session.toasts.getState().show({ kind: 'said', message: { key: 'palette.exported', values: { path } } });
   } catch (thrown) {

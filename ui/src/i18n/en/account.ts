@@ -61,7 +61,7 @@ export const account = {
   'error.not_allowed.no_passkey': 'The browser did not create a passkey. This device may have one already, or it does not trust the console’s certificate.',
   'error.not_allowed.wrong_passkey': 'The passkey cannot be verified. It must ask for a PIN, a fingerprint or a face.',
   'error.not_allowed.ceremony_expired': 'That took too long. Try again.',
-  'error.not_allowed.stale_session': 'To change how you sign in, sign out and in again first.',
+  'error.not_allowed.stale_session': 'This needs a recent sign-in. Sign out and in again first.',
   'error.not_allowed.managed_by_provider': 'Your identity provider manages how you sign in.',
   'error.not_allowed.last_credential': 'Add another way to sign in before you remove this one.',
   'error.not_allowed.too_many_passkeys': 'You can have ten passkeys. Remove one first.',

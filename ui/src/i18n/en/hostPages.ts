@@ -81,7 +81,7 @@ export const hostPages = {
   'host.disable_witness': 'Let it run instances',
   'host.blocked.witness': 'A witness runs no instances.',
   'host.address.member': 'through the web console’s host',
-  'host.blocked.shell.member': 'The web console has no SSH access. Open the shell in the desktop app.',
+  'host.blocked.shell.member': 'The web console has no shell on the hosts. Log in with an SSH client.',
   'error.wrong_state.witness': 'That host is a witness, which runs no instances. Choose another.',
   'error.wrong_state.witness_not_empty': 'The host still has instances or replicas. Move them to other hosts first.',
 } as const;

@@ -110,4 +110,13 @@ export const install = {
   'error.agent_missing.went_back.remedy': 'No data was affected. See the new version’s output below.',
   'install.witness': 'Join as a witness',
   'install.witness.hint': 'It votes for high availability but runs no instances, so it needs no QEMU. A Raspberry Pi is enough.',
+  'install.upgrade.done': '{{host}} runs version {{version}}',
+  'error.agent_missing.wrong_platform': 'That host needs host-runner for the CPU architecture {{needed}}.',
+  'error.agent_missing.wrong_platform.remedy': 'Go back, and choose the agent package whose name ends in {{needed}}.deb.',
+  'error.agent_missing.needs_root': 'host-runner must run as root to join the cluster network.',
+  'error.agent_missing.needs_root.remedy': 'Log in as root or as a user who may use sudo. If that user has an agent of their own, uninstall it first.',
+  'error.agent_missing.invalid_package': 'This file is incomplete, or is not the agent’s package.',
+  'error.agent_missing.invalid_package.remedy': 'Choose a file named millpond-agent_*.deb.',
+  'error.agent_missing.package_missing': 'The web console no longer has the uploaded package.',
+  'error.agent_missing.package_missing.remedy': 'Go back, and choose the file again.',
 } as const;

@@ -27,6 +27,7 @@ export const map = {
   'templates.export': 'Export to file',
   'templates.import': 'Import template…',
   'templates.import.line': 'You can also drop the file onto this app.',
+  'templates.import.hint': 'A file named millpond-template-*.json',
   'templates.import.open': 'Open',
   'templates.remove': 'Remove template',
   'templates.removed': 'Template {{title}} removed.',

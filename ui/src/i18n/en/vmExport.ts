@@ -54,4 +54,8 @@ export const vmExport = {
   'audit.export_delete': 'deleted an export of {{subject}} from the host',
   'error.export_failed.architecture': 'An OVA cannot describe an ARM instance.',
   'error.export_failed.architecture.remedy': 'Export it for libvirt.',
+  'export.background.web': 'You can close this panel, but keep the page open.',
+  'export.ready': 'The files are ready. They stay on the host for a day.',
+  'export.download': 'Download {{name}} ({{size, mib}})',
+  'export.delete': 'Delete from host',
 } as const;

@@ -42,7 +42,7 @@ export const webConsole = {
   'web_console.oidc.secret_kept': 'Leave this empty to keep the stored secret.',
   'web_console.oidc.claim': 'Groups claim',
   'web_console.oidc.roles': 'Enter the provider’s groups for each role, separated by semicolons. Nobody else can sign in through it.',
-  'web_console.desktop_only': 'Use the desktop app for this',
+  'web_console.desktop_only': 'The web console cannot do this. Use the desktop app, or the command “{{command}}”.',
   'web_console.certificate': 'Certificate',
   'web_console.self_signed': 'Self-signed, so browsers show a warning',
   'web_console.certificate.ask': 'Certificate of the web console',
@@ -73,8 +73,7 @@ export const webConsole = {
   'certificate.expired': 'Expired on {{date}}',
   'problem.certificate': 'The certificate of {{name}} needs renewal',
   'problem.certificate.line': '“TLS certificate…”, on the service or in Settings, shows its end date or the cause.',
-  'error.not_allowed.needs_desktop':
-    'This needs SSH access to the hosts or your own files, which the web console does not have. Use the desktop app or millpondctl.',
+  'error.not_allowed.needs_desktop': 'This needs your own SSH keys or files, which the web console does not have. Use the desktop app or millpondctl.',
   'error.not_allowed.own_access': 'This would end your own access as an administrator.',
   'error.not_allowed.own_access.remedy': 'Ask another administrator.',
   'error.malformed_request.web_console.hosts': 'A host is not on the cluster network.',
@@ -89,4 +88,14 @@ export const webConsole = {
   'error.malformed_request.web_console.oidc.roles.remedy': 'Enter at least one group.',
   'error.malformed_request.pool_certificate': 'The certificate or its order is invalid.',
   'error.malformed_request.pool_certificate.remedy': 'Correct it and try again.',
+  'web_console.confirm.title': 'Sign in again',
+  'web_console.confirm.line':
+    'Changing the pool’s hosts and exporting an instance are possible for 15 minutes after you sign in. You return to this page afterwards.',
+  'web_console.leave_network': 'The web console cannot reach a host outside the cluster network. To bring it back, choose Add host and enter its address.',
+  'error.not_allowed.serving_host': '{{name}} serves this page, so the console would lose the other hosts.',
+  'error.not_allowed.serving_host.remedy': 'Open the console at another host’s address, which Settings lists, and repeat this there.',
+  'error.not_allowed.other_host': 'Another host than {{name}} has that address.',
+  'error.not_allowed.other_host.remedy': 'Check the address.',
+  'error.not_allowed.other_pool': '{{name}} is a member of the pool {{pool}}.',
+  'error.not_allowed.other_pool.remedy': 'Remove it from that pool. If that pool is gone, run this on the host: sudo millpondctl host remove {{name}} --force',
 } as const;

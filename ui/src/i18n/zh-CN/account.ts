@@ -64,7 +64,7 @@ export const account: InWords<typeof english> = {
   'error.not_allowed.no_passkey': '浏览器未创建通行密钥。此设备可能已有通行密钥，或不信任控制台的证书。',
   'error.not_allowed.wrong_passkey': '无法验证该通行密钥。它必须要求 PIN、指纹或面容验证。',
   'error.not_allowed.ceremony_expired': '操作超时，请重试。',
-  'error.not_allowed.stale_session': '如需更改登录方式，请先退出并重新登录。',
+  'error.not_allowed.stale_session': '此操作要求最近登录过。请先退出并重新登录。',
   'error.not_allowed.managed_by_provider': '你的登录方式由身份提供方管理。',
   'error.not_allowed.last_credential': '请先添加其他登录方式，再移除此项。',
   'error.not_allowed.too_many_passkeys': '最多可有十个通行密钥，请先移除一个。',

@@ -84,7 +84,7 @@ export const hostPages: InWords<typeof english> = {
   'host.disable_witness': '允许运行实例',
   'host.blocked.witness': '见证主机不运行实例。',
   'host.address.member': '通过 Web 控制台所在的主机',
-  'host.blocked.shell.member': 'Web 控制台没有 SSH 访问权限，请在桌面应用中打开 Shell。',
+  'host.blocked.shell.member': 'Web 控制台不提供主机 Shell。请使用 SSH 客户端登录。',
   'error.wrong_state.witness': '该主机是见证主机，不运行实例。请选择其他主机。',
   'error.wrong_state.witness_not_empty': '该主机上仍有实例或副本，请先将它们移到其他主机。',
 };

@@ -112,4 +112,13 @@ export const install: InWords<typeof english> = {
   'error.agent_missing.went_back.remedy': '数据未受影响。请查看下方新版本的输出。',
   'install.witness': '作为见证主机加入',
   'install.witness.hint': '它参与高可用投票但不运行实例，因此无需 QEMU，一台树莓派即可。',
+  'install.upgrade.done': '{{host}} 现在运行版本 {{version}}',
+  'error.agent_missing.wrong_platform': '该主机需要适用于 {{needed}} CPU 架构的 host-runner。',
+  'error.agent_missing.wrong_platform.remedy': '请返回，并选择文件名以 {{needed}}.deb 结尾的代理软件包。',
+  'error.agent_missing.needs_root': 'host-runner 必须以 root 身份运行才能加入集群网络。',
+  'error.agent_missing.needs_root.remedy': '请以 root 或可使用 sudo 的用户登录。如果该用户已安装自己的代理，请先将其卸载。',
+  'error.agent_missing.invalid_package': '该文件不完整，或者不是代理软件包。',
+  'error.agent_missing.invalid_package.remedy': '请选择名为 millpond-agent_*.deb 的文件。',
+  'error.agent_missing.package_missing': 'Web 控制台已不再保留上传的软件包。',
+  'error.agent_missing.package_missing.remedy': '请返回并重新选择该文件。',
 };

@@ -28,6 +28,7 @@ export const map: InWords<typeof english> = {
   'templates.export': '导出到文件',
   'templates.import': '导入模板…',
   'templates.import.line': '也可将文件拖入本应用。',
+  'templates.import.hint': '名为 millpond-template-*.json 的文件',
   'templates.import.open': '打开',
   'templates.remove': '移除模板',
   'templates.removed': '已移除模板“{{title}}”。',

@@ -56,4 +56,8 @@ export const vmExport: InWords<typeof english> = {
   'audit.export_delete': '从主机删除了 {{subject}} 的导出文件',
   'error.export_failed.architecture': 'OVA 无法描述 ARM 实例。',
   'error.export_failed.architecture.remedy': '请改用 libvirt 格式导出。',
+  'export.background.web': '可以关闭此面板，但请保持页面打开。',
+  'export.ready': '文件已就绪，将在主机上保留一天。',
+  'export.download': '下载 {{name}}（{{size, mib}}）',
+  'export.delete': '从主机删除',
 };

@@ -10,6 +10,7 @@ import type {
   ApiError,
   InstanceBatch,
   BatchOutcome,
+  ChecklistItem,
   Command,
   CreatedToken,
   HostInfo,
@@ -108,6 +109,8 @@ export interface Script {
   readonly incidents?: () => readonly Incident[];
   /** The platform's place among several pools. By default, it has no others. */
   readonly pools?: PoolMembership;
+  /** Result of `checklist_get`. By default, the list has ended. */
+  readonly checklist?: readonly ChecklistItem[];
   /** Makes the platform a web console. */
   readonly account?: AccountClient;
   /** Initial contents of the recycle bin. */
@@ -169,6 +172,7 @@ export class ScriptedPlatform implements Platform {
   private readonly hostUpdates = new ScriptedHostUpdates();
   private readonly firewalls = new ScriptedFirewalls((error) => this.toError(error));
   private readonly notificationSettings = new ScriptedNotificationSettings();
+  private isChecklistDismissed = false;
   readonly webConsole = new ScriptedWebConsole();
   private readonly metricsListeners = new ScriptedMetricsListeners();
   private readonly disks = new ScriptedDisks({ pool: () => this.pool, update: (update) => this.updatePool(update), toError: (error) => this.toError(error) });
@@ -384,6 +388,7 @@ export class ScriptedPlatform implements Platform {
         this.cancelInstall();
         return true;
       case 'agent_upgrade':
+      case 'agent_upgrade_with_login':
         return this.nextAddHostOutcome();
       case 'host_site_set':
       case 'user_key_authorize':
@@ -663,6 +668,11 @@ export class ScriptedPlatform implements Platform {
         return { recovery: checkRecovery(this.pool), disks_at_stake: listDisksAtStake(this.pool) };
       case 'recovery_report':
         return predictRecovery(this.pool);
+      case 'checklist_get':
+        return this.isChecklistDismissed ? [] : (this.script.checklist ?? []);
+      case 'checklist_dismiss':
+        this.isChecklistDismissed = command.args.is_dismissed;
+        return null;
       case 'inventory_save':
         return { path: '/home/admin/Downloads/millpond-inventory.json' };
       case 'file_upload':

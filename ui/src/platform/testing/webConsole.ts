@@ -49,5 +49,6 @@ export function createScriptedAccount(user: { id: string; name: string }): Accou
     change: refuse,
     addPasskey: refuse,
     beginTotp: refuse,
+    isRecent: () => Promise.resolve(true),
   };
 }

@@ -45,7 +45,7 @@ pub struct StartExport {
 }
 
 /// An export on a host.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema, TS)]
 pub struct InstanceExport {
     /// The task that writes the files.
     pub task: Task,
@@ -56,11 +56,12 @@ pub struct InstanceExport {
 }
 
 /// A file of an export.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema, TS)]
 pub struct ExportFile {
     /// File name, of `a-z`, `0-9`, `-` and `.`.
     pub name: String,
     /// File size, in bytes.
+    #[ts(type = "number")]
     pub size_bytes: u64,
 }
 

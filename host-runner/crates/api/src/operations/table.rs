@@ -605,7 +605,7 @@ macro_rules! tables { ($expand:ident) => {
         /// Returns an export's task and files.
         GET_EXPORT: GET "/v1/instances/{id}/exports/{export}"
             (id: Uuid = "Instance ID", export: Uuid = "Export ID") -> InstanceExport {
-            client: export "read an export";
+            client: export "read an export" desktop;
             with: peers(), roles(ADMIN);
             responses: 200, 404;
         }
@@ -613,7 +613,7 @@ macro_rules! tables { ($expand:ident) => {
         /// Cancels an export and deletes its files. Succeeds if it does not exist.
         DELETE_EXPORT: DELETE "/v1/instances/{id}/exports/{export}"
             (id: Uuid = "Instance ID", export: Uuid = "Export ID") -> () {
-            client: delete_export "delete an export";
+            client: delete_export "delete an export" desktop;
             with: audit(AuditAction::ExportDelete), peers(), roles(ADMIN);
             responses: 204 "The export is being deleted";
         }

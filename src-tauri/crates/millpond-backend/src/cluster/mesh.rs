@@ -9,6 +9,7 @@ use crate::app::App;
 use crate::cluster::membership;
 use crate::contract::{HostAddress, HostOutcome};
 use crate::error::AppError;
+use crate::hosts::members;
 
 /// Joins hosts to the cluster network, then synchronizes the cluster configuration on all hosts.
 pub(crate) async fn join_cluster_network(
@@ -44,6 +45,10 @@ pub(crate) async fn leave_cluster_network(
     context: &RequestContext,
     host: Uuid,
 ) -> Result<(), AppError> {
+    if let Some(serving) = app.serving_host() {
+        return members::leave_cluster_network(app, serving, context, host).await;
+    }
+
     let client = app.hosts().client(host)?;
     let result = client.leave_cluster_network(context).await;
     result.map_err(|err| app.agent_error(host, err))?;

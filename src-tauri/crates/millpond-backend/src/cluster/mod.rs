@@ -1,5 +1,6 @@
 //! Pool-wide operations: membership, the cluster network, HA, ingress gateways, API tokens and plans.
 
+pub(crate) mod checklist;
 pub(crate) mod firewall;
 pub(crate) mod ha;
 pub(crate) mod history;

@@ -2,13 +2,14 @@
 
 use std::sync::Arc;
 
+use api::client::RequestContext;
 use uuid::Uuid;
 
 use crate::app::App;
 use crate::cluster::{membership, shared_records};
 use crate::contract::{ActivityPage, HostAddress, LoginChallenge, LoginCredentials, Settings};
 use crate::error::AppError;
-use crate::hosts::{self, DialCredentials, releases};
+use crate::hosts::{self, DialCredentials, members, releases};
 use crate::pools::FIRST_POOL;
 use crate::ssh::ssh_aliases;
 
@@ -45,7 +46,7 @@ pub(super) async fn reconnect(
     app.hosts().reconnect(host, credentials).await
 }
 
-pub(super) async fn remove_host(app: &App, host: Uuid) -> Result<(), AppError> {
+pub(super) async fn remove_host(app: &App, context: &RequestContext, host: Uuid) -> Result<(), AppError> {
     let existing = app.pool().read(|view| {
         view.host(host)
             .map(|host| (host.name.clone(), host.address == HostAddress::Local))
@@ -55,6 +56,10 @@ pub(super) async fn remove_host(app: &App, host: Uuid) -> Result<(), AppError> {
         Some((_, true)) => Err(AppError::CannotRemoveLocalHost),
         Some((name, false)) => {
             membership::check_images_stay(app, host).await?;
+            if let Some(serving) = app.serving_host() {
+                return members::remove(app, serving, context, host).await;
+            }
+
             membership::mark_departed(app, host).await?;
             hosts::remove(app.hosts(), app.history(), host, &name).await
         }

@@ -13,6 +13,7 @@ use api::{ApiError, ErrorCode};
 use serde_json::Value;
 use tracing::Instrument as _;
 
+use self::subject::WebAccess;
 use crate::app::App;
 use crate::contract::{Command, CommandError, CommandRequest};
 use crate::error::AppError;
@@ -44,7 +45,7 @@ pub async fn dispatch_for(
     // Before the command runs, because it may remove the host or the instance.
     let subject = command.subject();
     let (host, instance) = subject.names(app);
-    let result = if subject.needs_desktop && app.serving_host().is_some() {
+    let result = if subject.web_access == WebAccess::Never && app.serving_host().is_some() {
         Err(AppError::NeedsDesktop)
     } else {
         command.run(app, &context).instrument(span.clone()).await
@@ -76,6 +77,12 @@ pub async fn dispatch_for(
 #[doc(hidden)]
 pub fn spans_pools(command: &Command) -> bool {
     command.subject().spans_pools
+}
+
+/// Returns whether the web console accepts a command only shortly after a sign-in.
+#[doc(hidden)]
+pub fn needs_recent_sign_in(command: &Command) -> bool {
+    command.subject().web_access == WebAccess::AfterSignIn
 }
 
 /// Converts `error` for the UI. `host` is the host that the command targeted; it is used if the error does

@@ -6,14 +6,24 @@ use crate::app::App;
 use crate::contract::HostAddress;
 use crate::hosts::display_address;
 
+/// When the web console accepts a command.
+#[derive(Debug, Default, PartialEq, Eq)]
+pub(super) enum WebAccess {
+    #[default]
+    Always,
+    /// Not from someone who may only have found a signed-in browser.
+    AfterSignIn,
+    /// It uses the SSH keys, files or ports of this computer.
+    Never,
+}
+
 #[derive(Debug, Default)]
 pub(super) struct Subject {
     /// Whether a failure is recorded in the activity log.
     pub(super) is_write: bool,
     /// Whether it reads or changes pools other than the one that it is sent to.
     pub(super) spans_pools: bool,
-    /// Whether it uses SSH, or the files or ports of this computer, so that the web console must refuse it.
-    pub(super) needs_desktop: bool,
+    pub(super) web_access: WebAccess,
     host: Option<Uuid>,
     instance: Option<Uuid>,
     /// For a host or an instance that does not exist yet.
@@ -42,7 +52,12 @@ pub(super) fn across_pools() -> Subject {
 
 impl Subject {
     pub(super) fn on_desktop(mut self) -> Self {
-        self.needs_desktop = true;
+        self.web_access = WebAccess::Never;
+        self
+    }
+
+    pub(super) fn after_sign_in(mut self) -> Self {
+        self.web_access = WebAccess::AfterSignIn;
         self
     }
 

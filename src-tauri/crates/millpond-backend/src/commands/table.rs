@@ -28,8 +28,8 @@ use super::subject::{Subject, across_pools, read, write};
 use crate::app::App;
 use crate::cluster::history::{incidents, instance_history};
 use crate::cluster::{
-    firewall, ha, ingress, maintenance, membership, mesh, notifications, plans, power, prometheus, tasks,
-    tokens,
+    checklist, firewall, ha, ingress, maintenance, membership, mesh, notifications, plans, power, prometheus,
+    tasks, tokens,
 };
 #[allow(
     clippy::wildcard_imports,
@@ -38,7 +38,7 @@ use crate::cluster::{
 use crate::contract::*;
 use crate::error::AppError;
 use crate::hosts::provisioning::uninstall;
-use crate::hosts::{self, discovery, port_tunnels, releases};
+use crate::hosts::{self, discovery, port_tunnels, releases, upgrade};
 use crate::instances::{
     self, batch, compose_apps, export, hardware, migration, recycle_bin, scheduling, snapshots, update,
 };
@@ -134,6 +134,12 @@ commands! { |app, context|
     /// Exports a custom template to a file.
     TemplateExport { id: String } -> SavedFile, write().on_desktop() => template_files::export(app, &id).await?;
 
+    /// Returns the file of a custom template, for a browser to save.
+    TemplateFileGet { id: String } -> TextFile, read() => template_files::to_file(app, &id).await?;
+
+    /// Like `template_read`, for the contents of a file that a browser has opened.
+    TemplateFileParse { name: String, base64: String } -> Template, read() => template_files::parse_upload(&name, &base64)?;
+
     /// Reads a template from a file. The result has no id and is not added to the template list.
     TemplateRead {
         /// Path on this computer.
@@ -214,12 +220,18 @@ commands! { |app, context|
 
     /// Connects to a host and adds it to the pool.
     #[serde(alias = "machine_add")]
-    HostAdd { request: AddHostRequest } -> AddHostOutcome, write().on_desktop().at(&request.address)
-        => hosts::add(app, request).await?;
+    HostAdd { request: AddHostRequest } -> AddHostOutcome, write().after_sign_in().at(&request.address)
+        => hosts::add(app, request, None).await?;
+
+    /// Like `host_add`. A host without an agent gets the package that was uploaded to the web console.
+    HostAddFromPackage { request: AddHostRequest, package: Uuid }
+        -> AddHostOutcome, write().after_sign_in().at(&request.address)
+        => hosts::add(app, request, Some(package)).await?;
 
     /// Removes a host from this desktop's pool. Nothing changes on the host.
     #[serde(alias = "machine_remove")]
-    HostRemove { #[serde(rename = "machine")] host: Uuid } -> (), write().on_desktop().on(*host) => remove_host(app, host).await?;
+    HostRemove { #[serde(rename = "machine")] host: Uuid } -> (), write().after_sign_in().on(*host)
+        => remove_host(app, context, host).await?;
 
     /// Sets whether a host is draining, and returns the host. A draining host gets no new instances but keeps
     /// its existing ones.
@@ -281,7 +293,16 @@ commands! { |app, context|
     /// confirm.
     #[serde(alias = "machine_upgrade")]
     AgentUpgrade { #[serde(rename = "machine")] host: Uuid } -> Option<AddHostOutcome>, write().on_desktop().on(*host)
-        => hosts::upgrade(app, host).await?;
+        => upgrade::over_session(app, host).await?;
+
+    /// Upgrades a host's agent over a new SSH login, whose outcomes are those of adding a host.
+    AgentUpgradeWithLogin {
+        host: Uuid,
+        login: AddHostRequest,
+        /// An upload to the web console. If absent, the host gets the agent of the host that serves the console.
+        package: Option<Uuid>,
+    } -> Option<AddHostOutcome>, write().after_sign_in().on(*host)
+        => upgrade::over_new_login(app, host, login, package).await?;
 
     /// Uninstalls the agent and everything installed for it, and removes the host from the pool.
     #[serde(alias = "machine_leave")]
@@ -307,7 +328,7 @@ commands! { |app, context|
 
     /// Makes `host` remove a failed member of its pool that this app does not list, such as a former host of a
     /// restored pool.
-    UnlistedHostRemove { #[serde(rename = "machine")] host: Uuid, agent: Uuid } -> (), write().on_desktop().on(*host)
+    UnlistedHostRemove { #[serde(rename = "machine")] host: Uuid, agent: Uuid } -> (), write().after_sign_in().on(*host)
         => membership::remove_unlisted(app, host, agent).await?;
 
     /// Wakes a suspended or powered-off host with Wake-on-LAN. The host must be on this computer's network.
@@ -317,7 +338,7 @@ commands! { |app, context|
     /// Joins hosts to the cluster network, so that their instances can reach each other. Returns the outcome
     /// for each host.
     #[serde(alias = "machines_link")]
-    ClusterNetworkJoin { #[serde(rename = "machines")] hosts: Vec<Uuid> } -> Vec<HostOutcome>, write().on_desktop()
+    ClusterNetworkJoin { #[serde(rename = "machines")] hosts: Vec<Uuid> } -> Vec<HostOutcome>, write().after_sign_in()
         => mesh::join_cluster_network(app, context, &hosts).await;
 
     /// Creates a service: a group of instances (members) that share a workload.
@@ -533,7 +554,7 @@ commands! { |app, context|
 
     /// Removes a host from the cluster network.
     #[serde(alias = "machine_unlink")]
-    ClusterNetworkLeave { #[serde(rename = "machine")] host: Uuid } -> (), write().on_desktop().on(*host)
+    ClusterNetworkLeave { #[serde(rename = "machine")] host: Uuid } -> (), write().after_sign_in().on(*host)
         => mesh::leave_cluster_network(app, context, host).await?;
 
     /// Returns the most recent lines of a host's agent log.
@@ -615,6 +636,11 @@ commands! { |app, context|
     /// Deletes an unfinished export from the host and from the folder.
     ExportDiscard { host: Uuid, target: ExportTarget } -> (), read().on_desktop().on(*host)
         => export::discard(app, context, host, &target).await?;
+
+    /// Starts an export whose files stay on the host, for a browser to download.
+    ExportPrepare { host: Uuid, id: Uuid, export: Uuid, request: api::StartExport }
+        -> api::InstanceExport, read().after_sign_in().on(*host)
+        => app.call(host, async |agent| agent.start_export(context, id, export, &request).await).await?;
 
     /// Lists the VMs of an import source, which `host` reads.
     ImportScan { host: Uuid, source: api::ImportSource } -> Vec<api::SourceVm>, read().on(*host)
@@ -767,6 +793,15 @@ commands! { |app, context|
     /// Predicts, for each connected host, what would happen to its instances if it failed now.
     RecoveryReport {} -> Vec<HostRecovery>, read() => recovery::report(app, context).await?;
 
+    /// Returns what the pool still lacks to survive a failure. Empty once all is done, or the list is dismissed.
+    ChecklistGet {} -> Vec<ChecklistItem>, read() => Box::pin(checklist::get(app, context)).await?;
+
+    /// Hides that list for all administrators, or shows it again.
+    ChecklistDismiss { is_dismissed: bool } -> (), write() => checklist::set_dismissed(app, is_dismissed).await?;
+
+    /// Records that the user has saved the current recovery key.
+    RecoveryKeyConfirm {} -> (), write() => checklist::confirm_recovery_key(app, context).await?;
+
     /// Lists all pools of this app, with their capacity.
     PoolsList {} -> Vec<PoolSummary>, across_pools() => across::list(app);
 
@@ -789,6 +824,9 @@ commands! { |app, context|
 
     /// Writes the pool's inventory to a file that `millpondctl plan` can read.
     InventorySave {} -> SavedFile, write().on_desktop() => scheduling::save_inventory(app).await?;
+
+    /// Returns the same file, for a browser to save.
+    InventoryFileGet {} -> TextFile, read() => scheduling::inventory_file(app)?;
 
     /// Replaces the UI settings, which [`WindowOpen`](Self::WindowOpen) returns.
     SettingsSet { settings: Settings } -> Settings, write() => save_settings(app, settings).await?;

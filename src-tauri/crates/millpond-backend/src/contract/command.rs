@@ -407,6 +407,13 @@ pub struct SavedFile {
     pub path: String,
 }
 
+/// A file for a browser to save.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, TS)]
+pub struct TextFile {
+    pub name: String,
+    pub text: String,
+}
+
 /// Everything that the UI needs for its first render.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, TS)]
 pub struct InitialState {

@@ -7,6 +7,7 @@
 mod account;
 mod backups;
 mod batch;
+mod checklist;
 mod command;
 mod metrics;
 mod plan;
@@ -26,11 +27,12 @@ pub use agent_install::{HostProbe, InstallMethod, InstallPlan, InstallPrivileges
 pub use api::BackupRetention;
 pub use backups::{BackupAction, BackupActionResult, BackupSessionRef, RestoredPool};
 pub use batch::{BatchOutcome, BatchPreview, InstanceBatch};
+pub use checklist::{ChecklistItem, ChecklistState, ChecklistStep};
 pub use command::{
     ActivityPage, AddHostOutcome, AddHostRequest, CommandError, CommandRequest, DefaultLogin, ExportTarget,
     HostOutcome, InitialState, InstanceAction, InstanceRequest, InstanceUpdate, LoginChallenge,
     LoginCredentials, LoginPrompt, MemberUpdate, MigrationAction, PlanAction, PortTunnel, RecycleBinItem,
-    SavedFile, SnapshotAction, StorageAction, UninstallOutcome, UninstallRequest, UnknownHostKey,
+    SavedFile, SnapshotAction, StorageAction, TextFile, UninstallOutcome, UninstallRequest, UnknownHostKey,
 };
 pub use metrics::{ChartKind, ChartStyle, MetricsChart};
 pub use plan::{
@@ -55,6 +57,7 @@ pub use portal::{
 pub use prometheus::{HostMetricsListener, MetricsListeners};
 pub use provisioning::{
     HostSuggestion, InstallConfirmation, InstallProposal, InstallStatus, InstallStep, SuggestionSource,
+    UploadedPackage,
 };
 pub use tasks::{PlacedTask, TaskAction, TaskList};
 pub use users::{ClassPlan, ClassPreview, Enrollment, QrSymbol, UserDirectory};

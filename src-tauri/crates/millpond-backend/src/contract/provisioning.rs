@@ -37,6 +37,15 @@ pub struct InstallConfirmation {
     pub witness: bool,
 }
 
+/// Response of `POST /api/packages/{id}` to the last chunk of an agent's package.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, TS)]
+pub struct UploadedPackage {
+    pub id: Uuid,
+    pub version: String,
+    /// As Debian names it, such as `amd64`.
+    pub architecture: String,
+}
+
 /// Where a suggested host was found.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, TS)]
 #[serde(rename_all = "snake_case")]

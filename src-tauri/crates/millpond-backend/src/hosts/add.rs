@@ -1,4 +1,4 @@
-//! Adding, upgrading and removing hosts.
+//! Adding and removing hosts.
 //!
 //! Adding a host may need input from the user, such as a host key confirmation or a password. The UI then
 //! retries with all credentials collected so far; no state is kept between attempts. Keyboard-interactive
@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use api::ErrorCode;
 use api::client::Retry;
-use api::client::ssh::{self, AuthPrompter, SshError, SshSession};
+use api::client::ssh::{self, AuthPrompter, Secrets, SshError, SshSession};
 use api::planner_input::default_host_name;
 use bytes::Bytes;
 use tokio::sync::mpsc;
@@ -21,7 +21,7 @@ use zeroize::Zeroizing;
 use super::dial::{ConnectionError, DialCredentials};
 use super::prompts::{LoginEvent, login_channel};
 use super::task::{EstablishedConnection, SessionContext, establish, fetch_first_snapshot};
-use super::{HostSessions, SshAccess, installation};
+use super::{HostSessions, installation, members};
 use crate::app::App;
 use crate::clock;
 use crate::contract::{
@@ -30,7 +30,7 @@ use crate::contract::{
 };
 use crate::error::AppError;
 use crate::history::{History, SavedHost};
-use crate::hosts::provisioning::{self, InstallConsent};
+use crate::hosts::provisioning::{AgentSource, InstallConsent};
 use crate::pools::FIRST_POOL;
 
 /// Maximum length of a host name, user name or display name.
@@ -39,43 +39,79 @@ const NAME_BYTES_MAX: usize = 255;
 /// Maximum length of a path or secret.
 const TEXT_BYTES_MAX: usize = 4096;
 
+/// Maximum size of a private key that a browser sends. The largest RSA keys have 13 KB.
+const IDENTITY_BYTES_MAX: usize = 32 << 10;
+
 /// How long to wait for a newly installed agent to respond, and how often to retry.
-const NEW_AGENT_TIMEOUT: Duration = Duration::from_secs(60);
-const NEW_AGENT_RETRY_INTERVAL: Duration = Duration::from_millis(300);
+pub(super) const NEW_AGENT_TIMEOUT: Duration = Duration::from_secs(60);
+pub(super) const NEW_AGENT_RETRY_INTERVAL: Duration = Duration::from_millis(300);
 
 /// How long to wait for a new session to publish the snapshot that was already fetched.
-const SESSION_START_TIMEOUT: Duration = Duration::from_secs(5);
+pub(super) const SESSION_START_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// A login shell that takes longer to start uses up most of the time that a request has.
 const LOGIN_SHELL_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Tries to add a host. A need for user input is an outcome, not an error: the UI collects the input and then
 /// retries or continues the login.
-pub(crate) async fn add(app: &Arc<App>, request: AddHostRequest) -> Result<AddHostOutcome, AppError> {
+pub(crate) async fn add(
+    app: &Arc<App>,
+    request: AddHostRequest,
+    package: Option<Uuid>,
+) -> Result<AddHostOutcome, AppError> {
     validate_request(&request)?;
     if request.address == HostAddress::Local && app.pool_id() != FIRST_POOL {
         return Err(ConnectionError::InOtherPool.into());
     }
+    if app.serving_host().is_some() && ssh_host(&request.address).is_none() {
+        return Err(ConnectionError::UnusableAddress.into());
+    }
     let existing_id = check_duplicate_address(app.hosts(), &request.address)?;
+    let source = agent_source(app, package)?;
+
     let (prompter, sender, events) = login_channel();
     let task_app = Arc::clone(app);
-    // Use a separate task, which outlives this command while the UI shows a prompt.
-    app.spawn(async move {
-        let outcome = tokio::select! {
-            outcome = try_add(&task_app, request, existing_id, prompter, &sender) => outcome,
-            () = task_app.shutdown_token().cancelled() => return,
-        };
-        // Sending fails only if the UI is no longer waiting.
-        let _ = sender.send(LoginEvent::Finished(Box::new(outcome))).await;
-    });
+    let task_sender = sender.clone();
+    let attempt =
+        async move { try_add(&task_app, request, existing_id, source, prompter, &task_sender).await };
+    spawn_attempt(app, sender, attempt);
+
     let outcome = app.hosts().pending_prompts.next_outcome(events).await?;
     outcome.ok_or(AppError::PromptExpired)
+}
+
+/// Returns the agent to install: the uploaded `package`, or else this program's own.
+pub(super) fn agent_source(app: &App, package: Option<Uuid>) -> Result<AgentSource, AppError> {
+    Ok(match (package, app.serving_host()) {
+        (Some(id), _) => AgentSource::Uploaded(app.hosts().uploaded_package.get(id)?),
+        (None, Some(_)) => AgentSource::ServingHost,
+        (None, None) => AgentSource::Bundled,
+    })
+}
+
+/// Runs `attempt` in a task of its own, which outlives the command while the UI shows a prompt.
+pub(super) fn spawn_attempt(
+    app: &App,
+    sender: mpsc::Sender<LoginEvent>,
+    attempt: impl Future<Output = Result<AddHostOutcome, AppError>> + Send + 'static,
+) {
+    let attempt = app
+        .shutdown_token()
+        .clone()
+        .run_until_cancelled_owned(Box::pin(attempt));
+    app.spawn(async move {
+        if let Some(outcome) = attempt.await {
+            // Sending fails only if the UI is no longer waiting.
+            let _ = sender.send(LoginEvent::Finished(Box::new(outcome))).await;
+        }
+    });
 }
 
 async fn try_add(
     app: &App,
     request: AddHostRequest,
     existing_id: Option<Uuid>,
+    source: AgentSource,
     prompter: Arc<dyn AuthPrompter>,
     sender: &mpsc::Sender<LoginEvent>,
 ) -> Result<AddHostOutcome, AppError> {
@@ -91,7 +127,7 @@ async fn try_add(
     let established = match (fetch_first_snapshot(connection).await, access) {
         (Ok(established), _) => established,
         (Err(error), Some(access)) if error.is_agent_missing() => {
-            let installation = installation::install(app, access, sender).await?;
+            let (installation, _) = installation::install(app, access, source, sender).await?;
             let connecting = connect_to_new_agent(&hosts.shared, &request.address, &credentials);
             match installation.unless_cancelled(connecting).await? {
                 Ok(established) => established,
@@ -103,6 +139,14 @@ async fn try_add(
         }
         (Err(error), _) => return prompt_or_error(error),
     };
+
+    // The web console reaches the host over the cluster network from now on, so the credentials end here.
+    if let Some(serving) = app.serving_host() {
+        let (joiner, info) = (&established.connection.client, &established.snapshot.host);
+        let host = members::add(app, serving, request.name, &request.address, joiner, info).await?;
+        return Ok(AddHostOutcome::Added { host });
+    }
+
     credentials.prompter = None;
     if let Some(id) = existing_id {
         let host = restart_session(hosts, id, established, credentials).await?;
@@ -123,55 +167,6 @@ async fn explain_timeout(ssh: &SshSession, timeout: ConnectionError) -> Connecti
             address, deadline, ..
         }) if deadline == LOGIN_SHELL_TIMEOUT => ConnectionError::SlowLoginShell { address },
         _ => timeout,
-    }
-}
-
-/// Upgrades a host to the bundled agent, after probing the host and getting the user's confirmation.
-pub(crate) async fn upgrade(app: &Arc<App>, id: Uuid) -> Result<Option<AddHostOutcome>, AppError> {
-    let access = app.hosts().ssh_access(id)?;
-    let (_, sender, events) = login_channel();
-    let task_app = Arc::clone(app);
-    app.spawn(async move {
-        let outcome = tokio::select! {
-            outcome = run_upgrade(&task_app, id, access, &sender) => outcome,
-            () = task_app.shutdown_token().cancelled() => return,
-        };
-        // Sending fails only if the UI is no longer waiting.
-        let _ = sender.send(LoginEvent::Finished(Box::new(outcome))).await;
-    });
-    app.hosts().pending_prompts.next_outcome(events).await
-}
-
-async fn run_upgrade(
-    app: &App,
-    id: Uuid,
-    access: SshAccess,
-    sender: &mpsc::Sender<LoginEvent>,
-) -> Result<AddHostOutcome, AppError> {
-    let installation = installation::install(app, access, sender).await?;
-    installation
-        .unless_cancelled(wait_for_upgraded_agent(app.hosts(), id))
-        .await?
-}
-
-/// Waits until the host's session is connected to the upgraded agent.
-async fn wait_for_upgraded_agent(hosts: &HostSessions, id: Uuid) -> Result<AddHostOutcome, AppError> {
-    let deadline = Instant::now() + NEW_AGENT_TIMEOUT;
-    loop {
-        let host = hosts.wait_for_host(id, SESSION_START_TIMEOUT).await?;
-        let version = host.info.as_ref().map(|info| info.agent_version.as_str());
-        let is_connected = matches!(host.connection, ConnectionState::Connected { .. });
-        if is_connected && version == Some(provisioning::BUNDLED_AGENT_VERSION) {
-            return Ok(AddHostOutcome::Added { host });
-        }
-        if Instant::now() >= deadline {
-            // The login may need user input again, such as a one-time code.
-            return Err(AppError::NotConnected {
-                host: host.name,
-                state: host.connection,
-            });
-        }
-        tokio::time::sleep(NEW_AGENT_RETRY_INTERVAL).await;
     }
 }
 
@@ -236,7 +231,7 @@ pub(crate) async fn answer_challenge(
 }
 
 /// Converts an error that user input can resolve into an outcome. Other errors are passed through.
-fn prompt_or_error(error: ConnectionError) -> Result<AddHostOutcome, AppError> {
+pub(super) fn prompt_or_error(error: ConnectionError) -> Result<AddHostOutcome, AppError> {
     match error {
         ConnectionError::Ssh(SshError::HostKeyUnknown {
             address,
@@ -314,14 +309,7 @@ async fn register_host(
         });
     }
     let taken: Vec<String> = pool.read(|view| view.hosts().map(|host| host.name.clone()).collect());
-    let name = match name {
-        Some(name) if taken.contains(&name) => return Err(AppError::HostNameTaken { name }),
-        Some(name) => name,
-        None => {
-            let is_taken = |name: &str| taken.iter().any(|taken| taken == name);
-            default_host_name(ssh_host(&address), &info.hostname, is_taken)
-        }
-    };
+    let name = choose_name(name, &address, &info.hostname, &taken)?;
     let saved = SavedHost {
         id,
         name,
@@ -336,6 +324,21 @@ async fn register_host(
         .await;
     hosts.start_session(saved, credentials, Some(established));
     hosts.wait_for_host(id, SESSION_START_TIMEOUT).await
+}
+
+/// Returns the name that the user wants for a new host, or else one that is derived from its address.
+pub(super) fn choose_name(
+    wanted: Option<String>,
+    address: &HostAddress,
+    hostname: &str,
+    taken: &[String],
+) -> Result<String, AppError> {
+    let is_taken = |name: &str| taken.iter().any(|taken| taken == name);
+    match wanted {
+        Some(name) if is_taken(&name) => Err(AppError::HostNameTaken { name }),
+        Some(name) => Ok(name),
+        None => Ok(default_host_name(ssh_host(address), hostname, is_taken)),
+    }
 }
 
 /// Returns the SSH host name, or `None` for this computer.
@@ -385,7 +388,7 @@ pub(crate) fn display_address(address: &HostAddress) -> String {
     }
 }
 
-fn validate_request(request: &AddHostRequest) -> Result<(), AppError> {
+pub(super) fn validate_request(request: &AddHostRequest) -> Result<(), AppError> {
     if let HostAddress::Ssh {
         host,
         user,
@@ -432,7 +435,14 @@ pub(crate) fn validate_credentials(credentials: &LoginCredentials) -> Result<(),
     }
     for (key, secret) in &credentials.secrets {
         validate_text("secrets", Some(key))?;
-        validate_text("secrets", Some(secret))?;
+        if !key.starts_with(Secrets::IDENTITY_PREFIX) {
+            validate_text("secrets", Some(secret))?;
+        } else if secret.len() > IDENTITY_BYTES_MAX {
+            return Err(AppError::InvalidText {
+                field: "identity_file",
+                rule: "must be a private key of at most 32 KiB",
+            });
+        }
     }
     Ok(())
 }

@@ -208,7 +208,7 @@ impl SystemDialer {
 
 /// Returns the directory of the bundled agent binaries. On Linux they are next to the app's executable; on
 /// other platforms they are in a subdirectory.
-fn default_binaries_dir() -> PathBuf {
+pub(super) fn default_binaries_dir() -> PathBuf {
     let configured = std::env::var_os(BINARY_ENV_VAR).filter(|path| !path.is_empty());
     let executable = || {
         std::env::current_exe()
@@ -250,30 +250,41 @@ impl Dialer for SystemDialer {
                     port: *port,
                     identity_file: identity_file.as_ref().map(PathBuf::from),
                 };
-                let options = SshOptions {
-                    accepted_fingerprints: credentials.accepted_fingerprints.clone(),
-                    secrets: credentials.secrets.clone(),
-                    person: credentials.prompter.clone(),
-                    ..SshOptions::clone(&self.ssh)
-                };
-                let session = ssh::connect(&target, &options).await?;
-                let client = Client::new(Arc::new(session.clone()));
-                let ssh_access = SshAccess {
-                    ssh: session.clone(),
-                    binaries_dir: self.binaries_dir.clone(),
-                    options: Arc::clone(&self.ssh),
-                };
-                let closed = async move {
-                    let reason = session.closed().await;
-                    let address = session.address().to_owned();
-                    SshError::Closed { address, reason }.to_api()
-                };
-                Ok(AgentConnection {
-                    client,
-                    closed: closed.boxed(),
-                    ssh_access: Some(ssh_access),
-                })
+                dial_ssh(&target, &self.ssh, credentials, self.binaries_dir.clone()).await
             }
         }
     }
+}
+
+/// Logs in to `target` with the user's `credentials` in place of those in `base`.
+pub(super) async fn dial_ssh(
+    target: &SshTarget,
+    base: &Arc<SshOptions>,
+    credentials: &DialCredentials,
+    binaries_dir: PathBuf,
+) -> Result<AgentConnection, ConnectionError> {
+    let options = SshOptions {
+        accepted_fingerprints: credentials.accepted_fingerprints.clone(),
+        secrets: credentials.secrets.clone(),
+        person: credentials.prompter.clone(),
+        ..SshOptions::clone(base)
+    };
+    let session = ssh::connect(target, &options).await?;
+
+    let client = Client::new(Arc::new(session.clone()));
+    let ssh_access = SshAccess {
+        ssh: session.clone(),
+        binaries_dir,
+        options: Arc::clone(base),
+    };
+    let closed = async move {
+        let reason = session.closed().await;
+        let address = session.address().to_owned();
+        SshError::Closed { address, reason }.to_api()
+    };
+    Ok(AgentConnection {
+        client,
+        closed: closed.boxed(),
+        ssh_access: Some(ssh_access),
+    })
 }

@@ -15,7 +15,7 @@ use super::prompts::LoginEvent;
 use crate::app::App;
 use crate::contract::{InstallProposal, InstallStatus, UiEvent};
 use crate::error::AppError;
-use crate::hosts::provisioning::{self, ProvisionError};
+use crate::hosts::provisioning::{self, AgentSource, ProvisionError};
 
 /// How long to wait for the user's confirmation. The SSH connection stays open in the meantime.
 const CONFIRMATION_TIMEOUT: Duration = Duration::from_secs(900);
@@ -62,14 +62,15 @@ impl Drop for InstallationGuard<'_> {
 }
 
 /// Probes a host, asks the user for confirmation and installs the agent. Asks again if `sudo` rejects the
-/// password.
+/// password. Also returns the version that the host then has.
 pub(super) async fn install<'a>(
     app: &'a App,
     access: SshAccess,
+    source: AgentSource,
     sender: &mpsc::Sender<LoginEvent>,
-) -> Result<InstallationGuard<'a>, AppError> {
+) -> Result<(InstallationGuard<'a>, String), AppError> {
     let address = access.ssh.address().to_owned();
-    let host = provisioning::probe_host(access).await?;
+    let host = provisioning::probe_host(access, source).await?;
     let mut sudo_error = None;
     loop {
         let id = Uuid::now_v7();
@@ -104,7 +105,7 @@ pub(super) async fn install<'a>(
             .await?;
         match result {
             Err(ProvisionError::SudoRefused { output }) => sudo_error = Some(output),
-            result => return Ok(result.map(|()| installation)?),
+            result => return Ok(result.map(|version| (installation, version))?),
         }
     }
 }

@@ -9,6 +9,8 @@ mod dial;
 pub(crate) mod discovery;
 mod installation;
 mod local;
+pub(crate) mod members;
+mod package_upload;
 pub(crate) mod port_tunnels;
 mod prompts;
 pub mod provisioning;
@@ -17,6 +19,7 @@ mod serving_host;
 mod session;
 pub mod streams;
 mod task;
+pub(crate) mod upgrade;
 
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -35,6 +38,8 @@ pub use dial::{AgentConnection, ConnectionError, DialCredentials, Dialer, SshAcc
 #[cfg(target_os = "linux")]
 pub use local::LocalAgentPaths;
 pub use local::{BINARY_ENV_VAR, LocalAgent, LocalAgentError, SOCKET_ENV_VAR};
+#[doc(hidden)]
+pub use package_upload::receive_package_chunk;
 pub use serving_host::ServingHost;
 pub use session::{STABLE_CONNECTION_DURATION, SessionAction, SessionInput, SessionPhase, SessionState};
 pub use task::EstablishedConnection;
@@ -47,8 +52,7 @@ use crate::pool::Pool;
 use task::{ActiveConnection, SessionContext, SessionTask};
 
 pub(crate) use add::{
-    add, answer_challenge, cancel_install, confirm_install, display_address, remove, upgrade,
-    validate_credentials,
+    add, answer_challenge, cancel_install, confirm_install, display_address, remove, validate_credentials,
 };
 pub(crate) use authorize::authorize_key;
 
@@ -63,6 +67,7 @@ pub struct HostSessions {
     stop: CancellationToken,
     pending_prompts: prompts::PendingPrompts,
     installations: installation::Installations,
+    uploaded_package: package_upload::PackageSlot,
 }
 
 struct SessionHandle {
@@ -93,6 +98,7 @@ impl HostSessions {
             stop: CancellationToken::new(),
             pending_prompts: prompts::PendingPrompts::default(),
             installations: installation::Installations::default(),
+            uploaded_package: package_upload::PackageSlot::default(),
         }
     }
 

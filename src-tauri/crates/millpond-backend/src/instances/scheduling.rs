@@ -6,7 +6,7 @@ use planner::inventory::Inventory;
 
 use crate::app::App;
 use crate::clock;
-use crate::contract::SavedFile;
+use crate::contract::{SavedFile, TextFile};
 use crate::error::AppError;
 use crate::pool::HistoryDepth;
 
@@ -21,12 +21,20 @@ pub(crate) fn planner_pool(inventory: &Inventory) -> Result<planner::Pool, AppEr
     Ok(planner::Pool::new(inventory, inventory.taken_at_s)?)
 }
 
-/// Exports the inventory to a timestamped file in the export directory, for use with `millpondctl plan`.
-pub(crate) async fn save_inventory(app: &App) -> Result<SavedFile, AppError> {
+/// Returns the inventory as a timestamped file, for use with `millpondctl plan`.
+pub(crate) fn inventory_file(app: &App) -> Result<TextFile, AppError> {
     let inventory = current_inventory(app, HistoryDepth::Full);
-    let text = serde_json::to_string_pretty(&inventory)?;
     let taken_at = clock::now().0.strftime("%Y-%m-%d-%H%M%S");
-    let path = export_dir(app).join(format!("millpond-inventory-{taken_at}.json"));
+    Ok(TextFile {
+        name: format!("millpond-inventory-{taken_at}.json"),
+        text: serde_json::to_string_pretty(&inventory)?,
+    })
+}
+
+/// Writes that file to the export directory.
+pub(crate) async fn save_inventory(app: &App) -> Result<SavedFile, AppError> {
+    let TextFile { name, text } = inventory_file(app)?;
+    let path = export_dir(app).join(name);
     tokio::fs::write(&path, text)
         .await
         .map_err(|err| AppError::file("write", &path, err))?;

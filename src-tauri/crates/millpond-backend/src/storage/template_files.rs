@@ -5,12 +5,14 @@
 use std::io;
 use std::path::{Path, PathBuf};
 
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
 use pool_ops::template_file::{FILE_BYTES_MAX, TemplateFile};
 use tokio::fs::{File, OpenOptions};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 
 use crate::app::App;
-use crate::contract::{SavedFile, Template};
+use crate::contract::{SavedFile, Template, TextFile};
 use crate::error::AppError;
 use crate::instances::scheduling;
 
@@ -19,8 +21,8 @@ const SLUG_CHARS_MAX: usize = 40;
 /// Highest number appended to make a file name unique.
 const NAME_SUFFIX_MAX: u32 = 99;
 
-/// Writes one of the user's templates to a file in the export directory.
-pub(crate) async fn export(app: &App, id: &str) -> Result<SavedFile, AppError> {
+/// Returns one of the user's templates as a file.
+pub(crate) async fn to_file(app: &App, id: &str) -> Result<TextFile, AppError> {
     let templates = app.history().templates().await?;
     let found = templates.into_iter().find(|template| template.id == id);
     let (title, template) = found
@@ -29,7 +31,7 @@ pub(crate) async fn export(app: &App, id: &str) -> Result<SavedFile, AppError> {
             field: "id",
             rule: "must be a custom template",
         })?;
-    let name = file_name(&title);
+    let name = format!("{}.json", file_name(&title));
     let image_origin = app.pool().read(|view| {
         let mut images = view.hosts().flat_map(|host| &host.images);
         let with_origin = images.find(|image| image.name == template.spec.image && image.origin.is_some());
@@ -41,10 +43,17 @@ pub(crate) async fn export(app: &App, id: &str) -> Result<SavedFile, AppError> {
         template.spec,
         image_origin,
     ))?;
+    Ok(TextFile { name, text })
+}
+
+/// Writes that file to the export directory.
+pub(crate) async fn export(app: &App, id: &str) -> Result<SavedFile, AppError> {
+    let TextFile { name, text } = to_file(app, id).await?;
+
     let dir = scheduling::export_dir(app);
-    let path = write_new(&dir, &name, &text)
+    let path = write_new(&dir, name.trim_end_matches(".json"), &text)
         .await
-        .map_err(|err| AppError::file("write", dir.join(format!("{name}.json")), err))?;
+        .map_err(|err| AppError::file("write", dir.join(&name), err))?;
     Ok(SavedFile {
         path: path.display().to_string(),
     })
@@ -53,8 +62,20 @@ pub(crate) async fn export(app: &App, id: &str) -> Result<SavedFile, AppError> {
 /// Reads a template from a file. The result is not saved and has no id.
 pub(crate) async fn read(path: &str) -> Result<Template, AppError> {
     let path = PathBuf::from(path);
-    let result = async { pool_ops::template_file::parse(read_limited(&path).await?) }.await;
-    let file = result.map_err(|err| AppError::file("read", path, err))?;
+    let result = read_limited(&path).await.and_then(parse);
+    result.map_err(|err| AppError::file("read", path, err))
+}
+
+/// Like [`read`], for the contents of a file that a browser has opened.
+pub(crate) fn parse_upload(name: &str, base64: &str) -> Result<Template, AppError> {
+    let bytes = STANDARD.decode(base64).map_err(io::Error::other);
+    bytes
+        .and_then(parse)
+        .map_err(|err| AppError::file("read", name, err))
+}
+
+fn parse(bytes: Vec<u8>) -> io::Result<Template> {
+    let file = pool_ops::template_file::parse(bytes)?;
     Ok(Template {
         id: String::new(),
         title: Some(file.title),

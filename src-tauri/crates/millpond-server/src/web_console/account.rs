@@ -24,7 +24,7 @@ use crate::connections::Peer;
 use crate::rejection::Rejection;
 use crate::user_pool::UserError;
 
-/// After this, someone who finds a signed-in browser cannot make their access permanent.
+/// After this, someone who finds a signed-in browser can neither make their access permanent nor change the hosts.
 const RECENT_SIGN_IN: Duration = Duration::from_secs(15 * 60);
 const PASSKEYS_MAX: usize = 10;
 
@@ -35,6 +35,10 @@ pub(super) struct RecentSignIns(Mutex<HashMap<Uuid, Instant>>);
 impl RecentSignIns {
     pub(super) fn insert(&self, session: Uuid) {
         self.current().insert(session, Instant::now());
+    }
+
+    pub(super) fn contains(&self, token: &str) -> bool {
+        self.current().contains_key(&WebSession::id_of(token))
     }
 
     fn current(&self) -> MutexGuard<'_, HashMap<Uuid, Instant>> {
@@ -74,10 +78,7 @@ impl Account {
         Ok(Self {
             session: others.remove(index.ok_or(Rejection::NoSession)?),
             others,
-            is_recent: console
-                .recent_sign_ins
-                .current()
-                .contains_key(&WebSession::id_of(token)),
+            is_recent: console.recent_sign_ins.contains(token),
         })
     }
 
@@ -120,6 +121,11 @@ pub(super) async fn overview(
         current_session: account.session,
         other_sessions: account.others,
     }))
+}
+
+/// Lets the UI ask for a new sign-in before the user has filled in a form.
+pub(super) async fn is_recent(account: Account) -> Json<bool> {
+    Json(account.is_recent)
 }
 
 pub(super) async fn begin_passkey(

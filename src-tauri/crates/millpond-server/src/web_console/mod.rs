@@ -6,6 +6,7 @@
 //! - `GET /api/sign-in` lists the methods. `POST /api/sign-in/passkey` and `/api/sign-in/oidc` begin one that takes
 //!   two steps, and `POST /api/login` completes any.
 //! - `/api/account` shows and changes the user's own credentials and sessions.
+//! - `POST /api/packages/{id}` takes a chunk of an agent's package.
 
 mod account;
 mod ceremonies;
@@ -15,6 +16,7 @@ mod error;
 mod identities;
 mod login;
 mod oidc;
+mod packages;
 mod passkeys;
 mod password;
 mod reverse_proxy;
@@ -27,7 +29,7 @@ use std::time::Duration;
 use api::client::{Client, LocalConnector, RequestContext};
 use api::{SESSION_TOKEN_PREFIX, WebConsoleProxy, WebConsoleSettings};
 use axum::Router;
-use axum::extract::{Request, State};
+use axum::extract::{DefaultBodyLimit, Request, State};
 use axum::middleware::{Next, from_fn_with_state};
 use axum::response::Response;
 use axum::routing::{get, post};
@@ -39,7 +41,8 @@ use uuid::Uuid;
 use self::ceremonies::Ceremonies;
 use self::error::AuthError;
 use super::access::ServerAccess;
-use super::auth::bearer_token;
+use super::auth::{bearer_token, require_console_session};
+use super::call::StaleSignIn;
 use super::sign_in::SignIn;
 use super::throttle::{FAILURE_WINDOW, Throttle};
 use super::{CertificateSource, Listener, ServerCertificate};
@@ -132,10 +135,17 @@ pub async fn serve(
         .route("/sign-in/oidc", post(login::begin_with_provider))
         .route("/login", post(login::login))
         .route("/account", get(account::overview).post(account::change))
+        .route("/account/recent", get(account::is_recent))
         .route("/account/passkey", post(account::begin_passkey))
         .route("/account/totp", post(account::begin_totp))
         .with_state(Arc::clone(&console));
+    let package_routes = Router::new()
+        .route("/packages/{id}", post(packages::upload_chunk))
+        .route_layer(DefaultBodyLimit::max(api::CHUNK_BYTES_MAX))
+        .route_layer(from_fn_with_state(Arc::clone(&access), require_console_session))
+        .with_state(Arc::clone(&app));
     let api = super::session_routes(Arc::clone(&app), &access)
+        .merge(package_routes)
         .layer(from_fn_with_state(Arc::clone(&console), resume_session))
         .merge(own_routes);
     let router = super::with_api(ui_files, api, access)
@@ -164,14 +174,24 @@ async fn follow_pool(
     }
 }
 
-/// Middleware that takes up a session which this server has not seen yet, and makes signing out final on all hosts.
+/// Middleware that takes up a session which this server has not seen yet, marks it if its sign-in is not recent, and
+/// makes signing out final on all hosts.
 async fn resume_session(
     State(console): State<Arc<WebConsole>>,
-    request: Request,
+    mut request: Request,
     next: Next,
 ) -> Result<Response, AuthError> {
     let token = bearer_token(request.headers()).filter(|token| token.starts_with(SESSION_TOKEN_PREFIX));
-    if let Some(token) = token.map(str::to_owned) {
+    let token = token.map(str::to_owned);
+
+    let is_recent = token
+        .as_ref()
+        .is_some_and(|token| console.recent_sign_ins.contains(token));
+    if !is_recent {
+        request.extensions_mut().insert(StaleSignIn);
+    }
+
+    if let Some(token) = token {
         Box::pin(console.sign_in.resume(&token)).await?;
         if request.method() == axum::http::Method::POST
             && matches!(request.uri().path(), "/logout" | "/portal/logout")

@@ -31,12 +31,12 @@ pub(crate) struct InstallConsent {
     pub(crate) is_witness: bool,
 }
 
-/// Installs the agent, reporting each step and its percentage to `report`.
+/// Installs the agent, reporting each step and its percentage to `report`. Returns the version that the host then has.
 pub(crate) async fn install(
     host: &ProbedHost,
     consent: InstallConsent,
     report: &(dyn Fn(InstallStep, Option<u8>) + Send + Sync),
-) -> Result<(), ProvisionError> {
+) -> Result<String, ProvisionError> {
     let plan = host.plans.get(consent.plan).or(host.plans.first());
     let plan = plan.ok_or(ProvisionError::NotConfirmed)?;
     let elevation = Elevation {
@@ -77,14 +77,15 @@ pub(crate) async fn install(
         on_progress,
     )
     .await?;
-    progress.finish(&stderr)
+    progress.finish(&stderr)?;
+    Ok(plan.version.clone())
 }
 
 async fn build_package(host: &ProbedHost, plan: &InstallPlan) -> Result<Bytes, ProvisionError> {
-    let binaries = Arc::clone(&host.binaries);
+    let agent = Arc::clone(&host.agent);
     let plan = plan.clone();
 
-    let packed = tokio::task::spawn_blocking(move || agent_install::build_package(&binaries, &plan));
+    let packed = tokio::task::spawn_blocking(move || agent.pack(&plan));
     Ok(packed.await.map_err(interrupted)??.into())
 }
 

@@ -4,6 +4,7 @@
 //! step is safe to repeat, and none changes the host's SSH setup. The decisions are in [`agent_install`].
 
 mod install;
+mod source;
 pub(crate) mod uninstall;
 
 use std::sync::Arc;
@@ -13,13 +14,15 @@ use agent_install::{PROBE_SCRIPT, ProbeFacts};
 use api::client::ssh::{CommandOutcome, CommandProgress, SshError, SshSession};
 use api::{ApiError, ErrorCode};
 use bytes::Bytes;
-use packages::{AgentBinaries, PackageError};
+use packages::{InvalidPackage, PackageError};
 
 pub use agent_install::UnsupportedHost;
 pub(crate) use install::{InstallConsent, install};
+pub(crate) use source::AgentSource;
 
+use self::source::LoadedAgent;
 use crate::clock;
-use crate::contract::InstallPlan;
+use crate::contract::{InstallPlan, InstallPrivileges};
 use crate::hosts::SshAccess;
 
 /// How long the probe may run without producing output.
@@ -64,6 +67,20 @@ pub enum ProvisionError {
     /// The user cancelled the installation.
     #[error("the installation was cancelled; the host will finish any work that it has already started")]
     Cancelled,
+    /// The web console has no agent for the host's CPU architecture.
+    #[error("the host needs the agent for {needed}; upload millpond-agent_VERSION_{needed}.deb")]
+    WrongPlatform { needed: &'static str },
+    /// An unprivileged agent could not join the cluster network.
+    #[error(
+        "the agent must run as root to join the cluster network; log in as root, or as a user who may use sudo"
+    )]
+    NeedsRoot,
+    /// An uploaded file is not the agent's package.
+    #[error(transparent)]
+    InvalidPackage(#[from] InvalidPackage),
+    /// The upload has expired, was replaced by another, or went to another host's console.
+    #[error("the web console does not have the package any more; upload it again")]
+    PackageMissing,
 }
 
 impl ProvisionError {
@@ -75,6 +92,10 @@ impl ProvisionError {
             Self::Unsupported(unsupported) => unsupported.code(),
             Self::Command { .. } => "command",
             Self::SudoRefused { .. } => "sudo",
+            Self::WrongPlatform { .. } => "wrong_platform",
+            Self::NeedsRoot => "needs_root",
+            Self::InvalidPackage(_) => "invalid_package",
+            Self::PackageMissing => "package_missing",
             Self::Failed { reason, .. } => reason,
             Self::NotConfirmed => return ApiError::new(ErrorCode::TimedOut, self.to_string()),
             Self::Cancelled => return ApiError::new(ErrorCode::Cancelled, self.to_string()),
@@ -95,6 +116,7 @@ impl ProvisionError {
             Self::Command { output, .. } | Self::SudoRefused { output } | Self::Failed { output, .. } => {
                 error.with("said", output.as_str())
             }
+            Self::WrongPlatform { needed } => error.with("needed", *needed),
             _ => error,
         }
     }
@@ -103,18 +125,16 @@ impl ProvisionError {
 /// A probed host, with everything needed to install the agent on it.
 pub(crate) struct ProbedHost {
     ssh: SshSession,
-    binaries: Arc<AgentBinaries>,
+    agent: Arc<LoadedAgent>,
     pub(crate) facts: ProbeFacts,
     /// Possible installations, best first.
     pub(crate) plans: Vec<InstallPlan>,
 }
 
 /// Probes a host and works out how the agent can be installed on it.
-pub(crate) async fn probe_host(access: SshAccess) -> Result<ProbedHost, ProvisionError> {
+pub(crate) async fn probe_host(access: SshAccess, source: AgentSource) -> Result<ProbedHost, ProvisionError> {
     let SshAccess {
-        ssh,
-        binaries_dir: binaries,
-        ..
+        ssh, binaries_dir, ..
     } = access;
 
     let mut lines = Vec::new();
@@ -137,13 +157,21 @@ pub(crate) async fn probe_host(access: SshAccess) -> Result<ProbedHost, Provisio
     })?;
 
     let platform = agent_install::platform(&facts)?;
-    let binaries = tokio::task::spawn_blocking(move || AgentBinaries::read_for(&binaries, platform));
-    let binaries = binaries.await.map_err(interrupted)??;
+    let needs_root = source.needs_root();
+    let agent = tokio::task::spawn_blocking(move || source.load(&binaries_dir, platform));
+    let agent = agent.await.map_err(interrupted)??;
+
+    let mut plans = agent_install::install_plans(&facts, agent.version(), agent.libc())?;
+    plans.retain(|plan| !needs_root || plan.privileges != InstallPrivileges::Unprivileged);
+    if plans.is_empty() {
+        return Err(ProvisionError::NeedsRoot);
+    }
+
     Ok(ProbedHost {
-        plans: agent_install::install_plans(&facts, BUNDLED_AGENT_VERSION, binaries.libc())?,
+        plans,
         facts,
         ssh,
-        binaries: Arc::new(binaries),
+        agent: Arc::new(agent),
     })
 }
 

@@ -1,0 +1,98 @@
+import { useEffect } from 'react';
+
+import type { ChecklistItem, ChecklistStep } from '../../api/generated/contract';
+import { canJoinHosts } from '../../domain/clusterNetwork';
+import type { MessageKey } from '../../i18n/en';
+import { useI18n } from '../../i18n/useI18n';
+import { Button } from '../../primitives/Button';
+import { Card, Item, Items } from '../../primitives/Page';
+import { useSession } from '../../session';
+import { showCommandError } from '../../session/instances';
+import { offerAction } from '../../session/toasts';
+import { useQuery } from '../../session/useQuery';
+
+const REFRESH_INTERVAL_MS = 30_000;
+
+/** What a new pool still lacks to survive a failure. The backend ends the list for everyone once it is done or dismissed. */
+export function ProtectionChecklist() {
+  const session = useSession();
+  const i18n = useI18n();
+  const hostCount = session.pool(({ pool }) => [...pool.hosts.values()].filter(({ link }) => link.state === 'connected').length);
+  const hasDialog = session.view(({ dialog }) => dialog !== undefined);
+  const isWanted = session.supports('recovery_report') && hostCount > 0;
+  const { data: items = [], reload } = useQuery('checklist_get', isWanted ? {} : undefined, REFRESH_INTERVAL_MS);
+
+  // Most steps are taken in a dialog.
+  useEffect(() => {
+    if (!hasDialog) reload();
+  }, [hasDialog, hostCount, reload]);
+
+  const update = (pending: Promise<unknown>) => void pending.then(reload, (thrown: unknown) => showCommandError(session.toasts, thrown));
+  const dismiss = () => {
+    update(session.platform.call('checklist_dismiss', { is_dismissed: true }));
+    offerAction(
+      session.toasts,
+      { kind: 'said', message: { key: 'checklist.dismissed' } },
+      { label: { key: 'checklist.restore' }, run: () => update(session.platform.call('checklist_dismiss', { is_dismissed: false })) },
+    );
+  };
+
+  if (items.length === 0) return null;
+  const dismissButton = (
+    <Button small kind="quiet" onClick={dismiss}>
+      {i18n.t('checklist.dismiss')}
+    </Button>
+  );
+  return (
+    <Card title={i18n.t('checklist.title')} actions={dismissButton}>
+      <Items>
+        {items.map((item) => (
+          <Step key={item.step} item={item} onKeySaved={() => update(session.platform.call('recovery_key_confirm', {}))} />
+        ))}
+      </Items>
+    </Card>
+  );
+}
+
+/** `label` and `run` of a button. */
+type StepAction = readonly [MessageKey, () => void];
+
+function Step({ item: { step, state, instances }, onKeySaved }: { item: ChecklistItem; onKeySaved: () => void }) {
+  const session = useSession();
+  const i18n = useI18n();
+  const canJoin = session.pool(({ pool }) => canJoinHosts(pool.hosts.values()));
+  const { navigate, openDialog } = session.view.getState();
+
+  const addHost: StepAction = canJoin
+    ? ['cluster_network.join', () => openDialog({ kind: 'join_cluster_network' })]
+    : ['checklist.add_host', () => openDialog({ kind: 'add_host' })];
+  const actions: Record<ChecklistStep, readonly StepAction[]> = {
+    second_host: [addHost],
+    third_host: [addHost],
+    backups: [
+      instances > 0 ? ['checklist.open_backups', () => navigate({ page: 'backups' })] : ['checklist.create_job', () => openDialog({ kind: 'backup_job' })],
+    ],
+    recovery_key: [
+      ['checklist.key_saved', onKeySaved],
+      ['checklist.key_lost', () => navigate({ page: 'backups' })],
+    ],
+    notifications: [['checklist.open_notifications', () => navigate({ page: 'settings' })]],
+    self_test: [['checklist.run_self_test', () => openDialog({ kind: 'self_test' })]],
+  };
+
+  if (state === 'done') return <Item icon="check" tone="ok" title={i18n.t(`checklist.${step}.done`)} />;
+  if (state === 'waiting') return <Item icon="dash" title={i18n.t(`checklist.${step}`)} />;
+  return (
+    <Item
+      icon="arrow"
+      title={i18n.t(`checklist.${step}`)}
+      actions={actions[step].map(([label, run]) => (
+        <Button key={label} small onClick={run}>
+          {i18n.t(label)}
+        </Button>
+      ))}
+    >
+      {instances > 0 ? i18n.t('checklist.unsaved', { count: instances }) : i18n.t(`checklist.${step}.line`)}
+    </Item>
+  );
+}
