@@ -34,9 +34,14 @@ pub async fn join_pool(
 
 fn merge(api: &ApiState, received: &ClusterConfig) -> Result<ClusterConfig, ErrorResponse> {
     let host_info = api.cluster_network.host_info();
-    let previous_id = host_info.cluster_config()?.id;
+    let previous = host_info.cluster_config()?;
     let config = host_info.merge_cluster_config(received)?;
-    follow_pool(api, previous_id != config.id)?;
+
+    let is_other_pool = previous.id != config.id;
+    if is_other_pool && previous.is_alone(host_info.current().id) {
+        api.users.remove_setup_administrators()?;
+    }
+    follow_pool(api, is_other_pool)?;
     Ok(config)
 }
 

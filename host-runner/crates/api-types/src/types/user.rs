@@ -240,6 +240,12 @@ impl UserRecord {
         format!("{prefix}{}", self.digest.issued_at.unix_ms())
     }
 
+    /// Returns the key of the pool record that lists the administrators whom `millpondctl setup` has created on a host
+    /// that was alone. They are removed when the host joins another pool.
+    pub fn setup_administrator_key(host: Uuid) -> String {
+        format!("setup-administrators/{host}")
+    }
+
     /// Returns the start of every [`credentials_key`](Self::credentials_key) that a user has had.
     pub fn credentials_prefix(user: Uuid) -> String {
         format!("accounts/{user}/credentials/")

@@ -4,14 +4,19 @@ use std::net::IpAddr;
 use std::process::ExitCode;
 use std::time::Duration;
 
-use api::{ApiError, ErrorCode, UserRole, UserSpec, WebConsoleSettings, WebConsoleStatus};
+use api::{
+    ApiError, ErrorCode, PoolRecord, UserRecord, UserRole, UserSpec, WebConsoleSettings, WebConsoleStatus,
+};
 use serde::Serialize;
+use serde_json::json;
+use uuid::Uuid;
 
 use super::client::{AgentClient, RequestError};
 use super::output::print_json;
 use super::wait::Waiter;
 use super::{CommandError, print, print_notice};
 use crate::args::{CommonArgs, SetupArgs};
+use crate::sys::clock::now;
 
 const START_TIMEOUT: Duration = Duration::from_secs(60);
 
@@ -99,7 +104,11 @@ async fn invite_administrator(agent: &AgentClient, name: &str) -> Result<String,
     let saved = match existing.map(|status| status.user) {
         None => {
             let spec = UserSpec::new(name, UserRole::Admin);
-            agent.save_user(spec, false).await?.pop()
+            let saved = agent.save_user(spec, false).await?.pop();
+            if let Some(saved) = &saved {
+                tie_to_this_pool(agent, saved.user.id).await?;
+            }
+            saved
         }
         Some(user) => {
             let spec = UserSpec {
@@ -125,6 +134,27 @@ async fn invite_administrator(agent: &AgentClient, name: &str) -> Result<String,
         let message = "the agent's response has no secret";
         RequestError::Failed(ApiError::new(ErrorCode::ProtocolViolation, message))
     })
+}
+
+/// Keeps the link of a host that is alone from opening a pool to which that host is added later.
+async fn tie_to_this_pool(agent: &AgentClient, user: Uuid) -> Result<(), RequestError> {
+    if !agent.fetch_pool().await?.is_alone(agent.host_id()) {
+        return Ok(());
+    }
+
+    let key = UserRecord::setup_administrator_key(agent.host_id());
+    let stored = agent.client.records(&agent.context, &key, None).await;
+    let stored = stored.map_err(|err| agent.wrap_error(err))?.records.pop();
+
+    let mut users: Vec<Uuid> = stored.as_ref().and_then(PoolRecord::parse).unwrap_or_default();
+    users.push(user);
+    let record = PoolRecord::edited(&key, json!(users), stored.map(|stored| stored.version), now());
+
+    let merged = agent
+        .client
+        .merge_records(&agent.context, &vec![record].into())
+        .await;
+    merged.map_err(|err| agent.wrap_error(err))
 }
 
 /// Returns the addresses to offer, as they are written in a URL. IPv6 is a last resort, because it is long to type.

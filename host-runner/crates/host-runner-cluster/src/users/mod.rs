@@ -98,6 +98,18 @@ impl UserManager {
         self.cluster_network.announce(PEER_TIMEOUT, send).await;
     }
 
+    /// Removes the administrators that `millpondctl setup` has created for this host alone. The pool that it is joining
+    /// has its own, who know nothing of those links and passwords.
+    pub fn remove_setup_administrators(&self) -> Result<(), ApiError> {
+        let host = self.instances.admission.facts.current().id;
+        let key = api::UserRecord::setup_administrator_key(host);
+        let users: Vec<Uuid> = self.cluster_network.records.get(&key).unwrap_or_default();
+
+        users
+            .into_iter()
+            .try_for_each(|user| self.registry.remove(user, trusted_now()))
+    }
+
     /// Keeps the users of a pool that this host has left from spreading to another one.
     pub fn follow_pool(&self) {
         let host_info = &self.instances.admission.facts;
