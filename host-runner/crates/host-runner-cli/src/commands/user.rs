@@ -40,6 +40,7 @@ pub async fn run(common: &CommonArgs, command: UserCommand) -> Result<ExitCode, 
                     spec.name
                 ));
                 print_saved(&saved, is_json)?;
+                print_link(&agent, &saved).await;
             }
         }
         UserCommand::Set(args) => {
@@ -62,7 +63,9 @@ pub async fn run(common: &CommonArgs, command: UserCommand) -> Result<ExitCode, 
         UserCommand::Secret(args) => {
             let user = agent.find_user(&args.name).await?;
             let issued = agent.client.issue_user_secret(&agent.context, user.id).await;
-            print_saved(&issued.map_err(|err| agent.wrap_error(err))?, is_json)?;
+            let issued = issued.map_err(|err| agent.wrap_error(err))?;
+            print_saved(&issued, is_json)?;
+            print_link(&agent, &issued).await;
         }
     }
     Ok(ExitCode::SUCCESS)
@@ -77,6 +80,16 @@ fn print_saved(saved: &SavedUser, is_json: bool) -> Result<(), CommandError> {
         super::print(secret)?;
     }
     Ok(())
+}
+
+/// Prints the user's personal link, if the pool has a web console. Scripts read only the secret, from standard output.
+async fn print_link(agent: &AgentClient, saved: &SavedUser) {
+    let status = agent.client.web_console(&agent.context).await;
+    let url = status.ok().and_then(|status| status.urls.into_iter().next());
+
+    if let (Some(url), Some(secret)) = (url, &saved.secret) {
+        print_notice(&format!("or pass on this link: {url}/#key={secret}"));
+    }
 }
 
 /// Applies the options that were given.
