@@ -118,7 +118,10 @@ fn with_api(ui_files: Router, api: Router, access: Arc<ServerAccess>) -> Router 
     let api = api
         .layer(DefaultBodyLimit::max(api::BODY_BYTES_MAX))
         .layer(map_response(auth::forbid_caching));
+
+    // Not the API's responses: their compressed size could give away the secrets in them.
     ui_files
+        .layer(tower_http::compression::CompressionLayer::new())
         .nest("/api", api)
         .layer(from_fn_with_state(access, auth::require_same_origin))
 }
