@@ -114,7 +114,7 @@ impl PoolNotifier {
                     expires_at: Timestamp::from_unix_ms(trusted_now().unix_ms() + NOTICE_CLAIM_MS),
                     ..self.mesh.records.edit(&key, json!(host))
                 });
-                let text = format!("{} {change}.", sanitize(requester));
+                let text = format!("{} {change}.", sanitize(&requester.replace('@', " at ")));
                 notices.push(ChangeNotice { key, text });
             }
         }

@@ -283,7 +283,7 @@ async fn show(common: &CommonArgs, args: &PoolQueryArgs, reveal: bool) -> Result
         return print_json(&items.collect::<Vec<_>>());
     }
     let mut table = Table::new(0, &[Align::Left; 3]);
-    table.row(["HOST", "TARGET", "LAST FAILURE"]);
+    table.row(["HOST", "DEFAULT TARGET", "LAST FAILURE"]);
     for (host, status) in &hosts {
         table.row([
             host.host_name(),
@@ -291,5 +291,6 @@ async fn show(common: &CommonArgs, args: &PoolQueryArgs, reveal: bool) -> Result
             status.failure.as_deref().unwrap_or("-"),
         ]);
     }
+    print_notice("`pool notifications list` shows all targets");
     Ok(print(&table.to_string())?)
 }
