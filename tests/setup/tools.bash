@@ -188,6 +188,8 @@ plan_tools() {
   needs long_tests || return 0
   # The S3 server of the backup tests. `rclone serve s3` is newer than the rclone of Debian 12.
   plan_test_program MILLPOND_TEST_RCLONE rclone rclone 'rclone>=1.65'
+  # The S3 server of the tests of locked backups, because rclone has no Object Lock.
+  plan_test_program MILLPOND_TEST_SEAWEEDFS seaweedfs weed 'seaweedfs>=4.18'
   plan_test_program MILLPOND_TEST_KUBERNETES kubernetes-v$KUBERNETES_VERSION kubeadm kubernetes-{server,node,client}=$KUBERNETES_VERSION
   plan_test_program MILLPOND_TEST_TOFU opentofu tofu opentofu
 }

@@ -11,6 +11,7 @@ mod guests;
 pub mod https_server;
 pub mod label_reader;
 pub mod mail_server;
+mod object_store;
 mod security_key;
 mod ssh_agent;
 mod ssh_client_home;
@@ -31,6 +32,7 @@ pub use lab::{
     debian_release_of, extract_vmlinux, host_runner, kernel_package, run, tiny_image_state, vmm_request,
     wait_until, workspace_binary,
 };
+pub use object_store::{ObjectStore, StoredVersion};
 pub use security_key::SecurityKeyAgent;
 pub use ssh_agent::SshAgent;
 pub use ssh_client_home::SshClientHome;

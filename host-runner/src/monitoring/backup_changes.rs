@@ -76,6 +76,25 @@ impl BackupSettings {
     }
 }
 
+/// Like [`BackupSettings::describe_weakening`], for the days for which each target locks its backups.
+pub fn describe_weakened_locks(
+    targets: &[RemoteTarget],
+    before: &BTreeMap<Uuid, u16>,
+    after: &BTreeMap<Uuid, u16>,
+) -> Vec<String> {
+    let describe = |target: &RemoteTarget| {
+        let name = sanitize(&target.spec.name);
+        let former_days = before.get(&target.id)?;
+
+        match after.get(&target.id) {
+            None => Some(format!("stopped locking the backups on {name}")),
+            Some(days) if days < former_days => Some(format!("shortened the lock of the backups on {name}")),
+            Some(_) => None,
+        }
+    };
+    targets.iter().filter_map(describe).collect()
+}
+
 const SHORTENED: &str = "shortened the retention of";
 const SLOWED: &str = "made fewer runs of";
 const REDIRECTED: &str = "changed the target of";
@@ -238,6 +257,25 @@ mod tests {
                 "{expected}"
             );
         }
+    }
+
+    #[test]
+    fn only_a_shorter_or_ended_lock_is_weaker() {
+        let target =
+            json!({"id": Uuid::nil(), "spec": {"name": "Vault"}, "changed_at": "2027-01-01T00:00:00Z"});
+        let targets = [serde_json::from_value(target).unwrap()];
+        let describe = |before: Option<u16>, after: Option<u16>| {
+            let [before, after] =
+                [before, after].map(|days| days.map(|days| (Uuid::nil(), days)).into_iter().collect());
+            describe_weakened_locks(&targets, &before, &after).concat()
+        };
+
+        assert_eq!(describe(Some(30), None), "stopped locking the backups on Vault");
+        assert_eq!(
+            describe(Some(30), Some(1)),
+            "shortened the lock of the backups on Vault"
+        );
+        assert_eq!(describe(Some(30), Some(60)) + &describe(None, Some(1)), "");
     }
 
     #[test]

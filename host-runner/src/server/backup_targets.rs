@@ -3,8 +3,8 @@
 use std::sync::Arc;
 
 use api::{
-    ApiError, BackupStatus, ErrorCode, OffsiteCopy, RemoteTargetKey, RemoteTargetList, RemoteTargetSet,
-    RemoteTargetTest, SetRemoteTarget,
+    ApiError, BackupStatus, ErrorCode, LockPointList, OffsiteCopy, RemoteTargetKey, RemoteTargetList,
+    RemoteTargetSet, RemoteTargetTest, SetRemoteTarget, SetTargetLock,
 };
 use axum::extract::State;
 
@@ -44,6 +44,27 @@ pub async fn set(
 pub async fn delete(State(api): State<ApiState>, PathId(id): PathId) -> Reply<BackupStatus> {
     run(&api, move |backups| backups.delete_remote_target(id)).await?;
     Ok(JsonResponse(api.backups.status().await))
+}
+
+pub async fn lock(
+    State(api): State<ApiState>,
+    PathId(id): PathId,
+    JsonBody(request): JsonBody<SetTargetLock>,
+) -> Reply<BackupStatus> {
+    let locked = Box::pin(api.backups.lock_target(id, request.days)).await;
+    locked.map_err(|error| error.to_api())?;
+    Ok(JsonResponse(api.backups.status().await))
+}
+
+pub async fn unlock(State(api): State<ApiState>, PathId(id): PathId) -> Reply<BackupStatus> {
+    let unlocked = api.backups.unlock_target(id).await;
+    unlocked.map_err(|error| error.to_api())?;
+    Ok(JsonResponse(api.backups.status().await))
+}
+
+pub async fn lock_points(State(api): State<ApiState>, PathId(id): PathId) -> Reply<LockPointList> {
+    let points = api.backups.lock_points(id).await;
+    Ok(JsonResponse(points.map_err(|error| error.to_api())?))
 }
 
 pub async fn test(

@@ -12,22 +12,25 @@ use axum::response::{IntoResponse as _, Response};
 use super::ApiState;
 use super::error::ErrorResponse;
 use crate::cluster::mesh::PeerIdentity;
-use crate::monitoring::backup_changes::BackupSettings;
+use crate::monitoring::backup_changes::{BackupSettings, describe_weakened_locks};
 use crate::notifications::sanitize;
 use crate::state::tasks::requester;
 
 /// What a request may change, besides the notification settings.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Subject {
-    NotificationsOnly,
+    /// The notification settings and the locks of backup targets.
+    Records,
     BackupSettings,
-    RestorePoint { is_deleted: bool },
+    RestorePoint {
+        is_deleted: bool,
+    },
 }
 
 fn subject_of(operation: &Operation) -> Option<Subject> {
     match operation.audit {
-        Some(AuditAction::NotificationsSet) => Some(Subject::NotificationsOnly),
-        None if operation.name == operations::MERGE_RECORDS.name => Some(Subject::NotificationsOnly),
+        Some(AuditAction::NotificationsSet | AuditAction::BackupTargetLock) => Some(Subject::Records),
+        None if operation.name == operations::MERGE_RECORDS.name => Some(Subject::Records),
         Some(
             AuditAction::BackupsKeep
             | AuditAction::BackupsEnd
@@ -77,7 +80,7 @@ async fn watch(api: ApiState, subject: Subject, request: Request, next: Next) ->
     }
 
     let (response, mut changes) = match subject {
-        Subject::NotificationsOnly => (next.run(request).await, Vec::new()),
+        Subject::Records => watch_locks(&api, request, next).await,
         Subject::BackupSettings => watch_backup_settings(&api, request, next).await,
         Subject::RestorePoint { is_deleted } => watch_restore_point(&api, is_deleted, request, next).await,
     };
@@ -88,6 +91,17 @@ async fn watch(api: ApiState, subject: Subject, request: Request, next: Next) ->
         .report_changes(&requester, &changes, &before)
         .await;
     response
+}
+
+async fn watch_locks(api: &ApiState, request: Request, next: Next) -> (Response, Vec<String>) {
+    let before = api.backups.lock_days();
+    let response = next.run(request).await;
+
+    let targets = api.backups.remote_targets().targets;
+    (
+        response,
+        describe_weakened_locks(&targets, &before, &api.backups.lock_days()),
+    )
 }
 
 async fn watch_backup_settings(api: &ApiState, request: Request, next: Next) -> (Response, Vec<String>) {

@@ -692,6 +692,7 @@ async fn command_reports_on_the_live_pool_and_its_backups() {
         gap: Some(Gap::NoReplica),
         fix: Some(Fix::EnableBackups),
         backup: None,
+        locked_backup: None,
     }];
     assert_eq!(
         report,

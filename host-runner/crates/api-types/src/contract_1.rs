@@ -384,6 +384,10 @@ impl Contract1Response for crate::RemoteTargetSet {
     fn to_contract_1(_answer: &mut Value) {}
 }
 
+impl Contract1Response for crate::LockPointList {
+    fn to_contract_1(_answer: &mut Value) {}
+}
+
 impl Contract1Response for crate::RemoteTargetKey {
     fn to_contract_1(_answer: &mut Value) {}
 }

@@ -2,7 +2,9 @@
 
 use std::path::PathBuf;
 
-use api::{ApiError, BACKUP_INTERVAL_HOURS_MAX, BACKUP_JOBS_MAX, ErrorCode, Mib, REMOTE_TARGETS_MAX};
+use api::{
+    ApiError, BACKUP_INTERVAL_HOURS_MAX, BACKUP_JOBS_MAX, ErrorCode, Mib, REMOTE_TARGETS_MAX, Timestamp,
+};
 use uuid::Uuid;
 
 use super::diagnostics::ResticDiagnostics;
@@ -115,6 +117,66 @@ pub enum BackupError {
         target: String,
         user: String,
     },
+    #[error("backup target {target} is not on S3, so it has no locks; use the server's snapshots instead")]
+    NotABucket { target: String },
+    #[error(
+        "cannot lock backups on {target}: its bucket does not have Object Lock; enable it, or create a bucket with it"
+    )]
+    ObjectLockUnavailable { target: String },
+    #[error(
+        "cannot lock backups on {target}: its storage accepts Object Lock but does not enforce it; choose another storage"
+    )]
+    LockNotEnforced { target: String },
+    #[error(
+        "cannot lock backups on {target}: its bucket has a default retention in governance mode, which the storage does not \
+         let the pool replace; remove the default retention"
+    )]
+    GovernanceDefault { target: String },
+    /// A lock that ends by a wrong clock could last for years.
+    #[error(
+        "cannot lock backups on {target}: its storage's clock shows {storage_time:.0}, but this host trusts {host_time:.0}; \
+         correct the clock that is wrong, or wait a day if this host's has just been corrected"
+    )]
+    LockClockSkew {
+        target: String,
+        storage_time: jiff::Timestamp,
+        host_time: jiff::Timestamp,
+    },
+    #[error("cannot lock backups on {target}: the repository kept changing; it is tried again shortly")]
+    RepositoryBusy { target: String },
+    #[error(
+        "{host}'s repository on {target} has been deleted; assume an attack, and restore what you need as of an earlier \
+         date before its locks end on {}", format_time(*until)
+    )]
+    LockedRepositoryDeleted {
+        target: String,
+        host: String,
+        until: Timestamp,
+    },
+    #[error(
+        "files in {host}'s repository on {target} are missing or were overwritten; those that were locked stay locked, \
+         and can be restored as of a date; unless you know the cause, assume an attack"
+    )]
+    LockedRepositoryAltered { target: String, host: String },
+    #[error(
+        "someone has deleted or overwritten this host's password or settings on {target}; the host has repaired that; \
+         assume an attack, replace the access key, and save the target or its lock to dismiss this"
+    )]
+    RecoveryFilesAltered { target: String },
+    #[error(
+        "the backups on the target have been deleted, but locked ones remain; restore as of an earlier date"
+    )]
+    OnlyLockedBackups,
+    #[error("backup target {target} has no lock point that old; its first is from {}", format_time(*first))]
+    NoLockPointThen { target: String, first: Timestamp },
+    #[error("backup target {target} has no lock points: it was never locked, or has another prefix")]
+    NoLockPoints { target: String },
+    #[error(
+        "the lock point of {:.0} is damaged, gone, or from a newer version; choose another date", taken_at.0
+    )]
+    LockPointUnreadable { taken_at: Timestamp },
+    #[error("an earlier state of a backup target cannot be changed or repaired")]
+    LockPointReadOnly,
     #[error("cannot copy the backups to the repository that they are in; choose another off-site target")]
     OffsiteIsPrimary,
     #[error(
@@ -200,6 +262,10 @@ pub enum BackupError {
     BlockingTask(#[from] BlockingTaskError),
 }
 
+fn format_time(time: Timestamp) -> String {
+    time.0.strftime("%F %T UTC").to_string()
+}
+
 impl From<ApiError> for BackupError {
     fn from(error: ApiError) -> Self {
         Self::Refused(Box::new(error))
@@ -233,6 +299,7 @@ impl BackupError {
         let with_remedy = |remedy: &str| {
             ApiError::new(ErrorCode::BackupFailed, format!("{message}; {remedy}")).with("remedy", remedy)
         };
+        let because = |why: &str| ApiError::new(ErrorCode::BackupFailed, message.clone()).with("why", why);
         match self {
             Self::ResticNotInstalled => {
                 with_remedy(crate::sys::packages::install_remedy!("install it:", "restic"))
@@ -262,6 +329,19 @@ impl BackupError {
                 ApiError::new(ErrorCode::BackupFailed, message).with("why", "migrating")
             }
             Self::Pinned { .. } => ApiError::new(ErrorCode::WrongState, message).with("action", "delete"),
+            Self::ObjectLockUnavailable { .. } => because("no_object_lock"),
+            Self::LockNotEnforced { .. } => because("lock_not_enforced"),
+            Self::GovernanceDefault { .. } => because("governance_default"),
+            Self::LockClockSkew { .. } => because("lock_clock_skew"),
+            Self::LockedRepositoryAltered { .. } => because("repository_altered"),
+            Self::RecoveryFilesAltered { .. } => because("recovery_files_altered"),
+            Self::OnlyLockedBackups => because("only_locked_backups"),
+            Self::LockedRepositoryDeleted { until, .. } => {
+                because("repository_deleted").with("until", format_time(*until))
+            }
+            Self::NoLockPointThen { first, .. } => {
+                because("no_lock_point").with("first", format_time(*first))
+            }
             Self::Cancelled => ApiError::new(ErrorCode::Cancelled, message),
             Self::BlockingTask(_) => ApiError::new(ErrorCode::Internal, message),
             _ => ApiError::new(ErrorCode::BackupFailed, message),

@@ -270,6 +270,7 @@ impl BackupManager {
     ) -> Result<(), BackupError> {
         let _no_restore = self.restore_lock.lock().await;
         for file in damaged {
+            self.locks.note_removal(std::slice::from_ref(&file.id));
             repository.quarantine(file).await?;
         }
         repository.rebuild_index().await
@@ -307,6 +308,7 @@ impl BackupManager {
                 .into_iter()
                 .partition(|backup| previous.damaged_backups().contains(backup));
             let ids: Vec<String> = confirmed.into_iter().map(|backup| backup.backup).collect();
+            self.locks.note_removal(&ids);
             repository.forget(&ids).await?;
         }
         self.update_if_same_target(setup, |settings| {

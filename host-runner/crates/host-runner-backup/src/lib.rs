@@ -6,6 +6,8 @@
 //!                              pool.age        the pool's settings, encrypted with that key
 //!                              machine.json    the host that owns it
 //!                              damaged/        files quarantined by a repair
+//!                         lock-points/         on a locked target, the object versions of each host's folder
+//!                         lock-probes/         on a locked target, the objects that each host tries to delete
 //! STATE/backups.json                           configuration, password and per-instance state
 //!       backups-spare.json                     spare copy of the password and the configuration
 //!       backups-catalog.json                   the restore points and passwords of the pool's repositories
@@ -37,6 +39,7 @@ mod integrity_state;
 mod job_registry;
 mod job_rules;
 mod jobs;
+mod locking;
 mod offsite;
 mod placement;
 mod pool_backup;
@@ -102,6 +105,7 @@ use self::integrity::LastCheck;
 use self::integrity_state::IntegrityState;
 use self::job_registry::StoredJobs;
 use self::job_rules::Schedules;
+use self::locking::TargetLocks;
 use self::offsite::OffsiteCopies;
 use self::pool_backup::PoolWriter;
 use self::pool_restore::NeedsCache;
@@ -158,6 +162,7 @@ pub struct BackupManager {
     catalog: BackupCatalog,
     targets: Arc<TargetRegistry>,
     offsite: OffsiteCopies,
+    locks: TargetLocks,
     run_store: RunStore,
     restore_tests: RestoreTests,
     /// Held while the target is chosen and set up, so that two changes do not initialize one repository.
@@ -234,6 +239,7 @@ impl BackupManager {
             catalog: BackupCatalog::open(state_dir),
             targets: Arc::new(TargetRegistry::open(state_dir, tombstones)),
             offsite: OffsiteCopies::open(state_dir),
+            locks: TargetLocks::default(),
             run_store: RunStore::open(state_dir),
             restore_tests: RestoreTests::open(state_dir, instances),
             target_lock: tokio::sync::Mutex::default(),
@@ -327,6 +333,7 @@ impl BackupManager {
             keep: settings.config,
             jobs,
             remote_targets: Some(self.targets.list().targets),
+            target_locks: Some(self.lock_statuses()),
             target: target.map(|target| target.destination),
             work: restore.or_else(|| lock(&self.backup_progress).clone()),
             problem: failed_restores.last().map(|last| last.problem.clone()),
@@ -354,7 +361,7 @@ impl BackupManager {
         let destination = settings.target_config().map(|target| target.destination);
         let Some(destination) = destination.or_else(|| Some(schedules.jobs.first()?.spec.target.clone()))
         else {
-            return self.unattended_damage();
+            return [self.unattended_damage(), self.lock_problems()].concat();
         };
         let deadlines = job_deadlines(&schedules);
         let is_late = |(id, state): &(&Uuid, &InstanceBackupState)| {
@@ -390,6 +397,7 @@ impl BackupManager {
             .chain(prune_problem)
             .chain(self.unattended_damage())
             .chain(self.offsite_problems())
+            .chain(self.lock_problems())
             .collect()
     }
 
@@ -627,6 +635,9 @@ impl BackupManager {
                 BackupTarget::Remote { target, owner } => {
                     RepositoryLocation::Remote(self.remote_folder(*target, *owner))
                 }
+                BackupTarget::Locked { target, point, .. } => {
+                    RepositoryLocation::Locked(self.locked_folder(*target, point))
+                }
                 BackupTarget::Host { target_host, owner } => {
                     RepositoryLocation::Host(self.remote_repository(*target_host, *owner, &password))
                 }
@@ -678,9 +689,14 @@ impl BackupManager {
     fn missing_repository_error(&self, target: &BackupTarget) -> BackupError {
         match target {
             BackupTarget::Directory(path) => BackupError::RepositoryMissing { path: path.clone() },
-            BackupTarget::Remote { target, .. } => BackupError::RemoteRepositoryMissing {
-                host_name: self.target_name(&BackupDestination::remote(*target)),
-            },
+            BackupTarget::Remote { target, .. } if self.lock_days().contains_key(target) => {
+                BackupError::OnlyLockedBackups
+            }
+            BackupTarget::Remote { target, .. } | BackupTarget::Locked { target, .. } => {
+                BackupError::RemoteRepositoryMissing {
+                    host_name: self.target_name(&BackupDestination::remote(*target)),
+                }
+            }
             BackupTarget::Host { target_host, .. } => BackupError::RemoteRepositoryMissing {
                 host_name: self.replication.host_name(*target_host),
             },
@@ -722,7 +738,7 @@ impl BackupManager {
                 }
             };
             is_any_readable |= !listed.is_empty();
-            if let Some(destination) = destination.clone() {
+            if let Some(destination) = destination.clone().filter(|_| location.as_of().is_none()) {
                 self.adopt_repository(
                     (owner.id, &owner.name),
                     destination,
@@ -751,6 +767,11 @@ impl BackupManager {
     /// Lists the backups in a repository, newest first, except those that are known to be damaged or were deleted.
     async fn list_restorable(&self, repository: &ResticRepository) -> Result<Vec<StoredBackup>, BackupError> {
         let mut backups = repository.stored_backups().await?;
+        // An earlier state is wanted precisely for what has been deleted or damaged since.
+        if matches!(repository.location, RepositoryLocation::Locked(_)) {
+            return Ok(backups);
+        }
+
         let host = self.replication.host_id();
         backups.retain(|backup| !self.catalog.is_unrestorable(backup, host));
         let settings = lock(&self.settings);
@@ -805,6 +826,9 @@ impl BackupSetup {
 
 /// Returns the target that a location names, or `None` for the default location.
 fn location_destination(location: &BackupLocation) -> Option<BackupDestination> {
+    if let Some((target, _)) = location.as_of() {
+        return Some(BackupDestination::remote(target));
+    }
     (location.folder.is_some() || location.machine.is_some()).then(|| BackupDestination {
         folder: location.folder.clone().unwrap_or_default(),
         machine: location.machine,

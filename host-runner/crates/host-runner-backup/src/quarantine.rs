@@ -28,7 +28,7 @@ const FILE_TIMEOUT: Duration = Duration::from_secs(10 * 60);
 #[derive(Debug, Clone)]
 pub struct RepositoryFile {
     kind: RepositoryFileKind,
-    id: String,
+    pub id: String,
 }
 
 impl RepositoryFile {
@@ -99,6 +99,7 @@ impl ResticRepository {
                 let content = folder.read(&format!("repository/{}", file.path())).await?;
                 hex(&Sha256::digest(content.unwrap_or_default()))
             }
+            RepositoryLocation::Locked(_) => return Err(BackupError::LockPointReadOnly),
         };
         Ok(digest == file.id)
     }
@@ -127,6 +128,7 @@ impl ResticRepository {
                 }
                 store.delete(&path).await
             }
+            RepositoryLocation::Locked(_) => Err(BackupError::LockPointReadOnly),
         }
     }
 }

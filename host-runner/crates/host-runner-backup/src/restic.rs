@@ -13,7 +13,7 @@ use uuid::Uuid;
 use super::BackupError;
 use super::diagnostics::{RepositoryFileKind, ResticDiagnostics, indicates_damage};
 use super::proxy::RemoteRepository;
-use super::remote::{GatewayMode, RemoteFolder};
+use super::remote::{GatewayMode, LockedFolder, RemoteFolder};
 use super::restic_process::{RepositoryAccess, ResticProcess};
 use super::sequence;
 use super::target::RepositoryOwner;
@@ -70,6 +70,8 @@ pub enum RepositoryLocation {
     Host(RemoteRepository),
     /// S3-compatible storage or an SFTP server.
     Remote(RemoteFolder),
+    /// An earlier state of a locked S3 target.
+    Locked(LockedFolder),
 }
 
 /// A restic repository.
@@ -256,6 +258,9 @@ impl ResticRepository {
                 RepositoryAccess::Proxy(folder.start_gateway(GatewayMode::ReadWrite).await?)
             }
             RepositoryLocation::Remote(folder) => RepositoryAccess::Remote(folder.restic_settings()?),
+            RepositoryLocation::Locked(folder) => {
+                RepositoryAccess::Proxy(Box::pin(folder.start_gateway()).await?)
+            }
         })
     }
 
@@ -292,7 +297,9 @@ impl ResticRepository {
             RepositoryLocation::Remote(folder) => {
                 RepositoryAccess::Proxy(folder.start_gateway(GatewayMode::ReadOnly).await?)
             }
-            RepositoryLocation::Directory(_) | RepositoryLocation::Host(_) => source.access().await?,
+            RepositoryLocation::Directory(_)
+            | RepositoryLocation::Host(_)
+            | RepositoryLocation::Locked(_) => source.access().await?,
         };
         let to = self.access().await?;
         let mut command = self.command(&to);

@@ -66,6 +66,11 @@ impl BackupManager {
         &self,
         location: &BackupLocation,
     ) -> Result<Vec<OpenRepository>, BackupError> {
+        if let Some((target, time)) = location.as_of() {
+            let private_key = location.key.as_deref().unwrap_or_default();
+            return Box::pin(self.open_repositories_as_of(target, time, private_key)).await;
+        }
+
         let destination = location_destination(location);
         let search = match (location.machine, &location.folder) {
             (Some(host), _) => SearchLocation::Host(host),
@@ -83,6 +88,7 @@ impl BackupManager {
                 }]);
             }
         };
+        let remote_target = destination.as_ref().and_then(BackupDestination::remote_target);
         let private_key = location.key.clone().unwrap_or_default();
         let opens_own_copy = private_key.is_empty()
             && destination.is_some_and(|destination| self.is_offsite_target(&destination));
@@ -112,6 +118,12 @@ impl BackupManager {
             });
         }
         if repositories.is_empty() {
+            if let (BackupError::NoBackups, Some(target)) = (&last_error, remote_target)
+                && let Ok(list) = Box::pin(self.lock_points(target)).await
+                && !list.points.is_empty()
+            {
+                return Err(BackupError::OnlyLockedBackups);
+            }
             return Err(last_error);
         }
         Ok(repositories)
@@ -143,7 +155,9 @@ impl BackupManager {
     /// Reports an unusable remote target with its cause. restic would retry for up to 15 minutes.
     async fn ensure_remote_is_reachable(&self, target: &BackupTarget) -> Result<(), BackupError> {
         match target {
-            BackupTarget::Remote { .. } => self.ensure_repository_exists(target).await,
+            BackupTarget::Remote { .. } | BackupTarget::Locked { .. } => {
+                self.ensure_repository_exists(target).await
+            }
             BackupTarget::Directory(_) | BackupTarget::Host { .. } => Ok(()),
         }
     }

@@ -13,6 +13,7 @@ use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
 use super::proxy::RemoteRepository;
+use super::remote::{LockedFolder, StoredLockPoint};
 use super::{BackupError, BackupManager, with_io_timeout};
 use crate::replication::ReplicationError;
 use crate::sys::fs::{file_error, write_atomic};
@@ -62,6 +63,17 @@ pub enum BackupTarget {
         target: Uuid,
         /// The host whose instances are backed up.
         owner: Uuid,
+    },
+    /// An earlier state of a locked S3 target, which can only be read.
+    Locked {
+        /// ID of the remote target.
+        target: Uuid,
+        /// The state of the repository.
+        point: Box<StoredLockPoint>,
+        /// The nearest lock point whose password and settings the user's recovery key opens.
+        unlocked_by: Box<StoredLockPoint>,
+        /// Whether a later lock point was passed over, because the storage does not confirm its date.
+        has_doubtful_successor: bool,
     },
 }
 
@@ -146,7 +158,18 @@ impl BackupManager {
                     .remote_folder(*target, *owner)
                     .read("repository/config")
                     .await?;
+                if config.is_none() {
+                    // On a locked target, that may be an attack, which must not wait for the next upkeep.
+                    self.locks.note_write(*target, *owner);
+                }
                 Ok(config.map_or(TargetState::Empty, |_| TargetState::Initialized))
+            }
+            BackupTarget::Locked { target, point, .. } => {
+                let owner = self
+                    .locked_folder(*target, point)
+                    .read_metadata(OWNER_FILE)
+                    .await?;
+                Ok(owner.map_or(TargetState::Empty, |_| TargetState::Initialized))
             }
             BackupTarget::Host { target_host, owner } => {
                 let repositories = self.repositories_on_host(*target_host).await?;
@@ -191,10 +214,13 @@ impl BackupManager {
                 let folder = self.remote_folder(*target, *owner);
                 let store = folder.store()?;
                 for (name, content) in files {
+                    self.locks.note_content(*target, name, &content);
                     store.write(&folder.path(name), content).await?;
                 }
+                self.locks.note_write(*target, *owner);
                 Ok(())
             }
+            BackupTarget::Locked { .. } => Err(BackupError::LockPointReadOnly),
             BackupTarget::Host { target_host, .. } => {
                 let client = self.replication.client(*target_host)?;
                 for (name, content) in files {
@@ -223,6 +249,12 @@ impl BackupManager {
                 self.remote_folder(*target, *owner)
                     .read(CLUSTER_METADATA_FILE)
                     .await
+            }
+            BackupTarget::Locked {
+                target, unlocked_by, ..
+            } => {
+                let folder = self.locked_folder(*target, unlocked_by);
+                folder.read_metadata(CLUSTER_METADATA_FILE).await
             }
             BackupTarget::Host { target_host, owner } => {
                 let client = self.replication.client(*target_host)?;
@@ -290,6 +322,10 @@ impl BackupManager {
             }
         }
         Ok(discovered)
+    }
+
+    pub(super) fn locked_folder(&self, target: Uuid, point: &StoredLockPoint) -> LockedFolder {
+        LockedFolder::at_point(self.remote_folder(target, point.info.host), point)
     }
 
     /// Returns a handle to a repository on another host.

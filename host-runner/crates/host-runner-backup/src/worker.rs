@@ -64,6 +64,7 @@ impl BackupManager {
                 () = self.run_job_gossip(&cancel) => {}
                 () = self.run_offsite_copies(&cancel) => {}
                 () = self.run_pool_backup(&cancel) => {}
+                () = Box::pin(self.run_target_locks(&cancel)) => {}
                 () = self.run_restore_queue() => {}
             }
         })

@@ -1,5 +1,7 @@
 //! S3 and SFTP targets and off-site copies, with the real restic and real servers on the loopback interface.
 
+mod locks;
+
 use ::support::{ExecTarget, SshServer, SshServerOptions};
 use api::{
     OffsiteCopyStatus, RemoteTargetFailure, RemoteTargetFault, RemoteTargetKey, RemoteTargetTest,

@@ -537,7 +537,7 @@ disk: string, };
 /**
  * An operation recorded in the audit log.
  */
-export type AuditAction = "instance_set" | "instance_start" | "instance_stop" | "instance_restart" | "instance_reset" | "instance_delete" | "console_open" | "screen_open" | "guest_session_open" | "app_deploy" | "app_read" | "app_update" | "app_configure" | "console_login" | "firewall_set" | "firewall_merge" | "snapshot_take" | "snapshot_delete" | "snapshot_revert" | "snapshot_clone" | "snapshot_schedule_set" | "snapshot_schedule_disable" | "copy_keep" | "copy_end" | "instance_move" | "move_cancel" | "pool_move_start" | "pool_move_abandon" | "pool_arrival_open" | "pool_arrival_abort" | "copy_start" | "copy_remove" | "backups_keep" | "backups_end" | "backups_run" | "backups_key" | "backups_find" | "backups_restore" | "backup_browse" | "backup_download" | "backups_check" | "backups_remove_damaged" | "instance_give_up" | "backup_expiry_set" | "restore_point_pin" | "restore_point_delete" | "backup_job_set" | "backup_job_delete" | "backup_job_run" | "backup_jobs_merge" | "backup_target_set" | "backup_target_delete" | "backup_target_test" | "backup_targets_exchange" | "offsite_copy_set" | "restore_test_start" | "restore_test_schedule" | "plan_begin" | "plan_steer" | "plan_end" | "deleted_restore" | "deleted_remove" | "image_fetch" | "image_cancel" | "image_remove" | "registry_change" | "storage_add" | "storage_remove" | "storage_key_replace" | "proxy_change" | "disk_erase" | "storage_evacuate" | "host_change" | "door_open" | "door_close" | "host_power" | "rolling_update_start" | "host_update" | "ups_set" | "web_console_set" | "web_console_disable" | "identity_admit" | "sign_in" | "sign_out" | "credentials_set" | "certificate_set" | "certificate_remove" | "ups_disable" | "host_link" | "host_unlink" | "pool_join" | "member_add" | "member_remove" | "host_replace" | "quorum_recover" | "self_test_start" | "failover_drill" | "notifications_set" | "notifications_test" | "notifications_read" | "metrics_listener_enable" | "metrics_listener_disable" | "failover_begin" | "failover_end" | "upkeep_set" | "token_create" | "token_revoke" | "users_set" | "user_remove" | "user_secret" | "users_merge" | "service_set" | "service_scale" | "service_end" | "stack_set" | "stack_end" | "export_start" | "export_delete" | "task_delete" | "task_retry" | "import_scan" | "import_start" | "unknown";
+export type AuditAction = "instance_set" | "instance_start" | "instance_stop" | "instance_restart" | "instance_reset" | "instance_delete" | "console_open" | "screen_open" | "guest_session_open" | "app_deploy" | "app_read" | "app_update" | "app_configure" | "console_login" | "firewall_set" | "firewall_merge" | "snapshot_take" | "snapshot_delete" | "snapshot_revert" | "snapshot_clone" | "snapshot_schedule_set" | "snapshot_schedule_disable" | "copy_keep" | "copy_end" | "instance_move" | "move_cancel" | "pool_move_start" | "pool_move_abandon" | "pool_arrival_open" | "pool_arrival_abort" | "copy_start" | "copy_remove" | "backups_keep" | "backups_end" | "backups_run" | "backups_key" | "backups_find" | "backups_restore" | "backup_browse" | "backup_download" | "backups_check" | "backups_remove_damaged" | "instance_give_up" | "backup_expiry_set" | "restore_point_pin" | "restore_point_delete" | "backup_job_set" | "backup_job_delete" | "backup_job_run" | "backup_jobs_merge" | "backup_target_set" | "backup_target_delete" | "backup_target_lock" | "backup_target_test" | "backup_targets_exchange" | "offsite_copy_set" | "restore_test_start" | "restore_test_schedule" | "plan_begin" | "plan_steer" | "plan_end" | "deleted_restore" | "deleted_remove" | "image_fetch" | "image_cancel" | "image_remove" | "registry_change" | "storage_add" | "storage_remove" | "storage_key_replace" | "proxy_change" | "disk_erase" | "storage_evacuate" | "host_change" | "door_open" | "door_close" | "host_power" | "rolling_update_start" | "host_update" | "ups_set" | "web_console_set" | "web_console_disable" | "identity_admit" | "sign_in" | "sign_out" | "credentials_set" | "certificate_set" | "certificate_remove" | "ups_disable" | "host_link" | "host_unlink" | "pool_join" | "member_add" | "member_remove" | "host_replace" | "quorum_recover" | "self_test_start" | "failover_drill" | "notifications_set" | "notifications_test" | "notifications_read" | "metrics_listener_enable" | "metrics_listener_disable" | "failover_begin" | "failover_end" | "upkeep_set" | "token_create" | "token_revoke" | "users_set" | "user_remove" | "user_secret" | "users_merge" | "service_set" | "service_scale" | "service_end" | "stack_set" | "stack_end" | "export_start" | "export_delete" | "task_delete" | "task_retry" | "import_scan" | "import_start" | "unknown";
 
 /**
  * An entry in a host's audit log.
@@ -635,7 +635,7 @@ only?: BackupSelection,
  * Applies the same settings to all other reachable hosts, so that an instance is backed up whichever
  * host runs it.
  */
-everywhere?: boolean, } | { "kind": "new_key" } | { "kind": "end" } | { "kind": "run" } | { "kind": "retry" } | { "kind": "save_job", id: string, spec: BackupJobSpec, } | { "kind": "delete_job", id: string, } | { "kind": "run_job", id: string, } | { "kind": "list_runs", id: string, } | { "kind": "save_target", id: string, target: SetRemoteTarget, } | { "kind": "delete_target", id: string, } | { "kind": "test_target", id: string, target: SetRemoteTarget, } | { "kind": "get_target_key", id: string, } | { "kind": "set_offsite_copy", job: string, copy?: OffsiteCopy, } | { "kind": "test_restore", instance: string, } | { "kind": "list_restore_tests", instance: string, } | { "kind": "schedule_restore_tests", job: string, schedule?: Schedule, } | { "kind": "list_restore_points" } | { "kind": "pin_restore_point", backup: string, is_pinned: boolean, } | { "kind": "delete_restore_point", backup: string, } | { "kind": "set_expiry", expiry: BackupExpiry, } | { "kind": "check" } | { "kind": "remove_damaged" } | { "kind": "restore", order: RestoreOptions, } | { "kind": "again" } | { "kind": "restore_pool", request: PoolRestoreRequest, } | { "kind": "restore_all", place: BackupLocation, };
+everywhere?: boolean, } | { "kind": "new_key" } | { "kind": "end" } | { "kind": "run" } | { "kind": "retry" } | { "kind": "save_job", id: string, spec: BackupJobSpec, } | { "kind": "delete_job", id: string, } | { "kind": "run_job", id: string, } | { "kind": "list_runs", id: string, } | { "kind": "save_target", id: string, target: SetRemoteTarget, } | { "kind": "delete_target", id: string, } | { "kind": "set_target_lock", id: string, days?: number, } | { "kind": "test_target", id: string, target: SetRemoteTarget, } | { "kind": "get_target_key", id: string, } | { "kind": "set_offsite_copy", job: string, copy?: OffsiteCopy, } | { "kind": "test_restore", instance: string, } | { "kind": "list_restore_tests", instance: string, } | { "kind": "schedule_restore_tests", job: string, schedule?: Schedule, } | { "kind": "list_restore_points" } | { "kind": "pin_restore_point", backup: string, is_pinned: boolean, } | { "kind": "delete_restore_point", backup: string, } | { "kind": "set_expiry", expiry: BackupExpiry, } | { "kind": "check" } | { "kind": "remove_damaged" } | { "kind": "restore", order: RestoreOptions, } | { "kind": "again" } | { "kind": "restore_pool", request: PoolRestoreRequest, } | { "kind": "restore_all", place: BackupLocation, };
 
 /**
  * Result of a [`BackupAction`]: the host's backup status, or the outcome of setting a new recovery key.
@@ -961,6 +961,7 @@ offset: number, };
 export type BackupLocation = { 
 /**
  * Directory that contains the backups of one or more hosts, or `target:ID` for a remote target.
+ * `target:ID@TIME`, with a time in RFC 3339 format, is the state in which a locked target was then.
  */
 folder?: string, 
 /**
@@ -1134,6 +1135,10 @@ jobs?: Array<BackupJobStatus>,
  * The pool's remote targets. Absent if the agent predates them and off-site copies.
  */
 remote_targets?: Array<RemoteTarget>, 
+/**
+ * The locks of the remote targets. Absent if the agent predates them.
+ */
+target_locks?: Array<TargetLockStatus>, 
 /**
  * Where the host writes its backups. Absent if it has no target, or if the agent predates jobs.
  */
@@ -4438,7 +4443,11 @@ fix: RecoveryFix | null,
 /**
  * Absent if no backup would outlive the host, or if its agent predates restore tests.
  */
-backup?: BackupProof, };
+backup?: BackupProof, 
+/**
+ * The newest backup that would survive if a host were compromised instead. Absent if an intruder could delete all.
+ */
+locked_backup?: LockedBackup, };
 
 /**
  * Replication status of an instance, as reported by the host that owns it.
@@ -4810,6 +4819,53 @@ folder: string,
  * Sorted by name.
  */
 files: Array<LocalVmFile>, };
+
+/**
+ * A locked state of one host's backups on a target, together with the pool's settings.
+ */
+export type LockPoint = { 
+/**
+ * ID of the host whose repository it is.
+ */
+host: string, 
+/**
+ * When it was recorded.
+ */
+taken_at: Timestamp, 
+/**
+ * When its lock ends.
+ */
+locked_until: Timestamp, 
+/**
+ * Whether the storage confirms `taken_at`. If not, someone may have written it later.
+ */
+is_date_confirmed: boolean, };
+
+/**
+ * Response of `GET /v1/backup-targets/{id}/lock-points`.
+ */
+export type LockPointList = { 
+/**
+ * Oldest first.
+ */
+points: Array<LockPoint>, };
+
+/**
+ * A backup that no host and no access key can delete.
+ */
+export type LockedBackup = { 
+/**
+ * Instance ID.
+ */
+instance: string, 
+/**
+ * When the backup was made.
+ */
+taken_at: Timestamp, 
+/**
+ * When its lock ends, unless the pool renews it.
+ */
+locked_until: Timestamp, };
 
 /**
  * Severity of a line in the agent's log.
@@ -6504,7 +6560,7 @@ names: Array<string>, };
 /**
  * The kinds of [`PoolRestoreWarning`].
  */
-export type PoolRestoreWarningKind = "missing_repositories" | "unreadable_settings" | "older_format" | "deletions_unknown" | "new_addresses" | "unusable_hosts" | "needs_unknown" | "target_moved" | "target_missing" | "no_backup_job" | "former_hosts" | "names_taken" | "unknown";
+export type PoolRestoreWarningKind = "missing_repositories" | "unreadable_settings" | "older_format" | "deletions_unknown" | "new_addresses" | "unusable_hosts" | "needs_unknown" | "target_moved" | "target_missing" | "no_backup_job" | "former_hosts" | "names_taken" | "date_unconfirmed" | "other_recovery_key" | "lock_points_skipped" | "unknown";
 
 /**
  * The complete pool view at one version.
@@ -6943,7 +6999,15 @@ job: string,
 /**
  * The off-site target.
  */
-target: string, } | { "kind": "backup_settings_unreadable", 
+target: string, } | { "kind": "backup_lock_failing", 
+/**
+ * Name of the target.
+ */
+target: string, 
+/**
+ * Whether someone has deleted or overwritten files there.
+ */
+is_tampered: boolean, } | { "kind": "backup_settings_unreadable", 
 /**
  * The path of the settings file.
  */
@@ -9497,6 +9561,31 @@ taken_at: Timestamp, };
 export type SyncState = "in_sync" | "resynchronizing" | "stale" | "unknown";
 
 /**
+ * The lock of a target as one host sees it.
+ */
+export type TargetLockStatus = { 
+/**
+ * Target ID.
+ */
+target: string, 
+/**
+ * The length of the lock.
+ */
+days: number, 
+/**
+ * When the storage last refused to delete this host's probe. Absent if it has not, or has since allowed it.
+ */
+proven_at?: Timestamp, 
+/**
+ * The newest backup of each instance that this host has locked.
+ */
+backups: Array<LockedBackup>, 
+/**
+ * Why the last attempt to lock or to probe failed. It is retried.
+ */
+problem?: ApiError, };
+
+/**
  * A running or finished operation on a host.
  */
 export type Task = { 
@@ -10203,6 +10292,7 @@ export type Command = AppCommand
   | { name: "delete_service", args: { host: string, id: string } }
   | { name: "delete_stack", args: { host: string, name: string } }
   | { name: "preview_pool_restore", args: { host: string, request: PoolRestoreRequest } }
+  | { name: "list_lock_points", args: { host: string, id: string } }
   | { name: "preview_protection", args: { host: string, request: PoolChange } };
 
 export type CommandResults = AppCommandResults & {
@@ -10283,6 +10373,7 @@ export type CommandResults = AppCommandResults & {
   delete_service: null,
   delete_stack: null,
   preview_pool_restore: PoolRestorePlan,
+  list_lock_points: LockPointList,
   preview_protection: ProtectionPreview,
 };
 

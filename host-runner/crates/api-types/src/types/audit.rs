@@ -114,6 +114,8 @@ pub enum AuditAction {
     BackupTargetSet,
     /// Delete a remote backup target.
     BackupTargetDelete,
+    /// Lock the backups on a target, change the length of the lock, or stop locking.
+    BackupTargetLock,
     /// Test the connection to a remote backup target.
     BackupTargetTest,
     /// Exchange the remote backup targets and their secrets with another host.

@@ -144,6 +144,10 @@ pub struct BackupStatus {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[ts(optional)]
     pub remote_targets: Option<Vec<crate::RemoteTarget>>,
+    /// The locks of the remote targets. Absent if the agent predates them.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[ts(optional)]
+    pub target_locks: Option<Vec<crate::TargetLockStatus>>,
     /// Where the host writes its backups. Absent if it has no target, or if the agent predates jobs.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[ts(optional)]
@@ -228,6 +232,7 @@ pub struct RepositoryDamage {
 #[schema(as = BackupPlace)]
 pub struct BackupLocation {
     /// Directory that contains the backups of one or more hosts, or `target:ID` for a remote target.
+    /// `target:ID@TIME`, with a time in RFC 3339 format, is the state in which a locked target was then.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[ts(optional)]
     pub folder: Option<String>,

@@ -208,6 +208,13 @@ pub enum Problem {
         /// The off-site target.
         target: String,
     },
+    /// New backups on a locked target are not being locked, or were tampered with. `GET /v1/backups` has the cause.
+    BackupLockFailing {
+        /// Name of the target.
+        target: String,
+        /// Whether someone has deleted or overwritten files there.
+        is_tampered: bool,
+    },
     /// The backup settings cannot be read, so no backups are made. `GET /v1/backups` has the cause.
     BackupSettingsUnreadable {
         /// The path of the settings file.
@@ -298,6 +305,7 @@ impl Problem {
             Self::CephUnhealthy {
                 storage, is_error, ..
             } => format!("{storage} {is_error}"),
+            Self::BackupLockFailing { target, is_tampered } => format!("{target} {is_tampered}"),
             // Losing another disk counts as a new problem.
             Self::ArrayDegraded { array, missing, .. } => format!("{array} {missing}"),
             Self::DiskAlmostFull { folder: name, .. }

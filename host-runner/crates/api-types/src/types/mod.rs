@@ -8,6 +8,7 @@ mod audit;
 mod backup;
 mod backup_files;
 mod backup_job;
+mod backup_lock;
 mod backup_target;
 mod bounds;
 mod certificate;
@@ -87,6 +88,10 @@ pub use backup_job::{
     BACKUP_JOB_NAME_CHARS_MAX, BACKUP_JOBS_MAX, BACKUP_SELECTION_MAX, BackupDestination, BackupJob,
     BackupJobSet, BackupJobSpec, BackupJobStatus, BackupRetention, BackupRun, BackupRunResult,
     BackupSelection, DeletedBackupJob, RecoveryKeyRotation, SetBackupJob,
+};
+pub use backup_lock::{
+    LOCK_DAYS_MAX, LockPoint, LockPointList, LockedBackup, SetTargetLock, TARGET_LOCK_RECORDS,
+    TargetLockStatus,
 };
 pub use backup_target::{
     DeletedRemoteTarget, OffsiteCopy, OffsiteCopyRecord, OffsiteCopyStatus, PresentedHostKey,

@@ -224,6 +224,13 @@ pub enum PoolRestoreWarningKind {
     FormerHosts,
     /// This pool has other users, services or backup jobs of these names, and will then have both.
     NamesTaken,
+    /// The storage does not confirm when the lock points of these hosts were written, so they may be forged.
+    DateUnconfirmed,
+    /// The recovery key does not open what these hosts had saved at the date, so the settings are from the nearest
+    /// time at which it does.
+    OtherRecoveryKey,
+    /// Later lock points of these hosts are not used, because the storage does not confirm their dates.
+    LockPointsSkipped,
     /// A value added in a newer version.
     #[serde(other)]
     Unknown,

@@ -1873,6 +1873,35 @@ macro_rules! tables { ($expand:ident) => {
             responses: 200, 409 "A job uses the target";
         }
 
+        /// Locks the backups on an S3 target with Object Lock in compliance mode, or changes the length of the lock.
+        ///
+        /// The host first proves on a probe object that the storage refuses deletion. What is locked cannot be
+        /// unlocked by anyone. Idempotent.
+        LOCK_REMOTE_TARGET: PUT "/v1/backup-targets/{id}/lock"
+            (id: Uuid = "Target ID") body(&SetTargetLock) -> BackupStatus {
+            client: lock_remote_target "lock a backup target";
+            with: audit(AuditAction::BackupTargetLock), id("lock_backup_target"), timeout(TARGET_TEST_TIMEOUT), large();
+            responses: 200, 409 "The target does not exist, is unreachable, or does not enforce Object Lock",
+                422 "The number of days is out of range";
+        }
+
+        /// Stops locking the backups on a target. Existing locks run out. Idempotent.
+        UNLOCK_REMOTE_TARGET: DELETE "/v1/backup-targets/{id}/lock" (id: Uuid = "Target ID") -> BackupStatus {
+            client: unlock_remote_target "stop locking a backup target";
+            with: audit(AuditAction::BackupTargetLock), id("unlock_backup_target"), timeout(BACKUP_TARGET_TIMEOUT),
+                large();
+            responses: 200, 409 "The target does not exist";
+        }
+
+        /// Lists the locked states of the backups on a target, also those of another pool.
+        ///
+        /// The `folder` `target:ID@TIME` names the backups as of one of these times.
+        LIST_LOCK_POINTS: GET "/v1/backup-targets/{id}/lock-points" (id: Uuid = "Target ID") -> LockPointList {
+            client: lock_points "list the lock points of a backup target" desktop;
+            with: id("list_lock_points"), timeout(REPOSITORY_TIMEOUT), large();
+            responses: 200, 409 "The target does not exist, or is unreachable";
+        }
+
         /// Tests whether this host can list, write, read and delete at a target, without saving its settings.
         TEST_REMOTE_TARGET: POST "/v1/backup-targets/{id}/test"
             (id: Uuid = "ID of the target, which need not exist yet") body(&SetRemoteTarget) -> RemoteTargetTest {

@@ -171,6 +171,7 @@ impl BackupManager {
 
         let (_, repository) = self.open_listing(listing)?;
         self.remove_stale_locks(listing, &repository).await?;
+        self.locks.note_removal(&unwanted);
         repository.forget(&unwanted).await?;
         self.relist(listing.clone()).await
     }
@@ -261,7 +262,7 @@ impl BackupManager {
         listing.owner == self.replication.host_id() || !self.is_answering(listing.owner)
     }
 
-    pub(super) fn is_discovering_peers(&self) -> bool {
+    pub(crate) fn is_discovering_peers(&self) -> bool {
         self.started_at.elapsed() < STARTUP_GRACE_PERIOD && !self.peers().is_empty()
     }
 

@@ -280,7 +280,7 @@ impl BackupManager {
         self.instances.registry.read(ids).await
     }
 
-    fn is_answering(&self, host: Uuid) -> bool {
+    pub(crate) fn is_answering(&self, host: Uuid) -> bool {
         lock(&self.catalog.answering).contains_key(&host)
     }
 

@@ -44,6 +44,26 @@ impl BackupManager {
         join_all(probes).await.into_iter().flatten().collect()
     }
 
+    /// Returns the hosts that have a repository, each with its password if the pool knows it.
+    pub(crate) fn repository_owners(&self) -> BTreeMap<Uuid, Option<String>> {
+        let mut owners = BTreeMap::<Uuid, Option<String>>::new();
+
+        for listing in self.catalog.store.get().shared.repositories.values() {
+            let known = owners.entry(listing.owner).or_default();
+            if let Some(password) = &listing.password {
+                *known = Some(password.0.clone());
+            }
+        }
+        owners
+    }
+
+    /// Returns whether the pool counts on backups in a host's repository at a target.
+    pub(crate) fn has_restore_points(&self, owner: Uuid, destination: &api::BackupDestination) -> bool {
+        let catalog = self.catalog.store.get();
+        let mut points = catalog.restore_points(None).into_iter();
+        points.any(|(_, listing)| listing.owner == owner && listing.destination == *destination)
+    }
+
     /// Returns the places in folders where the jobs put the off-site copies of a repository.
     fn offsite_folders_of(&self, listing: &Listing) -> Vec<Listing> {
         let jobs = self.jobs().jobs.into_iter();

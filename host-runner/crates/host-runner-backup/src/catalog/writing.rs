@@ -77,6 +77,7 @@ impl BackupManager {
                 remote.is_writable().await
             }
             BackupTarget::Remote { .. } => true,
+            BackupTarget::Locked { .. } => false,
         }
     }
 
@@ -96,6 +97,9 @@ impl BackupManager {
                 result => break result?,
             }
         };
+        if let Some(target) = listing.destination.remote_target() {
+            self.locks.note_write(target, listing.owner);
+        }
         if let Err(error) = self.relist(listing).await {
             tracing::warn!(%error, "cannot list a repository after a backup");
         }

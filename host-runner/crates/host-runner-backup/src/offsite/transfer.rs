@@ -181,6 +181,9 @@ impl BackupManager {
                 }
                 result => result?,
             }
+            if let Some(target) = copy.target.remote_target() {
+                self.locks.note_write(target, self.replication.host_id());
+            }
         }
         damage.map_or(Ok(()), Err)
     }
@@ -216,9 +219,9 @@ impl BackupManager {
             (other.retention, other.is_paused) = (copy.retention, *id != job);
         }
         let expired = self.expired(&backups.iter().collect::<Vec<_>>(), &policy).await;
-        repository
-            .forget(&expired.into_iter().collect::<Vec<_>>())
-            .await?;
+        let expired: Vec<String> = expired.into_iter().collect();
+        self.locks.note_removal(&expired);
+        repository.forget(&expired).await?;
         repository.prune().await?;
         self.offsite.states.update(job, |state| state.pruned_at = now());
         Ok(())

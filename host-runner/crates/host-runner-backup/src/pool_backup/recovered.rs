@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use api::{
     BackupConfig, BackupDestination, BackupJobSet, ClusterConfig, DeletedRemoteTarget, NotificationTarget,
-    PoolBackupPart as Part, PoolMember, RemoteTargetSet, Service, Timestamp,
+    PoolBackupPart as Part, PoolMember, PoolRecord, RemoteTargetSet, Service, Timestamp,
 };
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
@@ -17,6 +17,7 @@ use uuid::Uuid;
 use super::file::PoolCopy;
 use crate::catalog::SavedCatalog;
 use crate::job_rules::unless_in_future;
+use crate::locking;
 
 /// Returns whether each host has its own version of a part, which no gossip spreads.
 fn is_per_host(part: Part) -> bool {
@@ -303,7 +304,30 @@ impl RecoveredSettings {
             }
         }
         self.replace(Part::BackupTargets, sets);
+
+        self.relocate_locks(relocation);
         moved
+    }
+
+    /// Gives a target that was added again the lock of the one that it replaces.
+    fn relocate_locks(&mut self, relocation: &Relocation) {
+        let Some(target) = relocation.to.remote_target() else {
+            return;
+        };
+        let replaced = relocation
+            .from
+            .iter()
+            .filter_map(BackupDestination::remote_target);
+        let keys: Vec<String> = replaced.map(locking::record_key).collect();
+
+        let mut records = self.copies::<Vec<PoolRecord>>(Part::Records).concat();
+        records.retain(|record| keys.contains(&record.key));
+        for record in &mut records {
+            record.key = locking::record_key(target);
+        }
+        if !records.is_empty() {
+            self.add(Part::Records, &json!(records));
+        }
     }
 }
 

@@ -134,7 +134,7 @@ impl BackupManager {
     }
 
     /// Returns this host's target, followed by those of its off-site copies.
-    fn targets_in_use(&self) -> Vec<TargetConfig> {
+    pub(crate) fn targets_in_use(&self) -> Vec<TargetConfig> {
         // The worker may be too busy to notice that the jobs have another key, or were discarded.
         let is_current = |setup: &BackupSetup| {
             let mut wanted = setup.schedules.jobs.iter().map(TargetConfig::from_job);

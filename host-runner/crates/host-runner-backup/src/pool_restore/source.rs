@@ -5,6 +5,8 @@ use std::path::{Path, PathBuf};
 
 use api::{BackupDestination, BackupLocation, PoolBackupPart};
 use futures::StreamExt as _;
+use futures::future::join_all;
+use rustix::fs::Access;
 use uuid::Uuid;
 
 use crate::catalog::SavedCatalog;
@@ -12,8 +14,8 @@ use crate::pool_backup::{PoolCopy, RecoveredPool, RecoveredSettings, Relocation}
 use crate::restic::StoredBackup;
 use crate::restore::OpenRepository;
 use crate::sys::clock::now;
-use crate::target::BACKUPS_DIR;
-use crate::{BackupError, BackupManager, location_destination};
+use crate::target::{BACKUPS_DIR, BackupTarget};
+use crate::{BackupError, BackupManager, TARGET_IO_TIMEOUT, location_destination, with_io_timeout};
 
 /// Number of restic processes that a plan runs at once.
 pub const CONCURRENT_READS_MAX: usize = 4;
@@ -90,9 +92,14 @@ impl BackupManager {
         }
 
         if let Some(destination) = location_destination(location) {
-            let relocation = self.relocation(contents.pool.as_ref(), &destination);
+            let mut relocation = self.relocation(contents.pool.as_ref(), &destination);
+            if is_read_only(&contents).await {
+                relocation.from.clear();
+            }
             contents.moved_jobs = contents.settings.relocate(&relocation, now());
-            contents.reconcile_with_catalog(&relocation);
+
+            let remaining = Box::pin(self.remaining_backups(&contents)).await;
+            contents.reconcile_with_catalog(&relocation, remaining);
         }
 
         let mut seen = BTreeSet::new();
@@ -101,6 +108,35 @@ impl BackupManager {
             .backups
             .retain(|(backup, _)| seen.insert(backup.instance));
         Ok(contents)
+    }
+
+    /// Returns the backups that each repository has today, which alone can become restore points of the pool.
+    async fn remaining_backups(&self, contents: &SourceContents) -> BTreeMap<Uuid, Vec<StoredBackup>> {
+        let mut remaining = BTreeMap::<Uuid, Vec<StoredBackup>>::new();
+        for (backup, owner) in &contents.backups {
+            remaining.entry(*owner).or_default().push(backup.clone());
+        }
+
+        let mut listings = Vec::new();
+        for (&owner, opened) in &contents.repositories {
+            let BackupTarget::Locked { target, .. } = opened.target else {
+                continue;
+            };
+            listings.push(async move {
+                let current = BackupTarget::Remote { target, owner };
+                let repository = self.repository(&current, opened.repository.password.clone());
+                let list = async {
+                    self.ensure_repository_exists(&current).await?;
+                    repository.stored_backups().await
+                };
+
+                // restic retries for minutes on files that were overwritten.
+                let listed = tokio::time::timeout(TARGET_IO_TIMEOUT, list).await;
+                (owner, listed.ok().and_then(Result::ok).unwrap_or_default())
+            });
+        }
+        remaining.extend(join_all(listings).await);
+        remaining
     }
 
     /// Compares where a pool wrote its backups with where they were found.
@@ -121,13 +157,18 @@ impl BackupManager {
 }
 
 impl SourceContents {
-    /// Lists the backups in the saved catalog, and drops those that it knows to be deleted or damaged.
-    fn reconcile_with_catalog(&mut self, relocation: &Relocation) {
+    /// Lists the `remaining` backups in the saved catalog, and drops those that it knows to be deleted or damaged.
+    fn reconcile_with_catalog(
+        &mut self,
+        relocation: &Relocation,
+        mut remaining: BTreeMap<Uuid, Vec<StoredBackup>>,
+    ) {
         let mut catalog = SavedCatalog::merged(self.settings.copies(PoolBackupPart::BackupCatalog));
         catalog.relocate(|destination| _ = relocation.apply(destination));
 
         let expected = catalog.owners_at(&relocation.to);
-        for member in self.pool.iter().flat_map(|pool| pool.config.active_members()) {
+        // A removed host counts too: its repository may have the only backups of a lost instance.
+        for member in self.pool.iter().flat_map(|pool| &pool.config.members) {
             if expected.contains(&member.machine) && !self.repositories.contains_key(&member.machine) {
                 self.missing_repositories.insert(member.name.clone());
             }
@@ -142,8 +183,7 @@ impl SourceContents {
             if is_foreign && !expected.contains(owner) {
                 continue;
             }
-            let backups = self.backups.iter().filter(|(_, other)| other == owner);
-            let backups = backups.map(|(backup, _)| backup.clone()).collect();
+            let backups = remaining.remove(owner).unwrap_or_default();
             catalog.list(
                 &opened.owner,
                 &relocation.to,
@@ -155,6 +195,20 @@ impl SourceContents {
         self.backups.retain(|(backup, _)| catalog.is_restorable(backup));
         self.settings.replace(PoolBackupPart::BackupCatalog, [catalog]);
     }
+}
+
+/// Returns whether the backups are in a folder where no job could continue, such as the snapshot of a NAS.
+async fn is_read_only(contents: &SourceContents) -> bool {
+    let Some(BackupTarget::Directory(dir)) =
+        contents.repositories.values().next().map(|opened| &opened.target)
+    else {
+        return false;
+    };
+
+    // A new host makes its folder beside those of the old ones.
+    let parent = dir.parent().unwrap_or(dir).to_owned();
+    let access = with_io_timeout(move || rustix::fs::access(parent, Access::WRITE_OK)).await;
+    matches!(access, Ok(Err(_)))
 }
 
 /// Returns one spelling for a target, which users also name by the `millpond-backups` directory inside it.

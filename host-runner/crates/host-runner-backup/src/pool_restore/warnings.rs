@@ -11,7 +11,7 @@ use uuid::Uuid;
 use super::hosts::HostSurvey;
 use super::source::SourceContents;
 use crate::pool_backup::RecoveredSettings;
-use crate::target::TargetState;
+use crate::target::{BackupTarget, TargetState};
 use crate::{BackupManager, configured_target, ensure_is_mounted, lock};
 
 /// Returns a warning about some hosts, jobs or instances, unless there are none.
@@ -25,6 +25,31 @@ fn warning_if(kind: Kind, applies: bool) -> Option<PoolRestoreWarning> {
         kind,
         names: Vec::new(),
     })
+}
+
+fn lock_point_warnings(source: &SourceContents) -> [Option<PoolRestoreWarning>; 3] {
+    let mut unconfirmed = Vec::new();
+    let mut rekeyed = Vec::new();
+    let mut outdated = Vec::new();
+
+    for opened in source.repositories.values() {
+        if let BackupTarget::Locked {
+            point,
+            unlocked_by,
+            has_doubtful_successor,
+            ..
+        } = &opened.target
+        {
+            unconfirmed.extend((!point.info.is_date_confirmed).then(|| opened.owner.name.clone()));
+            outdated.extend(has_doubtful_successor.then(|| opened.owner.name.clone()));
+            rekeyed.extend((point != unlocked_by).then(|| opened.owner.name.clone()));
+        }
+    }
+    [
+        warning_about(Kind::DateUnconfirmed, unconfirmed),
+        warning_about(Kind::OtherRecoveryKey, rekeyed),
+        warning_about(Kind::LockPointsSkipped, outdated),
+    ]
 }
 
 /// Returns the names of the `saved` objects that another of the `present` ones has.
@@ -67,6 +92,8 @@ impl BackupManager {
                 unusable.map(|host| self.replication.host_name(host.id)),
             ),
         ];
+
+        warnings.extend(lock_point_warnings(source));
 
         let mut jobs = self.jobs();
         let mut has_host_job = lock(&self.settings).config.is_some();

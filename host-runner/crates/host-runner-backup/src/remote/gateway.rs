@@ -2,9 +2,10 @@
 //!
 //! One restic process has one set of S3 credentials and one SSH command, so it cannot copy between two targets of
 //! the same kind. It reads the source through this gateway instead. restic also cannot address an S3 service below a
-//! path, so it reads and writes such a target through the gateway.
+//! path, so it reads and writes such a target through the gateway. Nor can it read the object versions of a lock point.
 
 use std::convert::Infallible;
+use std::ops::Range;
 use std::sync::Arc;
 
 use axum::body::Body;
@@ -17,36 +18,51 @@ use hyper_util::rt::TokioIo;
 use serde_json::{Value, json};
 use tokio::net::TcpStream;
 
-use super::{FILE_BYTES_MAX, RemoteStore};
+use super::lock_point::LockedFiles;
+use super::{FILE_BYTES_MAX, RemoteEntry, RemoteStore, VersionedBucket};
 use crate::BackupError;
 use crate::proxy::{ResticProxy, http_server};
 use crate::rest_protocol::{LIST_MEDIA_TYPE, ResticResource, parse_range};
 
-/// What restic may do through a gateway.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum GatewayMode {
-    ReadOnly,
-    ReadWrite,
+/// What a gateway serves.
+pub enum GatewayFiles {
+    ReadOnly(RemoteStore),
+    ReadWrite(RemoteStore),
+    Locked(VersionedBucket, Arc<LockedFiles>),
+}
+
+impl GatewayFiles {
+    async fn list(&self, dir: &str) -> Result<Vec<RemoteEntry>, BackupError> {
+        match self {
+            Self::ReadOnly(store) | Self::ReadWrite(store) => store.list_recursively(dir).await,
+            Self::Locked(_, files) => Ok(files.list(dir)),
+        }
+    }
+
+    async fn read(&self, path: &str, range: Option<Range<u64>>) -> Result<Option<Vec<u8>>, BackupError> {
+        match self {
+            Self::ReadOnly(store) | Self::ReadWrite(store) => store.read(path, range).await,
+            Self::Locked(bucket, files) => bucket.read_locked(files, path, range).await,
+        }
+    }
+
+    fn writable(&self) -> Option<&RemoteStore> {
+        match self {
+            Self::ReadWrite(store) => Some(store),
+            Self::ReadOnly(_) | Self::Locked(..) => None,
+        }
+    }
 }
 
 struct Gateway {
-    mode: GatewayMode,
-    store: RemoteStore,
-    /// The path of the repository in `store`.
+    files: GatewayFiles,
+    /// The path of the repository in `files`.
     repository: String,
 }
 
 /// Starts a gateway for one restic process.
-pub async fn start(
-    store: RemoteStore,
-    repository: String,
-    mode: GatewayMode,
-) -> Result<ResticProxy, BackupError> {
-    let gateway = Arc::new(Gateway {
-        mode,
-        store,
-        repository,
-    });
+pub async fn start(files: GatewayFiles, repository: String) -> Result<ResticProxy, BackupError> {
+    let gateway = Arc::new(Gateway { files, repository });
     ResticProxy::start(move |stream, secret| serve_connection(stream, Arc::clone(&gateway), secret)).await
 }
 
@@ -77,7 +93,8 @@ impl Gateway {
             return Ok(StatusCode::NOT_FOUND.into_response());
         };
         let is_read = matches!(request.method, Method::GET | Method::HEAD);
-        let is_writable = self.mode == GatewayMode::ReadWrite;
+        let writable = self.files.writable();
+        let is_writable = writable.is_some();
         let ok = StatusCode::OK.into_response();
         match resource {
             // restic 0.12 ignores `--no-lock` when it copies. Its lock is discarded.
@@ -86,11 +103,11 @@ impl Gateway {
                 Ok(ok)
             }
             // A copy finds the packs through the index.
-            ResticResource::List(kind) if is_read && (is_writable || kind != "data") => {
-                let entries = self
-                    .store
-                    .list_recursively(&format!("{}/{kind}", self.repository))
-                    .await?;
+            ResticResource::List("data") if matches!(self.files, GatewayFiles::ReadOnly(_)) => {
+                Ok(StatusCode::FORBIDDEN.into_response())
+            }
+            ResticResource::List(kind) if is_read => {
+                let entries = self.files.list(&format!("{}/{kind}", self.repository)).await?;
                 let files = entries
                     .iter()
                     .map(|entry| json!({"name": entry.name, "size": entry.size}));
@@ -98,28 +115,27 @@ impl Gateway {
             }
             // S3 has no folders to create.
             ResticResource::Repository if is_writable && request.method == Method::POST => Ok(ok),
-            ResticResource::File(file) if is_writable && request.method == Method::POST => {
-                let limit = usize::try_from(file.bytes_max).unwrap_or(usize::MAX);
-                let Ok(content) = axum::body::to_bytes(Body::new(body), limit).await else {
-                    return Ok(StatusCode::BAD_REQUEST.into_response());
-                };
-                self.store
-                    .write(&format!("{}/{}", self.repository, file.path), content.into())
-                    .await?;
+            ResticResource::File(file) if !is_read => {
+                let path = format!("{}/{}", self.repository, file.path);
+                match (writable, request.method) {
+                    (Some(store), Method::POST) => {
+                        let limit = usize::try_from(file.bytes_max).unwrap_or(usize::MAX);
+                        let Ok(content) = axum::body::to_bytes(Body::new(body), limit).await else {
+                            return Ok(StatusCode::BAD_REQUEST.into_response());
+                        };
+                        store.write(&path, content.into()).await?;
+                    }
+                    (Some(store), Method::DELETE) => store.delete(&path).await?,
+                    _ => return Ok(StatusCode::FORBIDDEN.into_response()),
+                }
                 Ok(ok)
             }
-            ResticResource::File(file) if is_writable && request.method == Method::DELETE => {
-                self.store
-                    .delete(&format!("{}/{}", self.repository, file.path))
-                    .await?;
-                Ok(ok)
-            }
-            ResticResource::File(file) if is_read => {
+            ResticResource::File(file) => {
                 let range = parse_range(&request.headers).filter(|range| *range != (0, None));
                 let range = range
                     .map(|(start, length)| start..start.saturating_add(length.unwrap_or(FILE_BYTES_MAX)));
                 let path = format!("{}/{}", self.repository, file.path);
-                Ok(match self.store.read(&path, range).await? {
+                Ok(match self.files.read(&path, range).await? {
                     Some(content) => content.into_response(),
                     None => StatusCode::NOT_FOUND.into_response(),
                 })

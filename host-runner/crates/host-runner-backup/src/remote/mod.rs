@@ -12,7 +12,9 @@
 mod access;
 mod error;
 mod gateway;
+mod lock_point;
 mod management;
+mod object_lock;
 mod registry;
 mod rules;
 mod s3;
@@ -21,18 +23,23 @@ mod signature;
 mod ssh;
 mod trust;
 
+use std::collections::BTreeSet;
 use std::ops::Range;
 use std::path::Path;
 use std::sync::Arc;
 
 use api::{RemoteTargetFault, RemoteTargetSpec};
+use tokio::sync::OnceCell;
 use uuid::Uuid;
 
 pub use self::access::ResticSettings;
 pub use self::error::RemoteError;
-pub use self::gateway::GatewayMode;
+pub use self::lock_point::StoredLockPoint;
+pub use self::object_lock::{ListedVersion, ObjectVersion, VersionedBucket};
 pub use self::registry::TargetRegistry;
 
+use self::gateway::GatewayFiles;
+use self::lock_point::LockedFiles;
 use self::s3::S3Client;
 use self::sftp::SftpClient;
 use super::BackupError;
@@ -49,6 +56,13 @@ const LISTING_ENTRIES_MAX: usize = 200_000;
 pub struct RemoteEntry {
     pub name: String,
     pub size: u64,
+}
+
+/// What restic may do through a gateway.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum GatewayMode {
+    ReadOnly,
+    ReadWrite,
 }
 
 #[derive(Debug)]
@@ -105,7 +119,7 @@ impl RemoteStore {
     /// Reads a file or a part of it. Returns `None` if it does not exist.
     pub async fn read(&self, path: &str, range: Option<Range<u64>>) -> Result<Option<Vec<u8>>, BackupError> {
         let result = match &self.protocol {
-            Protocol::S3(client) => client.read(path, range).await,
+            Protocol::S3(client) => client.read(path, None, range).await,
             Protocol::Sftp(client) => client.read(path, range).await,
         };
         result.map_err(|error| error.at(&self.name))
@@ -192,6 +206,66 @@ impl RemoteFolder {
 
     /// Serves the repository to one restic process.
     pub async fn start_gateway(&self, mode: GatewayMode) -> Result<ResticProxy, BackupError> {
-        gateway::start(self.store()?, self.path("repository"), mode).await
+        let files = match mode {
+            GatewayMode::ReadOnly => GatewayFiles::ReadOnly(self.store()?),
+            GatewayMode::ReadWrite => GatewayFiles::ReadWrite(self.store()?),
+        };
+        gateway::start(files, self.path("repository")).await
+    }
+}
+
+/// Where the list of a [`LockedFolder`]'s files is.
+#[derive(Debug, Clone)]
+enum FileList {
+    /// In the bucket. It is read once for all restic processes.
+    Stored(Box<StoredLockPoint>, Arc<OnceCell<Arc<LockedFiles>>>),
+    Known(Arc<LockedFiles>),
+}
+
+/// A host's folder as a fixed set of object versions. It can only be read.
+#[derive(Debug, Clone)]
+pub struct LockedFolder {
+    folder: RemoteFolder,
+    files: FileList,
+}
+
+impl LockedFolder {
+    pub fn at_point(folder: RemoteFolder, point: &StoredLockPoint) -> Self {
+        let files = FileList::Stored(Box::new(point.clone()), Arc::default());
+        Self { folder, files }
+    }
+
+    pub fn of_files(folder: RemoteFolder, files: &BTreeSet<ObjectVersion>) -> Self {
+        let files = FileList::Known(Arc::new(LockedFiles::new(files)));
+        Self { folder, files }
+    }
+
+    fn bucket(&self) -> Result<VersionedBucket, BackupError> {
+        self.folder.registry.bucket(self.folder.target)
+    }
+
+    /// Reads a file beside the repository. Returns `None` if it does not exist.
+    pub async fn read_metadata(&self, name: &str) -> Result<Option<Vec<u8>>, BackupError> {
+        let bucket = self.bucket()?;
+        let files = match &self.files {
+            FileList::Stored(point, _) => Arc::new(bucket.locked_metadata_files(point).await?),
+            FileList::Known(files) => Arc::clone(files),
+        };
+        bucket.read_locked(&files, &self.folder.path(name), None).await
+    }
+
+    /// Serves the repository to one restic process.
+    pub async fn start_gateway(&self) -> Result<ResticProxy, BackupError> {
+        let bucket = self.bucket()?;
+        let files = match &self.files {
+            FileList::Stored(point, files) => {
+                let read = async || bucket.locked_files(point).await.map(Arc::new);
+                files.get_or_try_init(read).await?
+            }
+            FileList::Known(files) => files,
+        };
+
+        let files = GatewayFiles::Locked(bucket, Arc::clone(files));
+        gateway::start(files, self.folder.path("repository")).await
     }
 }

@@ -8,7 +8,8 @@ use serde::{Deserialize, Serialize};
 use sha2::{Digest as _, Sha256};
 use uuid::Uuid;
 
-use super::{RemoteStore, rules};
+use super::s3::S3Client;
+use super::{RemoteStore, VersionedBucket, rules};
 use crate::BackupError;
 use crate::cluster::pool_scope::PoolScope;
 use crate::cluster::replicated::{Replicated, ReplicatedState};
@@ -124,6 +125,18 @@ impl TargetRegistry {
     pub fn store(&self, id: Uuid) -> Result<RemoteStore, BackupError> {
         let record = self.record(id)?;
         RemoteStore::new(&record.target.spec, &record.secret, &self.access_dir)
+    }
+
+    /// Returns the bucket of an S3 target.
+    pub fn bucket(&self, id: Uuid) -> Result<VersionedBucket, BackupError> {
+        let record = self.record(id)?;
+        let name = record.target.spec.name;
+        let Some(settings) = &record.target.spec.s3 else {
+            return Err(BackupError::NotABucket { target: name });
+        };
+
+        let client = S3Client::new(settings, &record.secret).map_err(|error| error.at(&name))?;
+        Ok(VersionedBucket { name, client })
     }
 
     pub fn offsite_copy(&self, job: Uuid) -> Option<OffsiteCopy> {

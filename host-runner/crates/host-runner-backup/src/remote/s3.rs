@@ -1,12 +1,15 @@
-//! A client for the four S3 operations that the agent needs. Source: Amazon S3 API reference.
+//! A client for the S3 operations on current objects that the agent needs. Source: Amazon S3 API reference.
 
 use std::fmt;
 use std::ops::Range;
 use std::time::Duration;
 
 use api::{RemoteTargetFault, S3Bucket};
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
 use http_client::RequestFailure;
-use reqwest::header::{CONTENT_LENGTH, RANGE};
+use md5::{Digest as _, Md5};
+use reqwest::header::{CONTENT_LENGTH, HeaderMap, RANGE};
 use reqwest::redirect::Policy;
 use reqwest::{Client, Method, RequestBuilder, StatusCode};
 use roxmltree::{Document, Node};
@@ -18,8 +21,8 @@ use crate::sys::clock::now;
 
 const DEFAULT_REGION: &str = "us-east-1";
 /// How long a server may stay silent. An upload must finish within it, plus its size at [`UPLOAD_BYTES_PER_S_MIN`].
-const SILENCE_TIMEOUT: Duration = Duration::from_secs(20);
-const UPLOAD_BYTES_PER_S_MIN: u64 = 32 << 10;
+pub const SILENCE_TIMEOUT: Duration = Duration::from_secs(20);
+pub const UPLOAD_BYTES_PER_S_MIN: u64 = 32 << 10;
 
 /// Returns the region that requests to a bucket are signed for.
 pub fn region(bucket: &S3Bucket) -> &str {
@@ -54,8 +57,9 @@ impl fmt::Debug for S3Client {
 }
 
 /// A complete response.
-struct Reply {
-    status: StatusCode,
+pub struct Reply {
+    pub status: StatusCode,
+    pub headers: HeaderMap,
     body: Vec<u8>,
 }
 
@@ -87,7 +91,7 @@ impl S3Client {
 
     /// Lists a folder. If `is_recursive`, the names include the subfolders.
     pub async fn list(&self, dir: &str, is_recursive: bool) -> Result<Vec<RemoteEntry>, RemoteError> {
-        let prefix = format!("{}/", object_key(&self.prefix, dir));
+        let prefix = self.key(&format!("{dir}/"));
         let (mut entries, mut token) = (Vec::new(), None::<String>);
         // Counts empty pages too.
         let mut listed = 0;
@@ -95,7 +99,7 @@ impl S3Client {
             let mut query = vec![("list-type", "2"), ("prefix", prefix.as_str())];
             query.extend((!is_recursive).then_some(("delimiter", "/")));
             query.extend(token.as_deref().map(|token| ("continuation-token", token)));
-            let request = self.request(Method::GET, "", &encode_query(query), Vec::new());
+            let request = self.request(Method::GET, "", &encode_query(query), &[], Vec::new());
             let body = send(request, SILENCE_TIMEOUT).await?.into_success()?;
             let (page, next) = parse_listing(&String::from_utf8_lossy(&body), &prefix)
                 .ok_or_else(|| RemoteError::other("the endpoint does not respond like an S3 service"))?;
@@ -109,36 +113,73 @@ impl S3Client {
         Err(RemoteError::other(format!("{dir} has too many entries")))
     }
 
-    pub async fn read(&self, path: &str, range: Option<Range<u64>>) -> Result<Option<Vec<u8>>, RemoteError> {
-        let mut request = self.request(Method::GET, &object_key(&self.prefix, path), "", Vec::new());
+    /// Returns the key of the object at a path.
+    pub fn key(&self, path: &str) -> String {
+        object_key(&self.prefix, path)
+    }
+
+    /// Reads the current object, or one version of it.
+    pub async fn read(
+        &self,
+        path: &str,
+        version: Option<&str>,
+        range: Option<Range<u64>>,
+    ) -> Result<Option<Vec<u8>>, RemoteError> {
+        let query = encode_query(version.map(|id| ("versionId", id)).into_iter().collect());
+        let mut request = self.request(Method::GET, &self.key(path), &query, &[], Vec::new());
         if let Some(range) = range {
             request = request.header(
                 RANGE,
                 format!("bytes={}-{}", range.start, range.end.saturating_sub(1)),
             );
         }
+
         let reply = send(request, SILENCE_TIMEOUT).await?;
-        if reply.status == StatusCode::NOT_FOUND && reply.error_field("Code").as_deref() == Some("NoSuchKey")
-        {
+        let code = (reply.status == StatusCode::NOT_FOUND).then(|| reply.error_field("Code"));
+        if matches!(code.flatten().as_deref(), Some("NoSuchKey" | "NoSuchVersion")) {
             return Ok(None);
         }
         reply.into_success().map(Some)
     }
 
     pub async fn write(&self, path: &str, content: Vec<u8>) -> Result<(), RemoteError> {
+        self.put(path, "", Vec::new(), content)
+            .await?
+            .into_success()
+            .map(drop)
+    }
+
+    /// Sends a `PUT` request for an object, or for the part of it that `query` names.
+    pub async fn put(
+        &self,
+        path: &str,
+        query: &str,
+        mut headers: Vec<(&'static str, String)>,
+        content: Vec<u8>,
+    ) -> Result<Reply, RemoteError> {
+        // Required for whatever gets a retention, which a bucket may give to every object.
+        headers.push(("content-md5", STANDARD.encode(Md5::digest(&content))));
+
         let length = content.len() as u64;
-        let request = self.request(Method::PUT, &object_key(&self.prefix, path), "", content);
+        let request = self.request(Method::PUT, &self.key(path), query, &headers, content);
         let timeout = SILENCE_TIMEOUT + Duration::from_secs(length / UPLOAD_BYTES_PER_S_MIN);
-        let reply = send(request.header(CONTENT_LENGTH, length), timeout).await?;
-        reply.into_success().map(drop)
+        send(request.header(CONTENT_LENGTH, length), timeout).await
     }
 
     pub async fn delete(&self, path: &str) -> Result<(), RemoteError> {
-        let request = self.request(Method::DELETE, &object_key(&self.prefix, path), "", Vec::new());
+        let request = self.request(Method::DELETE, &self.key(path), "", &[], Vec::new());
         send(request, SILENCE_TIMEOUT).await?.into_success().map(drop)
     }
 
-    fn request(&self, method: Method, key: &str, query: &str, body: Vec<u8>) -> RequestBuilder {
+    /// Returns a signed request. `key` is empty for the bucket itself.
+    pub fn request(
+        &self,
+        method: Method,
+        key: &str,
+        query: &str,
+        headers: &[(&'static str, String)],
+        body: Vec<u8>,
+    ) -> RequestBuilder {
         let mut url = self.bucket_url.clone();
         url.set_path(&format!("{}{key}", self.bucket_url.path()));
         url.set_query(Some(query).filter(|query| !query.is_empty()));
@@ -147,11 +188,14 @@ impl S3Client {
             host: &url[Position::BeforeHost..Position::AfterPort],
             path: url.path(),
             query,
+            headers,
             body: &body,
         };
-        let headers = self.signer.headers(&parts, now());
+        let signature = self.signer.headers(&parts, now());
+
         let request = self.http.request(method, url).body(body);
-        (headers.into_iter()).fold(request, |request, (name, value)| request.header(name, value))
+        let headers = headers.iter().chain(&signature);
+        headers.fold(request, |request, (name, value)| request.header(*name, value))
     }
 }
 
@@ -183,7 +227,7 @@ fn is_loopback(url: &Url) -> bool {
 }
 
 /// Sends a request. `timeout` bounds the time until the response begins.
-async fn send(request: RequestBuilder, timeout: Duration) -> Result<Reply, RemoteError> {
+pub async fn send(request: RequestBuilder, timeout: Duration) -> Result<Reply, RemoteError> {
     let mut response = within(timeout, request.send()).await?;
     let mut body = Vec::new();
     while let Some(chunk) = within(SILENCE_TIMEOUT, response.chunk()).await? {
@@ -194,6 +238,7 @@ async fn send(request: RequestBuilder, timeout: Duration) -> Result<Reply, Remot
     }
     Ok(Reply {
         status: response.status(),
+        headers: response.headers().clone(),
         body,
     })
 }
@@ -221,13 +266,13 @@ fn request_error(error: &reqwest::Error) -> RemoteError {
 }
 
 impl Reply {
-    fn error_field(&self, name: &str) -> Option<String> {
+    pub fn error_field(&self, name: &str) -> Option<String> {
         let text = String::from_utf8_lossy(&self.body);
         let document = Document::parse(&text).ok()?;
         child_text(document.root_element(), name).map(str::to_owned)
     }
 
-    fn into_success(self) -> Result<Vec<u8>, RemoteError> {
+    pub fn into_success(self) -> Result<Vec<u8>, RemoteError> {
         if self.status.is_success() {
             return Ok(self.body);
         }
@@ -256,7 +301,7 @@ impl Reply {
     }
 }
 
-fn child_text<'a>(node: Node<'a, '_>, name: &str) -> Option<&'a str> {
+pub fn child_text<'a>(node: Node<'a, '_>, name: &str) -> Option<&'a str> {
     node.children()
         .find(|child| child.tag_name().name() == name)?
         .text()
@@ -310,6 +355,7 @@ mod tests {
         ] {
             let reply = Reply {
                 status: StatusCode::from_u16(status).unwrap(),
+                headers: HeaderMap::new(),
                 body: format!("<Error><Code>{code}</Code></Error>").into_bytes(),
             };
             assert_eq!(reply.into_success().unwrap_err().fault, fault, "{code}");

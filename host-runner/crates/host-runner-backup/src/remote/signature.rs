@@ -8,8 +8,6 @@ use sha2::{Digest as _, Sha256};
 
 use crate::host::hex;
 
-const SIGNED_HEADERS: &str = "host;x-amz-content-sha256;x-amz-date";
-
 /// An access key and the region that it signs for.
 pub struct Signer {
     pub key_id: String,
@@ -26,6 +24,8 @@ pub struct SignedParts<'a> {
     pub path: &'a str,
     /// As [`encode_query`] returns it.
     pub query: &'a str,
+    /// Further headers, with their names in lower case. S3 refuses an `x-amz-` header that is not signed.
+    pub headers: &'a [(&'static str, String)],
     pub body: &'a [u8],
 }
 
@@ -37,13 +37,30 @@ impl Signer {
             host,
             path,
             query,
+            headers,
             body,
         } = parts;
         let (day, time) = (now.0.strftime("%Y%m%d"), now.0.strftime("%Y%m%dT%H%M%SZ"));
         let digest = hex(&Sha256::digest(body));
+
+        let mut signed = headers.to_vec();
+        signed.extend([
+            ("host", (*host).to_owned()),
+            ("x-amz-content-sha256", digest.clone()),
+            ("x-amz-date", time.to_string()),
+        ]);
+        signed.sort();
+        let names: Vec<&str> = signed.iter().map(|(name, _)| *name).collect();
+        let names = names.join(";");
+        let lines: Vec<String> = signed
+            .iter()
+            .map(|(name, value)| format!("{name}:{value}"))
+            .collect();
         let request = format!(
-            "{method}\n{path}\n{query}\nhost:{host}\nx-amz-content-sha256:{digest}\nx-amz-date:{time}\n\n{SIGNED_HEADERS}\n{digest}"
+            "{method}\n{path}\n{query}\n{}\n\n{names}\n{digest}",
+            lines.join("\n")
         );
+
         let scope = format!("{day}/{}/s3/aws4_request", self.region);
         let text = format!(
             "AWS4-HMAC-SHA256\n{time}\n{scope}\n{}",
@@ -52,7 +69,7 @@ impl Signer {
         let first_key = format!("AWS4{}", self.secret).into_bytes();
         let key = scope.split('/').fold(first_key, |key, part| mac(&key, part));
         let authorization = format!(
-            "AWS4-HMAC-SHA256 Credential={}/{scope}, SignedHeaders={SIGNED_HEADERS}, Signature={}",
+            "AWS4-HMAC-SHA256 Credential={}/{scope}, SignedHeaders={names}, Signature={}",
             self.key_id,
             hex(&mac(&key, &text))
         );
@@ -104,6 +121,7 @@ mod tests {
             host: "examplebucket.s3.amazonaws.com",
             path: "/",
             query: &encode_query(vec![("prefix", "J"), ("max-keys", "2")]),
+            headers: &[],
             body: &[],
         };
         let [(_, authorization), ..] =

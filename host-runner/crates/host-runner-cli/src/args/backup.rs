@@ -178,6 +178,10 @@ pub struct BackupSourceArgs {
     /// File with the recovery key; `-` for stdin
     #[arg(long, value_name = "FILE", requires = "from")]
     pub key_file: Option<PathBuf>,
+
+    /// Read a locked target as it was at the end of a day (2027-01-31) or at a time (2027-01-31T16:00:00Z)
+    #[arg(long, value_name = "DATE", requires = "from", value_parser = super::user::parse_moment)]
+    pub as_of: Option<api::Timestamp>,
 }
 
 /// What `backup restore-all` restores.

@@ -4,7 +4,7 @@ use std::path::PathBuf;
 
 use clap::{Args, Subcommand};
 
-use super::{PoolQueryArgs, TargetArgs};
+use super::{ConfirmArgs, JsonArgs, PoolQueryArgs, TargetArgs};
 
 /// Subcommands of `backup target`.
 #[derive(Debug, Subcommand)]
@@ -19,6 +19,15 @@ pub enum BackupTargetCommand {
     SetSftp(SetSftpTargetArgs),
     /// Test whether the host can list, write, read and delete at a target; exits with status 1 if not
     Test(BackupTargetNameArgs),
+    /// Lock the backups on an S3 target, so that nobody can delete them for some days
+    ///
+    /// The bucket needs Object Lock. What is locked cannot be unlocked, not even by the owner of the bucket, and the
+    /// storage charges for it until the lock ends.
+    Lock(LockTargetArgs),
+    /// Stop locking new backups on a target; the existing locks run out
+    Unlock(UnlockTargetArgs),
+    /// List the times as of which the backups on a locked target can be restored
+    LockPoints(LockPointsArgs),
     /// Delete a target and its secret; the backups on it are kept
     Delete(BackupTargetNameArgs),
 }
@@ -32,6 +41,40 @@ pub struct BackupTargetNameArgs {
     /// Name of the backup target
     #[arg(value_name = "NAME")]
     pub name: String,
+}
+
+/// Options of `backup target lock`.
+#[derive(Debug, Args)]
+pub struct LockTargetArgs {
+    #[command(flatten)]
+    pub named: BackupTargetNameArgs,
+
+    /// For how many days each state of the backups can be restored, whatever happens to the bucket
+    #[arg(long, value_parser = clap::value_parser!(u16).range(1..=i64::from(api::LOCK_DAYS_MAX)))]
+    pub days: u16,
+
+    #[command(flatten)]
+    pub confirmation: ConfirmArgs,
+}
+
+/// Options of `backup target unlock`.
+#[derive(Debug, Args)]
+pub struct UnlockTargetArgs {
+    #[command(flatten)]
+    pub named: BackupTargetNameArgs,
+
+    #[command(flatten)]
+    pub confirmation: ConfirmArgs,
+}
+
+/// Options of `backup target lock-points`.
+#[derive(Debug, Args)]
+pub struct LockPointsArgs {
+    #[command(flatten)]
+    pub named: BackupTargetNameArgs,
+
+    #[command(flatten)]
+    pub output: JsonArgs,
 }
 
 /// Options of `backup target set-s3`.

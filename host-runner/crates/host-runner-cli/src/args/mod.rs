@@ -80,7 +80,8 @@ pub use backup_job::{
     BackupJobArgs, BackupJobCommand, BackupJobSetArgs, BackupSettingsArgs, BackupTargetArg,
 };
 pub use backup_target::{
-    BackupTargetCommand, OffsiteCommand, SetOffsiteArgs, SetS3TargetArgs, SetSftpTargetArgs,
+    BackupTargetCommand, LockPointsArgs, LockTargetArgs, OffsiteCommand, SetOffsiteArgs, SetS3TargetArgs,
+    SetSftpTargetArgs, UnlockTargetArgs,
 };
 pub use capacity::CapacityCommand;
 pub use class::{ClassAddArgs, ClassCommand};

@@ -145,6 +145,13 @@ pub(super) fn parse_end(text: &str) -> Result<Clearable<Timestamp>, String> {
     })
 }
 
+/// Parses an exact time, or a date, which stands for its end.
+pub(super) fn parse_moment(text: &str) -> Result<Timestamp, String> {
+    end_of_access(text, TimeZone::system()).ok_or_else(|| {
+        "expected a date such as 2027-01-31, or a time such as 2027-01-31T16:00:00Z".to_owned()
+    })
+}
+
 /// Parses an exact time, or a date, which lasts until midnight in `zone`.
 fn end_of_access(text: &str, zone: TimeZone) -> Option<Timestamp> {
     // A date would also parse from a time without an offset, and silently lose that time.

@@ -89,8 +89,18 @@ pub(super) async fn resolve_source(
         return Ok(BackupLocation::default());
     };
     let target = resolve_target(agent, from).await?;
+
+    let folder = match (source.as_of, target.remote_target()) {
+        (None, _) => target.folder,
+        (Some(time), Some(id)) => BackupLocation::folder_as_of(id, time),
+        (Some(_), None) => {
+            let message =
+                "--as-of needs a locked S3 target; for a NAS, give the folder of its snapshot with --from";
+            return Err(refusal(ErrorCode::OutOfRange, message.to_owned()));
+        }
+    };
     Ok(BackupLocation {
-        folder: Some(target.folder).filter(|folder| !folder.is_empty()),
+        folder: Some(folder).filter(|folder| !folder.is_empty()),
         machine: target.machine,
         key: (source.key_file.as_deref().map(recovery_key::read_private)).transpose()?,
     })

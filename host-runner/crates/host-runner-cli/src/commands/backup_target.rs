@@ -1,5 +1,6 @@
 //! `backup target` and `backup offsite`: manage S3 and SFTP targets, and the off-site copies of jobs.
 
+use std::collections::BTreeMap;
 use std::path::Path;
 use std::process::ExitCode;
 
@@ -14,7 +15,7 @@ use super::formatting::sanitize_line;
 use super::lookup::{LookupError, find_by_name_or_id};
 use super::output::print_json;
 use super::table::{Align, Table};
-use super::{CommandError, print, print_notice, text_file};
+use super::{CommandError, backup_lock, print, print_notice, text_file};
 use crate::args::{
     BackupTargetCommand, CommonArgs, OffsiteCommand, SetOffsiteArgs, SetS3TargetArgs, SetSftpTargetArgs,
 };
@@ -30,7 +31,8 @@ pub async fn run_target(common: &CommonArgs, command: BackupTargetCommand) -> Re
             if args.output.json {
                 print_json(&targets)?;
             } else {
-                print(&format_targets(targets))?;
+                let locks = Box::pin(backup_lock::describe_locks(&agent)).await;
+                print(&format_targets(targets, &locks))?;
             }
         }
         BackupTargetCommand::SetS3(args) => Box::pin(set_s3(common, args)).await?,
@@ -43,6 +45,9 @@ pub async fn run_target(common: &CommonArgs, command: BackupTargetCommand) -> Re
             }
             print_notice("the host can list, write, read and delete");
         }
+        BackupTargetCommand::Lock(args) => Box::pin(backup_lock::lock(common, args)).await?,
+        BackupTargetCommand::Unlock(args) => Box::pin(backup_lock::unlock(common, args)).await?,
+        BackupTargetCommand::LockPoints(args) => Box::pin(backup_lock::list_points(common, args)).await?,
         BackupTargetCommand::Delete(args) => {
             let agent = AgentClient::connect(common, &args.target).await?;
             let target = find_target(&agent, &args.name).await?;
@@ -167,9 +172,9 @@ async fn id_for(agent: &AgentClient, name: &str) -> Result<Uuid, RequestError> {
     Ok(choose_target(&targets, name)?.id)
 }
 
-fn format_targets(targets: Vec<RemoteTarget>) -> String {
-    let mut table = Table::new(0, &[Align::Left; 3]);
-    table.row(["NAME", "LOCATION", "ID"]);
+fn format_targets(targets: Vec<RemoteTarget>, locks: &BTreeMap<Uuid, String>) -> String {
+    let mut table = Table::new(0, &[Align::Left; 4]);
+    table.row(["NAME", "LOCATION", "ID", "LOCK"]);
     for RemoteTarget { id, spec, .. } in targets {
         let s3 = (spec.s3).map(|s3| {
             format!(
@@ -180,7 +185,12 @@ fn format_targets(targets: Vec<RemoteTarget>) -> String {
             )
         });
         let sftp = (spec.sftp).map(|sftp| format!("{}@{}:{}", sftp.user, sftp.host, sftp.path));
-        table.row([spec.name, s3.or(sftp).unwrap_or_default(), id.to_string()]);
+        table.row([
+            spec.name,
+            s3.or(sftp).unwrap_or_default(),
+            id.to_string(),
+            locks.get(&id).cloned().unwrap_or_else(|| "none".to_owned()),
+        ]);
     }
     table.to_string()
 }

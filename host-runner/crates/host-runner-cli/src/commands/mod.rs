@@ -4,6 +4,7 @@ mod app;
 mod backup;
 mod backup_files;
 mod backup_job;
+mod backup_lock;
 mod backup_restore;
 mod backup_retention;
 mod backup_target;
@@ -283,7 +284,9 @@ fn error_chain(error: &dyn Error) -> String {
 }
 
 fn init_logging(format: LogFormat, manages_guests: bool) {
-    let default = if manages_guests { "info" } else { "warn" };
+    let level = if manages_guests { "info" } else { "warn" };
+    // The caller reports an untrusted certificate. As a logged error, it would also become a health problem.
+    let default = format!("{level},rustls_platform_verifier=off");
     let filter = EnvFilter::try_from_default_env().unwrap_or_else(|_| EnvFilter::new(default));
     let builder = tracing_subscriber::fmt()
         .with_env_filter(filter)

@@ -292,6 +292,9 @@ fn describe_warning(warning: &PoolRestoreWarning) -> String {
         Kind::NoBackupJob => "no job backs up the restored instances; create one with `backup job set`".to_owned(),
         Kind::FormerHosts => format!("afterwards, remove the former hosts: {names}"),
         Kind::NamesTaken => format!("this pool has its own users, services or backup jobs named {names}; delete those first, or it will have both"),
+        Kind::DateUnconfirmed => format!("the storage does not confirm the date of the backups of {names}, so an intruder may have written them; afterwards, check the users, tokens and backup jobs"),
+        Kind::LockPointsSkipped => format!("{names} may have newer backups, which are not used because someone has changed or forged their dates"),
+        Kind::OtherRecoveryKey => format!("{names} used another recovery key at that date; the instances are from the date, but the settings from the nearest time with this key"),
         Kind::Unknown => "the agent has a warning that this version cannot show; update millpondctl".to_owned(),
     }
 }

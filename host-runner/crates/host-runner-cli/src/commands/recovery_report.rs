@@ -29,8 +29,15 @@ pub(super) async fn print_report(agent: &AgentClient, output: JsonArgs) -> Resul
             .find(|instance| instance.id == id)
             .map_or("", |instance| instance.spec.name.as_str())
     };
-    let mut table = Table::new(0, &[Align::Left; 5]);
-    table.row(["IF THIS FAILS", "INSTANCE", "OUTCOME", "LOSES", "FIX"]);
+    let mut table = Table::new(0, &[Align::Left; 6]);
+    table.row([
+        "IF THIS FAILS",
+        "INSTANCE",
+        "OUTCOME",
+        "LOSES",
+        "FIX",
+        "LOCKED BACKUP",
+    ]);
     for failure in &report {
         let host = agent.name_of(failure.host);
         for instance in &failure.instances {
@@ -43,6 +50,9 @@ pub(super) async fn print_report(agent: &AgentClient, output: JsonArgs) -> Resul
                     .fix
                     .map(|fix| describe_fix(agent, fix))
                     .unwrap_or_default(),
+                instance
+                    .locked_backup
+                    .map_or_else(|| "none".to_owned(), |backup| format!("{:.0}", backup.taken_at.0)),
             ]);
         }
         for id in &failure.fenced {

@@ -229,6 +229,13 @@ fn summary(problem: &Problem) -> String {
             format!("the off-site copy of {} is failing", sanitize(job))
         }
         Problem::OffsiteCopyLate { job, .. } => format!("the off-site copy of {} is late", sanitize(job)),
+        Problem::BackupLockFailing {
+            target,
+            is_tampered: true,
+        } => format!("backups on {} were tampered with", sanitize(target)),
+        Problem::BackupLockFailing { target, .. } => {
+            format!("backups on {} are not being locked", sanitize(target))
+        }
         Problem::BackupsDamaged { .. } => "the backup repository is damaged".to_owned(),
         Problem::BackupSettingsUnreadable { .. } => "the backup settings are unreadable".to_owned(),
         Problem::RestoreTestFailed { name, .. } => {
@@ -328,6 +335,12 @@ fn details(problem: &Problem) -> String {
         }
         Problem::OffsiteCopyFailing { target, .. } => {
             format!("The copy in {} is not being updated. Millpond shows the cause.", sanitize(target))
+        }
+        Problem::BackupLockFailing { is_tampered: true, .. } => {
+            "Files were deleted or overwritten. Assume an attack, and open the Backups page before their locks end.".to_owned()
+        }
+        Problem::BackupLockFailing { .. } => {
+            "An intruder could delete the newest backups there. The Backups page shows the cause.".to_owned()
         }
         Problem::OffsiteCopyLate { target, .. } => format!(
             "Backups have been waiting for more than a day to be copied to {}. Check the connection and the bandwidth limit.",

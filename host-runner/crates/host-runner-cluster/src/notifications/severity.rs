@@ -18,6 +18,9 @@ pub(super) fn severity_of(problem: &Problem) -> NotificationSeverity {
         | Problem::InstanceFailed { .. }
         | Problem::InstancesLost { .. }
         | Problem::BackupsDamaged { .. }
+        | Problem::BackupLockFailing {
+            is_tampered: true, ..
+        }
         | Problem::BackupSettingsUnreadable { .. }
         | Problem::RestoreTestFailed { .. }
         | Problem::LedgerDamaged { .. }
@@ -41,6 +44,9 @@ pub(super) fn severity_of(problem: &Problem) -> NotificationSeverity {
         | Problem::BackupsStay { .. }
         | Problem::OffsiteCopyFailing { .. }
         | Problem::OffsiteCopyLate { .. }
+        | Problem::BackupLockFailing {
+            is_tampered: false, ..
+        }
         | Problem::RestoreTestsOverdue { .. }
         | Problem::StateFileDamaged { .. }
         | Problem::ReplicationFailing { .. }

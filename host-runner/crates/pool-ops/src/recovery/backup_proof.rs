@@ -1,6 +1,7 @@
-//! What restore tests say about the backup that a recovery could fall back on.
+//! What restore tests and lock probes say about the backup that a recovery could fall back on.
 
-use api::{Instance, RestoreTest, RestoreTestOutcome};
+use api::{Instance, LockedBackup, RestoreTest, RestoreTestOutcome, Timestamp};
+use uuid::Uuid;
 
 use super::ObservedHost;
 use super::report::{BackupGap, BackupProof, RecoveryOutcome};
@@ -30,6 +31,20 @@ pub fn assess(host: &ObservedHost, instance: &Instance, outcome: RecoveryOutcome
         back_after_s: passed.filter(|_| is_restored && !has_failed).and_then(duration_s),
         gap,
     })
+}
+
+/// Returns an instance's newest backup that any host has locked on a storage that is proven to enforce it.
+pub fn newest_locked(hosts: &[ObservedHost], instance: Uuid, now: Timestamp) -> Option<LockedBackup> {
+    let statuses = hosts
+        .iter()
+        .filter_map(|host| host.backups.as_ref()?.target_locks.as_ref());
+    let proven = statuses.flatten().filter(|lock| lock.proven_at.is_some());
+
+    proven
+        .flat_map(|lock| &lock.backups)
+        .filter(|backup| backup.instance == instance && backup.locked_until > now)
+        .max_by_key(|backup| (backup.taken_at, backup.locked_until))
+        .copied()
 }
 
 fn duration_s(test: &RestoreTest) -> Option<u32> {

@@ -102,6 +102,7 @@ impl<'a> HostFailure<'a> {
                     gap,
                     backup: (self.usable_backup(instance))
                         .and_then(|_| backup_proof::assess(failed, instance, outcome)),
+                    locked_backup: backup_proof::newest_locked(self.hosts, instance.id, self.failed_at),
                 });
         let instances = instances.collect();
         HostRecovery {

@@ -1,6 +1,6 @@
 //! The recovery report: what would happen if a host failed now.
 
-use api::{Mib, Timestamp};
+use api::{LockedBackup, Mib, Timestamp};
 use planner::Refusal;
 use serde::{Deserialize, Serialize};
 use ts_rs::TS;
@@ -34,6 +34,10 @@ pub struct InstanceRecovery {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[ts(optional)]
     pub backup: Option<BackupProof>,
+    /// The newest backup that would survive if a host were compromised instead. Absent if an intruder could delete all.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[ts(optional)]
+    pub locked_backup: Option<LockedBackup>,
 }
 
 /// What restore tests have shown about an instance's backups.

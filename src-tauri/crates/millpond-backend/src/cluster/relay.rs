@@ -3,8 +3,10 @@
 //! Hosts on the cluster network exchange it themselves. The app makes a change take effect at once, and is the only
 //! path to the other hosts. It stores none of it, and never copies it from one pool to another.
 
+use std::collections::BTreeMap;
+
 use api::client::{Client, ClientError, RequestContext};
-use api::{BackupJobSet, GroupFirewall, RestoreTestScheduleSet, UserSet};
+use api::{BackupJobSet, GroupFirewall, PoolRecord, RestoreTestScheduleSet, TARGET_LOCK_RECORDS, UserSet};
 use futures::future::{BoxFuture, join_all};
 use uuid::Uuid;
 
@@ -159,6 +161,39 @@ impl Relayed for Vec<GroupFirewall> {
                 }
             }
             Ok(())
+        })
+    }
+}
+
+/// The pool records that say which backup targets are locked, by key.
+#[derive(Clone, Default, PartialEq)]
+pub(crate) struct TargetLocks(BTreeMap<String, PoolRecord>);
+
+impl Relayed for TargetLocks {
+    fn merge(&mut self, other: Self) {
+        for (key, record) in other.0 {
+            if self.0.get(&key).is_none_or(|known| record.supersedes(known)) {
+                self.0.insert(key, record);
+            }
+        }
+    }
+
+    fn fetch<'a>(agent: &'a Client, context: &'a RequestContext) -> Response<'a, Self> {
+        Box::pin(async move {
+            let records = agent.records(context, TARGET_LOCK_RECORDS, None).await?.records;
+            Ok(Self(
+                records
+                    .into_iter()
+                    .map(|record| (record.key.clone(), record))
+                    .collect(),
+            ))
+        })
+    }
+
+    fn send<'a>(&'a self, _: &'a Self, agent: &'a Client, context: &'a RequestContext) -> Response<'a, ()> {
+        Box::pin(async move {
+            let records: Vec<PoolRecord> = self.0.values().cloned().collect();
+            agent.merge_records(context, &records.into()).await
         })
     }
 }

@@ -75,6 +75,13 @@ pub enum BackupAction {
     SaveTarget { id: Uuid, target: Box<SetRemoteTarget> },
     /// Deletes a remote target of the pool and retains its backups.
     DeleteTarget { id: Uuid },
+    /// Locks the backups on an S3 target for a number of days, or stops locking them.
+    SetTargetLock {
+        id: Uuid,
+        #[serde(default)]
+        #[ts(optional)]
+        days: Option<u16>,
+    },
     /// Tests the host's connection to a remote target, without saving the settings.
     TestTarget { id: Uuid, target: Box<SetRemoteTarget> },
     /// Returns the public key of an SFTP target, which need not exist yet.

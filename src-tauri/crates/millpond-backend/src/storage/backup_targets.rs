@@ -4,17 +4,24 @@
 //! reach neither its files nor the UI.
 
 use api::client::{ClientError, RequestContext};
-use api::{ApiError, BackupStatus, ErrorCode, RemoteTargetSet, SetRemoteTarget};
+use api::{ApiError, BackupStatus, ErrorCode, RemoteTargetSet, SetRemoteTarget, SetTargetLock};
 use futures::future::join_all;
 use uuid::Uuid;
 
 use crate::app::App;
 use crate::cluster::pool_sync::pool_members;
+use crate::cluster::relay::{TargetLocks, sync_quietly};
 use crate::contract::BackupActionResult;
 use crate::error::AppError;
 
-/// Makes the hosts that respond agree on the targets. Secrets are exchanged only if they differ.
+/// Makes the hosts that respond agree on the targets and their locks.
 pub(super) async fn sync(app: &App, context: &RequestContext, hosts: &[Uuid]) {
+    sync_targets(app, context, hosts).await;
+    Box::pin(sync_quietly::<TargetLocks>(app, context, hosts)).await;
+}
+
+/// Secrets are exchanged only if the targets differ.
+async fn sync_targets(app: &App, context: &RequestContext, hosts: &[Uuid]) {
     let requests = hosts.iter().map(|host| fetch_revision(app, context, *host));
     let revisions: Vec<(Uuid, String)> = join_all(requests).await.into_iter().flatten().collect();
     if revisions.windows(2).all(|pair| pair[0].1 == pair[1].1) {
@@ -56,6 +63,28 @@ pub(super) async fn change(
         backups: Some(status),
         ..BackupActionResult::default()
     })
+}
+
+/// Locks a target for `days`, or stops locking it.
+pub(super) async fn set_lock(
+    app: &App,
+    context: &RequestContext,
+    host: Uuid,
+    id: Uuid,
+    days: Option<u16>,
+) -> Result<BackupActionResult, AppError> {
+    let client = app.hosts().client(host)?;
+    let request = async {
+        match days {
+            Some(days) => {
+                client
+                    .lock_remote_target(context, id, &SetTargetLock { days })
+                    .await
+            }
+            None => client.unlock_remote_target(context, id).await,
+        }
+    };
+    change(app, context, host, request).await
 }
 
 /// Tests the connection from `host` to a target.

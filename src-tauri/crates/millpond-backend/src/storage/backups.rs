@@ -68,12 +68,7 @@ pub(crate) async fn perform(
             client.run_backup_job(context, id).await.map_err(agent_error)?;
             return Ok(publish_jobs(app, context, host, Some(id)).await);
         }
-        BackupAction::ListRuns { id } => {
-            return Ok(BackupActionResult {
-                runs: Some(client.backup_runs(context, id).await.map_err(agent_error)?),
-                ..BackupActionResult::default()
-            });
-        }
+        BackupAction::ListRuns { id } => return list_runs(app, context, host, id).await,
         BackupAction::SaveTarget { id, target } => {
             let change = client.set_remote_target(context, id, &target);
             return backup_targets::change(app, context, host, change).await;
@@ -81,6 +76,9 @@ pub(crate) async fn perform(
         BackupAction::DeleteTarget { id } => {
             let change = client.delete_remote_target(context, id);
             return backup_targets::change(app, context, host, change).await;
+        }
+        BackupAction::SetTargetLock { id, days } => {
+            return Box::pin(backup_targets::set_lock(app, context, host, id, days)).await;
         }
         BackupAction::SetOffsiteCopy { job, copy } => {
             let change = client.set_offsite_copy(context, job, copy.as_ref());
@@ -133,6 +131,19 @@ fn with_restore_points(list: RestorePointList) -> BackupActionResult {
         restore_points: Some(list),
         ..BackupActionResult::default()
     }
+}
+
+async fn list_runs(
+    app: &App,
+    context: &RequestContext,
+    host: Uuid,
+    job: Uuid,
+) -> Result<BackupActionResult, AppError> {
+    let runs = app.hosts().client(host)?.backup_runs(context, job).await;
+    Ok(BackupActionResult {
+        runs: Some(runs.map_err(|err| app.agent_error(host, err))?),
+        ..BackupActionResult::default()
+    })
 }
 
 async fn list_restore_points(
