@@ -189,6 +189,7 @@ function DialogOfKind() {
     case 'backup_files':
     case 'backup_target':
     case 'delete_backup_target':
+    case 'backup_target_lock':
     case 'offsite_copy':
     case 'backup_expiry':
     case 'delete_restore_point':

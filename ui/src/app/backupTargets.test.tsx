@@ -186,3 +186,42 @@ it.each([
   await waitFor(() => expect(screen.queryByRole('dialog')).toBeNull());
   expect(screen.queryByText('Saving Safe undid someone else’s change') !== null).toBe(isUndone);
 });
+
+it('locks a target after saying that it is final, and stops locking it', async () => {
+  const { user, platform } = await openPage(SAVE_VAULT);
+  const openLock = async () => {
+    await user.click(await screen.findByRole('button', { name: 'More actions for target Vault' }));
+    await user.click(screen.getByRole('menuitem', { name: 'Lock backups…' }));
+    await screen.findByText(/cannot be undone/);
+  };
+
+  await openLock();
+  fill({ Days: '3650' });
+  await user.click(button('Lock backups'));
+  expect(lastSent(platform, 'set_target_lock')).toBeUndefined();
+
+  fill({ Days: '14' });
+  await user.click(button('Lock backups'));
+  await within(screen.getByRole('table', { name: 'S3 and SFTP targets' })).findByText('14 days');
+
+  await openLock();
+  await user.click(screen.getByRole('checkbox', { name: 'Lock new backups' }));
+  await user.click(button('Stop locking'));
+  await screen.findByText('Not locked');
+});
+
+it('lists the backups of a locked target as of a date, and withdraws them when the date changes', async () => {
+  const { user, platform } = await openPage(SAVE_VAULT, { kind: 'set_target_lock', id: 'vault', days: 30 });
+  await user.click(button('Restore from backup…'));
+  await user.selectOptions(await screen.findByRole('combobox', { name: 'Backup source' }), 'Backups of any host, on Vault');
+  await user.click(await screen.findByRole('checkbox', { name: /as of an earlier date/ }));
+
+  fill({ 'As of': '2027-01-03T18:30' });
+  await user.click(button('List backups'));
+  const folder = `target:vault@${new Date(2027, 0, 3, 18, 30, 59, 999).toISOString()}`;
+  expect(platform.commands.filter(({ name }) => name === 'backups_find').at(-1)).toMatchObject({ args: { place: { folder } } });
+  await screen.findByLabelText('Restore point');
+
+  fill({ 'As of': '2027-01-02T18:30' });
+  expect(screen.queryByLabelText('Restore point')).toBeNull();
+});

@@ -326,6 +326,8 @@ const PAGE_BY_PROBLEM: Readonly<Partial<Record<MessageKey, RemedyPage>>> = {
   'problem.backups_damaged': 'backups',
   'problem.offsite_copy_failing': 'backups',
   'problem.offsite_copy_late': 'backups',
+  'problem.backup_lock_failing': 'backups',
+  'problem.backup_lock_tampered': 'backups',
   'problem.backup_settings_unreadable': 'backups',
   'problem.restore_test_failed': 'backups',
   'problem.instances_not_backed_up': 'backups',

@@ -191,6 +191,10 @@ function describeProblem(problem: OwnProblem, locale: string): ProblemDescriptio
       const values = { job: problem.job, target: problem.target };
       return createProblem(`${kind} ${problem.job}`, { key: `problem.${problem.kind}`, values }, { key: `problem.${problem.kind}.line`, values });
     }
+    case 'backup_lock_failing': {
+      const key = problem.is_tampered ? 'problem.backup_lock_tampered' : 'problem.backup_lock_failing';
+      return createProblem(`${kind} ${problem.target}`, { key, values: { target: problem.target } }, { key: `${key}.line` });
+    }
     case 'backups_damaged': {
       const { folder, backups: count } = problem;
       const descriptionKey = count === 0 ? 'problem.backups_damaged.line' : 'problem.backups_damaged.lost.line';

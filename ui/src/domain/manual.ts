@@ -142,6 +142,7 @@ export const MANUAL_BY_PROBLEM: AddressTable<ProblemKind> = {
   backup_settings_unreadable: 'backups.html#recover-unreadable-backup-settings',
   instances_not_backed_up: 'hosts.html#backups',
   instances_lost: 'lost-instances.html#recover-or-give-up-an-instance',
+  backup_lock_failing: 'locked-backups.html#when-locking-fails',
   offsite_copy_failing: 'backup-targets.html#keep-an-off-site-copy',
   offsite_copy_late: 'backup-targets.html#keep-an-off-site-copy',
   restore_test_failed: 'restore-tests.html#read-the-results',

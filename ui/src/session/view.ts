@@ -160,6 +160,7 @@ export type OpenDialog =
   | { readonly kind: 'backup_target'; readonly host: string; readonly target?: RemoteTarget }
   | { readonly kind: 'delete_backup_target'; readonly host: string; readonly target: RemoteTarget }
   /** Configure the off-site copy of a backup job by way of `host`. */
+  | { readonly kind: 'backup_target_lock'; readonly host: string; readonly target: RemoteTarget; readonly days: number | undefined }
   | { readonly kind: 'offsite_copy'; readonly host: string; readonly job: BackupJob; readonly copy: OffsiteCopy | undefined }
   /** Change or confirm the expiry rule on `hosts`. `unconfirmed` backups predate it. */
   | { readonly kind: 'backup_expiry'; readonly hosts: readonly string[]; readonly expiry: BackupExpiry; readonly unconfirmed: number }

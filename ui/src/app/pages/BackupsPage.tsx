@@ -11,6 +11,7 @@ import { LostInstancesCard } from '../../features/backups/LostInstances';
 import { RepositoryTable } from '../../features/backups/RepositoryTable';
 import { RetentionCards } from '../../features/backups/RetentionCards';
 import { useRestorePoints } from '../../features/backups/useRestorePoints';
+import { StandaloneCompromiseReport } from '../../features/ha/CompromiseReport';
 import { useI18n } from '../../i18n/useI18n';
 import { Page } from '../../primitives/Page';
 import { useBackupReports } from '../../session/useBackupReports';
@@ -23,6 +24,7 @@ export function BackupsPage() {
   const reports = useBackupReports('foreground');
   const restorePoints = useRestorePoints(reports);
   const coverage = useMemo(() => listBackupCoverage(pool, reports), [pool, reports]);
+  const hasLock = [...reports.values()].some(({ status }) => status?.target_locks?.length);
   return (
     <Page title={i18n.t('nav.backups')} summary={i18n.t('backups.line')} actions={<BackupActionBar reports={reports} />}>
       <BackupTiles coverage={coverage} reports={reports} restorePoints={restorePoints} />
@@ -33,6 +35,7 @@ export function BackupsPage() {
       <RetentionCards coverage={coverage} restorePoints={restorePoints} />
       <RepositoryTable coverage={coverage} reports={reports} />
       <RemoteTargetTable reports={reports} />
+      {hasLock && <StandaloneCompromiseReport />}
     </Page>
   );
 }

@@ -65,6 +65,8 @@ function DetailsPanel({ panel }: { panel: PoolPanel | undefined }) {
   const isVisible = session.view(({ route }) => isDetailsPanelVisible(isCollapsed, route));
   const isDragging = session.drag((state) => state.lifted !== undefined);
   const holdsDraggedItem = session.drag(({ lifted }) => lifted?.kind === 'instance' && lifted.importedVm !== undefined);
+  // After `setup`, the checklist is what leads on.
+  const isWebConsole = session.platform.account !== undefined;
   if (!isVisible) return null;
   return (
     <aside className={styles.side} aria-label={i18n.t('side.region')}>
@@ -75,10 +77,11 @@ function DetailsPanel({ panel }: { panel: PoolPanel | undefined }) {
         {panel === 'import' && <ImportTray />}
         {panel === undefined && (
           <>
-            <FirstRunGuide />
+            {!isWebConsole && <FirstRunGuide />}
             <LatestPlanCard />
             <AttentionCard />
             <ProtectionChecklist />
+            {isWebConsole && <FirstRunGuide />}
             <RightSizingCard />
             <HelpCard />
           </>

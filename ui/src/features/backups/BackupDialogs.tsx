@@ -13,6 +13,7 @@ import { RestoreDialog } from './RestoreDialog';
 import { RestoreTestScheduleDialog } from './RestoreTestScheduleDialog';
 import { DeleteRestorePointDialog, ExpiryDialog } from './RetentionDialogs';
 import { RunHistoryDialog } from './RunHistoryDialog';
+import { TargetLockDialog } from './TargetLockDialog';
 
 type BackupDialog = Extract<
   OpenDialog,
@@ -22,6 +23,7 @@ type BackupDialog = Extract<
       | 'delete_backup_job'
       | 'backup_target'
       | 'delete_backup_target'
+      | 'backup_target_lock'
       | 'offsite_copy'
       | 'backup_files'
       | 'backup_expiry'
@@ -51,6 +53,8 @@ export function BackupDialogs({ dialog }: { dialog: BackupDialog }) {
       return <RemoteTargetDialog key={dialog.target?.id} hostId={dialog.host} target={dialog.target} />;
     case 'delete_backup_target':
       return <DeleteRemoteTargetDialog hostId={dialog.host} target={dialog.target} />;
+    case 'backup_target_lock':
+      return <TargetLockDialog key={dialog.target.id} hostId={dialog.host} target={dialog.target} days={dialog.days} />;
     case 'offsite_copy':
       return <OffsiteCopyDialog key={dialog.job.id} hostId={dialog.host} job={dialog.job} copy={dialog.copy} />;
     case 'backup_expiry':

@@ -1,9 +1,10 @@
 import type { ReactNode } from 'react';
 
-import type { ApiError, BackupStatus, InstanceBackup, PoolHost } from '../../api/generated/contract';
+import type { ApiError, BackupStatus, InstanceBackup, PoolHost, RemoteTarget } from '../../api/generated/contract';
 import { Link } from '../../components/Link';
 import { failureOf, type BackupReport, type BackupReports } from '../../domain/backupCoverage';
 import { listCoveredInstances, listOutdatedHosts, listPoolJobs } from '../../domain/backupJobs';
+import { summarizeLock } from '../../domain/backupLocks';
 import { listBackupHosts } from '../../domain/backups';
 import { isRemoteFolder, summarizeOffsiteCopy } from '../../domain/backupTargets';
 import { createHostNamer, formatNameList } from '../../domain/displayNames';
@@ -121,10 +122,31 @@ export function BackupProblems({ reports, restorePoints }: { reports: BackupRepo
       ];
     });
 
+  const listLockProblems = (hostId: string, host: string, { status }: BackupReport): readonly ReactNode[] => {
+    const item = ({ id, spec }: RemoteTarget) => {
+      const [key, values] = [`${hostId} lock ${id}`, { host, name: spec.name }];
+      const problem = status?.target_locks?.find(({ target }) => target === id)?.problem;
+      if (problem) return [<ErrorItem key={key} title={i18n.t('backup_lock.problem', values)} error={problem} />];
+
+      if (status?.target_locks || !summarizeLock(reports, { id })) return [];
+      return [
+        <Item key={key} icon="warning" tone="warn" title={i18n.t('backup_lock.late', values)}>
+          {i18n.t('backup_lock.late.line')}
+        </Item>,
+      ];
+    };
+    return (status?.remote_targets ?? []).flatMap(item);
+  };
+
   const problems = hosts.flatMap((host) => {
     const report = reports.get(host.id);
     return report
-      ? [...listJobProblems(host, report), ...listProblems(host.id, namer.within(host), report), ...listOffsiteProblems(host.id, namer.within(host), report)]
+      ? [
+          ...listJobProblems(host, report),
+          ...listProblems(host.id, namer.within(host), report),
+          ...listOffsiteProblems(host.id, namer.within(host), report),
+          ...listLockProblems(host.id, namer.within(host), report),
+        ]
       : [];
   });
   if (problems.length + onOwnDisk.length === 0) return null;
@@ -157,7 +179,7 @@ function listFailedRestores(status: BackupStatus | undefined) {
   return status?.failed ?? (status?.problem && !status.work ? [{ name: '', problem: status.problem }] : []);
 }
 
-function ErrorItem({ title, error, note, actions }: { title: string; error: ApiError; note?: string; actions: ReactNode }) {
+function ErrorItem({ title, error, note, actions }: { title: string; error: ApiError; note?: string; actions?: ReactNode }) {
   const i18n = useI18n();
   const { cause, remedy, details } = describeError(error, i18n);
   return (

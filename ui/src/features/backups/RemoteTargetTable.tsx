@@ -2,15 +2,18 @@ import type { RemoteTarget } from '../../api/generated/contract';
 import { DataTable, type Column } from '../../components/DataTable';
 import type { BackupReports } from '../../domain/backupCoverage';
 import { listPoolJobs } from '../../domain/backupJobs';
+import { summarizeLock } from '../../domain/backupLocks';
 import { chooseTargetHost, formatRemoteLocation, listJobsUsing, listRemoteTargets } from '../../domain/backupTargets';
 import { formatNameList } from '../../domain/displayNames';
 import { useI18n } from '../../i18n/useI18n';
 import { Button } from '../../primitives/Button';
 import { MenuButton } from '../../primitives/MenuButton';
-import { Card } from '../../primitives/Page';
+import { Card, Status } from '../../primitives/Page';
 import { useSession } from '../../session';
 import styles from './Backups.module.css';
 import { TruncatedText } from './TruncatedText';
+
+const LOCK_TONES = { proven: 'ok', unproven: 'warn', failing: 'no' } as const;
 
 /** The pool's S3 and SFTP targets. */
 export function RemoteTargetTable({ reports }: { reports: BackupReports }) {
@@ -27,6 +30,19 @@ export function RemoteTargetTable({ reports }: { reports: BackupReports }) {
   };
   const open = (target?: RemoteTarget) => openDialog(host === undefined ? undefined : { kind: 'backup_target', host, ...(target && { target }) });
 
+  const findLockObstacle = ({ spec }: RemoteTarget) => {
+    if (!spec.s3) return i18n.t('backup_lock.only_s3');
+    return host === undefined || reports.get(host)?.status?.target_locks ? noHostReason : i18n.t('backup_lock.outdated');
+  };
+  const lockCell = (target: RemoteTarget) => {
+    const lock = summarizeLock(reports, target);
+    return lock ? (
+      <Status tone={LOCK_TONES[lock.state]}>{i18n.t(`backup_lock.state.${lock.state}`, { count: lock.days })}</Status>
+    ) : (
+      i18n.t('backup_lock.state.none')
+    );
+  };
+
   const menu = (target: RemoteTarget) => {
     const users = usersOf(target);
     return (
@@ -36,6 +52,11 @@ export function RemoteTargetTable({ reports }: { reports: BackupReports }) {
           label={i18n.t('backup_targets.more', { name: target.spec.name })}
           actions={[
             { label: i18n.t('backup_targets.edit'), disabledReason: noHostReason, run: () => open(target) },
+            {
+              label: i18n.t('backup_lock.open'),
+              disabledReason: findLockObstacle(target),
+              run: () => openDialog(host === undefined ? undefined : { kind: 'backup_target_lock', host, target, days: summarizeLock(reports, target)?.days }),
+            },
             {
               label: i18n.t('backup_targets.delete'),
               isDanger: true,
@@ -52,6 +73,7 @@ export function RemoteTargetTable({ reports }: { reports: BackupReports }) {
     { id: 'name', label: i18n.t('backups.column.target'), sortKey: ({ spec }) => spec.name, cell: ({ spec }) => <TruncatedText text={spec.name} /> },
     { id: 'kind', label: i18n.t('backup_targets.kind'), width: 80, cell: ({ spec }) => (spec.s3 ? 'S3' : 'SFTP') },
     { id: 'location', label: i18n.t('backup_targets.location'), cell: ({ spec }) => <TruncatedText text={formatRemoteLocation(spec)} /> },
+    { id: 'lock', label: i18n.t('backup_lock.column'), width: 170, cell: lockCell },
     {
       id: 'jobs',
       label: i18n.t('backup_targets.used_by'),

@@ -5,6 +5,7 @@ import { useCallback, useEffect, useState, type KeyboardEvent } from 'react';
 import type { ApiError, BackupLocation, BackupInfo, PoolHost, RestorePoint } from '../../api/generated/contract';
 import { activeVirtualIp } from '../../domain/virtualIp';
 import type { BackupReport } from '../../domain/backupCoverage';
+import { folderAsOf } from '../../domain/backupLocks';
 import { backupTargetOf, formatBackupTarget, isSameTarget, listBackupHosts, listBackupPeers, groupBackupsByInstance } from '../../domain/backups';
 import { findOffsiteTarget, isRemoteFolder, remoteFolderOf } from '../../domain/backupTargets';
 import { formatDateTime } from '../../domain/format';
@@ -26,6 +27,7 @@ import { useSession } from '../../session';
 import { useCloseDialog } from '../../session/useCloseDialog';
 import { useQuery } from '../../session/useQuery';
 import type { OpenDialog } from '../../session/view';
+import { AsOfField } from './AsOfField';
 import { BrowseFilesButton } from './files/BrowseFilesButton';
 import { FolderField } from './FolderField';
 import { ErrorNotice } from './ErrorNotice';
@@ -125,12 +127,17 @@ function RestoreForm({
   const [triedSource, setTriedSource] = useState(source);
   const restoreError = triedSource === source ? actionError : undefined;
   const [folder, setFolder] = useState(config && !isRemoteFolder(config.folder) ? config.folder : '');
-  const place = source === SOURCE_FOLDER ? { folder: folder.trim() } : isRemoteFolder(source) ? { folder: source } : { machine: source };
+  const bucket = remoteTargets.find((target) => target.spec.s3 && remoteFolderOf(target) === source);
+  const [minute, setMinute] = useState<string>();
+  const remoteFolder = minute === undefined ? source : folderAsOf(source, minute);
+  const place = source === SOURCE_FOLDER ? { folder: folder.trim() } : isRemoteFolder(source) ? { folder: remoteFolder ?? '' } : { machine: source };
   const isOffsiteCopy = report.status?.jobs?.some(({ offsite }) => offsite && isSameTarget(offsite.copy.target, { folder: '', ...place }));
   const [key, setKey] = useState('');
   const [isKeyVisible, setKeyVisible] = useState(false);
   const [fetched, setListing] = useState<{ place: BackupLocation; found: readonly BackupInfo[] } | undefined>(undefined);
-  const listing = source === SOURCE_OWN && points ? { place: {}, found: points } : fetched;
+  // A response for another date may arrive after the date was changed.
+  const isOfOtherDate = bucket !== undefined && fetched?.place.folder !== remoteFolder;
+  const listing = source === SOURCE_OWN && points ? { place: {}, found: points } : isOfOtherDate ? undefined : fetched;
   const [isListRequested, setListRequested] = useState(false);
   const [isSubmitting, setSubmitting] = useState(false);
   const [listError, setListError] = useState<ApiError | undefined>(undefined);
@@ -164,6 +171,7 @@ function RestoreForm({
     };
   }, [source, points, fetchListing]);
   const listBackups = async () => {
+    if (remoteFolder === undefined) return;
     setListRequested(true);
     setListError(undefined);
     setListing(undefined);
@@ -341,12 +349,25 @@ function RestoreForm({
           setListError(undefined);
           setSelectedId(undefined);
           setStorages({});
+          setMinute(undefined);
           setSource(value);
         }}
       />
       {source !== SOURCE_OWN && (
         <>
           {source === SOURCE_FOLDER && <FolderField host={host} value={folder} onValue={setFolder} onKeyDown={listOnEnter} />}
+          {bucket && (
+            <AsOfField
+              hostId={host.id}
+              targetId={bucket.id}
+              minute={minute}
+              onMinute={(value) => {
+                setListing(undefined);
+                setListError(undefined);
+                setMinute(value);
+              }}
+            />
+          )}
           {keyField(isOffsiteCopy ? i18n.t('offsite.key.hint') : undefined)}
           <Button icon="search" disabledReason={isListing ? i18n.t('backups.busy') : undefined} onClick={() => void listBackups()}>
             {i18n.t('backups.restore.find')}

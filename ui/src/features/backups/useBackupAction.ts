@@ -37,7 +37,7 @@ export function useBackupAction(hostId: string, errorDisplay: 'inline' | 'toast'
       }
       // The key gets its own dialog, so that it is shown even if the user has left the form meanwhile.
       if (key !== undefined) session.view.getState().openDialog({ kind: 'recovery_key', host: hostId, key, problem, others });
-      const changesAllHosts = action.kind === 'save_target' || action.kind === 'delete_target' || action.kind === 'set_offsite_copy';
+      const changesAllHosts = ['save_target', 'delete_target', 'set_target_lock', 'set_offsite_copy'].includes(action.kind);
       void session.backups.refresh(changesAllHosts ? [...session.backups.store.getState().reports.keys()] : [hostId, ...others.map(({ machine }) => machine)]);
       return result;
     } catch (thrown) {

@@ -17,6 +17,7 @@ import { useI18n } from '../../i18n/useI18n';
 import { Button } from '../../primitives/Button';
 import { Card, EmptyState, Status } from '../../primitives/Page';
 import { useQuery } from '../../session/useQuery';
+import { CompromiseReport } from './CompromiseReport';
 import styles from './Ha.module.css';
 import { HostFailureDetails } from './HostFailureDetails';
 import { BackAfter, DataLossCell, VERDICT_TONES } from './RecoveryCells';
@@ -106,6 +107,7 @@ export function RecoveryReport({ pool }: { pool: Pool }) {
         />
       </Card>
       {shown && shownHost && <HostFailureDetails pool={pool} host={shownHost} recovery={shown.recovery} />}
+      <CompromiseReport instances={summaries.flatMap(({ recovery }) => recovery.instances)} />
     </>
   );
 }

@@ -7,6 +7,7 @@ import { elastic } from './elastic';
 import { audit } from './audit';
 import { backupFiles } from './backupFiles';
 import { backups } from './backups';
+import { backupLocks } from './backupLocks';
 import { backupTargets } from './backupTargets';
 import { classes } from './classes';
 import { clusterNetwork } from './clusterNetwork';
@@ -127,6 +128,7 @@ export const en = {
   ...classes,
   ...backupFiles,
   ...backups,
+  ...backupLocks,
   ...backupTargets,
   ...audit,
   ...health,

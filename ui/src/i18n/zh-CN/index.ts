@@ -8,6 +8,7 @@ import { elastic } from './elastic';
 import { audit } from './audit';
 import { backupFiles } from './backupFiles';
 import { backups } from './backups';
+import { backupLocks } from './backupLocks';
 import { backupTargets } from './backupTargets';
 import { classes } from './classes';
 import { clusterNetwork } from './clusterNetwork';
@@ -125,6 +126,7 @@ export const zhCN: Catalogue = {
   ...classes,
   ...backupFiles,
   ...backups,
+  ...backupLocks,
   ...backupTargets,
   ...audit,
   ...health,

@@ -459,6 +459,8 @@ export class ScriptedPlatform implements Platform {
         const connected = this.pool.machines.filter(({ link }) => link.state === 'connected').map(({ id }) => id);
         return { tasks: this.tasks.filter(({ machine }) => connected.includes(machine)), machines: connected.map((machine) => ({ machine, error: null })) };
       }
+      case 'list_lock_points':
+        return this.backupTargets.lockPoints(command.args.id);
       case 'preview_pool_restore':
         return previewPoolRestore(command.args.request);
       case 'preview_rolling_update':
