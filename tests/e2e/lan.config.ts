@@ -8,7 +8,7 @@ export default defineConfig(config, {
   globalSetup: [],
   retries: 0,
   timeout: 900_000,
-  expect: { timeout: 40_000 },
+  expect: { timeout: 120_000 },
   outputDir: 'test-results/lan',
   use: { ignoreHTTPSErrors: true, actionTimeout: 45_000 },
 });

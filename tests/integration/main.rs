@@ -20,6 +20,7 @@ mod automation_clients;
 mod backup_jobs;
 mod backups;
 mod boot_sector;
+mod browser_tutorial;
 mod ceph_hosts;
 mod chaos;
 mod classroom;

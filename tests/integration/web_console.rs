@@ -3,7 +3,6 @@
 mod long {
     use std::fs::File;
     use std::path::Path;
-    use std::process::Command;
 
     use packages::AgentBinaries;
     use serde_json::{Value, json};
@@ -12,6 +11,7 @@ mod long {
     };
 
     use crate::boot_sector::import_image;
+    use crate::browser_tutorial::{browser_command, set_up, start_hosts};
     use crate::cli_guides::lan::{HOST_NAMES, Lan, VIRTUAL_IP};
     use crate::systemd_host::stripped_binaries;
 
@@ -21,15 +21,6 @@ mod long {
     /// Prints the new user's access key.
     const ADD_ADMIN: &str =
         r#"millpondctl user add mei --role admin --json | grep -o 'secret": *"[^"]*' | cut -d'"' -f3"#;
-
-    fn start_hosts() -> Lan {
-        let lan = Lan::new();
-        for host in HOST_NAMES {
-            // The package would create a group for the socket.
-            lan.expect(&format!("ssh {host} 'cd /run/host-runner && chgrp 4711 api.sock && chmod 660 api.sock && chmod o+x .'"), "");
-        }
-        lan
-    }
 
     fn start_pool() -> Lan {
         let lan = start_hosts();
@@ -250,40 +241,14 @@ mod long {
         }
     }
 
-    /// Returns the command that runs a file of `tests/e2e/lan` on the desktop.
-    fn browser_command(lan: &Lan, spec: &str, variables: &[String]) -> Command {
-        let mut browser = lan.desktop.0.command("env");
-        browser.args(["--chdir", concat!(env!("CARGO_MANIFEST_DIR"), "/e2e")]);
-        browser.args(variables);
-        browser.args(["npx", "playwright", "test", "--config", "lan.config.ts", spec]);
-        browser
-    }
-
-    /// Runs `setup` on a host, and returns the link for its address on the LAN.
-    fn set_up(lan: &Lan, host: &str) -> String {
-        let output = lan.try_shell(&format!("MILLPOND_HOST=root@{host} millpondctl setup"));
-        let output = output.expect("setup succeeds");
-        assert!(output.contains("SHA-256 fingerprint"), "{output}");
-
-        let mut words = output.split_whitespace();
-        let link = words.find(|word| word.starts_with("https://198.19.7."));
-        link.expect("setup prints a link").to_owned()
-    }
-
     /// Connects a Debian host without an agent to the LAN, as 198.19.7.4.
     fn start_clean_host(lan: &Lan) -> (SshServer, TestHost) {
         let target = Path::new(env!("CARGO_TARGET_TMPDIR")).join("..");
         let root = DebianRootfs::clean("trixie").ensure_built(&target);
         let host = TestHost::with_rootfs(&root.expect("Debian is built"), 2000).expect("host is created");
 
-        let plugged = lan.desktop.0.add_veth_pair("port4", &host, "to-switch");
-        plugged.expect("host is plugged in");
-        let attach = ["link", "set", "port4", "master", "switch"];
-        run(lan.desktop.0.command("ip").args(attach)).expect("port is attached");
-
-        let prepare = format!(
-            "ip address add 198.19.7.4/24 dev to-switch; echo '{USER} ALL=(ALL) ALL' >/etc/sudoers.d/user"
-        );
+        lan.plug_in(&host, 4);
+        let prepare = format!("echo '{USER} ALL=(ALL) ALL' >/etc/sudoers.d/user");
         run(host.command("sh").args(["-ec", &prepare])).expect("host is prepared");
 
         // In place of the kernel's WireGuard, which the computer that runs the test may lack.
@@ -321,8 +286,8 @@ mod long {
         );
 
         // Someone who runs `setup` on every host must not lose the first one's console when the others join.
-        let link = set_up(&lan, "atlas");
-        let foreign_link = set_up(&lan, "borea");
+        let link = set_up(&lan, "atlas", "admin");
+        let foreign_link = set_up(&lan, "borea", "admin");
 
         let variables = [
             format!("LOGIN_LINK={link}"),
@@ -333,6 +298,9 @@ mod long {
         ];
         let status = browser_command(&lan, "firstPool", &variables).status();
         assert!(status.expect("browser starts").success());
+
+        // The host that was added again has a new certificate.
+        lan.expect("millpondctl instance list --on cygnus", "");
 
         let request = |address: &str, path: &str| {
             format!("curl -ks -m 10 -H content-type:application/json https://{address}:4170/api/{path}")
@@ -349,6 +317,10 @@ mod long {
             grant["token"].as_str().map(str::to_owned)
         };
         assert_eq!(log_in(&foreign_link), None);
+        lan.expect(
+            "curl -ks --compressed -D - -o /dev/null https://198.19.7.1:4170/",
+            "content-encoding: gzip",
+        );
 
         // Only the server that has seen the sign-in knows that it is recent.
         let token = log_in(&link).expect("link still works");
@@ -363,10 +335,11 @@ mod long {
 
         // Run again, it replaces the administrator's access.
         lan.expect("millpondctl user set admin --role viewer", "");
-        let new_link = set_up(&lan, "atlas");
+        let new_link = set_up(&lan, "atlas", "admin");
         assert_eq!(log_in(&link), None);
         assert!(log_in(&new_link).is_some());
         lan.expect("millpondctl user list | grep -c 'admin .*admin'", "1");
+        lan.expect("millpondctl user add mei", ":4170/#key=");
     }
 
     #[test]

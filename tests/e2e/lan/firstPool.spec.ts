@@ -5,12 +5,7 @@ import { readFileSync, statSync } from 'node:fs';
 import { expect, test, type Page } from '@playwright/test';
 
 import { AppPage } from '../support/fixtures.ts';
-
-function variable(name: string): string {
-  const value = process.env[name];
-  if (value === undefined) throw new Error(`${name} is not set`);
-  return value;
-}
+import { variable } from './environment.ts';
 
 async function press(page: Page, name: string | RegExp): Promise<void> {
   await page.getByRole('dialog').getByRole('button', { name, exact: true }).click();
@@ -144,7 +139,7 @@ test('an administrator adds, upgrades and removes hosts, and exports an instance
   await test.step('the removal of any host but the one that serves the page', async () => {
     await chooseHostAction(app, page, 'atlas', /^Remove from pool/);
     await press(page, /^Remove/);
-    await expect(page.getByText(/atlas serves this page/)).toBeVisible();
+    await expect(page.getByText(/^atlas serves this page/)).toBeVisible();
     await page.keyboard.press('Escape');
 
     await chooseHostAction(app, page, 'delta', /^Remove from pool/);

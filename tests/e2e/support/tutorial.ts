@@ -84,20 +84,24 @@ export class Reader {
   }
 }
 
-/** Defines a test for each section of a tutorial that names labels, which are its bold phrases. */
-export function followTutorial(file: string, walks: Readonly<Record<string, (reader: Reader) => Promise<void>>>): void {
+/** Returns the labels that each section of a tutorial names, which are its bold phrases, by the section's title. */
+export function readLabels(file: string): ReadonlyMap<string, readonly string[]> {
   const [, ...sections] = readFileSync(join(REPO_ROOT, 'host-runner/docs', file), 'utf8').split(/^## /m);
-  for (const section of sections) {
-    const title = section.slice(0, section.indexOf('\n'));
-    const labels = new Set([...section.matchAll(/\*\*([^*]+)\*\*/g)].map(([, label = '']) => label.replace(/\s+/g, ' ')));
+  const labelsOf = (section: string) => new Set([...section.matchAll(/\*\*([^*]+)\*\*/g)].map(([, label = '']) => label.replace(/\s+/g, ' ')));
+  return new Map(sections.map((section) => [section.slice(0, section.indexOf('\n')), [...labelsOf(section)].sort()]));
+}
+
+/** Defines a test for each section of a tutorial that names labels. */
+export function followTutorial(file: string, walks: Readonly<Record<string, (reader: Reader) => Promise<void>>>): void {
+  for (const [title, labels] of readLabels(file)) {
     const walk = walks[title];
-    if (labels.size === 0 && !walk) continue;
+    if (labels.length === 0 && !walk) continue;
     test(`${file}: ${title}`, async ({ context, page }) => {
       await serveTestPage(context);
       page.setDefaultTimeout(15_000);
       const reader = new Reader(page);
       await walk?.(reader);
-      expect([...reader.usedLabels].sort(), 'the labels used, against those that the section names').toEqual([...labels].sort());
+      expect([...reader.usedLabels].sort(), 'the labels used, against those that the section names').toEqual(labels);
     });
   }
 }

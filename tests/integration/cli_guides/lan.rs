@@ -57,6 +57,7 @@ pub struct Lan {
     _ssh_servers: Vec<SshServer>,
     pub hosts: [AgentHost; 3],
     pub desktop: Desktop,
+    ssh_options: SshServerOptions,
 }
 
 impl Lan {
@@ -92,7 +93,42 @@ impl Lan {
             _ssh_servers: servers,
             hosts,
             desktop,
+            ssh_options: options,
         }
+    }
+
+    /// Starts a further host, with the address 198.19.7.`number`.
+    pub fn add_host(&self, name: &str, number: u8) -> (SshServer, AgentHost) {
+        let host = start_host(name, false);
+        self.plug_in(&host.netns, number);
+        let server =
+            SshServer::start(ExecTarget::TestHost(&host.netns), &self.ssh_options).expect("sshd starts");
+
+        let script = format!(
+            "printf 'Host {name}\\n  HostName 198.19.7.{number}\\n' >>.ssh/config
+            echo '198.19.7.{number} {}' >>.ssh/known_hosts",
+            server.host_keys[0].public.trim()
+        );
+        self.try_shell(&script).expect("SSH configuration is extended");
+        (server, host)
+    }
+
+    /// Connects a computer to the LAN, with the address 198.19.7.`number`.
+    pub fn plug_in(&self, host: &TestHost, number: u8) {
+        let port = format!("port{number}");
+        let plugged = self.desktop.0.add_veth_pair(&port, host, "to-switch");
+        plugged.expect("host is plugged in");
+
+        let attach = ["link", "set", &port, "master", "switch"];
+        run(self.desktop.0.command("ip").args(attach)).expect("port is attached");
+        let address = [
+            "address",
+            "add",
+            &format!("198.19.7.{number}/24"),
+            "dev",
+            "to-switch",
+        ];
+        run(host.command("ip").args(address)).expect("address is added");
     }
 
     pub fn try_shell(&self, script: &str) -> Result<String, support::TestError> {
