@@ -55,7 +55,7 @@ describe('the app', () => {
     expect(screen.getByRole('heading', { name: 'Start an instance (VM)' })).toBeVisible();
     await waitFor(() => expect(platform.hasRendered).toBe(true));
     const reads = platform.commands.map(({ name }) => name).filter((name) => /_get$|_list$/.test(name));
-    expect(reads.sort()).toEqual(['activity_list', 'pool_get', 'tasks_list', 'templates_list']);
+    expect(reads.sort()).toEqual(['activity_list', 'checklist_get', 'pool_get', 'tasks_list', 'templates_list']);
   });
 
   it.each(['en', 'zh-CN'])('shows the preloaded state in its first frame: %s', async (language) => {

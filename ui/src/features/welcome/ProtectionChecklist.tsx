@@ -1,4 +1,4 @@
-import { useEffect } from 'react';
+import { useEffect, useRef } from 'react';
 
 import type { ChecklistItem, ChecklistStep } from '../../api/generated/contract';
 import { canJoinHosts } from '../../domain/clusterNetwork';
@@ -22,9 +22,13 @@ export function ProtectionChecklist() {
   const isWanted = session.supports('recovery_report') && hostCount > 0;
   const { data: items = [], reload } = useQuery('checklist_get', isWanted ? {} : undefined, REFRESH_INTERVAL_MS);
 
-  // Most steps are taken in a dialog.
+  // Most steps are taken in a dialog. The query itself makes the first request.
+  const seen = useRef({ hasDialog, hostCount });
   useEffect(() => {
-    if (!hasDialog) reload();
+    const hasChanged = seen.current.hasDialog !== hasDialog || seen.current.hostCount !== hostCount;
+    const isFirstHost = seen.current.hostCount === 0;
+    seen.current = { hasDialog, hostCount };
+    if (hasChanged && !hasDialog && !isFirstHost) reload();
   }, [hasDialog, hostCount, reload]);
 
   const update = (pending: Promise<unknown>) => void pending.then(reload, (thrown: unknown) => showCommandError(session.toasts, thrown));

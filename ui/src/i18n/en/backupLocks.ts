@@ -9,7 +9,7 @@ export const backupLocks = {
   'backup_lock.state.failing_one': '1 day, failing',
   'backup_lock.state.failing_other': '{{count}} days, failing',
   'backup_lock.open': 'Lock backups…',
-  'backup_lock.only_s3': 'Only S3 has locks. On an SFTP server, use its snapshots.',
+  'backup_lock.only_s3': 'Only S3 has locks. For SFTP, use the snapshots of the NAS.',
   'backup_lock.outdated': 'Upgrade the hosts’ agents first.',
   'backup_lock.of': 'Lock backups on {{name}}',
   'backup_lock.line': 'The storage then refuses to delete them, even for ransomware that controls a host. The bucket needs Object Lock.',

@@ -12,7 +12,7 @@ export const backupLocks: InWords<typeof english> = {
   'backup_lock.state.failing_one': '{{count}} 天，锁定失败',
   'backup_lock.state.failing_other': '{{count}} 天，锁定失败',
   'backup_lock.open': '锁定备份…',
-  'backup_lock.only_s3': '只有 S3 支持锁定。在 SFTP 服务器上请使用其快照。',
+  'backup_lock.only_s3': '只有 S3 支持锁定。对于 SFTP，请使用 NAS 的快照。',
   'backup_lock.outdated': '请先升级主机的代理。',
   'backup_lock.of': '锁定 {{name}} 上的备份',
   'backup_lock.line': '此后存储将拒绝删除备份，即使勒索软件控制了主机也是如此。存储桶须启用对象锁定（Object Lock）。',
