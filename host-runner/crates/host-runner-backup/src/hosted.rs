@@ -31,7 +31,8 @@ use uuid::Uuid;
 use super::proxy::hash_read_token;
 use super::quarantine::move_to_quarantine;
 use super::rest_protocol::{FILE_KINDS, ResticFile};
-use super::target::{BACKUPS_DIR, CLUSTER_METADATA_FILE, OWNER_FILE, PASSWORD_FILE, RepositoryOwner};
+use super::target::{CLUSTER_METADATA_FILE, OWNER_FILE, PASSWORD_FILE, RepositoryOwner};
+use crate::BACKUPS_DIR;
 use crate::host::{fs_usage, hex};
 use crate::sys::blocking::{BlockingTaskError, spawn_blocking_thread};
 use crate::sys::fs::{

@@ -133,6 +133,8 @@ use crate::sys::clock::now;
 use crate::sys::fs::{FileError, file_error};
 use crate::users::UserManager;
 
+/// Subdirectory of the user's target directory that contains one directory per host.
+const BACKUPS_DIR: &str = "millpond-backups";
 /// Time limit for a file system operation on the backup target.
 const TARGET_IO_TIMEOUT: Duration = Duration::from_secs(25);
 /// How long after agent startup to wait for a share to be mounted or other hosts to become reachable.

@@ -14,13 +14,11 @@ use uuid::Uuid;
 
 use super::proxy::RemoteRepository;
 use super::remote::{LockedFolder, StoredLockPoint};
-use super::{BackupError, BackupManager, with_io_timeout};
+use super::{BACKUPS_DIR, BackupError, BackupManager, with_io_timeout};
 use crate::replication::ReplicationError;
 use crate::sys::fs::{file_error, write_atomic};
 use crate::sys::mounts::disks_behind;
 
-/// Subdirectory of the user's target directory that contains one directory per host.
-pub const BACKUPS_DIR: &str = "millpond-backups";
 /// Identifies the host that owns the repository.
 pub const OWNER_FILE: &str = "machine.json";
 /// The repository password, encrypted with the recovery key.

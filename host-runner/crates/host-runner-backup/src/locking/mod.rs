@@ -8,6 +8,7 @@
 mod as_of;
 mod capture;
 mod cleanup;
+mod folder;
 mod own_files;
 mod pass;
 mod period;

@@ -68,6 +68,11 @@ impl BackupManager {
                 Some(file) => bucket.read(file, None).await?,
                 None => None,
             };
+            if file.is_some() && content.is_none() {
+                // This host has replaced it since the listing, and another has cleaned up.
+                worst = worst.max(Origin::Unknown);
+                continue;
+            }
 
             let origin = lock(&self.locks.written_files).origin(target, name, content.as_deref());
             worst = worst.max(origin);

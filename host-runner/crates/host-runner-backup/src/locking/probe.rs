@@ -4,9 +4,8 @@ use api::Timestamp;
 use uuid::Uuid;
 
 use super::period::HOUR_MS;
-use crate::BackupError;
 use crate::remote::VersionedBucket;
-use crate::target::BACKUPS_DIR;
+use crate::{BACKUPS_DIR, BackupError};
 
 /// Locks an object like a backup's files, and fails unless it survives its deletion. `time` is the storage's.
 pub async fn prove_lock(bucket: &VersionedBucket, host: Uuid, time: Timestamp) -> Result<(), BackupError> {

@@ -6,10 +6,9 @@ use sha2::{Digest as _, Sha256};
 use uuid::Uuid;
 
 use super::own_files::METADATA_FILES;
-use crate::BackupError;
 use crate::host::hex;
 use crate::remote::{ListedVersion, ObjectVersion, VersionedBucket};
-use crate::target::BACKUPS_DIR;
+use crate::{BACKUPS_DIR, BackupError};
 
 const LISTING_ATTEMPTS: u32 = 3;
 

@@ -14,8 +14,10 @@ use crate::pool_backup::{PoolCopy, RecoveredPool, RecoveredSettings, Relocation}
 use crate::restic::StoredBackup;
 use crate::restore::OpenRepository;
 use crate::sys::clock::now;
-use crate::target::{BACKUPS_DIR, BackupTarget};
-use crate::{BackupError, BackupManager, TARGET_IO_TIMEOUT, location_destination, with_io_timeout};
+use crate::target::BackupTarget;
+use crate::{
+    BACKUPS_DIR, BackupError, BackupManager, TARGET_IO_TIMEOUT, location_destination, with_io_timeout,
+};
 
 /// Number of restic processes that a plan runs at once.
 pub const CONCURRENT_READS_MAX: usize = 4;

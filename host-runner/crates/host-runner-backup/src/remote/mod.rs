@@ -44,7 +44,7 @@ use self::s3::S3Client;
 use self::sftp::SftpClient;
 use super::BackupError;
 use super::proxy::ResticProxy;
-use super::target::BACKUPS_DIR;
+use crate::BACKUPS_DIR;
 
 /// Size limit for reading a file. It exceeds the largest pack that restic writes.
 const FILE_BYTES_MAX: u64 = 160 << 20;

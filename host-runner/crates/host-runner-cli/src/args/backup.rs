@@ -179,7 +179,7 @@ pub struct BackupSourceArgs {
     #[arg(long, value_name = "FILE", requires = "from")]
     pub key_file: Option<PathBuf>,
 
-    /// Read a locked target as it was at the end of a day (2027-01-31) or at a time (2027-01-31T16:00:00Z)
+    /// Read a locked target as it was after a day (2027-01-31) or at a time (2027-01-31T16:00:00Z)
     #[arg(long, value_name = "DATE", requires = "from", value_parser = super::user::parse_moment)]
     pub as_of: Option<api::Timestamp>,
 }
