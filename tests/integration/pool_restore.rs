@@ -34,6 +34,7 @@ mod long {
         "/v1/openapi.json",
         "/v1/catalogue",
         "/v1/images",
+        "/v1/pool-images",
         "/v1/ups",
         "/v1/metrics-listener",
         "/v1/imports/key",
@@ -90,7 +91,14 @@ mod long {
     ];
 
     /// The compared routes that are empty both times.
-    const EMPTY: &[&str] = &["/v1/lost-instances"];
+    const EMPTY: &[&str] = &[
+        "/v1/data-locations",
+        "/v1/lost-instances",
+        "/v1/web-console/refused-identities",
+    ];
+
+    /// The keys of the pool records that each host keeps about itself.
+    const RECORDS_OF_HOSTS: [&str; 2] = ["image-hosts/", "reporters/"];
 
     const STACK: &str = r#"
 version = 1
@@ -312,7 +320,8 @@ exec restic "$@"
             Value::Array(items) => items.retain_mut(|item| {
                 remove_members(item, names);
                 let is_deleted_record = item.get("value").is_some_and(Value::is_null);
-                !is_deleted_record
+                let key = item.get("key").and_then(Value::as_str).unwrap_or_default();
+                !is_deleted_record && !RECORDS_OF_HOSTS.iter().any(|prefix| key.starts_with(prefix))
             }),
             _ => {}
         }
@@ -367,6 +376,7 @@ exec restic "$@"
             "certificate set web-console --file @/tls.pem",
             "firewall add group:lab in accept --protocol tcp --ports 22",
             "registry set 127.0.0.1:1 --user ci --password-file @/secret",
+            "proxy set http://127.0.0.1:1",
             "storage add folder @/nas --name nas --on machine-1",
             "storage add folder @/nas --name nas --on machine-2",
             "capacity thin nas --ratio 300 --on machine-1",
