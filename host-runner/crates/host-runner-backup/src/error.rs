@@ -172,7 +172,7 @@ pub enum BackupError {
     #[error("backup target {target} has no lock points: it was never locked, or has another prefix")]
     NoLockPoints { target: String },
     #[error(
-        "the lock point of {:.0} is damaged, gone, or from a newer version; choose another date", taken_at.0
+        "the lock point of {} is damaged, gone, or from a newer version; choose another date", format_time(*taken_at)
     )]
     LockPointUnreadable { taken_at: Timestamp },
     #[error("an earlier state of a backup target cannot be changed or repaired")]

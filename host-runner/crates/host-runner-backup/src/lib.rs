@@ -691,7 +691,7 @@ impl BackupManager {
     fn missing_repository_error(&self, target: &BackupTarget) -> BackupError {
         match target {
             BackupTarget::Directory(path) => BackupError::RepositoryMissing { path: path.clone() },
-            BackupTarget::Remote { target, .. } if self.lock_days().contains_key(target) => {
+            BackupTarget::Remote { target, .. } if self.has_locked_backups(*target) => {
                 BackupError::OnlyLockedBackups
             }
             BackupTarget::Remote { target, .. } | BackupTarget::Locked { target, .. } => {

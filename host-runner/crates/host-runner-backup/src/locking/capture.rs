@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use api::client::Retry;
 use api::{LockedBackup, Timestamp};
 use futures::{StreamExt as _, TryStreamExt as _};
 use serde::{Deserialize, Serialize};
@@ -13,8 +14,8 @@ use crate::BackupError;
 use crate::remote::{ObjectVersion, VersionedBucket};
 
 pub const CONCURRENT_REQUESTS_MAX: usize = 16;
-const ATTEMPTS: u32 = 3;
-const RETRY_DELAY: Duration = Duration::from_secs(1);
+/// One failure among many thousands of requests would otherwise undo the pass.
+const RETAIN_RETRY: Retry = Retry::attempts(3, Duration::from_secs(1));
 
 /// The last lock point that this host has made of a folder.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
@@ -32,17 +33,6 @@ impl CapturedFolder {
             .iter()
             .any(|file| file.path.contains("/repository/snapshots/"))
     }
-}
-
-/// Retries, because one failure among many thousands of requests would otherwise undo the pass.
-async fn retain(bucket: &VersionedBucket, file: &ObjectVersion, until: Timestamp) -> Result<(), BackupError> {
-    for _ in 1..ATTEMPTS {
-        if bucket.retain(file, until).await.is_ok() {
-            return Ok(());
-        }
-        tokio::time::sleep(RETRY_DELAY).await;
-    }
-    bucket.retain(file, until).await
 }
 
 /// Makes sure that `files` have a lock point that lasts until `until`. Returns it with the `backups` of the `previous`
@@ -65,7 +55,7 @@ pub async fn capture(
     let mut unlocked: Vec<ObjectVersion> = files.iter().cloned().collect();
     unlocked.retain(|file| !(is_long_enough && previous.files.contains(file)));
     futures::stream::iter(unlocked)
-        .map(|file| async move { retain(bucket, &file, until).await })
+        .map(|file| async move { RETAIN_RETRY.run(|| bucket.retain(&file, until), |_| true).await })
         .buffer_unordered(CONCURRENT_REQUESTS_MAX)
         .try_collect::<()>()
         .await?;

@@ -189,6 +189,12 @@ impl BackupManager {
         lock_days.into_iter().map(status).collect()
     }
 
+    /// Returns whether this host knows of a backup that is locked on a target.
+    pub(crate) fn has_locked_backups(&self, target: Uuid) -> bool {
+        let mut statuses = self.lock_statuses().into_iter();
+        statuses.any(|status| status.target == target && !status.backups.is_empty())
+    }
+
     pub(crate) fn lock_problems(&self) -> Vec<Problem> {
         let problem = |id: Uuid| {
             let is_tampered = lock(&self.locks.progress).get(&id)?.alert()? == LockAlert::Tampered;

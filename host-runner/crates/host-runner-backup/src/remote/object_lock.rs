@@ -144,10 +144,10 @@ impl VersionedBucket {
                 return Ok(());
             }
         }
-        Err(
-            RemoteError::other(format!("{prefix} has more than {PAGES_MAX},000 object versions"))
-                .at(&self.name),
-        )
+        Err(RemoteError::other(format!(
+            "{prefix} has more than {PAGES_MAX} pages of object versions"
+        ))
+        .at(&self.name))
     }
 
     /// Collects what [`visit_versions`](Self::visit_versions) visits.
