@@ -9,6 +9,7 @@ mod context;
 mod disks;
 mod files;
 mod health;
+mod layers;
 mod log;
 mod process;
 mod root;

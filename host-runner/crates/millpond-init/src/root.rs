@@ -5,6 +5,7 @@
 //! DISK/volumes/PATH                 a volume, with `/` in its path written as `%2F`
 //! ```
 
+use std::collections::BTreeMap;
 use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};
@@ -17,6 +18,7 @@ use rustix::mount::mount_bind_recursive;
 use crate::boot::{list, mount};
 use crate::context::Context as _;
 use crate::disks::Disks;
+use crate::layers;
 use crate::state::Container;
 
 pub const ROOT: &str = "/container";
@@ -38,34 +40,33 @@ pub fn assemble(disks: &Disks, container: &Container) -> io::Result<()> {
         }
     }
     mount(&disks.image, "/image", "ext4", "ro")?;
-    let layers = stores[0].join("layers");
-    let (layer, mut old_layers) = (
-        layers.join(config.image_digest.replace(':', "-")),
-        list(layers, ""),
-    );
+    let image = Path::new("/image").join(ROOT_DIRECTORY);
+    let volumes = locate_volumes(&stores, container);
+
+    let all_layers = stores[0].join("layers");
+    let layer = all_layers.join(config.image_digest.replace(':', "-"));
+    let mut old_layers = list(all_layers, "");
     old_layers.retain(|other| *other != layer);
-    ["upper", "work"]
-        .iter()
-        .try_for_each(|name| fs::create_dir_all(layer.join(name)))
-        .cannot("create the writable layer")?;
+
+    // The old layer may have filled the disk, so it makes room first.
+    if !old_layers.is_empty()
+        && let Some(wanted) = paths_to_seed(&image, &volumes, &stores)?
+    {
+        old_layers
+            .iter()
+            .try_for_each(|old| layers::prune(old, &wanted))
+            .cannot("delete the previous writable layer")?;
+        old_layers.retain(|old| old.exists());
+    }
+
+    layers::create(&layer).cannot("create the writable layer")?;
     let options = format!(
-        "lowerdir=/image/{ROOT_DIRECTORY},upperdir={0}/upper,workdir={0}/work",
+        "lowerdir={},upperdir={1}/upper,workdir={1}/work",
+        image.display(),
         layer.display()
     );
     mount("overlay", ROOT, "overlay", &options)?;
-    // A volume stays mounted even if a new image no longer declares it, so that its data never seems lost.
-    let mut volumes = config.settings.volumes.clone();
-    for (store, disk) in stores.iter().zip(0..) {
-        for directory in list(store.join(VOLUMES_DIRECTORY), "") {
-            let path = volume_path(&directory.file_name().unwrap_or_default().to_string_lossy());
-            if volumes
-                .insert(path.clone(), disk)
-                .is_some_and(|assigned| assigned != disk)
-            {
-                log.note(&format!("the volume {path} stays on the disk that has its files, although the settings name another"));
-            }
-        }
-    }
+
     for (path, disk) in volumes {
         let store = stores
             .get(usize::from(disk))
@@ -77,17 +78,74 @@ pub fn assemble(disks: &Disks, container: &Container) -> io::Result<()> {
     old_layers
         .iter()
         .try_for_each(fs::remove_dir_all)
-        .cannot("delete the previous image's writable layer")?;
+        .cannot("delete the previous writable layer")?;
+
     mount_system_files().cannot("prepare the container's root")?;
     container.update(|state| state.is_mounted = true);
     Ok(())
 }
 
+/// Returns the disk of each volume.
+fn locate_volumes(stores: &[PathBuf], container: &Container) -> BTreeMap<String, u8> {
+    // A volume stays mounted even if a new image no longer declares it, so that its data never seems lost.
+    let mut volumes = container.config.settings.volumes.clone();
+    for (store, disk) in stores.iter().zip(0..) {
+        for directory in list(store.join(VOLUMES_DIRECTORY), "") {
+            let path = volume_path(&directory.file_name().unwrap_or_default().to_string_lossy());
+            if volumes
+                .insert(path.clone(), disk)
+                .is_some_and(|assigned| assigned != disk)
+            {
+                container.log.note(&format!("the volume {path} stays on the disk that has its files, although the settings name another"));
+            }
+        }
+    }
+    volumes
+}
+
+/// Returns the paths in a layer from which new volumes take their first files, or `None` if the image alone does not
+/// tell: a path within another volume can lead through that volume's links.
+fn paths_to_seed(
+    image: &Path,
+    volumes: &BTreeMap<String, u8>,
+    stores: &[PathBuf],
+) -> io::Result<Option<Vec<PathBuf>>> {
+    let targets: Vec<PathBuf> = with_root(image, || Ok(volumes.keys().map(|path| resolve(path)).collect()))?;
+    let is_new = |path: &str| !stores.iter().any(|store| volume_directory(store, path).exists());
+    let is_nested = |target: &PathBuf| {
+        let mut parents = target.ancestors().skip(1);
+        parents.any(|parent| targets.iter().any(|other| other == parent))
+    };
+
+    let new = volumes.keys().zip(&targets).filter(|(path, _)| is_new(path));
+    Ok(new
+        .map(|(_, target)| (!is_nested(target)).then(|| target.clone()))
+        .collect())
+}
+
+/// Follows the links in the part of a path that exists. The result is relative to the root.
+fn resolve(path: &str) -> PathBuf {
+    let mut resolved = PathBuf::from("/");
+    for name in path.split('/') {
+        resolved.push(name);
+        resolved = fs::canonicalize(&resolved).unwrap_or(resolved);
+    }
+    resolved.components().skip(1).collect()
+}
+
+fn volume_directory(store: &Path, path: &str) -> PathBuf {
+    store.join(VOLUMES_DIRECTORY).join(volume_name(path))
+}
+
 /// Runs `work` on a thread whose root is the container's, so that symbolic links mean what they mean there.
 pub fn inside<T: Send>(work: impl FnOnce() -> io::Result<T> + Send) -> io::Result<T> {
+    with_root(Path::new(ROOT), work)
+}
+
+fn with_root<T: Send>(root: &Path, work: impl FnOnce() -> io::Result<T> + Send) -> io::Result<T> {
     on_own_thread(|| {
         unshare(CloneFlags::CLONE_FS)?;
-        std::os::unix::fs::chroot(ROOT)?;
+        std::os::unix::fs::chroot(root)?;
         std::env::set_current_dir("/")?;
         work()
     })
@@ -109,7 +167,7 @@ rm -rf "$partial"; mkdir -p "${volume%/*}"; cp -a "$1" "$partial"; shift
 for old; do [ ! -d "$old" ] || { cp -a "$old/." "$partial"; find "$partial" -type c -exec rm {} +; }; done
 sync; mv "$partial" "$volume""#;
     let target = inside(|| directory_at(path))?;
-    let volume = store.join(VOLUMES_DIRECTORY).join(volume_name(path));
+    let volume = volume_directory(store, path);
     if !volume.exists() {
         let relative = target.strip_prefix(ROOT).map_err(io::Error::other)?;
         let written = old_layers.iter().map(|layer| layer.join("upper").join(relative));
