@@ -6,8 +6,17 @@ use std::path::{Path, PathBuf};
 
 /// Creates a layer, unless it exists.
 pub fn create(layer: &Path) -> io::Result<()> {
-    fs::create_dir_all(layer.join("upper"))?;
-    fs::create_dir_all(layer.join("work"))
+    let upper = layer.join("upper");
+    let work = layer.join("work");
+    fs::create_dir_all(&upper)?;
+
+    // Some programs keep their data in a volume only if they find this file. An existing layer does not get it, because
+    // such a program would abandon the data that it has there.
+    let marker = upper.join(".dockerenv");
+    if !work.exists() && marker.symlink_metadata().is_err() {
+        fs::write(marker, "")?;
+    }
+    fs::create_dir_all(work)
 }
 
 /// Deletes everything in a replaced layer except the `wanted` paths, which are relative to the container's root.
@@ -58,6 +67,18 @@ mod tests {
         prune(layer.path(), &wanted).unwrap();
         let kept = FILES.into_iter().filter(|file| layer.path().join(file).exists());
         kept.collect()
+    }
+
+    #[test]
+    fn only_a_new_layer_gets_the_marker() {
+        let layer = tempfile::tempdir().unwrap();
+        let marker = layer.path().join("upper/.dockerenv");
+
+        create(layer.path()).unwrap();
+        fs::remove_file(&marker).unwrap();
+
+        create(layer.path()).unwrap();
+        assert!(!marker.exists());
     }
 
     #[test]
