@@ -166,7 +166,7 @@ fn mount_volume(path: &str, store: &Path, old_layers: &[PathBuf]) -> io::Result<
 rm -rf "$partial"; mkdir -p "${volume%/*}"; cp -a "$1" "$partial"; shift
 for old; do [ ! -d "$old" ] || { cp -a "$old/." "$partial"; find "$partial" -type c -exec rm {} +; }; done
 sync; mv "$partial" "$volume""#;
-    let target = inside(|| directory_at(path))?;
+    let target = inside(|| check_not_a_file(path).and_then(|()| directory_at(path)))?;
     let volume = volume_directory(store, path);
     if !volume.exists() {
         let relative = target.strip_prefix(ROOT).map_err(io::Error::other)?;
@@ -181,6 +181,17 @@ sync; mv "$partial" "$volume""#;
         }
     }
     Ok(mount_bind_recursive(volume, target)?)
+}
+
+fn check_not_a_file(path: &str) -> io::Result<()> {
+    let is_file = |path: &&Path| path.metadata().is_ok_and(|metadata| !metadata.is_dir());
+    match Path::new(path).ancestors().find(is_file) {
+        Some(file) => Err(io::Error::other(format!(
+            "{} is a file, but a volume is a directory; remove it from the settings, as with --unset-volume",
+            file.display()
+        ))),
+        None => Ok(()),
+    }
 }
 
 fn mount_system_files() -> io::Result<()> {
@@ -216,4 +227,25 @@ fn directory_at(path: &str) -> io::Result<PathBuf> {
             .strip_prefix("/")
             .map_err(io::Error::other)?,
     ))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn volume_on_or_below_a_file_names_the_remedy() {
+        let dir = tempfile::tempdir().unwrap();
+        fs::write(dir.path().join("site.conf"), "").unwrap();
+        let check = |name| check_not_a_file(&format!("{}/{name}", dir.path().display()));
+
+        check("new/data").unwrap();
+        for name in ["site.conf", "site.conf/data"] {
+            let error = check(name).unwrap_err().to_string();
+            assert!(
+                error.contains("site.conf is a file") && error.contains("--unset-volume"),
+                "{error}"
+            );
+        }
+    }
 }
