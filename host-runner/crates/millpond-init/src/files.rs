@@ -1,4 +1,4 @@
-//! Opens and replaces files for guest sessions, from [inside](crate::root::inside) the container.
+//! Opens and replaces files for guest sessions, from [inside](crate::namespaces::with_mounts) the container.
 
 use std::fs::{self, File, Permissions};
 use std::io::{self, Write as _};

@@ -9,7 +9,7 @@ use api_types::guest_session::GuestCommand;
 use api_types::{ContainerHealthCheck, ContainerState};
 use nix::sys::signal::Signal;
 
-use crate::process;
+use crate::process::{self, Role};
 use crate::state::{Container, State};
 
 /// Until its first success a container is checked more often, so that it is ready without delay.
@@ -33,7 +33,7 @@ pub fn monitor(container: &Container, check: &ContainerHealthCheck, pid: u32, na
         },
         has_exited,
     ) {
-        match probe(container, check, namespace) {
+        match probe(container, check, Role::Beside(pid, namespace)) {
             Ok(()) => (health, failures) = (ContainerState::Healthy, 0),
             Err(error) => {
                 failures = failures.saturating_add(1);
@@ -51,7 +51,7 @@ pub fn monitor(container: &Container, check: &ContainerHealthCheck, pid: u32, na
     }
 }
 
-fn probe(container: &Container, check: &ContainerHealthCheck, namespace: &File) -> io::Result<()> {
+fn probe(container: &Container, check: &ContainerHealthCheck, role: Role<'_>) -> io::Result<()> {
     let (mut reader, writer) = io::pipe()?;
     rustix::io::ioctl_fionbio(&reader, true)?;
     let command = GuestCommand {
@@ -59,7 +59,7 @@ fn probe(container: &Container, check: &ContainerHealthCheck, namespace: &File) 
         ..GuestCommand::default()
     };
     let streams = [Stdio::null(), writer.try_clone()?.into(), writer.into()];
-    let mut child = process::spawn(container, command, Some(namespace), streams)?;
+    let mut child = process::spawn(container, command, role, streams)?;
     let (started, mut output) = (Instant::now(), Vec::new());
     while started.elapsed().as_secs() < check.timeout_s.into() {
         std::thread::sleep(EXIT_POLL_INTERVAL);

@@ -4,6 +4,7 @@
 //! agent; see [`api_types::container_init`]. The VM is the security boundary, so the container keeps all capabilities.
 
 mod boot;
+mod cgroup;
 mod channel;
 mod context;
 mod disks;
@@ -11,6 +12,7 @@ mod files;
 mod health;
 mod layers;
 mod log;
+mod namespaces;
 mod process;
 mod root;
 mod session;

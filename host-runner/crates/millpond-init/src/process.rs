@@ -12,23 +12,36 @@ use nix::sched::{CloneFlags, setns, unshare};
 use nix::sys::signal::{Signal, killpg};
 use nix::unistd::{self, Gid, Pid, Uid};
 
-use crate::boot::mount;
 use crate::context::Context as _;
-use crate::root::{ROOT, on_own_thread};
+use crate::namespaces;
+use crate::root::on_own_thread;
 use crate::state::Container;
 use crate::user::User;
 
 pub const ENTER_ARGUMENT: &str = "--enter";
 /// Carries the command. The container's own variables, such as `LD_PRELOAD`, must not affect this program.
 const COMMAND_VARIABLE: &str = "MILLPOND_COMMAND";
+/// Carries the [`Role`]: [`MAIN_ROLE`], the ID of the process to join, or nothing.
+const ROLE_VARIABLE: &str = "MILLPOND_ROLE";
+const MAIN_ROLE: &str = "main";
 const DEFAULT_PATH: &str = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin";
 
-/// Starts a command with the container's environment, user and directory as defaults. Without a `namespace` to join,
-/// it becomes PID 1 of a new one.
+/// How a process relates to the image's process.
+#[derive(Clone, Copy)]
+pub enum Role<'a> {
+    /// It is that process, and PID 1 of a new namespace.
+    Main,
+    /// It joins that process, which has this ID and this PID namespace.
+    Beside(u32, &'a File),
+    /// That process does not run. It has namespaces of its own, and stays out of the cgroup, which the next run renews.
+    Alone,
+}
+
+/// Starts a command with the container's environment, user and directory as defaults.
 pub fn spawn(
     container: &Container,
     mut command: GuestCommand,
-    namespace: Option<&File>,
+    role: Role<'_>,
     [stdin, stdout, stderr]: [Stdio; 3],
 ) -> io::Result<Child> {
     let settings = &container.config.settings;
@@ -47,10 +60,18 @@ pub fn spawn(
         .arg(ENTER_ARGUMENT)
         .env(COMMAND_VARIABLE, serde_json::to_string(&command)?);
     helper.stdin(stdin).stdout(stdout).stderr(stderr);
+
     on_own_thread(move || {
-        match namespace {
-            Some(namespace) => setns(namespace, CloneFlags::CLONE_NEWPID)?,
-            None => unshare(CloneFlags::CLONE_NEWPID)?,
+        match role {
+            Role::Main => {
+                helper.env(ROLE_VARIABLE, MAIN_ROLE);
+                unshare(CloneFlags::CLONE_NEWPID)?;
+            }
+            Role::Beside(pid, namespace) => {
+                helper.env(ROLE_VARIABLE, pid.to_string());
+                setns(namespace, CloneFlags::CLONE_NEWPID)?;
+            }
+            Role::Alone => unshare(CloneFlags::CLONE_NEWPID)?,
         }
         helper.spawn()
     })
@@ -99,13 +120,15 @@ fn prepare() -> io::Result<Command> {
     if request.terminal.is_some() {
         rustix::process::ioctl_tiocsctty(io::stdin())?;
     }
-    unshare(CloneFlags::CLONE_NEWNS)?;
-    // An initramfs cannot be pivoted away from, so the container's root is moved over it.
-    std::env::set_current_dir(ROOT)?;
-    rustix::mount::mount_move(".", "/")?;
-    std::os::unix::fs::chroot(".")?;
-    mount("proc", "/proc", "proc", "")?;
     fs::write("/proc/self/oom_score_adj", "0")?;
+
+    let entered = match std::env::var(ROLE_VARIABLE).as_deref() {
+        Ok(MAIN_ROLE) => namespaces::create(),
+        Ok(pid) => namespaces::join(pid.parse().map_err(io::Error::other)?),
+        Err(_) => namespaces::create_mounts(),
+    };
+    entered.cannot("enter the container")?;
+
     let read = |path| String::from_utf8_lossy(&fs::read(path).unwrap_or_default()).into_owned();
     let user = User::resolve(
         &request.user.unwrap_or_default(),

@@ -19,8 +19,10 @@ use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use rustix::pty::OpenptFlags;
 use rustix::termios::Winsize;
 
+use crate::files;
+use crate::namespaces::with_mounts;
+use crate::process::{self, Role};
 use crate::state::Container;
-use crate::{files, process, root};
 
 /// After a migration or a crash of the agent, nobody else would end a session.
 const LEASE: Duration = Duration::from_secs(90);
@@ -114,9 +116,9 @@ impl Session {
                 }
                 GuestRequest::Exec(command) => exec(container, command, from_host, &to_host, &presence),
                 GuestRequest::Push { path, mode } => {
-                    root::inside(move || files::replace(&path, mode, &from_host)).map(|()| 0)
+                    with_mounts(container, move || files::replace(&path, mode, &from_host)).map(|()| 0)
                 }
-                GuestRequest::Pull { path } => root::inside(|| files::open(&path))
+                GuestRequest::Pull { path } => with_mounts(container, || files::open(&path))
                     .and_then(|file| send_all(file, false, &to_host, &presence))
                     .map(|()| 0),
             };
@@ -160,8 +162,13 @@ fn exec(
         thread::Builder::new().spawn(move || send_all(source, is_stderr, &output, &writer))
     });
     let senders: Vec<_> = senders.collect::<Result<_, _>>()?;
-    let namespace = container.state().process.clone().map(|(_, namespace)| namespace);
-    let mut child = process::spawn(container, command, namespace.as_deref(), streams)?;
+
+    let main = container.state().process.clone();
+    let role = main
+        .as_ref()
+        .map_or(Role::Alone, |(pid, namespace)| Role::Beside(*pid, namespace));
+    let mut child = process::spawn(container, command, role, streams)?;
+
     // The child is reaped at once, even with output left to send: the container cannot exit before that.
     while client.strong_count() > 0 {
         let exit = child.try_wait()?;

@@ -10,8 +10,9 @@ use api_types::guest_session::GuestCommand;
 use api_types::{ContainerState, RestartPolicy};
 
 use crate::context::Context as _;
+use crate::process::{self, Role};
 use crate::state::Container;
-use crate::{health, process, root};
+use crate::{cgroup, health, root};
 
 const RESTART_DELAY_MIN: Duration = Duration::from_millis(500);
 const RESTART_DELAY_MAX: Duration = Duration::from_secs(60);
@@ -82,12 +83,14 @@ fn run_once(container: &'static Container, command: GuestCommand) -> io::Result<
         .health_check
         .as_ref()
         .filter(|check| !check.command.is_empty());
+    cgroup::renew().cannot("create the container's cgroup")?;
+
     // Under the lock, so that a stop either prevents the start or finds the process.
     let mut state = container.state();
     if state.is_stopping {
         return Ok(0);
     }
-    let mut child = process::spawn(container, command, None, streams).cannot("start the process")?;
+    let mut child = process::spawn(container, command, Role::Main, streams).cannot("start the process")?;
     let (pid, namespace) = (
         child.id(),
         Arc::new(File::open(format!("/proc/{}/ns/pid", child.id()))?),
