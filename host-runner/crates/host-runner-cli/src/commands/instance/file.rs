@@ -88,8 +88,8 @@ async fn push(
         let mode = (metadata.permissions().mode() & 0o777) as u16;
         (GuestRequest::Push { path, mode }, File::open(source))
     } else if is_recursive {
-        let unpack = GuestCommand::new(&["sh", "-c", UNPACK_SCRIPT, "push", &path]);
-        (GuestRequest::Exec(unpack), archive(source))
+        let unpack = as_root(located, &["sh", "-c", UNPACK_SCRIPT, "push", &path]);
+        (unpack, archive(source))
     } else {
         let message = format!("{} is a directory; add --recursive", source.display());
         return Err(refusal(ErrorCode::MalformedRequest, message).into());
@@ -124,14 +124,17 @@ async fn pull(
         .into());
     }
     let request = if is_recursive {
-        GuestRequest::Exec(GuestCommand::new(&[
-            "tar",
-            "-cf",
-            "-",
-            "-C",
-            &format!("{parent}/"),
-            &format!("./{name}"),
-        ]))
+        as_root(
+            located,
+            &[
+                "tar",
+                "-cf",
+                "-",
+                "-C",
+                &format!("{parent}/"),
+                &format!("./{name}"),
+            ],
+        )
     } else {
         GuestRequest::Pull {
             path: path.to_owned(),
@@ -182,6 +185,15 @@ async fn pull(
         }
     }
     Ok(fs::rename(staged, &target).map_err(failed())?)
+}
+
+/// A container's commands run as its image's user by default. Other guests default to root, and not all
+/// can switch users.
+fn as_root(located: &Located, arguments: &[&str]) -> GuestRequest {
+    GuestRequest::Exec(GuestCommand {
+        user: located.instance.spec.is_container().then(|| "root".to_owned()),
+        ..GuestCommand::new(arguments)
+    })
 }
 
 fn archive(directory: &Path) -> io::Result<File> {
