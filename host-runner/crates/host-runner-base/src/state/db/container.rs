@@ -1,6 +1,6 @@
 //! What an instance's record says about its container.
 
-use api::{ContainerState, ContainerStatus};
+use api::{ContainerSettings, ContainerState, ContainerStatus};
 use serde_json::Value;
 use uuid::Uuid;
 
@@ -8,6 +8,18 @@ use super::record::InstanceRecord;
 
 /// Key of an instance's binding to an image version in [`InstanceRecord::hardware`].
 pub const IMAGE_BINDING_KEY: &str = "image";
+/// With [`RECREATE_VALUE`], every change of a container's settings discards its writable layer. It is a variable
+/// because every released client and agent preserves those.
+pub const RECREATE_VARIABLE: &str = "MILLPOND_RECREATE";
+pub const RECREATE_VALUE: &str = "on-change";
+
+/// Returns whether the settings have [`RECREATE_VARIABLE`].
+pub fn recreates_on_change(settings: &ContainerSettings) -> bool {
+    settings
+        .environment
+        .get(RECREATE_VARIABLE)
+        .is_some_and(|value| value == RECREATE_VALUE)
+}
 
 impl InstanceRecord {
     /// Returns the digest of the container image that the instance is bound to.
