@@ -8,11 +8,17 @@ mkdir "$state" && cp -r "$prepared/images" "$state"
 create() {
   ctl instance create "$1" --image localhost/plain:1 --hypervisor qemu --memory 128MiB --disk 16MiB --stopped
   ctl hardware set "$@"
-  ctl instance start "$1"
+  power_on "$1"
   await mounted guest "$1" 'mount -o remount,size=9g /dev/shm && echo mounted'
 }
 guest() { ctl instance exec "$1" -- sh -c "$2" < /dev/null; }
 status() { api "instances?name=$1"; }
+
+# Unlike `instance start`, this does not wait for the container.
+power_on() {
+  api "instances/$(status "$1" | grep -o '"id":"[^"]*' | sed -n '1s/.*"//p')/start" -X POST > /dev/null
+  await '"state":"running","progress"' status "$1"
+}
 
 # Prints `yes` if the guest's memory in MiB meets the condition $2, such as '> 300'.
 has_memory() { guest "$1" "awk '/^MemTotal/ { print (\$2 / 1024 $2) ? \"yes\" : \$0 }' /proc/meminfo"; }

@@ -4,6 +4,7 @@ mod batch;
 mod clone;
 mod console;
 pub(super) mod container;
+mod container_start;
 mod create;
 mod exec;
 mod file;
@@ -31,7 +32,7 @@ pub(super) use self::names::{candidate_hosts, check_name_is_free, check_name_is_
 pub(super) use self::placement::place_together;
 pub(super) use self::ssh::GuestRoute;
 use super::client::{AgentClient, RequestError};
-use super::formatting::{sanitize, wire_name};
+use super::formatting::sanitize;
 use super::instances::Located;
 use super::output::{OnHost, confirm, print_json};
 use super::table::{Align, Table};
@@ -189,7 +190,7 @@ async fn list(common: &CommonArgs, args: InstanceListArgs) -> Result<(), Command
         let spec = &instance.spec;
         table.row([
             spec.name.clone(),
-            wire_name(instance.state),
+            show::format_state(instance),
             spec.image.clone(),
             spec.vcpus.to_string(),
             spec.memory_mib.to_string(),
@@ -207,9 +208,14 @@ async fn wait(located: &Located, until: AwaitedState, waiter: &Waiter) -> Result
             let is_ready = |current: &Instance| {
                 current.state == RunState::Running && current.progress == Some(BootProgress::Ready)
             };
-            located.wait_until(waiter, "boot", is_ready).await
+            located.wait_until_started(waiter, "boot", is_ready).await
         }
-        AwaitedState::Running => located.wait_until_running(waiter).await,
+        AwaitedState::Running => {
+            let is_running = |current: &Instance| current.state == RunState::Running;
+            let current = located.wait_until_started(waiter, "start", is_running).await?;
+            state::report_running(&current);
+            Ok(current)
+        }
         AwaitedState::Stopped => located.wait_until_stopped(waiter).await,
     }
 }

@@ -1,10 +1,21 @@
 //! `instance show`, and the wording of an instance's addresses.
 
-use api::{Instance, PortForward};
+use api::{ContainerState, Instance, PortForward, RunState};
 
+use super::container_start::container_failure;
 use crate::commands::formatting::wire_name;
 use crate::commands::instances::Located;
 use crate::commands::table::{Align, Table};
+
+/// Returns an instance's state for a list. That of its container takes its place if only the guest works.
+pub(super) fn format_state(instance: &Instance) -> String {
+    let has_failure = instance.state == RunState::Running && container_failure(instance).is_some();
+    match instance.container.as_ref().map(|container| container.state) {
+        Some(ContainerState::Unhealthy) if has_failure => wire_name(ContainerState::Unhealthy),
+        Some(_) if has_failure => wire_name(ContainerState::Restarting),
+        _ => wire_name(instance.state),
+    }
+}
 
 /// Lists an instance's IPv4 addresses and active port forwards on one line.
 pub(super) fn format_addresses(instance: &Instance) -> String {

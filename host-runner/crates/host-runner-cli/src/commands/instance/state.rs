@@ -1,8 +1,11 @@
 //! Waits for an instance to reach a state.
 
+use std::time::Instant;
+
 use api::client::ClientError;
 use api::{ErrorCode, Instance, RunState};
 
+use super::container_start::{ContainerStart, StartOutcome};
 use super::show::format_addresses;
 use crate::commands::client::RequestError;
 use crate::commands::instances::Located;
@@ -27,7 +30,7 @@ impl Located {
         &self,
         waiter: &Waiter,
         goal: &str,
-        condition: impl Fn(&Instance) -> bool,
+        mut condition: impl FnMut(&Instance) -> bool,
     ) -> Result<Instance, RequestError> {
         let poll = async || {
             let current = self.fetch().await?;
@@ -53,19 +56,52 @@ impl Located {
         waiter.until(&what, poll).await
     }
 
-    /// Waits until the instance runs, and reports its addresses.
+    /// Like [`wait_until`](Self::wait_until), but a container must have started too. Fails if its process keeps failing.
+    pub(super) async fn wait_until_started(
+        &self,
+        waiter: &Waiter,
+        goal: &str,
+        condition: impl Fn(&Instance) -> bool,
+    ) -> Result<Instance, RequestError> {
+        let mut start = ContainerStart::default();
+        let mut failure = None;
+        let is_settled = |current: &Instance| match start.observe(current, Instant::now()) {
+            StartOutcome::Pending => false,
+            StartOutcome::Started | StartOutcome::Exited => condition(current),
+            StartOutcome::KeepsFailing(message) => {
+                failure = Some(message);
+                true
+            }
+        };
+        let current = self.wait_until(waiter, goal, is_settled).await?;
+
+        match failure {
+            Some(message) => Err(RequestError::InstanceFailed {
+                name: current.spec.name,
+                message: format!("{message}; it keeps restarting"),
+            }),
+            None => Ok(current),
+        }
+    }
+
+    /// Waits until the instance runs, and reports its addresses. A container that runs once may have ended by then.
     pub(in crate::commands) async fn wait_until_running(
         &self,
         waiter: &Waiter,
     ) -> Result<Instance, RequestError> {
-        let is_running = |current: &Instance| current.state == RunState::Running;
-        let current = self.wait_until(waiter, "start", is_running).await?;
-        let addresses = format_addresses(&current);
-        let separator = if addresses.is_empty() { "" } else { " at " };
-        print_notice(&format!(
-            "instance {} is running{separator}{addresses}",
-            current.spec.name
-        ));
+        let current = self.wait_until_started(waiter, "start", |_| true).await?;
+
+        match current
+            .container
+            .as_ref()
+            .and_then(|container| container.exit_status)
+        {
+            Some(status) if current.state != RunState::Running => print_notice(&format!(
+                "the container of instance {} has run, and exited with status {status}",
+                current.spec.name
+            )),
+            _ => report_running(&current),
+        }
         Ok(current)
     }
 
@@ -90,4 +126,13 @@ impl Located {
         let what = format!("{} to remove instance {}", agent.host_name(), self.name());
         waiter.until(&what, poll).await
     }
+}
+
+pub(super) fn report_running(instance: &Instance) {
+    let addresses = format_addresses(instance);
+    let separator = if addresses.is_empty() { "" } else { " at " };
+    print_notice(&format!(
+        "instance {} is running{separator}{addresses}",
+        instance.spec.name
+    ));
 }

@@ -11,6 +11,7 @@ use tokio::sync::{Notify, watch};
 use tokio::time::{Instant, timeout};
 use tokio_util::task::AbortOnDropHandle;
 
+use super::container_run::ContainerRun;
 use crate::hypervisor::cloud_init::{SEED_DISK_FILE, SeedDisk};
 use crate::hypervisor::console::BootObservation;
 use crate::hypervisor::guest_agent::GuestAgent;
@@ -26,6 +27,8 @@ const POLL_INTERVAL: Duration = Duration::from_secs(2);
 /// While a change is expected. Each change is written to the database, so a guest cannot choose this rate.
 const FAST_POLL_INTERVAL: Duration = Duration::from_millis(100);
 const FAST_POLLS: u32 = 100;
+/// After the process has first started, to tell soon whether it lasts.
+const FAST_POLLS_AFTER_START: u32 = 30;
 
 /// Writes the init's configuration for a launch. Blocks.
 pub fn write_seed_disk(
@@ -115,7 +118,11 @@ pub async fn has_volumes(images: &ImageStore, record: &InstanceRecord) -> bool {
 }
 
 /// Returns what is wrong with a container whose instance is in `state`.
-pub fn problem(record: &InstanceRecord, state: RunState) -> Option<ApiError> {
+pub fn problem(
+    record: &InstanceRecord,
+    state: RunState,
+    watcher: Option<&ContainerWatcher>,
+) -> Option<ApiError> {
     let status = record.launch.as_ref()?.container.as_ref()?;
     let exit = || match status.exit_status {
         Some(0) | None => None,
@@ -123,12 +130,15 @@ pub fn problem(record: &InstanceRecord, state: RunState) -> Option<ApiError> {
             "the container's process exited with status {number}; its log has the cause"
         )),
     };
+    let has_crashed_recently =
+        watcher.is_some_and(|watcher| watcher.observation.borrow().has_crashed_recently());
+
     let (why, message) = match (state, status.state) {
         (RunState::Running, ContainerState::Unhealthy) => (
             "unhealthy",
             "the container fails its health check; its log has the cause".to_owned(),
         ),
-        (RunState::Running, ContainerState::Restarting) => {
+        (RunState::Running, current) if current == ContainerState::Restarting || has_crashed_recently => {
             ("restarting", status.problem.clone().or_else(exit)?)
         }
         (RunState::Stopped, ContainerState::Exited) => ("exited", status.problem.clone().or_else(exit)?),
@@ -137,16 +147,10 @@ pub fn problem(record: &InstanceRecord, state: RunState) -> Option<ApiError> {
     Some(ApiError::new(ErrorCode::ContainerFailed, message).with("why", why))
 }
 
-#[derive(Debug, Clone, Default)]
-struct ContainerObservation {
-    status: Option<ContainerStatus>,
-    ready_at: Option<Instant>,
-}
-
 /// Polls a container's init until dropped.
 #[derive(Debug)]
 pub struct ContainerWatcher {
-    observation: watch::Receiver<ContainerObservation>,
+    observation: watch::Receiver<ContainerRun>,
     stop_requested: Arc<Notify>,
     _task: AbortOnDropHandle<()>,
 }
@@ -155,7 +159,7 @@ impl ContainerWatcher {
     /// Notifies `wake_up` of each change.
     pub fn start(agent: GuestAgent, dir: &Path, wake_up: Arc<Notify>) -> Self {
         let ((sender, observation), stop_requested) =
-            (watch::channel(ContainerObservation::default()), Arc::default());
+            (watch::channel(ContainerRun::default()), Arc::default());
         let task = tokio::spawn(poll(
             agent,
             dir.join(LAST_LOG_FILE),
@@ -196,11 +200,13 @@ impl ContainerWatcher {
 async fn poll(
     agent: GuestAgent,
     log_path: PathBuf,
-    sender: watch::Sender<ContainerObservation>,
+    sender: watch::Sender<ContainerRun>,
     wake_up: Arc<Notify>,
     stop_requested: Arc<Notify>,
 ) {
-    let (mut fast_polls, mut has_saved_log) = (FAST_POLLS, false);
+    let mut fast_polls = FAST_POLLS;
+    let mut has_started = false;
+    let mut has_saved_log = false;
     loop {
         if let Ok(status) = agent.container_status().await {
             let state = status.state;
@@ -215,11 +221,18 @@ async fn poll(
                     tracing::warn!(%error, "cannot save a container's log");
                 }
             }
-            sender.send_modify(|observation| {
-                if state.is_ready() && observation.ready_at.is_none() {
-                    (observation.ready_at, fast_polls) = (Some(Instant::now()), 0);
+
+            if state != ContainerState::Booting && !has_started {
+                has_started = true;
+                fast_polls = fast_polls.max(FAST_POLLS_AFTER_START);
+            }
+            sender.send_modify(|run| {
+                let was_ready = run.ready_at.is_some();
+                let has_changed = run.observe(status, Instant::now());
+                if run.ready_at.is_some() && !was_ready {
+                    fast_polls = 0;
                 }
-                if observation.status.replace(status) != observation.status {
+                if has_changed {
                     wake_up.notify_one();
                 }
             });

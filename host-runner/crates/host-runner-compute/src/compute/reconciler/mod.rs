@@ -7,6 +7,7 @@
 mod boot_order;
 mod compaction;
 mod container;
+mod container_run;
 mod creation;
 mod decide;
 mod disk_move;

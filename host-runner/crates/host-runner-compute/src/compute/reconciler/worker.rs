@@ -706,7 +706,7 @@ impl InstanceWorker {
             .and_then(|console| console.first_boot_result());
         let problem = self.current_problem(decision.state, record);
         let has_container_failed =
-            decision.state == RunState::Stopped && container::problem(record, decision.state).is_some();
+            decision.state == RunState::Stopped && container::problem(record, decision.state, None).is_some();
         let apply = |current: &mut InstanceRecord| {
             // If the desired state changed during this pass, leave the run state to the next one.
             if current.intent == record.intent {
@@ -769,7 +769,7 @@ impl InstanceWorker {
         } else {
             let error = self.guest_problem(state).map(|error| error.to_api());
             let error = error
-                .or_else(|| container::problem(record, state))
+                .or_else(|| container::problem(record, state, self.container.as_ref()))
                 .or_else(|| self.settings_warning(state, record))?;
             (error.code, error.message)
         };
