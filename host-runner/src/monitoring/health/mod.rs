@@ -17,7 +17,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use api::{Health, Problem, RunState};
+use api::{ContainerState, ErrorCode, Health, Problem, RunState, Timestamp};
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
@@ -35,6 +35,7 @@ use crate::host::{FsUsage, HostInfoCache, fs_usage};
 use crate::network::PoolNetwork;
 use crate::notifications::Notifier;
 use crate::replication::ReplicationManager;
+use crate::state::db::InstanceRecord;
 use crate::state::registry::{InstanceRecords, InstanceRegistry};
 use crate::storage::pools::{StoragePools, StorageStatus};
 use crate::sys::clock::now;
@@ -46,6 +47,8 @@ use crate::ups::UpsMonitor;
 const CHECK_INTERVAL: Duration = Duration::from_secs(60);
 /// How long a storage pool must be unavailable before it is reported.
 const STORAGE_GRACE_PERIOD: Duration = Duration::from_secs(30);
+/// How long a container must keep crashing before it is reported. The failure of a single crash ends sooner.
+const CRASH_GRACE_PERIOD_MS: i64 = 60_000;
 
 /// Background task that checks the host's health.
 pub struct HealthMonitor {
@@ -319,15 +322,31 @@ impl HealthMonitor {
     async fn failed_instances(&self) -> Vec<(uuid::Uuid, String)> {
         self.registry
             .read(|records| {
-                let failed = records
-                    .values()
-                    .filter(|record| record.status.state == RunState::Failed);
+                let failed = records.values().filter(|record| {
+                    record.status.state == RunState::Failed || keeps_crashing(record, now())
+                });
                 failed
                     .map(|record| (record.id, record.spec.name.clone()))
                     .collect()
             })
             .await
     }
+}
+
+/// Returns whether the guest runs, but its container's process fails again and again.
+fn keeps_crashing(record: &InstanceRecord, now: Timestamp) -> bool {
+    let container = record
+        .launch
+        .as_ref()
+        .and_then(|launch| launch.container.as_deref());
+    let (Some(container), Some(failure)) = (container, &record.status.failure) else {
+        return false;
+    };
+
+    // A failing health check has the same code, and is only a warning.
+    let has_crashed =
+        failure.code == ErrorCode::ContainerFailed && container.state != ContainerState::Unhealthy;
+    has_crashed && now.unix_ms().saturating_sub(failure.at.unix_ms()) >= CRASH_GRACE_PERIOD_MS
 }
 
 fn memory_shortages(records: &InstanceRecords) -> Vec<Problem> {
@@ -381,6 +400,49 @@ async fn changed<T>(source: &mut Option<watch::Receiver<T>>) {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn container_is_reported_once_it_has_kept_crashing() {
+        let second = |second: i64| Timestamp::from_unix_ms(1_800_000_000_000 + second * 1000).unwrap();
+        let is_reported = |state, code, after| {
+            let mut launch = crate::state::testing::launch(1, false);
+            launch.container = Some(Box::new(api::ContainerStatus {
+                state,
+                ..api::ContainerStatus::default()
+            }));
+            let mut record = crate::state::testing::record(128, 16);
+            record.launch = Some(launch);
+            record.status.failure = Some(api::Failure {
+                code,
+                message: String::new(),
+                log: String::new(),
+                at: second(0),
+            });
+            keeps_crashing(&record, second(after))
+        };
+
+        assert!(is_reported(
+            ContainerState::Restarting,
+            ErrorCode::ContainerFailed,
+            60
+        ));
+        assert!(is_reported(
+            ContainerState::Running,
+            ErrorCode::ContainerFailed,
+            60
+        ));
+        assert!(!is_reported(
+            ContainerState::Running,
+            ErrorCode::ContainerFailed,
+            35
+        ));
+        assert!(!is_reported(
+            ContainerState::Unhealthy,
+            ErrorCode::ContainerFailed,
+            60
+        ));
+        assert!(!is_reported(ContainerState::Running, ErrorCode::NoNetwork, 60));
+    }
 
     #[test]
     fn storage_is_reported_only_after_grace_period() {
