@@ -17,6 +17,12 @@ pub enum ContainerImageError {
         "{0} denies access: the image does not exist, or needs a login; check its name, or run `millpondctl registry set {0} --user NAME`"
     )]
     Denied(String),
+    /// The token service has failed without saying that it denies access.
+    #[doc(hidden)]
+    #[error(
+        "the login service of {0} issues no token; try again later, or if the image needs a login, run `millpondctl registry set {0} --user NAME`"
+    )]
+    NoToken(String),
     #[error("{0} has no image with this name and tag; check their spelling")]
     NotFound(String),
     #[error(
@@ -46,11 +52,18 @@ impl ContainerImageError {
         matches!(self, Self::Unreachable { .. })
     }
 
+    /// Returns whether the cause often passes within seconds, although it can also last for hours.
+    #[doc(hidden)]
+    pub fn may_pass(&self) -> bool {
+        matches!(self, Self::NoToken(_) | Self::RateLimited(_))
+    }
+
     pub fn to_api(&self) -> ApiError {
         let (code, why) = match self {
             Self::Unreachable { .. } => (ErrorCode::PullFailed, "unreachable"),
             Self::Untrusted { .. } => (ErrorCode::PullFailed, "untrusted"),
             Self::Denied(_) => (ErrorCode::PullFailed, "denied"),
+            Self::NoToken(_) => (ErrorCode::PullFailed, "no_token"),
             Self::NotFound(_) => (ErrorCode::PullFailed, "not_found"),
             Self::RateLimited(_) => (ErrorCode::PullFailed, "rate_limited"),
             Self::WrongPlatform { .. } => (ErrorCode::NoImage, "wrong_platform"),

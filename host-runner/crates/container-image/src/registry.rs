@@ -252,12 +252,7 @@ impl Repository {
         scope: PullScope,
         on_progress: PullProgress<'_>,
     ) -> Result<ResolvedImage<PathBuf>> {
-        // The other requests would log in too, but report every failure to do so as a denial.
-        self.request(
-            self.client
-                .auth(&self.reference, &self.login, RegistryOperation::Pull),
-        )
-        .await?;
+        self.log_in().await?;
         let (mut manifest, digest) = self.fetch_manifest(&self.reference).await?;
         for _ in 0..INDEX_DEPTH_MAX {
             if manifest.config.is_none() {
@@ -297,6 +292,14 @@ impl Repository {
             finished += layer.size;
         }
         Ok(image)
+    }
+
+    /// The other requests would log in too, but report every failure to do so as a denial.
+    async fn log_in(&self) -> Result<()> {
+        let request = self
+            .client
+            .auth(&self.reference, &self.login, RegistryOperation::Pull);
+        self.request(request).await.map(drop)
     }
 
     async fn fetch_manifest(&self, reference: &Reference) -> Result<(Manifest, Digest)> {
@@ -348,10 +351,20 @@ impl Repository {
         }
         // Only the digest is passed on: a descriptor's URLs could point anywhere.
         let digest = blob.digest.to_string();
-        let request = self
-            .client
-            .pull_blob_stream_partial(&self.reference, digest.as_str(), length, None);
-        let mut body = match self.request(request).await? {
+        let request = || {
+            self.client
+                .pull_blob_stream_partial(&self.reference, digest.as_str(), length, None)
+        };
+        let response = match self.request(request()).await {
+            // The token can expire during a long pull.
+            Err(ContainerImageError::Denied(_)) => {
+                self.log_in().await?;
+                self.request(request()).await?
+            }
+            response => response?,
+        };
+
+        let mut body = match response {
             BlobResponse::Partial(body) => body,
             BlobResponse::Full(body) => {
                 file.set_len(0).await?;
@@ -411,13 +424,8 @@ impl Repository {
                 return ContainerImageError::DigestMismatch("the manifest".to_owned());
             }
             OciDistributionError::ServerError { code, .. } => *code,
-            OciDistributionError::AuthenticationFailure(body)
-                if body.to_lowercase().replace(' ', "").contains("toomany") =>
-            {
-                429
-            }
-            OciDistributionError::AuthenticationFailure(_)
-            | OciDistributionError::UnauthorizedError { .. } => 401,
+            OciDistributionError::AuthenticationFailure(body) => return token_error(registry, body),
+            OciDistributionError::UnauthorizedError { .. } => 401,
             OciDistributionError::RegistryError { envelope, .. } => {
                 match envelope.errors.first().map(|error| &error.code) {
                     Some(OciErrorCode::Toomanyrequests) => 429,
@@ -437,5 +445,26 @@ impl Repository {
             500.. => self.unreachable(&format!("it responds with status {status}")),
             _ => ContainerImageError::malformed(error),
         }
+    }
+}
+
+/// Interprets a failure of the token service by its body, because the client drops the status.
+fn token_error(registry: String, body: &str) -> ContainerImageError {
+    const DENIALS: [&str; 6] = [
+        "unauthorized",
+        "denied",
+        "forbidden",
+        "password",
+        "credential",
+        "name_unknown",
+    ];
+
+    let body = body.to_lowercase().replace(' ', "");
+    if body.contains("toomany") {
+        ContainerImageError::RateLimited(registry)
+    } else if DENIALS.iter().any(|word| body.contains(word)) {
+        ContainerImageError::Denied(registry)
+    } else {
+        ContainerImageError::NoToken(registry)
     }
 }

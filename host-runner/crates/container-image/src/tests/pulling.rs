@@ -11,6 +11,7 @@ use super::{SampleImage, descriptor};
 use crate::{Digest, ResolvedImage, Result, check_registry, pull};
 
 const LAYER: &[u8] = b"0123456789";
+const TOKEN_PATH: &str = "/token?scope=repository%3Aweb%3Apull";
 
 struct Fixture {
     server: MockHttpsServer,
@@ -74,6 +75,12 @@ impl Fixture {
             .respond_with(&format!("/v2/web/blobs/{}", Digest::of(LAYER)), responses);
     }
 
+    fn require_token(&self) {
+        let realm = self.server.url("/token");
+        let challenge = format!("401 Unauthorized\r\nwww-authenticate: Bearer realm=\"{realm}\"");
+        self.server.respond_with("/v2/", [http_response(&challenge, "")]);
+    }
+
     fn last_request(&self) -> String {
         self.server.requests().pop().unwrap()
     }
@@ -83,20 +90,17 @@ impl Fixture {
 async fn password_is_exchanged_for_a_token() {
     let mut fixture = Fixture::new("").await;
     (fixture.registry.user, fixture.registry.password) = (Some("a".into()), Some("b".into()));
-    let challenge = format!(
-        "401 Unauthorized\r\nwww-authenticate: Bearer realm=\"{}\"",
-        fixture.server.url("/token")
+    fixture.require_token();
+    let denial = http_response(
+        "401 Unauthorized",
+        r#"{"details": "incorrect username or password"}"#,
     );
-    fixture
-        .server
-        .respond_with("/v2/", [http_response(&challenge, "")]);
-    fixture.assert_fails(":1", "needs a login").await;
+    fixture.server.respond_with(TOKEN_PATH, [denial]);
+    fixture.assert_fails(":1", "denies access").await;
     assert!(fixture.last_request().contains("authorization: basic ytpi"));
     // Docker Hub sends both members.
     let token = ok_response(r#"{"token": "t0k", "access_token": "t0k", "expires_in": 300}"#);
-    fixture
-        .server
-        .respond_with("/token?scope=repository%3Aweb%3Apull", [token]);
+    fixture.server.respond_with(TOKEN_PATH, [token]);
     let settings = fixture.pull(":1").await.unwrap().settings;
     assert!(fixture.last_request().contains("authorization: bearer t0k"));
     let check = json!({"command": ["/bin/sh", "-c", "true"], "interval_s": 2, "timeout_s": 30, "start_period_s": 0, "retries": 3});
@@ -104,6 +108,27 @@ async fn password_is_exchanged_for_a_token() {
         json!(settings),
         json!({"command": ["serve"], "environment": {"A": "b=c"}, "volumes": {"/data": 0}, "health_check": check})
     );
+}
+
+#[tokio::test]
+async fn outage_of_the_token_service_and_a_rate_limit_may_pass() {
+    let fixture = Fixture::new("").await;
+    let token = ok_response(r#"{"token": "t0k"}"#);
+    let outage = http_response("503 Service Unavailable", "<html>");
+    let expired = http_response("401 Unauthorized", "");
+    let limited = http_response("429 Too Many Requests", "");
+    fixture.require_token();
+    fixture
+        .server
+        .respond_with(TOKEN_PATH, [outage.clone(), token.clone(), outage, token]);
+    fixture.serve_layer([expired.clone(), limited, expired, ok_response(LAYER)]);
+
+    // The second outage meets the renewal of an expired token.
+    for cause in ["issues no token", "issues no token", "rate limit"] {
+        let error = fixture.pull(":1").await.unwrap_err();
+        assert!(error.to_string().contains(cause) && error.may_pass(), "{error}");
+    }
+    fixture.pull(":1").await.unwrap();
 }
 
 #[tokio::test]

@@ -3,10 +3,11 @@
 use std::ops::ControlFlow;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::time::Duration;
 
 use api::client::Backoff;
 use api::{ApiError, DownloadStep, ErrorCode};
-use container_image::ResolvedImage;
+use container_image::{ContainerImageError, ResolvedImage};
 use tokio_util::sync::CancellationToken;
 
 use super::{
@@ -19,6 +20,9 @@ use crate::images::tiny::ContainerRuntime;
 use crate::images::{ImageError, ImageStore, check_free_space};
 use crate::sys::blocking::spawn_blocking_thread;
 use crate::sys::fs::{create_private_dir, remove_dir_if_exists};
+
+/// With the backoff, these take 30 seconds. A quota of pulls lasts for hours, and the user should hear of that.
+const PASSING_ERROR_RETRIES_MAX: u32 = 4;
 
 pub(super) struct ContainerJob<'a> {
     pub downloads: &'a Arc<DownloadManager>,
@@ -51,15 +55,16 @@ impl ContainerJob<'_> {
         result
     }
 
-    /// Retries for as long as the registry cannot be reached.
+    /// Retries as [`PullRetry`] decides.
     async fn fetch(&self, dir: &Path) -> Result<ResolvedImage<PathBuf>, ApiError> {
         let (downloads, image) = (self.downloads, self.image);
-        let mut backoff = Backoff::new(RETRY_BACKOFF.0, RETRY_BACKOFF.1);
+        let mut retry = PullRetry::new();
         loop {
             let slot = downloads.transfer_slots.acquire().await;
             downloads.update_status(image, |status| status.set_step(DownloadStep::Finding));
             let mut next_space_check = 0;
             let mut on_progress = |done, total: u64| {
+                retry.record_progress(done);
                 if next_space_check == 0 {
                     downloads.update_status(image, |status| status.set_step(DownloadStep::Receiving));
                 }
@@ -70,20 +75,17 @@ impl ContainerJob<'_> {
                 downloads.update_status(image, |status| status.set_progress(done, Some(total)));
                 Ok(())
             };
-            match self
-                .store
-                .registries()
-                .access()?
-                .pull(image, dir, &mut on_progress)
-                .await
-            {
-                Err(error) if error.is_retryable() => {
-                    downloads.update_status(image, |status| status.set_waiting(error.to_api()));
-                }
-                result => return result.map_err(|error| error.to_api()),
-            }
+
+            let access = self.store.registries().access()?;
+            let error = match access.pull(image, dir, &mut on_progress).await {
+                Ok(pulled) => return Ok(pulled),
+                Err(error) => error,
+            };
+
+            let delay = retry.delay_after(&error).ok_or_else(|| error.to_api())?;
+            downloads.update_status(image, |status| status.set_waiting(error.to_api()));
             drop(slot);
-            tokio::time::sleep(backoff.after_failure(rand::random())).await;
+            tokio::time::sleep(delay).await;
         }
     }
 
@@ -128,5 +130,63 @@ impl ContainerJob<'_> {
             .await
             .map_err(|error| ApiError::new(ErrorCode::Internal, error.to_string()))?;
         imported.map_err(|error| error.to_api())
+    }
+}
+
+/// Retries for as long as the registry cannot be reached, and a few times after an error that may pass.
+struct PullRetry {
+    unreachable: Backoff,
+    passing: Backoff,
+    bytes_done: u64,
+}
+
+impl PullRetry {
+    fn new() -> Self {
+        let backoff = || Backoff::new(RETRY_BACKOFF.0, RETRY_BACKOFF.1);
+        Self {
+            unreachable: backoff(),
+            passing: backoff(),
+            bytes_done: 0,
+        }
+    }
+
+    /// A registry may throttle each of many layers, so only failures without progress count.
+    fn record_progress(&mut self, bytes_done: u64) {
+        if bytes_done > self.bytes_done {
+            self.bytes_done = bytes_done;
+            self.passing.after_success();
+        }
+    }
+
+    /// Returns `None` to give up.
+    fn delay_after(&mut self, error: &ContainerImageError) -> Option<Duration> {
+        if error.is_retryable() {
+            return Some(self.unreachable.after_failure(rand::random()));
+        }
+
+        // The client does not reveal `Retry-After`, so no jitter may shorten the wait.
+        let may_retry = error.may_pass() && self.passing.failures() < PASSING_ERROR_RETRIES_MAX;
+        may_retry.then(|| self.passing.after_failure(Backoff::NO_JITTER))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn rate_limit_is_retried_for_half_a_minute_after_the_last_progress() {
+        let limited = ContainerImageError::RateLimited(String::new());
+        let mut retry = PullRetry::new();
+        assert_eq!(
+            retry.delay_after(&ContainerImageError::Denied(String::new())),
+            None
+        );
+
+        for (bytes_done, seconds) in [(0, 30), (7, 30), (7, 0)] {
+            retry.record_progress(bytes_done);
+            let delays = std::iter::from_fn(|| retry.delay_after(&limited)).take(99);
+            assert_eq!(delays.sum::<Duration>().as_secs(), seconds);
+        }
     }
 }
