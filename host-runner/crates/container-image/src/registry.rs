@@ -117,7 +117,18 @@ impl RegistryAccess {
         dir: &Path,
         on_progress: PullProgress<'_>,
     ) -> Result<ResolvedImage<PathBuf>> {
-        fetch(name, self, dir, PullScope::Everything, on_progress).await
+        self.pull_unless(name, &[], dir, on_progress).await
+    }
+
+    /// Like [`pull`](Self::pull), but omits the layers if the image has one of the `known` digests.
+    pub async fn pull_unless(
+        &self,
+        name: &str,
+        known: &[String],
+        dir: &Path,
+        on_progress: PullProgress<'_>,
+    ) -> Result<ResolvedImage<PathBuf>> {
+        fetch(name, self, dir, PullScope::LayersUnless(known), on_progress).await
     }
 
     /// See [`pull_settings`].
@@ -127,17 +138,18 @@ impl RegistryAccess {
     }
 }
 
-#[derive(Clone, Copy, PartialEq, Eq)]
-enum PullScope {
+#[derive(Clone, Copy)]
+enum PullScope<'a> {
     Configuration,
-    Everything,
+    /// Also the layers, unless the image has one of these digests.
+    LayersUnless(&'a [String]),
 }
 
 async fn fetch(
     name: &str,
     RegistryAccess { registries, proxy }: &RegistryAccess,
     dir: &Path,
-    scope: PullScope,
+    scope: PullScope<'_>,
     on_progress: PullProgress<'_>,
 ) -> Result<ResolvedImage<PathBuf>> {
     let reference: Reference = name.parse().map_err(ContainerImageError::malformed)?;
@@ -249,7 +261,7 @@ impl Repository {
     async fn pull(
         &self,
         dir: &Path,
-        scope: PullScope,
+        scope: PullScope<'_>,
         on_progress: PullProgress<'_>,
     ) -> Result<ResolvedImage<PathBuf>> {
         self.log_in().await?;
@@ -279,7 +291,11 @@ impl Repository {
             .await?;
         let configuration = tokio::fs::read(path(&config)).await?;
         let image = ResolvedImage::new(digest, &configuration, manifest.layers.iter().map(path).collect())?;
-        if scope == PullScope::Configuration {
+        let needs_layers = match scope {
+            PullScope::Configuration => false,
+            PullScope::LayersUnless(known) => !known.contains(&image.digest.to_string()),
+        };
+        if !needs_layers {
             return Ok(image);
         }
 

@@ -93,6 +93,11 @@ impl StagingArea {
         self.dir.path()
     }
 
+    /// Returns the store, whose blobs stay for as long as this holds its lock.
+    pub(super) fn store(&self) -> &ImageStore {
+        &self.store
+    }
+
     /// Flushes a staged file, makes it read-only and renames it into the store under its SHA-256 digest.
     pub(super) fn add_blob(&self, staged: &Path) -> Result<BlobRef, ImageError> {
         self.add_blob_with(

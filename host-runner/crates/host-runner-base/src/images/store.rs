@@ -1,7 +1,7 @@
 //! The on-disk image store: directory layout, listing, resolving images to boot files, locking and garbage
 //! collection.
 
-use std::collections::HashSet;
+use std::collections::{BTreeMap, HashSet};
 use std::fs::{self, File};
 use std::io::{self, Read as _};
 use std::os::unix::fs::DirBuilderExt as _;
@@ -15,8 +15,8 @@ use serde::{Deserialize, Serialize};
 
 use super::digest::{BlobDigest, Sha256Hex};
 use super::manifest::{
-    DeviceModel, ImageFirmware, ImageManifest, MANIFEST_BYTES_MAX, check_name, from_file_stem, is_valid_name,
-    to_file_stem,
+    BlobRef, DeviceModel, ImageFirmware, ImageManifest, MANIFEST_BYTES_MAX, check_name, from_file_stem,
+    is_valid_name, to_file_stem,
 };
 use super::registries::RegistryStore;
 use super::verifier::{BlobStatus, BlobVerifier, open_regular};
@@ -462,6 +462,20 @@ impl ImageStore {
         images
             .filter(|image| image.manifest.container.is_some() && self.verify_blobs(image).is_ok())
             .max_by_key(|image| image.written_at)
+    }
+
+    /// Returns the intact root disks of the container images that came from registries, by image digest. Blocks.
+    pub(super) fn pulled_roots(&self) -> BTreeMap<String, BlobRef> {
+        let names = self.paths.manifest_names().unwrap_or_default();
+        let images = names.iter().filter_map(|name| self.load_current(name).ok());
+
+        // Only an image from an archive has a summary. Pulling again is also how a damaged image is repaired.
+        images
+            .filter(|image| image.manifest.container.is_some() && image.manifest.summary.is_empty())
+            .filter(|image| matches!(self.verify_blobs(image), Ok(VerificationState::Complete)))
+            .filter_map(|image| image.manifest.container)
+            .map(|container| (container.digest, container.root))
+            .collect()
     }
 
     /// Reads and validates the manifest of the current version of an image.

@@ -33,14 +33,33 @@ pub(super) struct ContainerJob<'a> {
 }
 
 impl ContainerJob<'_> {
-    /// Pulls and imports the image. Its blobs stay for the next attempt, unless they are the cause of the failure.
+    /// Pulls and imports the image. One that the host already has is imported again too, which renews its kernel.
     pub async fn pull(&self) -> DownloadResult {
+        let store = self.store.clone();
+        let roots = spawn_blocking_thread(move || store.pulled_roots()).await;
+        let known: Vec<String> = roots.unwrap_or_default().into_keys().collect();
+
+        match Box::pin(self.pull_unless(&known)).await {
+            // The image with the same layers was deleted meanwhile.
+            Err(error) if error.code == ErrorCode::ImageNotFound => Box::pin(self.pull_unless(&[])).await,
+            result => result,
+        }
+    }
+
+    /// Omits the layers of the `known` digests. Blobs stay for the next attempt, unless they are the cause of the failure.
+    async fn pull_unless(&self, known: &[String]) -> DownloadResult {
         let dir = self
             .downloads
             .temporary_path(self.image, "layers", work_space(None))?;
         create_private_dir(&dir).map_err(|error| error.to_api())?;
-        let fetched = self.cancel.run_until_cancelled(Box::pin(self.fetch(&dir))).await;
+        let fetched = self
+            .cancel
+            .run_until_cancelled(Box::pin(self.fetch(&dir, known)))
+            .await;
         let result = match fetched.ok_or_else(cancelled_error)? {
+            Ok(image) if known.contains(&image.digest.to_string()) => {
+                self.import(ContainerSource::Known(Box::new(image))).await
+            }
             Ok(image) => self.import(ContainerSource::Pulled(Box::new(image))).await,
             Err(error) => Err(error),
         };
@@ -56,7 +75,7 @@ impl ContainerJob<'_> {
     }
 
     /// Retries as [`PullRetry`] decides.
-    async fn fetch(&self, dir: &Path) -> Result<ResolvedImage<PathBuf>, ApiError> {
+    async fn fetch(&self, dir: &Path, known: &[String]) -> Result<ResolvedImage<PathBuf>, ApiError> {
         let (downloads, image) = (self.downloads, self.image);
         let mut retry = PullRetry::new();
         loop {
@@ -77,7 +96,7 @@ impl ContainerJob<'_> {
             };
 
             let access = self.store.registries().access()?;
-            let error = match access.pull(image, dir, &mut on_progress).await {
+            let error = match access.pull_unless(image, known, dir, &mut on_progress).await {
                 Ok(pulled) => return Ok(pulled),
                 Err(error) => error,
             };

@@ -28,6 +28,8 @@ const PIECES_PER_REPORT: u32 = 128;
 #[derive(Debug)]
 pub(in crate::images) enum ContainerSource {
     Pulled(Box<ResolvedImage<PathBuf>>),
+    /// An image whose layers were not pulled, because the store has its root disk.
+    Known(Box<ResolvedImage<PathBuf>>),
     Archive(PathBuf),
 }
 
@@ -41,25 +43,35 @@ pub(in crate::images) fn import_container(
 ) -> Result<(), ImportError> {
     // Without a summary, an image counts as one that its registry can supply again.
     let summary = match source {
-        ContainerSource::Pulled(_) => "",
+        ContainerSource::Pulled(_) | ContainerSource::Known(_) => "",
         ContainerSource::Archive(_) => "From an archive",
     };
-    let image = match source {
-        ContainerSource::Pulled(image) => image.try_map_layers(|path| open_input(&path))?,
-        ContainerSource::Archive(path) => open_archive(&path, staging.dir(), on_progress)?,
+    let container = match source {
+        ContainerSource::Pulled(image) => {
+            let image = image.try_map_layers(|path| open_input(&path))?;
+            add_root(&staging, image, on_progress)?
+        }
+        ContainerSource::Known(image) => {
+            let digest = image.digest.to_string();
+            let root = staging.store().pulled_roots().remove(&digest);
+            ContainerManifest {
+                digest,
+                root: root.ok_or_else(|| ImageError::NotFound { name: name.clone() })?,
+                settings: image.settings,
+            }
+        }
+        ContainerSource::Archive(path) => {
+            let image = open_archive(&path, staging.dir(), on_progress)?;
+            add_root(&staging, image, on_progress)?
+        }
     };
-    let disk = StagingFile::new(staging.dir().join("root"))?;
-    unpack(&image, &disk, staging.dir(), on_progress)?;
+
     let mut manifest = ImageManifest {
         version: ImageManifest::VERSION_MIN,
         name,
         title,
         summary: summary.to_owned(),
-        container: Some(Box::new(ContainerManifest {
-            digest: image.digest.to_string(),
-            root: finalize_blob(&staging, &disk, DigestAlgorithm::Fsverity, on_progress)?,
-            settings: image.settings,
-        })),
+        container: Some(Box::new(container)),
         kernel: Some(staging.add_blob(&runtime.kernel)?),
         initrd: Some(staging.add_blob(&runtime.initrd)?),
         disk: None,
@@ -76,6 +88,21 @@ pub(in crate::images) fn import_container(
         .validate(&manifest.name)
         .map_err(ImportError::InvalidMetadata)?;
     Ok(staging.publish(&manifest)?)
+}
+
+fn add_root(
+    staging: &StagingArea,
+    image: ResolvedImage<FileSlice>,
+    on_progress: ImportCallback<'_>,
+) -> Result<ContainerManifest, ImportError> {
+    let disk = StagingFile::new(staging.dir().join("root"))?;
+    unpack(&image, &disk, staging.dir(), on_progress)?;
+
+    Ok(ContainerManifest {
+        digest: image.digest.to_string(),
+        root: finalize_blob(staging, &disk, DigestAlgorithm::Fsverity, on_progress)?,
+        settings: image.settings,
+    })
 }
 
 fn open_archive(
