@@ -10,6 +10,9 @@ use crate::{
     ApiError, ApiRevision, BootDeviceKind, DiskHardware, ErrorCode, Hardware, Instance, InstanceSpec,
 };
 
+/// The port forwards of each protocol that agents up to release 0.3.0 accept for an instance.
+pub const RELEASED_PORTS_MAX: usize = 16;
+
 /// A part of an instance that only programs of some revision know.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct InstancePart {
@@ -26,6 +29,8 @@ impl InstancePart {
     pub const SNAPSHOT_SCHEDULE: Self = Self::new("snapshot schedule", ApiRevision::V0_2);
     /// Hardware changes that wait for the next start.
     pub const PENDING_HARDWARE: Self = Self::new("pending hardware changes", ApiRevision::V0_2);
+    /// More than [`RELEASED_PORTS_MAX`] port forwards of one protocol.
+    pub const MANY_PORTS: Self = Self::new("port forwards after the 16th", ApiRevision::V0_4);
 
     /// Describes a part.
     pub const fn new(label: &'static str, since: ApiRevision) -> Self {
@@ -263,7 +268,12 @@ fn has_path(value: &Value, path: &[&str]) -> bool {
 /// Returns the parts of a spec that the first release does not know.
 pub fn parts_of_spec(spec: &InstanceSpec) -> impl Iterator<Item = InstancePart> {
     let set = SPEC_MEMBERS.iter().filter(|member| (member.is_set)(spec));
+
+    let udp_ports = spec.udp_ports.as_ref().map_or(0, Vec::len);
+    let has_many_ports = spec.ports.len().max(udp_ports) > RELEASED_PORTS_MAX;
+
     set.map(|member| member.part)
+        .chain(has_many_ports.then_some(InstancePart::MANY_PORTS))
 }
 
 /// Returns the parts of an instance, as far as its clients see them. Its agent knows of more.

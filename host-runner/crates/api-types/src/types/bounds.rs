@@ -64,7 +64,7 @@ pub const SPEC_BOUNDS: SpecBounds = SpecBounds {
     networks: Bounds::new(1, 8),
     network_mbit_per_second: Bounds::new(1, 1_000_000),
     network_frames_per_second: Bounds::new(1, 100_000_000),
-    ports: Bounds::new(0, 16),
+    ports: Bounds::new(0, 128),
     autostart_priority: Bounds::new(0, 100),
     autostart_delay_s: Bounds::new(0, 3_600),
 };

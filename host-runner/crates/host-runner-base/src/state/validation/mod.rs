@@ -781,7 +781,7 @@ mod tests {
             |body| body.spec.ports[0].guest = 0,
             |body| body.spec.ports[0].host = Some(0),
             |body| {
-                body.spec.ports = (1..=17)
+                body.spec.ports = (1..=129)
                     .map(|guest| PortForwardSpec {
                         guest,
                         host: None,

@@ -42,7 +42,7 @@ use api::client::Client;
 use api::{
     ClusterConfig, ClusterNetworkStatus, ClusterPeer, IngressPort, IngressPortStatus, MEMBER_ADDRESSES_MAX,
     NetworkMode, OwnershipClaim, POOL_TEXT_CHARS_MAX, PeerAnnouncement, PeerConfig, PoolMember,
-    RemoteInstance, SPEC_BOUNDS, Timestamp,
+    RemoteInstance, Timestamp,
 };
 use tokio::net::TcpListener;
 use tokio::sync::{Notify, watch};
@@ -496,7 +496,7 @@ impl ClusterNetwork {
                     && (instance.ipv6.is_none() || instance.ipv6 == subnet.ipv6(instance.address))
             };
             is_valid_name(&instance.name)
-                && instance.ports.len() <= SPEC_BOUNDS.ports.max as usize
+                && instance.ports.len() <= virtual_ip_ports::PORTS_PER_INSTANCE_MAX
                 && subnet.is_some_and(has_valid_address)
                 && addresses.insert(instance.address)
         });

@@ -16,6 +16,8 @@ use crate::state::registry::InstanceRecords;
 
 /// Number of alternatives to try when the preferred port is in use. The next pass tries others.
 const CANDIDATES_MAX: usize = 64;
+/// An agent up to release 0.3.0 ignores the announcement of an instance with more, and so cannot reach it.
+pub(super) const PORTS_PER_INSTANCE_MAX: usize = api::compatibility::RELEASED_PORTS_MAX;
 
 /// The port forwards of each local instance, oldest instance first.
 type ForwardsByInstance = BTreeMap<(Timestamp, Uuid), Vec<PortForward>>;
@@ -109,19 +111,27 @@ fn assign_ports(
         }
     }
     for (age_key, ports) in local.iter_mut() {
+        let mut open_ports = 0;
         for port in ports {
+            open_ports += usize::from(port.open);
+            let is_eligible = port.open && open_ports <= PORTS_PER_INSTANCE_MAX;
+
             let previous = port
                 .pool
                 .or_else(|| announced.get(&(*age_key, port.guest)).copied());
             let can_keep = |number: &u16| {
                 !reserved.contains(number) && holders.get(number).is_none_or(|holder| age_key < holder)
             };
-            port.pool = previous.filter(|_| port.open).filter(can_keep);
+            port.pool = previous.filter(|_| is_eligible).filter(can_keep);
             holders.extend(port.pool.map(|number| (number, *age_key)));
         }
     }
     for (age_key, ports) in local {
-        for port in ports.iter_mut().filter(|port| port.open && port.pool.is_none()) {
+        let eligible = ports
+            .iter_mut()
+            .filter(|port| port.open)
+            .take(PORTS_PER_INSTANCE_MAX);
+        for port in eligible.filter(|port| port.pool.is_none()) {
             let mut numbers = std::iter::once(port.host).chain(candidates.by_ref().take(CANDIDATES_MAX));
             port.pool = numbers.find(|number| !reserved.contains(number) && !holders.contains_key(number));
             holders.extend(port.pool.map(|number| (number, *age_key)));
