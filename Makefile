@@ -38,7 +38,10 @@ PROVIDER_DIR := host-runner/integrations/opentofu
 PROVIDER := --locked --manifest-path $(PROVIDER_DIR)/Cargo.toml --target-dir $(BUILT)/opentofu
 
 # The scripts that ShellCheck checks. Add each new one.
-CHECKED_SCRIPTS := .ci/run tests/setup.sh tests/setup/apt-install tests/release-check tests/boot-guest tests/*-wrapper tests/build-released-*.sh
+CHECKED_SCRIPTS := .ci/run tests/setup.sh tests/setup/apt-install tests/release-check tests/boot-guest tests/*-wrapper tests/build-released-*.sh \
+	host-runner/src/apps/guest/boot.sh
+# The parts of one script, which are checked together.
+APP_JOB_SCRIPT := $(addprefix host-runner/src/apps/guest/,base.sh setup.sh project.sh)
 
 # The groups of `make test-long`, as filters of nextest. `main` and `pools` have what no other has, so no test is left out.
 GROUP ?= main
@@ -298,6 +301,7 @@ check: ## Check formatting, lints and types without running tests
 	# The workspace's crates mostly compile one after the other, which leaves a core. The low priority defers these until then.
 	{
 		nice -n 19 shellcheck --external-sources --check-sourced $(CHECKED_SCRIPTS)
+		cat $(APP_JOB_SCRIPT) | nice -n 19 shellcheck -
 		nice -n 19 npm --prefix ui run --silent typecheck
 		nice -n 19 npm --prefix ui run --silent lint
 		nice -n 19 npm --prefix ui/manual run --silent check

@@ -490,8 +490,10 @@ fn spawn_background_tasks(
     tasks.spawn(crate::apps::run(
         Arc::clone(&api.instances),
         Arc::clone(&api.users),
+        Arc::clone(&api.vm_imports),
         stop.clone(),
     ));
+    tasks.spawn(crate::apps::watch(Arc::clone(&api.instances), stop.clone()));
     tasks.spawn(Arc::clone(&admission.facts).run(stop.clone()));
     tasks.spawn(run_purge_loop(recycle_bin, Arc::clone(admission), stop.clone()));
     tasks.spawn(run_rbd_upkeep(admission.files.clone(), stop.clone()));

@@ -1,9 +1,10 @@
 //! Apps: instances that run a Docker Compose project. A request only records a deployment, and [`run`] carries it out.
 
+mod archive;
 mod guest;
 mod health;
 mod rules;
-mod sources;
+mod watch;
 mod worker;
 
 use std::collections::HashMap;
@@ -11,14 +12,19 @@ use std::ops::RangeInclusive;
 use std::sync::Arc;
 use std::time::Duration;
 
-use api::{ApiError, AppContainer, AppProject, AppSettings, ErrorCode, Instance, TaskKind};
+use api::{
+    ApiError, AppContainer, AppDefinition, AppProject, AppResources, AppSettings, ErrorCode, Instance,
+    TaskKind,
+};
+use compose::GuestPlan;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::AbortOnDropHandle;
 use uuid::Uuid;
 
 use self::guest::AppGuest;
 use self::rules::app_error;
-use self::worker::DeploymentWorker;
+pub use self::watch::{problems, run as watch};
+use self::worker::{DeploymentWorker, WorkerContext};
 use crate::compute::manager::{InstanceError, InstanceManager};
 use crate::state::db::{AppRecord, Deployment, DeploymentCause, InstanceRecord};
 use crate::state::registry::InstanceRecords;
@@ -26,17 +32,22 @@ use crate::state::tasks::TaskKey;
 use crate::sys::clock;
 use crate::sys::periodic::Periodic;
 use crate::users::UserManager;
+use crate::vm_import::VmImporter;
 
 const POLL_INTERVAL: Duration = Duration::from_secs(2);
 const HEALTH_TIMEOUT_S: RangeInclusive<u32> = 30..=3_600;
 
-/// Deploys a project, which makes the instance an app if it is not one yet.
+/// Deploys a project, which makes the instance an app if it is not one yet. Without `resources`, it keeps those that it has.
 pub async fn deploy(
     instances: &InstanceManager,
     id: Uuid,
     project: AppProject,
+    resources: Option<AppResources>,
 ) -> Result<Instance, ApiError> {
     compose::validate(&project)?;
+    resources.iter().try_for_each(compose::validate_resources)?;
+
+    let loopback_ports = GuestPlan::new(&project, &AppResources::default()).loopback_ports;
     let project = Arc::new(project);
     change_app(instances, id, &|record| {
         if record.spec.disks.len() < 2 {
@@ -45,9 +56,15 @@ pub async fn deploy(
                 "an app needs a second disk for its data; add an empty one",
             ));
         }
+
         let mut app = record.intent.app.as_deref().cloned().unwrap_or_default();
         app.deployment.take_if(|deployment| deployment.can_cancel());
         app.project = Arc::clone(&project);
+        app.routed_ports = rules::ports_to_route(record, &loopback_ports);
+        if let Some(resources) = &resources {
+            app.resources.clone_from(resources);
+        }
+
         start(instances, id, app, DeploymentCause::NewProject)
     })
     .await
@@ -97,19 +114,38 @@ pub async fn configure(
     .await
 }
 
-pub async fn project(instances: &InstanceManager, id: Uuid) -> Result<Arc<AppProject>, ApiError> {
+pub async fn definition(instances: &InstanceManager, id: Uuid) -> Result<AppDefinition, ApiError> {
+    let app = find_app(instances, id).await?;
+    Ok(AppDefinition {
+        project: Arc::unwrap_or_clone(app.project),
+        resources: app.resources,
+    })
+}
+
+async fn find_app(instances: &InstanceManager, id: Uuid) -> Result<AppRecord, ApiError> {
     let record = instances.registry.get(id).await;
-    Ok(app_of(&record.ok_or_else(|| InstanceError::NotFound { id }.to_api())?)?.project)
+    app_of(&record.ok_or_else(|| InstanceError::NotFound { id }.to_api())?)
 }
 
 pub async fn containers(instances: &InstanceManager, id: Uuid) -> Result<Vec<AppContainer>, ApiError> {
     // Viewers may ask, and must not start processes in other instances.
-    project(instances, id).await?;
+    find_app(instances, id).await?;
     Ok(AppGuest(instances.guest_agent(id).await?).containers().await?)
 }
 
 /// Starts scheduled updates, and runs a worker for each deployment, until `stop` is cancelled.
-pub async fn run(instances: Arc<InstanceManager>, users: Arc<UserManager>, stop: CancellationToken) {
+pub async fn run(
+    instances: Arc<InstanceManager>,
+    users: Arc<UserManager>,
+    uploads: Arc<VmImporter>,
+    stop: CancellationToken,
+) {
+    let context = WorkerContext {
+        instances: Arc::clone(&instances),
+        users,
+        uploads,
+    };
+
     let mut workers: HashMap<Uuid, AbortOnDropHandle<()>> = HashMap::new();
     let mut passes = Periodic::fixed_delay(POLL_INTERVAL, &stop);
     while passes.next_pass().await {
@@ -125,11 +161,7 @@ pub async fn run(instances: Arc<InstanceManager>, users: Arc<UserManager>, stop:
         };
         for (id, is_deploying) in instances.registry.read(find_work).await {
             if is_deploying {
-                let spawn = || {
-                    tokio::spawn(Box::pin(
-                        DeploymentWorker::new(Arc::clone(&instances), Arc::clone(&users), id).run(),
-                    ))
-                };
+                let spawn = || tokio::spawn(Box::pin(DeploymentWorker::new(context.clone(), id).run()));
                 workers
                     .entry(id)
                     .or_insert_with(|| AbortOnDropHandle::new(spawn()));

@@ -7,7 +7,10 @@
 //!
 //! The snapshot follows the pull, which leaves the containers alone, so that a rollback discards as little as possible.
 
+use std::collections::BTreeSet;
+
 use api::{ApiError, DISK_SNAPSHOTS_MAX, DeploymentReport, ErrorCode, RunState, Timestamp};
+use compose::ComposePort;
 use uuid::Uuid;
 
 use crate::compute::error::InstanceError;
@@ -31,6 +34,8 @@ pub(super) enum StepResult {
     Pulled {
         are_newer: bool,
         images: String,
+        /// Whether the pull has failed, and the guest has all images of the new project.
+        uses_local_images: bool,
     },
 }
 
@@ -62,6 +67,46 @@ pub(super) fn follow_schedule(record: &InstanceRecord, id: Uuid, now: Timestamp)
     })
 }
 
+/// Returns the ports on the guest's 127.0.0.1 that a new project lets port forwards reach.
+///
+/// Under version 0.3.0, moving a port to 127.0.0.1 closed it, but left its forward open. Such a port stays unreachable.
+/// Once a port has been routed with a private forward, opening that is the user's choice.
+pub(super) fn ports_to_route(
+    record: &InstanceRecord,
+    ports: &BTreeSet<ComposePort>,
+) -> BTreeSet<(u16, bool)> {
+    let spec = &record.spec;
+    let has_pool_interface = spec.networks.first().is_some_and(|first| first.lan.is_none())
+        && spec
+            .hardware()
+            .nics
+            .first()
+            .is_none_or(|first| first.isolated_network.is_none());
+
+    let was_routed = |port: &(u16, bool)| {
+        record
+            .intent
+            .app
+            .as_ref()
+            .is_some_and(|app| app.routed_ports.contains(port))
+    };
+    let is_open = |&(number, is_udp): &(u16, bool)| {
+        let forwards = if is_udp {
+            spec.udp_ports.as_deref().unwrap_or_default()
+        } else {
+            &spec.ports
+        };
+        forwards
+            .iter()
+            .any(|forward| forward.guest == number && forward.open)
+    };
+
+    let ports = ports.iter().map(|port| (port.number, port.is_udp));
+    ports
+        .filter(|port| has_pool_interface && (was_routed(port) || !is_open(port)))
+        .collect()
+}
+
 /// Returns the result of the snapshot step, once it has one.
 pub(super) fn snapshot_result(record: &InstanceRecord, id: Uuid) -> Option<Result<StepResult, ApiError>> {
     let Some(snapshot) =
@@ -91,6 +136,8 @@ pub(super) fn advance(
         was_up_to_date: false,
         error: None,
         rolled_back_to: None,
+        was_scheduled: deployment.cause == DeploymentCause::ScheduledUpdate,
+        used_local_images: deployment.uses_local_images,
     };
     match result.and_then(|result| next_step(record, &mut app, &mut deployment, result, now)) {
         Ok(Some(step)) => app.deployment = Some(Deployment { step, ..deployment }),
@@ -106,6 +153,7 @@ pub(super) fn advance(
     let report = app.deployment.is_none().then_some(report);
     if report.is_some() {
         app.last_deployment.clone_from(&report);
+        record.runtime.app_faults.clear();
     }
     record.intent.app = Some(app);
     report
@@ -120,7 +168,15 @@ fn next_step(
 ) -> Result<Option<DeploymentStep>, ApiError> {
     Ok(Some(match (deployment.step, result) {
         (DeploymentStep::Install, _) => DeploymentStep::Pull,
-        (DeploymentStep::Pull, StepResult::Pulled { are_newer, images }) => {
+        (
+            DeploymentStep::Pull,
+            StepResult::Pulled {
+                are_newer,
+                images,
+                uses_local_images,
+            },
+        ) => {
+            deployment.uses_local_images = uses_local_images;
             if !are_newer && deployment.cause != DeploymentCause::NewProject {
                 return Ok(Some(DeploymentStep::Verify));
             }
@@ -211,7 +267,7 @@ fn undo(
     is_safe.then_some(taken_at)
 }
 
-fn current_run(record: &InstanceRecord) -> (u32, u32) {
+pub(super) fn current_run(record: &InstanceRecord) -> (u32, u32) {
     (record.intent.epoch, record.intent.run)
 }
 
@@ -238,6 +294,7 @@ mod tests {
         StepResult::Pulled {
             are_newer,
             images: images.to_owned(),
+            uses_local_images: false,
         }
     }
 
@@ -347,6 +404,51 @@ mod tests {
             );
             assert_eq!((report.error, record.snapshots.len()), (None, 1));
         }
+    }
+
+    #[test]
+    fn only_a_failure_of_a_scheduled_update_is_unattended() {
+        for (cause, succeeds, is_unattended) in [
+            (ScheduledUpdate, false, true),
+            (ScheduledUpdate, true, false),
+            (ManualUpdate, false, false),
+        ] {
+            let report = deploy(&mut running_app(), cause, &pulled(true, "a"), |_, _| succeeds);
+            assert_eq!(report.is_unattended_failure(), is_unattended);
+        }
+    }
+
+    #[test]
+    fn loopback_port_is_not_routed_into_a_forward_that_was_open_before() {
+        let ports = [5432, 8000]
+            .map(|number| ComposePort {
+                number,
+                is_udp: false,
+            })
+            .into();
+        let forward = |guest, open| api::PortForwardSpec {
+            guest,
+            host: None,
+            open,
+        };
+        let mut record = running_app();
+
+        record.spec.ports = vec![forward(5432, true), forward(8000, false)];
+        let routed = ports_to_route(&record, &ports);
+        assert_eq!(routed, [(8000, false)].into());
+
+        record
+            .intent
+            .app
+            .as_mut()
+            .unwrap()
+            .routed_ports
+            .clone_from(&routed);
+        record.spec.ports[1].open = true;
+        assert_eq!(ports_to_route(&record, &ports), routed);
+
+        record.spec.networks[0].lan = Some(api::LanNetwork::default());
+        assert!(ports_to_route(&record, &ports).is_empty());
     }
 
     #[test]

@@ -3,63 +3,80 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use api::{ApiError, AppProject, ErrorCode, TaskKind, TaskStepKind, User, UserRole};
+use api::{ApiError, ErrorCode, TaskKind, TaskStepKind, User, UserRole};
+use compose::FolderIndex;
 use tokio::time::Instant;
 use uuid::Uuid;
 
-use super::guest::{AppGuest, Job, JobState, excerpt};
+use super::archive::ArchiveCopy;
+use super::guest::{AppGuest, ImageSources, Job, JobFailure, JobState, JobStep, excerpt};
 use super::health::{self, HealthWatch, Verdict};
 use super::rules::{self, StepResult, app_error};
-use super::sources::ImageSources;
 use crate::compute::manager::InstanceManager;
 use crate::state::db::{AppRecord, Deployment, DeploymentCause, DeploymentStep, InstanceRecord};
 use crate::state::tasks::{TaskKey, TaskOutcome, TaskSpec};
 use crate::sys::clock;
 use crate::users::UserManager;
+use crate::vm_import::VmImporter;
 
 const POLL_INTERVAL: Duration = Duration::from_secs(3);
 /// Covers a first boot, which installs the guest agent.
 const SILENCE_TIMEOUT: Duration = Duration::from_secs(15 * 60);
 /// A guest that is silent for less is probably booting or busy, which is not worth a message.
 const SILENCE_NOTICE_DELAY: Duration = Duration::from_secs(3 * 60);
+/// A pause of the guest or a restart of its agent breaks a copy.
+const COPY_ATTEMPTS: u32 = 3;
 
 /// The result of a step, or `None` while it is running.
 type StepPoll = Option<Result<StepResult, ApiError>>;
 
+/// The agent's components that a deployment uses.
+#[derive(Clone)]
+pub(super) struct WorkerContext {
+    pub instances: Arc<InstanceManager>,
+    pub users: Arc<UserManager>,
+    /// Has the project's archive, in the upload with the instance's ID.
+    pub uploads: Arc<VmImporter>,
+}
+
 pub(super) struct DeploymentWorker {
-    instances: Arc<InstanceManager>,
-    users: Arc<UserManager>,
+    context: WorkerContext,
     id: Uuid,
     step_started: Instant,
     last_response: Instant,
     health: HealthWatch,
+    /// The copy of the archive, with the ID of its deployment.
+    copy: Option<(Uuid, ArchiveCopy)>,
+    failed_copies: u32,
 }
 
 impl DeploymentWorker {
-    pub(super) fn new(instances: Arc<InstanceManager>, users: Arc<UserManager>, id: Uuid) -> Self {
+    pub(super) fn new(context: WorkerContext, id: Uuid) -> Self {
         let now = Instant::now();
         Self {
-            instances,
-            users,
+            context,
             id,
             step_started: now,
             last_response: now,
             health: HealthWatch::default(),
+            copy: None,
+            failed_copies: 0,
         }
     }
 
     /// Runs until the instance has no deployment, or is no longer on this host.
     pub(super) async fn run(mut self) {
         let (log, key) = (
-            Arc::clone(&self.instances.task_log),
+            Arc::clone(&self.context.instances.task_log),
             TaskKey::for_id(TaskKind::AppDeployment, self.id),
         );
-        while let Some(record) = self.instances.registry.get(self.id).await
+        while let Some(record) = self.context.instances.registry.get(self.id).await
             && let Some(app) = &record.intent.app
             && let Some(deployment) = &app.deployment
         {
             let cancel = log.start(TaskSpec::for_instance(key.kind, self.id, &record.spec.name));
-            let step = task_step(deployment.step);
+            self.copy.take_if(|(owner, _)| *owner != deployment.id);
+
             let mut wait = None;
             let result = if cancel.is_cancelled() && deployment.can_cancel() {
                 self.stop_job().await;
@@ -77,17 +94,21 @@ impl DeploymentWorker {
                         wait.clone().filter(|_| silence > SILENCE_TIMEOUT).map(Err)
                     })
             } else {
-                self = Self::new(self.instances, self.users, self.id);
+                self = Self::new(self.context, self.id);
                 let is_stopped = !record.intent.wanted_running || record.status.failure.is_some();
                 wait = is_stopped.then(|| app_error("stopped", "waiting until the instance is running"));
                 None
             };
-            log.progress(&key, step, None, wait);
+
+            match &self.copy {
+                Some((_, copy)) => log.progress(&key, TaskStepKind::CopyProject, copy.percent(), wait),
+                None => log.progress(&key, task_step(deployment.step), None, wait),
+            }
             if let Some(result) = result {
                 if let Some(outcome) = self.commit(deployment, result).await {
                     return log.finish(&key, outcome);
                 }
-                self = Self::new(self.instances, self.users, self.id);
+                self = Self::new(self.context, self.id);
             }
             // The app's writes since the snapshot are at stake, so the start follows it quickly.
             let is_urgent = deployment.step == DeploymentStep::Snapshot && rules::can_proceed(&record);
@@ -108,51 +129,123 @@ impl DeploymentWorker {
         app: &AppRecord,
         deployment: &Deployment,
     ) -> Result<StepPoll, ApiError> {
-        let guest = AppGuest(self.instances.guest_agent(self.id).await?);
-        let (function, why, message) = match deployment.step {
-            DeploymentStep::Install => ("install_docker", "install", "cannot install Docker"),
-            DeploymentStep::Pull => ("pull_images", "pull", "cannot pull the images"),
-            DeploymentStep::Start => ("start_containers", "start", "cannot start the containers"),
+        let guest = AppGuest(self.context.instances.guest_agent(self.id).await?);
+        let has_new_project = deployment.cause == DeploymentCause::NewProject;
+
+        let (step, name) = match deployment.step {
+            DeploymentStep::Install => (
+                JobStep::Install(self.image_sources(record)?, &record.spec),
+                "install_docker",
+            ),
+            DeploymentStep::Pull => (JobStep::Pull(self.image_sources(record)?), "pull_images"),
+            DeploymentStep::Start => (JobStep::Start, "start_containers"),
             DeploymentStep::Snapshot => return Ok(rules::snapshot_result(record, deployment.id)),
             DeploymentStep::Verify => return self.verify(&guest, app).await,
         };
-        let sources = match deployment.step {
-            DeploymentStep::Install | DeploymentStep::Pull => {
-                self.image_sources(record)?.script(&app.project)
-            }
-            _ => String::new(),
-        };
         let job = Job {
-            name: format!("{}-{function}", deployment.id),
-            call: format!("{sources}{function} {}", app.settings.health_timeout_s),
-            project: (deployment.cause == DeploymentCause::NewProject).then_some(&app.project),
+            name: format!("{}-{name}", deployment.id),
+            step,
+            app,
+            has_new_project,
         };
-        let state = guest.drive(&job).await?;
 
-        // The name is on record before the first container bears it.
-        if deployment.step == DeploymentStep::Pull && matches!(state, JobState::Succeeded { .. }) {
-            self.record_name(guest.uses_own_name(&app.project).await?).await?;
+        let last_line = match guest.drive(&job).await? {
+            JobState::Running => return Ok(None),
+            JobState::Failed { cause, log } => {
+                return Ok(Some(Err(with_log(job_error(deployment.step, cause), &log, app))));
+            }
+            JobState::Succeeded { last_line } => last_line,
+        };
+
+        match deployment.step {
+            // The archive needs the data disk, and the pull needs the archive.
+            DeploymentStep::Install if has_new_project => self.copy_archive(guest, app, deployment).await,
+            DeploymentStep::Pull => self.finish_pull(&guest, app, deployment, &last_line).await,
+            _ => Ok(Some(Ok(StepResult::Done))),
+        }
+    }
+
+    async fn copy_archive(
+        &mut self,
+        guest: AppGuest,
+        app: &AppRecord,
+        deployment: &Deployment,
+    ) -> Result<StepPoll, ApiError> {
+        if let Some((_, copy)) = self.copy.take_if(|(_, copy)| copy.is_finished())
+            && let Err(error) = copy.finish().await
+        {
+            self.failed_copies += 1;
+            if self.failed_copies >= COPY_ATTEMPTS {
+                let failure = app_error("copy", "cannot copy the project's files into the instance");
+                return Ok(Some(Err(with_log(failure, &error.message, app))));
+            }
+        }
+        if self.copy.is_some() {
+            return Ok(None);
         }
 
-        Ok(match state {
-            JobState::Running => None,
-            JobState::Failed { log } => Some(Err(with_log(app_error(why, message), &log, &app.project))),
-            JobState::Succeeded { .. } if deployment.step != DeploymentStep::Pull => {
-                Some(Ok(StepResult::Done))
-            }
-            JobState::Succeeded { last_line } if last_line == "first" => Some(Ok(StepResult::FirstPull)),
-            JobState::Succeeded { last_line } => {
-                let (change, images) = last_line.split_once(' ').unwrap_or_default();
-                Some(Ok(StepResult::Pulled {
+        let archive = match FolderIndex::of(&app.project).archive {
+            Some(archive) if !guest.has_archive(&archive.digest).await? => archive,
+            _ => return Ok(Some(Ok(StepResult::Done))),
+        };
+
+        // After a reinstall or a change of hosts, only the user's folder has the files.
+        let upload = self
+            .context
+            .uploads
+            .complete_file(self.id, &archive.file_name())
+            .await;
+        let Some(upload) = upload.ok().flatten() else {
+            let message = "the instance lacks the project's large or binary files; apply the project from its folder again";
+            return Ok(Some(Err(app_error("no_archive", message))));
+        };
+
+        self.copy = Some((deployment.id, ArchiveCopy::start(guest.0, upload).await?));
+        Ok(None)
+    }
+
+    /// Reads the last line of `pull_images`.
+    async fn finish_pull(
+        &self,
+        guest: &AppGuest,
+        app: &AppRecord,
+        deployment: &Deployment,
+        line: &str,
+    ) -> Result<StepPoll, ApiError> {
+        // The job of an older agent names no origin.
+        let local = line.strip_prefix("local ");
+        let comparison = local.or(line.strip_prefix("pulled ")).unwrap_or(line);
+
+        // The name is on record before the first container bears it.
+        self.record_name(guest.uses_own_name(&app.project).await?).await?;
+        self.release_upload(app, deployment).await;
+
+        let uses_local_images = local.is_some();
+        let result = match comparison.split_once(' ') {
+            _ if comparison == "first" => StepResult::FirstPull,
+            found => {
+                let (change, images) = found.unwrap_or_default();
+                StepResult::Pulled {
                     are_newer: change != "same",
                     images: images.to_owned(),
-                }))
+                    uses_local_images,
+                }
             }
-        })
+        };
+        Ok(Some(Ok(result)))
+    }
+
+    /// Deletes the host's copy of the archive. That of a failed deployment expires by itself.
+    async fn release_upload(&self, app: &AppRecord, deployment: &Deployment) {
+        let has_archive = deployment.cause == DeploymentCause::NewProject
+            && FolderIndex::of(&app.project).archive.is_some();
+        if has_archive && let Err(error) = self.context.uploads.delete_upload(self.id).await {
+            tracing::info!(instance = %self.id, %error, "cannot delete the upload of a project; it will expire");
+        }
     }
 
     fn image_sources(&self, record: &InstanceRecord) -> Result<ImageSources, ApiError> {
-        let store = self.instances.admission.images.registries();
+        let store = self.context.instances.admission.images.registries();
         let sources = ImageSources {
             registries: store.list()?,
             proxy: store.proxy(),
@@ -160,7 +253,7 @@ impl DeploymentWorker {
 
         let group = record.spec.placement.group.as_ref();
         let is_owner = |user: &User| user.spec.role == UserRole::Owner && Some(&user.group) == group;
-        let has_owner = !self.users.registry.filter(is_owner).is_empty();
+        let has_owner = !self.context.users.registry.filter(is_owner).is_empty();
         Ok(if has_owner {
             sources.without_secrets()
         } else {
@@ -169,7 +262,7 @@ impl DeploymentWorker {
     }
 
     async fn record_name(&self, has_own_name: bool) -> Result<(), ApiError> {
-        let stored = self.instances.update_intent(self.id, |current, _| {
+        let stored = self.context.instances.update_intent(self.id, |current, _| {
             let mut record = current.clone();
             if let Some(app) = &mut record.intent.app {
                 app.has_own_name = has_own_name;
@@ -180,7 +273,15 @@ impl DeploymentWorker {
     }
 
     async fn verify(&mut self, guest: &AppGuest, app: &AppRecord) -> Result<StepPoll, ApiError> {
-        let containers = guest.containers().await?;
+        let mut containers = guest.containers().await?;
+        for container in &mut containers {
+            let is_unchecked =
+                container.state == "running" && container.health.as_deref() == Some("starting");
+            if is_unchecked && guest.passes_slow_health_check(&container.name).await? {
+                container.health = Some("healthy".to_owned());
+            }
+        }
+
         let timeout = Duration::from_secs(app.settings.health_timeout_s.into());
         Ok(
             match self
@@ -193,11 +294,7 @@ impl DeploymentWorker {
                 Verdict::Unhealthy(Some(culprit)) => {
                     let error = app_error("unhealthy", health::describe(culprit))
                         .with("service", culprit.service.as_str());
-                    Some(Err(with_log(
-                        error,
-                        &guest.log_tail(&culprit.name).await,
-                        &app.project,
-                    )))
+                    Some(Err(with_log(error, &guest.log_tail(&culprit.name).await, app)))
                 }
             },
         )
@@ -210,7 +307,7 @@ impl DeploymentWorker {
         result: Result<StepResult, ApiError>,
     ) -> Option<TaskOutcome> {
         let mut report = None;
-        let stored = self.instances.update_intent(self.id, |current, _| {
+        let stored = self.context.instances.update_intent(self.id, |current, _| {
             let is_current =
                 (current.intent.app.as_ref()).is_some_and(|app| app.deployment.as_ref() == Some(deployment));
             let leaves_disks_alone = deployment.can_cancel() && result.is_err() && !current.is_in_cutover();
@@ -232,7 +329,7 @@ impl DeploymentWorker {
     }
 
     async fn stop_job(&self) {
-        if let Ok(agent) = self.instances.guest_agent(self.id).await
+        if let Ok(agent) = self.context.instances.guest_agent(self.id).await
             && let Err(error) = AppGuest(agent).stop_job().await
         {
             tracing::info!(instance = %self.id, %error, "cannot stop the job of a cancelled deployment");
@@ -241,8 +338,43 @@ impl DeploymentWorker {
 }
 
 /// Adds the guest's output as a detail, which the pool API hides like a secret.
-fn with_log(error: ApiError, log: &str, project: &AppProject) -> ApiError {
-    error.with("app_log", excerpt(log, project))
+fn with_log(error: ApiError, log: &str, app: &AppRecord) -> ApiError {
+    error.with("app_log", excerpt(log, app))
+}
+
+fn job_error(step: DeploymentStep, cause: JobFailure) -> ApiError {
+    match (cause, step) {
+        (JobFailure::RejectedByCompose, _) => app_error(
+            "config",
+            "Compose rejects the project; correct it, and apply it again",
+        ),
+        (JobFailure::ShareUnavailable(share), _) => {
+            let message = format!(
+                "cannot mount {share}; check the address, the login, and that the server admits all hosts"
+            );
+            app_error("share", message).with("share", share)
+        }
+        (JobFailure::DeviceMissing(path), _) => {
+            let message = format!(
+                "the instance has no {path}; check that the device is plugged in, and that it is of that kind"
+            );
+            app_error("device", message).with("path", path)
+        }
+        (JobFailure::FilesConflict, _) => app_error(
+            "conflict",
+            "the project would overwrite files that the app has changed; remove them from its folder, or delete them in the instance",
+        ),
+        (JobFailure::PathHasFiles(path), _) => {
+            let message = format!("a share would hide the files in {path}; move them to the share first");
+            app_error("path_has_files", message).with("path", path)
+        }
+        (JobFailure::Other, DeploymentStep::Install) => app_error(
+            "install",
+            "cannot install Docker, or what the app's shares and devices need",
+        ),
+        (JobFailure::Other, DeploymentStep::Pull) => app_error("pull", "cannot pull the images"),
+        (JobFailure::Other, _) => app_error("start", "cannot start the containers"),
+    }
 }
 
 fn task_step(step: DeploymentStep) -> TaskStepKind {

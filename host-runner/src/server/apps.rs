@@ -1,10 +1,9 @@
 //! Endpoints for the Compose project of an app.
 
-use std::sync::Arc;
-
-use api::{AppContainer, AppProject, AppSettings};
+use api::{AppContainer, AppDefinition, AppProject, AppResources, AppSettings};
 use axum::extract::State;
 use axum::http::StatusCode;
+use uuid::Uuid;
 
 use super::ApiState;
 use super::contract::JsonResponse;
@@ -18,9 +17,14 @@ pub async fn project(
     State(api): State<ApiState>,
     PathId(id): PathId,
 ) -> Result<JsonResponse<AppProject>, ErrorResponse> {
-    Ok(JsonResponse(Arc::unwrap_or_clone(
-        apps::project(&api.instances, id).await?,
-    )))
+    Ok(JsonResponse(apps::definition(&api.instances, id).await?.project))
+}
+
+pub async fn definition(
+    State(api): State<ApiState>,
+    PathId(id): PathId,
+) -> Result<JsonResponse<AppDefinition>, ErrorResponse> {
+    Ok(JsonResponse(apps::definition(&api.instances, id).await?))
 }
 
 pub async fn containers(
@@ -35,9 +39,26 @@ pub async fn deploy(
     PathId(id): PathId,
     JsonBody(project): JsonBody<AppProject>,
 ) -> InstanceResult {
-    let deployed = run_write(&api, |instances| {
+    start_deployment(&api, id, project, None).await
+}
+
+pub async fn deploy_definition(
+    State(api): State<ApiState>,
+    PathId(id): PathId,
+    JsonBody(definition): JsonBody<AppDefinition>,
+) -> InstanceResult {
+    start_deployment(&api, id, definition.project, Some(definition.resources)).await
+}
+
+async fn start_deployment(
+    api: &ApiState,
+    id: Uuid,
+    project: AppProject,
+    resources: Option<AppResources>,
+) -> InstanceResult {
+    let deployed = run_write(api, |instances| {
         requester::scope(requester::current(), async move {
-            Ok(apps::deploy(&instances, id, project).await)
+            Ok(apps::deploy(&instances, id, project, resources).await)
         })
     });
     Ok((StatusCode::ACCEPTED, JsonResponse(deployed.await??)))

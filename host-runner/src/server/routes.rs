@@ -100,6 +100,8 @@ pub fn for_administrators() -> Vec<Route> {
         DISABLE_SNAPSHOT_SCHEDULE => snapshots::disable_schedule,
         GET_APP_PROJECT => apps::project,
         DEPLOY_APP => apps::deploy,
+        GET_APP_DEFINITION => apps::definition,
+        DEPLOY_APP_DEFINITION => apps::deploy_definition,
         UPDATE_APP => apps::update,
         CONFIGURE_APP => apps::configure,
         LIST_APP_CONTAINERS => apps::containers,

@@ -1,15 +1,15 @@
 //! The instance that runs a project.
 
-use api::client::{Client, ClientError, RequestContext};
+use std::collections::BTreeMap;
+
 use api::{
-    ApiError, AppProject, CloudInitSettings, CreateInstance, DiskSpec, ErrorCode, HypervisorRequest,
-    Instance, InstanceSpec, Mib, PortForwardSpec,
+    AppResources, CloudInitSettings, DiskSpec, Hardware, HypervisorRequest, InstanceSpec, LanNetwork, Mib,
+    NetworkSpec, PathLocation, PortForwardSpec, SPEC_BOUNDS, SharedFolderMount,
 };
 use serde::{Deserialize, Serialize};
 use ts_rs::TS;
 
-use crate::invocation::ComposeInvocation;
-use crate::review::ComposeReview;
+use crate::review::{ComposePort, ComposeReview};
 
 /// The first Debian release with Compose 2.
 pub const DEFAULT_IMAGE: &str = "debian-13";
@@ -24,6 +24,74 @@ pub struct AppSize {
     pub memory_mib: Mib,
     /// Size of the disk for images, volumes and bind mounts.
     pub data_mib: Mib,
+}
+
+/// Where a new app's disks and network interfaces are.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, TS)]
+pub struct AppPlacement {
+    /// The storage of its disks. By default, the host chooses.
+    pub storage: Option<String>,
+    /// Whether it also gets an address of its own on the LAN.
+    pub has_lan_address: bool,
+}
+
+impl AppPlacement {
+    /// Completes the spec of a new app, so that it is placed on a host that has its devices and folders.
+    pub fn apply(&self, spec: &mut InstanceSpec, resources: &AppResources) {
+        for disk in &mut spec.disks {
+            disk.storage.clone_from(&self.storage);
+        }
+
+        let mut config = spec.hardware_config();
+        if self.has_lan_address {
+            add_lan_interface(&mut config.networks);
+        }
+        fit_hardware(&mut config.hardware, resources, &AppResources::default());
+        *spec = spec.with_hardware_config(config);
+    }
+}
+
+pub(crate) fn add_lan_interface(networks: &mut Vec<NetworkSpec>) {
+    if networks.iter().all(|network| network.lan.is_none()) {
+        networks.push(NetworkSpec {
+            lan: Some(LanNetwork::default()),
+            ..NetworkSpec::default()
+        });
+    }
+}
+
+/// Adds the devices and shared folders of `resources`, and removes those that only `previous` used.
+pub(crate) fn fit_hardware(hardware: &mut Hardware, resources: &AppResources, previous: &AppResources) {
+    let has_device =
+        |resources: &AppResources, device: &_| resources.devices.values().any(|used| used == device);
+    hardware
+        .devices
+        .retain(|device| has_device(resources, device) || !has_device(previous, device));
+    for device in resources.devices.values() {
+        if !hardware.devices.contains(device) {
+            hardware.devices.push(device.clone());
+        }
+    }
+
+    let has_folder =
+        |resources: &AppResources, name: &String| folder_names(resources).any(|used| used == name);
+    let folders = &mut hardware.shared_folders;
+    folders.retain(|folder| has_folder(resources, &folder.name) || !has_folder(previous, &folder.name));
+    for name in folder_names(resources) {
+        if folders.iter().all(|folder| folder.name != *name) {
+            folders.push(SharedFolderMount {
+                name: name.clone(),
+                read_only: false,
+            });
+        }
+    }
+}
+
+fn folder_names(resources: &AppResources) -> impl Iterator<Item = &String> {
+    resources.paths.values().filter_map(|location| match location {
+        PathLocation::SharedFolder { name, .. } => Some(name),
+        PathLocation::Nfs { .. } | PathLocation::Smb { .. } => None,
+    })
 }
 
 /// Returns the spec of a new app.
@@ -46,82 +114,56 @@ pub fn instance_spec(
 }
 
 impl ComposeReview {
-    /// Adds a port forward, open to the host's network, for each port that `previous` did not publish. The user may
-    /// have closed or removed the others.
+    /// Returns whether each published port is open to the LAN.
+    fn published_ports(&self) -> BTreeMap<ComposePort, bool> {
+        let private = self.services.values().flat_map(|service| &service.private_ports);
+        let open = self.services.values().flat_map(|service| &service.ports);
+        private
+            .map(|port| (*port, false))
+            .chain(open.map(|port| (*port, true)))
+            .collect()
+    }
+
+    /// Gives a port forward to each port that `previous` did not publish in the same way. The user may have closed,
+    /// opened or removed the others.
     pub(crate) fn forward_ports(&self, spec: &mut InstanceSpec, previous: &Self) {
-        let ports = self.services.values().flat_map(|service| &service.ports);
-        for port in ports.filter(|port| {
-            !previous
-                .services
-                .values()
-                .any(|service| service.ports.contains(port))
-        }) {
+        let before = previous.published_ports();
+        let now = self.published_ports();
+
+        // Otherwise a port range that changes would use up the instance's forwards.
+        for (port, _) in before.iter().filter(|(port, _)| !now.contains_key(port)) {
+            let forwards = if port.is_udp {
+                spec.udp_ports.as_mut()
+            } else {
+                Some(&mut spec.ports)
+            };
+            if let Some(forwards) =
+                forwards.filter(|forwards| forwards.len() + now.len() > SPEC_BOUNDS.ports.max as usize)
+            {
+                forwards.retain(|forward| forward.guest != port.number);
+            }
+        }
+
+        for (port, open) in now {
+            if before.get(&port) == Some(&open) {
+                continue;
+            }
             let forwards = if port.is_udp {
                 spec.udp_ports.get_or_insert_default()
             } else {
                 &mut spec.ports
             };
-            if forwards.iter().all(|forward| forward.guest != port.number) {
-                forwards.push(PortForwardSpec {
+
+            match forwards.iter_mut().find(|forward| forward.guest == port.number) {
+                Some(forward) if before.contains_key(&port) => forward.open = open,
+                // A forward that is left from an earlier project must not expose a private port.
+                Some(forward) => forward.open &= open,
+                None => forwards.push(PortForwardSpec {
                     guest: port.number,
                     host: None,
-                    open: true,
-                });
+                    open,
+                }),
             }
         }
     }
-}
-
-/// Forwards a project's new ports, and starts its deployment.
-pub async fn deploy(
-    client: &Client,
-    context: &RequestContext,
-    instance: &Instance,
-    project: &AppProject,
-) -> Result<Instance, ClientError> {
-    check_agent(client, context, project).await?;
-
-    let reviewed = |project: &AppProject| crate::review::review(project).unwrap_or_default();
-    let previous = match instance.app {
-        Some(_) => reviewed(&client.app_project(context, instance.id).await?),
-        None => ComposeReview::default(),
-    };
-    let mut spec = instance.spec.clone();
-    reviewed(project).forward_ports(&mut spec, &previous);
-    if spec != instance.spec {
-        let request = CreateInstance {
-            generation: instance.generation.saturating_add(1),
-            spec,
-            start: false,
-        };
-        client.create(context, instance.id, &request).await?;
-    }
-    client.deploy_app(context, instance.id, project).await
-}
-
-/// Refuses an agent that would deploy other files than those that were reviewed.
-async fn check_agent(
-    client: &Client,
-    context: &RequestContext,
-    project: &AppProject,
-) -> Result<(), ClientError> {
-    if ComposeInvocation::of(project).files == project.compose_files() {
-        return Ok(());
-    }
-    let host = client.host(context).await?;
-    if host.revision() >= api::ApiRevision::V0_4 {
-        return Ok(());
-    }
-
-    let message = format!(
-        "cannot deploy the project: the agent of {} ignores COMPOSE_FILE; upgrade it",
-        host.hostname
-    );
-    Err(ClientError::Refused {
-        operation: "deploy an app",
-        status: 409,
-        error: ApiError::new(ErrorCode::AppFailed, message)
-            .with("why", "old_agent")
-            .with("host", host.hostname),
-    })
 }

@@ -4,7 +4,8 @@
 
 use api::{ApiError, AppProject, ErrorCode};
 
-use crate::paths::within_folder;
+use crate::folder_index::FolderIndex;
+use crate::paths::{parent_dir, within_folder};
 use crate::problem::{ComposeProblem, ComposeProblemKind as Kind};
 use crate::variables::{UNKNOWN, Variables};
 use crate::yaml;
@@ -61,6 +62,8 @@ impl ComposeInvocation {
 /// Checks that a project can be written to a guest, and has all of its Compose files.
 pub fn validate(project: &AppProject) -> Result<(), ApiError> {
     validate_shape(project)?;
+    FolderIndex::validate(project)?;
+
     match selected_files(project)
         .iter()
         .find_map(|file| check_selected(project, file))
@@ -105,10 +108,7 @@ pub(crate) fn selected_files(project: &AppProject) -> Vec<String> {
 
 /// Returns the directory of the first Compose file, at which the relative paths in all of them start.
 pub(crate) fn base_dir(files: &[String]) -> &str {
-    files
-        .first()
-        .and_then(|file| file.rsplit_once('/'))
-        .map_or("", |(dir, _)| dir)
+    files.first().map_or("", |file| parent_dir(file))
 }
 
 /// Returns the places where Compose looks for variables.
@@ -158,7 +158,10 @@ fn declared_name(project: &AppProject, files: &[String], env_files: &[String]) -
 
     let mut texts = files.iter().rev().filter_map(|file| project.files.get(file));
     texts.find_map(|text| {
-        let documents = yaml::load(text, &mut |text| variables.interpolate(text)).ok()?;
+        let documents = yaml::load(text, yaml::Origin::default(), &mut |text| {
+            variables.interpolate(text)
+        })
+        .ok()?;
         documents
             .iter()
             .rev()

@@ -1,45 +1,51 @@
 //! Compose's variables: the `.env` file, and interpolation such as `${NAME:-default}`.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use serde::Serialize;
 use ts_rs::TS;
 
+use crate::paths::{HOME_DIR, PROJECT_DIR};
 use crate::yaml::SyntaxError;
 
-/// Stands for the value of a missing variable, so that the text around it is not judged yet.
+/// Stands for the value of a required variable that is missing, so that the text around it is not judged yet.
 pub(crate) const UNKNOWN: char = '…';
 const DEPTH_MAX: usize = 20;
 /// Variables that refer to each other can double the text with each line.
 const EXPANDED_BYTES_MAX: usize = 2_000_000;
 
-/// A variable that the project uses, and that has no value.
+/// A variable that the project uses, and that has no value. A blank password counts too.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, TS)]
 pub struct MissingVariable {
     pub name: String,
     /// Whether its name suggests that a random value will do.
     pub is_password: bool,
+    /// Whether Compose refuses to go on without it. Otherwise it stands for an empty text.
+    pub is_required: bool,
 }
 
 #[derive(Debug)]
 pub(crate) struct Variables<'a> {
     given: &'a BTreeMap<String, String>,
     from_file: BTreeMap<String, String>,
-    missing: BTreeSet<String>,
+    /// Whether each is required.
+    missing: BTreeMap<String, bool>,
     expanded_bytes: usize,
 }
+
+pub(crate) struct SavedVariables(BTreeMap<String, String>);
 
 impl<'a> Variables<'a> {
     pub(crate) fn new(given: &'a BTreeMap<String, String>) -> Self {
         // Compose runs as root, in the project's folder.
-        let predefined = [("PWD", "."), ("HOME", "~")];
+        let predefined = [("PWD", PROJECT_DIR), ("HOME", HOME_DIR)];
         let from_file = predefined
             .map(|(name, value)| (name.to_owned(), value.to_owned()))
             .into();
         Self {
             given,
             from_file,
-            missing: BTreeSet::new(),
+            missing: BTreeMap::new(),
             expanded_bytes: 0,
         }
     }
@@ -57,18 +63,36 @@ impl<'a> Variables<'a> {
     }
 
     pub(crate) fn into_missing(self) -> Vec<MissingVariable> {
-        let is_secret_word =
-            |word: &str| word.ends_with("PASSWORD") || matches!(word, "PASS" | "PASSWD" | "PW" | "SECRET");
-        let describe = |name: String| MissingVariable {
-            is_password: name
-                .to_uppercase()
-                .trim_end_matches("_KEY")
-                .rsplit('_')
-                .next()
-                .is_some_and(is_secret_word),
+        let describe = |(name, is_required): (String, bool)| MissingVariable {
+            is_password: is_password(&name),
+            is_required,
             name,
         };
         self.missing.into_iter().map(describe).collect()
+    }
+
+    /// Returns the values from files, to be restored at the end of an included project.
+    pub(crate) fn save(&self) -> SavedVariables {
+        SavedVariables(self.from_file.clone())
+    }
+
+    /// Makes the saved values win over those that were loaded since.
+    pub(crate) fn prefer(&mut self, saved: &SavedVariables) {
+        self.from_file.extend(saved.0.clone());
+    }
+
+    pub(crate) fn restore(&mut self, saved: SavedVariables) {
+        self.from_file = saved.0;
+    }
+
+    /// Returns the names that a file of variables defines, as far as it can be read.
+    pub(crate) fn names_in(text: &str) -> Vec<String> {
+        let given = BTreeMap::new();
+        let mut variables = Variables::new(&given);
+        variables.from_file.clear();
+
+        let _compose_reports_it = variables.load(text);
+        variables.from_file.into_keys().collect()
     }
 
     /// Reads a `.env` file.
@@ -173,13 +197,32 @@ impl<'a> Variables<'a> {
         match (operator, value) {
             (Some('-'), None) | (Some('+'), Some(_)) => self.expand(argument.as_str(), depth + 1),
             (Some('+'), None) => Ok(String::new()),
-            (_, Some(value)) => Ok(value.to_owned()),
-            (_, None) => {
-                self.missing.insert(name.to_owned());
+            (Some('?'), None) => {
+                self.missing.insert(name.to_owned(), true);
                 Ok(UNKNOWN.to_string())
             }
+            (None, None) => {
+                self.missing.entry(name.to_owned()).or_default();
+                Ok(String::new())
+            }
+            // Sample files leave their passwords blank. One that the user has set to nothing stays so.
+            (None, Some("")) if is_password(name) && !self.given.contains_key(name) => {
+                self.missing.entry(name.to_owned()).or_default();
+                Ok(String::new())
+            }
+            (_, value) => Ok(value.unwrap_or_default().to_owned()),
         }
     }
+}
+
+fn is_password(name: &str) -> bool {
+    let name = name.to_uppercase();
+    let last_word = name
+        .trim_end_matches("_KEY")
+        .rsplit('_')
+        .next()
+        .unwrap_or_default();
+    last_word.ends_with("PASSWORD") || matches!(last_word, "PASS" | "PASSWD" | "PW" | "SECRET")
 }
 
 fn split_name(text: &str) -> (&str, &str) {

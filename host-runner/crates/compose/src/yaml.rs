@@ -14,18 +14,47 @@ const NO_BREAK_SPACE: &str = "replace the no-break spaces with ordinary ones";
 /// A line number and a message.
 pub(crate) type SyntaxError = (u32, String);
 
-/// A scalar, a sequence or a mapping. The fields of the other kinds are empty.
+/// Where a node was written.
 #[derive(Debug, Default)]
+pub(crate) struct Origin {
+    /// The file, within the project.
+    pub file: String,
+    /// The directory of the project at which its relative paths start.
+    pub dir: String,
+}
+
+/// What a node does to the one that it overrides.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub(crate) enum MergeTag {
+    #[default]
+    Merge,
+    /// `!override`
+    Replace,
+    /// `!reset`
+    Remove,
+}
+
+/// A scalar, a sequence or a mapping. The fields of the other kinds are empty.
+#[derive(Debug, Clone, Default)]
 pub(crate) struct Node {
+    pub origin: Rc<Origin>,
     pub line: u32,
+    pub tag: MergeTag,
     pub text: String,
     pub items: Vec<Rc<Node>>,
+    /// Includes those with `!reset`, which the methods hide.
     pub entries: BTreeMap<String, Rc<Node>>,
 }
 
 impl Node {
     pub(crate) fn get(&self, key: &str) -> Option<&Self> {
-        self.entries.get(key).map(Rc::as_ref)
+        let node = self.entries.get(key)?;
+        (node.tag != MergeTag::Remove).then_some(node)
+    }
+
+    /// Returns the node at the end of a path of keys.
+    pub(crate) fn find(&self, keys: &[&str]) -> Option<&Self> {
+        keys.iter().try_fold(self, |node, key| node.get(key))
     }
 
     /// Returns the text under `key`, which is empty if there is none.
@@ -41,20 +70,38 @@ impl Node {
         }
     }
 
+    pub(crate) fn children(&self) -> impl Iterator<Item = (&String, &Rc<Self>)> {
+        self.entries
+            .iter()
+            .filter(|(_, node)| node.tag != MergeTag::Remove)
+    }
+
     pub(crate) fn members(&self, key: &str) -> impl Iterator<Item = (&String, &Rc<Self>)> {
-        self.get(key).into_iter().flat_map(|node| &node.entries)
+        self.get(key).into_iter().flat_map(Self::children)
+    }
+
+    /// Returns an empty node in this one's place.
+    pub(crate) fn emptied(&self) -> Self {
+        Self {
+            origin: Rc::clone(&self.origin),
+            line: self.line,
+            tag: self.tag,
+            ..Self::default()
+        }
     }
 }
 
 /// Loads each document of `text`. `interpolate` rewrites every scalar that is not a key.
 pub(crate) fn load(
     text: &str,
+    origin: Origin,
     interpolate: &mut dyn FnMut(&str) -> Result<String, String>,
 ) -> Result<Vec<Rc<Node>>, SyntaxError> {
     let mut parser = Parser::new();
     parser.set_input(text.as_bytes());
     let mut loader = Loader {
         parser,
+        origin: Rc::new(origin),
         interpolate,
         anchors: HashMap::new(),
         line: 1,
@@ -77,8 +124,24 @@ fn find_paste_damage(text: &str) -> Option<SyntaxError> {
     })
 }
 
+fn merge_tag(event: &EventData) -> MergeTag {
+    let (EventData::Scalar { tag, .. }
+    | EventData::SequenceStart { tag, .. }
+    | EventData::MappingStart { tag, .. }) = event
+    else {
+        return MergeTag::Merge;
+    };
+
+    match tag.as_deref() {
+        Some("!override") => MergeTag::Replace,
+        Some("!reset") => MergeTag::Remove,
+        _ => MergeTag::Merge,
+    }
+}
+
 struct Loader<'a> {
     parser: Parser<&'a [u8]>,
+    origin: Rc<Origin>,
     interpolate: &'a mut dyn FnMut(&str) -> Result<String, String>,
     /// Each anchor's node and size.
     anchors: HashMap<String, (Rc<Node>, usize)>,
@@ -114,7 +177,9 @@ impl Loader<'_> {
             return Err("the YAML is nested too deeply, or its aliases expand too far".to_owned());
         }
         let mut node = Node {
+            origin: Rc::clone(&self.origin),
             line: self.line,
+            tag: merge_tag(&event),
             ..Node::default()
         };
         let anchor = match event {

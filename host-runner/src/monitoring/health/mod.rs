@@ -237,6 +237,7 @@ impl HealthMonitor {
                 ceph: pools.iter().filter_map(ceph_problem).collect(),
                 failed_instances: self.failed_instances().await,
                 failing_disks: latest(&mut failing_disks),
+                apps: self.registry.read(crate::apps::problems).await,
                 memory_shortages: self.memory_problems().await,
                 network: latest(&mut network),
                 backups: self.backup_problems().await,

@@ -25,6 +25,7 @@ pub(super) struct HealthObservations<'a> {
     pub(super) failing_disks: Vec<Problem>,
     pub(super) ceph: Vec<Problem>,
     pub(super) failed_instances: Vec<(Uuid, String)>,
+    pub(super) apps: Vec<Problem>,
     pub(super) memory_shortages: Vec<Problem>,
     pub(super) network: Vec<Problem>,
     pub(super) backups: Vec<Problem>,
@@ -83,6 +84,7 @@ pub(super) fn evaluate(observations: &HealthObservations<'_>) -> Vec<Problem> {
     );
     let failed = observations.failed_instances.iter().cloned();
     problems.extend(failed.map(|(id, name)| Problem::InstanceFailed { id, name }));
+    problems.extend(observations.apps.iter().cloned());
     problems.extend(observations.memory_shortages.iter().cloned());
     problems.extend(observations.network.iter().cloned());
     problems.extend(observations.replication.iter().cloned());
@@ -170,6 +172,7 @@ mod tests {
             failing_disks: Vec::new(),
             failed_instances: Vec::new(),
             network: Vec::new(),
+            apps: Vec::new(),
             memory_shortages: Vec::new(),
             backups: Vec::new(),
             unreachable_hosts: Vec::new(),

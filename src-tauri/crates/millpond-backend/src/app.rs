@@ -22,6 +22,7 @@ use crate::history::{History, HistoryError, SavedHost, USAGE_RETENTION};
 use crate::hosts::port_tunnels::PortTunnels;
 use crate::hosts::{DialCredentials, Dialer, HostSessions, LocalAgent, SystemDialer};
 use crate::hosts::{ServingHost, provisioning};
+use crate::instances::compose_apps::OpenedArchive;
 use crate::instances::pending_creates::PendingCreates;
 use crate::pool::{LOAD_BUCKET_S, Pool};
 use crate::pools::{FIRST_POOL, Pools};
@@ -41,6 +42,7 @@ pub struct App {
     recorder: Recorder,
     hosts: HostSessions,
     pending_creates: PendingCreates,
+    opened_archive: OpenedArchive,
     port_tunnels: PortTunnels,
     plans: RecentPlans,
     image_relays: ImageRelays,
@@ -104,6 +106,7 @@ impl App {
             history,
             recorder,
             pending_creates: PendingCreates::default(),
+            opened_archive: OpenedArchive::default(),
             port_tunnels: PortTunnels::default(),
             plans: RecentPlans::default(),
             image_relays: ImageRelays::default(),
@@ -301,6 +304,10 @@ impl App {
     ) -> Result<T, AppError> {
         let result = send(self.hosts.client(host)?).await;
         result.map_err(|err| self.agent_error(host, err))
+    }
+
+    pub(crate) fn opened_archive(&self) -> &OpenedArchive {
+        &self.opened_archive
     }
 
     /// Returns a host's display name.

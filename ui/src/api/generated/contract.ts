@@ -302,7 +302,7 @@ hours: Array<ScalingSchedule>, } } | { "name": "service_budget_set", "args": { m
 /**
  * `null` if no host incurs a cost.
  */
-rent: ServiceBudget | null, } } | { "name": "service_roll_out", "args": { machine: string, service: string, member: MemberUpdate, } } | { "name": "service_roll_back", "args": { machine: string, service: string, } } | { "name": "compose_built_in", "args": Record<symbol, never> } | { "name": "compose_read", "args": { path: string, } } | { "name": "compose_review", "args": { project: AppProject, } } | { "name": "compose_app_create", "args": { id: string, host: string | null, name: string, project: AppProject, size: AppSize, } } | { "name": "compose_app_deploy", "args": { host: string, id: string, project: AppProject, } } | { "name": "stack_templates", "args": Record<symbol, never> } | { "name": "stack_plan", "args": { 
+rent: ServiceBudget | null, } } | { "name": "service_roll_out", "args": { machine: string, service: string, member: MemberUpdate, } } | { "name": "service_roll_back", "args": { machine: string, service: string, } } | { "name": "compose_built_in", "args": Record<symbol, never> } | { "name": "compose_read", "args": { path: string, } } | { "name": "compose_review", "args": { project: AppProject, } } | { "name": "compose_app_launch", "args": { id: string, host: string | null, launch: AppLaunch, } } | { "name": "compose_app_create", "args": { id: string, host: string | null, name: string, project: AppProject, size: AppSize, } } | { "name": "compose_app_definition", "args": { host: string, id: string, } } | { "name": "compose_app_apply", "args": { host: string, id: string, definition: AppDefinition, } } | { "name": "compose_app_deploy", "args": { host: string, id: string, project: AppProject, } } | { "name": "stack_templates", "args": Record<symbol, never> } | { "name": "stack_plan", "args": { 
 /**
  * Host that receives the request. Members are placed on it and on its cluster network peers.
  */
@@ -391,7 +391,7 @@ instance: string | null, range: MetricsRange, style: ChartStyle, } };
 /**
  * Result type of each command, keyed by the command's name. Used only to generate TypeScript.
  */
-export type AppCommandResults = { window_open: InitialState, pool_get: PoolSnapshot, templates_list: Array<Template>, template_save: Template, template_remove: null, template_export: SavedFile, template_file_get: TextFile, template_file_parse: Template, template_read: Template, placement_preview: PlacementPreview, placement_reserve: Array<ReserveViolation>, instance_create: Instance, batch_preview: BatchPreview, batch_create: BatchOutcome, instance_act: Instance | null, instance_snapshot: Instance, group_firewalls_list: Array<GroupFirewall>, group_firewall_set: SavedGroupFirewall, host_storage: string | null, host_backups: BackupActionResult, backups_find: Array<BackupInfo>, host_add: AddHostOutcome, host_add_from_package: AddHostOutcome, host_remove: null, host_drain_set: PoolHost, maintenance_enter: null, maintenance_exit: null, host_reconnect: LoginChallenge | null, login_answer: AddHostOutcome | null, agent_install: AddHostOutcome | null, agent_install_cancel: boolean, agent_upgrade: AddHostOutcome | null, agent_upgrade_with_login: AddHostOutcome | null, agent_uninstall: UninstallOutcome, host_suggest: Array<HostSuggestion>, host_power_set: null, pool_members_list: Array<PoolMember>, quorum_recover: Task, unlisted_host_remove: null, host_wake: null, cluster_network_join: Array<HostOutcome>, service_set: null, service_scale: null, service_certificate_set: null, service_schedule_set: null, service_budget_set: null, service_roll_out: null, service_roll_back: null, compose_built_in: Array<NamedProject>, compose_read: NamedProject, compose_review: ComposeReview, compose_app_create: Instance, compose_app_deploy: Instance, stack_templates: Array<StackTemplate>, stack_plan: StackPlan, stack_start: StackPlan, stack_kubeconfig: string, stack_secrets: Array<Role>, ingress_enable: null, ingress_ports_set: null, ingress_disable: null, ha_enable: null, ha_disable: null, automation_set: null, tokens_list: Array<PoolToken>, token_create: CreatedToken, token_revoke: null, users_list: UserDirectory, users_save: Array<SavedUser>, user_secret_issue: SavedUser, user_remove: null, roster_decode: RosterFile, class_preview: ClassPreview, student_enroll: Enrollment, qr_encode: Array<QrSymbol>, instance_migrate: Instance, instance_migrate_to_storages: Instance, replica_promote: null, plan_apply: string, migrations_apply: string, plan_control: null, cluster_network_leave: null, host_log: Array<LogLine>, notifications_set: Array<HostOutcome>, notifications_test: Array<HostOutcome>, tasks_list: TaskList, incidents_list: Array<Incident>, instance_history_get: InstanceHistory, task_control: null, backup_session_open: BackupSession, backup_session_get: BackupSession, backup_session_close: null, backup_session_list: BackupListing, backup_download_start: BackupDownload, backup_download_step: BackupSaveProgress, backup_download_discard: null, export_start: null, export_step: ExportProgress, export_discard: null, export_prepare: InstanceExport, import_scan: Array<SourceVm>, import_key_get: ImportKey, import_files_list: LocalVmFiles, import_upload: ImportUpload, import_upload_discard: null, import_place: Array<PlacementPreview>, import_start: Task, import_request_get: StartImport | null, host_audit: AuditPage, host_site_set: null, user_key_authorize: null, port_tunnel_open: PortTunnel, file_upload: FileUpload, file_upload_cancel: boolean, recycle_bin_list: Array<RecycleBinItem>, instance_update: Instance, hardware_set: Instance, image_upload: null, image_download_cancel: null, container_log: ContainerLog, default_login_get: DefaultLogin, recycle_bin_restore: Instance, activity_list: ActivityPage, plan_generate: GeneratedPlan, plan_check: PlanValidity, recovery_check: HostFailureReport, recovery_report: Array<HostRecovery>, checklist_get: Array<ChecklistItem>, checklist_dismiss: null, recovery_key_confirm: null, pools_list: Array<PoolSummary>, pools_place: Array<PoolPlacement>, pool_create: string, pool_rename: null, pool_forget: null, pool_move_start: Task, inventory_save: SavedFile, inventory_file_get: TextFile, settings_set: Settings, release_check: ReleaseInfo, metrics_listeners_list: MetricsListeners, metrics_listeners_set: Array<HostOutcome>, metrics_charts: Array<MetricsChart>, };
+export type AppCommandResults = { window_open: InitialState, pool_get: PoolSnapshot, templates_list: Array<Template>, template_save: Template, template_remove: null, template_export: SavedFile, template_file_get: TextFile, template_file_parse: Template, template_read: Template, placement_preview: PlacementPreview, placement_reserve: Array<ReserveViolation>, instance_create: Instance, batch_preview: BatchPreview, batch_create: BatchOutcome, instance_act: Instance | null, instance_snapshot: Instance, group_firewalls_list: Array<GroupFirewall>, group_firewall_set: SavedGroupFirewall, host_storage: string | null, host_backups: BackupActionResult, backups_find: Array<BackupInfo>, host_add: AddHostOutcome, host_add_from_package: AddHostOutcome, host_remove: null, host_drain_set: PoolHost, maintenance_enter: null, maintenance_exit: null, host_reconnect: LoginChallenge | null, login_answer: AddHostOutcome | null, agent_install: AddHostOutcome | null, agent_install_cancel: boolean, agent_upgrade: AddHostOutcome | null, agent_upgrade_with_login: AddHostOutcome | null, agent_uninstall: UninstallOutcome, host_suggest: Array<HostSuggestion>, host_power_set: null, pool_members_list: Array<PoolMember>, quorum_recover: Task, unlisted_host_remove: null, host_wake: null, cluster_network_join: Array<HostOutcome>, service_set: null, service_scale: null, service_certificate_set: null, service_schedule_set: null, service_budget_set: null, service_roll_out: null, service_roll_back: null, compose_built_in: Array<NamedProject>, compose_read: NamedProject, compose_review: ComposeReview, compose_app_launch: Instance, compose_app_create: Instance, compose_app_definition: AppDefinition, compose_app_apply: Instance, compose_app_deploy: Instance, stack_templates: Array<StackTemplate>, stack_plan: StackPlan, stack_start: StackPlan, stack_kubeconfig: string, stack_secrets: Array<Role>, ingress_enable: null, ingress_ports_set: null, ingress_disable: null, ha_enable: null, ha_disable: null, automation_set: null, tokens_list: Array<PoolToken>, token_create: CreatedToken, token_revoke: null, users_list: UserDirectory, users_save: Array<SavedUser>, user_secret_issue: SavedUser, user_remove: null, roster_decode: RosterFile, class_preview: ClassPreview, student_enroll: Enrollment, qr_encode: Array<QrSymbol>, instance_migrate: Instance, instance_migrate_to_storages: Instance, replica_promote: null, plan_apply: string, migrations_apply: string, plan_control: null, cluster_network_leave: null, host_log: Array<LogLine>, notifications_set: Array<HostOutcome>, notifications_test: Array<HostOutcome>, tasks_list: TaskList, incidents_list: Array<Incident>, instance_history_get: InstanceHistory, task_control: null, backup_session_open: BackupSession, backup_session_get: BackupSession, backup_session_close: null, backup_session_list: BackupListing, backup_download_start: BackupDownload, backup_download_step: BackupSaveProgress, backup_download_discard: null, export_start: null, export_step: ExportProgress, export_discard: null, export_prepare: InstanceExport, import_scan: Array<SourceVm>, import_key_get: ImportKey, import_files_list: LocalVmFiles, import_upload: ImportUpload, import_upload_discard: null, import_place: Array<PlacementPreview>, import_start: Task, import_request_get: StartImport | null, host_audit: AuditPage, host_site_set: null, user_key_authorize: null, port_tunnel_open: PortTunnel, file_upload: FileUpload, file_upload_cancel: boolean, recycle_bin_list: Array<RecycleBinItem>, instance_update: Instance, hardware_set: Instance, image_upload: null, image_download_cancel: null, container_log: ContainerLog, default_login_get: DefaultLogin, recycle_bin_restore: Instance, activity_list: ActivityPage, plan_generate: GeneratedPlan, plan_check: PlanValidity, recovery_check: HostFailureReport, recovery_report: Array<HostRecovery>, checklist_get: Array<ChecklistItem>, checklist_dismiss: null, recovery_key_confirm: null, pools_list: Array<PoolSummary>, pools_place: Array<PoolPlacement>, pool_create: string, pool_rename: null, pool_forget: null, pool_move_start: Task, inventory_save: SavedFile, inventory_file_get: TextFile, settings_set: Settings, release_check: ReleaseInfo, metrics_listeners_list: MetricsListeners, metrics_listeners_set: Array<HostOutcome>, metrics_charts: Array<MetricsChart>, };
 
 /**
  * A container of an app, as the guest reports it.
@@ -431,6 +431,59 @@ restarts: number,
 ports: Array<number>, };
 
 /**
+ * A project and its resources. Body of `PUT /v1/instances/{id}/app/definition`.
+ */
+export type AppDefinition = { 
+/**
+ * The Compose file, its files and its variables.
+ */
+project: AppProject, 
+/**
+ * Defaults to none.
+ */
+resources: AppResources, };
+
+/**
+ * Something that has been wrong with a running app for at least half a minute.
+ */
+export type AppFault = { 
+/**
+ * What is wrong.
+ */
+kind: AppFaultKind, 
+/**
+ * The Compose service, or the share.
+ */
+subject: string, };
+
+/**
+ * The kind of an [`AppFault`].
+ */
+export type AppFaultKind = "share_unavailable" | "docker_down" | "stopped" | "restarting" | "unhealthy" | "unknown";
+
+/**
+ * A new app.
+ */
+export type AppLaunch = { 
+/**
+ * Empty for an automatic one.
+ */
+name: string, definition: AppDefinition, size: AppSize, placement: AppPlacement, };
+
+/**
+ * Where a new app's disks and network interfaces are.
+ */
+export type AppPlacement = { 
+/**
+ * The storage of its disks. By default, the host chooses.
+ */
+storage: string | null, 
+/**
+ * Whether it also gets an address of its own on the LAN.
+ */
+has_lan_address: boolean, };
+
+/**
  * A Compose file with the files that it refers to. Body of `PUT /v1/instances/{id}/app/project`.
  */
 export type AppProject = { 
@@ -442,6 +495,19 @@ files: { [key in string]: string },
  * Values of the Compose file's variables, which take precedence over `.env`.
  */
 secrets: { [key in string]: string }, };
+
+/**
+ * What stands behind the paths and devices that a Compose file names.
+ */
+export type AppResources = { 
+/**
+ * What is mounted at each absolute path of the guest. All other paths are on the instance's disks.
+ */
+paths: { [key in string]: PathLocation }, 
+/**
+ * The host's device for each path below `/dev`. The instance's hardware must request it too.
+ */
+devices: { [key in string]: DeviceRequest }, };
 
 /**
  * How an app is updated. Body of `PUT /v1/instances/{id}/app/settings`.
@@ -484,7 +550,11 @@ is_deploying: boolean,
 /**
  * The last deployment that has ended.
  */
-last_deployment: DeploymentReport | null, };
+last_deployment: DeploymentReport | null, 
+/**
+ * What is wrong with the running app. Empty while it is being deployed, and from agents up to 0.3.0.
+ */
+faults: Array<AppFault>, };
 
 /**
  * A CPU architecture.
@@ -1665,6 +1735,15 @@ export type CommandRequest = {
 request_id: string, command: AppCommand, };
 
 /**
+ * A directory that can be on the data disk, or somewhere else.
+ */
+export type ComposeMount = { 
+/**
+ * As the Compose file spells it.
+ */
+source: string, is_in_project: boolean, };
+
+/**
  * A port that a container publishes on its instance.
  */
 export type ComposePort = { number: number, is_udp: boolean, };
@@ -1686,7 +1765,7 @@ subject: string,
  */
 is_warning: boolean, };
 
-export type ComposeProblemKind = "syntax" | "no_services" | "no_image" | "other_compose_file" | "outside_folder" | "missing_file" | "host_device" | "external" | "bad_port" | "too_many_ports" | "mounted_file_missing" | "port_not_forwarded" | "host_network";
+export type ComposeProblemKind = "syntax" | "no_services" | "no_image" | "other_compose_file" | "outside_folder" | "missing_file" | "host_device" | "external" | "bad_port" | "too_many_ports" | "mounted_file_missing" | "port_not_forwarded" | "host_network" | "bad_mount" | "outside_file_missing" | "memory_path" | "external_network" | "external_volume" | "private_port" | "lan_address_port" | "ssh_port" | "unknown_key" | "ignored_key" | "undeclared";
 
 /**
  * What deploying a project would do.
@@ -1703,13 +1782,29 @@ problems: Array<ComposeProblem>,
 /**
  * The files and directories that the project refers to. The empty path is the whole folder.
  */
-paths: Array<string>, };
+paths: Array<string>, 
+/**
+ * The mounted directories that the project has no files for, by their absolute path in the guest.
+ */
+mounts: { [key in string]: ComposeMount }, 
+/**
+ * The paths of the devices that only a host can provide.
+ */
+devices: Array<string>, };
 
 export type ComposeService = { 
 /**
- * Empty if the image is built or inherited.
+ * Empty if the image is built.
  */
-image: string, ports: Array<ComposePort>, };
+image: string, 
+/**
+ * Those that get a port forward that is open to the LAN.
+ */
+ports: Array<ComposePort>, 
+/**
+ * Those that get a private port forward.
+ */
+private_ports: Array<ComposePort>, };
 
 /**
  * State of the desktop app's connection to a host.
@@ -2004,7 +2099,15 @@ error: ApiError | null,
 /**
  * If it was rolled back, the time of the snapshot. All writes from then until `at` were discarded.
  */
-rolled_back_to: Timestamp | null, };
+rolled_back_to: Timestamp | null, 
+/**
+ * Whether the schedule started it.
+ */
+was_scheduled: boolean, 
+/**
+ * Whether a new project was started with the images that the guest had, because the pull failed.
+ */
+used_local_images: boolean, };
 
 /**
  * Value of an error detail: a string or a 32-bit unsigned integer.
@@ -5217,13 +5320,17 @@ sync_percent?: number, };
 export type MirrorMemberState = "in_sync" | "rebuilding" | "failed" | "unknown";
 
 /**
- * A variable that the project uses, and that has no value.
+ * A variable that the project uses, and that has no value. A blank password counts too.
  */
 export type MissingVariable = { name: string, 
 /**
  * Whether its name suggests that a random value will do.
  */
-is_password: boolean, };
+is_password: boolean, 
+/**
+ * Whether Compose refuses to go on without it. Otherwise it stands for an empty text.
+ */
+is_required: boolean, };
 
 /**
  * How an instance may be migrated.
@@ -5626,6 +5733,51 @@ page_sharing: boolean,
 thin: { [key in string]: ThinProvisioning }, };
 
 export type PasskeySummary = { id: string, name: string, created_at: Timestamp, };
+
+/**
+ * A place for an app's files that its snapshots, replicas and backups do not include.
+ */
+export type PathLocation = { "kind": "nfs", 
+/**
+ * Host name or address.
+ */
+server: string, 
+/**
+ * The export, or a directory in it.
+ */
+path: string, 
+/**
+ * Further options of `mount`, separated by commas.
+ */
+options: string, } | { "kind": "smb", 
+/**
+ * Host name or address.
+ */
+server: string, 
+/**
+ * The share's name, optionally followed by `/` and a directory in it.
+ */
+path: string, 
+/**
+ * `NAME` or `DOMAIN\NAME`. Empty for guest access.
+ */
+user: string, 
+/**
+ * The user's password.
+ */
+password: string, 
+/**
+ * Further options of `mount`, separated by commas.
+ */
+options: string, } | { "kind": "shared_folder", 
+/**
+ * The folder's name.
+ */
+name: string, 
+/**
+ * A directory in it. Empty for the whole folder.
+ */
+path: string, };
 
 /**
  * The public keys and endpoints that peers need to connect to a host on the cluster network.
@@ -6947,7 +7099,31 @@ id: string,
 /**
  * Instance name.
  */
-name: string, } | { "kind": "duplicate_address", 
+name: string, } | { "kind": "app_failing", 
+/**
+ * Instance ID.
+ */
+id: string, 
+/**
+ * Instance name.
+ */
+name: string, 
+/**
+ * What is wrong.
+ */
+faults: Array<AppFault>, } | { "kind": "app_update_failed", 
+/**
+ * Instance ID.
+ */
+id: string, 
+/**
+ * Instance name.
+ */
+name: string, 
+/**
+ * Whether the app was rolled back, which discarded its writes during the update.
+ */
+was_rolled_back: boolean, } | { "kind": "duplicate_address", 
 /**
  * The IPv4 address.
  */
@@ -9694,7 +9870,7 @@ state: TaskState, };
 /**
  * The work that one step does.
  */
-export type TaskStepKind = "wait" | "locate" | "receive" | "verify" | "import" | "start_appliance" | "snapshot" | "copy_disks" | "switch_disk" | "remove_copy" | "copy_memory" | "boot" | "update_host" | "shut_down" | "hand_over" | "migrate" | "evacuate" | "move_vote" | "move_replicas" | "move_backups" | "verify_protection" | "remove_host" | "clean_up" | "prepare_docker" | "pull_images" | "start_containers" | "check_health" | "unknown";
+export type TaskStepKind = "wait" | "locate" | "receive" | "verify" | "import" | "start_appliance" | "snapshot" | "copy_disks" | "switch_disk" | "remove_copy" | "copy_memory" | "boot" | "update_host" | "shut_down" | "hand_over" | "migrate" | "evacuate" | "move_vote" | "move_replicas" | "move_backups" | "verify_protection" | "remove_host" | "clean_up" | "prepare_docker" | "copy_project" | "pull_images" | "start_containers" | "check_health" | "unknown";
 
 /**
  * The object of a task.
@@ -10417,7 +10593,7 @@ export const SPEC_BOUNDS: SpecBounds = {
   },
   "ports": {
     "min": 0,
-    "max": 16
+    "max": 128
   },
   "autostart_priority": {
     "min": 0,

@@ -1,6 +1,7 @@
 //! Apps: instances that run one Docker Compose project.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::fmt;
 
 use serde::{Deserialize, Serialize};
 use ts_rs::TS;
@@ -90,7 +91,7 @@ impl AppProject {
     pub fn too_large() -> ApiError {
         let limit_kib = APP_PROJECT_BYTES_MAX / 1024;
         let message = format!(
-            "the project's files exceed {limit_kib} KiB; leave data out of the folder, and copy it later with `millpondctl instance file push`"
+            "the project's Compose files, variables and other editable files exceed {limit_kib} KiB; shorten them"
         );
         ApiError::new(ErrorCode::AppFailed, message)
             .with("why", "too_large")
@@ -137,6 +138,52 @@ pub struct AppStatus {
     pub is_deploying: bool,
     /// The last deployment that has ended.
     pub last_deployment: Option<DeploymentReport>,
+    /// What is wrong with the running app. Empty while it is being deployed, and from agents up to 0.3.0.
+    #[serde(default)]
+    #[schema(required = false)]
+    pub faults: Vec<AppFault>,
+}
+
+/// Something that has been wrong with a running app for at least half a minute.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema, TS)]
+pub struct AppFault {
+    /// What is wrong.
+    pub kind: AppFaultKind,
+    /// The Compose service, or the share.
+    pub subject: String,
+}
+
+/// The kind of an [`AppFault`].
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, ToSchema, TS)]
+#[serde(rename_all = "snake_case")]
+pub enum AppFaultKind {
+    /// A share is not mounted, or does not answer.
+    ShareUnavailable,
+    /// Docker does not list the containers.
+    DockerDown,
+    /// A container has exited with an error, or has not been started.
+    Stopped,
+    /// A container keeps crashing.
+    Restarting,
+    /// A container fails its health check.
+    Unhealthy,
+    /// A value added in a newer version.
+    #[serde(other)]
+    Unknown,
+}
+
+impl fmt::Display for AppFault {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let state = match self.kind {
+            AppFaultKind::ShareUnavailable => "is unavailable",
+            AppFaultKind::DockerDown => "does not respond",
+            AppFaultKind::Stopped => "has stopped",
+            AppFaultKind::Restarting => "keeps restarting",
+            AppFaultKind::Unhealthy => "fails its health check",
+            AppFaultKind::Unknown => "has a fault",
+        };
+        write!(formatter, "{} {state}", self.subject)
+    }
 }
 
 /// How a deployment, of a new project or of newer images, has ended.
@@ -150,6 +197,25 @@ pub struct DeploymentReport {
     pub error: Option<ApiError>,
     /// If it was rolled back, the time of the snapshot. All writes from then until `at` were discarded.
     pub rolled_back_to: Option<Timestamp>,
+    /// Whether the schedule started it.
+    #[serde(default)]
+    #[schema(required = false)]
+    pub was_scheduled: bool,
+    /// Whether a new project was started with the images that the guest had, because the pull failed.
+    #[serde(default)]
+    #[schema(required = false)]
+    pub used_local_images: bool,
+}
+
+impl DeploymentReport {
+    /// Returns whether it is a failure that nobody was there to see.
+    pub fn is_unattended_failure(&self) -> bool {
+        let has_failed = self
+            .error
+            .as_ref()
+            .is_some_and(|error| error.code != ErrorCode::Cancelled);
+        self.was_scheduled && has_failed
+    }
 }
 
 /// A container of an app, as the guest reports it.

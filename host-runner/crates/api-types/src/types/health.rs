@@ -5,7 +5,7 @@ use ts_rs::TS;
 use utoipa::ToSchema;
 use uuid::Uuid;
 
-use super::{CapabilityName, DiskFinding, HaObstacle, Timestamp};
+use super::{AppFault, CapabilityName, DiskFinding, HaObstacle, Timestamp};
 
 /// Maximum length of a notification target, in characters.
 pub const NOTIFICATION_TARGET_CHARS_MAX: usize = 1000;
@@ -157,6 +157,24 @@ pub enum Problem {
         id: Uuid,
         /// Instance name.
         name: String,
+    },
+    /// The instance of an app is running, but the app is not working.
+    AppFailing {
+        /// Instance ID.
+        id: Uuid,
+        /// Instance name.
+        name: String,
+        /// What is wrong.
+        faults: Vec<AppFault>,
+    },
+    /// The last deployment of an app was a scheduled update, and failed.
+    AppUpdateFailed {
+        /// Instance ID.
+        id: Uuid,
+        /// Instance name.
+        name: String,
+        /// Whether the app was rolled back, which discarded its writes during the update.
+        was_rolled_back: bool,
     },
     /// Several instances have the same address on the pool network, so at most one of them is reachable.
     DuplicateAddress {
@@ -328,7 +346,12 @@ impl Problem {
             | Self::ReplicationFailing { host: name, .. }
             | Self::ReplicationLate { host: name, .. }
             | Self::StorageLost { storage: name } => name.clone(),
+            // A rollback costs data, so it is notified even if the update before it has failed too.
+            Self::AppUpdateFailed {
+                id, was_rolled_back, ..
+            } => format!("{id} {was_rolled_back}"),
             Self::InstanceFailed { id, .. }
+            | Self::AppFailing { id, .. }
             | Self::InstanceIoErrors { id, .. }
             | Self::MemoryShortage { id, .. }
             | Self::RestoreTestFailed { id, .. } => id.to_string(),

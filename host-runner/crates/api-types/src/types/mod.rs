@@ -4,6 +4,7 @@
 //! Requests are parsed with [`strict`](crate::strict), which rejects unknown fields.
 
 mod app;
+mod app_resources;
 mod audit;
 mod backup;
 mod backup_files;
@@ -69,9 +70,10 @@ mod web_console;
 mod windows;
 
 pub use app::{
-    APP_PROJECT_BYTES_MAX, AppContainer, AppProject, AppSettings, AppStatus, DeploymentReport,
-    is_variable_name,
+    APP_PROJECT_BYTES_MAX, AppContainer, AppFault, AppFaultKind, AppProject, AppSettings, AppStatus,
+    DeploymentReport, is_variable_name,
 };
+pub use app_resources::{AppDefinition, AppResources, PathLocation};
 pub use audit::{AuditAction, AuditEntry, AuditPage, AuditQuery};
 pub use backup::{
     BACKUP_INTERVAL_HOURS_MAX, BACKUP_RETENTION_MAX, BackupConfig, BackupInfo, BackupLocation,

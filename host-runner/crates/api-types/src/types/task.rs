@@ -167,6 +167,8 @@ pub enum TaskStepKind {
     CleanUp,
     /// Wait for an app's guest, and install Docker in it if necessary.
     PrepareDocker,
+    /// Copy the large and binary files of a project into its guest.
+    CopyProject,
     /// Pull container images.
     PullImages,
     /// Create and start containers.

@@ -690,9 +690,26 @@ macro_rules! tables { ($expand:ident) => {
         /// Deploys a Compose project in an instance, as a task.
         ///
         /// The instance needs Debian 13 with `qemu-guest-agent`, and an empty second disk, which the first deployment
-        /// formats. A later one is rolled back, with the data, if the containers do not become healthy.
+        /// formats. A later one is rolled back, with the data, if the containers do not become healthy. The app keeps
+        /// its resources.
         DEPLOY_APP: PUT "/v1/instances/{id}/app/project" (id: Uuid = "Instance ID") body(&AppProject) -> Instance {
             client: deploy_app "deploy an app";
+            with: audit(AuditAction::AppDeploy), peers(), roles(ADMIN);
+            responses: 202, 400 "Malformed request", 404,
+                409 "The project is too large, the instance has no second disk, or a deployment is in progress";
+        }
+
+        /// Returns the project and the resources that were last submitted for an app, with their secrets.
+        GET_APP_DEFINITION: GET "/v1/instances/{id}/app/definition" (id: Uuid = "Instance ID") -> AppDefinition {
+            client: app_definition "get an app's definition";
+            with: audit(AuditAction::AppRead), peers(), roles(ADMIN);
+            responses: 200, 404, 409 "The instance is not an app";
+        }
+
+        /// Deploys a Compose project like `PUT /v1/instances/{id}/app/project`, and replaces the app's resources.
+        DEPLOY_APP_DEFINITION: PUT "/v1/instances/{id}/app/definition" (id: Uuid = "Instance ID")
+            body(&AppDefinition) -> Instance {
+            client: deploy_app_definition "deploy an app";
             with: audit(AuditAction::AppDeploy), peers(), roles(ADMIN);
             responses: 202, 400 "Malformed request", 404,
                 409 "The project is too large, the instance has no second disk, or a deployment is in progress";

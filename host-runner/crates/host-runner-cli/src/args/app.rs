@@ -2,7 +2,7 @@
 
 use std::path::PathBuf;
 
-use api::Mib;
+use api::{DeviceBus, DeviceRequest, Mib, PathLocation};
 use clap::{Args, Subcommand};
 
 use super::guest_session::parse_variable;
@@ -22,7 +22,7 @@ pub enum AppCommand {
         #[command(flatten)]
         output: JsonArgs,
     },
-    /// Show what a Compose project would start, and what cannot work; needs no pool
+    /// Show what a Compose project would start, and what works differently in an app; needs no pool
     Check {
         #[command(flatten)]
         project: ProjectArgs,
@@ -32,7 +32,8 @@ pub enum AppCommand {
     /// Create an app from a Compose project, or change an app, and wait until it is healthy
     ///
     /// If a changed app does not become healthy, it is rolled back together with its data. Asks before it replaces
-    /// an app with a project that has another name, or none of its services.
+    /// an app with a project that has another name, or none of its services. On a terminal, also asks where each new
+    /// path outside the project lives; --yes keeps them on the data disk.
     Apply(Box<AppApplyArgs>),
     /// Deploy an app's newest images, and roll back images and data if it does not become healthy
     Update {
@@ -85,6 +86,13 @@ pub enum AppCommand {
         #[command(flatten)]
         output: JsonArgs,
     },
+    /// Show where an app's mounted directories are, and which devices it has
+    Resources {
+        #[command(flatten)]
+        instance: InstanceArgs,
+        #[command(flatten)]
+        output: JsonArgs,
+    },
     /// Print the Compose file of a built-in app, or list these apps
     Template {
         /// Name of the built-in app
@@ -111,6 +119,56 @@ pub struct ProjectArgs {
     /// Give random values to the passwords that have none
     #[arg(long)]
     pub generate_passwords: bool,
+
+    /// Where a mounted directory lives, which later deployments keep; repeat for more
+    ///
+    /// LOCATION is `disk` for the app's data disk, `nfs://SERVER/EXPORT`, `smb://USER@SERVER/SHARE`, or `folder://NAME` for
+    /// a shared folder of the host. A directory can follow, and after a share also ?OPTIONS for mount. Only the data
+    /// disk is backed up and rolled back.
+    #[arg(long, value_name = "PATH=LOCATION", value_parser = parse_path)]
+    pub path: Vec<(String, Option<PathLocation>)>,
+
+    /// The host's device for a path in /dev, which later deployments keep; repeat for more
+    ///
+    /// DEVICE is `none`, or a bus with a model or an address from `millpondctl device list`, as in usb:1a86:55d4 or
+    /// pci:0000:00:02.0. A running app restarts to get a new device.
+    #[arg(long, value_name = "PATH=DEVICE", value_parser = parse_device)]
+    pub device: Vec<(String, Option<DeviceRequest>)>,
+}
+
+/// Returns the path in the guest, and what follows the equals sign.
+fn split_path(text: &str) -> Result<(String, &str), String> {
+    let (path, value) = text
+        .split_once('=')
+        .ok_or("expected a path, an equals sign and a value")?;
+    let path = compose::guest_path("", path).ok_or("expected a path as in the Compose file")?;
+    Ok((path, value))
+}
+
+fn parse_path(text: &str) -> Result<(String, Option<PathLocation>), String> {
+    match split_path(text)? {
+        (path, "disk") => Ok((path, None)),
+        (path, location) => Ok((path, Some(compose::parse_location(location)?))),
+    }
+}
+
+fn parse_device(text: &str) -> Result<(String, Option<DeviceRequest>), String> {
+    let (path, device) = split_path(text)?;
+    let device = device.to_ascii_lowercase();
+    let (bus, name) = match device.split_once(':') {
+        None if device == "none" => return Ok((path, None)),
+        Some(("usb", name)) => (DeviceBus::Usb, name),
+        Some(("pci", name)) => (DeviceBus::Pci, name),
+        _ => return Err("expected `none`, or a device such as usb:1a86:55d4 or pci:0000:00:02.0".to_owned()),
+    };
+
+    let is_model = name.len() == "1a86:55d4".len() && name.find(':') == Some(4);
+    let request = DeviceRequest {
+        bus,
+        model: is_model.then(|| name.to_owned()),
+        address: (!is_model).then(|| name.to_owned()),
+    };
+    Ok((path, Some(request)))
 }
 
 /// Options of `app apply`.
@@ -125,6 +183,14 @@ pub struct AppApplyArgs {
     /// Name of the app's instance [default: the project's name, or else that of its folder]
     #[arg(long, value_name = "NAME")]
     pub name: Option<String>,
+
+    /// File with the password for the SMB shares of --path, or - for standard input [default: the stored one, or ask]
+    #[arg(long, value_name = "FILE", requires = "path")]
+    pub share_password_file: Option<PathBuf>,
+
+    /// Also give the app an address of its own on the LAN, for DNS, DHCP or discovery; a running app restarts
+    #[arg(long)]
+    pub lan: bool,
 
     /// Seconds for the containers to become healthy, also in later updates [default: 600]
     #[arg(long, value_name = "S", value_parser = clap::value_parser!(u32).range(30..=3_600))]

@@ -3,7 +3,7 @@
 use std::io;
 
 use api::client::ssh::TerminalSize;
-use rustix::termios::{OptionalActions, Termios, tcgetattr, tcgetwinsize, tcsetattr};
+use rustix::termios::{LocalModes, OptionalActions, Termios, tcgetattr, tcgetwinsize, tcsetattr};
 
 /// Returns the terminal's size, or the default if it has none.
 pub(super) fn size() -> TerminalSize {
@@ -33,5 +33,24 @@ impl Drop for RawMode {
     fn drop(&mut self) {
         // Fails only if the terminal is gone.
         let _ = tcsetattr(io::stdin(), OptionalActions::Drain, &self.original);
+    }
+}
+
+/// Asks for a password on the terminal, which does not show what is typed.
+pub(super) fn read_hidden_line(prompt: &str) -> io::Result<String> {
+    let original = tcgetattr(io::stdin())?;
+    let mut hidden = original.clone();
+    hidden.local_modes.remove(LocalModes::ECHO);
+    hidden.local_modes.insert(LocalModes::ECHONL);
+
+    tcsetattr(io::stdin(), OptionalActions::Drain, &hidden)?;
+    eprint!("{prompt}");
+    let mut line = String::new();
+    let read = io::stdin().read_line(&mut line);
+    tcsetattr(io::stdin(), OptionalActions::Drain, &original)?;
+
+    match read? {
+        0 => Err(io::ErrorKind::UnexpectedEof.into()),
+        _ => Ok(line.trim_end_matches(['\r', '\n']).to_owned()),
     }
 }

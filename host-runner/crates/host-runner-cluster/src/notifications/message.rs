@@ -220,6 +220,8 @@ fn summary(problem: &Problem) -> String {
         Problem::UpsUnreachable { ups } => format!("UPS {} cannot be read", sanitize(ups)),
         Problem::UpsShutdown { ups } => format!("UPS {} is about to cut the power", sanitize(ups)),
         Problem::InstanceFailed { name, .. } => format!("{} has failed", sanitize(name)),
+        Problem::AppFailing { name, .. } => format!("the app {} is not working", sanitize(name)),
+        Problem::AppUpdateFailed { name, .. } => format!("the scheduled update of {} failed", sanitize(name)),
         Problem::DuplicateAddress { address, .. } => format!("instances share the address {address}"),
         Problem::BackupsLate { .. } => "backups are overdue".to_owned(),
         Problem::InstancesNotBackedUp { .. } => "instances are not backed up".to_owned(),
@@ -317,6 +319,14 @@ fn details(problem: &Problem) -> String {
             "The host is shutting down. Its instances start again when it boots.".to_owned()
         }
         Problem::InstanceFailed { .. } => "Millpond shows the cause.".to_owned(),
+        Problem::AppFailing { faults, .. } => {
+            let faults: Vec<_> = faults.iter().map(ToString::to_string).collect();
+            format!("Found: {}. Its Containers tab has the logs.", list_names(&faults))
+        }
+        Problem::AppUpdateFailed { was_rolled_back: true, .. } => {
+            "The app was rolled back, which discarded its writes during the update. Its Containers tab shows the cause.".to_owned()
+        }
+        Problem::AppUpdateFailed { .. } => "The app's Containers tab shows the cause.".to_owned(),
         Problem::DuplicateAddress { instances, .. } => {
             format!("Affected: {}. Stop and start all but the first to give them new addresses.", list_names(instances))
         }

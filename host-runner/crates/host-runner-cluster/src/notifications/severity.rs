@@ -16,6 +16,7 @@ pub(super) fn severity_of(problem: &Problem) -> NotificationSeverity {
         | Problem::UpsOnBattery { .. }
         | Problem::UpsShutdown { .. }
         | Problem::InstanceFailed { .. }
+        | Problem::AppFailing { .. }
         | Problem::InstancesLost { .. }
         | Problem::BackupsDamaged { .. }
         | Problem::BackupLockFailing {
@@ -39,6 +40,7 @@ pub(super) fn severity_of(problem: &Problem) -> NotificationSeverity {
         | Problem::CertificateNotRenewed { .. }
         | Problem::UpsUnreachable { .. }
         | Problem::DuplicateAddress { .. }
+        | Problem::AppUpdateFailed { .. }
         | Problem::BackupsLate { .. }
         | Problem::InstancesNotBackedUp { .. }
         | Problem::BackupsStay { .. }

@@ -4,7 +4,7 @@
 use api::client::{Client, RequestContext};
 use api::compatibility::{AgentTooOld, InstancePart, parts_of_instance};
 use api::{ApiRevision, HostInfo, PoolArrival};
-use compose::ComposeInvocation;
+use compose::{ComposeInvocation, FolderIndex};
 
 use super::{ReplicationError, ReplicationManager};
 use crate::images::ImageRef;
@@ -17,6 +17,8 @@ const SNAPSHOT_IMAGES: InstancePart = InstancePart::new("snapshots' container im
 const CONTAINER_DISK_GAP: InstancePart = InstancePart::new("disks after the deleted one", ApiRevision::V0_4);
 const COMPOSE_FILE: InstancePart = InstancePart::new("app's COMPOSE_FILE", ApiRevision::V0_4);
 const PROJECT_NAME: InstancePart = InstancePart::new("app's project name", ApiRevision::V0_4);
+const APP_RESOURCES: InstancePart = InstancePart::new("app's shares and devices", ApiRevision::V0_4);
+const APP_ARCHIVE: InstancePart = InstancePart::new("app's large or binary files", ApiRevision::V0_4);
 
 /// The agent that is to receive an instance.
 #[derive(Debug)]
@@ -125,7 +127,11 @@ fn parts_of_app(app: &AppRecord) -> impl Iterator<Item = InstancePart> {
 
     let compose_file = selects_files.then_some(COMPOSE_FILE);
     let project_name = app.has_own_name.then_some(PROJECT_NAME);
-    compose_file.into_iter().chain(project_name)
+    let resources = (!app.resources.is_empty()).then_some(APP_RESOURCES);
+    let archive = FolderIndex::of(&app.project).archive.map(|_| APP_ARCHIVE);
+    [compose_file, project_name, resources, archive]
+        .into_iter()
+        .flatten()
 }
 
 #[cfg(test)]
@@ -183,6 +189,22 @@ mod tests {
             [COMPOSE_FILE.label, PROJECT_NAME.label]
         );
         assert!(dropped_by(ApiRevision::CURRENT, &newer).is_empty());
+    }
+
+    #[test]
+    fn app_with_a_share_or_many_ports_stays_away_from_release_0_3() {
+        let mut record = app("", false);
+        let folder = api::PathLocation::SharedFolder {
+            name: "media".into(),
+            path: String::new(),
+        };
+        record.intent.app.as_mut().unwrap().resources.paths = [("/mnt/media".into(), folder)].into();
+        record.spec.ports = vec![api::PortForwardSpec::default(); 17];
+
+        assert_eq!(
+            dropped_by(ApiRevision::V0_3, &record),
+            [InstancePart::MANY_PORTS.label, APP_RESOURCES.label]
+        );
     }
 
     #[test]

@@ -8,11 +8,11 @@ use std::sync::Arc;
 
 use api::client::RequestContext;
 use api::{
-    AppProject, AuditPage, BackupInfo, BackupLocation, ConsoleLogin, CreateToken, CreatedToken,
-    DownloadImage, FirewallStatus, GroupFirewall, HardwareConfig, ImageDownload, IngressPort, Instance,
-    LogLine, MetricsRange, PoolToken, PowerAction, Role, SavedGroupFirewall, SavedUser, ScalingSchedule,
-    ServiceBudget, ServiceScale, ServiceSpec, SetFirewall, SetPoolAutomation, SetUsers, SnapshotPolicy,
-    StackPlan, StackTemplate,
+    AppDefinition, AppProject, AuditPage, BackupInfo, BackupLocation, ConsoleLogin, CreateToken,
+    CreatedToken, DownloadImage, FirewallStatus, GroupFirewall, HardwareConfig, ImageDownload, IngressPort,
+    Instance, LogLine, MetricsRange, PoolToken, PowerAction, Role, SavedGroupFirewall, SavedUser,
+    ScalingSchedule, ServiceBudget, ServiceScale, ServiceSpec, SetFirewall, SetPoolAutomation, SetUsers,
+    SnapshotPolicy, StackPlan, StackTemplate,
 };
 use compose::{AppSize, NamedProject};
 use futures::future::BoxFuture;
@@ -39,6 +39,7 @@ use crate::contract::*;
 use crate::error::AppError;
 use crate::hosts::provisioning::uninstall;
 use crate::hosts::{self, discovery, port_tunnels, releases, upgrade};
+use crate::instances::compose_apps::AppLaunch;
 use crate::instances::{
     self, batch, compose_apps, export, hardware, migration, recycle_bin, scheduling, snapshots, update,
 };
@@ -398,20 +399,32 @@ commands! { |app, context|
     ComposeBuiltIn {} -> Vec<NamedProject>, read() => compose::built_in_apps();
 
     /// Reads the Compose project at a path on this computer, whose files the users of one pool must not see.
-    ComposeRead { path: String } -> NamedProject, across_pools() => compose_apps::read(&path).await?;
+    ComposeRead { path: String } -> NamedProject, across_pools() => compose_apps::read(app, &path).await?;
 
     /// Returns what a Compose project would start, and what cannot work.
     ComposeReview { project: AppProject } -> compose::ComposeReview, read()
         => compose::review(&project).map_err(AppError::Compose)?;
 
-    /// Creates an app. The best host is chosen if `host` is absent, and a name if `name` is empty.
+    /// Creates an app. The best host is chosen if `host` is absent.
+    ComposeAppLaunch { id: Uuid, host: Option<Uuid>, launch: AppLaunch } -> Instance, write().on(*host).named(Some(&launch.name))
+        => Box::pin(compose_apps::launch(app, context, id, host, launch)).await?;
+
+    /// Like `compose_app_launch`, for an app without shares and devices.
     ComposeAppCreate { id: Uuid, host: Option<Uuid>, name: String, project: AppProject, size: AppSize }
         -> Instance, write().on(*host).named(Some(name))
-        => Box::pin(compose_apps::create(app, context, id, host, NamedProject { name, project }, size)).await?;
+        => Box::pin(compose_apps::launch(app, context, id, host, AppLaunch::plain(name, project, size))).await?;
 
-    /// Deploys a changed project in an app, and forwards its new ports.
+    /// Returns the project and the resources that were last submitted for an app, with their secrets.
+    ComposeAppDefinition { host: Uuid, id: Uuid } -> AppDefinition, read().on(*host).about(*id)
+        => compose_apps::definition(app, context, host, id).await?;
+
+    /// Deploys a changed project or changed resources in an app, and fits its port forwards and hardware to them.
+    ComposeAppApply { host: Uuid, id: Uuid, definition: AppDefinition } -> Instance, write().on(*host).about(*id)
+        => Box::pin(compose_apps::apply(app, context, host, id, definition)).await?;
+
+    /// Like `compose_app_apply`, with the resources that the app has.
     ComposeAppDeploy { host: Uuid, id: Uuid, project: AppProject } -> Instance, write().on(*host).about(*id)
-        => compose_apps::deploy(app, context, host, id, &project).await?;
+        => Box::pin(compose_apps::deploy(app, context, host, id, project)).await?;
 
     /// Lists the supported stack templates.
     StackTemplates {} -> Vec<StackTemplate>, read() => catalogue::stacks::supported();

@@ -1,10 +1,15 @@
 //! Commands for apps, the instances that run a Docker Compose project.
 
 use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex, PoisonError};
 
 use api::client::RequestContext;
-use api::{AppProject, CloudInitSettings, Instance};
-use compose::{AppSize, ComposeReview, NamedProject};
+use api::{ApiError, AppDefinition, AppProject, AppResources, CloudInitSettings, ErrorCode, Instance};
+use compose::{
+    AppPlacement, AppSize, ComposeReview, DeploymentRequest, LocalProject, NamedProject, ProjectArchive,
+};
+use serde::{Deserialize, Serialize};
+use ts_rs::TS;
 use uuid::Uuid;
 
 use crate::app::App;
@@ -12,20 +17,77 @@ use crate::contract::InstanceRequest;
 use crate::error::AppError;
 use crate::user_path::expand_tilde;
 
-pub(crate) async fn read(path: &str) -> Result<NamedProject, AppError> {
+/// A new app.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, TS)]
+pub struct AppLaunch {
+    /// Empty for an automatic one.
+    pub name: String,
+    pub definition: AppDefinition,
+    pub size: AppSize,
+    pub placement: AppPlacement,
+}
+
+impl AppLaunch {
+    /// Returns the request for an app that keeps everything on its own disks.
+    pub(crate) fn plain(name: String, project: AppProject, size: AppSize) -> Self {
+        let resources = AppResources::default();
+        Self {
+            name,
+            definition: AppDefinition { project, resources },
+            size,
+            placement: AppPlacement::default(),
+        }
+    }
+}
+
+/// The archive of the project that was opened last. A deployment names it by its digest, never by a path, so only those
+/// who may open this computer's files can send them to a host.
+#[derive(Debug, Default)]
+pub(crate) struct OpenedArchive(Mutex<Option<Arc<ProjectArchive>>>);
+
+impl OpenedArchive {
+    fn get(&self) -> Option<Arc<ProjectArchive>> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner).clone()
+    }
+
+    fn set(&self, archive: Option<ProjectArchive>) {
+        *self.0.lock().unwrap_or_else(PoisonError::into_inner) = archive.map(Arc::new);
+    }
+}
+
+pub(crate) async fn read(app: &App, path: &str) -> Result<NamedProject, AppError> {
     let path = expand_tilde(path);
-    let read = tokio::task::spawn_blocking(move || compose::read_project(&path, BTreeMap::new()));
-    read.await?.map_err(AppError::Compose)
+    let read = move || LocalProject::read(&path, BTreeMap::new(), &AppResources::default())?.pack();
+    let (project, archive) = tokio::task::spawn_blocking(read)
+        .await?
+        .map_err(AppError::Compose)?;
+
+    app.opened_archive().set(archive);
+    Ok(project)
+}
+
+pub(crate) async fn definition(
+    app: &App,
+    context: &RequestContext,
+    host: Uuid,
+    id: Uuid,
+) -> Result<AppDefinition, AppError> {
+    let stored = app.call(host, async |agent| {
+        compose::stored_definition(&agent, context, &agent.instance(context, id).await?).await
+    });
+
+    let not_an_app =
+        ApiError::new(ErrorCode::AppFailed, "the instance is not an app").with("why", "not_an_app");
+    stored.await?.ok_or(AppError::Compose(not_an_app))
 }
 
 /// Creates an app's instance and starts its deployment. Can be repeated with the same ID.
-pub(crate) async fn create(
+pub(crate) async fn launch(
     app: &App,
     context: &RequestContext,
     id: Uuid,
     host: Option<Uuid>,
-    NamedProject { name, project }: NamedProject,
-    size: AppSize,
+    mut launch: AppLaunch,
 ) -> Result<Instance, AppError> {
     // An empty user stands for the default login.
     let login = CloudInitSettings {
@@ -34,32 +96,74 @@ pub(crate) async fn create(
         time_zone: None,
         user_data: None,
     };
+    let review = accept(&mut launch.definition)?;
+    let mut spec = compose::instance_spec(&launch.name, &review, launch.size, login);
+    launch.placement.apply(&mut spec, &launch.definition.resources);
+
     let request = InstanceRequest {
         name_prefix: "app".to_owned(),
-        spec: compose::instance_spec(&name, &accept(&project)?, size, login),
+        spec,
     };
     super::create(app, context, id, host, &request).await?;
+
     let chosen = app
         .pool()
         .read(|view| view.instance(id).map(|placed| placed.host));
-    deploy(app, context, chosen.or(host).unwrap_or_default(), id, &project).await
+    apply(
+        app,
+        context,
+        chosen.or(host).unwrap_or_default(),
+        id,
+        launch.definition,
+    )
+    .await
 }
 
+/// Deploys a project with the resources that the app has.
 pub(crate) async fn deploy(
     app: &App,
     context: &RequestContext,
     host: Uuid,
     id: Uuid,
-    project: &AppProject,
+    project: AppProject,
 ) -> Result<Instance, AppError> {
-    accept(project)?;
+    let resources = match definition(app, context, host, id).await {
+        Ok(stored) => stored.resources,
+        // The instance is not an app yet.
+        Err(AppError::Compose(_)) => AppResources::default(),
+        Err(error) => return Err(error),
+    };
+    apply(app, context, host, id, AppDefinition { project, resources }).await
+}
+
+pub(crate) async fn apply(
+    app: &App,
+    context: &RequestContext,
+    host: Uuid,
+    id: Uuid,
+    mut definition: AppDefinition,
+) -> Result<Instance, AppError> {
+    accept(&mut definition)?;
+
+    let archive = app.opened_archive().get();
+    let request = DeploymentRequest {
+        definition: &definition,
+        archive: archive.as_deref(),
+        adds_lan_address: false,
+    };
     app.call(host, async |agent| {
-        compose::deploy(&agent, context, &agent.instance(context, id).await?, project).await
+        let instance = agent.instance(context, id).await?;
+        Box::pin(request.send(&agent, context, &instance, |_| {})).await
     })
     .await
 }
 
-fn accept(project: &AppProject) -> Result<ComposeReview, AppError> {
-    let review = compose::review(project).and_then(|review| review.check().map(|()| review));
-    review.map_err(AppError::Compose)
+/// Fails unless the definition can be deployed, and drops the resources that its project does not use.
+fn accept(definition: &mut AppDefinition) -> Result<ComposeReview, AppError> {
+    let review = compose::review(&definition.project).map_err(AppError::Compose)?;
+    review.check().map_err(AppError::Compose)?;
+
+    review.prune(&mut definition.resources);
+    compose::validate_resources(&definition.resources).map_err(AppError::Compose)?;
+    Ok(review)
 }

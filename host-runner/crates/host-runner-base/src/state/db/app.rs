@@ -1,8 +1,9 @@
 //! The stored state of an app. It is part of the instance record, so it follows the instance to other hosts.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use api::{AppProject, AppSettings, AppStatus, DeploymentReport, Timestamp};
+use api::{AppFault, AppProject, AppResources, AppSettings, AppStatus, DeploymentReport, Timestamp};
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
@@ -11,6 +12,9 @@ use uuid::Uuid;
 pub struct AppRecord {
     /// The last project that was submitted. The one that runs is on the data disk, so that it rolls back with the data.
     pub project: Arc<AppProject>,
+    /// Those that were submitted with the project.
+    #[serde(default, skip_serializing_if = "AppResources::is_empty")]
+    pub resources: AppResources,
     pub settings: AppSettings,
     /// Absent without a schedule, and until it has been computed.
     pub next_update_at: Option<Timestamp>,
@@ -24,6 +28,9 @@ pub struct AppRecord {
     /// Whether the guest runs the project under a name that it declares, which its volumes bear too.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub has_own_name: bool,
+    /// The ports on the guest's 127.0.0.1 that port forwards may reach, each with whether it is a UDP port.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub routed_ports: BTreeSet<(u16, bool)>,
 }
 
 /// A deployment in progress.
@@ -37,6 +44,9 @@ pub struct Deployment {
     pub images: Option<String>,
     /// The instance's ownership epoch and run when the snapshot was requested.
     pub snapshot_run: Option<(u32, u32)>,
+    /// Whether it goes on with the guest's images, because the pull has failed.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub uses_local_images: bool,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
@@ -65,6 +75,7 @@ impl Deployment {
             step: DeploymentStep::Install,
             images: None,
             snapshot_run: None,
+            uses_local_images: false,
         }
     }
 
@@ -80,7 +91,9 @@ impl AppRecord {
     pub fn for_copy(&self) -> Box<Self> {
         Box::new(Self {
             project: Arc::clone(&self.project),
+            resources: self.resources.clone(),
             has_own_name: self.has_own_name,
+            routed_ports: self.routed_ports.clone(),
             ..Self::default()
         })
     }
@@ -102,12 +115,17 @@ impl AppRecord {
             .take_if(|deployment| deployment.cause != DeploymentCause::NewProject);
     }
 
-    pub(super) fn to_api(&self) -> AppStatus {
+    pub(super) fn to_api(&self, faults: &[AppFault]) -> AppStatus {
         AppStatus {
             settings: self.settings.clone(),
             next_update_at: self.next_update_at,
             is_deploying: self.deployment.is_some(),
             last_deployment: self.last_deployment.clone(),
+            faults: if self.deployment.is_some() {
+                Vec::new()
+            } else {
+                faults.to_vec()
+            },
         }
     }
 }

@@ -672,6 +672,8 @@ pub struct RuntimeState {
     pub is_ha_registered: bool,
     /// Whether the instance has been taken out of its service and is about to be removed.
     pub is_leaving_service: bool,
+    /// What was wrong with the instance's app when it was last watched.
+    pub app_faults: Vec<api::AppFault>,
 }
 
 /// The Unix user who made a request, as resolved at that time.
@@ -939,6 +941,14 @@ impl InstanceRecord {
             .is_some_and(|pinned| pinned["is_tuned"] == true)
     }
 
+    /// Returns what is wrong with the instance's app. A guest that is not running has no such faults.
+    pub fn app_faults(&self) -> &[api::AppFault] {
+        match self.status.state {
+            RunState::Running => &self.runtime.app_faults,
+            _ => &[],
+        }
+    }
+
     /// Converts the record to its API representation.
     pub fn to_api(&self) -> Instance {
         let running = matches!(
@@ -986,7 +996,11 @@ impl InstanceRecord {
             architecture: host_architecture(),
             reset_of: self.intent.reinstalled_from.map(|origin| origin.id),
             container: self.container_status().map(Box::new),
-            app: self.intent.app.as_ref().map(|app| Box::new(app.to_api())),
+            app: self
+                .intent
+                .app
+                .as_ref()
+                .map(|app| Box::new(app.to_api(self.app_faults()))),
             snapshot_schedule: (self.intent.snapshot_job.as_ref()).map(|job| Box::new(job.to_api())),
             pending_hardware: self.intent.pending_hardware.clone(),
             macs: (self.macs.iter().take(self.spec.networks.len()))

@@ -1,44 +1,63 @@
 //! `app check` and `app apply`: read a Compose project, review it, and deploy it.
 
-use std::collections::BTreeMap;
-
 use api::client::ssh::{SshOptions, default_login};
-use api::{AppProject, CreateInstance, ErrorCode};
-use compose::{AppSize, ComposeReview, NamedProject, ProjectIdentity};
+use api::{AppDefinition, AppResources, CreateInstance, ErrorCode};
+use compose::{
+    AppPlacement, AppSize, ComposePort, ComposeReview, DeploymentRequest, LocalProject, NamedProject,
+    ProjectIdentity,
+};
 use planner::placement::PolicyName;
 
+use super::resources::{self, stored_definition};
 use super::status::{app_of, follow_deployment};
 use crate::args::{AppApplyArgs, CommonArgs, ProjectArgs};
 use crate::commands::client::{AgentClient, RequestError};
 use crate::commands::instance::{USER_DATA_BYTES_MAX, candidate_hosts, create_on_best};
 use crate::commands::instances::Located;
 use crate::commands::output::{confirm, print_json};
+use crate::commands::progress::Progress;
 use crate::commands::table::{Align, Table};
 use crate::commands::wait::KnownTasks;
 use crate::commands::{CommandError, print, print_notice, refusal, text_file};
 use crate::hypervisor::cloud_init::generate_password;
 
+/// A project with the options applied, and its review.
+struct Loaded {
+    local: LocalProject,
+    resources: AppResources,
+    review: ComposeReview,
+}
+
 pub(super) fn check(args: &ProjectArgs, is_json: bool) -> Result<(), CommandError> {
-    let (_, review) = load(args, BTreeMap::new())?;
+    let Loaded {
+        review, resources, ..
+    } = load(args, &AppDefinition::default())?;
     if is_json {
         print_json(&review)?;
     } else if !review.services.is_empty() {
-        let mut table = Table::new(0, &[Align::Left; 3]);
-        table.row(["SERVICE", "IMAGE", "PORTS"]);
-        for (name, service) in &review.services {
-            let ports = service
-                .ports
-                .iter()
-                .map(|port| format!("{}{}", port.number, if port.is_udp { "/udp" } else { "" }));
-            table.row([
-                name.clone(),
-                service.image.clone(),
-                ports.collect::<Vec<_>>().join(", "),
-            ]);
+        print(&format_services(&review))?;
+        if let Some(table) = resources::format_table(&review, &resources) {
+            print(&format!("\n{table}"))?;
         }
-        print(&table.to_string())?;
     }
-    Ok(accept(&review)?)
+    Ok(accept(args, &review, &resources)?)
+}
+
+fn format_services(review: &ComposeReview) -> String {
+    let format_port =
+        |port: &ComposePort| format!("{}{}", port.number, if port.is_udp { "/udp" } else { "" });
+
+    let mut table = Table::new(0, &[Align::Left; 3]);
+    table.row(["SERVICE", "IMAGE", "PORTS"]);
+    for (name, service) in &review.services {
+        let private = service
+            .private_ports
+            .iter()
+            .map(|port| format!("{} (private)", format_port(port)));
+        let ports: Vec<_> = service.ports.iter().map(format_port).chain(private).collect();
+        table.row([name.clone(), service.image.clone(), ports.join(", ")]);
+    }
+    table.to_string()
 }
 
 pub(super) async fn apply(common: &CommonArgs, args: AppApplyArgs) -> Result<(), CommandError> {
@@ -52,39 +71,91 @@ pub(super) async fn apply(common: &CommonArgs, args: AppApplyArgs) -> Result<(),
     instances.retain(|found| found.name() == name);
     let previous = match instances.as_slice() {
         [] => None,
-        [found] if found.instance.app.is_some() => Some(stored_project(found).await?),
-        [found] if found.instance.spec.has_tag(compose::APP_TAG) => None,
+        [found] if found.instance.app.is_some() || found.instance.spec.has_tag(compose::APP_TAG) => {
+            stored_definition(found).await?
+        }
         _ => {
             let message = format!("another instance is named {name}; choose a name with --name");
             return Err(refusal(ErrorCode::NameTaken, message).into());
         }
     };
+    let previous = previous.unwrap_or_default();
 
-    let secrets = previous.as_ref().map(|previous| previous.secrets.clone());
-    let (NamedProject { project, .. }, review) = load(&args.project, secrets.unwrap_or_default())?;
-    accept(&review)?;
+    let Loaded {
+        local,
+        mut resources,
+        review,
+    } = load(&args.project, &previous)?;
+    accept(&args.project, &review, &resources)?;
+    confirm_replacement(&args, &name, &local.app, &previous)?;
 
-    if let Some(previous) = previous.as_ref().map(ProjectIdentity::of)
-        && !ProjectIdentity::of(&project).continues(&previous)
-    {
-        let services = Vec::from_iter(previous.services).join(", ");
-        print_notice(&format!(
-            "{name} runs another project, with the services {services}; --name creates a separate app"
-        ));
-        confirm(
-            args.confirm,
-            &format!("replace the containers of {name}, and give its volumes to this project"),
-        )?;
+    resources::complete(&args, &review, &previous, &mut resources)?;
+    compose::validate_resources(&resources).map_err(RequestError::Failed)?;
+    if let Some(table) = resources::format_table(&review, &resources) {
+        eprintln!("{table}");
     }
 
+    let (NamedProject { project, .. }, archive) = local.pack().map_err(RequestError::Failed)?;
     let located = match instances.pop() {
         Some(existing) => existing,
-        None => Box::pin(create(&entry, &args, name, &review)).await?,
+        None => Box::pin(create(&entry, &args, name, &review, &resources)).await?,
     };
-    let Located { agent, instance } = &located;
-    let known = KnownTasks::fetch(agent).await?;
-    let deployed = Box::pin(compose::deploy(&agent.client, &agent.context, instance, &project)).await;
+
+    let request = DeploymentRequest {
+        definition: &AppDefinition { project, resources },
+        archive: archive.as_ref(),
+        adds_lan_address: args.lan,
+    };
+    let known = KnownTasks::fetch(&located.agent).await?;
+    Box::pin(deploy(&located, &args, &request)).await?;
+    drop(archive);
+
+    if args.project.generate_passwords {
+        print_notice(&format!(
+            "`millpondctl app secrets {}` prints the passwords",
+            located.name()
+        ));
+    }
+    Box::pin(follow_deployment(located, &known, args.limit)).await
+}
+
+/// Asks before another project gets the app's volumes.
+fn confirm_replacement(
+    args: &AppApplyArgs,
+    name: &str,
+    app: &NamedProject,
+    previous: &AppDefinition,
+) -> Result<(), RequestError> {
+    let previous = ProjectIdentity::of(&previous.project);
+    if ProjectIdentity::of(&app.project).continues(&previous) {
+        return Ok(());
+    }
+
+    let services = Vec::from_iter(previous.services).join(", ");
+    print_notice(&format!(
+        "{name} runs another project, with the services {services}; --name creates a separate app"
+    ));
+    confirm(
+        args.confirm,
+        &format!("replace the containers of {name}, and give its volumes to this project"),
+    )
+}
+
+async fn deploy(
+    located: &Located,
+    args: &AppApplyArgs,
+    request: &DeploymentRequest<'_>,
+) -> Result<(), RequestError> {
+    let Located { agent, instance } = located;
+    if compose::needs_restart(instance, request) {
+        print_notice(&format!("{} restarts to get its new hardware", located.name()));
+    }
+
+    let mut progress = Progress::new();
+    let on_upload = |percent| progress.show("upload the project's files", Some(percent));
+    let deployed = Box::pin(request.send(&agent.client, &agent.context, instance, on_upload)).await;
     let deployed = deployed.map_err(|err| agent.wrap_error(err))?;
+
     if let Some(seconds) = args.health_timeout {
         let mut settings = app_of(&deployed)?.settings.clone();
         settings.health_timeout_s = seconds;
@@ -94,13 +165,7 @@ pub(super) async fn apply(common: &CommonArgs, args: AppApplyArgs) -> Result<(),
             .await;
         configured.map_err(|err| agent.wrap_error(err))?;
     }
-    if args.project.generate_passwords {
-        print_notice(&format!(
-            "`millpondctl app secrets {}` prints the passwords",
-            located.name()
-        ));
-    }
-    Box::pin(follow_deployment(located, &known, args.limit)).await
+    Ok(())
 }
 
 /// Returns the name of the instance that a project belongs in.
@@ -115,13 +180,13 @@ async fn default_name(args: &ProjectArgs, instances: &[Located]) -> Result<Strin
     };
     let folder = compose::name_from_path(&args.source);
     let Some(namesake) = find_app(&folder) else {
-        return Ok(load(args, BTreeMap::new())?.0.name);
+        return Ok(load(args, &AppDefinition::default())?.local.app.name);
     };
 
     // The name can depend on the variables that the app has kept.
-    let stored = stored_project(namesake).await?;
-    let previous = ProjectIdentity::of(&stored);
-    let (NamedProject { name, project }, _) = load(args, stored.secrets)?;
+    let stored = stored_definition(namesake).await?.unwrap_or_default();
+    let previous = ProjectIdentity::of(&stored.project);
+    let NamedProject { name, project } = load(args, &stored)?.local.app;
     let submitted = ProjectIdentity::of(&project);
     if submitted.name == previous.name {
         return Ok(folder);
@@ -137,16 +202,12 @@ async fn default_name(args: &ProjectArgs, instances: &[Located]) -> Result<Strin
     Ok(name)
 }
 
-async fn stored_project(Located { agent, instance }: &Located) -> Result<AppProject, RequestError> {
-    let project = agent.client.app_project(&agent.context, instance.id).await;
-    project.map_err(|err| agent.wrap_error(err))
-}
-
 async fn create(
     entry: &AgentClient,
     args: &AppApplyArgs,
     name: String,
     review: &ComposeReview,
+    resources: &AppResources,
 ) -> Result<Located, RequestError> {
     let options = SshOptions::from_environment();
     let mut login = default_login(&options.home.clone().unwrap_or_default(), &options).await?;
@@ -162,9 +223,12 @@ async fn create(
     };
     let mut spec = compose::instance_spec(&name, review, size, login);
     spec.image.clone_from(&args.image);
-    for disk in &mut spec.disks {
-        disk.storage.clone_from(&args.storage);
-    }
+    let placement = AppPlacement {
+        storage: args.storage.clone(),
+        has_lan_address: args.lan,
+    };
+    placement.apply(&mut spec, resources);
+
     let hosts = candidate_hosts(entry, !entry.is_pinned(), &[name]).await?;
     let policy = (hosts.len() > 1).then(|| PolicyName::Spread.into());
     let created = create_on_best(
@@ -185,45 +249,85 @@ async fn create(
     Ok(created)
 }
 
-/// Reads and reviews a project. `secrets` are those of its last deployment.
-fn load(
-    args: &ProjectArgs,
-    mut secrets: BTreeMap<String, String>,
-) -> Result<(NamedProject, ComposeReview), RequestError> {
+/// Reads and reviews a project. It keeps the variables and the resources of its `previous` deployment.
+fn load(args: &ProjectArgs, previous: &AppDefinition) -> Result<Loaded, RequestError> {
+    let mut secrets = previous.project.secrets.clone();
     secrets.retain(|name, _| !args.unset.contains(name));
     secrets.extend(args.set.iter().cloned());
+    let mut resources = resources::with_options(args, &previous.resources);
+
     let built_in = compose::built_in_apps()
         .into_iter()
         .find(|app| args.source.as_os_str() == app.name.as_str());
-    let mut app = match built_in.filter(|_| !args.source.exists()) {
-        Some(app) => app,
-        None => compose::read_project(&args.source, secrets.clone()).map_err(RequestError::Failed)?,
+    let mut local = match built_in.filter(|_| !args.source.exists()) {
+        Some(app) => LocalProject::from(app),
+        None => {
+            LocalProject::read(&args.source, secrets.clone(), &resources).map_err(RequestError::Failed)?
+        }
     };
-    app.project.secrets = secrets;
+
+    let project = &mut local.app.project;
+    project.secrets = secrets;
     if args.generate_passwords {
-        let missing = compose::review(&app.project)
+        let missing = compose::review(project)
             .map_err(RequestError::Failed)?
             .missing_variables;
         let passwords = missing.into_iter().filter(|variable| variable.is_password);
         // Some programs require 32 characters of a secret key.
         let generate = || std::iter::repeat_with(generate_password).take(3).collect();
-        app.project
+        project
             .secrets
             .extend(passwords.map(|variable| (variable.name, generate())));
     }
-    let review = compose::review(&app.project).map_err(RequestError::Failed)?;
-    Ok((app, review))
+
+    let review = compose::review(project).map_err(RequestError::Failed)?;
+    review.prune(&mut resources);
+    Ok(Loaded {
+        local,
+        resources,
+        review,
+    })
 }
 
 /// Prints the warnings, and fails unless the project can be deployed.
-fn accept(review: &ComposeReview) -> Result<(), RequestError> {
+fn accept(args: &ProjectArgs, review: &ComposeReview, resources: &AppResources) -> Result<(), RequestError> {
     for warning in review.problems.iter().filter(|problem| problem.is_warning) {
         print_notice(&format!("warning: {warning}"));
     }
+
+    let optional = review
+        .missing_variables
+        .iter()
+        .filter(|variable| !variable.is_required);
+    let (passwords, others): (Vec<_>, Vec<_>) = optional.partition(|variable| variable.is_password);
+    for (variables, remedy) in [(passwords, "--set or --generate-passwords"), (others, "--set")] {
+        let names: Vec<_> = variables.iter().map(|variable| variable.name.as_str()).collect();
+        if !names.is_empty() {
+            print_notice(&format!(
+                "warning: left empty: {}; .env or {remedy} gives values",
+                abbreviate(&names)
+            ));
+        }
+    }
+
     review.check().map_err(|mut error| {
         if !review.missing_variables.is_empty() {
             error.message += "\ngive values in .env, with --set NAME=VALUE, or with --generate-passwords";
         }
         RequestError::Failed(error)
-    })
+    })?;
+
+    resources::check_options(args, review)?;
+    compose::validate_resources(resources).map_err(RequestError::Failed)
+}
+
+fn abbreviate(names: &[&str]) -> String {
+    const SHOWN_MAX: usize = 12;
+
+    match names.split_at_checked(SHOWN_MAX) {
+        Some((shown, others)) if !others.is_empty() => {
+            format!("{} and {} more", shown.join(", "), others.len())
+        }
+        _ => names.join(", "),
+    }
 }

@@ -1,6 +1,7 @@
 //! `app`: dispatches its subcommands, and implements the small ones.
 
 mod apply;
+mod resources;
 mod status;
 
 use std::process::ExitCode;
@@ -101,6 +102,9 @@ pub async fn run(common: &CommonArgs, command: AppCommand) -> Result<ExitCode, C
         }
         AppCommand::Secrets { instance, output } => {
             print_secrets(&locate(common, &instance).await?, output.json).await?;
+        }
+        AppCommand::Resources { instance, output } => {
+            resources::show(&locate(common, &instance).await?, output.json).await?;
         }
         AppCommand::Template { name } => print_template(name.as_deref())?,
     }

@@ -47,7 +47,7 @@ pub(super) async fn list(agent: &AgentClient, is_json: bool) -> Result<(), Comma
             .map_or_else(|| "manual".to_owned(), describe);
         table.row([
             &instance.spec.name,
-            &wire_name(instance.state),
+            &format_state(instance),
             agent.host_name(),
             summarize(app),
             &updates,
@@ -60,11 +60,18 @@ pub(super) async fn show(located: &Located, is_json: bool) -> Result<(), Command
     let Located { agent, instance } = located;
     let (app, mut containers) = (app_of(instance)?, Vec::new());
     if !is_json {
-        let (name, state, host) = (located.name(), wire_name(instance.state), agent.host_name());
+        let (name, state, host) = (located.name(), format_state(instance), agent.host_name());
         print(&sanitize(&format!(
             "{name} is {state} on {host}; deployment: {}",
             summarize(app)
         )))?;
+        if app
+            .last_deployment
+            .as_ref()
+            .is_some_and(|report| report.used_local_images)
+        {
+            print("the registry could not be used, so the last deployment kept the images that the app had")?;
+        }
         if let Some(error) = app
             .last_deployment
             .as_ref()
@@ -149,6 +156,15 @@ pub(super) async fn follow_deployment(
     result?;
     let instance = instance.map_err(|err| agent.wrap_error(err))?;
     show(&Located { agent, instance }, false).await
+}
+
+/// Returns the instance's state, with what is wrong in the app.
+fn format_state(instance: &Instance) -> String {
+    let faults = instance.app.iter().flat_map(|app| &app.faults);
+    match faults.map(ToString::to_string).collect::<Vec<_>>().as_slice() {
+        [] => wire_name(instance.state),
+        faults => format!("degraded ({})", faults.join(", ")),
+    }
 }
 
 fn guest_output(app: &AppStatus) -> &str {

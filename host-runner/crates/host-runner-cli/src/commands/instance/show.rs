@@ -7,12 +7,13 @@ use crate::commands::formatting::wire_name;
 use crate::commands::instances::Located;
 use crate::commands::table::{Align, Table};
 
-/// Returns an instance's state for a list. That of its container takes its place if only the guest works.
+/// Returns an instance's state for a list. That of its container or app takes its place if only the guest works.
 pub(super) fn format_state(instance: &Instance) -> String {
     let has_failure = instance.state == RunState::Running && container_failure(instance).is_some();
     match instance.container.as_ref().map(|container| container.state) {
         Some(ContainerState::Unhealthy) if has_failure => wire_name(ContainerState::Unhealthy),
         Some(_) if has_failure => wire_name(ContainerState::Restarting),
+        _ if instance.app.as_ref().is_some_and(|app| !app.faults.is_empty()) => "degraded".to_owned(),
         _ => wire_name(instance.state),
     }
 }

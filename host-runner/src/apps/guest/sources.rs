@@ -1,24 +1,22 @@
 //! Passes the pool's mirrors, registry logins and proxy to the Docker in an app.
 
-use std::fmt::Write as _;
-
-use api::client::ssh::shell_quote;
 use api::{AppProject, ProxySettings, Registry};
 
+use super::script::Script;
 use crate::images::proxy;
 
 const DOCKER_HUB: &str = "docker.io";
 
 /// How the pool reaches the sources of images.
 #[derive(Debug)]
-pub(super) struct ImageSources {
+pub(in crate::apps) struct ImageSources {
     pub registries: Vec<Registry>,
     pub proxy: Option<ProxySettings>,
 }
 
 impl ImageSources {
     /// Drops what has a password, for a guest that belongs to a user with the role of an owner.
-    pub(super) fn without_secrets(mut self) -> Self {
+    pub(in crate::apps) fn without_secrets(mut self) -> Self {
         for registry in &mut self.registries {
             registry.password = None;
         }
@@ -26,45 +24,41 @@ impl ImageSources {
         self
     }
 
-    /// Returns the calls of `guest.sh` that apply the settings. A guest gets only the logins that its project needs.
-    pub(super) fn script(&self, project: &AppProject) -> String {
-        let mut script = String::new();
-        let mut call = |words: &[&str]| {
-            let words: Vec<_> = words.iter().map(|word| shell_quote(word)).collect();
-            let _infallible = writeln!(script, "{}", words.join(" "));
-        };
+    /// Returns the calls of `setup.sh` that apply the settings. A guest gets only the logins that its project needs.
+    pub(super) fn script(&self, project: &AppProject) -> Script {
+        let mut script = Script::default();
 
         if let Some(proxy) = self
             .proxy
             .as_ref()
             .and_then(|settings| proxy::resolve(settings).ok())
         {
-            call(&["use_proxy", &proxy.url, &proxy.no_proxy]);
+            script.call("use_proxy", &[&proxy.url, &proxy.no_proxy]);
         }
 
         let find = |name: &str| self.registries.iter().find(|registry| registry.name == name);
         // Docker has mirrors only for Docker Hub.
         for mirror in find(DOCKER_HUB).iter().flat_map(|hub| &hub.mirrors) {
             let is_plain = find(mirror).is_some_and(|settings| settings.plain_http);
-            call(&[
+            script.call(
                 "use_mirror",
-                &format!("{}://{mirror}", if is_plain { "http" } else { "https" }),
-            ]);
+                &[&format!("{}://{mirror}", if is_plain { "http" } else { "https" })],
+            );
         }
 
         for registry in &self.registries {
             let name = registry.name.as_str();
             if registry.plain_http {
-                call(&["use_plain_http", name]);
+                script.call("use_plain_http", &[name]);
             }
             if let Some(certificate) = &registry.ca_certificate {
-                call(&["use_authority", name, certificate]);
+                script.call("use_authority", &[name, certificate]);
             }
 
             let prefix = format!("{name}/");
             let is_needed = name == DOCKER_HUB || project.files.values().any(|text| text.contains(&prefix));
             if let (Some(user), Some(password), true) = (&registry.user, &registry.password, is_needed) {
-                call(&["use_login", name, user, password]);
+                script.call("use_login", &[name, user, password]);
             }
         }
         script
@@ -108,7 +102,7 @@ mod tests {
 
     #[test]
     fn guest_gets_only_the_logins_that_its_project_names() {
-        let script = sources().script(&project());
+        let script = String::from(sources().script(&project()));
         assert!(
             script.contains("secret of ghcr.io") && !script.contains("secret of nas"),
             "{script}"
@@ -117,6 +111,6 @@ mod tests {
 
     #[test]
     fn guest_of_another_user_gets_no_password() {
-        assert_eq!(sources().without_secrets().script(&project()), "");
+        assert_eq!(String::from(sources().without_secrets().script(&project())), "");
     }
 }

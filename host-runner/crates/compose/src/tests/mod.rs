@@ -1,5 +1,9 @@
 //! Reviews of projects, from text and from folders.
 
+mod archives;
+mod guest_plans;
+mod merging;
+
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
 use std::fs;
@@ -51,14 +55,23 @@ fn ports(review: &ComposeReview) -> Vec<(u16, bool)> {
 }
 
 #[test]
-fn what_cannot_work_is_named_with_its_line() {
+fn what_works_differently_or_not_at_all_is_named_with_its_line() {
     for (line, kind) in [
-        ("volumes: [/srv/data:/data]", Kind::OutsideFolder),
-        ("volumes: [/system:/data]", Kind::OutsideFolder),
-        ("volumes: [./a/../../b:/data]", Kind::OutsideFolder),
-        ("volumes: ['${HOME}/a:/data']", Kind::OutsideFolder),
-        (r"volumes: ['C:\media:/data']", Kind::OutsideFolder),
-        ("volumes: [/dev/bus/usb:/dev/bus/usb]", Kind::HostDevice),
+        (r"volumes: ['C:\media:/data']", Kind::BadMount),
+        ("volumes: ['${UNSET}:/data']", Kind::BadMount),
+        ("volumes: [../docker:/data]", Kind::BadMount),
+        ("volumes: [/dev/shm/db:/data]", Kind::MemoryPath),
+        (
+            "volumes: [/etc/site/acme.json:/acme.json]",
+            Kind::OutsideFileMissing,
+        ),
+        ("build: ..", Kind::OutsideFolder),
+        ("enviroment: [A=1]", Kind::UnknownKey),
+        ("pull_policy: daily", Kind::UnknownKey),
+        ("post_start: [{command: a}]", Kind::IgnoredKey),
+        ("volumes: [data:/data]", Kind::Undeclared),
+        ("depends_on: [db]", Kind::Undeclared),
+        ("networks: [proxy]", Kind::Undeclared),
         (
             "volumes: [./nginx.conf:/etc/nginx.conf]",
             Kind::MountedFileMissing,
@@ -69,18 +82,19 @@ fn what_cannot_work_is_named_with_its_line() {
         ),
         ("env_file: web.env", Kind::MissingFile),
         ("build: {context: backend}", Kind::MissingFile),
-        ("devices: [/dev/dri:/dev/dri]", Kind::HostDevice),
         (
             "deploy: {resources: {reservations: {devices: [{driver: nvidia}]}}}",
             Kind::HostDevice,
         ),
-        ("extends: {file: base.yaml, service: web}", Kind::OtherComposeFile),
+        ("extends: {file: base.yaml, service: web}", Kind::MissingFile),
+        ("extends: web", Kind::OtherComposeFile),
         ("network_mode: host", Kind::HostNetwork),
         ("ports: [80]", Kind::PortNotForwarded),
-        ("ports: ['[::1]:80:80']", Kind::PortNotForwarded),
+        ("ports: ['[::1]:80:80']", Kind::PrivatePort),
+        ("ports: ['22:22']", Kind::SshPort),
         ("ports: ['70000:80']", Kind::BadPort),
-        ("ports: ['192.168.1.5:80:80']", Kind::BadPort),
-        ("ports: ['1-65535:1-65535']", Kind::TooManyPorts),
+        ("ports: ['192.168.1.5:80:80']", Kind::LanAddressPort),
+        ("ports: ['23-65535:23-65535']", Kind::TooManyPorts),
         ("image: twice", Kind::Syntax),
         ("command: ${PORT:80}", Kind::Syntax),
         ("command: [test, !, -f]", Kind::Syntax),
@@ -91,8 +105,15 @@ fn what_cannot_work_is_named_with_its_line() {
         ("", (1, Kind::NoServices)),
         ("services:\n  web:\n    restart: always", (3, Kind::NoImage)),
         ("services:\n\tweb: {}", (2, Kind::Syntax)),
-        ("networks:\n  proxy: {external: true}", (2, Kind::External)),
-        ("include: [other.yaml]", (1, Kind::OtherComposeFile)),
+        (
+            "services: {a: {image: a}}\nsecrets: {key: {external: true}}",
+            (2, Kind::External),
+        ),
+        ("include: [other.yaml]", (1, Kind::MissingFile)),
+        (
+            "include: [compose.yaml, compose.yaml]",
+            (1, Kind::OtherComposeFile),
+        ),
     ] {
         assert_eq!(
             problems(&review_files(&[("compose.yaml", text)])),
@@ -118,14 +139,16 @@ fn damage_from_pasting_is_named() {
 #[test]
 fn what_works_in_an_instance_is_accepted() {
     for line in [
-        "volumes: [data:/data, /cache, ./new:/new, ./conf.d:/d, ./conf/site.conf:/a:ro, '${PWD}/b:/b', .:/src]",
+        "volumes: [/cache, ./new:/new, ./conf.d:/d, ./conf/site.conf:/a:ro, '${PWD}/b:/b', .:/src]",
         "volumes: [/var/run/docker.sock:/var/run/docker.sock, /etc/localtime:/etc/localtime:ro]",
         "env_file: [{path: local.env, required: false}]",
-        "devices: [/dev/net/tun]",
+        "volumes: [/srv/data:/a, ../b:/b, '${HOME}/c:/c', /:/host, /var/run/dbus:/d, /dev/bus/usb:/usb]",
+        "devices: [/dev/net/tun, /dev/dri]",
+        "x-note: any",
         "build: conf",
         "build: https://example.com/web.git",
         "ports: null",
-        "ports: ['${NOT_YET_GIVEN}:80']",
+        "ports: ['${NOT_YET_GIVEN:?}:80']",
     ] {
         assert_eq!(problems(&review_line(line)), [], "{line}");
     }
@@ -152,7 +175,7 @@ services:
     );
     assert_eq!(
         ports(&review),
-        [(22, false), (53, true), (90, false), (91, false), (8080, false)]
+        [(53, true), (90, false), (91, false), (2222, false), (8080, false)]
     );
 
     let mut spec = InstanceSpec::new("web", "debian", 1, Mib(512));
@@ -175,7 +198,7 @@ fn variables_are_interpolated_as_by_compose() {
             "",
         ),
         ("${A:+x}/${EMPTY:+x}/${EMPTY+x}/${NO+x}/${EMPTY?}", "x//x//", ""),
-        ("${EMPTY:?why}/$NO", "…/…", "EMPTY NO"),
+        ("${EMPTY:?why}/$NO", "…/", "EMPTY NO"),
     ] {
         let review = review_files(&[
             (
@@ -195,6 +218,21 @@ fn variables_are_interpolated_as_by_compose() {
         );
         assert_eq!(review.check().is_ok(), missing.is_empty());
     }
+
+    let compose = format!("{WEB}    command: $UNSET $BLANK $A_PASSWORD ${{B_PASSWORD:-x}}");
+    let review = review_files(&[
+        ("compose.yaml", &compose),
+        (".env", "BLANK=\nA_PASSWORD=\nB_PASSWORD=\nC_PASSWORD="),
+    ]);
+    assert!(
+        review
+            .missing_variables
+            .iter()
+            .map(|variable| &variable.name)
+            .eq(["A_PASSWORD", "UNSET"])
+    );
+    assert_eq!(review.check(), Ok(()));
+
     let review = review_line("command: $A_PASSWORD $B_SECRET_KEY $C_API_KEY $D_PASSWORD_FILE $E_BYPASS");
     assert!(
         review
@@ -266,10 +304,8 @@ fn folder_gives_only_the_files_that_the_project_refers_to() {
     }
     let read = || read_project(&folder, BTreeMap::new());
     let app = read().unwrap();
-    let files: Vec<_> = app
-        .project
-        .files
-        .iter()
+    let files: Vec<_> = (app.project.files.iter())
+        .filter(|(name, _)| *name != crate::folder_index::INDEX_FILE)
         .map(|(name, text)| (name.as_str(), text.as_str()))
         .collect();
     assert_eq!(
@@ -286,20 +322,12 @@ fn folder_gives_only_the_files_that_the_project_refers_to() {
         Ok(app)
     );
 
-    let extra = folder.join("conf/extra");
-    let expect_refusal = |created: std::io::Result<()>, cause: &str| {
-        created.unwrap();
-        let error = read().unwrap_err();
-        assert!(error.message.contains(cause), "{error}");
-        fs::remove_file(&extra).unwrap();
-    };
-    expect_refusal(std::os::unix::fs::symlink(dir.path(), &extra), "outside");
-    expect_refusal(std::os::unix::fs::symlink(".", &extra), "exceed 128 KiB");
-    expect_refusal(fs::write(&extra, b"\x89PNG"), "not UTF-8");
-    expect_refusal(
-        fs::File::create(&extra).unwrap().set_len(1 << 40),
-        "exceed 128 KiB",
-    );
+    fs::write(folder.join("conf/logo"), b"\x89PNG").unwrap();
+    assert!(read().unwrap_err().message.contains("not UTF-8"));
+
+    fs::remove_dir_all(folder.join("conf")).unwrap();
+    std::os::unix::fs::symlink(dir.path(), folder.join("conf")).unwrap();
+    assert!(read().unwrap_err().message.contains("outside"));
 }
 
 /// Reads a folder named `docker` that has these files.
@@ -444,9 +472,10 @@ fn project_continues_one_whose_name_and_a_service_it_keeps() {
 
 proptest! {
     #[test]
-    fn any_text_gets_a_review(key in "ports|volumes|env_file|devices", text in r#"[-a1池${}:/.\\'"=#&*!\[\] \n]{0,24}"#) {
+    fn any_text_gets_a_review(key in "ports|volumes|env_file|devices|build|extends", text in r#"[-a1池${}:/.\\'"=#&*!\[\] \n]{0,24}"#) {
         for compose in [text.clone(), format!("{WEB}    {key}: ['{}']", text.replace('\'', "''"))] {
             let review = review_files(&[("compose.yaml", &compose), (".env", &text)]);
+            prop_assert!(review.mounts.keys().all(|path| path.starts_with('/') && !path.contains("/../")));
             prop_assert!(review.check().is_err() || !review.services.is_empty());
             prop_assert!(review.paths.iter().all(|path| !path.starts_with('/') && path.split('/').all(|name| name != "..")));
         }
