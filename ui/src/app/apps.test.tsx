@@ -15,7 +15,7 @@ let session: Session;
 beforeEach(() => initI18n('en'));
 afterEach(() => session.dispose());
 
-it('deploys a dropped file on that host, once its problem is fixed and its variables have values', async () => {
+it('deploys a dropped file on that host, once its problem is fixed, its variables have values and its share has an address', async () => {
   const { user, platform, ...app } = openScene('two');
   session = app.session;
   const findTank = () => document.querySelector('[data-machine-name="atlas"]');
@@ -24,8 +24,8 @@ it('deploys a dropped file on that host, once its problem is fixed and its varia
   document.elementFromPoint = findTank;
   act(() => platform.emit({ kind: 'file_dropped', path: '/home/ada/shop/compose.yaml', x: 1, y: 1 }));
   const dialog = within(await screen.findByRole('dialog'));
-  expect(await dialog.findByText(/line 9: \/srv\/db is outside/)).toBeVisible();
-  const creates = () => platform.commands.filter(({ name }) => name === 'compose_app_create');
+  expect(await dialog.findByText(/line 12: db.env is missing/)).toBeVisible();
+  const creates = () => platform.commands.filter(({ name }) => name === 'compose_app_launch');
 
   await user.click(dialog.getByLabelText(/Generate.*DB_PASSWORD/));
   fireEvent.change(dialog.getByLabelText('compose.yaml'), { target: { value: 'fixed' } });
@@ -33,9 +33,17 @@ it('deploys a dropped file on that host, once its problem is fixed and its varia
   expect(creates()).toEqual([]);
 
   await user.type(dialog.getByLabelText('SITE_NAME'), 'Pond');
+  await user.selectOptions(dialog.getByRole('combobox', { name: '/mnt/photos' }), 'smb');
+  expect(dialog.getByText(/Backups and rollbacks leave it out/)).toBeVisible();
   await user.click(dialog.getByText('Deploy app'));
+  expect(creates()).toEqual([]);
+
+  fireEvent.change(dialog.getByLabelText('File server'), { target: { value: 'nas ' } });
+  fireEvent.change(dialog.getByLabelText('Share'), { target: { value: 'media\\photos' } });
+  await user.click(dialog.getByText('Deploy app'));
+  const resources = { paths: { '/mnt/photos': { kind: 'smb', server: 'nas', path: 'media/photos' } } };
   const secrets = { DB_PASSWORD: expect.stringMatching(/^\w{32}$/) as string, SITE_NAME: 'Pond' };
-  expect(creates()).toMatchObject([{ args: { host, name: 'shop', project: { secrets } } }]);
+  expect(creates()).toMatchObject([{ args: { host, launch: { name: 'shop', definition: { project: { secrets }, resources } } } }]);
   expect(await screen.findByText('Prepare Docker')).toBeVisible();
 });
 
@@ -61,7 +69,7 @@ it('replaces all services of an app only after a confirmation', async () => {
   const id = [...session.pool.getState().pool.instances.values()].flat()[0]?.id ?? '';
   act(() => session.view.getState().navigate({ page: 'instance', id, tab: 'containers' }));
   await user.click(await screen.findByText('Edit file and variables'));
-  const deployments = () => platform.commands.filter(({ name }) => name === 'compose_app_deploy');
+  const deployments = () => platform.commands.filter(({ name }) => name === 'compose_app_apply');
 
   fireEvent.change(await screen.findByLabelText('compose.yaml'), { target: { value: 'services: {wiki: {image: wiki}}' } });
   const confirmation = await screen.findByLabelText(/Replace all services \(db, web\)/);

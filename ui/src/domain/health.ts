@@ -292,6 +292,12 @@ function describeProblem(problem: OwnProblem, locale: string): ProblemDescriptio
         ...createProblem(problem.id, { key: 'problem.instance_failed', values: { name: problem.name } }, { key: 'problem.instance_failed.line' }),
         instance: problem.id,
       };
+    case 'app_failing':
+    case 'app_update_failed':
+      return {
+        ...createProblem(`${kind} ${problem.id}`, { key: `problem.${problem.kind}`, values: { name: problem.name } }, { key: `problem.${problem.kind}.line` }),
+        instance: problem.id,
+      };
     case 'memory_shortage':
       return {
         ...createProblem(`${kind} ${problem.id}`, { key: 'problem.memory_shortage', values: { name: problem.name } }, { key: 'problem.memory_shortage.line' }),

@@ -2,7 +2,7 @@
 
 import type { Instance, PoolHost } from '../api/generated/contract';
 import { findPendingMigrations } from './planExecution';
-import { holdsMemory, phaseOf, type Phase } from './lifecycle';
+import { displayPhaseOf, holdsMemory, phaseOf, type DisplayPhase, type Phase } from './lifecycle';
 import { findHostByAgentId } from './migration';
 import { NO_INSTANCES, type Pool } from './pool';
 import { listEndpoints } from './endpoints';
@@ -42,7 +42,7 @@ export interface InstanceRowData {
 /** The translated labels that rows need. */
 export interface RowLabels {
   readonly hostName: (host: PoolHost) => string;
-  readonly state: (phase: Phase) => string;
+  readonly state: (phase: DisplayPhase) => string;
   /** State label for an instance on a disconnected host. */
   readonly unreachable: string;
   /** State label for an instance that is migrating. */
@@ -70,7 +70,7 @@ export function buildRows(pool: Pool, labels: RowLabels): readonly InstanceRowDa
         group: instance.spec.placement?.group ?? '',
         hostName,
         phase,
-        state: !isConnected ? labels.unreachable : migration?.isQueued === false ? labels.migrating : labels.state(phase),
+        state: !isConnected ? labels.unreachable : migration?.isQueued === false ? labels.migrating : labels.state(displayPhaseOf(instance)),
         migration: migration && { to: findHostByAgentId(pool, migration.to), isQueued: migration.isQueued },
         cpuShare: (instance.usage?.cpu_percent ?? 0) / 100 / Math.max(1, instance.spec.vcpus),
         ports: (isExposed(instance) ? listEndpoints(pool, instance, host)?.join(', ') : undefined) ?? formatPortMappings(instance),
@@ -123,8 +123,9 @@ export function searchableText({ name, note, group, hostName, state, ports, inst
 export type StateFilter = 'all' | 'running' | 'stopped' | 'problem';
 
 /** Whether a row passes the state filter. The state of an instance on an unreachable host is unknown, which is a problem. */
-export function matchesState({ host, phase }: InstanceRowData, filter: StateFilter): boolean {
+export function matchesState({ host, instance, phase }: InstanceRowData, filter: StateFilter): boolean {
   if (filter === 'all') return true;
-  const hasProblem = host.link.state !== 'connected' || ['failed', 'crashed', 'paused', 'unknown'].includes(phase);
+  const hasProblem =
+    host.link.state !== 'connected' || ['failed', 'crashed', 'paused', 'unknown', 'degraded', 'update_failed'].includes(displayPhaseOf(instance));
   return filter === (hasProblem ? 'problem' : holdsMemory(phase) ? 'running' : 'stopped');
 }

@@ -28,6 +28,21 @@ export function phaseOf(instance: PhaseInput): Phase {
   return instance.progress === 'ready' ? 'ready' : 'booting';
 }
 
+/** A phase, or what is wrong with the workload of a guest that runs. It decides no action. */
+export type DisplayPhase = Phase | 'degraded' | 'update_failed';
+
+/** Returns what lists and the map say about an instance. */
+export function displayPhaseOf(instance: PhaseInput & Pick<Instance, 'app'>): DisplayPhase {
+  const phase = phaseOf(instance);
+  if (phase !== 'ready' && phase !== 'booting') return phase;
+
+  const { app, failure } = instance;
+  if (failure?.code === 'container_failed' || (app?.faults.length ?? 0) > 0) return 'degraded';
+
+  const last = app?.settings.schedule && !app.is_deploying ? app.last_deployment : null;
+  return last?.was_scheduled && last.error && last.error.code !== 'cancelled' ? 'update_failed' : phase;
+}
+
 /** Whether the phase ends without user action. */
 export function isTransitional(phase: Phase): boolean {
   return ['creating', 'starting', 'booting', 'stopping', 'deleting'].includes(phase);

@@ -128,6 +128,8 @@ export const MANUAL_BY_PROBLEM: AddressTable<ProblemKind> = {
   cluster_network_down: 'troubleshooting.html#a-cluster-peer-is-unreachable',
 
   instance_failed: 'troubleshooting.html#instances',
+  app_failing: 'apps.html#when-an-app-stops-working',
+  app_update_failed: 'apps.html#update-an-app',
   duplicate_address: 'hosts.html#instances-and-agent',
   duplicate_instance: 'hosts.html#problems-that-the-app-detects',
   service_degraded: 'troubleshooting.html#services',

@@ -96,6 +96,8 @@ const REQUIRED_KEYS: Readonly<Record<string, ((value: string) => readonly string
   CheckKind: (kind) => [`self_test.check.${kind}`, `self_test.remedy.${kind}`],
   ContainerState: (state) => [`container.state.${state}`],
   RestartPolicy: (policy) => (policy === 'unknown' ? [] : [`container.restart.${policy}`]),
+  AppFaultKind: (kind) => [`apps.fault.${kind}`],
+  PathLocation: (kind) => [`apps.location.${kind}`],
   ComposeProblemKind: (kind) => [`apps.problem.${kind}`],
   CheckOutcome: (outcome) => [`self_test.outcome.${outcome}`],
   SignInMethod: (method) => [`account.method.${method}`],

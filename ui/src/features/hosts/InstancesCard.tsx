@@ -4,7 +4,7 @@ import type { Instance, PoolHost } from '../../api/generated/contract';
 import { DataTable, type Column } from '../../components/DataTable';
 import { Link } from '../../components/Link';
 import { formatMib, formatPercent } from '../../domain/format';
-import { isTransitional, phaseOf, type Phase } from '../../domain/lifecycle';
+import { displayPhaseOf, isTransitional, phaseOf, type DisplayPhase } from '../../domain/lifecycle';
 import type { Gated } from '../../domain/platformFeatures';
 import { NO_INSTANCES } from '../../domain/pool';
 import { useI18n, type I18n } from '../../i18n/useI18n';
@@ -14,14 +14,15 @@ import { useSession } from '../../session';
 import { useSampledPool } from '../../session/useSampledPool';
 import styles from './Host.module.css';
 
-const PHASE_TONES: Partial<Record<Phase, Tone>> = { ready: 'ok', paused: 'warn', crashed: 'no', failed: 'no' };
+const PHASE_TONES: Partial<Record<DisplayPhase, Tone>> = { ready: 'ok', degraded: 'no', update_failed: 'warn', paused: 'warn', crashed: 'no', failed: 'no' };
 
 const addressOf = ({ address, lan_address: lanAddress }: Instance) => lanAddress ?? address ?? '';
 const cpuFractionOf = ({ usage, spec }: Instance) => (usage?.cpu_percent ?? 0) / (100 * spec.vcpus);
 
 function buildColumns(isConnected: boolean, i18n: I18n): readonly Gated<Column<Instance>>[] {
-  const stateOf = (instance: Instance) => i18n.t(isConnected ? `phase.${phaseOf(instance)}` : 'instance.unreached');
-  const toneOf = (phase: Phase) => (!isConnected ? 'plain' : isTransitional(phase) ? 'accent' : (PHASE_TONES[phase] ?? 'plain'));
+  const stateOf = (instance: Instance) => i18n.t(isConnected ? `phase.${displayPhaseOf(instance)}` : 'instance.unreached');
+  const toneOf = (instance: Instance) =>
+    isConnected ? (PHASE_TONES[displayPhaseOf(instance)] ?? (isTransitional(phaseOf(instance)) ? 'accent' : 'plain')) : 'plain';
   return [
     {
       id: 'name',
@@ -42,7 +43,7 @@ function buildColumns(isConnected: boolean, i18n: I18n): readonly Gated<Column<I
       width: 124,
       sortKey: stateOf,
       cell: (instance) => (
-        <Badge tone={toneOf(phaseOf(instance))}>
+        <Badge tone={toneOf(instance)}>
           <span className={styles.capitalized}>{stateOf(instance)}</span>
         </Badge>
       ),

@@ -8,7 +8,7 @@ import { PhaseBadge } from '../../components/PhaseBadge';
 import { createHostNamer } from '../../domain/displayNames';
 import { osHintOf } from '../../domain/hardware';
 import { plannedDowntime } from '../../domain/health';
-import { phaseOf } from '../../domain/lifecycle';
+import { displayPhaseOf } from '../../domain/lifecycle';
 import { findInstance, type Pool } from '../../domain/pool';
 import type { InstanceTab } from '../../domain/route';
 import { useI18n } from '../../i18n/useI18n';
@@ -97,7 +97,7 @@ function InstanceNotFound() {
 
 function Summary({ host, instance }: InstanceProps) {
   const i18n = useI18n();
-  const phase = phaseOf(instance);
+  const phase = displayPhaseOf(instance);
   const powerState = plannedDowntime(host);
   const isConnected = host.link.state === 'connected';
   return (

@@ -20,6 +20,7 @@ export function StateNotices({ host, instance }: InstanceProps) {
     <>
       <OrphanCard host={host} instance={instance} />
       <FailureNotice instance={instance} />
+      {host.link.state === 'connected' && <AppFaultNotice instance={instance} />}
       {lostStorage.length > 0 && (
         <Notice tone="warn">{i18n.t('instance.disk.lost', { storage: lostStorage.join(', '), host: createHostNamer(i18n).within(host) })}</Notice>
       )}
@@ -32,6 +33,20 @@ export function StateNotices({ host, instance }: InstanceProps) {
         </Card>
       )}
     </>
+  );
+}
+
+function AppFaultNotice({ instance: { app } }: { instance: Instance }) {
+  const i18n = useI18n();
+  if (!app || app.faults.length === 0) return null;
+
+  return (
+    <Notice tone="no">
+      <b>{i18n.t('apps.fault')}</b>
+      {app.faults.map(({ kind, subject }) => (
+        <p key={`${kind} ${subject}`}>{i18n.t(`apps.fault.${kind}`, { subject })}</p>
+      ))}
+    </Notice>
   );
 }
 

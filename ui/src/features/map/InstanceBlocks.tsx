@@ -6,7 +6,7 @@ import { useShallow } from 'zustand/react/shallow';
 import type { Instance } from '../../api/generated/contract';
 import { INSTANCE_ACTIONS, actionDisabledReason } from '../../domain/actions';
 import { reservedMib } from '../../domain/elastic';
-import { holdsMemory, isTransitional, cpuLoadLevel, phaseOf } from '../../domain/lifecycle';
+import { holdsMemory, isTransitional, cpuLoadLevel, displayPhaseOf, phaseOf } from '../../domain/lifecycle';
 import { totalDiskMib } from '../../domain/limits';
 import { isMigrating } from '../../domain/migration';
 import { formatNameWithNote } from '../../domain/displayNames';
@@ -206,9 +206,10 @@ const InstanceBlock = memo(function InstanceBlock(props: InstanceBlockProps) {
   const session = useSession();
   const { instance, beginning, ending, isNamesake, hostId, hostName, left, bottom, width, height, departing, stranded, i18n, onMenu } = props;
   const phase = phaseOf(instance);
-  const load = phase === 'ready' && instance.usage ? cpuLoadLevel(instance.usage.cpu_percent, instance.spec.vcpus) : undefined;
+  const shownPhase = displayPhaseOf(instance);
+  const load = shownPhase === 'ready' && instance.usage ? cpuLoadLevel(instance.usage.cpu_percent, instance.spec.vcpus) : undefined;
   const { name, memory_mib: memory } = instance.spec;
-  const description = i18n.t('map.block', { name: formatNameWithNote(instance.spec), phase: i18n.t(`phase.${phase}`), memory, host: hostName });
+  const description = i18n.t('map.block', { name: formatNameWithNote(instance.spec), phase: i18n.t(`phase.${shownPhase}`), memory, host: hostName });
   const [reserved, used] = [reservedMib(instance), instance.usage?.guest_memory_mib];
   const ariaLabel = [
     load ? i18n.t('map.block.load', { block: description, load: i18n.t(`load.${load}`) }) : description,
@@ -242,7 +243,7 @@ const InstanceBlock = memo(function InstanceBlock(props: InstanceBlockProps) {
       data-map-stop="block"
       data-instance-id={instance.id}
       data-instance-name={name}
-      data-phase={phase}
+      data-phase={shownPhase}
       data-moving={isTransitional(phase) || isMigrating(instance.moving)}
       data-load={load}
       data-narrow={fitsLabel && width < PADDING_MIN_WIDTH_PX}
@@ -261,13 +262,13 @@ const InstanceBlock = memo(function InstanceBlock(props: InstanceBlockProps) {
           <b>
             <BlockLabelText beginning={beginning} ending={ending} isNamesake={isNamesake} height={height} />
           </b>
-          {fitsSecondLine && <small>{i18n.t(`phase.${phase}`)}</small>}
+          {fitsSecondLine && <small>{i18n.t(`phase.${shownPhase}`)}</small>}
         </span>
       )}
       {used !== undefined && fitsLabel && (
         <i className={styles.used} data-borrowing={used > reserved} style={{ scale: `${String(Math.min(1, used / reserved))} 1` }} />
       )}
-      {(phase === 'failed' || stranded) && <Icon name="warning" size={fitsLabel ? 14 : 10} />}
+      {(phase === 'failed' || shownPhase !== phase || stranded) && <Icon name="warning" size={fitsLabel ? 14 : 10} />}
       {load && !stranded && fitsLabel && width >= LOAD_INDICATOR_MIN_WIDTH_PX && <LoadIndicator load={load} />}
     </button>
   );

@@ -2,7 +2,7 @@ import { useState } from 'react';
 
 import type { Instance } from '../../api/generated/contract';
 import { PhaseBadge } from '../../components/PhaseBadge';
-import { phaseOf } from '../../domain/lifecycle';
+import { displayPhaseOf } from '../../domain/lifecycle';
 import { useI18n } from '../../i18n/useI18n';
 import { FilterField } from '../../primitives/Filters';
 import styles from './Portal.module.css';
@@ -27,7 +27,7 @@ export function InstanceList({ instances, currentId, onOpen }: { instances: read
               <span>
                 <b>{instance.spec.name}</b> <small>{addressOf(instance)}</small>
               </span>
-              <PhaseBadge phase={phaseOf(instance)} />
+              <PhaseBadge phase={displayPhaseOf(instance)} />
             </button>
           </li>
         ))}

@@ -6,11 +6,14 @@ const COMPOSE_FILE = `services:
   web:
     image: example/shop:2
     ports: ["80:3000"]
-    environment: [SITE=\${SITE_NAME}]
+    environment: [SITE=\${SITE_NAME:?}]
+    volumes: [/mnt/photos:/photos, ./uploads:/uploads]
+    devices: [/dev/dri]
   db:
     image: postgres:17
     environment: [POSTGRES_PASSWORD=\${DB_PASSWORD}]
     volumes: [/srv/db:/var/lib/postgresql/data]
+    env_file: db.env
 `;
 
 export const SAMPLE_APP: NamedProject = { name: 'shop', project: { files: { 'compose.yaml': COMPOSE_FILE }, secrets: {} } };
@@ -25,9 +28,12 @@ export const ROLLED_BACK_APP: AppStatus = {
   settings: { schedule: null, health_timeout_s: 600 },
   next_update_at: null,
   is_deploying: false,
+  faults: [],
   last_deployment: {
     at: '2026-03-02T02:03:10Z',
     was_up_to_date: false,
+    was_scheduled: false,
+    used_local_images: false,
     rolled_back_to: '2026-03-02T02:01:30Z',
     error: {
       code: 'app_failed',
@@ -37,15 +43,28 @@ export const ROLLED_BACK_APP: AppStatus = {
   },
 };
 
-/** Reviews the sample, in which the user may have fixed the path and given the variables, or a wiki in its place. */
+const EMPTY_REVIEW: ComposeReview = { services: {}, missing_variables: [], problems: [], paths: [], mounts: {}, devices: [] };
+
+/** Reviews the sample, in which the user may have removed the missing file and given the variables, or a wiki in its place. */
 export function reviewSample({ files, secrets }: AppProject): ComposeReview {
-  if (files['compose.yaml']?.includes('wiki:')) return { services: { wiki: { image: 'wiki', ports: [] } }, missing_variables: [], problems: [], paths: [] };
-  const isFixed = !files['compose.yaml']?.includes('/srv/db');
+  if (files['compose.yaml']?.includes('wiki:')) return { ...EMPTY_REVIEW, services: { wiki: { image: 'wiki', ports: [], private_ports: [] } } };
+
+  const isFixed = !files['compose.yaml']?.includes('db.env');
+  const missing = ['DB_PASSWORD', 'SITE_NAME'].filter((name) => !(name in secrets));
   return {
-    services: { db: { image: 'postgres:17', ports: [] }, web: { image: 'example/shop:2', ports: [{ number: 80, is_udp: false }] } },
-    missing_variables: ['DB_PASSWORD', 'SITE_NAME'].filter((name) => !(name in secrets)).map((name) => ({ name, is_password: name === 'DB_PASSWORD' })),
-    problems: isFixed ? [] : [{ file: 'compose.yaml', line: 9, kind: 'outside_folder', subject: '/srv/db', is_warning: false }],
-    paths: [],
+    services: {
+      db: { image: 'postgres:17', ports: [], private_ports: [] },
+      web: { image: 'example/shop:2', ports: [{ number: 80, is_udp: false }], private_ports: [] },
+    },
+    missing_variables: missing.map((name) => ({ name, is_password: name === 'DB_PASSWORD', is_required: name === 'SITE_NAME' })),
+    problems: isFixed ? [] : [{ file: 'compose.yaml', line: 12, kind: 'missing_file', subject: 'db.env', is_warning: false }],
+    paths: ['uploads'],
+    mounts: {
+      '/mnt/photos': { source: '/mnt/photos', is_in_project: false },
+      '/srv/app/project/uploads': { source: './uploads', is_in_project: true },
+      '/srv/db': { source: '/srv/db', is_in_project: false },
+    },
+    devices: ['/dev/dri'],
   };
 }
 

@@ -494,19 +494,20 @@ export class ScriptedPlatform implements Platform {
         return SAMPLE_APP;
       case 'compose_review':
         return reviewSample(command.args.project);
-      case 'compose_app_create': {
-        const { id, name } = command.args;
+      case 'compose_app_launch': {
+        const { id } = command.args;
+        const { name } = command.args.launch;
         const host = command.args.host ?? this.pool.machines[0]?.id ?? '';
         this.createInstance({ id, machine: host, request: { name_prefix: name, spec: { ...TINY.spec, name } } });
         return this.changeInstance({ host, id }, (instance) => ({ ...instance, app: { ...ROLLED_BACK_APP, is_deploying: true, last_deployment: null } }));
       }
-      case 'compose_app_deploy':
+      case 'compose_app_apply':
       case 'update_app':
         return this.changeInstance(command.args, (instance) => ({ ...instance, app: { ...ROLLED_BACK_APP, is_deploying: true } }));
       case 'configure_app':
         return this.changeInstance(command.args, (instance) => ({ ...instance, app: { ...ROLLED_BACK_APP, settings: command.args.request } }));
-      case 'get_app_project':
-        return { ...SAMPLE_APP.project, secrets: { DB_PASSWORD: 'correct-horse', SITE_NAME: 'Pond' } };
+      case 'compose_app_definition':
+        return { project: { ...SAMPLE_APP.project, secrets: { DB_PASSWORD: 'correct-horse', SITE_NAME: 'Pond' } }, resources: { paths: {}, devices: {} } };
       case 'list_lost_instances':
         return listLostInstances(this.pool).filter(({ id }) => !this.settledLosses.has(id));
       case 'give_up_instance':

@@ -2,9 +2,10 @@
 
 import { useState } from 'react';
 
-import type { AppProject, AppSize } from '../../../api/generated/contract';
+import type { AppDefinition, AppSize } from '../../../api/generated/contract';
 import { EditDialog } from '../../../components/EditDialog';
-import { emptyProject } from '../../../domain/apps';
+import { StorageSelect } from '../../../components/StorageSelect';
+import { emptyProject, NO_RESOURCES } from '../../../domain/apps';
 import { createHostNamer } from '../../../domain/displayNames';
 import { formatError } from '../../../domain/errors';
 import { formatMib } from '../../../domain/format';
@@ -22,6 +23,7 @@ import type { OpenDialog } from '../../../session/view';
 import { useInstance, type InstanceProps } from '../useInstance';
 import styles from './App.module.css';
 import { OpenProjectButton, ProjectFields } from './ProjectFields';
+import { ResourceFields } from './ResourceFields';
 import { useReview } from './useReview';
 
 const GIB = 1024;
@@ -42,9 +44,17 @@ export function NewAppDialog({ dropped, host: droppedOn }: Extract<OpenDialog, {
   const [{ name, project }, setApp] = useState(dropped ?? { name: '', project: emptyProject() });
   const [host, setHost] = useState(droppedOn ?? '');
   const [size, setSize] = useState(DEFAULT_SIZE);
-  const review = useReview(project);
+  const [resources, setResources] = useState(NO_RESOURCES);
+  const [storage, setStorage] = useState('');
+  const [hasLanAddress, setHasLanAddress] = useState(false);
+
+  const definition = { project, resources };
+  const review = useReview(definition);
+  const candidates = [...hosts.values()].filter((choice) => host === '' || choice.id === host);
+
   const create = async () => {
-    await platform.call('compose_app_create', { id, host: host || null, name: name.trim(), project, size });
+    const placement = { storage: storage || null, has_lan_address: hasLanAddress };
+    await platform.call('compose_app_launch', { id, host: host || null, launch: { name: name.trim(), definition, size, placement } });
     view.getState().navigate({ page: 'instance', id, tab: 'containers' });
   };
   return (
@@ -70,6 +80,7 @@ export function NewAppDialog({ dropped, host: droppedOn }: Extract<OpenDialog, {
         <OpenProjectButton onOpen={setApp} />
       </div>
       <ProjectFields project={project} review={review} onChange={(next) => setApp({ name, project: next })} />
+      <ResourceFields review={review.result} resources={resources} hosts={candidates} onChange={setResources} />
       <div className={styles.row}>
         <Field label={i18n.t('apps.name')} value={name} placeholder={i18n.t('apps.automatic')} onValue={(next) => setApp({ name: next, project })} />
         <Select
@@ -97,6 +108,8 @@ export function NewAppDialog({ dropped, host: droppedOn }: Extract<OpenDialog, {
           />
         ))}
       </div>
+      <StorageSelect hosts={candidates} value={storage} onValue={setStorage} />
+      <Checkbox label={i18n.t('apps.lan')} hint={i18n.t('apps.lan.hint')} checked={hasLanAddress} onCheck={setHasLanAddress} />
     </FormDialog>
   );
 }
@@ -106,7 +119,7 @@ export function EditAppDialog({ id }: { id: string }) {
   const i18n = useI18n();
   const close = useCloseDialog();
   const found = useInstance(id);
-  const { data, error } = useQuery('get_app_project', found && { host: found.host.id, id });
+  const { data, error } = useQuery('compose_app_definition', found && { host: found.host.id, id });
   if (found && data) return <EditAppForm {...found} stored={data} />;
   return (
     <Dialog title={i18n.t('apps.edit')} subtitle={i18n.t('apps.rollback.line')} closeLabel={i18n.t('dialog.close')} onClose={close}>
@@ -115,14 +128,17 @@ export function EditAppDialog({ id }: { id: string }) {
   );
 }
 
-function EditAppForm({ host, instance, stored }: InstanceProps & { stored: AppProject }) {
+function EditAppForm({ host, instance, stored }: InstanceProps & { stored: AppDefinition }) {
   const { platform } = useSession();
   const i18n = useI18n();
   const { isBusy, close, submit } = useDialogSubmit();
-  const [project, setProject] = useState(stored);
-  const review = useReview(project);
+  const [project, setProject] = useState(stored.project);
+  const [resources, setResources] = useState(stored.resources);
+  const definition = { project, resources };
+  const review = useReview(definition);
 
-  const deployed = Object.keys(useReview(stored).result?.services ?? {});
+  const storedReview = useReview(stored).result;
+  const deployed = Object.keys(storedReview?.services ?? {});
   const kept = deployed.filter((name) => review.result?.services[name]);
   const replacesAll = review.blocker === undefined && deployed.length > 0 && kept.length === 0;
   const [isConfirmed, setConfirmed] = useState(false);
@@ -131,7 +147,7 @@ function EditAppForm({ host, instance, stored }: InstanceProps & { stored: AppPr
   return (
     <EditDialog
       stored={stored}
-      readStored={() => platform.call('get_app_project', { host: host.id, id: instance.id })}
+      readStored={() => platform.call('compose_app_definition', { host: host.id, id: instance.id })}
       title={i18n.t('apps.edit')}
       subtitle={i18n.t('apps.rollback.line')}
       closeLabel={i18n.t('dialog.close')}
@@ -150,11 +166,18 @@ function EditAppForm({ host, instance, stored }: InstanceProps & { stored: AppPr
       }
       onClose={close}
       onSubmit={() => {
-        if (!isBusy && blocker === undefined) void submit(platform.call('compose_app_deploy', { host: host.id, id: instance.id, project }));
+        if (!isBusy && blocker === undefined) void submit(platform.call('compose_app_apply', { host: host.id, id: instance.id, definition }));
       }}
     >
       <OpenProjectButton onOpen={(opened) => setProject({ ...project, files: opened.project.files })} />
       <ProjectFields project={project} review={review} onChange={setProject} />
+      <ResourceFields
+        review={review.result}
+        resources={resources}
+        hosts={[host]}
+        deployed={{ id: instance.id, review: storedReview, resources: stored.resources }}
+        onChange={setResources}
+      />
     </EditDialog>
   );
 }

@@ -34,6 +34,7 @@ export function DeploymentCard({ host, instance: { id, state }, app }: InstanceP
     <Card title={i18n.t('apps.updates')} actions={actions} padded>
       <Stack>
         {app.is_deploying ? <DeploymentProgress id={id} /> : last && <DeploymentFailure {...last} />}
+        {!app.is_deploying && last?.used_local_images && <Notice tone="warn">{i18n.t('apps.last.local_images')}</Notice>}
         <Facts>
           {last && (
             <Fact name={i18n.t('apps.last')} note={formatDateTime(new Date(last.at), i18n.locale)}>
@@ -67,7 +68,7 @@ function DeploymentProgress({ id }: { id: string }) {
   );
   return (
     <>
-      <Progress text={i18n.t(`task.step.${placed?.task.steps.at(-1)?.kind ?? 'prepare_docker'}`)} percent={undefined}>
+      <Progress text={i18n.t(`task.step.${placed?.task.steps.at(-1)?.kind ?? 'prepare_docker'}`)} percent={placed?.task.percent ?? undefined}>
         {placed?.task.can_cancel && (
           <Button small onClick={() => void tasks.control(placed, 'cancel')}>
             {i18n.t('task.cancel')}

@@ -2,8 +2,8 @@
 
 import { useState } from 'react';
 
-import type { AppProject, MissingVariable, NamedProject } from '../../../api/generated/contract';
-import { composeFileOf, generatePassword } from '../../../domain/apps';
+import type { AppProject, ComposePort, MissingVariable, NamedProject } from '../../../api/generated/contract';
+import { composeFileOf, generatePassword, isInternalFile } from '../../../domain/apps';
 import { formatError } from '../../../domain/errors';
 import { formatPort } from '../../../domain/ports';
 import { useI18n } from '../../../i18n/useI18n';
@@ -23,7 +23,7 @@ interface ProjectProps {
 export function ProjectFields({ project, review: { result, error }, onChange }: ProjectProps & { review: Review }) {
   const i18n = useI18n();
   const composeFile = composeFileOf(project);
-  const otherFiles = [...new Set(['.env', ...Object.keys(project.files)])].filter((name) => name !== composeFile);
+  const otherFiles = [...new Set(['.env', ...Object.keys(project.files)])].filter((name) => name !== composeFile && !isInternalFile(name));
   const services = Object.entries(result?.services ?? {});
   const editor = (name: string, hint: string) => (
     <TextArea
@@ -50,10 +50,11 @@ export function ProjectFields({ project, review: { result, error }, onChange }: 
       {services.length > 0 && (
         <Section title={i18n.t('apps.containers')}>
           <Facts>
-            {services.map(([name, { image, ports }]) => {
-              const list = ports.map((port) => formatPort(port.number, port.is_udp ? 'udp' : 'tcp')).join(', ');
+            {services.map(([name, { image, ports, private_ports: privatePorts }]) => {
+              const open = ports.length > 0 ? i18n.t('apps.publishes', { ports: formatPorts(ports) }) : '';
+              const closed = privatePorts.length > 0 ? i18n.t('apps.publishes.private', { ports: formatPorts(privatePorts) }) : '';
               return (
-                <Fact key={name} name={name} note={list ? i18n.t('apps.publishes', { ports: list }) : undefined}>
+                <Fact key={name} name={name} note={[open, closed].filter(Boolean).join(' · ') || undefined}>
                   {image || i18n.t('apps.built')}
                 </Fact>
               );
@@ -66,40 +67,67 @@ export function ProjectFields({ project, review: { result, error }, onChange }: 
   );
 }
 
+const LISTED_PORTS_MAX = 12;
+/** Some projects pass on hundreds of variables that are rarely set. */
+const OPEN_VARIABLES_MAX = 6;
+
+function formatPorts(ports: readonly ComposePort[]): string {
+  const listed = ports.slice(0, LISTED_PORTS_MAX).map((port) => formatPort(port.number, port.is_udp ? 'udp' : 'tcp'));
+  return listed.join(', ') + (ports.length > listed.length ? ', …' : '');
+}
+
 function VariableFields({ project, missing, onChange }: ProjectProps & { missing: readonly MissingVariable[] }) {
   const i18n = useI18n();
   const { secrets } = project;
   // Stored values are hidden at first. New ones are not, because the user may have to note them.
   const [isShown, setShown] = useState(Object.keys(secrets).length === 0);
   const names = [...new Set([...Object.keys(secrets), ...missing.map(({ name }) => name)])].sort();
+  // A field stays in its group while the user types into it, although its variable is then no longer missing.
+  const [typedOptional, setTypedOptional] = useState<readonly string[]>([]);
   if (names.length === 0) return null;
+
+  const optional = missing.filter((variable) => !variable.is_required && !variable.is_password).map(({ name }) => name);
+  const isOptional = (name: string) => optional.includes(name) || typedOptional.includes(name);
+
+  const renderField = (name: string) => {
+    const unset = missing.find((variable) => variable.name === name);
+    const set = (value: string) => {
+      if (isOptional(name)) setTypedOptional([...new Set([...typedOptional, name])]);
+      onChange({ ...project, secrets: { ...secrets, [name]: value } });
+    };
+    const action = i18n.t('apps.variable.generate');
+
+    return (
+      <Field
+        key={name}
+        label={name}
+        type={isShown ? 'text' : 'password'}
+        autoComplete="off"
+        value={secrets[name] ?? ''}
+        hint={unset?.is_password && !unset.is_required ? i18n.t('apps.variable.blank_password') : undefined}
+        problem={unset?.is_required && secrets[name] === '' ? i18n.t('apps.variable.required') : undefined}
+        onValue={set}
+        accessory={
+          <span>
+            {unset?.is_password && (
+              <Button aria-label={i18n.t('instance.action_on', { action, subject: name })} onClick={() => set(generatePassword())}>
+                {action}
+              </Button>
+            )}
+          </span>
+        }
+      />
+    );
+  };
+
   return (
     <>
-      {names.map((name) => {
-        const set = (value: string) => onChange({ ...project, secrets: { ...secrets, [name]: value } });
-        const unset = missing.find((variable) => variable.name === name);
-        const action = i18n.t(unset?.is_password ? 'apps.variable.generate' : 'apps.variable.leave_empty');
-        return (
-          <Field
-            key={name}
-            label={name}
-            type={isShown ? 'text' : 'password'}
-            autoComplete="off"
-            value={secrets[name] ?? ''}
-            problem={unset && secrets[name] === '' ? i18n.t('apps.variable.required') : undefined}
-            onValue={set}
-            accessory={
-              <span>
-                {unset && (
-                  <Button aria-label={i18n.t('instance.action_on', { action, subject: name })} onClick={() => set(unset.is_password ? generatePassword() : '')}>
-                    {action}
-                  </Button>
-                )}
-              </span>
-            }
-          />
-        );
-      })}
+      {names.filter((name) => !isOptional(name)).map(renderField)}
+      {names.some(isOptional) && (
+        <Disclosure title={i18n.t('apps.variable.optional')} startsOpen={names.filter(isOptional).length <= OPEN_VARIABLES_MAX}>
+          <Stack>{names.filter(isOptional).map(renderField)}</Stack>
+        </Disclosure>
+      )}
       <Checkbox label={i18n.t('apps.variable.show')} checked={isShown} onCheck={setShown} />
     </>
   );
