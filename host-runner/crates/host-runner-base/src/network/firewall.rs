@@ -480,7 +480,10 @@ fn cluster_rules(topology: &ClusterTopology) -> ClusterRules {
     let gateways = format!("{}/24", ingress_subnet(address));
     let accept_dnat = format!("    iifname \"{MESH_INTERFACE}\" ip saddr {gateways} ct status dnat accept\n");
     rules.from_gateways = format!("{accept_dnat}    iifname \"{MESH_INTERFACE}\" ip saddr {gateways} drop\n");
-    rules.mesh_input = accept_dnat + &rules.mesh_input;
+    // The kernel does not count a redirect to the same port as DNAT.
+    let accept_tcp =
+        format!("    iifname \"{MESH_INTERFACE}\" ip saddr {gateways} meta l4proto tcp accept\n");
+    rules.mesh_input = accept_tcp + &rules.mesh_input;
     // Replies to a gateway were accepted by an earlier rule.
     let _ = writeln!(rules.host_drops, "    ip daddr {gateways} drop");
     if let Some(ipv6) = ipv6 {

@@ -163,6 +163,10 @@ fn ingress_gateway_reaches_only_the_ports_opened_to_it() {
     assert_eq!(get(&cluster.peer, MEMBER, &virtual_ip).as_deref(), Some("ssh"));
     assert_eq!(get(&cluster.peer, GATEWAY, &virtual_ip), None);
 
+    cluster.load(&[8000, 8001].map(|port| (port, IngressTarget::Service(port))));
+    assert_eq!(cluster.get(GATEWAY, 8000).as_deref(), Some("service"));
+    assert_eq!(cluster.get(GATEWAY, 8001), None);
+
     cluster.load(&[]);
     assert_eq!(cluster.get(GATEWAY, 443), None);
     assert_eq!(get(&cluster.peer, GATEWAY, &virtual_ip), None);
