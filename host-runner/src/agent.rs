@@ -47,6 +47,7 @@ use crate::monitoring::history::HistoryKeeper;
 use crate::monitoring::incidents::{IncidentLog, IncidentRecorder};
 use crate::monitoring::metrics::run_recorder;
 use crate::monitoring::prometheus::listener::MetricsListener;
+use crate::names::NameManager;
 use crate::network::PoolNetwork;
 use crate::notifications::{Notifier, PoolNotifier};
 use crate::replacement::ReplacementCoordinator;
@@ -384,6 +385,10 @@ fn build_api_state(
         &ha,
         &events,
     );
+    let certificates = Arc::new(CertificateManager {
+        mesh: Arc::clone(&mesh),
+        services: service_registry,
+    });
     let api = server::ApiState {
         audit: AuditLog::new(state_dir),
         updates: UpdateCoordinator::open(state_dir, updater, &pool_view, &replication, &plan_executor),
@@ -402,10 +407,8 @@ fn build_api_state(
         backups,
         users,
         web_console: WebConsole::new(&mesh),
-        certificates: Arc::new(CertificateManager {
-            mesh: Arc::clone(&mesh),
-            services: service_registry,
-        }),
+        names: NameManager::new(&certificates, &instances, &pool_view),
+        certificates,
         vm_imports: VmImporter::open(&instances, tasks, stop),
         evacuator: StorageEvacuator::new(&replication, &pool_view),
         disk_health: Arc::default(),
@@ -493,6 +496,8 @@ fn spawn_background_tasks(
         Arc::clone(&api.vm_imports),
         stop.clone(),
     ));
+    tasks.spawn(crate::apps::ImagePreparer::new(&config.paths, &api.instances).run(stop.clone()));
+    tasks.spawn(Arc::clone(&api.names).run(stop.clone()));
     tasks.spawn(crate::apps::watch(Arc::clone(&api.instances), stop.clone()));
     tasks.spawn(Arc::clone(&admission.facts).run(stop.clone()));
     tasks.spawn(run_purge_loop(recycle_bin, Arc::clone(admission), stop.clone()));

@@ -15,6 +15,7 @@ mod apps;
 mod certificates;
 pub mod cli;
 mod monitoring;
+mod names;
 mod protection;
 mod replacement;
 mod self_test;

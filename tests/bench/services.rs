@@ -6,7 +6,8 @@
 //! 100 ms instead of computing.
 //!
 //! Scale from zero is measured on KVM in the lab; `bench-services scaling` runs only that part.
-//! `bench-services simulated` runs only the parts that need no guests.
+//! `bench-services simulated` runs only the parts that need no guests, and `bench-services names` only those of
+//! the published names.
 #![expect(
     clippy::expect_used,
     clippy::panic,
@@ -20,6 +21,7 @@ mod agent_host;
 mod cluster_setup;
 #[path = "../integration/guest_console.rs"]
 mod guest_console;
+mod https_routes;
 mod load_generator;
 mod qemu_migration;
 mod qmp;
@@ -64,6 +66,7 @@ async fn main() -> BenchResult<()> {
     let arguments: Vec<&str> = arguments.iter().map(String::as_str).collect();
     match arguments.as_slice() {
         ["answer"] => return load_generator::serve(),
+        ["names"] => return https_routes::bench_https_routes().await,
         ["scaling"] => return bench_scale_from_zero(),
         ["simulated"] => {
             simulate();
@@ -95,6 +98,7 @@ async fn main() -> BenchResult<()> {
     bench_rolling_update(&atlas, shop).await?;
     bench_host_failure(&atlas, &borea, shop).await?;
     drop((atlas, borea));
+    https_routes::bench_https_routes().await?;
     bench_load_peak().await?;
     bench_scale_from_zero()
 }

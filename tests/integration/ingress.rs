@@ -73,6 +73,72 @@ mod long {
     use super::*;
 
     #[tokio::test(flavor = "multi_thread")]
+    async fn gateway_passes_on_only_the_exposed_names_without_their_key() {
+        let (pool_host, gateway_host) = (AgentHost::new(), AgentHost::new());
+        let [_, public_ip] = pool_host
+            .netns
+            .connect(&gateway_host.netns)
+            .expect("hosts are connected");
+        let AgentHost { client, context, .. } = &pool_host;
+        let joined = client
+            .join_cluster_network(context, &JoinClusterNetwork::default())
+            .await;
+        joined.expect("host joins");
+
+        let id = pool_host.create_instance("web-1", None).await;
+        let target = api::NameTarget::Instance {
+            id,
+            port: 80,
+            uses_tls: false,
+        };
+        client
+            .set_domain(context, &api::DomainSettings::default())
+            .await
+            .expect("domain is set");
+        for (label, is_public) in [("public", true), ("private", false)] {
+            let name = api::PublishedName { target, is_public };
+            client
+                .publish_name(context, label, &name)
+                .await
+                .expect("name is published");
+        }
+
+        let forward = IngressPort {
+            port: 443,
+            leads_to: api::POOL_DOMAIN_ID,
+            guest: 443,
+        };
+        configure_gateway(&pool_host, &gateway_host, |gateway| {
+            (gateway.hosts, gateway.ports) = (vec![public_ip.to_string()], vec![forward]);
+        })
+        .await;
+
+        let fetch = |label: &str| {
+            let line = format!("-sk -m 5 --connect-to ::{public_ip}: https://{label}.millpond.internal/");
+            pool_host.exec("curl", &line.split(' ').collect::<Vec<_>>())
+        };
+        // The client's address arrives only through the port of the PROXY protocol.
+        let hold_connection = format!(
+            "sleep 2 | openssl s_client -connect {public_ip}:443 >/dev/null 2>&1 & sleep 1; ss -tnH state established sport 4171; wait"
+        );
+        let is_proxied = || !pool_host.exec("sh", &["-c", &hold_connection]).is_empty();
+
+        let reachable = async || (fetch("public").contains("<h1>web-1</h1>") && is_proxied()).then_some(());
+        let reachable =
+            wait_until_async("the gateway serves the exposed name", CLUSTER_TIMEOUT, reachable).await;
+        reachable.unwrap_or_else(|err| {
+            let gateway = gateway_host.exec("sh", &["-c", "cat /run/host-runner/services/*.log"]);
+            panic!("{err}\n{}\n{gateway}\n{}", fetch("public"), pool_host.agent.log())
+        });
+
+        assert_eq!(fetch("private"), "This name is not published here.");
+        assert_eq!(
+            gateway_host.exec("sh", &["-c", "cat /run/host-runner/services/*.pem"]),
+            ""
+        );
+    }
+
+    #[tokio::test(flavor = "multi_thread")]
     async fn gateway_reaches_only_the_forwarded_instance_port() {
         let (pool_host, gateway_host) = (AgentHost::new(), AgentHost::new());
         let [_, public_ip] = pool_host

@@ -51,6 +51,7 @@ mod limits;
 mod migration;
 mod mixed_versions;
 mod module_graph;
+mod names;
 mod notifications;
 mod opentofu;
 mod plan_execution;

@@ -39,6 +39,7 @@ const DOMAINS: [(&str, &[&str]); 4] = [
             "apps",
             "certificates",
             "web_console",
+            "names",
             "protection",
             "replacement",
             "self_test",

@@ -60,6 +60,7 @@ mod long {
         // A host's progress with settings that other routes list.
         "/v1/backups",
         "/v1/web-console",
+        "/v1/domain",
     ];
 
     /// The JSON members that may differ in the compared routes, at any depth.

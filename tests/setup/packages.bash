@@ -146,6 +146,12 @@ missing_long_tests() {
   [ -x /lib/nut/dummy-ups ] || echo nut-server
   # An ACME certificate authority.
   has pebble || echo pebble
+  # A name server that accepts dynamic updates, and a load generator for HTTPS.
+  has named || echo bind9
+  has nsupdate || echo bind9-dnsutils
+  has wrk || echo wrk
+  # Makes Chromium trust a certificate authority.
+  has certutil || echo libnss3-tools
   # Reverse proxies for the web console.
   has nginx || echo nginx
   has caddy || echo caddy

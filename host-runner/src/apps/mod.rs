@@ -3,6 +3,7 @@
 mod archive;
 mod guest;
 mod health;
+mod prepared_image;
 mod rules;
 mod watch;
 mod worker;
@@ -22,6 +23,7 @@ use tokio_util::task::AbortOnDropHandle;
 use uuid::Uuid;
 
 use self::guest::AppGuest;
+pub use self::prepared_image::ImagePreparer;
 use self::rules::app_error;
 pub use self::watch::{problems, run as watch};
 use self::worker::{DeploymentWorker, WorkerContext};

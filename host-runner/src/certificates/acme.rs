@@ -1,6 +1,6 @@
-//! Obtains a certificate from an ACME authority, with HTTP-01 challenges. Source: RFC 8555.
+//! Obtains a certificate from an ACME authority, with HTTP-01 or DNS-01 challenges. Source: RFC 8555.
 //!
-//! The answer to a challenge follows from its URL and the account's thumbprint, so every host's load balancer gives it
+//! The answer to an HTTP challenge follows from its URL and the account's thumbprint, so every host's load balancer gives it
 //! without knowing of the order.
 
 use std::error::Error;
@@ -18,6 +18,7 @@ use instant_acme::{
 };
 use serde_json::json;
 
+use super::dns::DnsZone;
 use crate::cluster::certificates::{ACME_ACCOUNT, AcmeAccount};
 use crate::cluster::mesh::ClusterNetwork;
 
@@ -28,6 +29,35 @@ const ORDER_TIMEOUT: Duration = Duration::from_secs(240);
 const MESSAGE_CHARS_MAX: usize = 500;
 
 type AcmeResult<T> = Result<T, Box<dyn Error + Send + Sync>>;
+
+/// How the pool proves that it controls the order's domains.
+pub enum Challenge<'a> {
+    Http,
+    /// By a TXT record of this name, which takes `propagation` to reach all name servers.
+    Dns {
+        zone: &'a DnsZone<'a>,
+        name: String,
+        propagation: Duration,
+    },
+}
+
+impl Challenge<'_> {
+    fn delay(&self) -> Duration {
+        match self {
+            Self::Http => PROPAGATION_DELAY,
+            Self::Dns { propagation, .. } => *propagation,
+        }
+    }
+
+    fn remedy(&self) -> &'static str {
+        match self {
+            Self::Http => "the name must lead to port 80 of a host",
+            Self::Dns { .. } => {
+                "the zone must be public, and its name servers may need more time for a new record"
+            }
+        }
+    }
+}
 
 struct Transport(Exchange);
 
@@ -50,8 +80,23 @@ impl HttpClient for Transport {
 }
 
 /// Returns the certificate, its chain and its key in PEM format, or why there is none.
-pub async fn obtain(mesh: &ClusterNetwork, order: &AcmeOrder) -> Result<String, String> {
-    let result = tokio::time::timeout(ORDER_TIMEOUT, place_order(mesh, order)).await;
+pub async fn obtain(
+    mesh: &ClusterNetwork,
+    order: &AcmeOrder,
+    challenge: &Challenge<'_>,
+) -> Result<String, String> {
+    let mut answers = Vec::new();
+    let placed = place_order(mesh, order, challenge, &mut answers);
+    let result = tokio::time::timeout(ORDER_TIMEOUT + challenge.delay(), placed).await;
+
+    if let Challenge::Dns { zone, name, .. } = challenge {
+        for answer in answers {
+            if let Err(error) = zone.remove_text(name, &answer).await {
+                tracing::info!(name, error, "cannot remove the record of a challenge");
+            }
+        }
+    }
+
     result
         .map_err(|_| "the authority did not complete the order in time")?
         .map_err(|error| {
@@ -65,24 +110,51 @@ pub async fn obtain(mesh: &ClusterNetwork, order: &AcmeOrder) -> Result<String, 
         })
 }
 
-async fn place_order(mesh: &ClusterNetwork, request: &AcmeOrder) -> AcmeResult<String> {
+/// Adds each text that it puts into the zone to `answers`.
+async fn place_order(
+    mesh: &ClusterNetwork,
+    request: &AcmeOrder,
+    method: &Challenge<'_>,
+    answers: &mut Vec<String>,
+) -> AcmeResult<String> {
     let account = register(mesh, request).await?;
-    tokio::time::sleep(PROPAGATION_DELAY).await;
+    if matches!(method, Challenge::Http) {
+        tokio::time::sleep(method.delay()).await;
+    }
+
     let identifiers: Vec<Identifier> = request.domains.iter().cloned().map(Identifier::Dns).collect();
     let mut order = account.new_order(&NewOrder::new(&identifiers)).await?;
     let mut authorizations = order.authorizations();
     while let Some(mut authorization) = authorizations.next().await.transpose()? {
-        if authorization.status == AuthorizationStatus::Pending {
-            let challenge = authorization.challenge(ChallengeType::Http01);
-            challenge
-                .ok_or("the authority offers no HTTP-01 challenge")?
-                .set_ready()
-                .await?;
+        if authorization.status != AuthorizationStatus::Pending {
+            continue;
         }
+
+        let kind = match method {
+            Challenge::Http => ChallengeType::Http01,
+            Challenge::Dns { .. } => ChallengeType::Dns01,
+        };
+        let mut challenge = authorization
+            .challenge(kind)
+            .ok_or("the authority does not offer this kind of challenge")?;
+
+        if let Challenge::Dns {
+            zone,
+            name,
+            propagation,
+        } = method
+        {
+            let answer = challenge.key_authorization().dns_value();
+            zone.add_text(name, &answer).await?;
+            answers.push(answer);
+            tokio::time::sleep(*propagation).await;
+        }
+        challenge.set_ready().await?;
     }
+
     let status = order.poll_ready(&POLLING).await;
     if !matches!(status, Ok(OrderStatus::Ready)) {
-        check_challenges(&mut order).await?;
+        check_challenges(&mut order, method.remedy()).await?;
         status?;
     }
     let key = order.finalize().await?;
@@ -122,7 +194,7 @@ async fn register(mesh: &ClusterNetwork, request: &AcmeOrder) -> AcmeResult<Acco
 }
 
 /// Fails with the authority's reason for refusing a domain, which the order itself does not state.
-async fn check_challenges(order: &mut Order) -> AcmeResult<()> {
+async fn check_challenges(order: &mut Order, remedy: &str) -> AcmeResult<()> {
     let mut authorizations = order.authorizations();
     while let Some(mut authorization) = authorizations.next().await.transpose()? {
         let state = authorization.refresh().await?;
@@ -135,10 +207,7 @@ async fn check_challenges(order: &mut Order) -> AcmeResult<()> {
                 state.identifier(),
                 problem.detail.as_deref().unwrap_or("no reason given"),
             );
-            return Err(format!(
-                "the authority cannot verify {domain} ({detail}); the name must lead to port 80 of a host"
-            )
-            .into());
+            return Err(format!("the authority cannot verify {domain} ({detail}); {remedy}").into());
         }
     }
     Ok(())

@@ -1,16 +1,18 @@
-//! The certificates of the web console and of services: uploaded, or obtained and renewed by ACME.
+//! The certificates of the web console, of services and of the pool's domain: uploaded, or obtained and renewed.
 
 mod acme;
+pub mod dns;
 mod renewal;
 mod upload;
+pub mod wildcard;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use api::{
-    AcmeOrder, ApiError, CertificateStatus, CertificateWarning, ErrorCode, Problem, SetCertificate,
-    Timestamp, WEB_CONSOLE_CERTIFICATE,
+    AcmeOrder, ApiError, CertificateStatus, CertificateWarning, ErrorCode, POOL_DOMAIN_ID, Problem,
+    SetCertificate, Timestamp, WEB_CONSOLE_CERTIFICATE,
 };
 use http_client::pem;
 use serde_json::{Value, json};
@@ -20,6 +22,7 @@ use x509_cert::der::Decode as _;
 
 use crate::cluster::certificates::{IssuedCertificate, OrderFailure, PoolCertificate, is_domain};
 use crate::cluster::mesh::ClusterNetwork;
+use crate::cluster::names::PoolDomain;
 use crate::cluster::records::WEB_CONSOLE_SETTINGS;
 use crate::cluster::service_registry::ServiceRegistry;
 use crate::sys::periodic::Periodic;
@@ -49,15 +52,24 @@ impl CertificateManager {
         self.in_use().map(status).collect()
     }
 
-    /// Returns the certificates that need an administrator. Only one host reports them.
+    /// Returns the certificates that need an administrator, which only one host reports, and why this host does not
+    /// serve the names.
     pub fn problems(&self) -> Vec<Problem> {
         let failing = self.in_use().filter(|(_, certificate)| {
             is_unusable(certificate) || renewal::needs_attention(certificate, trusted_now())
         });
         let reported = failing.filter(|_| self.rank().0 == 0);
-        reported
+        let mut problems: Vec<_> = reported
             .map(|(name, _)| Problem::CertificateNotRenewed { name })
-            .collect()
+            .collect();
+
+        problems.extend(
+            self.mesh
+                .name_router_state()
+                .problem
+                .map(|reason| Problem::NamesUnavailable { reason }),
+        );
+        problems
     }
 
     /// Stores a certificate or an order. Until an order is fulfilled, the previous certificate stays in use.
@@ -71,6 +83,12 @@ impl CertificateManager {
         let edit = |field, value| self.mesh.records.edit(&PoolCertificate::key(id, field), value);
         let mut changes = vec![edit("failure", Value::Null)];
         match (request.acme, request.pem) {
+            (Some(_), None) if id == POOL_DOMAIN_ID => {
+                return Err(invalid(
+                    "acme",
+                    "the domain's settings order its certificate; set the domain again",
+                ));
+            }
             (Some(order), None) => {
                 self.check_challenge_port(id)?;
                 changes.push(edit("order", json!(normalize(order)?)));
@@ -117,6 +135,14 @@ impl CertificateManager {
     }
 
     pub async fn remove(&self, id: Uuid) -> Result<(), ApiError> {
+        // The names cannot do without a certificate, so theirs stays in use until a new one replaces it.
+        if let Some(domain) = PoolDomain::read(&self.mesh.records).filter(|_| id == POOL_DOMAIN_ID) {
+            return self
+                .mesh
+                .publish(wildcard::replace(&self.mesh.records, &domain.settings))
+                .await;
+        }
+
         self.mesh
             .publish(self.mesh.records.deletions(&PoolCertificate::key(id, "")))
             .await
@@ -163,9 +189,11 @@ impl CertificateManager {
         else {
             return Ok(());
         };
-        let issued = acme::obtain(&self.mesh, &order)
-            .await
-            .and_then(|text| parse(&text, Some(order.clone())));
+        let obtained = match id {
+            POOL_DOMAIN_ID => wildcard::obtain(&self.mesh, &order).await,
+            _ => acme::obtain(&self.mesh, &order, &acme::Challenge::Http).await,
+        };
+        let issued = obtained.and_then(|text| parse(&text, Some(order.clone())));
         if PoolCertificate::read(&self.mesh.records, id).order.as_ref() != Some(&order) {
             return Ok(());
         }
@@ -193,6 +221,9 @@ impl CertificateManager {
     }
 
     fn owner_name(&self, id: Uuid) -> Option<String> {
+        if id == POOL_DOMAIN_ID {
+            return PoolDomain::read(&self.mesh.records).map(|domain| domain.settings.host_name("*"));
+        }
         if id == WEB_CONSOLE_CERTIFICATE {
             let settings: Option<api::WebConsoleSettings> = self.mesh.records.get(WEB_CONSOLE_SETTINGS);
             return settings.map(|_| "web-console".to_owned());
@@ -204,7 +235,7 @@ impl CertificateManager {
     }
 
     /// Returns this host's position among the hosts that are up, and their number.
-    fn rank(&self) -> (usize, usize) {
+    pub fn rank(&self) -> (usize, usize) {
         let (own, peers) = (self.mesh.host_info().current().id, self.mesh.reachable_peers());
         (
             peers.iter().filter(|(peer, _)| *peer < own).count(),

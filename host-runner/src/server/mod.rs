@@ -46,6 +46,7 @@ mod membership;
 mod metrics;
 mod mirrors;
 mod name_claims;
+mod names;
 mod negotiation;
 mod notifications;
 mod older_clients;
@@ -116,6 +117,7 @@ use crate::monitoring::history::HistoryKeeper;
 use crate::monitoring::incidents::IncidentLog;
 use crate::monitoring::metrics::UsageCounters;
 use crate::monitoring::prometheus::listener::MetricsListener;
+use crate::names::NameManager;
 use crate::notifications::{Notifier, PoolNotifier};
 use crate::replacement::ReplacementCoordinator;
 use crate::replication::ReplicationManager;
@@ -165,6 +167,7 @@ pub struct ApiState {
     pub users: Arc<UserManager>,
     pub web_console: Arc<WebConsole>,
     pub certificates: Arc<CertificateManager>,
+    pub names: Arc<NameManager>,
     pub vm_imports: Arc<VmImporter>,
     pub evacuator: Arc<crate::scheduler::evacuation::StorageEvacuator>,
     pub pool_images: Arc<crate::cluster::images::PoolImages>,

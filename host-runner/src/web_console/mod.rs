@@ -30,7 +30,7 @@ use crate::users::SESSIONS_PREFIX;
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// A server that has not listened for this long is started again.
 const START_TIMEOUT: Duration = Duration::from_secs(10);
-const PROXY: &str = "web-console/proxy";
+pub const PROXY: &str = "web-console/proxy";
 const SELF_SIGNED: &str = "web-console/self-signed";
 
 /// The certificate of a console that has no other. All hosts share it, so that a failover causes no new warning.

@@ -1,10 +1,15 @@
-# Runs in the root directory of a new cloud image. Gives it a local apt repository with Docker, which an app installs
+# Runs in the root directory of a new cloud image. Gives it a local apt repository with what an app installs
 # itself, and writes the layer of a container image with PostgreSQL to ../postgres.tar.
 rm etc/resolv.conf
 cp /etc/hosts /etc/resolv.conf etc/
 mount -t proc proc proc
 apt() { DEBIAN_FRONTEND=noninteractive chroot . apt-get -qy --no-install-recommends "$@"; }
-apt install e2fsprogs netplan.io
+apt install e2fsprogs netplan.io grub2-common
+
+# What an app with a device needs to change its kernel.
+cp -r usr/lib/grub/i386-pc boot/grub/
+printf 'GRUB_TIMEOUT=0\nGRUB_TERMINAL=serial\nGRUB_CMDLINE_LINUX="console=ttyS0 quiet"\n' > etc/default/grub
+echo MODULES=dep > etc/initramfs-tools/conf.d/small
 
 mkdir -p etc/postgresql-common/createcluster.d
 echo 'create_main_cluster = false' > etc/postgresql-common/createcluster.d/image.conf
@@ -24,7 +29,7 @@ rm -r tmp/layer
 apt purge --autoremove 'postgresql*'
 
 apt clean
-apt install --download-only apparmor ca-certificates docker.io docker-buildx docker-cli docker-compose git
+apt install --download-only apparmor ca-certificates docker.io docker-buildx docker-cli docker-compose git cifs-utils linux-image-amd64
 mkdir srv/packages
 # Decompressing them would take an emulated guest minutes.
 for package in var/cache/apt/archives/*.deb; do

@@ -2,6 +2,7 @@
 
 use std::fmt::Write as _;
 use std::os::unix::fs::PermissionsExt as _;
+use std::path::Path;
 use std::process::Command;
 
 use support::{AgentOptions, ExecTarget, KeyKind, SshKey, SshServer, SshServerOptions, TestHost, run};
@@ -22,7 +23,7 @@ impl Desktop {
         Self::with_program(&support::host_runner().expect("agent binary is built"))
     }
 
-    pub fn with_program(program: &std::path::Path) -> Self {
+    pub fn with_program(program: &Path) -> Self {
         let host = TestHost::new().expect("desktop is created");
         host.install_binary(program).expect("binary is installed");
         // `ssh` takes the home directory from the user database, of which the test host has a private copy.
@@ -67,9 +68,18 @@ impl Lan {
 
     /// The agents of these hosts run emulated ARM guests.
     pub fn with_arm_hosts(arm_hosts: &[&str]) -> Self {
+        Self::start(arm_hosts, &[])
+    }
+
+    /// The agents find these programs before the installed ones.
+    pub fn with_programs(programs: &[&Path]) -> Self {
+        Self::start(&[], programs)
+    }
+
+    fn start(arm_hosts: &[&str], programs: &[&Path]) -> Self {
         let (desktop, hosts) = (
             Desktop::new(),
-            HOST_NAMES.map(|name| start_host(name, arm_hosts.contains(&name))),
+            HOST_NAMES.map(|name| start_host(name, arm_hosts.contains(&name), programs)),
         );
         let switch = desktop.0.act_as_switch(hosts.iter().map(|host| &host.netns));
         switch.expect("hosts are connected");
@@ -99,7 +109,7 @@ impl Lan {
 
     /// Starts a further host, with the address 198.19.7.`number`.
     pub fn add_host(&self, name: &str, number: u8) -> (SshServer, AgentHost) {
-        let host = start_host(name, false);
+        let host = start_host(name, false, &[]);
         self.plug_in(&host.netns, number);
         let server =
             SshServer::start(ExecTarget::TestHost(&host.netns), &self.ssh_options).expect("sshd starts");
@@ -168,6 +178,18 @@ impl Lan {
         self.wait_for_output(&format!("curl -fsS -m 20 http://{VIRTUAL_IP}:{port}/"), text);
     }
 
+    /// Opens a name in a Chromium that trusts `root.pem`. It shows a page of its own for any fault of the certificate.
+    #[track_caller]
+    pub fn expect_in_browser(&self, host_name: &str, text: &str) {
+        let trust = "rm -rf .pki; mkdir -p .pki/nssdb; certutil -d sql:.pki/nssdb -N --empty-password
+            certutil -d sql:.pki/nssdb -A -t C,, -n pool -i root.pem";
+        let open = format!(
+            "chromium --headless --no-sandbox --disable-gpu --disable-background-networking --user-data-dir=browser \
+             --host-resolver-rules='MAP {host_name} {VIRTUAL_IP}, MAP * ~NOTFOUND' --dump-dom https://{host_name}/ 2>/dev/null"
+        );
+        self.expect(&format!("{trust}; {open}"), text);
+    }
+
     pub fn start_registry(&self) -> support::Process {
         let (home, mut serve) = (self.desktop.home(), self.desktop.command());
         let settings = format!(
@@ -204,10 +226,13 @@ impl Drop for Lan {
 }
 
 /// Starts an agent that sees `name` as its host name.
-fn start_host(name: &str, is_arm: bool) -> AgentHost {
+fn start_host(name: &str, is_arm: bool, programs: &[&Path]) -> AgentHost {
     let netns = TestHost::new().expect("host is created");
     let program = support::host_runner().expect("agent binary is built");
-    netns.install_binary(&program).expect("binary is installed");
+    for program in programs.iter().chain([&program.as_path()]) {
+        netns.install_binary(program).expect("binary is installed");
+    }
+
     let wrapper = netns.dir().join("agent");
     let script = format!(
         "#!/bin/sh\nexec unshare --uts sh -c 'hostname {name} && exec \"$0\" \"$@\"' '{}' \"$@\"\n",

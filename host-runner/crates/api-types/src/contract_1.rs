@@ -276,6 +276,10 @@ impl Contract1Response for crate::AppDefinition {
     fn to_contract_1(_answer: &mut Value) {}
 }
 
+impl Contract1Response for crate::DomainStatus {
+    fn to_contract_1(_answer: &mut Value) {}
+}
+
 impl Contract1Response for crate::AppContainer {
     fn to_contract_1(_answer: &mut Value) {}
 }

@@ -1,5 +1,5 @@
 # Uptime Kuma: monitoring and status pages. The first
-# visitor of port 3001 sets it up.
+# visitor sets it up.
 services:
   uptime-kuma:
     image: louislam/uptime-kuma:2

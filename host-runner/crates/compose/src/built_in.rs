@@ -1,16 +1,58 @@
 //! The apps that Millpond ships.
 
-use api::AppProject;
+use api::{AppProject, InstanceSpec, Mib};
 use serde::Serialize;
 use ts_rs::TS;
 
-const APPS: [(&str, &str); 6] = [
-    ("gitea", include_str!("../apps/gitea.yaml")),
-    ("jellyfin", include_str!("../apps/jellyfin.yaml")),
-    ("nextcloud", include_str!("../apps/nextcloud.yaml")),
-    ("pi-hole", include_str!("../apps/pi-hole.yaml")),
-    ("uptime-kuma", include_str!("../apps/uptime-kuma.yaml")),
-    ("vaultwarden", include_str!("../apps/vaultwarden.yaml")),
+use crate::instance::{AppSize, sized_spec};
+
+/// The name, the title, the Compose file, and the GiB of memory and of the data disk.
+const APPS: [(&str, &str, &str, u32, u32); 9] = [
+    ("gitea", "Gitea", include_str!("../apps/gitea.yaml"), 2, 20),
+    (
+        "home-assistant",
+        "Home Assistant",
+        include_str!("../apps/home-assistant.yaml"),
+        2,
+        20,
+    ),
+    ("immich", "Immich", include_str!("../apps/immich.yaml"), 8, 100),
+    (
+        "jellyfin",
+        "Jellyfin",
+        include_str!("../apps/jellyfin.yaml"),
+        2,
+        20,
+    ),
+    (
+        "nextcloud",
+        "Nextcloud",
+        include_str!("../apps/nextcloud.yaml"),
+        2,
+        20,
+    ),
+    (
+        "paperless-ngx",
+        "Paperless-ngx",
+        include_str!("../apps/paperless-ngx.yaml"),
+        4,
+        20,
+    ),
+    ("pi-hole", "Pi-hole", include_str!("../apps/pi-hole.yaml"), 2, 20),
+    (
+        "uptime-kuma",
+        "Uptime Kuma",
+        include_str!("../apps/uptime-kuma.yaml"),
+        2,
+        20,
+    ),
+    (
+        "vaultwarden",
+        "Vaultwarden",
+        include_str!("../apps/vaultwarden.yaml"),
+        2,
+        20,
+    ),
 ];
 
 /// A project, and a name for its instance.
@@ -20,13 +62,41 @@ pub struct NamedProject {
     pub project: AppProject,
 }
 
+/// A built-in app, with the size that suits it.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, TS)]
+pub struct CatalogApp {
+    pub title: String,
+    pub app: NamedProject,
+    pub size: AppSize,
+    /// What a host needs room for.
+    pub spec: InstanceSpec,
+}
+
 pub fn built_in_apps() -> Vec<NamedProject> {
-    let app = |(name, text): (&str, &str)| NamedProject {
-        name: name.to_owned(),
-        project: AppProject {
+    app_catalog().into_iter().map(|entry| entry.app).collect()
+}
+
+pub fn app_catalog() -> Vec<CatalogApp> {
+    let entry = |(name, title, text, memory_gib, data_gib): (&str, &str, &str, u32, u32)| {
+        let size = AppSize {
+            memory_mib: Mib(memory_gib * 1024),
+            data_mib: Mib(data_gib * 1024),
+            ..AppSize::DEFAULT
+        };
+        let project = AppProject {
             files: [(AppProject::COMPOSE_FILES[0].to_owned(), text.to_owned())].into(),
             ..AppProject::default()
-        },
+        };
+
+        CatalogApp {
+            title: title.to_owned(),
+            app: NamedProject {
+                name: name.to_owned(),
+                project,
+            },
+            size,
+            spec: sized_spec(name, size),
+        }
     };
-    APPS.map(app).into()
+    APPS.map(entry).into()
 }

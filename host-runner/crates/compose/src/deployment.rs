@@ -11,6 +11,7 @@ use crate::folder_index::FolderIndex;
 use crate::guest_plan::GuestPlan;
 use crate::instance::{add_lan_interface, fit_hardware};
 use crate::invocation::ComposeInvocation;
+use crate::published_name::set_name_variables;
 use crate::review::review;
 
 const OPERATION: &str = "deploy an app";
@@ -110,14 +111,20 @@ impl DeploymentRequest<'_> {
             .await?;
 
         if is_old_agent {
-            client
+            return client
                 .deploy_app(context, instance.id, &self.definition.project)
-                .await
-        } else {
-            client
-                .deploy_app_definition(context, instance.id, self.definition)
-                .await
+                .await;
         }
+
+        let mut definition = self.definition.clone();
+        set_name_variables(
+            &mut definition.project,
+            &client.domain(context).await?,
+            instance.id,
+        );
+        client
+            .deploy_app_definition(context, instance.id, &definition)
+            .await
     }
 
     /// Returns whether an agent up to release 0.3.0 would run something else than what was reviewed.

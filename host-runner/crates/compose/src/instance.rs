@@ -15,7 +15,7 @@ use crate::review::{ComposePort, ComposeReview};
 pub const DEFAULT_IMAGE: &str = "debian-13";
 /// Marks an instance that was created for an app, even before it has its project.
 pub const APP_TAG: &str = "compose-app";
-const SYSTEM_DISK: Mib = Mib(6 * 1024);
+pub const SYSTEM_DISK: Mib = Mib(6 * 1024);
 
 /// The resources of a new app.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, TS)]
@@ -24,6 +24,15 @@ pub struct AppSize {
     pub memory_mib: Mib,
     /// Size of the disk for images, volumes and bind mounts.
     pub data_mib: Mib,
+}
+
+impl AppSize {
+    #[doc(hidden)]
+    pub const DEFAULT: Self = Self {
+        vcpus: 2,
+        memory_mib: Mib(2 * 1024),
+        data_mib: Mib(20 * 1024),
+    };
 }
 
 /// Where a new app's disks and network interfaces are.
@@ -102,15 +111,21 @@ pub fn instance_spec(
     login: CloudInitSettings,
 ) -> InstanceSpec {
     let mut spec = InstanceSpec {
-        disks: [SYSTEM_DISK, size.data_mib].map(DiskSpec::new).into(),
-        // Only QEMU has the guest agent's channel.
-        engine: HypervisorRequest::Qemu,
         first_boot: Some(login),
-        tags: Some(vec![APP_TAG.to_owned()]),
-        ..InstanceSpec::new(name, DEFAULT_IMAGE, size.vcpus, size.memory_mib)
+        ..sized_spec(name, size)
     };
     review.forward_ports(&mut spec, &ComposeReview::default());
     spec
+}
+
+pub(crate) fn sized_spec(name: &str, size: AppSize) -> InstanceSpec {
+    InstanceSpec {
+        disks: [SYSTEM_DISK, size.data_mib].map(DiskSpec::new).into(),
+        // Only QEMU has the guest agent's channel.
+        engine: HypervisorRequest::Qemu,
+        tags: Some(vec![APP_TAG.to_owned()]),
+        ..InstanceSpec::new(name, DEFAULT_IMAGE, size.vcpus, size.memory_mib)
+    }
 }
 
 impl ComposeReview {

@@ -18,7 +18,9 @@ mod invocation;
 mod model;
 mod paths;
 mod ports;
+mod prepared_image;
 mod problem;
+mod published_name;
 mod resources;
 mod review;
 #[cfg(test)]
@@ -28,6 +30,8 @@ mod yaml;
 
 #[doc(hidden)]
 pub use archive::ProjectArchive;
+#[doc(hidden)]
+pub use built_in::{CatalogApp, app_catalog};
 pub use built_in::{NamedProject, built_in_apps};
 pub use deployment::deploy;
 #[doc(hidden)]
@@ -41,13 +45,15 @@ pub use folder_index::FolderIndex;
 pub use guest_plan::{GuestPlan, LineCondition};
 #[doc(hidden)]
 pub use identity::ProjectIdentity;
-#[doc(hidden)]
-pub use instance::AppPlacement;
 pub use instance::{APP_TAG, AppSize, DEFAULT_IMAGE, instance_spec};
+#[doc(hidden)]
+pub use instance::{AppPlacement, SYSTEM_DISK};
 #[doc(hidden)]
 pub use invocation::{ComposeInvocation, DEFAULT_PROJECT_NAME, validate};
 #[doc(hidden)]
 pub use paths::{DATA_DIR, PROJECT_DIR, guest_path, is_within};
+#[doc(hidden)]
+pub use prepared_image::{PREPARED_IMAGE, find_prepared_image, prefer_prepared_image};
 pub use problem::{ComposeProblem, ComposeProblemKind};
 #[doc(hidden)]
 pub use resources::{parse_location, validate_resources};

@@ -4,6 +4,8 @@
 mod exchange;
 mod failure;
 pub mod pem;
+#[doc(hidden)]
+pub mod private_authority;
 mod proxy;
 pub mod self_signed;
 

@@ -5,7 +5,7 @@ use std::time::Duration;
 use rcgen::{CertificateParams, DnType, ExtendedKeyUsagePurpose, IsCa, KeyPair};
 use sha2::{Digest as _, Sha256};
 
-const DAY_S: i64 = 24 * 3600;
+pub(crate) const DAY_S: i64 = 24 * 3600;
 /// Apple's systems reject a server certificate that is valid for more than 825 days.
 const LIFETIME_S: i64 = 820 * DAY_S;
 /// Allows for clients whose clock is behind.
@@ -20,12 +20,17 @@ pub fn generate(names: Vec<String>, now_unix_s: i64) -> Result<String, rcgen::Er
     // Whoever trusts this certificate must not thereby trust its key for other sites.
     params.is_ca = IsCa::ExplicitNoCa;
     params.extended_key_usages = vec![ExtendedKeyUsagePurpose::ServerAuth];
+    set_validity(&mut params, now_unix_s, LIFETIME_S);
+
+    let key = KeyPair::generate()?;
+    Ok(params.self_signed(&key)?.pem() + &key.serialize_pem())
+}
+
+pub(crate) fn set_validity(params: &mut CertificateParams, now_unix_s: i64, lifetime_s: i64) {
     let to_date =
         |unix_s: i64| rcgen::date_time_ymd(1970, 1, 1) + Duration::from_secs(unix_s.max(0).unsigned_abs());
     params.not_before = to_date(now_unix_s - BACKDATING_S);
-    params.not_after = to_date(now_unix_s + LIFETIME_S);
-    let key = KeyPair::generate()?;
-    Ok(params.self_signed(&key)?.pem() + &key.serialize_pem())
+    params.not_after = to_date(now_unix_s + lifetime_s);
 }
 
 /// Returns the SHA-256 fingerprint of a certificate in DER format, in the notation of browsers and OpenSSL.

@@ -11,7 +11,7 @@ mod tests;
 use std::time::Duration;
 
 use api::client::ssh::shell_quote;
-use api::{AppContainer, AppProject, PathLocation};
+use api::{AppContainer, AppProject, PathLocation, ProxySettings};
 use compose::{ComposeInvocation, DEFAULT_PROJECT_NAME};
 use serde::Deserialize;
 
@@ -89,12 +89,34 @@ impl AppGuest {
 
     /// Returns a job's state, and starts the job if the guest does not know it.
     pub(super) async fn drive(&self, job: &Job<'_>) -> Result<JobState, GuestAgentError> {
-        let status = sanitize(&self.call(&format!("job_status {}", job.name)).await?);
+        self.drive_script(&job.name, || job.script()).await
+    }
+
+    /// Like [`drive`](Self::drive), for the job that makes the prepared image of this guest.
+    pub(super) async fn prepare_image(
+        &self,
+        user: &str,
+        proxy: Option<&ProxySettings>,
+    ) -> Result<JobState, GuestAgentError> {
+        let script = || {
+            let mut script = sources::proxy_script(proxy);
+            script.call("prepare_image", &[user]);
+            script
+        };
+        self.drive_script("prepare_image", script).await
+    }
+
+    async fn drive_script(
+        &self,
+        name: &str,
+        script: impl FnOnce() -> Script,
+    ) -> Result<JobState, GuestAgentError> {
+        let status = sanitize(&self.call(&format!("job_status {name}")).await?);
         let (status, log) = status.split_once('\n').unwrap_or((&status, ""));
         let last_line = shorten(log.lines().last().unwrap_or_default());
 
         let cause = match status {
-            "" => return self.start(job).await.map(|()| JobState::Running),
+            "" => return self.start(name, script()).await.map(|()| JobState::Running),
             "running" => return Ok(JobState::Running),
             "0" => return Ok(JobState::Succeeded { last_line }),
             "64" => JobFailure::RejectedByCompose,
@@ -108,14 +130,12 @@ impl AppGuest {
         Ok(JobState::Failed { cause, log })
     }
 
-    async fn start(&self, job: &Job<'_>) -> Result<(), GuestAgentError> {
+    async fn start(&self, name: &str, calls: Script) -> Result<(), GuestAgentError> {
         let mut script = Script::from(JOB_SCRIPT);
-        script.append(&job.script());
+        script.append(&calls);
 
         let script = shell_quote(&String::from(script));
-        self.call(&format!("start_job {} {script}", job.name))
-            .await
-            .map(drop)
+        self.call(&format!("start_job {name} {script}")).await.map(drop)
     }
 
     /// Returns whether the guest has the archive with this digest, packed or not.

@@ -134,6 +134,10 @@ install_program() {
   command -v "$1" >/dev/null || install_packages "$2"
 }
 
+install_docker_packages() {
+  install_packages apparmor ca-certificates docker.io docker-buildx docker-cli docker-compose git
+}
+
 install_docker() {
   [ ! -e /var/lib/millpond-app-installed ] || return 0
   # The user-data may set up a proxy or a registry's certificate.
@@ -141,13 +145,33 @@ install_docker() {
   mount_data_disk
   configure_system
   if ! { command -v dockerd && docker compose version; } >/dev/null 2>&1; then
-    install_packages apparmor ca-certificates docker.io docker-buildx docker-cli docker-compose git
+    install_docker_packages
   fi
   systemctl daemon-reload
   systemctl restart docker
   [ "$(docker info -f '{{.DockerRootDir}}')" = $root/docker ] || { echo "Docker ignores DOCKER_OPTS; use Debian's package" && exit 1; }
   sync
   touch /var/lib/millpond-app-installed
+}
+
+# Turns a throwaway instance into the base of other apps. $1 is the user that its first boot has created.
+prepare_image() {
+  cloud-init status --wait >/dev/null || true
+  install_docker_packages
+  run_apt -o Dpkg::Options::=--force-confold --with-new-pkgs upgrade
+  run_apt --purge autoremove
+  run_apt clean
+  docker compose version
+
+  # Each app gets its own identity, and no login of this instance.
+  systemctl stop docker.socket docker containerd
+  userdel --remove --force "$1"
+  cloud-init clean --logs
+  rm -rf /var/lib/docker /var/lib/containerd /var/lib/dbus/machine-id /var/lib/systemd/random-seed /var/log/journal/* \
+    /etc/ssh/ssh_host_* /etc/sudoers.d/90-cloud-init-users /etc/shadow-
+  : >/etc/machine-id
+  sync
+  fstrim -a || true
 }
 
 # Installs the firmware package $1 for a GPU. Without it, the GPU may still work in part, so a failure ends nothing.

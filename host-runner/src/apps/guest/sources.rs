@@ -26,15 +26,7 @@ impl ImageSources {
 
     /// Returns the calls of `setup.sh` that apply the settings. A guest gets only the logins that its project needs.
     pub(super) fn script(&self, project: &AppProject) -> Script {
-        let mut script = Script::default();
-
-        if let Some(proxy) = self
-            .proxy
-            .as_ref()
-            .and_then(|settings| proxy::resolve(settings).ok())
-        {
-            script.call("use_proxy", &[&proxy.url, &proxy.no_proxy]);
-        }
+        let mut script = proxy_script(self.proxy.as_ref());
 
         let find = |name: &str| self.registries.iter().find(|registry| registry.name == name);
         // Docker has mirrors only for Docker Hub.
@@ -63,6 +55,14 @@ impl ImageSources {
         }
         script
     }
+}
+
+pub(super) fn proxy_script(settings: Option<&ProxySettings>) -> Script {
+    let mut script = Script::default();
+    if let Some(proxy) = settings.and_then(|settings| proxy::resolve(settings).ok()) {
+        script.call("use_proxy", &[&proxy.url, &proxy.no_proxy]);
+    }
+    script
 }
 
 #[cfg(test)]

@@ -302,7 +302,7 @@ hours: Array<ScalingSchedule>, } } | { "name": "service_budget_set", "args": { m
 /**
  * `null` if no host incurs a cost.
  */
-rent: ServiceBudget | null, } } | { "name": "service_roll_out", "args": { machine: string, service: string, member: MemberUpdate, } } | { "name": "service_roll_back", "args": { machine: string, service: string, } } | { "name": "compose_built_in", "args": Record<symbol, never> } | { "name": "compose_read", "args": { path: string, } } | { "name": "compose_review", "args": { project: AppProject, } } | { "name": "compose_app_launch", "args": { id: string, host: string | null, launch: AppLaunch, } } | { "name": "compose_app_create", "args": { id: string, host: string | null, name: string, project: AppProject, size: AppSize, } } | { "name": "compose_app_definition", "args": { host: string, id: string, } } | { "name": "compose_app_apply", "args": { host: string, id: string, definition: AppDefinition, } } | { "name": "compose_app_deploy", "args": { host: string, id: string, project: AppProject, } } | { "name": "stack_templates", "args": Record<symbol, never> } | { "name": "stack_plan", "args": { 
+rent: ServiceBudget | null, } } | { "name": "service_roll_out", "args": { machine: string, service: string, member: MemberUpdate, } } | { "name": "service_roll_back", "args": { machine: string, service: string, } } | { "name": "compose_built_in", "args": Record<symbol, never> } | { "name": "compose_catalog", "args": Record<symbol, never> } | { "name": "compose_read", "args": { path: string, } } | { "name": "compose_review", "args": { project: AppProject, } } | { "name": "compose_app_launch", "args": { id: string, host: string | null, launch: AppLaunch, } } | { "name": "compose_app_create", "args": { id: string, host: string | null, name: string, project: AppProject, size: AppSize, } } | { "name": "compose_app_definition", "args": { host: string, id: string, } } | { "name": "compose_app_apply", "args": { host: string, id: string, definition: AppDefinition, } } | { "name": "compose_app_deploy", "args": { host: string, id: string, project: AppProject, } } | { "name": "stack_templates", "args": Record<symbol, never> } | { "name": "stack_plan", "args": { 
 /**
  * Host that receives the request. Members are placed on it and on its cluster network peers.
  */
@@ -391,7 +391,7 @@ instance: string | null, range: MetricsRange, style: ChartStyle, } };
 /**
  * Result type of each command, keyed by the command's name. Used only to generate TypeScript.
  */
-export type AppCommandResults = { window_open: InitialState, pool_get: PoolSnapshot, templates_list: Array<Template>, template_save: Template, template_remove: null, template_export: SavedFile, template_file_get: TextFile, template_file_parse: Template, template_read: Template, placement_preview: PlacementPreview, placement_reserve: Array<ReserveViolation>, instance_create: Instance, batch_preview: BatchPreview, batch_create: BatchOutcome, instance_act: Instance | null, instance_snapshot: Instance, group_firewalls_list: Array<GroupFirewall>, group_firewall_set: SavedGroupFirewall, host_storage: string | null, host_backups: BackupActionResult, backups_find: Array<BackupInfo>, host_add: AddHostOutcome, host_add_from_package: AddHostOutcome, host_remove: null, host_drain_set: PoolHost, maintenance_enter: null, maintenance_exit: null, host_reconnect: LoginChallenge | null, login_answer: AddHostOutcome | null, agent_install: AddHostOutcome | null, agent_install_cancel: boolean, agent_upgrade: AddHostOutcome | null, agent_upgrade_with_login: AddHostOutcome | null, agent_uninstall: UninstallOutcome, host_suggest: Array<HostSuggestion>, host_power_set: null, pool_members_list: Array<PoolMember>, quorum_recover: Task, unlisted_host_remove: null, host_wake: null, cluster_network_join: Array<HostOutcome>, service_set: null, service_scale: null, service_certificate_set: null, service_schedule_set: null, service_budget_set: null, service_roll_out: null, service_roll_back: null, compose_built_in: Array<NamedProject>, compose_read: NamedProject, compose_review: ComposeReview, compose_app_launch: Instance, compose_app_create: Instance, compose_app_definition: AppDefinition, compose_app_apply: Instance, compose_app_deploy: Instance, stack_templates: Array<StackTemplate>, stack_plan: StackPlan, stack_start: StackPlan, stack_kubeconfig: string, stack_secrets: Array<Role>, ingress_enable: null, ingress_ports_set: null, ingress_disable: null, ha_enable: null, ha_disable: null, automation_set: null, tokens_list: Array<PoolToken>, token_create: CreatedToken, token_revoke: null, users_list: UserDirectory, users_save: Array<SavedUser>, user_secret_issue: SavedUser, user_remove: null, roster_decode: RosterFile, class_preview: ClassPreview, student_enroll: Enrollment, qr_encode: Array<QrSymbol>, instance_migrate: Instance, instance_migrate_to_storages: Instance, replica_promote: null, plan_apply: string, migrations_apply: string, plan_control: null, cluster_network_leave: null, host_log: Array<LogLine>, notifications_set: Array<HostOutcome>, notifications_test: Array<HostOutcome>, tasks_list: TaskList, incidents_list: Array<Incident>, instance_history_get: InstanceHistory, task_control: null, backup_session_open: BackupSession, backup_session_get: BackupSession, backup_session_close: null, backup_session_list: BackupListing, backup_download_start: BackupDownload, backup_download_step: BackupSaveProgress, backup_download_discard: null, export_start: null, export_step: ExportProgress, export_discard: null, export_prepare: InstanceExport, import_scan: Array<SourceVm>, import_key_get: ImportKey, import_files_list: LocalVmFiles, import_upload: ImportUpload, import_upload_discard: null, import_place: Array<PlacementPreview>, import_start: Task, import_request_get: StartImport | null, host_audit: AuditPage, host_site_set: null, user_key_authorize: null, port_tunnel_open: PortTunnel, file_upload: FileUpload, file_upload_cancel: boolean, recycle_bin_list: Array<RecycleBinItem>, instance_update: Instance, hardware_set: Instance, image_upload: null, image_download_cancel: null, container_log: ContainerLog, default_login_get: DefaultLogin, recycle_bin_restore: Instance, activity_list: ActivityPage, plan_generate: GeneratedPlan, plan_check: PlanValidity, recovery_check: HostFailureReport, recovery_report: Array<HostRecovery>, checklist_get: Array<ChecklistItem>, checklist_dismiss: null, recovery_key_confirm: null, pools_list: Array<PoolSummary>, pools_place: Array<PoolPlacement>, pool_create: string, pool_rename: null, pool_forget: null, pool_move_start: Task, inventory_save: SavedFile, inventory_file_get: TextFile, settings_set: Settings, release_check: ReleaseInfo, metrics_listeners_list: MetricsListeners, metrics_listeners_set: Array<HostOutcome>, metrics_charts: Array<MetricsChart>, };
+export type AppCommandResults = { window_open: InitialState, pool_get: PoolSnapshot, templates_list: Array<Template>, template_save: Template, template_remove: null, template_export: SavedFile, template_file_get: TextFile, template_file_parse: Template, template_read: Template, placement_preview: PlacementPreview, placement_reserve: Array<ReserveViolation>, instance_create: Instance, batch_preview: BatchPreview, batch_create: BatchOutcome, instance_act: Instance | null, instance_snapshot: Instance, group_firewalls_list: Array<GroupFirewall>, group_firewall_set: SavedGroupFirewall, host_storage: string | null, host_backups: BackupActionResult, backups_find: Array<BackupInfo>, host_add: AddHostOutcome, host_add_from_package: AddHostOutcome, host_remove: null, host_drain_set: PoolHost, maintenance_enter: null, maintenance_exit: null, host_reconnect: LoginChallenge | null, login_answer: AddHostOutcome | null, agent_install: AddHostOutcome | null, agent_install_cancel: boolean, agent_upgrade: AddHostOutcome | null, agent_upgrade_with_login: AddHostOutcome | null, agent_uninstall: UninstallOutcome, host_suggest: Array<HostSuggestion>, host_power_set: null, pool_members_list: Array<PoolMember>, quorum_recover: Task, unlisted_host_remove: null, host_wake: null, cluster_network_join: Array<HostOutcome>, service_set: null, service_scale: null, service_certificate_set: null, service_schedule_set: null, service_budget_set: null, service_roll_out: null, service_roll_back: null, compose_built_in: Array<NamedProject>, compose_catalog: Array<CatalogApp>, compose_read: NamedProject, compose_review: ComposeReview, compose_app_launch: Instance, compose_app_create: Instance, compose_app_definition: AppDefinition, compose_app_apply: Instance, compose_app_deploy: Instance, stack_templates: Array<StackTemplate>, stack_plan: StackPlan, stack_start: StackPlan, stack_kubeconfig: string, stack_secrets: Array<Role>, ingress_enable: null, ingress_ports_set: null, ingress_disable: null, ha_enable: null, ha_disable: null, automation_set: null, tokens_list: Array<PoolToken>, token_create: CreatedToken, token_revoke: null, users_list: UserDirectory, users_save: Array<SavedUser>, user_secret_issue: SavedUser, user_remove: null, roster_decode: RosterFile, class_preview: ClassPreview, student_enroll: Enrollment, qr_encode: Array<QrSymbol>, instance_migrate: Instance, instance_migrate_to_storages: Instance, replica_promote: null, plan_apply: string, migrations_apply: string, plan_control: null, cluster_network_leave: null, host_log: Array<LogLine>, notifications_set: Array<HostOutcome>, notifications_test: Array<HostOutcome>, tasks_list: TaskList, incidents_list: Array<Incident>, instance_history_get: InstanceHistory, task_control: null, backup_session_open: BackupSession, backup_session_get: BackupSession, backup_session_close: null, backup_session_list: BackupListing, backup_download_start: BackupDownload, backup_download_step: BackupSaveProgress, backup_download_discard: null, export_start: null, export_step: ExportProgress, export_discard: null, export_prepare: InstanceExport, import_scan: Array<SourceVm>, import_key_get: ImportKey, import_files_list: LocalVmFiles, import_upload: ImportUpload, import_upload_discard: null, import_place: Array<PlacementPreview>, import_start: Task, import_request_get: StartImport | null, host_audit: AuditPage, host_site_set: null, user_key_authorize: null, port_tunnel_open: PortTunnel, file_upload: FileUpload, file_upload_cancel: boolean, recycle_bin_list: Array<RecycleBinItem>, instance_update: Instance, hardware_set: Instance, image_upload: null, image_download_cancel: null, container_log: ContainerLog, default_login_get: DefaultLogin, recycle_bin_restore: Instance, activity_list: ActivityPage, plan_generate: GeneratedPlan, plan_check: PlanValidity, recovery_check: HostFailureReport, recovery_report: Array<HostRecovery>, checklist_get: Array<ChecklistItem>, checklist_dismiss: null, recovery_key_confirm: null, pools_list: Array<PoolSummary>, pools_place: Array<PoolPlacement>, pool_create: string, pool_rename: null, pool_forget: null, pool_move_start: Task, inventory_save: SavedFile, inventory_file_get: TextFile, settings_set: Settings, release_check: ReleaseInfo, metrics_listeners_list: MetricsListeners, metrics_listeners_set: Array<HostOutcome>, metrics_charts: Array<MetricsChart>, };
 
 /**
  * A container of an app, as the guest reports it.
@@ -468,7 +468,11 @@ export type AppLaunch = {
 /**
  * Empty for an automatic one.
  */
-name: string, definition: AppDefinition, size: AppSize, placement: AppPlacement, };
+name: string, definition: AppDefinition, size: AppSize, placement: AppPlacement, 
+/**
+ * Whether to publish its web port under its name in the pool's domain.
+ */
+is_published: boolean, };
 
 /**
  * Where a new app's disks and network interfaces are.
@@ -607,7 +611,7 @@ disk: string, };
 /**
  * An operation recorded in the audit log.
  */
-export type AuditAction = "instance_set" | "instance_start" | "instance_stop" | "instance_restart" | "instance_reset" | "instance_delete" | "console_open" | "screen_open" | "guest_session_open" | "app_deploy" | "app_read" | "app_update" | "app_configure" | "console_login" | "firewall_set" | "firewall_merge" | "snapshot_take" | "snapshot_delete" | "snapshot_revert" | "snapshot_clone" | "snapshot_schedule_set" | "snapshot_schedule_disable" | "copy_keep" | "copy_end" | "instance_move" | "move_cancel" | "pool_move_start" | "pool_move_abandon" | "pool_arrival_open" | "pool_arrival_abort" | "copy_start" | "copy_remove" | "backups_keep" | "backups_end" | "backups_run" | "backups_key" | "backups_find" | "backups_restore" | "backup_browse" | "backup_download" | "backups_check" | "backups_remove_damaged" | "instance_give_up" | "backup_expiry_set" | "restore_point_pin" | "restore_point_delete" | "backup_job_set" | "backup_job_delete" | "backup_job_run" | "backup_jobs_merge" | "backup_target_set" | "backup_target_delete" | "backup_target_lock" | "backup_target_test" | "backup_targets_exchange" | "offsite_copy_set" | "restore_test_start" | "restore_test_schedule" | "plan_begin" | "plan_steer" | "plan_end" | "deleted_restore" | "deleted_remove" | "image_fetch" | "image_cancel" | "image_remove" | "registry_change" | "storage_add" | "storage_remove" | "storage_key_replace" | "proxy_change" | "disk_erase" | "storage_evacuate" | "host_change" | "door_open" | "door_close" | "host_power" | "rolling_update_start" | "host_update" | "ups_set" | "web_console_set" | "web_console_disable" | "identity_admit" | "sign_in" | "sign_out" | "credentials_set" | "certificate_set" | "certificate_remove" | "ups_disable" | "host_link" | "host_unlink" | "pool_join" | "member_add" | "member_remove" | "host_replace" | "quorum_recover" | "self_test_start" | "failover_drill" | "notifications_set" | "notifications_test" | "notifications_read" | "metrics_listener_enable" | "metrics_listener_disable" | "failover_begin" | "failover_end" | "upkeep_set" | "token_create" | "token_revoke" | "users_set" | "user_remove" | "user_secret" | "users_merge" | "service_set" | "service_scale" | "service_end" | "stack_set" | "stack_end" | "export_start" | "export_delete" | "task_delete" | "task_retry" | "import_scan" | "import_start" | "unknown";
+export type AuditAction = "instance_set" | "instance_start" | "instance_stop" | "instance_restart" | "instance_reset" | "instance_delete" | "console_open" | "screen_open" | "guest_session_open" | "app_deploy" | "app_read" | "app_update" | "app_configure" | "console_login" | "firewall_set" | "firewall_merge" | "snapshot_take" | "snapshot_delete" | "snapshot_revert" | "snapshot_clone" | "snapshot_schedule_set" | "snapshot_schedule_disable" | "copy_keep" | "copy_end" | "instance_move" | "move_cancel" | "pool_move_start" | "pool_move_abandon" | "pool_arrival_open" | "pool_arrival_abort" | "copy_start" | "copy_remove" | "backups_keep" | "backups_end" | "backups_run" | "backups_key" | "backups_find" | "backups_restore" | "backup_browse" | "backup_download" | "backups_check" | "backups_remove_damaged" | "instance_give_up" | "backup_expiry_set" | "restore_point_pin" | "restore_point_delete" | "backup_job_set" | "backup_job_delete" | "backup_job_run" | "backup_jobs_merge" | "backup_target_set" | "backup_target_delete" | "backup_target_lock" | "backup_target_test" | "backup_targets_exchange" | "offsite_copy_set" | "restore_test_start" | "restore_test_schedule" | "plan_begin" | "plan_steer" | "plan_end" | "deleted_restore" | "deleted_remove" | "image_fetch" | "image_cancel" | "image_remove" | "registry_change" | "storage_add" | "storage_remove" | "storage_key_replace" | "proxy_change" | "disk_erase" | "storage_evacuate" | "host_change" | "door_open" | "door_close" | "host_power" | "rolling_update_start" | "host_update" | "ups_set" | "web_console_set" | "web_console_disable" | "identity_admit" | "sign_in" | "sign_out" | "credentials_set" | "certificate_set" | "certificate_remove" | "domain_set" | "domain_remove" | "name_publish" | "name_unpublish" | "ups_disable" | "host_link" | "host_unlink" | "pool_join" | "member_add" | "member_remove" | "host_replace" | "quorum_recover" | "self_test_start" | "failover_drill" | "notifications_set" | "notifications_test" | "notifications_read" | "metrics_listener_enable" | "metrics_listener_disable" | "failover_begin" | "failover_end" | "upkeep_set" | "token_create" | "token_revoke" | "users_set" | "user_remove" | "user_secret" | "users_merge" | "service_set" | "service_scale" | "service_end" | "stack_set" | "stack_end" | "export_start" | "export_delete" | "task_delete" | "task_retry" | "import_scan" | "import_start" | "unknown";
 
 /**
  * An entry in a host's audit log.
@@ -1389,6 +1393,15 @@ export type CapabilityName = "qemu" | "hardware_virtualization" | "microvm" | "s
 export type CapabilityState = "ok" | "limited" | "missing" | "unknown";
 
 /**
+ * A built-in app, with the size that suits it.
+ */
+export type CatalogApp = { title: string, app: NamedProject, size: AppSize, 
+/**
+ * What a host needs room for.
+ */
+spec: InstanceSpec, };
+
+/**
  * An operating system image that a host downloads on demand.
  */
 export type CatalogueImage = { 
@@ -1790,7 +1803,11 @@ mounts: { [key in string]: ComposeMount },
 /**
  * The paths of the devices that only a host can provide.
  */
-devices: Array<string>, };
+devices: Array<string>, 
+/**
+ * The port that a published name should lead to: `x-millpond.web_port`, or else the only TCP port apart from SSH.
+ */
+web_port: number | null, };
 
 export type ComposeService = { 
 /**
@@ -2305,6 +2322,114 @@ instances: number,
  * Up to 20 hosts with the largest total disk size, largest first.
  */
 machines: Array<HostDisks>, };
+
+/**
+ * Who serves a DNS zone.
+ */
+export type DnsProvider = "cloudflare" | "alibaba" | "dnspod" | "huawei" | "rfc2136" | "unknown";
+
+/**
+ * How the pool changes its DNS zone, and from which ACME authority it then gets its certificate.
+ */
+export type DnsSettings = { 
+/**
+ * Defaults to Cloudflare.
+ */
+provider: DnsProvider, 
+/**
+ * The ID of the access key, or the name of the TSIG key. Cloudflare has none.
+ */
+key_id: string, 
+/**
+ * The API token, the access key's secret, or the TSIG key in Base64. Responses have an empty one, and an empty one
+ * in a request keeps the stored one.
+ */
+secret: string, 
+/**
+ * For RFC 2136, the primary name server as `HOST` or `HOST:PORT`.
+ */
+server: string, 
+/**
+ * For RFC 2136, the TSIG algorithm. Defaults to `hmac-sha256`.
+ */
+algorithm: string, 
+/**
+ * Seconds for a new record to reach all name servers of the zone, at most 600. Defaults to 60.
+ */
+propagation_s: number, 
+/**
+ * Whether the pool points `*.DOMAIN` at itself, unless the zone has another such record. Defaults to true.
+ */
+sets_address: boolean, 
+/**
+ * URL of the ACME authority's directory. Defaults to that of Let's Encrypt.
+ */
+directory: string | null, 
+/**
+ * A root certificate to trust for that URL, in PEM format.
+ */
+directory_ca: string | null, };
+
+/**
+ * The pool's domain. Body of `PUT /v1/domain`.
+ */
+export type DomainSettings = { 
+/**
+ * A DNS name such as `home.example.com`. Defaults to `millpond.internal`, which only the pool's own authority can
+ * certify.
+ */
+name: string, 
+/**
+ * The provider of its DNS zone. Without one, the pool's own certificate authority signs the certificate.
+ */
+dns: DnsSettings | null, 
+/**
+ * The TCP port of HTTPS. Defaults to 443.
+ */
+port: number, 
+/**
+ * Up to 16 IPv4 networks such as `198.51.100.0/24` that count as the LAN, beside the private ranges and the
+ * virtual IP's subnet.
+ */
+lan_networks: Array<string>, };
+
+/**
+ * The pool's domain and its names, as one host sees them.
+ */
+export type DomainStatus = { 
+/**
+ * Absent if the pool has no domain.
+ */
+settings: DomainSettings | null, 
+/**
+ * The address at which `*.DOMAIN` must point: the virtual IP, or that of the only host. Absent if the pool has
+ * several hosts and no virtual IP.
+ */
+address: string | null, 
+/**
+ * Whether the pool has set that DNS record itself.
+ */
+has_set_address: boolean, 
+/**
+ * Why it could not.
+ */
+address_problem: string | null, 
+/**
+ * The wildcard certificate.
+ */
+certificate: CertificateStatus | null, 
+/**
+ * The certificate of the pool's own authority in PEM format, if that signs the wildcard certificate.
+ */
+authority: string | null, 
+/**
+ * Why this host does not serve the names.
+ */
+problem: string | null, 
+/**
+ * Sorted by name.
+ */
+names: Array<NameStatus>, };
 
 /**
  * Body of `PUT /v1/downloads/{image}`. An empty object downloads the newest build of the catalogue image
@@ -5457,6 +5582,52 @@ instance: string, } | { "reason": "placed" } | { "reason": "breaks_rule",
 rule: Refusal, };
 
 /**
+ * A published name.
+ */
+export type NameStatus = { 
+/**
+ * The part before the domain.
+ */
+name: string, 
+/**
+ * Such as `https://photos.home.example.com`.
+ */
+url: string, 
+/**
+ * Who gets the requests.
+ */
+target: NameTarget, 
+/**
+ * Whether clients outside the LAN get an answer too.
+ */
+is_public: boolean, 
+/**
+ * Whether the target accepts this host's connections.
+ */
+answers: boolean, };
+
+/**
+ * The receiver of a name's requests.
+ */
+export type NameTarget = { "kind": "instance", 
+/**
+ * Instance ID.
+ */
+id: string, 
+/**
+ * TCP port in the guest.
+ */
+port: number, 
+/**
+ * Whether that port speaks HTTPS itself. Its certificate is not checked. Defaults to false.
+ */
+uses_tls: boolean, } | { "kind": "service", 
+/**
+ * Service ID.
+ */
+id: string, } | { "kind": "web_console" } | { "kind": "unknown" };
+
+/**
  * A host with the name that it had at the time, which outlives its membership.
  */
 export type NamedHost = { 
@@ -7123,7 +7294,11 @@ name: string,
 /**
  * Whether the app was rolled back, which discarded its writes during the update.
  */
-was_rolled_back: boolean, } | { "kind": "duplicate_address", 
+was_rolled_back: boolean, } | { "kind": "names_unavailable", 
+/**
+ * The cause.
+ */
+reason: string, } | { "kind": "duplicate_address", 
 /**
  * The IPv4 address.
  */
@@ -7333,6 +7508,19 @@ password?: string,
  * Domains, addresses and networks to reach directly, besides private addresses.
  */
 exceptions: Array<string>, };
+
+/**
+ * What a name leads to. Body of `PUT /v1/domain/names/{name}`.
+ */
+export type PublishedName = { 
+/**
+ * Who gets the requests.
+ */
+target: NameTarget, 
+/**
+ * Whether clients outside the LAN get an answer too, as through an ingress gateway. Defaults to false.
+ */
+is_public: boolean, };
 
 /**
  * A QR code without its quiet zone.
@@ -10460,6 +10648,11 @@ export type Command = AppCommand
   | { name: "admit_identity", args: { host: string, id: string } }
   | { name: "list_web_sessions", args: { host: string } }
   | { name: "end_web_session", args: { host: string, id: string, session: string } }
+  | { name: "get_domain", args: { host: string } }
+  | { name: "set_domain", args: { host: string, request: DomainSettings } }
+  | { name: "delete_domain", args: { host: string } }
+  | { name: "publish_name", args: { host: string, name: string, request: PublishedName } }
+  | { name: "unpublish_name", args: { host: string, name: string } }
   | { name: "list_certificates", args: { host: string } }
   | { name: "set_certificate", args: { host: string, id: string, request: SetCertificate } }
   | { name: "preview_certificate", args: { host: string, id: string, request: SetCertificate } }
@@ -10541,6 +10734,11 @@ export type CommandResults = AppCommandResults & {
   admit_identity: null,
   list_web_sessions: Array<WebSession>,
   end_web_session: null,
+  get_domain: DomainStatus,
+  set_domain: DomainStatus,
+  delete_domain: null,
+  publish_name: DomainStatus,
+  unpublish_name: null,
   list_certificates: Array<CertificateStatus>,
   set_certificate: null,
   preview_certificate: Array<CertificateWarning>,

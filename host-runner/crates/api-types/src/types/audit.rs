@@ -186,6 +186,14 @@ pub enum AuditAction {
     CertificateSet,
     /// Removed a certificate.
     CertificateRemove,
+    /// Set the pool's domain.
+    DomainSet,
+    /// Removed the pool's domain.
+    DomainRemove,
+    /// Published a name, or changed its target or who can reach it.
+    NamePublish,
+    /// Withdrew a name.
+    NameUnpublish,
     /// Disable UPS monitoring.
     UpsDisable,
     /// Join the cluster network.

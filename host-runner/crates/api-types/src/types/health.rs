@@ -176,6 +176,11 @@ pub enum Problem {
         /// Whether the app was rolled back, which discarded its writes during the update.
         was_rolled_back: bool,
     },
+    /// This host cannot serve the pool's published names.
+    NamesUnavailable {
+        /// The cause.
+        reason: String,
+    },
     /// Several instances have the same address on the pool network, so at most one of them is reachable.
     DuplicateAddress {
         /// The IPv4 address.
@@ -366,6 +371,7 @@ impl Problem {
             | Self::RestartPending
             | Self::HaVotersMissing { .. }
             | Self::HaVoterFailing { .. }
+            | Self::NamesUnavailable { .. }
             | Self::InstancesNotBackedUp { .. }
             | Self::InstancesLost { .. }
             | Self::RestoreTestsOverdue { .. }

@@ -18,6 +18,7 @@ mod container;
 mod device;
 mod disk_move;
 mod disk_snapshot;
+mod domain;
 mod download;
 mod elastic;
 mod event;
@@ -118,6 +119,10 @@ pub use disk_move::{DeleteDisk, DiskMoveStatus, MoveDisk};
 pub use disk_snapshot::{
     CloneInstance, Consistency, DISK_SNAPSHOT_NAME_CHARS_MAX, DISK_SNAPSHOTS_MAX, DiskSnapshot,
     SCHEDULED_SNAPSHOTS_MAX, SnapshotPolicy, SnapshotScheduleStatus, TakeSnapshot,
+};
+pub use domain::{
+    DnsProvider, DnsSettings, DomainSettings, DomainStatus, NameStatus, NameTarget, POOL_DOMAIN_ID,
+    PUBLISHED_NAMES_MAX, PublishedName,
 };
 pub use download::{
     CHUNK_BYTES_MAX, CatalogueImage, DownloadImage, DownloadStep, ImageDownload, ImageFromUpload, UploadChunk,

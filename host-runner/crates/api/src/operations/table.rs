@@ -1356,6 +1356,43 @@ macro_rules! tables { ($expand:ident) => {
             responses: 204 "The credentials are stored", 400 "The record belongs to another user";
         }
 
+        /// Returns the pool's domain, its certificate and its published names.
+        GET_DOMAIN: GET "/v1/domain" () -> DomainStatus {
+            client: domain "get the pool's domain" desktop;
+            responses: 200;
+        }
+
+        /// Gives the pool a domain, and orders a wildcard certificate for it. The names move to a new domain.
+        ///
+        /// With a DNS provider, this accepts the terms of service of the ACME authority.
+        SET_DOMAIN: PUT "/v1/domain" () body(&DomainSettings) -> DomainStatus {
+            client: set_domain "set the pool's domain" desktop;
+            with: audit(AuditAction::DomainSet);
+            responses: 200, 400 "A setting is invalid", 409 "The port is in use, or a host's agent is too old";
+        }
+
+        /// Removes the pool's domain, with its names, its certificate and the DNS provider's secret. Idempotent.
+        DELETE_DOMAIN: DELETE "/v1/domain" () -> () {
+            client: remove_domain "remove the pool's domain" desktop;
+            with: audit(AuditAction::DomainRemove);
+            responses: 204 "The pool has no domain";
+        }
+
+        /// Publishes an instance's port, a service or the web console as `https://NAME.DOMAIN`. Idempotent.
+        PUBLISH_NAME: PUT "/v1/domain/names/{name}" (name: &str = "The part before the domain")
+            body(&PublishedName) -> DomainStatus {
+            client: publish_name "publish a name" desktop;
+            with: audit(AuditAction::NamePublish);
+            responses: 200, 400 "The name or the target cannot be used", 409 "The name leads to something else";
+        }
+
+        /// Withdraws a name, and closes its connections. Idempotent.
+        UNPUBLISH_NAME: DELETE "/v1/domain/names/{name}" (name: &str = "The part before the domain") -> () {
+            client: unpublish_name "withdraw a name" desktop;
+            with: audit(AuditAction::NameUnpublish);
+            responses: 204 "The name is not published";
+        }
+
         /// Lists the certificates that the pool keeps for its web console and its services.
         LIST_CERTIFICATES: GET "/v1/certificates" () -> [CertificateStatus] {
             client: certificates "list certificates" desktop;

@@ -33,6 +33,8 @@ pub struct ComposeReview {
     pub mounts: BTreeMap<String, ComposeMount>,
     /// The paths of the devices that only a host can provide.
     pub devices: BTreeSet<String>,
+    /// The port that a published name should lead to: `x-millpond.web_port`, or else the only TCP port apart from SSH.
+    pub web_port: Option<u16>,
 }
 
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, TS)]
@@ -164,6 +166,7 @@ impl Analysis {
             reviewer.check_service(name, service);
         }
         reviewer.check_ports(&services);
+        reviewer.find_web_port(&services);
         reviewer.check_resources();
         schema::check(&model.root, &mut reviewer.problems);
 

@@ -56,6 +56,40 @@ impl Reviewer<'_> {
         }
     }
 
+    pub(super) fn find_web_port(&mut self, services: &[(&String, &Rc<Node>)]) {
+        let declared = self
+            .model
+            .root
+            .find(&["x-millpond", "web_port"])
+            .and_then(|node| node.text.parse().ok());
+        let declared = declared.filter(|port| ![0, SSH_PORT].contains(port));
+        let review = &mut self.analysis.review;
+
+        // Such a service publishes nothing, so only the declaration tells which port needs a forward.
+        let on_host_network = services
+            .iter()
+            .find(|(_, service)| service.text_of("network_mode") == "host");
+        if let Some((number, service)) =
+            declared.zip(on_host_network.and_then(|(name, _)| review.services.get_mut(*name)))
+        {
+            service.ports.insert(ComposePort {
+                number,
+                is_udp: false,
+            });
+        }
+
+        let published = review
+            .services
+            .values()
+            .flat_map(|service| service.ports.iter().chain(&service.private_ports));
+        let mut tcp = published.filter(|port| !port.is_udp && port.number != FIRST_SSH_SUBSTITUTE);
+        let only = tcp
+            .next()
+            .filter(|_| tcp.next().is_none())
+            .map(|port| port.number);
+        review.web_port = declared.or(only);
+    }
+
     /// Returns the mapping that the guest can publish.
     fn adapt_port(&mut self, entry: &Entry<'_>, ssh_substitute: u16) -> PortMapping {
         let mut mapping = entry.mapping.clone().with_guest_address();

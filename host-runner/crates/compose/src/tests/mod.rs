@@ -269,16 +269,60 @@ fn deep_nesting_and_exponential_expansion_are_refused() {
 }
 
 #[test]
-fn built_in_apps_need_only_their_variables() {
+fn built_in_apps_need_only_their_passwords() {
     for app in built_in_apps() {
         let review = review(&app.project).unwrap();
-        assert_eq!(problems(&review), [], "{}", app.name);
+        let is_intended =
+            |problem: &crate::ComposeProblem| matches!(problem.kind, Kind::HostNetwork | Kind::PrivatePort);
+
         assert!(
-            review.services.values().any(|service| !service.ports.is_empty()),
+            review.problems.iter().all(is_intended),
+            "{}: {review:?}",
+            app.name
+        );
+        assert!(
+            review
+                .missing_variables
+                .iter()
+                .all(|variable| variable.is_password),
             "{}",
             app.name
         );
+        assert!(review.web_port.is_some(), "{}", app.name);
     }
+}
+
+#[test]
+fn app_learns_the_name_of_its_web_port() {
+    let id = uuid::Uuid::from_u128(7);
+    let settings = api::DomainSettings::default();
+    let name = |label: &str, id, port| api::NameStatus {
+        name: label.to_owned(),
+        url: settings.url(label),
+        target: api::NameTarget::Instance {
+            id,
+            port,
+            uses_tls: false,
+        },
+        is_public: false,
+        answers: true,
+    };
+    let domain = api::DomainStatus {
+        names: vec![
+            name("admin", id, 9000),
+            name("git", id, 3000),
+            name("other", uuid::Uuid::nil(), 3000),
+        ],
+        settings: Some(settings.clone()),
+        ..api::DomainStatus::default()
+    };
+
+    let mut gitea = built_in_apps().remove(0).project;
+    crate::published_name::set_name_variables(&mut gitea, &domain, id);
+    assert_eq!(
+        gitea.secrets,
+        [("MILLPOND_URL".into(), "https://git.millpond.internal".into())].into()
+    );
 }
 
 #[test]

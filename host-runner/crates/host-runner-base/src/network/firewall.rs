@@ -99,6 +99,7 @@ pub async fn check_support() -> Result<(), NetworkError> {
             virtual_ip: Some(Ipv4Addr::new(192, 0, 2, 2)),
             host_addresses: BTreeSet::from([Ipv4Addr::new(192, 0, 2, 1)]),
             removed_hosts: BTreeSet::new(),
+            published_ports: BTreeSet::new(),
             ingress_routes: vec![IngressRoute {
                 gateway: Ipv4Addr::new(10, 0, 0, 2),
                 port: 1,
@@ -405,7 +406,7 @@ fn group_rules<A: Copy + Display + Ord>(
     rules
 }
 
-/// Renders the rules that let other hosts reach service members and the targets of the virtual IP.
+/// Renders the rules that let other hosts reach service members, and the targets of the virtual IP and of names.
 fn host_access_rules(plan: &NetworkPlan) -> String {
     let Some(mesh) = plan.topology.mesh else {
         return String::new();
@@ -422,6 +423,15 @@ fn host_access_rules(plan: &NetworkPlan) -> String {
                 rules,
                 "    iifname \"{MESH_INTERFACE}\" ip saddr {hosts} ip daddr {} tcp dport {} accept",
                 nic.address, forward.guest
+            );
+        }
+
+        let published = plan.topology.published_ports.iter();
+        for (_, port) in published.filter(|(instance, _)| *instance == nic.instance) {
+            let _ = writeln!(
+                rules,
+                "    iifname \"{MESH_INTERFACE}\" ip saddr {hosts} ip daddr {} tcp dport {port} accept",
+                nic.address
             );
         }
     }
@@ -605,6 +615,7 @@ pub(super) mod tests {
                 virtual_ip: None,
                 removed_hosts: BTreeSet::new(),
                 host_addresses: BTreeSet::from([Ipv4Addr::new(192, 0, 2, 7)]),
+                published_ports: BTreeSet::new(),
                 ingress_routes: [(443, 1, 80), (444, 9, 80)]
                     .map(|(port, instance, guest)| IngressRoute {
                         gateway: Ipv4Addr::new(10, 77, 0, 2),

@@ -24,6 +24,8 @@ pub struct ClusterTopology {
     pub virtual_ip: Option<Ipv4Addr>,
     /// The ingress gateways' ports, whose targets may be on this host.
     pub ingress_routes: Vec<IngressRoute>,
+    /// The instances' ports that have a name. Any host's load balancer may send requests to them.
+    pub published_ports: BTreeSet<(Uuid, u16)>,
     /// IPv6 prefixes of the pool's other hosts. The entire prefix is blocked for instances, because hosts
     /// rotate their IPv6 addresses daily.
     pub host_prefixes6: BTreeSet<Ipv6Addr>,

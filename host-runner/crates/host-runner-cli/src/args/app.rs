@@ -192,6 +192,10 @@ pub struct AppApplyArgs {
     #[arg(long)]
     pub lan: bool,
 
+    /// Publish the app's web port with HTTPS, under the app's name in the pool's domain
+    #[arg(long)]
+    pub publish: bool,
+
     /// Seconds for the containers to become healthy, also in later updates [default: 600]
     #[arg(long, value_name = "S", value_parser = clap::value_parser!(u32).range(30..=3_600))]
     pub health_timeout: Option<u32>,
@@ -200,13 +204,13 @@ pub struct AppApplyArgs {
     #[arg(long, value_name = "N", default_value_t = 2)]
     pub vcpus: u32,
 
-    /// Memory size of a new app
-    #[arg(long, value_name = "SIZE", value_parser = parse_size, default_value = "2GiB")]
-    pub memory: Mib,
+    /// Memory size of a new app [default: 2GiB, or what a built-in app needs]
+    #[arg(long, value_name = "SIZE", value_parser = parse_size)]
+    pub memory: Option<Mib>,
 
-    /// Size of a new app's disk for images, volumes and bind mounts
-    #[arg(long, value_name = "SIZE", value_parser = parse_size, default_value = "20GiB")]
-    pub data_disk: Mib,
+    /// Size of a new app's disk for images, volumes and bind mounts [default: 20GiB, or what a built-in app needs]
+    #[arg(long, value_name = "SIZE", value_parser = parse_size)]
+    pub data_disk: Option<Mib>,
 
     /// Storage for a new app's disks; `default` is the local disk [default: the host's choice]
     #[arg(long, value_name = "NAME")]

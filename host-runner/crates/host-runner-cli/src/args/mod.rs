@@ -13,6 +13,7 @@ mod container;
 mod coverage;
 mod device;
 mod disk;
+mod domain;
 mod firewall;
 mod guest_session;
 mod ha;
@@ -88,6 +89,7 @@ pub use class::{ClassAddArgs, ClassCommand};
 pub use container::{ContainerArgs, ContainerCommand, ContainerSetArgs, RegistryCommand};
 pub use device::{DeviceCommand, FolderCommand};
 pub use disk::{DiskCommand, EraseArgs};
+pub use domain::{DnsProviderChoice, DomainCommand, DomainSetArgs, NameArgs, NameCommand, NamePublishArgs};
 pub use firewall::{FirewallCommand, FirewallEdit, FirewallSubjectArgs};
 pub use guest_session::{FileCommand, GuestPath, InstanceExecArgs, TerminalArgs};
 pub use ha::HaCommand;
@@ -357,6 +359,16 @@ pub enum Command {
     WebConsole {
         #[command(subcommand)]
         command: WebConsoleCommand,
+    },
+    /// Manage the pool's domain, under which it publishes names with HTTPS
+    Domain {
+        #[command(subcommand)]
+        command: DomainCommand,
+    },
+    /// Publish apps, instances, services and the web console under names with HTTPS
+    Name {
+        #[command(subcommand)]
+        command: NameCommand,
     },
     /// Manage the TLS certificates of the web console and of services
     Certificate {

@@ -95,14 +95,14 @@ pub enum GatewayCommand {
         #[command(flatten)]
         confirm: ConfirmArgs,
     },
-    /// Forward a TCP port of a gateway to an instance or a service
+    /// Forward a TCP port of a gateway to an instance, a service or the pool's exposed names
     Expose {
         #[command(flatten)]
         gateway: GatewayArgs,
         /// Port on the gateway
         port: NonZeroU16,
         /// Instance that receives the connections
-        #[arg(long, value_name = "NAME", required_unless_present = "service")]
+        #[arg(long, value_name = "NAME", required_unless_present_any = ["service", "names"])]
         instance: Option<String>,
         /// Port of the instance [default: the same port]
         #[arg(long, value_name = "PORT")]
@@ -110,6 +110,9 @@ pub enum GatewayCommand {
         /// Service that receives the connections
         #[arg(long, value_name = "NAME", conflicts_with_all = ["instance", "guest_port"])]
         service: Option<String>,
+        /// The names that `millpondctl name expose` has exposed receive the connections
+        #[arg(long, conflicts_with_all = ["instance", "guest_port", "service"])]
+        names: bool,
     },
     /// Stop forwarding a port of a gateway
     Unexpose {

@@ -129,7 +129,10 @@ async fn connect(
         .iter()
         .map(|service| (service.id, service.spec.name.as_str()));
     let candidates = owners
-        .chain([(WEB_CONSOLE_CERTIFICATE, "web-console")])
+        .chain([
+            (WEB_CONSOLE_CERTIFICATE, "web-console"),
+            (api::POOL_DOMAIN_ID, "pool-domain"),
+        ])
         .map(|(id, name)| (id, name, id));
     let id =
         find_by_name_or_id("service", "in this pool", candidates, &owner.name).map_err(RequestError::Name)?;

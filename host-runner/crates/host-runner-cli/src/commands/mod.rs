@@ -17,6 +17,7 @@ mod container_settings;
 mod device;
 mod disk;
 mod doctor;
+mod domain;
 mod evacuation;
 mod executions;
 mod exit;
@@ -41,6 +42,7 @@ mod lookup;
 mod lost_instance;
 mod manual;
 mod metrics;
+mod name;
 mod output;
 mod plan;
 mod pool;
@@ -201,6 +203,8 @@ async fn dispatch(cli: Cli, agent: Agent) -> ExitCode {
         Command::Metrics(args) => Box::pin(metrics::run(&cli.common, args)).await,
         Command::Setup(args) => Box::pin(setup::run(&cli.common, args)).await,
         Command::WebConsole { command } => Box::pin(web_console::run(&cli.common, command)).await,
+        Command::Domain { command } => Box::pin(domain::run(&cli.common, command)).await,
+        Command::Name { command } => Box::pin(name::run(&cli.common, command)).await,
         Command::Certificate { command } => Box::pin(certificate::run(&cli.common, command)).await,
         Command::Prometheus { command } => Box::pin(prometheus::run(&cli.common, command)).await,
         Command::Service { command } => Box::pin(service::run(&cli.common, command)).await,

@@ -6,6 +6,7 @@ pub mod group_firewalls;
 pub mod images;
 pub mod instance_register;
 pub mod mesh;
+pub mod names;
 pub mod pool_scope;
 pub mod records;
 pub mod removal;

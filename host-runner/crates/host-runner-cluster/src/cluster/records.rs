@@ -7,6 +7,7 @@
 //! | `accounts/USER/…`, `sessions/USER/…` | A user's credentials and sessions |
 //! | `identities/DIGEST`, `refused-identities/DIGEST` | The user of an identity of single sign-on, and its last refusal |
 //! | `certificates/ID/…`, `acme-account` | The certificates of the console and of services |
+//! | `domain/…` | The pool's domain, its names, its own certificate authority and its DNS record |
 //! | `image-hosts/HOST`, `image-names/ARCHITECTURE/NAME` | Each host's images, and which version a name stands for |
 //! | `service-images/SERVICE` | The image versions of a service's current and previous revision |
 //! | `registries/NAME`, `proxy` | How hosts reach the sources of images |
@@ -114,6 +115,7 @@ impl ReplicatedState for StoredRecords {
                     "web-console/",
                     "certificates/",
                     "acme-",
+                    "domain/",
                     "image-names/",
                     "notifications/",
                     "registries/",

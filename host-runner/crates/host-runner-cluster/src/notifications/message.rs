@@ -220,6 +220,7 @@ fn summary(problem: &Problem) -> String {
         Problem::UpsUnreachable { ups } => format!("UPS {} cannot be read", sanitize(ups)),
         Problem::UpsShutdown { ups } => format!("UPS {} is about to cut the power", sanitize(ups)),
         Problem::InstanceFailed { name, .. } => format!("{} has failed", sanitize(name)),
+        Problem::NamesUnavailable { .. } => "this host cannot serve the pool's names".to_owned(),
         Problem::AppFailing { name, .. } => format!("the app {} is not working", sanitize(name)),
         Problem::AppUpdateFailed { name, .. } => format!("the scheduled update of {} failed", sanitize(name)),
         Problem::DuplicateAddress { address, .. } => format!("instances share the address {address}"),
@@ -319,6 +320,7 @@ fn details(problem: &Problem) -> String {
             "The host is shutting down. Its instances start again when it boots.".to_owned()
         }
         Problem::InstanceFailed { .. } => "Millpond shows the cause.".to_owned(),
+        Problem::NamesUnavailable { reason } => format!("Cause: {}.", sanitize(reason)),
         Problem::AppFailing { faults, .. } => {
             let faults: Vec<_> = faults.iter().map(ToString::to_string).collect();
             format!("Found: {}. Its Containers tab has the logs.", list_names(&faults))

@@ -41,6 +41,7 @@ pub(super) fn severity_of(problem: &Problem) -> NotificationSeverity {
         | Problem::UpsUnreachable { .. }
         | Problem::DuplicateAddress { .. }
         | Problem::AppUpdateFailed { .. }
+        | Problem::NamesUnavailable { .. }
         | Problem::BackupsLate { .. }
         | Problem::InstancesNotBackedUp { .. }
         | Problem::BackupsStay { .. }

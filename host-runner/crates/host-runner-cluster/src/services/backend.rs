@@ -7,6 +7,7 @@ use std::path::PathBuf;
 use api::{BootProgress, Service};
 use uuid::Uuid;
 
+use crate::cluster::names::{GATEWAY_PROXY_PORT, HTTPS_PORT};
 use crate::state::db::InstanceRecord;
 
 /// A service member on any host, with the addresses at which this host reaches it.
@@ -75,6 +76,37 @@ pub struct Backend {
     /// Socket on which the activator holds requests while the service has no healthy member.
     pub activator_socket: Option<PathBuf>,
     pub acme: Option<AcmeResponder>,
+    /// Passes each request on to another backend, by its host name. This one then has no members.
+    pub router: Option<NameRouter>,
+    pub transport: ServerTransport,
+}
+
+/// How the load balancer connects to a backend's servers.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub enum ServerTransport {
+    #[default]
+    Plain,
+    /// A published name's instance. Its requests may take long, as when it processes an upload.
+    Published { uses_tls: bool },
+    /// This host's web console.
+    WebConsole,
+}
+
+/// The routes of the published names, for each kind of client.
+#[derive(Debug, Clone, Default)]
+pub struct NameRouter {
+    /// Of these clients, only the first rule that matches applies.
+    pub rules: Vec<RoutingRule>,
+    /// If present, only these clients can connect, and each names the real one by the PROXY protocol.
+    pub proxies: Option<String>,
+}
+
+#[derive(Debug, Clone)]
+pub struct RoutingRule {
+    /// IPv4 networks. Empty for all clients.
+    pub clients: Vec<String>,
+    /// Backend IDs by host name.
+    pub routes: BTreeMap<String, Uuid>,
 }
 
 /// The ACME challenges that the load balancer answers by itself. Those for other domains reach the members.
@@ -96,6 +128,8 @@ pub struct BackendServer {
     pub check_address: SocketAddr,
     /// Whether the server is at another site and gets traffic only while no local one is healthy.
     pub is_remote_backup: bool,
+    /// Whether it is told the client's address by the PROXY protocol.
+    pub sends_proxy_header: bool,
 }
 
 impl BackendServer {
@@ -106,6 +140,7 @@ impl BackendServer {
             address,
             check_address: address,
             is_remote_backup: false,
+            sends_proxy_header: false,
         }
     }
 }
@@ -141,6 +176,7 @@ impl Backend {
                 address: address_of(member, spec.member_port)?,
                 check_address: address_of(member, spec.check_port.unwrap_or(spec.member_port))?,
                 is_remote_backup: spec.sites.nearest_first && other_sites.contains(&member.host),
+                sends_proxy_header: false,
             })
         };
         let service_members = members.iter().filter(|member| member.service == *id);
@@ -162,9 +198,25 @@ impl Backend {
     /// Builds the backend of an ingress port. Every host of the pool is a server; only those that serve the
     /// port pass the health check.
     pub fn for_ingress_port((port, hosts): (u16, Vec<(Uuid, Ipv4Addr)>)) -> Self {
-        let server = |(host, address)| BackendServer::new(host, SocketAddr::from((address, port)));
+        let server = |&(host, address): &(Uuid, Ipv4Addr), port| {
+            BackendServer::new(host, SocketAddr::from((address, port)))
+        };
+        let mut members: Vec<_> = hosts.iter().map(|host| server(host, port)).collect();
+
+        // A gateway does not know what is behind a port. Only hosts that have the pool's names there open the other one.
+        if port == HTTPS_PORT {
+            for member in &mut members {
+                member.is_remote_backup = true;
+            }
+            members.extend(hosts.iter().map(|host| BackendServer {
+                id: Uuid::from_u128(!host.0.as_u128()),
+                sends_proxy_header: true,
+                ..server(host, GATEWAY_PROXY_PORT)
+            }));
+        }
+
         Self {
-            members: hosts.into_iter().map(server).collect(),
+            members,
             ..Self::new(Uuid::from_u128(port.into()), "the ingress gateway", Some(port))
         }
     }

@@ -16,6 +16,8 @@ mod health_check;
 mod load_balancer;
 mod member_health;
 mod members;
+mod name_routes;
+mod names;
 mod placement;
 mod pool_backends;
 mod request_metrics;
@@ -41,8 +43,9 @@ use uuid::Uuid;
 
 use self::activator::Activator;
 use self::backend::{Backend, MemberEndpoint, local_member};
-use self::load_balancer::{BackendErrors, LoadBalancer};
+use self::load_balancer::{BackendErrors, LoadBalancer, MemberStats};
 use self::member_health::MemberHealth;
+use self::name_routes::NameRoutes;
 use self::pool_backends::{
     ACME_PORT, acme_responder, add_acme_responder, web_console_backend, with_pool_certificate,
 };
@@ -51,6 +54,7 @@ use self::stacks::roles::pending_dependencies;
 use self::status::service_status;
 use self::virtual_ip::{VirtualIp, interface_addresses, vrrp_config};
 use crate::cluster::mesh::{ClusterNetwork, PoolStanding};
+use crate::cluster::names::PoolDomain;
 use crate::cluster::records::WEB_CONSOLE_SETTINGS;
 use crate::cluster::service_registry::{ServiceError, ServiceRegistry, tombstone, validate_service};
 use crate::cluster::view::PoolView;
@@ -236,6 +240,10 @@ impl ServiceManager {
         if let Some(owner) = self.mesh.virtual_ip_ports().remove(&port) {
             return Err(ServiceError::PortAssigned { port, owner });
         }
+        if PoolDomain::read(&self.mesh.records).is_some_and(|domain| domain.settings.port == port) {
+            let owner = "the pool's names".to_owned();
+            return Err(ServiceError::PortAssigned { port, owner });
+        }
         let answers_challenges = port == ACME_PORT && acme_responder(&self.mesh.records).is_some();
         if answers_challenges && (!service.spec.is_http() || service.spec.certificate.is_some()) {
             let owner = "ACME challenges".to_owned();
@@ -349,7 +357,11 @@ impl ServiceManager {
             .into_iter()
             .map(Backend::for_ingress_port)
             .collect();
-        if services.is_empty() && ingress_backends.is_empty() && acme.is_none() && web_console.is_none() {
+        let names = self.name_routes(&services).await;
+
+        let serves_pool = acme.is_some() || web_console.is_some() || names.is_some();
+        if services.is_empty() && ingress_backends.is_empty() && !serves_pool {
+            self.report_names(None, Ok(&BackendErrors::new()), &[]);
             self.mesh.set_service_ports(BTreeSet::new());
             self.load_balancer.stop().await;
             self.reconcile_virtual_ip(None).await;
@@ -363,6 +375,7 @@ impl ServiceManager {
         health.admit(&mut backends).await;
         health.find_primaries(&mut backends).await;
         backends.extend(ingress_backends.iter().cloned().chain(web_console));
+        backends.extend(names.iter().flat_map(NameRoutes::backends));
         if let Some(responder) = acme {
             add_acme_responder(&mut backends, responder);
         }
@@ -371,21 +384,18 @@ impl ServiceManager {
             Err(error) => Err(error.into()),
         };
         if let Ok(conflicts) = &served {
-            self.mesh.set_service_ports(ipv4_ports(&services, conflicts));
+            let mut ports = ipv4_ports(&services, conflicts);
+            ports.extend(
+                names
+                    .iter()
+                    .flat_map(|names| names::served_ports(names, conflicts)),
+            );
+            self.mesh.set_service_ports(ports);
         }
         self.reconcile_virtual_ip(served.as_ref().err()).await;
         let (healthy, check_failures) = self.load_balancer.poll().await;
-        let ports = ingress_backends.iter().filter_map(|backend| {
-            let state = IngressPortStatus {
-                port: backend.port?,
-                answers: healthy.iter().any(|stats| stats.backend == backend.id),
-                taken: served
-                    .as_ref()
-                    .is_ok_and(|conflicts| conflicts.contains_key(&backend.id)),
-            };
-            Some((state.port, state))
-        });
-        self.mesh.set_ingress_port_status(ports.collect());
+        self.report_names(names.as_ref(), served.as_ref(), &healthy);
+        self.report_ingress_ports(&ingress_backends, served.as_ref().ok(), &healthy);
         metrics.record(&healthy, started.elapsed());
         let active = healthy.iter().filter(|stats| !stats.is_standby);
         let active: BTreeSet<Uuid> = active.map(|stats| stats.member).collect();
@@ -431,6 +441,23 @@ impl ServiceManager {
             }
         }
         self.host_info.set_service_states(states);
+    }
+
+    fn report_ingress_ports(
+        &self,
+        backends: &[Backend],
+        conflicts: Option<&BackendErrors>,
+        healthy: &[MemberStats],
+    ) {
+        let ports = backends.iter().filter_map(|backend| {
+            let state = IngressPortStatus {
+                port: backend.port?,
+                answers: healthy.iter().any(|stats| stats.backend == backend.id),
+                taken: conflicts.is_some_and(|conflicts| conflicts.contains_key(&backend.id)),
+            };
+            Some((state.port, state))
+        });
+        self.mesh.set_ingress_port_status(ports.collect());
     }
 
     fn web_console_backend(&self) -> Option<Backend> {

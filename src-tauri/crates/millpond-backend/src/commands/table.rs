@@ -395,8 +395,11 @@ commands! { |app, context|
     ServiceRollBack { #[serde(rename = "machine")] host: Uuid, service: Uuid } -> (), write()
         => services::roll_back(app, context, host, service).await?;
 
-    /// Lists the built-in apps.
+    /// Lists the projects of the built-in apps.
     ComposeBuiltIn {} -> Vec<NamedProject>, read() => compose::built_in_apps();
+
+    /// Lists the built-in apps with their titles and sizes.
+    ComposeCatalog {} -> Vec<compose::CatalogApp>, read() => compose::app_catalog();
 
     /// Reads the Compose project at a path on this computer, whose files the users of one pool must not see.
     ComposeRead { path: String } -> NamedProject, across_pools() => compose_apps::read(app, &path).await?;

@@ -4,7 +4,10 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, PoisonError};
 
 use api::client::RequestContext;
-use api::{ApiError, AppDefinition, AppProject, AppResources, CloudInitSettings, ErrorCode, Instance};
+use api::{
+    ApiError, AppDefinition, AppProject, AppResources, CloudInitSettings, ErrorCode, Instance, InstanceSpec,
+    NameTarget, PublishedName,
+};
 use compose::{
     AppPlacement, AppSize, ComposeReview, DeploymentRequest, LocalProject, NamedProject, ProjectArchive,
 };
@@ -13,7 +16,7 @@ use ts_rs::TS;
 use uuid::Uuid;
 
 use crate::app::App;
-use crate::contract::InstanceRequest;
+use crate::contract::{InstanceRequest, PoolHost};
 use crate::error::AppError;
 use crate::user_path::expand_tilde;
 
@@ -25,6 +28,8 @@ pub struct AppLaunch {
     pub definition: AppDefinition,
     pub size: AppSize,
     pub placement: AppPlacement,
+    /// Whether to publish its web port under its name in the pool's domain.
+    pub is_published: bool,
 }
 
 impl AppLaunch {
@@ -36,6 +41,7 @@ impl AppLaunch {
             definition: AppDefinition { project, resources },
             size,
             placement: AppPlacement::default(),
+            is_published: false,
         }
     }
 }
@@ -99,24 +105,61 @@ pub(crate) async fn launch(
     let review = accept(&mut launch.definition)?;
     let mut spec = compose::instance_spec(&launch.name, &review, launch.size, login);
     launch.placement.apply(&mut spec, &launch.definition.resources);
+    choose_image(app, id, host, &mut spec);
 
     let request = InstanceRequest {
         name_prefix: "app".to_owned(),
         spec,
     };
-    super::create(app, context, id, host, &request).await?;
+    let created = super::create(app, context, id, host, &request).await?;
 
     let chosen = app
         .pool()
         .read(|view| view.instance(id).map(|placed| placed.host));
-    apply(
-        app,
-        context,
-        chosen.or(host).unwrap_or_default(),
-        id,
-        launch.definition,
-    )
-    .await
+    let host = chosen.or(host).unwrap_or_default();
+
+    // The deployment tells the project its name, so that comes first.
+    if let Some(port) = review.web_port.filter(|_| launch.is_published) {
+        let name = PublishedName {
+            target: NameTarget::Instance {
+                id,
+                port,
+                uses_tls: false,
+            },
+            is_public: false,
+        };
+        app.call(host, async |agent| {
+            agent.publish_name(context, &created.spec.name, &name).await
+        })
+        .await?;
+    }
+
+    apply(app, context, host, id, launch.definition).await
+}
+
+fn choose_image(app: &App, id: Uuid, host: Option<Uuid>, spec: &mut InstanceSpec) {
+    let is_candidate = |candidate: &&PoolHost| {
+        let runs_instances = candidate.info.as_ref().is_some_and(|info| info.door.is_none());
+        host.map_or(runs_instances, |host| host == candidate.id)
+    };
+    let is_prepared = |host: &PoolHost| {
+        let images = host
+            .peer_images
+            .iter()
+            .map(|peer| &peer.image)
+            .chain(&host.images);
+        compose::find_prepared_image(|name| images.clone().find(|image| image.name == name)).is_some()
+    };
+
+    app.pool().read(|view| {
+        // A repeated request must ask for the same instance.
+        if let Some(placed) = view.instance(id) {
+            return spec.image.clone_from(&placed.instance.spec.image);
+        }
+
+        let is_on_hosts: Vec<_> = view.hosts().filter(is_candidate).map(is_prepared).collect();
+        compose::prefer_prepared_image(spec, &is_on_hosts);
+    });
 }
 
 /// Deploys a project with the resources that the app has.

@@ -1,7 +1,7 @@
 //! `app check` and `app apply`: read a Compose project, review it, and deploy it.
 
 use api::client::ssh::{SshOptions, default_login};
-use api::{AppDefinition, AppResources, CreateInstance, ErrorCode};
+use api::{AppDefinition, AppResources, CreateInstance, ErrorCode, NameTarget};
 use compose::{
     AppPlacement, AppSize, ComposePort, ComposeReview, DeploymentRequest, LocalProject, NamedProject,
     ProjectIdentity,
@@ -18,7 +18,7 @@ use crate::commands::output::{confirm, print_json};
 use crate::commands::progress::Progress;
 use crate::commands::table::{Align, Table};
 use crate::commands::wait::KnownTasks;
-use crate::commands::{CommandError, print, print_notice, refusal, text_file};
+use crate::commands::{CommandError, domain, name, print, print_notice, refusal, text_file};
 use crate::hypervisor::cloud_init::generate_password;
 
 /// A project with the options applied, and its review.
@@ -89,6 +89,12 @@ pub(super) async fn apply(common: &CommonArgs, args: AppApplyArgs) -> Result<(),
     accept(&args.project, &review, &resources)?;
     confirm_replacement(&args, &name, &local.app, &previous)?;
 
+    let web_port = if args.publish {
+        Some(check_publishable(&entry, &review).await?)
+    } else {
+        None
+    };
+
     resources::complete(&args, &review, &previous, &mut resources)?;
     compose::validate_resources(&resources).map_err(RequestError::Failed)?;
     if let Some(table) = resources::format_table(&review, &resources) {
@@ -100,6 +106,17 @@ pub(super) async fn apply(common: &CommonArgs, args: AppApplyArgs) -> Result<(),
         Some(existing) => existing,
         None => Box::pin(create(&entry, &args, name, &review, &resources)).await?,
     };
+
+    // The deployment tells the project its name, so that comes first.
+    if let Some(port) = web_port {
+        let target = NameTarget::Instance {
+            id: located.instance.id,
+            port,
+            uses_tls: false,
+        };
+        let url = name::publish(&located.agent, located.name(), target).await?;
+        print_notice(&format!("published {url}"));
+    }
 
     let request = DeploymentRequest {
         definition: &AppDefinition { project, resources },
@@ -117,6 +134,21 @@ pub(super) async fn apply(common: &CommonArgs, args: AppApplyArgs) -> Result<(),
         ));
     }
     Box::pin(follow_deployment(located, &known, args.limit)).await
+}
+
+/// Returns the port to publish, before anything is created.
+async fn check_publishable(agent: &AgentClient, review: &ComposeReview) -> Result<u16, RequestError> {
+    if domain::fetch(agent).await?.settings.is_none() {
+        return Err(refusal(
+            ErrorCode::WrongState,
+            "the pool has no domain; run `millpondctl domain set` first",
+        ));
+    }
+
+    let message = "the project has no single web port; apply it without --publish, and run `millpondctl name publish NAME --port PORT`";
+    review
+        .web_port
+        .ok_or_else(|| refusal(ErrorCode::MalformedRequest, message))
 }
 
 /// Asks before another project gets the app's volumes.
@@ -216,11 +248,19 @@ async fn create(
         .as_deref()
         .map(|path| text_file::read(path, USER_DATA_BYTES_MAX))
         .transpose()?;
+    let source = &args.project.source;
+    let built_in = compose::app_catalog()
+        .into_iter()
+        .find(|entry| source.as_os_str() == entry.app.name.as_str());
+    let usual = built_in
+        .filter(|_| !source.exists())
+        .map_or(AppSize::DEFAULT, |entry| entry.size);
     let size = AppSize {
         vcpus: args.vcpus,
-        memory_mib: args.memory,
-        data_mib: args.data_disk,
+        memory_mib: args.memory.unwrap_or(usual.memory_mib),
+        data_mib: args.data_disk.unwrap_or(usual.data_mib),
     };
+
     let mut spec = compose::instance_spec(&name, review, size, login);
     spec.image.clone_from(&args.image);
     let placement = AppPlacement {
@@ -230,6 +270,13 @@ async fn create(
     placement.apply(&mut spec, resources);
 
     let hosts = candidate_hosts(entry, !entry.is_pinned(), &[name]).await?;
+    let is_prepared: Vec<_> = hosts
+        .iter()
+        .filter(|(_, snapshot)| snapshot.host.door.is_none())
+        .map(|(_, snapshot)| compose::find_prepared_image(|name| snapshot.find_image(name)).is_some())
+        .collect();
+    compose::prefer_prepared_image(&mut spec, &is_prepared);
+
     let policy = (hosts.len() > 1).then(|| PolicyName::Spread.into());
     let created = create_on_best(
         hosts,

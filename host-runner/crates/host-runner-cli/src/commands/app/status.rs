@@ -1,7 +1,8 @@
 //! `app list` and `app show`, and the progress of a deployment.
 
 use api::{
-    AppContainer, AppStatus, DeploymentReport, DetailValue, ErrorCode, Instance, RunState, Task, TaskKind,
+    AppContainer, AppStatus, DeploymentReport, DetailValue, ErrorCode, Instance, NameTarget, RunState, Task,
+    TaskKind,
 };
 
 use crate::args::TimeoutArgs;
@@ -129,6 +130,40 @@ pub(super) async fn show(located: &Located, is_json: bool) -> Result<(), Command
     }
     if !containers.is_empty() {
         print(&table.to_string())?;
+    }
+
+    show_names(located).await
+}
+
+/// Prints the app's names. Without one, warns of the ports that its own links would get wrong.
+async fn show_names(Located { agent, instance }: &Located) -> Result<(), CommandError> {
+    // An older agent has no names, and a viewer may not list them.
+    let names = agent
+        .client
+        .domain(&agent.context)
+        .await
+        .map(|domain| domain.names)
+        .unwrap_or_default();
+    let own: Vec<_> = names
+        .iter()
+        .filter(|name| matches!(name.target, NameTarget::Instance { id, .. } if id == instance.id))
+        .collect();
+    for name in &own {
+        print(&sanitize(&format!("open it at {}", name.url)))?;
+    }
+
+    for forward in instance
+        .ports
+        .iter()
+        .filter(|forward| forward.open && own.is_empty())
+    {
+        let reached_at = forward.pool.unwrap_or(forward.host);
+        if reached_at != forward.guest {
+            let port = forward.guest;
+            print_notice(&format!(
+                "warning: port {port} was taken, so it is reached as {reached_at}; links that the app writes may be wrong"
+            ));
+        }
     }
     Ok(())
 }

@@ -5,7 +5,7 @@
 
 use std::num::NonZeroU16;
 
-use api::{ApiError, ClusterConfig, ErrorCode, IngressGateway, IngressPort, IngressStatus};
+use api::{ApiError, ClusterConfig, ErrorCode, IngressGateway, IngressPort, IngressStatus, POOL_DOMAIN_ID};
 use uuid::Uuid;
 
 use crate::args::{CommonArgs, ConfirmArgs, GatewayArgs, GatewayCommand, PoolQueryArgs, SshAddress};
@@ -41,12 +41,15 @@ pub(super) async fn run(common: &CommonArgs, command: GatewayCommand) -> Result<
             instance,
             guest_port,
             service,
+            names,
         } => {
             let (agent, gateway) = connect(common, &gateway).await?;
             let (leads_to, guest) = if let Some(name) = instance {
                 // The wrong instance must not be opened to the Internet.
                 let found = agent.find_instance_strict(&name).await?;
                 (found.instance.id, guest_port.unwrap_or(port).get())
+            } else if names {
+                (POOL_DOMAIN_ID, port.get())
             } else {
                 find_service(&agent, &service.unwrap_or_default()).await?
             };
@@ -210,6 +213,7 @@ async fn list(common: &CommonArgs, args: &PoolQueryArgs) -> Result<(), CommandEr
     let names: std::collections::BTreeMap<Uuid, String> = (services
         .map(|service| (service.id, service.spec.name)))
     .chain(instances.map(|found| (found.instance.id, found.instance.spec.name)))
+    .chain([(POOL_DOMAIN_ID, "exposed names".to_owned())])
     .collect();
     let mut table = Table::new(0, &[Align::Left; 4]);
     table.row(["NAME", "ID", "ENDPOINTS", "PORTS"]);

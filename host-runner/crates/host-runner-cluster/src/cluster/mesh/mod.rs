@@ -41,8 +41,8 @@ use std::time::{Duration, Instant};
 use api::client::Client;
 use api::{
     ClusterConfig, ClusterNetworkStatus, ClusterPeer, IngressPort, IngressPortStatus, MEMBER_ADDRESSES_MAX,
-    NetworkMode, OwnershipClaim, POOL_TEXT_CHARS_MAX, PeerAnnouncement, PeerConfig, PoolMember,
-    RemoteInstance, Timestamp,
+    NetworkMode, OwnershipClaim, POOL_DOMAIN_ID, POOL_TEXT_CHARS_MAX, PeerAnnouncement, PeerConfig,
+    PoolMember, RemoteInstance, Timestamp,
 };
 use tokio::net::TcpListener;
 use tokio::sync::{Notify, watch};
@@ -66,6 +66,7 @@ use self::standing::{PeerVerdict, StandingTracker};
 use self::wireguard::{PeerChange, WireGuardPeer};
 use crate::cluster::group_firewalls::GroupFirewalls;
 use crate::cluster::instance_register::InstanceRegister;
+use crate::cluster::names::{GATEWAY_PROXY_PORT, HTTPS_PORT, NameRouterState, PoolDomain};
 use crate::cluster::records::RecordStore;
 use crate::cluster::service_registry::ServiceRegistry;
 use crate::host::{HostError, HostInfoCache, LocalAddress, local_addresses, revision};
@@ -116,6 +117,8 @@ pub struct ClusterNetwork {
     clients: Mutex<BTreeMap<Uuid, Client>>,
     /// Status of this host's ports, if it is an ingress gateway.
     ingress_ports: Mutex<BTreeMap<u16, IngressPortStatus>>,
+    /// What the load balancer last reported of the published names.
+    name_router: Mutex<NameRouterState>,
     /// This host's current announcement; `None` until it has joined.
     announcement: watch::Sender<Option<PeerAnnouncement>>,
     /// Triggers reconciliation ahead of the next interval.
@@ -162,6 +165,7 @@ impl ClusterNetwork {
             standing: StandingTracker::open(&paths.state_dir, host_info.current().id),
             clients: Mutex::default(),
             ingress_ports: Mutex::default(),
+            name_router: Mutex::default(),
             announcement: watch::Sender::new(None),
             wake: Notify::new(),
         })
@@ -357,37 +361,64 @@ impl ClusterNetwork {
         self.ingress_ports.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
+    /// Returns the addresses that the pool's instances keep, wherever they are.
+    pub fn address_reservations(&self) -> Vec<api::AddressReservation> {
+        self.network.addresses().list()
+    }
+
+    pub fn name_router_state(&self) -> NameRouterState {
+        self.name_router
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
+            .clone()
+    }
+
+    pub fn set_name_router_state(&self, state: NameRouterState) {
+        *self.name_router.lock().unwrap_or_else(PoisonError::into_inner) = state;
+    }
+
     /// Resolves the ports of the pool's ingress gateways to their targets.
-    fn ingress_routes(&self, pool: &ClusterConfig) -> Vec<IngressRoute> {
+    fn ingress_routes(&self, pool: &ClusterConfig, domain: Option<&PoolDomain>) -> Vec<IngressRoute> {
         let services = self.services.list();
-        let routes = pool.enabled_gateways().flat_map(|gateway| {
-            let address = pool.gateway_address(gateway.number);
-            gateway
-                .ports
-                .iter()
-                .filter_map(move |port| Some((address?, *port)))
-        });
-        let routes = routes.map(
-            |(
-                gateway,
-                IngressPort {
-                    port,
-                    leads_to: target_id,
-                    guest,
-                },
-            )| {
-                let service = services
-                    .iter()
-                    .find(|service| service.id == target_id && !service.ended);
-                IngressRoute {
+        let mut routes = Vec::new();
+
+        for entry in pool.enabled_gateways() {
+            let Some(gateway) = pool.gateway_address(entry.number) else {
+                continue;
+            };
+            let mut add = |port, target| {
+                routes.push(IngressRoute {
                     gateway,
                     port,
-                    target: (service.and_then(|service| service.spec.port))
-                        .map_or(IngressTarget::Instance(target_id, guest), IngressTarget::Service),
+                    target,
+                });
+            };
+
+            for &IngressPort {
+                port,
+                leads_to,
+                guest,
+            } in &entry.ports
+            {
+                let service = services
+                    .iter()
+                    .find(|service| service.id == leads_to && !service.ended);
+                match (
+                    domain.filter(|_| leads_to == POOL_DOMAIN_ID),
+                    service.and_then(|service| service.spec.port),
+                ) {
+                    (Some(domain), _) => {
+                        add(port, IngressTarget::Service(domain.settings.port));
+                        if port == HTTPS_PORT {
+                            add(GATEWAY_PROXY_PORT, IngressTarget::Service(GATEWAY_PROXY_PORT));
+                        }
+                    }
+                    (None, Some(service_port)) => add(port, IngressTarget::Service(service_port)),
+                    (None, None) => add(port, IngressTarget::Instance(leads_to, guest)),
                 }
-            },
-        );
-        routes.collect()
+            }
+        }
+        routes
     }
 
     /// Returns a client for another host's agent, or `None` if that host is not a peer.
@@ -700,13 +731,18 @@ impl MeshReconciler {
         self.cluster_network.reconcile_addresses(&pool).await;
         let remote_instances = self.cluster_network.remote_instances_by_host();
         let removed = removed_hosts(&pool, host_info.id);
+        let domain = PoolDomain::read(&self.cluster_network.records);
         self.mesh = Some(mesh);
         // Load the firewall before the interface can receive traffic.
         let topology = ClusterTopology {
             mesh: Some(mesh),
             remote_instances: remote_instances.values().flatten().cloned().collect(),
             removed_hosts: removed.iter().map(|host| host.address).collect(),
-            ingress_routes: self.cluster_network.ingress_routes(&pool),
+            ingress_routes: self.cluster_network.ingress_routes(&pool, domain.as_ref()),
+            published_ports: domain
+                .as_ref()
+                .map(PoolDomain::instance_ports)
+                .unwrap_or_default(),
             virtual_ip: pool.upkeep.and_then(|settings| settings.address),
             isolated_networks: self.cluster_network.peer_networks.hosts_by_network(&pool),
             ..topology

@@ -10,6 +10,7 @@ use api::{PortForward, RemoteInstance, Timestamp, VirtualIpPort};
 use uuid::Uuid;
 
 use super::{ClusterNetwork, to_remote_instance};
+use crate::cluster::names::PoolDomain;
 use crate::hypervisor::candidate_ports;
 use crate::state::db::InstanceRecord;
 use crate::state::registry::InstanceRecords;
@@ -34,7 +35,11 @@ impl ClusterNetwork {
         let mut after = before.clone();
         if has_virtual_ip {
             let services = self.services.list().into_iter().filter(|service| !service.ended);
-            let reserved = services.filter_map(|service| service.spec.port).collect();
+            let of_names = PoolDomain::read(&self.records).map(|domain| domain.settings.port);
+            let reserved = services
+                .filter_map(|service| service.spec.port)
+                .chain(of_names)
+                .collect();
             assign_ports(&mut after, remote_instances, &reserved, candidate_ports());
         } else {
             after.values_mut().flatten().for_each(|port| port.pool = None);

@@ -4,7 +4,7 @@
 //! rejected certificate invalidates the entire configuration.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
@@ -12,11 +12,11 @@ use http_client::pem::{self, PemError};
 use tokio::time::Instant;
 use uuid::Uuid;
 
-use super::paths::{CERTIFICATE_EXTENSION, HaproxyPaths, short_digest};
+use super::paths::{HaproxyPaths, short_digest};
 use super::{check_config, config, failure_reason};
 use crate::cluster::service_registry::ServiceError;
 use crate::services::backend::Backend;
-use crate::sys::fs::{FileError, create_private_dir, file_error, remove_file_if_exists, write_private};
+use crate::sys::fs::{create_private_dir, file_error, write_private};
 
 /// An administrator may relax the host's security policy, so a rejection is not final.
 const RECHECK_INTERVAL: Duration = Duration::from_secs(60);
@@ -143,24 +143,4 @@ impl CertificateFilter {
     pub fn invalidate(&self) {
         self.cache().clear();
     }
-}
-
-/// Writes the backends' certificates to the paths in the configuration.
-pub fn write_files(backends: &[Backend], paths: &HaproxyPaths) -> Result<(), FileError> {
-    let mut certificates = backends.iter().filter_map(|backend| backend.certificate.as_ref());
-    certificates.try_for_each(|pem| write_private(&paths.certificate(pem), pem.as_bytes()))
-}
-
-/// Removes the certificate files that no backend uses, because they contain private keys.
-pub fn remove_unused_files(backends: &[Backend], paths: &HaproxyPaths) -> Result<(), FileError> {
-    let certificates = backends.iter().filter_map(|backend| backend.certificate.as_ref());
-    let in_use: BTreeSet<PathBuf> = certificates.map(|pem| paths.certificate(pem)).collect();
-    let entries = std::fs::read_dir(&paths.directory).map_err(file_error("read", &paths.directory))?;
-    (entries.flatten().map(|entry| entry.path()))
-        .filter(|path| {
-            path.extension()
-                .is_some_and(|extension| extension == CERTIFICATE_EXTENSION)
-        })
-        .filter(|path| !in_use.contains(path))
-        .try_for_each(|path| remove_file_if_exists(&path))
 }

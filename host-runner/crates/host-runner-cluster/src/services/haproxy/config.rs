@@ -9,7 +9,10 @@ use std::path::Path;
 
 use super::listeners::{IpFamily, frontend_name};
 use super::paths::HaproxyPaths;
-use crate::services::backend::{AcmeResponder, Backend, BackendServer};
+use crate::cluster::names::CONSOLE_PROXY_ADDRESS;
+use crate::services::backend::{
+    AcmeResponder, Backend, BackendServer, NameRouter, RoutingRule, ServerTransport,
+};
 use crate::services::health_check::{CONNECT_TIMEOUT, RESPONSE_TIMEOUT};
 
 /// Name prefix of the backend that carries a service's traffic.
@@ -87,27 +90,70 @@ impl HaproxyConfig<'_> {
             // On a dual-stack socket, members would see IPv4 clients as `::ffff:a.b.c.d`.
             IpFamily::V6 => write!(f, "  bind :::{port} v6only")?,
         }
+        let proxies = backend.router.as_ref().and_then(|router| router.proxies.as_ref());
+        if proxies.is_some() {
+            write!(f, " accept-proxy")?;
+        }
         if let Some(pem) = &backend.certificate {
-            write!(f, " ssl crt {}", self.paths.certificate(pem).display())?;
-            if backend.is_http {
-                write!(
-                    f,
-                    " alpn h2,http/1.1\n  http-request set-header X-Forwarded-Proto https"
-                )?;
-            }
+            let protocols = if backend.is_http { " alpn h2,http/1.1" } else { "" };
+            write!(f, " ssl crt {}{protocols}", self.paths.certificate(pem).display())?;
         }
         writeln!(f)?;
+
+        // This rule sees the connection's own address, and all later ones the client's.
+        if let Some(proxies) = proxies {
+            writeln!(f, "  tcp-request connection reject unless {{ src {proxies} }}")?;
+        }
+        if backend.is_http && backend.certificate.is_some() {
+            writeln!(f, "  http-request set-header X-Forwarded-Proto https")?;
+        }
+
         if backend.is_http {
             // Without this option, a reload closes keep-alive connections while a request may be in flight.
             writeln!(f, "  mode http\n  option idle-close-on-response")?;
             if let Some(responder) = &backend.acme {
                 write_acme_responder(f, responder)?;
             }
+            if let Some(router) = &backend.router {
+                self.write_router(f, router)?;
+            }
         } else {
             writeln!(f, "  mode tcp\n  timeout client {IDLE_TIMEOUT}")?;
         }
         writeln!(f, "  default_backend {TRAFFIC_BACKEND}{}", backend.id)
     }
+
+    /// A name that a client's rule lacks leads to the default backend. No later rule is tried.
+    fn write_router(&self, f: &mut Formatter<'_>, router: &NameRouter) -> fmt::Result {
+        // Programs believe these headers, so none may come from the client. The backend adds X-Forwarded-For.
+        for header in ["X-Forwarded-For", "X-Forwarded-Host", "Forwarded"] {
+            writeln!(f, "  http-request del-header {header}")?;
+        }
+        writeln!(f, "  http-request set-header X-Real-IP %[src]")?;
+
+        for rule in &router.rules {
+            let map = self.paths.map(&routing_map(rule));
+            write!(
+                f,
+                "  use_backend %[req.hdr(host),field(1,:),lower,map({})]",
+                map.display()
+            )?;
+            if !rule.clients.is_empty() {
+                write!(f, " if {{ src {} }}", rule.clients.join(" "))?;
+            }
+            writeln!(f)?;
+        }
+        Ok(())
+    }
+}
+
+/// Returns the text of a rule's map file.
+pub fn routing_map(rule: &RoutingRule) -> String {
+    let lines = rule
+        .routes
+        .iter()
+        .map(|(host, backend)| format!("{host} {TRAFFIC_BACKEND}{backend}\n"));
+    lines.collect::<Vec<_>>().concat()
 }
 
 /// Returns the smallest configuration that loads a certificate as a service does. It is only checked, never
@@ -169,6 +215,19 @@ fn write_traffic_backend(f: &mut Formatter<'_>, backend: &Backend) -> fmt::Resul
     } else {
         writeln!(f, "  mode tcp\n  timeout server {IDLE_TIMEOUT}")?;
     }
+    if backend.router.is_some() {
+        writeln!(
+            f,
+            "  http-request return status 404 content-type text/plain string 'This name is not published here.'"
+        )?;
+    }
+    if backend.transport != ServerTransport::Plain {
+        writeln!(f, "  timeout server 1h")?;
+    }
+    if backend.transport == ServerTransport::WebConsole {
+        // The console uses no cookies, and an app on a sibling name can set some for the whole domain.
+        writeln!(f, "  http-request del-header Cookie")?;
+    }
     // Many browsers can share one address, so HTTP clients are recognized by a cookie.
     let uses_cookie = backend.is_sticky && backend.is_http;
     if uses_cookie {
@@ -197,6 +256,17 @@ fn write_traffic_backend(f: &mut Formatter<'_>, backend: &Backend) -> fmt::Resul
         let is_standby = backend.primary_path.is_some() && backend.primary != Some(member.id);
         if member.is_remote_backup || is_standby {
             write!(f, " backup")?;
+        }
+        if member.sends_proxy_header {
+            write!(f, " send-proxy-v2")?;
+        }
+        match backend.transport {
+            ServerTransport::Plain | ServerTransport::Published { uses_tls: false } => {}
+            // The connection stays on this host, or within WireGuard.
+            ServerTransport::Published { uses_tls: true } => {
+                write!(f, " ssl verify none sni req.hdr(host),field(1,:)")?;
+            }
+            ServerTransport::WebConsole => write!(f, " ssl verify none source {CONSOLE_PROXY_ADDRESS}")?,
         }
         if uses_cookie {
             write!(f, " cookie {}", member.id)?;

@@ -6,6 +6,7 @@
 pub mod certificates;
 pub mod cli;
 pub mod config;
+pub mod files;
 pub mod listeners;
 pub mod old_workers;
 pub mod paths;

@@ -8,6 +8,8 @@ use crate::host::hex;
 
 /// File name extension of certificates.
 pub const CERTIFICATE_EXTENSION: &str = "pem";
+/// File name extension of the maps from host names to backends.
+pub const MAP_EXTENSION: &str = "map";
 
 #[derive(Debug)]
 pub struct HaproxyPaths {
@@ -52,6 +54,11 @@ impl HaproxyPaths {
     /// changes the configuration.
     pub fn certificate(&self, pem: &str) -> PathBuf {
         (self.directory.join(short_digest(pem))).with_extension(CERTIFICATE_EXTENSION)
+    }
+
+    /// Returns the path for a map, which is named after its content too.
+    pub fn map(&self, text: &str) -> PathBuf {
+        (self.directory.join(short_digest(text))).with_extension(MAP_EXTENSION)
     }
 }
 

@@ -20,7 +20,7 @@ use super::haproxy::config::{HaproxyConfig, STANDBY_BACKEND, TRAFFIC_BACKEND};
 use super::haproxy::listeners::retain_bindable;
 use super::haproxy::old_workers::{OldWorkers, Routing};
 use super::haproxy::paths::{HaproxyPaths, short_digest};
-use super::haproxy::{HAPROXY, check_config, cli, failure_reason, stick_tables, worker_user};
+use super::haproxy::{HAPROXY, check_config, cli, failure_reason, files, stick_tables, worker_user};
 use super::health_check::CheckFailure;
 use super::{ServiceError, server_state};
 use crate::hypervisor::cap_log;
@@ -173,7 +173,7 @@ impl LoadBalancer {
 
     /// Starts or reloads HAProxy with a new configuration, and waits until it is in effect.
     async fn activate(&self, backends: &[Backend], config: &str, digest: &str) -> Result<(), ServiceError> {
-        certificates::write_files(backends, &self.paths)?;
+        files::write(backends, &self.paths)?;
         stick_tables::create_peer_directory(&self.paths)?;
         let staged = self.paths.config.with_extension("cfg.new");
         write_private(&staged, config.as_bytes())?;
@@ -205,7 +205,7 @@ impl LoadBalancer {
         if has_sticky_clients {
             stick_tables::wait_until_synced(&self.paths).await;
         }
-        Ok(certificates::remove_unused_files(backends, &self.paths)?)
+        Ok(files::remove_unused(backends, &self.paths)?)
     }
 
     /// Returns whether an earlier agent version started the running HAProxy without a master socket. A reload
@@ -429,6 +429,8 @@ impl From<FileError> for ServiceError {
     }
 }
 
+#[cfg(test)]
+mod name_tests;
 #[cfg(test)]
 mod traffic_tests;
 

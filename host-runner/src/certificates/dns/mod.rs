@@ -1,0 +1,62 @@
+//! Changes the records of the pool's DNS zone, through its provider's API or by RFC 2136.
+
+mod dynamic_update;
+mod provider_api;
+
+use std::net::Ipv4Addr;
+
+use api::{DnsProvider, DnsSettings};
+
+use self::dynamic_update::DynamicUpdate;
+use self::provider_api::ProviderApi;
+
+/// What has become of the record that points a name at the pool.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum AddressOutcome {
+    Set,
+    /// The zone has a record that the pool did not write, which it leaves alone.
+    Foreign,
+}
+
+/// A client for the zone that contains one domain. Errors are messages for the administrator.
+pub enum DnsZone<'a> {
+    Api(ProviderApi),
+    Dynamic(DynamicUpdate<'a>),
+}
+
+impl<'a> DnsZone<'a> {
+    pub async fn open(settings: &'a DnsSettings, domain: &str) -> Result<Self, String> {
+        match settings.provider {
+            DnsProvider::Rfc2136 => DynamicUpdate::open(settings).await.map(Self::Dynamic),
+            _ => ProviderApi::open(settings, domain).await.map(Self::Api),
+        }
+    }
+
+    /// Adds a value to a TXT record. Another host's order may have a value there too.
+    pub async fn add_text(&self, name: &str, text: &str) -> Result<(), String> {
+        match self {
+            Self::Api(api) => api.add_text(name, text).await,
+            Self::Dynamic(server) => server.add_text(name, text).await,
+        }
+    }
+
+    pub async fn remove_text(&self, name: &str, text: &str) -> Result<(), String> {
+        match self {
+            Self::Api(api) => api.remove_text(name, text).await,
+            Self::Dynamic(server) => server.remove_text(name, text).await,
+        }
+    }
+
+    /// Points a name at `address`, if it has no address yet or has the one that the pool wrote `before`.
+    pub async fn set_address(
+        &self,
+        name: &str,
+        address: Ipv4Addr,
+        before: Option<Ipv4Addr>,
+    ) -> Result<AddressOutcome, String> {
+        match self {
+            Self::Api(api) => api.set_address(name, address, before).await,
+            Self::Dynamic(server) => server.set_address(name, address, before).await,
+        }
+    }
+}

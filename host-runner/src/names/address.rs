@@ -1,0 +1,128 @@
+//! Points `*.DOMAIN` at the pool, through its DNS provider.
+
+use std::net::{IpAddr, Ipv4Addr};
+use std::time::{Duration, Instant};
+
+use api::{DomainSettings, PoolRecord};
+use serde::{Deserialize, Serialize};
+use serde_json::json;
+
+use crate::certificates::dns::{AddressOutcome, DnsZone};
+use crate::cluster::mesh::ClusterNetwork;
+use crate::cluster::records::RecordStore;
+use crate::host::local_addresses;
+
+const RECORD_KEY: &str = "domain/address";
+const RETRY_DELAY: Duration = Duration::from_mins(10);
+
+/// What the pool has done to the zone.
+#[derive(Debug, Default, Serialize, Deserialize)]
+struct AddressRecord {
+    domain: String,
+    /// The address that it last wrote. Only a record with this address is its own to change.
+    written: Option<Ipv4Addr>,
+    /// Why its last attempt failed.
+    failure: Option<String>,
+}
+
+impl AddressRecord {
+    fn read(records: &RecordStore, domain: &str) -> Self {
+        records
+            .get(RECORD_KEY)
+            .filter(|record: &Self| record.domain == domain)
+            .unwrap_or_default()
+    }
+}
+
+/// Returns the address at which clients find the names: the virtual IP, or that of the only host.
+pub(super) fn wanted(mesh: &ClusterNetwork) -> Option<Ipv4Addr> {
+    let pool = mesh.host_info().cluster_config().ok()?;
+    if let Some(virtual_ip) = pool.upkeep.and_then(|settings| settings.address) {
+        return Some(virtual_ip);
+    }
+    if pool.active_members().count() > 1 {
+        return None;
+    }
+
+    local_addresses()
+        .into_iter()
+        .find_map(|local| match local.address {
+            IpAddr::V4(address) => Some(address),
+            IpAddr::V6(_) => None,
+        })
+}
+
+/// Returns whether the record points at `address`, or why not. `None` if the pool has not tried.
+pub(super) fn outcome(
+    records: &RecordStore,
+    settings: &DomainSettings,
+    address: Option<Ipv4Addr>,
+) -> Option<Result<(), String>> {
+    settings.dns.as_ref().filter(|dns| dns.sets_address)?;
+
+    let record = AddressRecord::read(records, &settings.name);
+    if address.is_some() && record.written == address {
+        return Some(Ok(()));
+    }
+    record.failure.map(Err)
+}
+
+/// Returns the record that makes the pool try again at once, if its last attempt has failed.
+pub(super) fn retry(records: &RecordStore) -> Option<PoolRecord> {
+    let mut record: AddressRecord = records.get(RECORD_KEY)?;
+    record
+        .failure
+        .take()
+        .map(|_| records.edit(RECORD_KEY, json!(record)))
+}
+
+#[derive(Debug, Default)]
+pub(super) struct AddressKeeper {
+    last_attempt: Option<Instant>,
+}
+
+impl AddressKeeper {
+    /// Changes the zone if that is due, and returns the record of the outcome.
+    pub(super) async fn update(
+        &mut self,
+        mesh: &ClusterNetwork,
+        settings: &DomainSettings,
+    ) -> Option<PoolRecord> {
+        let dns = settings.dns.as_ref().filter(|dns| dns.sets_address)?;
+        let address = wanted(mesh)?;
+        let record = AddressRecord::read(&mesh.records, &settings.name);
+
+        let has_just_failed =
+            record.failure.is_some() && self.last_attempt.is_some_and(|at| at.elapsed() < RETRY_DELAY);
+        if record.written == Some(address) || has_just_failed {
+            return None;
+        }
+        self.last_attempt = Some(Instant::now());
+
+        let name = settings.host_name("*");
+        let set = async {
+            DnsZone::open(dns, &settings.name)
+                .await?
+                .set_address(&name, address, record.written)
+                .await
+        };
+        let failure = match set.await {
+            Ok(AddressOutcome::Set) => None,
+            Ok(AddressOutcome::Foreign) => Some(format!(
+                "the zone already has another record for {name}; change or delete it"
+            )),
+            Err(error) => Some(error),
+        };
+
+        let record = AddressRecord {
+            domain: settings.name.clone(),
+            written: if failure.is_none() {
+                Some(address)
+            } else {
+                record.written
+            },
+            failure,
+        };
+        Some(mesh.records.edit(RECORD_KEY, json!(record)))
+    }
+}

@@ -1,0 +1,344 @@
+//! The pool's domain and its published names. This module changes their records; each host's load balancer and firewall
+//! follow those, and [`CertificateManager`] obtains the certificate.
+
+mod address;
+mod console;
+mod validation;
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use api::{
+    ApiError, ApiRevision, DomainSettings, DomainStatus, ErrorCode, NameStatus, NameTarget, POOL_DOMAIN_ID,
+    PUBLISHED_NAMES_MAX, PoolRecord, PublishedName,
+};
+use serde_json::{Value, json};
+use tokio_util::sync::CancellationToken;
+
+use self::address::AddressKeeper;
+use self::validation::invalid;
+use crate::certificates::CertificateManager;
+use crate::certificates::wildcard::{AUTHORITY_KEY, StoredAuthority, order_for};
+use crate::cluster::certificates::PoolCertificate;
+use crate::cluster::mesh::ClusterNetwork;
+use crate::cluster::names::{DOMAIN_KEY, NAMES_PREFIX, PoolDomain, is_label};
+use crate::cluster::view::PoolView;
+use crate::compute::manager::InstanceManager;
+use crate::network::PortReservation;
+use crate::state::registry::InstanceRecords;
+use crate::sys::periodic::Periodic;
+
+const CHECK_INTERVAL: Duration = Duration::from_secs(3);
+
+#[derive(Debug)]
+pub struct NameManager {
+    mesh: Arc<ClusterNetwork>,
+    certificates: Arc<CertificateManager>,
+    instances: Arc<InstanceManager>,
+    view: Arc<PoolView>,
+}
+
+impl NameManager {
+    pub fn new(
+        certificates: &Arc<CertificateManager>,
+        instances: &Arc<InstanceManager>,
+        view: &Arc<PoolView>,
+    ) -> Arc<Self> {
+        Arc::new(Self {
+            mesh: Arc::clone(&certificates.mesh),
+            certificates: Arc::clone(certificates),
+            instances: Arc::clone(instances),
+            view: Arc::clone(view),
+        })
+    }
+
+    fn domain(&self) -> Option<PoolDomain> {
+        PoolDomain::read(&self.mesh.records)
+    }
+
+    fn edit(&self, key: &str, value: Value) -> PoolRecord {
+        self.mesh.records.edit(key, value)
+    }
+
+    pub fn status(&self) -> DomainStatus {
+        let address = address::wanted(&self.mesh);
+        let Some(PoolDomain { mut settings, names }) = self.domain() else {
+            return DomainStatus {
+                address,
+                ..DomainStatus::default()
+            };
+        };
+
+        let router = self.mesh.name_router_state();
+        let describe = |(name, published): (String, PublishedName)| NameStatus {
+            url: settings.url(&name),
+            target: published.target,
+            is_public: published.is_public,
+            answers: router.answering.contains(&name),
+            name,
+        };
+        let names = names.into_iter().map(describe).collect();
+
+        let certificate = self
+            .certificates
+            .list()
+            .into_iter()
+            .find(|status| status.id == POOL_DOMAIN_ID);
+        let is_uploaded = certificate.as_ref().is_some_and(|status| status.acme.is_none());
+        let authority = StoredAuthority::read(&self.mesh.records, &settings.name)
+            .filter(|_| settings.dns.is_none() && !is_uploaded);
+        let outcome = address::outcome(&self.mesh.records, &settings, address);
+
+        if let Some(dns) = &mut settings.dns {
+            dns.secret.clear();
+        }
+        DomainStatus {
+            settings: Some(settings),
+            address,
+            has_set_address: outcome == Some(Ok(())),
+            address_problem: outcome.and_then(Result::err),
+            certificate,
+            authority: authority.map(|authority| authority.certificate),
+            problem: router.problem,
+            names,
+        }
+    }
+
+    pub async fn set_domain(&self, settings: DomainSettings) -> Result<DomainStatus, ApiError> {
+        let current = self.domain();
+        let settings = validation::normalize(settings, current.as_ref().map(|current| &current.settings))?;
+        self.check_agents().await?;
+
+        if current
+            .as_ref()
+            .is_none_or(|current| current.settings.port != settings.port)
+        {
+            self.check_port(settings.port)?;
+        }
+        if let Some(current) = &current {
+            console::check_domain_change(current, &settings)?;
+        }
+
+        let mut changes = vec![self.edit(DOMAIN_KEY, json!(settings))];
+        let mut authority = StoredAuthority::read(&self.mesh.records, &settings.name);
+        if settings.dns.is_none() && authority.is_none() {
+            let generated = StoredAuthority::generate(&settings.name)
+                .map_err(|error| ApiError::new(ErrorCode::Internal, error))?;
+            changes.push(self.edit(AUTHORITY_KEY, json!(generated)));
+            authority = Some(generated);
+        }
+
+        // A certificate that the user has uploaded stays, until the domain or the way to get one changes.
+        let certificate = PoolCertificate::read(&self.mesh.records, POOL_DOMAIN_ID);
+        let is_same_issuer =
+            current.is_some_and(|current| current.settings.name == settings.name && settings.dns.is_none());
+        if !(is_same_issuer && certificate.order.is_none() && certificate.issued.is_some()) {
+            let order = order_for(&settings, authority.as_ref());
+            changes.push(self.edit(&PoolCertificate::key(POOL_DOMAIN_ID, "order"), json!(order)));
+            changes.push(self.edit(&PoolCertificate::key(POOL_DOMAIN_ID, "failure"), Value::Null));
+        }
+        changes.extend(address::retry(&self.mesh.records));
+
+        self.mesh.publish(changes).await?;
+        Ok(self.status())
+    }
+
+    pub async fn remove_domain(&self) -> Result<(), ApiError> {
+        let records = &self.mesh.records;
+        let mut changes = [
+            DOMAIN_KEY,
+            NAMES_PREFIX,
+            &PoolCertificate::key(POOL_DOMAIN_ID, ""),
+        ]
+        .map(|prefix| records.deletions(prefix))
+        .concat();
+        changes.extend(console::detach(records));
+        self.mesh.publish(changes).await
+    }
+
+    /// Any host may come to hold the virtual IP, or to run a published instance.
+    async fn check_agents(&self) -> Result<(), ApiError> {
+        let snapshots = self.view.snapshots().await;
+        let Some(old) = snapshots
+            .iter()
+            .find(|snapshot| snapshot.host.revision() < ApiRevision::V0_4)
+        else {
+            return Ok(());
+        };
+
+        let host = old.host.hostname.as_str();
+        let message = format!("cannot set the domain: the agent on {host} does not serve names; upgrade it");
+        Err(ApiError::new(ErrorCode::WrongState, message)
+            .with("why", "domain.old_agent")
+            .with("host", host))
+    }
+
+    fn check_port(&self, port: u16) -> Result<(), ApiError> {
+        let services = self.certificates.services.list().into_iter();
+        let service = services
+            .filter(|service| !service.ended)
+            .find(|service| service.spec.port == Some(port));
+        let owner = service
+            .map(|service| service.spec.name)
+            .or_else(|| self.mesh.virtual_ip_ports().remove(&port));
+
+        let owner = match owner {
+            Some(owner) => owner,
+            None if PortReservation::bind(port, true).is_err() => {
+                "a program or a port forward of this host".to_owned()
+            }
+            None => return Ok(()),
+        };
+        let message = format!(
+            "cannot set the domain: port {port} is used by {owner}; move that to another port, or choose another here"
+        );
+        Err(ApiError::new(ErrorCode::WrongState, message)
+            .with("why", "domain.port_taken")
+            .with("port", u32::from(port))
+            .with("owner", owner))
+    }
+
+    pub async fn publish(&self, label: &str, name: PublishedName) -> Result<DomainStatus, ApiError> {
+        let domain = self
+            .domain()
+            .ok_or_else(|| invalid("no_domain", "the pool has no domain; set one first"))?;
+        if !is_label(label) {
+            return Err(invalid(
+                "label",
+                "a name has 1 to 63 lower-case letters, digits and inner hyphens, and no dot",
+            ));
+        }
+
+        match domain.names.get(label) {
+            // Browsers would send one program's cookies and saved passwords to another.
+            Some(existing) if !is_same_receiver(existing.target, name.target) => {
+                let message = format!("{label} already leads to something else; unpublish it first");
+                return Err(ApiError::new(ErrorCode::NameTaken, message)
+                    .with("why", "domain")
+                    .with("name", label));
+            }
+            None if domain.names.len() >= PUBLISHED_NAMES_MAX => {
+                return Err(invalid(
+                    "too_many",
+                    &format!("a pool publishes at most {PUBLISHED_NAMES_MAX} names"),
+                ));
+            }
+            _ => {}
+        }
+
+        // A name whose target is down can still be withdrawn from the Internet.
+        if domain
+            .names
+            .get(label)
+            .is_none_or(|existing| existing.target != name.target)
+        {
+            self.check_target(name.target).await?;
+        }
+
+        let mut changes = console::claim(&self.mesh.records, &domain, label, name.target)?;
+        changes.push(self.edit(&format!("{NAMES_PREFIX}{label}"), json!(name)));
+        self.mesh.publish(changes).await?;
+        Ok(self.status())
+    }
+
+    async fn check_target(&self, target: NameTarget) -> Result<(), ApiError> {
+        match target {
+            NameTarget::Instance { port: 0, .. } => Err(invalid("port", "the port must be 1 to 65535")),
+            NameTarget::Instance { id, .. } => {
+                let snapshots = self.view.snapshots().await;
+                let exists = snapshots
+                    .iter()
+                    .flat_map(|snapshot| &snapshot.instances)
+                    .any(|instance| instance.id == id);
+                exists
+                    .then_some(())
+                    .ok_or_else(|| invalid("no_target", "no host that can be reached has this instance"))
+            }
+            NameTarget::Service { id } => match self
+                .certificates
+                .services
+                .get(id)
+                .filter(|service| !service.ended)
+            {
+                Some(service) if service.spec.is_http() => Ok(()),
+                Some(_) => Err(invalid(
+                    "not_http",
+                    "only a service with a health check path speaks HTTP; give it one",
+                )),
+                None => Err(invalid("no_target", "the pool has no such service")),
+            },
+            NameTarget::WebConsole => Ok(()),
+            NameTarget::Unknown => Err(invalid(
+                "no_target",
+                "this agent does not know the kind of target",
+            )),
+        }
+    }
+
+    pub async fn unpublish(&self, label: &str) -> Result<(), ApiError> {
+        let Some(name) = self.domain().and_then(|domain| domain.names.get(label).copied()) else {
+            return Ok(());
+        };
+
+        let mut changes = vec![self.edit(&format!("{NAMES_PREFIX}{label}"), Value::Null)];
+        if name.target == NameTarget::WebConsole {
+            changes.extend(console::detach(&self.mesh.records));
+        }
+        self.mesh.publish(changes).await
+    }
+
+    /// Keeps the DNS record and the names' targets current, until `cancel` is triggered.
+    pub async fn run(self: Arc<Self>, cancel: CancellationToken) {
+        let mut address = AddressKeeper::default();
+        let mut passes = Periodic::fixed_delay(CHECK_INTERVAL, &cancel);
+
+        while passes.next_pass().await {
+            let Some(domain) = self.domain() else { continue };
+            let mut changes = self.follow_reinstalls(&domain).await;
+
+            if self.certificates.rank().0 == 0 {
+                let update = Box::pin(address.update(&self.mesh, &domain.settings));
+                changes.extend(cancel.run_until_cancelled(update).await.flatten());
+            }
+
+            if !changes.is_empty()
+                && let Err(error) = self.mesh.publish(changes).await
+            {
+                tracing::warn!(%error, "cannot store a change to the pool's names; will retry");
+            }
+        }
+    }
+
+    /// A reinstall gives an instance a new ID. It inherits the names, as it does the addresses.
+    async fn follow_reinstalls(&self, domain: &PoolDomain) -> Vec<PoolRecord> {
+        let list_successors = |records: &InstanceRecords| -> Vec<_> {
+            let reinstalled = records
+                .values()
+                .filter_map(|record| Some((record.intent.reinstalled_from?.id, record.id)));
+            reinstalled
+                .filter(|(origin, _)| !records.contains_key(origin))
+                .collect()
+        };
+        let successors = self.instances.registry.read(list_successors).await;
+
+        let follow = |(label, name): (&String, &PublishedName)| {
+            let NameTarget::Instance { id, port, uses_tls } = name.target else {
+                return None;
+            };
+            let &(_, id) = successors.iter().find(|(origin, _)| *origin == id)?;
+            let target = NameTarget::Instance { id, port, uses_tls };
+            Some(self.edit(
+                &format!("{NAMES_PREFIX}{label}"),
+                json!(PublishedName { target, ..*name }),
+            ))
+        };
+        domain.names.iter().filter_map(follow).collect()
+    }
+}
+
+fn is_same_receiver(left: NameTarget, right: NameTarget) -> bool {
+    match (left, right) {
+        (NameTarget::Instance { id: left, .. }, NameTarget::Instance { id: right, .. }) => left == right,
+        _ => left == right,
+    }
+}

@@ -1,0 +1,44 @@
+//! Endpoints for the pool's domain and its published names.
+
+use api::{DomainSettings, DomainStatus, PublishedName};
+use axum::extract::State;
+use axum::http::StatusCode;
+
+use super::ApiState;
+use super::contract::JsonResponse;
+use super::error::ErrorResponse;
+use super::extract::{JsonBody, PathText};
+
+type StatusResult = Result<JsonResponse<DomainStatus>, ErrorResponse>;
+
+pub async fn domain(State(api): State<ApiState>) -> JsonResponse<DomainStatus> {
+    JsonResponse(api.names.status())
+}
+
+pub async fn set_domain(
+    State(api): State<ApiState>,
+    JsonBody(settings): JsonBody<DomainSettings>,
+) -> StatusResult {
+    Ok(JsonResponse(api.names.set_domain(settings).await?))
+}
+
+pub async fn remove_domain(State(api): State<ApiState>) -> Result<StatusCode, ErrorResponse> {
+    api.names.remove_domain().await?;
+    Ok(StatusCode::NO_CONTENT)
+}
+
+pub async fn publish(
+    State(api): State<ApiState>,
+    PathText(label): PathText,
+    JsonBody(name): JsonBody<PublishedName>,
+) -> StatusResult {
+    Ok(JsonResponse(api.names.publish(&label, name).await?))
+}
+
+pub async fn unpublish(
+    State(api): State<ApiState>,
+    PathText(label): PathText,
+) -> Result<StatusCode, ErrorResponse> {
+    api.names.unpublish(&label).await?;
+    Ok(StatusCode::NO_CONTENT)
+}
