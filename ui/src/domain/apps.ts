@@ -1,6 +1,7 @@
 // The Compose projects of apps.
 
-import type { AppProject, AppResources, ComposeReview, PathLocation } from '../api/generated/contract';
+import type { AppProject, AppResources, ComposeReview, Instance, PathLocation, PoolHost } from '../api/generated/contract';
+import type { Message } from './message';
 
 /** In the order in which Compose looks for them. */
 const COMPOSE_FILES = ['compose.yaml', 'compose.yml', 'docker-compose.yml', 'docker-compose.yaml'] as const;
@@ -33,6 +34,14 @@ export function mayBeFolder(path: string): boolean {
 /** Has only characters that are safe in a URL and in a shell. */
 export function generatePassword(): string {
   return Array.from(crypto.getRandomValues(new Uint8Array(16)), (byte) => byte.toString(16).padStart(2, '0')).join('');
+}
+
+export function openAppDisabledReason({ state, app }: Instance, link: PoolHost['link']): Message | undefined {
+  if (link.state !== 'connected') return { key: 'blocked.link' };
+  if (state !== 'running') return { key: 'apps.containers.off' };
+
+  const isFirstDeployment = app?.is_deploying === true && app.last_deployment === null;
+  return isFirstDeployment ? { key: 'apps.open_page.deploying' } : undefined;
 }
 
 /** A directory whose location the user can choose. */

@@ -105,6 +105,8 @@ const REASONS_WITHOUT_DETAILS: readonly string[] = [
   'disk_in_use',
   'disk_needs_root',
   'disk_too_small',
+  'domain.old_agent',
+  'domain.port_taken',
   'evacuation_incomplete',
   'guarded',
   'has_images',

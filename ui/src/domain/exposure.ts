@@ -5,6 +5,7 @@ import { hostLanAddress } from './displayNames';
 import { forwardedEndpoint } from './endpoints';
 import { listGateways, publicEndpoint } from './ingress';
 import { findHostByAgentId } from './migration';
+import { POOL_DOMAIN_ID } from './names';
 import { findInstance, NO_INSTANCES, type Pool } from './pool';
 import { formatPort, forwardsOf, TRANSPORTS, type Transport } from './ports';
 import { isScaledToZero, listServices } from './services';
@@ -38,7 +39,7 @@ export type Exposure = ExposureBase &
     /** A LAN interface, on which all of the instance's ports are reachable. */
     | { readonly kind: 'bridged'; readonly host: PoolHost; readonly instance: Instance }
     | { readonly kind: 'load_balancer'; readonly service: ServiceState }
-    | { readonly kind: 'ingress'; readonly gateway: IngressGateway; readonly publicPort: number; readonly guestPort: number }
+    | { readonly kind: 'ingress'; readonly gateway: IngressGateway; readonly publicPort: number; readonly guestPort: number; readonly leadsToNames: boolean }
   );
 
 function instanceTarget({ id, spec }: Instance): ExposureTarget {
@@ -155,6 +156,7 @@ function ingressExposures(pool: Pool, gateway: IngressGateway): readonly Exposur
       gateway,
       publicPort: port,
       guestPort: guest,
+      leadsToNames: targetId === POOL_DOMAIN_ID,
     };
   });
 }

@@ -292,6 +292,8 @@ function describeProblem(problem: OwnProblem, locale: string): ProblemDescriptio
         ...createProblem(problem.id, { key: 'problem.instance_failed', values: { name: problem.name } }, { key: 'problem.instance_failed.line' }),
         instance: problem.id,
       };
+    case 'names_unavailable':
+      return createProblem(kind, { key: 'problem.names_unavailable' }, { key: 'problem.names_unavailable.line', values: { why: problem.reason } });
     case 'app_failing':
     case 'app_update_failed':
       return {

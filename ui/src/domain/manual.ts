@@ -128,6 +128,7 @@ export const MANUAL_BY_PROBLEM: AddressTable<ProblemKind> = {
   cluster_network_down: 'troubleshooting.html#a-cluster-peer-is-unreachable',
 
   instance_failed: 'troubleshooting.html#instances',
+  names_unavailable: 'names.html#when-a-name-does-not-answer',
   app_failing: 'apps.html#when-an-app-stops-working',
   app_update_failed: 'apps.html#update-an-app',
   duplicate_address: 'hosts.html#instances-and-agent',

@@ -83,6 +83,7 @@ describe('message catalogues', () => {
       'Microsoft',
       'OAuth',
       'STARTTLS',
+      'Cloudflare',
       'TLS',
     ];
     for (const [key, text] of Object.entries(zhCN)) {

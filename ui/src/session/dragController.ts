@@ -1,6 +1,6 @@
 // Drag-and-drop placement: previews where the dragged item fits, and starts, migrates or imports it on drop.
 
-import type { PlacementPreview, StackTemplate, Template } from '../api/generated/contract';
+import type { CatalogApp, PlacementPreview, StackTemplate, Template } from '../api/generated/contract';
 import { capacityFingerprint } from '../domain/pool';
 import { excludeHosts } from '../domain/simulatedCapacity';
 import { previewHostFor, type StackPlacement } from '../domain/stacks';
@@ -33,6 +33,7 @@ import { toInstanceRequest } from './view';
 export interface DragController {
   readonly lift: (template: Template, by: LiftedItem['by'], source?: DragSource) => void;
   readonly liftStack: (template: StackTemplate, by: LiftedItem['by']) => void;
+  readonly liftApp: (app: CatalogApp, by: LiftedItem['by']) => void;
   readonly liftVm: (vm: ImportableVm, by: LiftedItem['by']) => void;
   readonly setTarget: (target: DropTarget) => void;
   /** Drops the item on the current target. */
@@ -66,6 +67,8 @@ interface Dependencies {
   readonly imports: Pick<ImportController, 'excludedHosts' | 'placementRequest'>;
   /** Called when a VM of an import source is dropped on a host, or with null for automatic placement. */
   readonly reviewImport: (vm: string, host: string | null) => void;
+  /** Called when a built-in app is dropped where it fits. Its form asks for passwords and folders. */
+  readonly reviewApp: (app: CatalogApp, host: string) => void;
   readonly offerRoom: PoolsController['offerRoom'];
   /** Returns a host's display name. */
   readonly getHostName: (host: string) => string;
@@ -81,6 +84,7 @@ export function createDragController({
   simulation,
   imports,
   reviewImport,
+  reviewApp,
   requestMigration,
   getHostName,
   offerRoom,
@@ -227,7 +231,7 @@ export function createDragController({
     if (outcome.kind === 'refused' || outcome.kind === 'nowhere_fits') {
       const refusing = preview.verdicts.filter(({ machine }) => outcome.kind === 'nowhere_fits' || machine === outcome.host);
       platform.practice?.noteRefusedDrop(lifted.request.name_prefix, refusing);
-      if (preview.best === null && !source && !isSimulating) void offerRoom(lifted.request);
+      if (preview.best === null && !source && !lifted.app && !isSimulating) void offerRoom(lifted.request);
     }
     switch (outcome.kind) {
       case 'cancelled':
@@ -241,6 +245,10 @@ export function createDragController({
           // A user who is simulating does not expect a real instance to be created.
           toasts.getState().show({ kind: 'refused', title: { key: 'simulation.no_start' }, reasons: [{ key: 'simulation.no_start.more' }] });
           return { kind: 'refused' };
+        }
+        if (lifted.app) {
+          reviewApp(lifted.app, outcome.host);
+          return { kind: 'review' };
         }
         const started = await instances.create(lifted.request, outcome.host);
         return started ? { kind: 'started', host: outcome.host } : { kind: 'refused' };
@@ -263,6 +271,10 @@ export function createDragController({
   return {
     lift: (template, by, source) => startDrag({ kind: 'instance', template, request: toInstanceRequest(template), by, source }),
     liftStack: (template, by) => startDrag({ kind: 'stack', template, by }),
+    liftApp: (app, by) => {
+      const template = { id: app.app.name, title: app.title, name_prefix: app.app.name, spec: app.spec, catalogue: null };
+      startDrag({ kind: 'instance', template, request: toInstanceRequest(template), by, source: undefined, app });
+    },
     liftVm: ({ id, name, spec }, by) => {
       const template = { id: spec.hardware?.os ?? '', title: name, name_prefix: spec.name, spec, catalogue: null };
       startDrag({ kind: 'instance', template, request: toInstanceRequest(template), by, source: undefined, importedVm: id });

@@ -2,7 +2,16 @@
 
 import { create, type StoreApi, type UseBoundStore } from 'zustand';
 
-import type { InstanceRequest, InstanceSpec, PlacementPreview, ReserveViolation, StackTemplate, Template, PlacementResult } from '../api/generated/contract';
+import type {
+  CatalogApp,
+  InstanceRequest,
+  InstanceSpec,
+  PlacementPreview,
+  ReserveViolation,
+  StackTemplate,
+  Template,
+  PlacementResult,
+} from '../api/generated/contract';
 import { guaranteedMib } from '../domain/elastic';
 import { previewHostFor, type StackPreviewResult, type StackPlacement } from '../domain/stacks';
 import type { DropTarget, HostExclusion } from '../domain/placement';
@@ -23,6 +32,8 @@ export interface LiftedInstance {
   readonly source: DragSource | undefined;
   /** The ID of the VM on the open import source, if one is being dragged. */
   readonly importedVm?: string;
+  /** The built-in app, if one is being dragged. */
+  readonly app?: CatalogApp;
 }
 
 /** A stack template being dragged. */

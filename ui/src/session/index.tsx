@@ -177,6 +177,7 @@ export function startSession(platform: Platform, settings: Settings, initialStat
     simulation,
     imports,
     reviewImport,
+    reviewApp: ({ app, size }, host) => view.getState().openDialog({ kind: 'new_app', dropped: app, size, host }),
     requestMigration,
     getHostName,
     offerRoom: pools.offerRoom,

@@ -3,6 +3,7 @@
 import { create, type StoreApi, type UseBoundStore } from 'zustand';
 
 import type {
+  AppSize,
   ApiError,
   BackupExpiry,
   BackupInfo,
@@ -56,7 +57,7 @@ export type OpenDialog =
   | { readonly kind: 'replace_host'; readonly host?: string }
   | { readonly kind: 'recover_quorum' }
   | { readonly kind: 'self_test' }
-  | { readonly kind: 'new_app'; readonly dropped?: NamedProject; readonly host?: string | undefined }
+  | { readonly kind: 'new_app'; readonly dropped?: NamedProject; readonly size?: AppSize; readonly host?: string | undefined }
   | { readonly kind: 'edit_app' | 'app_settings' | 'edit_container'; readonly id: string }
   | { readonly kind: 'leave_cluster_network'; readonly host: string }
   /** Shut down, suspend or reboot a host. */

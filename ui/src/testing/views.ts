@@ -5,6 +5,7 @@ import i18next from 'i18next';
 import type { AddHostOutcome, ApiError, PoolSnapshot, StackTemplate } from '../api/generated/contract';
 import { listPoolJobs } from '../domain/backupJobs';
 import type { HostTab, InstanceTab, Route } from '../domain/route';
+import { DEFAULT_DOMAIN } from '../domain/names';
 import { listServices } from '../domain/services';
 import { defaultSchedule } from '../domain/schedule';
 import { SAMPLE_APP } from '../platform/testing/apps';
@@ -786,6 +787,16 @@ export const VIEWS: Readonly<Record<string, View>> = {
     open: async ({ session }) => {
       await showDialog(session, { kind: 'new_app', dropped: SAMPLE_APP });
       await waitForElement('dialog dl');
+    },
+  },
+  names: {
+    scene: 'app',
+    open: async ({ session, platform }) => {
+      platform.domain.settings = DEFAULT_DOMAIN;
+      platform.domain.names.set('shop', { target: { kind: 'instance', id: findInstanceId(session, 'shop'), port: 80, uses_tls: false }, is_public: true });
+      platform.domain.names.set('millpond', { target: { kind: 'web_console' }, is_public: false });
+      session.view.getState().navigate({ page: 'network' });
+      await waitForElement('main [role="switch"]');
     },
   },
   'app containers': {

@@ -15,6 +15,7 @@ import { OverviewTab } from '../../features/instances/OverviewTab';
 import { SnapshotsTab } from '../../features/instances/SnapshotsTab';
 import type { InstanceProps } from '../../features/instances/useInstance';
 import { InstanceMetrics } from '../../features/metrics/InstanceMetrics';
+import { InstanceNamesCard } from '../../features/names/NameSwitch';
 import { InstanceHistory } from '../../features/tasks/InstanceHistory';
 import { useI18n } from '../../i18n/useI18n';
 import type { ContainerStream } from '../../platform/platform';
@@ -70,7 +71,18 @@ function TabContent({ tab, host, instance }: InstanceProps & { tab: InstanceTab 
     case 'hardware':
       return <HardwareTab host={host} instance={instance} />;
     case 'network':
-      return <NetworkTab host={host} instance={instance} internetAccess={<InternetAccessSection instance={instance} />} />;
+      return (
+        <NetworkTab
+          host={host}
+          instance={instance}
+          publishing={
+            <>
+              <InstanceNamesCard instance={instance} />
+              <InternetAccessSection instance={instance} />
+            </>
+          }
+        />
+      );
     case 'firewall':
       return <FirewallTab host={host} instance={instance} />;
     case 'snapshots':

@@ -1,6 +1,7 @@
 import { ClusterNetworkCard } from '../../features/cluster-network/ClusterNetworkCard';
 import { GroupRulesCard } from '../../features/firewall/GroupRulesCard';
 import { GatewaysCard } from '../../features/ingress/GatewayCards';
+import { NamesCard } from '../../features/names/NamesCard';
 import { ExposuresCard } from '../../features/network/ExposuresCard';
 import { FirewallGroupsCard, NetworksCard } from '../../features/network/MembershipCards';
 import { NetworkTiles } from '../../features/network/NetworkTiles';
@@ -28,6 +29,7 @@ export function NetworkPage() {
     <Page title={i18n.t('nav.network')} actions={addButton}>
       <NetworkTiles pool={pool} />
       <ExposuresCard />
+      <NamesCard />
       <Columns
         equal
         main={

@@ -1,4 +1,5 @@
 import { IngressForwards } from '../../features/ingress/IngressForwards';
+import { ServiceNames } from '../../features/names/NameSwitch';
 import { ServiceActionBar } from '../../features/services/ServiceActionBar';
 import { ServiceBrowser } from '../../features/services/ServiceBrowser';
 import { useI18n } from '../../i18n/useI18n';
@@ -14,7 +15,15 @@ export function ServicesPage({ id }: { id: string | undefined }) {
   const i18n = useI18n();
   return (
     <Page title={i18n.t('nav.services')} summary={i18n.t('services.line')} actions={<ServiceActionBar />}>
-      <ServiceBrowser selectedId={id} renderIngress={(serviceId) => <IngressForwards id={serviceId} />} />
+      <ServiceBrowser
+        selectedId={id}
+        renderIngress={(serviceId) => (
+          <>
+            <ServiceNames id={serviceId} />
+            <IngressForwards id={serviceId} />
+          </>
+        )}
+      />
       {practice && <TrafficCard />}
     </Page>
   );

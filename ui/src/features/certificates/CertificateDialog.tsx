@@ -1,6 +1,7 @@
 import { useState } from 'react';
 
 import type { AcmeOrder, CertificateWarning } from '../../api/generated/contract';
+import { AcmeAuthorityFields } from '../../components/AcmeAuthorityFields';
 import { CertificateState } from '../../components/CertificateState';
 import { EditDialog } from '../../components/EditDialog';
 import { formatDateTime } from '../../domain/format';
@@ -8,7 +9,7 @@ import { listServices } from '../../domain/services';
 import { findRecordHost, WEB_CONSOLE_CERTIFICATE } from '../../domain/webConsole';
 import { useI18n } from '../../i18n/useI18n';
 import { Field, Select, TextArea } from '../../primitives/Field';
-import { Disclosure, Notice, Stack } from '../../primitives/Panel';
+import { Notice } from '../../primitives/Panel';
 import { useSession } from '../../session';
 import { useDialogSubmit } from '../../session/useDialogSubmit';
 import { useQuery } from '../../session/useQuery';
@@ -118,24 +119,7 @@ function OrderFields({ order, onChange }: { order: AcmeOrder; onChange: (order: 
         value={order.domains.join(' ')}
         onValue={(text) => onChange({ ...order, domains: [text] })}
       />
-      <Disclosure title={i18n.t('certificate.authority')}>
-        <Stack>
-          <Field
-            label={i18n.t('certificate.directory')}
-            hint={i18n.t('certificate.directory.hint')}
-            value={order.directory ?? ''}
-            onValue={(text) => onChange({ ...order, directory: text.trim() || null })}
-          />
-          <TextArea
-            isCode
-            rows={4}
-            label={i18n.t('certificate.root')}
-            hint={i18n.t('certificate.root.hint')}
-            value={order.directory_ca ?? ''}
-            onValue={(text) => onChange({ ...order, directory_ca: text || null })}
-          />
-        </Stack>
-      </Disclosure>
+      <AcmeAuthorityFields value={order} onChange={onChange} />
     </>
   );
 }

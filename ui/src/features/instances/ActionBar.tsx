@@ -1,6 +1,7 @@
 import type { InstanceAction } from '../../api/generated/contract';
 import { IfSupported } from '../../components/IfSupported';
 import { actionDisabledReason, consoleDisabledReason } from '../../domain/actions';
+import { openAppDisabledReason } from '../../domain/apps';
 import type { Message } from '../../domain/message';
 import { migrationDisabledReason } from '../../domain/migration';
 import { INSTANCE_ACTION_FEATURES, type Gated, type PlatformFeature } from '../../domain/platformFeatures';
@@ -11,6 +12,7 @@ import { useI18n } from '../../i18n/useI18n';
 import { Button } from '../../primitives/Button';
 import { MenuButton, type MenuAction } from '../../primitives/MenuButton';
 import { useSession } from '../../session';
+import { openApp } from '../../session/openPort';
 import { useRestrictions } from '../../session/usePractice';
 import type { OpenDialog } from '../../session/view';
 import styles from './Instance.module.css';
@@ -57,6 +59,11 @@ export function ActionBar({ host, instance }: InstanceProps) {
 
   return (
     <>
+      {instance.app && (
+        <Button icon="arrow" disabledReason={format(openAppDisabledReason(instance, host.link))} onClick={() => void openApp(session, id)}>
+          {i18n.t('apps.open_page')}
+        </Button>
+      )}
       <IfSupported feature="consoles">
         <Button
           icon="terminal"

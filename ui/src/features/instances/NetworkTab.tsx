@@ -12,7 +12,7 @@ import { PortForwardTable } from './PortForwards';
 import type { InstanceProps } from './useInstance';
 
 /** An instance's port forwards and addresses, and who can reach it. */
-export function NetworkTab({ host, instance, internetAccess }: InstanceProps & { internetAccess: ReactNode }) {
+export function NetworkTab({ host, instance, publishing }: InstanceProps & { publishing: ReactNode }) {
   const i18n = useI18n();
   const hasAddress = instance.address !== undefined || accessModeOf(instance.spec) === 'lan';
   return (
@@ -31,7 +31,7 @@ export function NetworkTab({ host, instance, internetAccess }: InstanceProps & {
                 <p>{i18n.t(!hasPoolNic(instance.spec) ? 'instance.addresses.isolated' : instance.engine ? 'instance.addresses.none' : 'instance.lan.off')}</p>
               )}
             </Card>
-            {internetAccess}
+            {publishing}
           </>
         }
         aside={<AccessCard host={host} instance={instance} />}

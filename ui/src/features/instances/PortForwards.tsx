@@ -2,6 +2,7 @@
 
 import { DataTable, type Column } from '../../components/DataTable';
 import { createHostNamer } from '../../domain/displayNames';
+import { listPortRows, type PortRow } from '../../domain/portRows';
 import { editPortsDisabledReason, formatPort, SSH_PORT } from '../../domain/ports';
 import { needsVirtualIp } from '../../domain/virtualIp';
 import { useI18n, type I18n } from '../../i18n/useI18n';
@@ -10,16 +11,12 @@ import { MenuButton } from '../../primitives/MenuButton';
 import { Card, Item, Items } from '../../primitives/Page';
 import { Actions, Notice } from '../../primitives/Panel';
 import { useSession } from '../../session';
-import { showCommandError } from '../../session/instances';
+import { openPort } from '../../session/openPort';
 import { Address } from './Address';
 import { EditButton } from './EditButton';
 import styles from './Instance.module.css';
 import { addPortDisabledReason } from './portForm';
-import { listPortRows, type PortRow } from './portRows';
 import type { InstanceProps } from './useInstance';
-
-/** Long enough for the user to pass the address on to others. */
-const ADDRESS_TOAST_MS = 30_000;
 
 function portName({ guest, transport }: PortRow): string {
   return formatPort(guest, transport);
@@ -153,33 +150,19 @@ function ReassignedNotices({ rows, hostName }: { rows: readonly PortRow[]; hostN
 }
 
 /** Opens an active port in the browser through a tunnel, whichever host it is on. A browser cannot open an SSH or a UDP port. */
-export function OpenPortButton({ instanceId, row: { guest, transport, address, via }, label }: { instanceId: string; row: PortRow; label?: string }) {
+export function OpenPortButton({ instanceId, row, label }: { instanceId: string; row: PortRow; label?: string }) {
   const session = useSession();
   const i18n = useI18n();
+  const { guest, transport, address, via } = row;
   if (address === undefined || guest === SSH_PORT || transport === 'udp') return null;
+
   const isRemote = session.platform.isRemote === true;
-  const openInBrowser = async () => {
-    try {
-      if (isRemote) {
-        await session.platform.openInBrowser(address);
-        return;
-      }
-      const tunnel = await session.platform.call('port_tunnel_open', { instance: instanceId, guest });
-      await session.platform.openInBrowser(tunnel.address);
-      // The browser shows the address of this app's tunnel, which other clients cannot use.
-      if (via !== 'loopback') {
-        session.toasts.getState().show({ kind: 'said', message: { key: 'instance.port.others', values: { address } } }, { durationMs: ADDRESS_TOAST_MS });
-      }
-    } catch (thrown) {
-      showCommandError(session.toasts, thrown);
-    }
-  };
   return (
     <Button
       small
       aria-label={i18n.t('instance.port.open.label', { guest })}
       disabledReason={isRemote && via === 'loopback' ? i18n.t('instance.port.open.local') : undefined}
-      onClick={() => void openInBrowser()}
+      onClick={() => void openPort(session, instanceId, { ...row, address })}
     >
       {label ?? i18n.t('instance.port.open')}
     </Button>

@@ -5,6 +5,7 @@ import { useShallow } from 'zustand/react/shallow';
 
 import type { Instance } from '../../api/generated/contract';
 import { INSTANCE_ACTIONS, actionDisabledReason } from '../../domain/actions';
+import { openAppDisabledReason } from '../../domain/apps';
 import { reservedMib } from '../../domain/elastic';
 import { holdsMemory, isTransitional, cpuLoadLevel, displayPhaseOf, phaseOf } from '../../domain/lifecycle';
 import { totalDiskMib } from '../../domain/limits';
@@ -20,6 +21,7 @@ import { Menu } from '../../primitives/Menu';
 import { TruncatedName } from '../../primitives/TruncatedName';
 import { tooltipProps } from '../../primitives/Tooltip';
 import { useSession } from '../../session';
+import { openApp } from '../../session/openPort';
 import { useRestrictions } from '../../session/usePractice';
 import styles from './InstanceBlocks.module.css';
 import { trackInstanceDrag } from './instanceDrag';
@@ -303,6 +305,9 @@ function InstanceContextMenu(props: { hostId: string; instance: Instance; at: Co
   const connection = session.pool((state) => state.pool.hosts.get(hostId)?.link);
   const isSimulating = session.simulation.store((state) => state.on);
   if (!connection) return null;
+
+  const openBlocker = openAppDisabledReason(instance, connection);
+  const openItem = { id: 'open', label: i18n.t('apps.open_page'), ...(openBlocker && { note: i18n.format(openBlocker), blocked: true }) };
   return (
     <Menu
       label={i18n.t('action.menu')}
@@ -310,6 +315,7 @@ function InstanceContextMenu(props: { hostId: string; instance: Instance; at: Co
       position={at}
       onClose={onClose}
       items={[
+        ...(instance.app ? [openItem] : []),
         ...(session.supports('consoles') ? [{ id: 'console', label: i18n.t('instance.open_console') }] : []),
         ...(totalDiskMib(instance.spec) > 0 || isSimulating ? [{ id: 'move', label: i18n.t('migration.open') }] : []),
         ...INSTANCE_ACTIONS.filter((action) => session.supports(INSTANCE_ACTION_FEATURES[action])).map((action) => {
@@ -327,6 +333,7 @@ function InstanceContextMenu(props: { hostId: string; instance: Instance; at: Co
       onSelect={(id) => {
         const action = INSTANCE_ACTIONS.find((candidate) => candidate === id);
         if (action) void session.instances.runAction(hostId, instance, action);
+        else if (id === 'open') void openApp(session, instance.id);
         else if (id === 'move') session.view.getState().openDialog({ kind: 'migrate', id: instance.id, to: undefined });
         else session.view.getState().openConsole(instance.id);
       }}

@@ -146,6 +146,7 @@ function EndpointCell({ exposure }: { exposure: Exposure }) {
 function TargetCell({ exposure }: { exposure: Exposure }) {
   const i18n = useI18n();
   const { target } = exposure;
+  if (exposure.kind === 'ingress' && exposure.leadsToNames) return i18n.t('names.exposed');
   if (!target) return <small>{i18n.t('exposure.target.gone')}</small>;
   const guestPort = guestPortOf(exposure);
   return (

@@ -2,7 +2,7 @@
 
 import { useId } from 'react';
 
-import type { StackTemplate, Template } from '../../api/generated/contract';
+import type { CatalogApp, StackTemplate, Template } from '../../api/generated/contract';
 import { templateDisplayTitle } from '../../domain/displayNames';
 import { totalDiskMib } from '../../domain/limits';
 import { describeStackSize, stackTitle } from '../../domain/stacks';
@@ -31,7 +31,7 @@ export function InstanceTemplateCard({ template, isDetailed, onMenu }: { templat
         disk,
       })}
       description={isDetailed ? i18n.find(`template.${template.id}.line`) : undefined}
-      matchesDrag={(lifted) => lifted.kind === 'instance' && lifted.importedVm === undefined && lifted.template.id === template.id}
+      matchesDrag={(lifted) => lifted.kind === 'instance' && lifted.importedVm === undefined && !lifted.app && lifted.template.id === template.id}
       onDragStart={(inputMethod) => session.dragController.lift(template, inputMethod)}
       onMenu={onMenu}
     />
@@ -51,6 +51,23 @@ export function StackTemplateCard({ template }: { template: StackTemplate }) {
       matchesDrag={(lifted) => lifted.kind === 'stack' && lifted.template.name === template.name}
       onDragStart={(inputMethod) => session.dragController.liftStack(template, inputMethod)}
       onMenu={() => session.view.getState().openDialog({ kind: 'start_stack', template })}
+    />
+  );
+}
+
+export function AppCard({ entry }: { entry: CatalogApp }) {
+  const session = useSession();
+  const i18n = useI18n();
+  const { app, size, title } = entry;
+  return (
+    <TemplateCard
+      id={app.name}
+      title={title}
+      resources={i18n.t('templates.spec_disk', { vcpus: size.vcpus, memory: size.memory_mib, disk: totalDiskMib(entry.spec) })}
+      description={i18n.find(`apps.built_in.${app.name}`)}
+      matchesDrag={(lifted) => lifted.kind === 'instance' && lifted.app?.app.name === app.name}
+      onDragStart={(inputMethod) => session.dragController.liftApp(entry, inputMethod)}
+      onMenu={() => session.view.getState().openDialog({ kind: 'new_app', dropped: app, size })}
     />
   );
 }

@@ -7,15 +7,16 @@ import { Button } from '../../primitives/Button';
 import { useSession } from '../../session';
 import { showCommandError } from '../../session/instances';
 import { useRestrictions } from '../../session/usePractice';
+import { useQuery } from '../../session/useQuery';
 import { toInstanceRequest } from '../../session/view';
-import { DRAG_HELP_ID, InstanceTemplateCard, StackTemplateCard } from './TemplateCard';
+import { AppCard, DRAG_HELP_ID, InstanceTemplateCard, StackTemplateCard } from './TemplateCard';
 import styles from './TemplateDock.module.css';
 import { TemplateMenu, type TemplateMenuState } from './TemplateMenu';
 
 const DOCKED_TEMPLATE_COUNT = 4;
 
 /**
- * The most used templates, below the map. "All" expands it to every template and stack. It expands in place: laid over
+ * The most used templates, below the map. "All" expands it to every template, app and stack. It expands in place: laid over
  * the map, it would hide the drop targets, and putting a card back would start an instance.
  */
 export function TemplateDock() {
@@ -23,6 +24,7 @@ export function TemplateDock() {
   const i18n = useI18n();
   const { templates, state, reload } = session.templates();
   const stacks = session.stacks.store((store) => store.templates);
+  const apps = useQuery('compose_catalog', session.supports('guests') ? {} : undefined).data ?? [];
   const canCreate = useRestrictions()('create_instance') === undefined;
   const docked = useDockedTemplates(templates);
   const [isExpanded, setIsExpanded] = useState(false);
@@ -44,7 +46,7 @@ export function TemplateDock() {
         <h2>{i18n.t('templates.region')}</h2>
         <p>{canCreate && i18n.t('templates.hint')}</p>
         <button type="button" aria-expanded={isExpanded} onClick={() => setIsExpanded(!isExpanded)}>
-          {isExpanded ? i18n.t('templates.fewer') : i18n.t('templates.all', { count: templates.length + stacks.length })}
+          {isExpanded ? i18n.t('templates.fewer') : i18n.t('templates.all', { count: templates.length + apps.length + stacks.length })}
         </button>
       </div>
       <div className={styles.scroller}>
@@ -60,6 +62,18 @@ export function TemplateDock() {
             {i18n.t(state === 'failed' ? 'templates.failed' : 'templates.empty')}
             {state === 'failed' && <Button onClick={() => void reload()}>{i18n.t('templates.reload')}</Button>}
           </p>
+        )}
+        {isExpanded && apps.length > 0 && (
+          <>
+            <h3>{i18n.t('apps.built_in')}</h3>
+            <ul className={styles.cards}>
+              {apps.map((entry) => (
+                <li key={entry.app.name}>
+                  <AppCard entry={entry} />
+                </li>
+              ))}
+            </ul>
+          </>
         )}
         {isExpanded && stacks.length > 0 && (
           <>

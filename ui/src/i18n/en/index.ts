@@ -35,6 +35,7 @@ import { map } from './map';
 import { metrics } from './metrics';
 import { migration } from './migration';
 import { overview } from './overview';
+import { names } from './names';
 import { network } from './network';
 import { palette } from './palette';
 import { placement } from './placement';
@@ -99,6 +100,7 @@ export const en = {
   ...storage,
   ...networkStorage,
   ...network,
+  ...names,
   ...install,
   ...clusterNetwork,
   ...ingress,

@@ -36,6 +36,7 @@ import { map } from './map';
 import { metrics } from './metrics';
 import { migration } from './migration';
 import { overview } from './overview';
+import { names } from './names';
 import { network } from './network';
 import { palette } from './palette';
 import { placement } from './placement';
@@ -97,6 +98,7 @@ export const zhCN: Catalogue = {
   ...storage,
   ...networkStorage,
   ...network,
+  ...names,
   ...install,
   ...clusterNetwork,
   ...ingress,

@@ -6,7 +6,7 @@ const COMPOSE_FILE = `services:
   web:
     image: example/shop:2
     ports: ["80:3000"]
-    environment: [SITE=\${SITE_NAME:?}]
+    environment: [SITE=\${SITE_NAME:?}, URL=\${MILLPOND_URL:-}]
     volumes: [/mnt/photos:/photos, ./uploads:/uploads]
     devices: [/dev/dri]
   db:
@@ -43,7 +43,7 @@ export const ROLLED_BACK_APP: AppStatus = {
   },
 };
 
-const EMPTY_REVIEW: ComposeReview = { services: {}, missing_variables: [], problems: [], paths: [], mounts: {}, devices: [] };
+const EMPTY_REVIEW: ComposeReview = { services: {}, missing_variables: [], problems: [], paths: [], mounts: {}, devices: [], web_port: null };
 
 /** Reviews the sample, in which the user may have removed the missing file and given the variables, or a wiki in its place. */
 export function reviewSample({ files, secrets }: AppProject): ComposeReview {
@@ -65,6 +65,7 @@ export function reviewSample({ files, secrets }: AppProject): ComposeReview {
       '/srv/db': { source: '/srv/db', is_in_project: false },
     },
     devices: ['/dev/dri'],
+    web_port: 80,
   };
 }
 

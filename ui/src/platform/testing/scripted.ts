@@ -59,6 +59,7 @@ import { applyHardware, applyPendingHardware, withoutPendingHardware } from './h
 import { dropPeer, listMembers, previewReplacement, startReplacement } from './hostReplacement';
 import { listLostInstances, previewProtection } from './protection';
 import { CONTAINER_LOG, reviewSample, ROLLED_BACK_APP, SAMPLE_APP, SAMPLE_CONTAINERS } from './apps';
+import { ScriptedDomain } from './domain';
 import { createSelfTest } from './selfTest';
 import { ScriptedHostUpdates } from './hostUpdates';
 import { listPoolImages } from './poolImages';
@@ -174,6 +175,7 @@ export class ScriptedPlatform implements Platform {
   private readonly notificationSettings = new ScriptedNotificationSettings();
   private isChecklistDismissed = false;
   readonly webConsole = new ScriptedWebConsole();
+  readonly domain = new ScriptedDomain();
   private readonly metricsListeners = new ScriptedMetricsListeners();
   private readonly disks = new ScriptedDisks({ pool: () => this.pool, update: (update) => this.updatePool(update), toError: (error) => this.toError(error) });
   readonly users = new ScriptedUsers({ pool: () => this.pool, update: (update) => this.updatePool(update) });
@@ -488,8 +490,8 @@ export class ScriptedPlatform implements Platform {
         this.emit({ kind: 'task', placed });
         return placed.task;
       }
-      case 'compose_built_in':
-        return [SAMPLE_APP];
+      case 'compose_catalog':
+        return [{ title: 'Shop', app: SAMPLE_APP, size: { vcpus: 1, memory_mib: 1024, data_mib: 5120 }, spec: TINY.spec }];
       case 'compose_read':
         return SAMPLE_APP;
       case 'compose_review':
@@ -605,6 +607,20 @@ export class ScriptedPlatform implements Platform {
         return null;
       case 'remove_heartbeat_url':
         this.notificationSettings.heartbeatUrl = undefined;
+        return null;
+      case 'get_domain':
+        return this.domain.status();
+      case 'set_domain':
+        this.domain.settings = command.args.request;
+        return this.domain.status();
+      case 'delete_domain':
+        this.domain.names.clear();
+        return (this.domain.settings = null);
+      case 'publish_name':
+        this.domain.names.set(command.args.name, command.args.request);
+        return this.domain.status();
+      case 'unpublish_name':
+        this.domain.names.delete(command.args.name);
         return null;
       case 'get_web_console':
         return this.webConsole.status();

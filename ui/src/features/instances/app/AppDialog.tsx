@@ -7,8 +7,10 @@ import { EditDialog } from '../../../components/EditDialog';
 import { StorageSelect } from '../../../components/StorageSelect';
 import { emptyProject, NO_RESOURCES } from '../../../domain/apps';
 import { createHostNamer } from '../../../domain/displayNames';
+import { isSameValue } from '../../../domain/equality';
 import { formatError } from '../../../domain/errors';
 import { formatMib } from '../../../domain/format';
+import { isLabel, urlOf } from '../../../domain/names';
 import { uuidV7 } from '../../../domain/uuid';
 import { useI18n } from '../../../i18n/useI18n';
 import { Dialog } from '../../../primitives/Dialog';
@@ -18,6 +20,7 @@ import { Notice } from '../../../primitives/Panel';
 import { useSession } from '../../../session';
 import { useCloseDialog } from '../../../session/useCloseDialog';
 import { useDialogSubmit } from '../../../session/useDialogSubmit';
+import { useDomain } from '../../../session/useDomain';
 import { useQuery } from '../../../session/useQuery';
 import type { OpenDialog } from '../../../session/view';
 import { useInstance, type InstanceProps } from '../useInstance';
@@ -34,27 +37,41 @@ const SIZE_CHOICES = [
   ['data_mib', [5, 10, 20, 50, 100, 250, 500, 1024].map((gib) => gib * GIB)],
 ] as const;
 
-export function NewAppDialog({ dropped, host: droppedOn }: Extract<OpenDialog, { kind: 'new_app' }>) {
+export function NewAppDialog({ dropped, size: droppedSize, host: droppedOn }: Extract<OpenDialog, { kind: 'new_app' }>) {
   const { platform, pool, view } = useSession();
   const i18n = useI18n();
   const { isBusy, close, submit } = useDialogSubmit();
   const hosts = pool((state) => state.pool.hosts);
-  const builtIn = useQuery('compose_built_in', {}).data ?? [];
+  const builtIn = useQuery('compose_catalog', {}).data ?? [];
+  const domain = useDomain()?.data;
   const [id] = useState(uuidV7);
   const [{ name, project }, setApp] = useState(dropped ?? { name: '', project: emptyProject() });
   const [host, setHost] = useState(droppedOn ?? '');
-  const [size, setSize] = useState(DEFAULT_SIZE);
+  const [size, setSize] = useState(droppedSize ?? DEFAULT_SIZE);
   const [resources, setResources] = useState(NO_RESOURCES);
   const [storage, setStorage] = useState('');
   const [hasLanAddress, setHasLanAddress] = useState(false);
+  const [wantsName, setWantsName] = useState(true);
 
   const definition = { project, resources };
   const review = useReview(definition);
   const candidates = [...hosts.values()].filter((choice) => host === '' || choice.id === host);
+  const chosen = builtIn.find(({ app }) => isSameValue(app.project.files, project.files));
+
+  const label = name.trim();
+  const domainSettings = review.result?.web_port == null ? undefined : domain?.settings;
+  const canPublish = (label === '' || isLabel(label)) && domain?.names.every((published) => published.name !== label) === true;
+  const isPublished = wantsName && canPublish && Boolean(domainSettings);
+
+  const chooseBuiltIn = (value: string) => {
+    const entry = builtIn.find(({ app }) => app.name === value);
+    setApp(entry?.app ?? { name: '', project: emptyProject() });
+    setSize(entry?.size ?? DEFAULT_SIZE);
+  };
 
   const create = async () => {
     const placement = { storage: storage || null, has_lan_address: hasLanAddress };
-    await platform.call('compose_app_launch', { id, host: host || null, launch: { name: name.trim(), definition, size, placement } });
+    await platform.call('compose_app_launch', { id, host: host || null, launch: { name: label, definition, size, placement, is_published: isPublished } });
     view.getState().navigate({ page: 'instance', id, tab: 'containers' });
   };
   return (
@@ -73,14 +90,14 @@ export function NewAppDialog({ dropped, host: droppedOn }: Extract<OpenDialog, {
       <div className={styles.source}>
         <Select
           label={i18n.t('apps.source')}
-          value={builtIn.find((app) => app.project.files === project.files)?.name ?? ''}
-          options={[{ value: '', label: i18n.t('apps.source.own') }, ...builtIn.map((app) => ({ value: app.name, label: app.name }))]}
-          onValue={(chosen) => setApp(builtIn.find((app) => app.name === chosen) ?? { name: '', project: emptyProject() })}
+          value={chosen?.app.name ?? ''}
+          options={[{ value: '', label: i18n.t('apps.source.own') }, ...builtIn.map(({ app, title }) => ({ value: app.name, label: title }))]}
+          onValue={chooseBuiltIn}
         />
         <OpenProjectButton onOpen={setApp} />
       </div>
       <ProjectFields project={project} review={review} onChange={(next) => setApp({ name, project: next })} />
-      <ResourceFields review={review.result} resources={resources} hosts={candidates} onChange={setResources} />
+      <ResourceFields review={review.result} resources={resources} hosts={candidates} showsAll={chosen !== undefined} onChange={setResources} />
       <div className={styles.row}>
         <Field label={i18n.t('apps.name')} value={name} placeholder={i18n.t('apps.automatic')} onValue={(next) => setApp({ name: next, project })} />
         <Select
@@ -109,6 +126,15 @@ export function NewAppDialog({ dropped, host: droppedOn }: Extract<OpenDialog, {
         ))}
       </div>
       <StorageSelect hosts={candidates} value={storage} onValue={setStorage} />
+      {domainSettings && (
+        <Checkbox
+          label={i18n.t('names.publish')}
+          hint={canPublish ? urlOf(domainSettings, label || '…') : i18n.t('names.publish.later')}
+          checked={isPublished}
+          disabled={!canPublish}
+          onCheck={setWantsName}
+        />
+      )}
       <Checkbox label={i18n.t('apps.lan')} hint={i18n.t('apps.lan.hint')} checked={hasLanAddress} onCheck={setHasLanAddress} />
     </FormDialog>
   );

@@ -16,10 +16,12 @@ interface ResourceFieldsProps {
   hosts: readonly PoolHost[];
   /** What the running app has. Absent for a new one. */
   deployed?: { readonly id: string; readonly review: ComposeReview | undefined; readonly resources: AppResources };
+  /** Whether the folders inside the project are worth showing too, as those of a built-in app are. */
+  showsAll?: boolean;
   onChange: (resources: AppResources) => void;
 }
 
-export function ResourceFields({ review, resources, hosts, deployed, onChange }: ResourceFieldsProps) {
+export function ResourceFields({ review, resources, hosts, deployed, showsAll = false, onChange }: ResourceFieldsProps) {
   const i18n = useI18n();
   if (!review) return null;
 
@@ -37,8 +39,8 @@ export function ResourceFields({ review, resources, hosts, deployed, onChange }:
   );
 
   const rows = listMounts(review, resources);
-  const outside = rows.filter((row) => !row.isInProject);
-  const inside = rows.filter((row) => row.isInProject);
+  const outside = rows.filter((row) => showsAll || !row.isInProject);
+  const inside = rows.filter((row) => !outside.includes(row));
 
   return (
     <>

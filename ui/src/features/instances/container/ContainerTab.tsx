@@ -3,6 +3,7 @@
 import { useState, type ReactNode } from 'react';
 
 import type { ContainerState, ContainerStatus } from '../../../api/generated/contract';
+import { listPortRows } from '../../../domain/portRows';
 import { useI18n } from '../../../i18n/useI18n';
 import type { ContainerStream } from '../../../platform/platform';
 import { Button } from '../../../primitives/Button';
@@ -11,7 +12,6 @@ import { Fact, Facts } from '../../../primitives/Panel';
 import { useSession } from '../../../session';
 import { EditButton } from '../EditButton';
 import { OpenPortButton } from '../PortForwards';
-import { listPortRows } from '../portRows';
 import type { InstanceProps } from '../useInstance';
 import styles from './Container.module.css';
 import { ContainerLog } from './ContainerLog';

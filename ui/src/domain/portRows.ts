@@ -1,9 +1,9 @@
 // Describes each of an instance's port forwards: where it listens and who can reach it.
 
-import type { Instance, PoolHost } from '../../api/generated/contract';
-import { forwardedEndpoint } from '../../domain/endpoints';
-import type { Pool } from '../../domain/pool';
-import { accessModeOf, formatEndpoint, forwardsOf, TRANSPORTS, type Transport } from '../../domain/ports';
+import type { Instance, PoolHost } from '../api/generated/contract';
+import { forwardedEndpoint } from './endpoints';
+import type { Pool } from './pool';
+import { accessModeOf, formatEndpoint, forwardsOf, TRANSPORTS, type Transport } from './ports';
 
 export interface PortRow {
   readonly guest: number;
