@@ -39,6 +39,10 @@ export function namesOf(domain: DomainStatus | undefined, id: string | undefined
   return (domain?.names ?? []).filter(({ target }) => ('id' in target ? target.id === id : target.kind === 'web_console' && id === undefined));
 }
 
+export function audienceOfName({ is_public: isPublic }: NameStatus): 'internet' | 'lan' {
+  return isPublic ? 'internet' : 'lan';
+}
+
 export function isLabel(text: string): boolean {
   return text.length <= LABEL_LENGTH_MAX && /^[a-z0-9]([a-z0-9-]*[a-z0-9])?$/.test(text);
 }

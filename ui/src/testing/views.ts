@@ -794,7 +794,7 @@ export const VIEWS: Readonly<Record<string, View>> = {
     open: async ({ session, platform }) => {
       platform.domain.settings = DEFAULT_DOMAIN;
       platform.domain.names.set('shop', { target: { kind: 'instance', id: findInstanceId(session, 'shop'), port: 80, uses_tls: false }, is_public: true });
-      platform.domain.names.set('millpond', { target: { kind: 'web_console' }, is_public: false });
+      platform.domain.names.set('console', { target: { kind: 'web_console' }, is_public: false });
       session.view.getState().navigate({ page: 'network' });
       await waitForElement('main [role="switch"]');
     },

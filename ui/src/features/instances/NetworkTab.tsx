@@ -2,10 +2,12 @@ import type { ReactNode } from 'react';
 
 import { Link } from '../../components/Link';
 import { hasPoolNic, hasStandardNics } from '../../domain/hardware';
+import { namesOf } from '../../domain/names';
 import { accessModeOf } from '../../domain/ports';
 import { useI18n } from '../../i18n/useI18n';
 import { Card, Columns, Item, Items } from '../../primitives/Page';
 import { Facts } from '../../primitives/Panel';
+import { useDomain } from '../../session/useDomain';
 import { AddressFacts } from './AddressFacts';
 import { EditButton } from './EditButton';
 import { PortForwardTable } from './PortForwards';
@@ -44,6 +46,7 @@ function AccessCard({ host, instance: { id, spec } }: InstanceProps) {
   const i18n = useI18n();
   const vlan = spec.networks.find(({ lan }) => lan !== undefined)?.lan?.vlan;
   const group = spec.placement?.group;
+  const hasName = namesOf(useDomain()?.data, id).length > 0;
   const [accessTitle, groupTitle] = [i18n.t('instance.lan_access'), i18n.t('instance.firewall_group')];
   return (
     <Card title={i18n.t('instance.access')}>
@@ -54,6 +57,7 @@ function AccessCard({ host, instance: { id, spec } }: InstanceProps) {
           trailing={<EditButton host={host} subject={accessTitle} dialog={{ kind: 'edit_instance', id, subject: 'access' }} />}
         >
           <p>{i18n.t(`start.audience.${accessModeOf(spec)}`)}</p>
+          {hasName && <p>{i18n.t('names.bypasses_access')}</p>}
           {hasStandardNics(spec) ? (
             vlan !== undefined && <p>{i18n.t('instance.vlan', { vlan })}</p>
           ) : (

@@ -7,17 +7,18 @@ import { Link } from '../../components/Link';
 import { isLabel, isTlsPort, listWebPorts, namesOf, toLabel } from '../../domain/names';
 import { listServices } from '../../domain/services';
 import { useI18n } from '../../i18n/useI18n';
-import { Badge } from '../../primitives/Badge';
 import { Button } from '../../primitives/Button';
 import { CopyableCode } from '../../primitives/CopyableCode';
 import { Card } from '../../primitives/Page';
-import { Actions, Stack } from '../../primitives/Panel';
+import { Stack } from '../../primitives/Panel';
 import { Switch } from '../../primitives/Switch';
 import { useSession } from '../../session';
 import { showCommandError } from '../../session/instances';
 import { useDomain, type DomainQuery } from '../../session/useDomain';
 import { publishName, unpublishName } from './actions';
 import { NameMenu } from './NameMenu';
+import styles from './Names.module.css';
+import { NameAudience, NameState } from './NameState';
 import { PublishDialog } from './PublishDialog';
 
 const HTTP_PORT = 80;
@@ -79,7 +80,7 @@ export function NameSwitch({ domain, label, target, ports = [] }: NameSwitchProp
 
   return (
     <Stack>
-      <Actions>
+      <div className={styles.row}>
         <Switch
           label={i18n.t(isConsole ? 'names.publish.console' : 'names.publish')}
           title={i18n.t('names.publish.line')}
@@ -91,14 +92,15 @@ export function NameSwitch({ domain, label, target, ports = [] }: NameSwitchProp
             {i18n.t(names.length > 0 ? 'names.add' : 'names.choose')}
           </Button>
         )}
-      </Actions>
+      </div>
       {!isConsole &&
         names.map((name) => (
-          <Actions key={name.name}>
+          <div key={name.name} className={styles.row}>
             <CopyableCode inline label={i18n.t('names.column.url')} text={name.url} copyLabels={[i18n.t('login.copy'), i18n.t('login.copied')]} />
-            {name.is_public && <Badge tone="warn">{i18n.t('exposure.audience.internet')}</Badge>}
+            <NameAudience name={name} />
+            <NameState name={name} />
             <NameMenu domain={domain} name={name} />
-          </Actions>
+          </div>
         ))}
       {isAsking && (
         <PublishDialog

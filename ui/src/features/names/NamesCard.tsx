@@ -7,10 +7,10 @@ import { CertificateState } from '../../components/CertificateState';
 import { DataTable, type Column } from '../../components/DataTable';
 import { Link } from '../../components/Link';
 import { formatError } from '../../domain/errors';
+import { audienceOfName } from '../../domain/names';
 import { findInstance } from '../../domain/pool';
 import { listServices } from '../../domain/services';
 import { useI18n } from '../../i18n/useI18n';
-import { Badge } from '../../primitives/Badge';
 import { Button } from '../../primitives/Button';
 import { ConfirmButton } from '../../primitives/ConfirmButton';
 import { Card, Status } from '../../primitives/Page';
@@ -22,9 +22,10 @@ import { useDomain, type DomainQuery } from '../../session/useDomain';
 import { useSampledPool } from '../../session/useSampledPool';
 import { DomainDialog } from './DomainDialog';
 import { NameMenu } from './NameMenu';
+import { NameAudience, NameState } from './NameState';
 import { NameSwitch } from './NameSwitch';
 
-const CONSOLE_LABEL = 'millpond';
+const CONSOLE_LABEL = 'console';
 
 export function NamesCard() {
   const { platform, toasts } = useSession();
@@ -101,7 +102,6 @@ function AddressRecord({ status: { address, address_problem: problem, has_set_ad
 
 function NameTable({ domain, names }: { domain: DomainQuery; names: readonly NameStatus[] }) {
   const i18n = useI18n();
-  const audienceOf = ({ is_public: isPublic }: NameStatus) => (isPublic ? 'internet' : 'lan');
   const columns: readonly Column<NameStatus>[] = [
     { id: 'url', label: i18n.t('names.column.url'), sortKey: ({ name }) => name, cell: ({ url }) => <code data-tip={url}>{url}</code> },
     { id: 'target', label: i18n.t('exposure.column.target'), cell: ({ target }) => <TargetCell target={target} /> },
@@ -109,14 +109,14 @@ function NameTable({ domain, names }: { domain: DomainQuery; names: readonly Nam
       id: 'audience',
       label: i18n.t('exposure.column.audience'),
       width: 90,
-      sortKey: audienceOf,
-      cell: (name) => <Badge tone={name.is_public ? 'warn' : 'accent'}>{i18n.t(`exposure.audience.${audienceOf(name)}`)}</Badge>,
+      sortKey: audienceOfName,
+      cell: (name) => <NameAudience name={name} />,
     },
     {
       id: 'status',
       label: i18n.t('storage.column.status'),
       width: 140,
-      cell: ({ answers }) => <Status tone={answers ? 'ok' : 'warn'}>{i18n.t(answers ? 'exposure.status.active' : 'exposure.status.no_response')}</Status>,
+      cell: (name) => <NameState name={name} />,
     },
     { id: 'actions', label: i18n.t('hosts.column.actions'), hideLabel: true, width: 54, cell: (name) => <NameMenu domain={domain} name={name} /> },
   ];

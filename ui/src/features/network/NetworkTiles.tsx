@@ -1,15 +1,18 @@
 import { countClusterLinks, joinStateOf } from '../../domain/clusterNetwork';
 import { AUDIENCES, listExposures } from '../../domain/exposure';
+import { audienceOfName } from '../../domain/names';
 import type { Pool } from '../../domain/pool';
 import { poolAutomationOf } from '../../domain/services';
 import { canUseVirtualIp } from '../../domain/virtualIp';
 import { useI18n } from '../../i18n/useI18n';
 import { Status, Tile, Tiles } from '../../primitives/Page';
+import { useDomain } from '../../session/useDomain';
 
 /** How much is exposed to whom, and the state of the cluster network and the virtual IP. */
 export function NetworkTiles({ pool }: { pool: Pool }) {
   const i18n = useI18n();
-  const exposures = listExposures(pool);
+  const names = useDomain()?.data?.names ?? [];
+  const audiences = [...listExposures(pool).map(({ audience }) => audience), ...names.map(audienceOfName)];
   const hosts = [...pool.hosts.values()].filter(({ host }) => !host?.door);
   const joined = hosts.filter((host) => joinStateOf(host) === 'linked').length;
   const links = countClusterLinks(hosts);
@@ -18,7 +21,7 @@ export function NetworkTiles({ pool }: { pool: Pool }) {
     <Tiles>
       {AUDIENCES.map((audience) => (
         <Tile key={audience} label={i18n.t(`exposure.audience.${audience}`)} detail={i18n.t(`exposure.audience.${audience}.line`)}>
-          {i18n.t('exposure.count', { count: exposures.filter((exposure) => exposure.audience === audience).length })}
+          {i18n.t('exposure.count', { count: audiences.filter((other) => other === audience).length })}
         </Tile>
       ))}
       {links.total > 0 && (

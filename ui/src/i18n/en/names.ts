@@ -71,6 +71,7 @@ export const names = {
   'names.expose.record': 'In your public DNS, point {{name}} at the gateway, {{address}}.',
   'names.expose.no_gateway': 'No ingress gateway has port {{port}} free, so your router must forward that port to the pool.',
   'names.unexpose': 'Limit to the LAN',
+  'names.bypasses_access': 'Its published name answers regardless of this setting.',
   'problem.names_unavailable': 'The pool’s names are not served here',
   'problem.names_unavailable.line': 'The load balancer cannot serve the names: {{why}}',
   'audit.domain_set': 'set the domain',

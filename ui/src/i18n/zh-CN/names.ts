@@ -74,6 +74,7 @@ export const names: InWords<typeof english> = {
   'names.expose.record': '请在公共 DNS 中将 {{name}} 指向网关 {{address}}。',
   'names.expose.no_gateway': '没有可用端口 {{port}} 的入口网关，因此需要由路由器将该端口转发到资源池。',
   'names.unexpose': '仅限局域网',
+  'names.bypasses_access': '其已发布的名称不受此设置限制。',
   'problem.names_unavailable': '此主机未提供资源池的名称',
   'problem.names_unavailable.line': '负载均衡器无法提供这些名称：{{why}}',
   'audit.domain_set': '设置了域名',
