@@ -119,7 +119,7 @@ test('Network removes a port forward, and adds one that reaches the guest', { ta
   await row.getByRole('button', { name: /^Actions for / }).click();
   await page.getByRole('menuitem', { name: 'Remove port forward…' }).click();
   await page.getByRole('dialog').getByRole('button', { name: 'Remove port forward' }).click();
-  await expect(page.getByText('Nothing is exposed.')).toBeVisible();
+  await expect(page.getByText('No port is forwarded.')).toBeVisible();
 
   await page.getByRole('button', { name: 'Add port forward' }).click();
   const form = page.getByRole('dialog', { name: 'Add port forward' });

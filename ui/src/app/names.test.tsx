@@ -76,7 +76,7 @@ it('asks for another name if the instance’s own is taken, and asks before it e
 
   await user.click(await screen.findByRole('switch', { name: 'Publish with HTTPS' }));
   await user.type(within(screen.getByRole('dialog')).getByLabelText('Name'), 'Store{Enter}');
-  await user.click(await screen.findByRole('button', { name: /store/ }));
+  await user.click(await screen.findByRole('button', { name: /Actions.*store/ }));
   await user.click(screen.getByRole('menuitem', { name: 'Expose to the Internet…' }));
   expect(platform.domain.names.get('store')?.is_public).toBe(false);
 

@@ -82,6 +82,6 @@ it('asks before a host leaves the cluster network, and warns if that ends automa
 
 it('cannot add a port forward until there is an instance', async () => {
   const { card } = await openNetworkPage('one');
-  expect(card.getByText(/^Nothing is exposed/)).toBeVisible();
+  expect(card.getByText(/^No port is forwarded/)).toBeVisible();
   expect(screen.getByRole('button', { name: 'Add port forward' })).toHaveAccessibleDescription('Create an instance first.');
 });

@@ -1,3 +1,5 @@
+import { useState } from 'react';
+
 import type { AcmeOrder } from '../api/generated/contract';
 import { useI18n } from '../i18n/useI18n';
 import { Field, TextArea } from '../primitives/Field';
@@ -8,9 +10,10 @@ type Authority = Pick<AcmeOrder, 'directory' | 'directory_ca'>;
 /** Chooses another ACME authority than Let's Encrypt. */
 export function AcmeAuthorityFields<Settings extends Authority>({ value, onChange }: { value: Settings; onChange: (value: Settings) => void }) {
   const i18n = useI18n();
+  const [startsOpen] = useState(value.directory !== null);
 
   return (
-    <Disclosure title={i18n.t('certificate.authority')}>
+    <Disclosure title={i18n.t('certificate.authority')} startsOpen={startsOpen}>
       <Stack>
         <Field
           label={i18n.t('certificate.directory')}

@@ -1,6 +1,7 @@
 // The pool's domain, and the names under it.
 
 import type { DnsSettings, DomainSettings, DomainStatus, InstanceSpec, NameStatus } from '../api/generated/contract';
+import { findInstance, type Pool } from './pool';
 
 /** Stands for the domain as the target of a gateway's port. */
 export const POOL_DOMAIN_ID = '00000000-0000-0000-0000-000000000001';
@@ -41,6 +42,14 @@ export function namesOf(domain: DomainStatus | undefined, id: string | undefined
 
 export function audienceOfName({ is_public: isPublic }: NameStatus): 'internet' | 'lan' {
   return isPublic ? 'internet' : 'lan';
+}
+
+/** Whether a name can be published. That of a deleted instance can be taken over. */
+export function isNameFree(domain: DomainStatus, pool: Pool, label: string): boolean {
+  const target = domain.names.find(({ name }) => name === label)?.target;
+  const seesAll = [...pool.hosts.values()].every(({ link }) => link.state === 'connected');
+
+  return target === undefined || (target.kind === 'instance' && seesAll && findInstance(pool, target.id) === undefined);
 }
 
 export function isLabel(text: string): boolean {

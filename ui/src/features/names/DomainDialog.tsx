@@ -62,7 +62,7 @@ export function DomainDialog({ domain: { host, data, reload }, onClose }: { doma
         label={i18n.t('names.provider')}
         value={dns?.provider ?? ''}
         options={[...PROVIDERS.map((value) => ({ value, label: i18n.t(`names.provider.${value}`) })), { value: '', label: i18n.t('names.provider.none') }]}
-        hint={i18n.t(dns ? 'names.provider.hint' : 'names.provider.none.hint')}
+        hint={dns?.directory ? undefined : i18n.t(dns ? 'names.provider.hint' : 'names.provider.none.hint')}
         onValue={chooseProvider}
       />
       <Field

@@ -4,6 +4,7 @@ import type { NameStatus } from '../../api/generated/contract';
 import { ingressRoutesTo, listGateways } from '../../domain/ingress';
 import { POOL_DOMAIN_ID } from '../../domain/names';
 import { useI18n } from '../../i18n/useI18n';
+import { Button } from '../../primitives/Button';
 import { FormDialog } from '../../primitives/FormDialog';
 import { MenuButton } from '../../primitives/MenuButton';
 import { Notice } from '../../primitives/Panel';
@@ -13,6 +14,7 @@ import { showCommandError } from '../../session/instances';
 import { openUrl } from '../../session/openPort';
 import type { DomainQuery } from '../../session/useDomain';
 import { setPublic, unpublishName } from './actions';
+import styles from './Names.module.css';
 
 interface NameProps {
   domain: DomainQuery;
@@ -28,18 +30,17 @@ export function NameMenu({ domain, name }: NameProps) {
     ? { label: i18n.t('names.unexpose'), run: () => void setPublic(session, domain, name, false) }
     : { label: i18n.t('names.expose'), run: () => setExposing(true) };
   return (
-    <>
+    <span className={styles.row}>
+      <Button small aria-label={i18n.t('names.open', { url: name.url })} onClick={() => void openUrl(session, name.url)}>
+        {i18n.t('apps.open_page')}
+      </Button>
       <MenuButton
         compact
         label={i18n.t('hosts.actions', { name: name.name })}
-        actions={[
-          { label: i18n.t('apps.open_page'), run: () => void openUrl(session, name.url) },
-          access,
-          { label: i18n.t('names.unpublish'), isDanger: true, separated: true, run: () => void unpublishName(session, domain, name) },
-        ]}
+        actions={[access, { label: i18n.t('names.unpublish'), isDanger: true, separated: true, run: () => void unpublishName(session, domain, name) }]}
       />
       {isExposing && <ExposeNameDialog domain={domain} name={name} onClose={() => setExposing(false)} />}
-    </>
+    </span>
   );
 }
 

@@ -4,7 +4,7 @@ import { useState } from 'react';
 
 import type { Instance, NameTarget } from '../../api/generated/contract';
 import { Link } from '../../components/Link';
-import { isLabel, isTlsPort, listWebPorts, namesOf, toLabel } from '../../domain/names';
+import { isLabel, isNameFree, isTlsPort, listWebPorts, namesOf, toLabel } from '../../domain/names';
 import { listServices } from '../../domain/services';
 import { useI18n } from '../../i18n/useI18n';
 import { Button } from '../../primitives/Button';
@@ -64,12 +64,12 @@ export function NameSwitch({ domain, label, target, ports = [] }: NameSwitchProp
   const session = useSession();
   const i18n = useI18n();
   const [isAsking, setAsking] = useState(false);
+  const isFree = session.pool(({ pool }) => domain.data !== undefined && isLabel(label) && isNameFree(domain.data, pool, label));
   const settings = domain.data?.settings;
   if (!settings) return null;
 
   const isConsole = target.kind === 'web_console';
   const names = namesOf(domain.data, 'id' in target ? target.id : undefined);
-  const isFree = isLabel(label) && domain.data.names.every(({ name }) => name !== label);
   const isCertain = target.kind !== 'instance' || ports.length === 1;
 
   const toggle = (isOn: boolean) => {

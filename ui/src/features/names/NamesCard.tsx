@@ -20,6 +20,7 @@ import { downloadFile } from '../../session/download';
 import { showCommandError } from '../../session/instances';
 import { useDomain, type DomainQuery } from '../../session/useDomain';
 import { useSampledPool } from '../../session/useSampledPool';
+import { refuseLockout } from './actions';
 import { DomainDialog } from './DomainDialog';
 import { NameMenu } from './NameMenu';
 import { NameAudience, NameState } from './NameState';
@@ -28,14 +29,18 @@ import { NameSwitch } from './NameSwitch';
 const CONSOLE_LABEL = 'console';
 
 export function NamesCard() {
-  const { platform, toasts } = useSession();
+  const session = useSession();
+  const { platform, toasts } = session;
   const i18n = useI18n();
   const domain = useDomain();
   const [isEditing, setEditing] = useState(false);
   if (!domain) return null;
 
   const { host, data: status, error, reload } = domain;
-  const remove = () => void platform.call('delete_domain', { host }).then(reload, (thrown: unknown) => showCommandError(toasts, thrown));
+  const remove = () => {
+    if (refuseLockout(session, status?.names ?? [])) return;
+    void platform.call('delete_domain', { host }).then(reload, (thrown: unknown) => showCommandError(toasts, thrown));
+  };
   const actions = status && (
     <>
       <Button small onClick={() => setEditing(true)}>
@@ -118,7 +123,7 @@ function NameTable({ domain, names }: { domain: DomainQuery; names: readonly Nam
       width: 140,
       cell: (name) => <NameState name={name} />,
     },
-    { id: 'actions', label: i18n.t('hosts.column.actions'), hideLabel: true, width: 54, cell: (name) => <NameMenu domain={domain} name={name} /> },
+    { id: 'actions', label: i18n.t('hosts.column.actions'), hideLabel: true, width: 130, cell: (name) => <NameMenu domain={domain} name={name} /> },
   ];
 
   return (

@@ -2,7 +2,7 @@ import { useState } from 'react';
 
 import type { DomainSettings, NameTarget } from '../../api/generated/contract';
 import { formatError } from '../../domain/errors';
-import { isLabel, isTlsPort, urlOf } from '../../domain/names';
+import { isLabel, isNameFree, isTlsPort, urlOf } from '../../domain/names';
 import { useI18n } from '../../i18n/useI18n';
 import { Checkbox, Field } from '../../primitives/Field';
 import { FormDialog } from '../../primitives/FormDialog';
@@ -31,7 +31,7 @@ export function PublishDialog({ domain, settings, suggestedLabel, suggestedTarge
   const { isBusy, error, run } = useRequest();
 
   // The agent would accept the same instance's name, and move it to this port.
-  const isTaken = !isBusy && domain.data?.names.some(({ name }) => name === label) === true;
+  const isTaken = session.pool(({ pool }) => !isBusy && domain.data !== undefined && !isNameFree(domain.data, pool, label));
   const problem = isTaken ? i18n.t('names.label.taken') : isLabel(label) ? undefined : i18n.t('error.malformed_request.domain.label');
 
   return (

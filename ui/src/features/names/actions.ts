@@ -42,8 +42,17 @@ export async function setPublic({ platform, toasts }: Session, domain: DomainQue
     .then(domain.reload, (thrown: unknown) => showCommandError(toasts, thrown));
 }
 
+/** Refuses to withdraw the name under which this page is open, which would leave no way back. Returns whether it has. */
+export function refuseLockout({ toasts }: Session, withdrawn: readonly NameStatus[]): boolean {
+  const isOwn = withdrawn.some(({ url }) => url === window.location.origin);
+  if (isOwn) toasts.getState().show({ kind: 'refused', title: { key: 'names.lockout' }, reasons: [{ key: 'names.lockout.line' }] });
+  return isOwn;
+}
+
 export async function unpublishName(session: Session, domain: DomainQuery, published: NameStatus): Promise<void> {
   const { platform, toasts } = session;
+  if (refuseLockout(session, [published])) return;
+
   try {
     await platform.call('unpublish_name', { host: domain.host, name: published.name });
   } catch (thrown) {

@@ -63,7 +63,7 @@ export function AppCard({ entry }: { entry: CatalogApp }) {
     <TemplateCard
       id={app.name}
       title={title}
-      resources={i18n.t('templates.spec_disk', { vcpus: size.vcpus, memory: size.memory_mib, disk: totalDiskMib(entry.spec) })}
+      resources={i18n.t('templates.spec_disk', { vcpus: size.vcpus, memory: size.memory_mib, disk: size.data_mib })}
       description={i18n.find(`apps.built_in.${app.name}`)}
       matchesDrag={(lifted) => lifted.kind === 'instance' && lifted.app?.app.name === app.name}
       onDragStart={(inputMethod) => session.dragController.liftApp(entry, inputMethod)}

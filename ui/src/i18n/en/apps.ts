@@ -134,6 +134,7 @@ export const apps = {
   'apps.built_in.pi-hole': 'DNS that blocks ads',
   'apps.built_in.uptime-kuma': 'Uptime monitoring',
   'apps.built_in.vaultwarden': 'Password manager',
+  'apps.instance': 'The app’s instance',
   'task.kind.app_deployment': 'Deploy {{name}}',
   'task.step.prepare_docker': 'Prepare Docker',
   'task.step.pull_images': 'Pull the images',

@@ -1,7 +1,7 @@
 /** Messages for the pool's domain and its published names. */
 export const names = {
-  'names.title': 'Names',
-  'names.card': 'Name',
+  'names.title': 'HTTPS names',
+  'names.card': 'HTTPS name',
   'names.line': 'Give the pool a domain, and its apps, instances and services get addresses such as https://photos.home.example.com.',
   'names.none': 'No names. Publish one on an instance’s Network tab, or on a service.',
   'names.needs_domain': 'Give the pool a domain, to publish this instance with HTTPS',
@@ -56,7 +56,7 @@ export const names = {
   'names.publish.console': 'Publish the web console',
   'names.publish.line': 'The name answers on the LAN only, and follows its target to other hosts.',
   'names.publish.yes': 'Publish',
-  'names.publish.later': 'This name is in use or is not valid in DNS. You can choose another on the app’s Network tab.',
+  'names.publish.later': 'This name already leads to something else. You can choose another on the app’s Network tab.',
   'names.choose': 'Choose a name…',
   'names.add': 'Add a name…',
   'names.label': 'Name',
@@ -72,6 +72,9 @@ export const names = {
   'names.expose.no_gateway': 'No ingress gateway has port {{port}} free, so your router must forward that port to the pool.',
   'names.unexpose': 'Limit to the LAN',
   'names.bypasses_access': 'Its published name answers regardless of this setting.',
+  'names.open': 'Open {{url}}',
+  'names.lockout': 'This page is open under that name',
+  'names.lockout.line': 'Sign in at the web console’s own port first. Settings lists its addresses.',
   'problem.names_unavailable': 'The pool’s names are not served here',
   'problem.names_unavailable.line': 'The load balancer cannot serve the names: {{why}}',
   'audit.domain_set': 'set the domain',
@@ -103,4 +106,6 @@ export const names = {
   'error.malformed_request.domain.console_domain': 'The web console has another domain, under which its passkeys work. Remove that in Settings first.',
   'error.malformed_request.domain.console_proxy': 'The web console has another reverse proxy. Remove that in Settings first.',
   'error.malformed_request.domain.console_moves': 'This would change the web console’s address, and may void its passkeys. Withdraw its name first.',
+  'error.malformed_request.domain.console_published': 'The web console’s published name depends on this setting. Withdraw the name on the Network page first.',
+  'error.malformed_request.domain.probe': 'The DNS provider did not accept these settings, so nothing was changed: {{cause}}',
 } as const;

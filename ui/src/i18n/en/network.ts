@@ -20,7 +20,7 @@ export const network = {
   'network.column.members': 'Members',
 
   'exposure.title': 'Port forwards and load balancers',
-  'exposure.none': 'Nothing is exposed. Add a port forward to reach a port of an instance.',
+  'exposure.none': 'No port is forwarded. Add a port forward to reach a port of an instance.',
   'exposure.no_match': 'Nothing matches the filter.',
   'exposure.filter': 'Filter by name, address or port',
   'exposure.count_one': '1 endpoint',

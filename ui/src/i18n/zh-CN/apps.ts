@@ -137,6 +137,7 @@ export const apps: InWords<typeof english> = {
   'apps.built_in.pi-hole': '拦截广告的 DNS',
   'apps.built_in.uptime-kuma': '可用性监控',
   'apps.built_in.vaultwarden': '密码管理器',
+  'apps.instance': '应用所在的实例',
   'task.kind.app_deployment': '部署 {{name}}',
   'task.step.prepare_docker': '准备 Docker',
   'task.step.pull_images': '拉取镜像',

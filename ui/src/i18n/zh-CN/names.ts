@@ -3,8 +3,8 @@ import type { names as english } from '../en/names';
 
 /** Messages for the pool's domain and its published names. */
 export const names: InWords<typeof english> = {
-  'names.title': '名称',
-  'names.card': '名称',
+  'names.title': 'HTTPS 名称',
+  'names.card': 'HTTPS 名称',
   'names.line': '为资源池设置域名后，应用、实例和服务即可获得 https://photos.home.example.com 这样的地址。',
   'names.none': '没有名称。可在实例的“网络”标签页或服务中发布。',
   'names.needs_domain': '为资源池设置域名，即可通过 HTTPS 发布此实例',
@@ -59,7 +59,7 @@ export const names: InWords<typeof english> = {
   'names.publish.console': '发布 Web 控制台',
   'names.publish.line': '名称仅在局域网内可访问，并会随目标转移到其他主机。',
   'names.publish.yes': '发布',
-  'names.publish.later': '此名称已被使用或不是有效的 DNS 名称。之后可在应用的“网络”标签页中另选名称。',
+  'names.publish.later': '此名称已指向其他目标。之后可在应用的“网络”标签页中另选名称。',
   'names.choose': '选择名称…',
   'names.add': '添加名称…',
   'names.label': '名称',
@@ -75,6 +75,9 @@ export const names: InWords<typeof english> = {
   'names.expose.no_gateway': '没有可用端口 {{port}} 的入口网关，因此需要由路由器将该端口转发到资源池。',
   'names.unexpose': '仅限局域网',
   'names.bypasses_access': '其已发布的名称不受此设置限制。',
+  'names.open': '打开 {{url}}',
+  'names.lockout': '此页面正是通过该名称打开的',
+  'names.lockout.line': '请先通过 Web 控制台自己的端口登录。其地址列在“设置”中。',
   'problem.names_unavailable': '此主机未提供资源池的名称',
   'problem.names_unavailable.line': '负载均衡器无法提供这些名称：{{why}}',
   'audit.domain_set': '设置了域名',
@@ -106,4 +109,6 @@ export const names: InWords<typeof english> = {
   'error.malformed_request.domain.console_domain': 'Web 控制台已有其他域名，其通行密钥在该域名下有效。请先在“设置”中移除该域名。',
   'error.malformed_request.domain.console_proxy': 'Web 控制台已有其他反向代理。请先在“设置”中移除。',
   'error.malformed_request.domain.console_moves': '这会改变 Web 控制台的地址，并可能使其通行密钥失效。请先撤回其名称。',
+  'error.malformed_request.domain.console_published': 'Web 控制台已发布的名称依赖此设置。请先在“网络”页面撤回该名称。',
+  'error.malformed_request.domain.probe': 'DNS 服务商未接受这些设置，因此未作任何更改：{{cause}}',
 };

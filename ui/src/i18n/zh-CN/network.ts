@@ -23,7 +23,7 @@ export const network: InWords<typeof english> = {
   'network.column.members': '成员',
 
   'exposure.title': '端口转发与负载均衡',
-  'exposure.none': '尚未开放任何端口。添加端口转发后即可访问实例的端口。',
+  'exposure.none': '尚未转发任何端口。添加端口转发后即可访问实例的端口。',
   'exposure.no_match': '没有符合筛选条件的条目。',
   'exposure.filter': '按名称、地址或端口筛选',
   'exposure.count_one': '{{count}} 个端点',

@@ -10,13 +10,13 @@ import { createHostNamer } from '../../../domain/displayNames';
 import { isSameValue } from '../../../domain/equality';
 import { formatError } from '../../../domain/errors';
 import { formatMib } from '../../../domain/format';
-import { isLabel, urlOf } from '../../../domain/names';
+import { isLabel, isNameFree, urlOf } from '../../../domain/names';
 import { uuidV7 } from '../../../domain/uuid';
 import { useI18n } from '../../../i18n/useI18n';
 import { Dialog } from '../../../primitives/Dialog';
 import { Checkbox, Field, Select } from '../../../primitives/Field';
 import { FormDialog } from '../../../primitives/FormDialog';
-import { Notice } from '../../../primitives/Panel';
+import { Notice, Section } from '../../../primitives/Panel';
 import { useSession } from '../../../session';
 import { useCloseDialog } from '../../../session/useCloseDialog';
 import { useDialogSubmit } from '../../../session/useDialogSubmit';
@@ -60,7 +60,8 @@ export function NewAppDialog({ dropped, size: droppedSize, host: droppedOn }: Ex
 
   const label = name.trim();
   const domainSettings = review.result?.web_port == null ? undefined : domain?.settings;
-  const canPublish = (label === '' || isLabel(label)) && domain?.names.every((published) => published.name !== label) === true;
+  const isFree = pool((state) => domain !== undefined && isNameFree(domain, state.pool, label));
+  const canPublish = label === '' || (isLabel(label) && isFree);
   const isPublished = wantsName && canPublish && Boolean(domainSettings);
 
   const chooseBuiltIn = (value: string) => {
@@ -98,22 +99,24 @@ export function NewAppDialog({ dropped, size: droppedSize, host: droppedOn }: Ex
       </div>
       <ProjectFields project={project} review={review} onChange={(next) => setApp({ name, project: next })} />
       <ResourceFields review={review.result} resources={resources} hosts={candidates} showsAll={chosen !== undefined} onChange={setResources} />
-      <div className={styles.row}>
-        <Field label={i18n.t('apps.name')} value={name} placeholder={i18n.t('apps.automatic')} onValue={(next) => setApp({ name: next, project })} />
-        <Select
-          label={i18n.t('apps.host')}
-          value={host}
-          options={[
-            { value: '', label: i18n.t('apps.automatic') },
-            ...[...hosts.values()].map((choice) => ({
-              value: choice.id,
-              label: createHostNamer(i18n).within(choice),
-              disabled: choice.link.state !== 'connected',
-            })),
-          ]}
-          onValue={setHost}
-        />
-      </div>
+      <Section title={i18n.t('apps.instance')}>
+        <div className={styles.row}>
+          <Field label={i18n.t('apps.name')} value={name} placeholder={i18n.t('apps.automatic')} onValue={(next) => setApp({ name: next, project })} />
+          <Select
+            label={i18n.t('apps.host')}
+            value={host}
+            options={[
+              { value: '', label: i18n.t('apps.automatic') },
+              ...[...hosts.values()].map((choice) => ({
+                value: choice.id,
+                label: createHostNamer(i18n).within(choice),
+                disabled: choice.link.state !== 'connected',
+              })),
+            ]}
+            onValue={setHost}
+          />
+        </div>
+      </Section>
       <div className={styles.row}>
         {SIZE_CHOICES.map(([field, choices]) => (
           <Select
@@ -129,7 +132,7 @@ export function NewAppDialog({ dropped, size: droppedSize, host: droppedOn }: Ex
       {domainSettings && (
         <Checkbox
           label={i18n.t('names.publish')}
-          hint={canPublish ? urlOf(domainSettings, label || '…') : i18n.t('names.publish.later')}
+          hint={canPublish ? urlOf(domainSettings, label || '…') : i18n.t(isFree ? 'error.malformed_request.domain.label' : 'names.publish.later')}
           checked={isPublished}
           disabled={!canPublish}
           onCheck={setWantsName}
