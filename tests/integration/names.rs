@@ -110,7 +110,17 @@ mod long {
             "millpondctl domain show | grep -o 'another record'",
             "another record",
         );
-        lan.expect(&set(DOMAIN, TSIG_KEY), "valid until");
+        lan.expect(&set(DOMAIN, TSIG_KEY), "points at");
+
+        // Neither a wrong key nor an option given alone costs the domain that works.
+        lan.expect(
+            &format!("! {}", set("new.example.com", "d3Jvbmc=")),
+            "nothing was changed",
+        );
+        cli(
+            "domain set --lan-network 198.51.100.0/24 --wait",
+            &format!("rfc2136\nDNS record:   *.{DOMAIN} points at"),
+        );
 
         let dig = |name: &str, kind: &str| format!("dig +short @127.0.0.1 {name} {kind}");
         lan.wait_for_output(&dig(&format!("any.{DOMAIN}"), "A"), VIRTUAL_IP);
@@ -137,6 +147,16 @@ mod long {
         cli("name unexpose page", "");
         lan.wait_for_output(&outsider, "404");
 
+        // The instance's rules judge the client, although only a host connects to it.
+        let status = format!(
+            "{} -o /dev/null -w '%{{http_code}}' || true",
+            fetch("198.19.7.1", &page)
+        );
+        cli(&format!("firewall add page in drop --cidr {DESKTOP}"), "");
+        lan.wait_for_output(&status, "403");
+        cli("firewall remove page 1", "");
+        lan.wait_for_output(&status, "200");
+
         cli("instance migrate page --to cygnus --wait", "");
         wait_for_page(&lan, "198.19.7.1", &page, "<h1>page</h1>");
         cli("instance reinstall page --yes", "");
@@ -153,6 +173,9 @@ mod long {
             "page",
         );
         wait_for_page(&lan, VIRTUAL_IP, &page, "<h1>page</h1>");
+
+        cli("pool set --virtual-ip none", "");
+        lan.wait_for_output(&format!("{} | grep -c '^198.19.7.[12]$'", dig(&page, "A")), "1");
     }
 
     #[test]
@@ -195,6 +218,25 @@ mod long {
             "unpublish its name first",
         );
 
+        lan.expect(
+            "! millpondctl web-console enable --hosts atlas",
+            "unpublish the name first",
+        );
+        cli("web-console disable", "");
+        cli("web-console enable", "");
+        wait_for_page(&lan, VIRTUAL_IP, "console.millpond.internal", "<title>Millpond");
+
+        // A deleted instance's name passes on, without its exposure.
+        cli("name publish old --instance page --port 80", "");
+        cli("name expose old", "");
+        lan.expect("! millpondctl name publish old --service shop", "already leads");
+        cli("instance delete page --yes", "");
+        lan.wait_for_output(
+            "millpondctl name publish old --service shop",
+            "https://old.millpond.internal",
+        );
+        cli("name list | grep old", "LAN");
+
         cli("name unpublish shop", "");
         cli("name unpublish console", "");
         lan.expect(
@@ -205,6 +247,16 @@ mod long {
             "! millpondctl name publish shop --web-console",
             "never have had the same name",
         );
+
+        lan.expect(
+            "! millpondctl web-console enable --domain shop.millpond.internal",
+            "never have had the same name",
+        );
+
+        // Devices still trust a domain that comes back.
+        cli("domain set other.internal --wait", "");
+        cli("domain set millpond.internal --wait", "");
+        cli("domain authority | cmp - root.pem", "");
 
         cli("domain remove --yes", "");
         lan.wait_for_output(&format!("curl -sk -m 5 https://{VIRTUAL_IP}/ || echo $?"), "7");

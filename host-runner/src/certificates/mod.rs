@@ -110,10 +110,13 @@ impl CertificateManager {
         let issued = upload::check(id, text)?;
 
         // The names under which clients reach a service are unknown.
-        let settings: Option<api::WebConsoleSettings> = self.mesh.records.get(WEB_CONSOLE_SETTINGS);
-        let domain = settings
-            .and_then(|settings| settings.domain)
-            .filter(|_| id == WEB_CONSOLE_CERTIFICATE);
+        let records = &self.mesh.records;
+        let console: Option<api::WebConsoleSettings> = records.get(WEB_CONSOLE_SETTINGS);
+        let domain = match id {
+            WEB_CONSOLE_CERTIFICATE => console.and_then(|settings| settings.domain),
+            POOL_DOMAIN_ID => PoolDomain::read(records).map(|domain| domain.settings.host_name("any-name")),
+            _ => None,
+        };
         Ok(upload::warnings(&issued, domain, trusted_now()))
     }
 

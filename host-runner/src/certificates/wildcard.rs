@@ -15,8 +15,6 @@ use crate::cluster::names::PoolDomain;
 use crate::cluster::records::RecordStore;
 use crate::sys::steady_clock::trusted_now;
 
-/// It outlives the domain's settings, so that devices still trust it if the domain comes back.
-pub const AUTHORITY_KEY: &str = "domain/authority";
 /// Takes the place of an ACME directory in the order.
 const OWN_DIRECTORY: &str = "urn:millpond:pool-authority";
 
@@ -29,10 +27,13 @@ pub struct StoredAuthority {
 }
 
 impl StoredAuthority {
+    /// An authority outlives its domain, so that devices still trust it if the domain comes back.
+    pub fn record_key(domain: &str) -> String {
+        format!("domain/authorities/{domain}")
+    }
+
     pub fn read(records: &RecordStore, domain: &str) -> Option<Self> {
-        records
-            .get(AUTHORITY_KEY)
-            .filter(|stored: &Self| stored.domain == domain)
+        records.get(&Self::record_key(domain))
     }
 
     pub fn generate(domain: &str) -> Result<Self, String> {

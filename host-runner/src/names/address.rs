@@ -12,13 +12,13 @@ use crate::cluster::mesh::ClusterNetwork;
 use crate::cluster::records::RecordStore;
 use crate::host::local_addresses;
 
-const RECORD_KEY: &str = "domain/address";
+/// One record for each domain that the pool has had, because what it wrote stays in the zone.
+const RECORD_PREFIX: &str = "domain/addresses/";
 const RETRY_DELAY: Duration = Duration::from_mins(10);
 
 /// What the pool has done to the zone.
 #[derive(Debug, Default, Serialize, Deserialize)]
 struct AddressRecord {
-    domain: String,
     /// The address that it last wrote. Only a record with this address is its own to change.
     written: Option<Ipv4Addr>,
     /// Why its last attempt failed.
@@ -28,9 +28,12 @@ struct AddressRecord {
 impl AddressRecord {
     fn read(records: &RecordStore, domain: &str) -> Self {
         records
-            .get(RECORD_KEY)
-            .filter(|record: &Self| record.domain == domain)
+            .get(&format!("{RECORD_PREFIX}{domain}"))
             .unwrap_or_default()
+    }
+
+    fn edit(&self, records: &RecordStore, domain: &str) -> PoolRecord {
+        records.edit(&format!("{RECORD_PREFIX}{domain}"), json!(self))
     }
 }
 
@@ -43,7 +46,10 @@ pub(super) fn wanted(mesh: &ClusterNetwork) -> Option<Ipv4Addr> {
     if pool.active_members().count() > 1 {
         return None;
     }
+    own_address()
+}
 
+fn own_address() -> Option<Ipv4Addr> {
     local_addresses()
         .into_iter()
         .find_map(|local| match local.address {
@@ -68,17 +74,14 @@ pub(super) fn outcome(
 }
 
 /// Returns the record that makes the pool try again at once, if its last attempt has failed.
-pub(super) fn retry(records: &RecordStore) -> Option<PoolRecord> {
-    let mut record: AddressRecord = records.get(RECORD_KEY)?;
-    record
-        .failure
-        .take()
-        .map(|_| records.edit(RECORD_KEY, json!(record)))
+pub(super) fn retry(records: &RecordStore, domain: &str) -> Option<PoolRecord> {
+    let mut record = AddressRecord::read(records, domain);
+    record.failure.take().map(|_| record.edit(records, domain))
 }
 
 #[derive(Debug, Default)]
 pub(super) struct AddressKeeper {
-    last_attempt: Option<Instant>,
+    last_attempt: Option<(Ipv4Addr, Instant)>,
 }
 
 impl AddressKeeper {
@@ -89,15 +92,18 @@ impl AddressKeeper {
         settings: &DomainSettings,
     ) -> Option<PoolRecord> {
         let dns = settings.dns.as_ref().filter(|dns| dns.sets_address)?;
-        let address = wanted(mesh)?;
+        // Without a virtual IP, any host that is up serves the names better than an address that is gone.
+        let address = wanted(mesh).or_else(own_address)?;
         let record = AddressRecord::read(&mesh.records, &settings.name);
 
-        let has_just_failed =
-            record.failure.is_some() && self.last_attempt.is_some_and(|at| at.elapsed() < RETRY_DELAY);
+        let has_just_failed = record.failure.is_some()
+            && self
+                .last_attempt
+                .is_some_and(|(tried, at)| tried == address && at.elapsed() < RETRY_DELAY);
         if record.written == Some(address) || has_just_failed {
             return None;
         }
-        self.last_attempt = Some(Instant::now());
+        self.last_attempt = Some((address, Instant::now()));
 
         let name = settings.host_name("*");
         let set = async {
@@ -115,7 +121,6 @@ impl AddressKeeper {
         };
 
         let record = AddressRecord {
-            domain: settings.name.clone(),
             written: if failure.is_none() {
                 Some(address)
             } else {
@@ -123,6 +128,6 @@ impl AddressKeeper {
             },
             failure,
         };
-        Some(mesh.records.edit(RECORD_KEY, json!(record)))
+        Some(record.edit(&mesh.records, &settings.name))
     }
 }

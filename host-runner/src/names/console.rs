@@ -6,12 +6,9 @@ use api::{ApiError, DomainSettings, NameTarget, PoolRecord, WebConsoleProxy, Web
 use serde_json::{Value, json};
 
 use super::validation::invalid;
-use crate::cluster::names::{CONSOLE_PROXY_ADDRESS, PoolDomain};
+use crate::cluster::names::{CONSOLE_PROXY_ADDRESS, FIRST_USE_PREFIX, PoolDomain};
 use crate::cluster::records::{RecordStore, WEB_CONSOLE_SETTINGS};
 use crate::web_console::PROXY;
-
-/// Whether a host name was first the console's. These records are never deleted.
-const FIRST_USE_PREFIX: &str = "domain/first-use/";
 
 /// Returns the records that reserve a name for its kind of target, and that connect the console to it.
 ///
@@ -42,6 +39,12 @@ pub(super) fn claim(
 
     let mut changes = vec![records.edit(&key, json!(is_console))];
     if is_console {
+        if domain.console_name().is_some_and(|current| current != label) {
+            return Err(invalid(
+                "console_published",
+                "the web console already has a name; unpublish that first",
+            ));
+        }
         changes.extend(attach(records, settings, host_name, domain.settings.port)?);
     }
     Ok(changes)

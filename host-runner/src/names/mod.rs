@@ -9,8 +9,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use api::{
-    ApiError, ApiRevision, DomainSettings, DomainStatus, ErrorCode, NameStatus, NameTarget, POOL_DOMAIN_ID,
-    PUBLISHED_NAMES_MAX, PoolRecord, PublishedName,
+    ApiError, ApiRevision, DomainSettings, DomainStatus, ErrorCode, InstanceSpec, NameStatus, NameTarget,
+    POOL_DOMAIN_ID, PUBLISHED_NAMES_MAX, PoolRecord, Presence, PublishedName,
 };
 use serde_json::{Value, json};
 use tokio_util::sync::CancellationToken;
@@ -18,10 +18,12 @@ use tokio_util::sync::CancellationToken;
 use self::address::AddressKeeper;
 use self::validation::invalid;
 use crate::certificates::CertificateManager;
-use crate::certificates::wildcard::{AUTHORITY_KEY, StoredAuthority, order_for};
+use crate::certificates::dns::DnsZone;
+use crate::certificates::wildcard::{StoredAuthority, order_for};
 use crate::cluster::certificates::PoolCertificate;
+use crate::cluster::client_filter::ClientFilter;
 use crate::cluster::mesh::ClusterNetwork;
-use crate::cluster::names::{DOMAIN_KEY, NAMES_PREFIX, PoolDomain, is_label};
+use crate::cluster::names::{DOMAIN_KEY, FILTERS_PREFIX, NAMES_PREFIX, PoolDomain, is_label};
 use crate::cluster::view::PoolView;
 use crate::compute::manager::InstanceManager;
 use crate::network::PortReservation;
@@ -62,7 +64,10 @@ impl NameManager {
 
     pub fn status(&self) -> DomainStatus {
         let address = address::wanted(&self.mesh);
-        let Some(PoolDomain { mut settings, names }) = self.domain() else {
+        let Some(PoolDomain {
+            mut settings, names, ..
+        }) = self.domain()
+        else {
             return DomainStatus {
                 address,
                 ..DomainStatus::default()
@@ -119,12 +124,24 @@ impl NameManager {
             console::check_domain_change(current, &settings)?;
         }
 
+        // A wrong token must not replace a domain that works. One that is unchanged need not wait for the provider.
+        let is_unchanged = current.as_ref().is_some_and(|current| {
+            (&current.settings.name, &current.settings.dns) == (&settings.name, &settings.dns)
+        });
+        if let Some(dns) = settings.dns.as_ref().filter(|_| !is_unchanged) {
+            Box::pin(DnsZone::probe(dns, &settings.name))
+                .await
+                .map_err(|cause| {
+                    invalid("probe", &format!("nothing was changed: {cause}")).with("cause", cause)
+                })?;
+        }
+
         let mut changes = vec![self.edit(DOMAIN_KEY, json!(settings))];
         let mut authority = StoredAuthority::read(&self.mesh.records, &settings.name);
         if settings.dns.is_none() && authority.is_none() {
             let generated = StoredAuthority::generate(&settings.name)
                 .map_err(|error| ApiError::new(ErrorCode::Internal, error))?;
-            changes.push(self.edit(AUTHORITY_KEY, json!(generated)));
+            changes.push(self.edit(&StoredAuthority::record_key(&settings.name), json!(generated)));
             authority = Some(generated);
         }
 
@@ -137,7 +154,7 @@ impl NameManager {
             changes.push(self.edit(&PoolCertificate::key(POOL_DOMAIN_ID, "order"), json!(order)));
             changes.push(self.edit(&PoolCertificate::key(POOL_DOMAIN_ID, "failure"), Value::Null));
         }
-        changes.extend(address::retry(&self.mesh.records));
+        changes.extend(address::retry(&self.mesh.records, &settings.name));
 
         self.mesh.publish(changes).await?;
         Ok(self.status())
@@ -148,6 +165,7 @@ impl NameManager {
         let mut changes = [
             DOMAIN_KEY,
             NAMES_PREFIX,
+            FILTERS_PREFIX,
             &PoolCertificate::key(POOL_DOMAIN_ID, ""),
         ]
         .map(|prefix| records.deletions(prefix))
@@ -211,7 +229,9 @@ impl NameManager {
 
         match domain.names.get(label) {
             // Browsers would send one program's cookies and saved passwords to another.
-            Some(existing) if !is_same_receiver(existing.target, name.target) => {
+            Some(existing)
+                if !existing.target.has_same_receiver(name.target) && !self.is_deleted(existing.target) =>
+            {
                 let message = format!("{label} already leads to something else; unpublish it first");
                 return Err(ApiError::new(ErrorCode::NameTaken, message)
                     .with("why", "domain")
@@ -227,32 +247,50 @@ impl NameManager {
         }
 
         // A name whose target is down can still be withdrawn from the Internet.
+        let mut changes = Vec::new();
         if domain
             .names
             .get(label)
             .is_none_or(|existing| existing.target != name.target)
         {
-            self.check_target(name.target).await?;
+            let filter = self.check_target(name.target).await?;
+            changes.extend(self.update_filter(&domain, label, &filter));
         }
 
-        let mut changes = console::claim(&self.mesh.records, &domain, label, name.target)?;
+        changes.extend(console::claim(&self.mesh.records, &domain, label, name.target)?);
         changes.push(self.edit(&format!("{NAMES_PREFIX}{label}"), json!(name)));
         self.mesh.publish(changes).await?;
         Ok(self.status())
     }
 
-    async fn check_target(&self, target: NameTarget) -> Result<(), ApiError> {
+    /// An instance that is lost, or whose host is down, may come back and keeps its name.
+    fn is_deleted(&self, target: NameTarget) -> bool {
+        match target {
+            NameTarget::Instance { id, .. } => {
+                let pool = self.mesh.host_info().cluster_config().ok();
+                pool.and_then(|pool| self.mesh.instance_register.presence(id, &pool))
+                    == Some(Presence::Deleted)
+            }
+            NameTarget::Service { id } => self
+                .certificates
+                .services
+                .get(id)
+                .is_none_or(|service| service.ended),
+            NameTarget::WebConsole | NameTarget::Unknown => false,
+        }
+    }
+
+    /// Returns the target's filter, which must be in place before the name is.
+    async fn check_target(&self, target: NameTarget) -> Result<ClientFilter, ApiError> {
         match target {
             NameTarget::Instance { port: 0, .. } => Err(invalid("port", "the port must be 1 to 65535")),
-            NameTarget::Instance { id, .. } => {
+            NameTarget::Instance { id, port, .. } => {
                 let snapshots = self.view.snapshots().await;
-                let exists = snapshots
-                    .iter()
-                    .flat_map(|snapshot| &snapshot.instances)
-                    .any(|instance| instance.id == id);
-                exists
-                    .then_some(())
-                    .ok_or_else(|| invalid("no_target", "no host that can be reached has this instance"))
+                let mut instances = snapshots.iter().flat_map(|snapshot| &snapshot.instances);
+                let instance = instances
+                    .find(|instance| instance.id == id)
+                    .ok_or_else(|| invalid("no_target", "no host that can be reached has this instance"))?;
+                Ok(self.filter_of(&instance.spec, port))
             }
             NameTarget::Service { id } => match self
                 .certificates
@@ -260,14 +298,14 @@ impl NameManager {
                 .get(id)
                 .filter(|service| !service.ended)
             {
-                Some(service) if service.spec.is_http() => Ok(()),
+                Some(service) if service.spec.is_http() => Ok(ClientFilter::default()),
                 Some(_) => Err(invalid(
                     "not_http",
                     "only a service with a health check path speaks HTTP; give it one",
                 )),
                 None => Err(invalid("no_target", "the pool has no such service")),
             },
-            NameTarget::WebConsole => Ok(()),
+            NameTarget::WebConsole => Ok(ClientFilter::default()),
             NameTarget::Unknown => Err(invalid(
                 "no_target",
                 "this agent does not know the kind of target",
@@ -275,19 +313,59 @@ impl NameManager {
         }
     }
 
+    fn filter_of(&self, spec: &InstanceSpec, port: u16) -> ClientFilter {
+        let group = self
+            .mesh
+            .network()
+            .group_firewall(spec)
+            .map(|group| group.firewall);
+        ClientFilter::new(group.as_ref(), spec.firewall(), port)
+    }
+
+    /// Returns the record that gives a name this filter, unless it has that.
+    fn update_filter(&self, domain: &PoolDomain, label: &str, filter: &ClientFilter) -> Option<PoolRecord> {
+        let wanted = Some(filter).filter(|filter| !filter.0.is_empty());
+        (domain.filters.get(label) != wanted)
+            .then(|| self.edit(&format!("{FILTERS_PREFIX}{label}"), json!(wanted)))
+    }
+
+    /// Passes changes of the firewall rules of this host's instances on to the load balancers.
+    async fn follow_firewalls(&self, domain: &PoolDomain) -> Vec<PoolRecord> {
+        let list_specs = |records: &InstanceRecords| -> Vec<_> {
+            let local = domain.names.iter().filter_map(|(label, name)| {
+                let NameTarget::Instance { id, port, .. } = name.target else {
+                    return None;
+                };
+                let record = records.get(&id)?;
+                let is_owned = record.intent.superseded_by.is_none() && !record.is_incoming();
+                is_owned.then(|| (label, record.spec.clone(), port))
+            });
+            local.collect()
+        };
+
+        let specs = self.instances.registry.read(list_specs).await.into_iter();
+        specs
+            .filter_map(|(label, spec, port)| self.update_filter(domain, label, &self.filter_of(&spec, port)))
+            .collect()
+    }
+
     pub async fn unpublish(&self, label: &str) -> Result<(), ApiError> {
-        let Some(name) = self.domain().and_then(|domain| domain.names.get(label).copied()) else {
+        let Some(domain) = self.domain() else {
+            return Ok(());
+        };
+        let Some(name) = domain.names.get(label) else {
             return Ok(());
         };
 
         let mut changes = vec![self.edit(&format!("{NAMES_PREFIX}{label}"), Value::Null)];
+        changes.extend(self.update_filter(&domain, label, &ClientFilter::default()));
         if name.target == NameTarget::WebConsole {
             changes.extend(console::detach(&self.mesh.records));
         }
         self.mesh.publish(changes).await
     }
 
-    /// Keeps the DNS record and the names' targets current, until `cancel` is triggered.
+    /// Keeps the DNS record and the names' targets and filters current, until `cancel` is triggered.
     pub async fn run(self: Arc<Self>, cancel: CancellationToken) {
         let mut address = AddressKeeper::default();
         let mut passes = Periodic::fixed_delay(CHECK_INTERVAL, &cancel);
@@ -295,6 +373,7 @@ impl NameManager {
         while passes.next_pass().await {
             let Some(domain) = self.domain() else { continue };
             let mut changes = self.follow_reinstalls(&domain).await;
+            changes.extend(self.follow_firewalls(&domain).await);
 
             if self.certificates.rank().0 == 0 {
                 let update = Box::pin(address.update(&self.mesh, &domain.settings));
@@ -333,12 +412,5 @@ impl NameManager {
             ))
         };
         domain.names.iter().filter_map(follow).collect()
-    }
-}
-
-fn is_same_receiver(left: NameTarget, right: NameTarget) -> bool {
-    match (left, right) {
-        (NameTarget::Instance { id: left, .. }, NameTarget::Instance { id: right, .. }) => left == right,
-        _ => left == right,
     }
 }

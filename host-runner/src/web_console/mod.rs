@@ -20,6 +20,7 @@ use tokio_util::sync::CancellationToken;
 use self::process::ServerProcess;
 use crate::cluster::certificates::PoolCertificate;
 use crate::cluster::mesh::{ClusterNetwork, PoolStanding};
+use crate::cluster::names::{FIRST_USE_PREFIX, PoolDomain};
 use crate::cluster::records::WEB_CONSOLE_SETTINGS;
 use crate::scheduler::auto_balance::address_conflict::is_held_elsewhere;
 use crate::sys::paths::AgentPaths;
@@ -65,12 +66,21 @@ impl WebConsole {
     }
 
     pub async fn set_proxy(&self, proxy: Option<WebConsoleProxy>) -> Result<(), ApiError> {
+        if self.published_name().is_some() && proxy != self.proxy() {
+            return Err(has_published_name());
+        }
         if let Some(proxy) = &proxy {
             validation::check_proxy(proxy, self.settings().as_ref())?;
         }
         self.mesh
             .publish(vec![self.mesh.records.edit(PROXY, json!(proxy))])
             .await
+    }
+
+    /// Returns the console's host name under the pool's domain, which fixes its domain, its hosts and its proxy.
+    fn published_name(&self) -> Option<String> {
+        let domain = PoolDomain::read(&self.mesh.records)?;
+        Some(domain.settings.host_name(domain.console_name()?))
     }
 
     pub fn status(&self) -> WebConsoleStatus {
@@ -116,7 +126,13 @@ impl WebConsole {
         })
     }
 
-    pub async fn enable(&self, settings: WebConsoleSettings) -> Result<(), ApiError> {
+    pub async fn enable(&self, mut settings: WebConsoleSettings) -> Result<(), ApiError> {
+        // A name outlasts `disable`.
+        let name = self.published_name();
+        if self.settings().is_none() && settings.domain.is_none() {
+            settings.domain.clone_from(&name);
+        }
+
         let pool = self
             .mesh
             .host_info()
@@ -128,6 +144,17 @@ impl WebConsole {
             &pool,
             self.mesh.host_info().current().id,
         )?;
+        if name.is_some() && (settings.domain != name || !settings.hosts.is_empty()) {
+            return Err(has_published_name());
+        }
+
+        let was_an_apps =
+            |domain: &String| self.mesh.records.get(&format!("{FIRST_USE_PREFIX}{domain}")) == Some(false);
+        if settings.domain.as_ref().is_some_and(was_an_apps) {
+            let message = "the web console and an app must never have had the same name; choose another";
+            return Err(ApiError::new(ErrorCode::MalformedRequest, message).with("why", "domain.reused"));
+        }
+
         let mut changes = vec![self.mesh.records.edit(WEB_CONSOLE_SETTINGS, json!(settings))];
         if self
             .self_signed()
@@ -318,4 +345,9 @@ impl WebConsole {
         }
         self.mesh.publish(vec![self.new_self_signed(settings)?]).await
     }
+}
+
+fn has_published_name() -> ApiError {
+    let message = "the web console's published name depends on its domain, its hosts and its proxy; unpublish the name first";
+    ApiError::new(ErrorCode::MalformedRequest, message).with("why", "domain.console_published")
 }

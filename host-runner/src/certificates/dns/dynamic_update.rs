@@ -110,6 +110,8 @@ impl<'a> DynamicUpdate<'a> {
         }
 
         let cause = sanitize(&[output.stderr, output.stdout].concat()).replace(secret, "***");
+        // The last line has the verdict, and the others are its log.
+        let cause = cause.trim_end().lines().last().unwrap_or_default();
         let cause = cause.split_whitespace().take(40).collect::<Vec<_>>().join(" ");
         Err(format!(
             "the name server {server} refuses the update ({cause}); check the key, and that it may change the zone"

@@ -4,11 +4,15 @@ mod dynamic_update;
 mod provider_api;
 
 use std::net::Ipv4Addr;
+use std::time::Duration;
 
 use api::{DnsProvider, DnsSettings};
 
 use self::dynamic_update::DynamicUpdate;
 use self::provider_api::ProviderApi;
+
+/// Shorter than the limit of a request.
+const PROBE_TIMEOUT: Duration = Duration::from_secs(25);
 
 /// What has become of the record that points a name at the pool.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -30,6 +34,20 @@ impl<'a> DnsZone<'a> {
             DnsProvider::Rfc2136 => DynamicUpdate::open(settings).await.map(Self::Dynamic),
             _ => ProviderApi::open(settings, domain).await.map(Self::Api),
         }
+    }
+
+    /// Tries the credentials, by removing a record that does not exist.
+    pub async fn probe(settings: &'a DnsSettings, domain: &str) -> Result<(), String> {
+        let probe = async {
+            let zone = Self::open(settings, domain).await?;
+            zone.remove_text(&format!("_acme-challenge.{domain}"), "millpond-probe")
+                .await
+        };
+
+        let outcome = tokio::time::timeout(PROBE_TIMEOUT, probe).await;
+        outcome.unwrap_or_else(|_| {
+            Err("the DNS provider does not answer; check its address, or try again".to_owned())
+        })
     }
 
     /// Adds a value to a TXT record. Another host's order may have a value there too.

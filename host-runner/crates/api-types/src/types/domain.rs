@@ -164,6 +164,16 @@ pub enum NameTarget {
     Unknown,
 }
 
+impl NameTarget {
+    /// Returns whether both lead to the same instance, service or console, on whichever port.
+    pub fn has_same_receiver(self, other: Self) -> bool {
+        match (self, other) {
+            (Self::Instance { id: left, .. }, Self::Instance { id: right, .. }) => left == right,
+            _ => self == other,
+        }
+    }
+}
+
 /// The pool's domain and its names, as one host sees them.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema, TS)]
 pub struct DomainStatus {

@@ -1367,8 +1367,9 @@ macro_rules! tables { ($expand:ident) => {
         /// With a DNS provider, this accepts the terms of service of the ACME authority.
         SET_DOMAIN: PUT "/v1/domain" () body(&DomainSettings) -> DomainStatus {
             client: set_domain "set the pool's domain" desktop;
-            with: audit(AuditAction::DomainSet);
-            responses: 200, 400 "A setting is invalid", 409 "The port is in use, or a host's agent is too old";
+            with: audit(AuditAction::DomainSet), timeout(EXTERNAL_CALL_TIMEOUT);
+            responses: 200, 400 "A setting is invalid, or the DNS provider refuses it",
+                409 "The port is in use, or a host's agent is too old";
         }
 
         /// Removes the pool's domain, with its names, its certificate and the DNS provider's secret. Idempotent.

@@ -16,6 +16,7 @@ use crate::model::ProjectModel;
 use crate::paths::{is_within, project_path};
 use crate::ports::PortMapping;
 use crate::problem::{ComposeProblem, ComposeProblemKind as Kind, Problems};
+use crate::published_name::is_name_variable;
 use crate::variables::MissingVariable;
 use crate::yaml::Node;
 
@@ -177,6 +178,10 @@ impl Analysis {
         } = reviewer;
         analysis.review.problems = problems.0;
         analysis.review.missing_variables = model.missing_variables;
+        analysis
+            .review
+            .missing_variables
+            .retain(|variable| !is_name_variable(&variable.name));
         Ok(analysis)
     }
 }

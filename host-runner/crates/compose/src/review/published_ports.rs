@@ -82,12 +82,13 @@ impl Reviewer<'_> {
             .services
             .values()
             .flat_map(|service| service.ports.iter().chain(&service.private_ports));
-        let mut tcp = published.filter(|port| !port.is_udp && port.number != FIRST_SSH_SUBSTITUTE);
-        let only = tcp
-            .next()
-            .filter(|_| tcp.next().is_none())
-            .map(|port| port.number);
-        review.web_port = declared.or(only);
+        let tcp = published.filter(|port| !port.is_udp).map(|port| port.number);
+        let mut candidates: Vec<_> = tcp
+            .filter(|&port| declared.map_or(port != FIRST_SSH_SUBSTITUTE, |declared| port == declared))
+            .collect();
+        candidates.dedup();
+
+        review.web_port = candidates.first().copied().filter(|_| candidates.len() == 1);
     }
 
     /// Returns the mapping that the guest can publish.

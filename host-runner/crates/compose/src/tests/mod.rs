@@ -293,6 +293,26 @@ fn built_in_apps_need_only_their_passwords() {
 }
 
 #[test]
+fn web_port_must_be_published_and_the_name_needs_no_value() {
+    let review_with = |declaration: &str| {
+        let text = format!(
+            "{declaration}\nservices: {{web: {{image: web, ports: ['8080:80', '9090:90'], environment: ['URL=${{MILLPOND_URL:?}}']}}}}"
+        );
+        let files = [("compose.yaml".to_owned(), text)].into();
+        review(&api::AppProject {
+            files,
+            ..api::AppProject::default()
+        })
+        .unwrap()
+    };
+
+    assert_eq!(review_with("x-millpond: {web_port: 8080}").web_port, Some(8080));
+    assert_eq!(review_with("x-millpond: {web_port: 80}").web_port, None);
+    assert_eq!(review_with("").web_port, None);
+    assert_eq!(review_with("").check(), Ok(()));
+}
+
+#[test]
 fn app_learns_the_name_of_its_web_port() {
     let id = uuid::Uuid::from_u128(7);
     let settings = api::DomainSettings::default();

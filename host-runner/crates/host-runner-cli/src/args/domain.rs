@@ -3,6 +3,7 @@
 use std::num::NonZeroU16;
 use std::path::PathBuf;
 
+use clap::builder::{BoolishValueParser, NonEmptyStringValueParser};
 use clap::{ArgGroup, Args, Subcommand, ValueEnum};
 
 use super::{ConfirmArgs, PoolQueryArgs, TargetArgs, WaitArgs};
@@ -14,8 +15,8 @@ pub enum DomainCommand {
     Show(PoolQueryArgs),
     /// Give the pool a domain, and get a wildcard certificate for it
     ///
-    /// With --dns, the certificate comes from Let's Encrypt, whose terms of service you thereby accept. Without it, the
-    /// pool's own certificate authority signs it. The options replace all earlier ones, except the secret.
+    /// With a DNS provider, the certificate comes from Let's Encrypt, whose terms of service you thereby accept. Without
+    /// one, the pool's own certificate authority signs it. Options that you omit keep their values.
     Set(Box<DomainSetArgs>),
     /// Print the certificate of the pool's own authority, for your devices to trust
     Authority {
@@ -44,6 +45,8 @@ pub enum DnsProviderChoice {
     Huawei,
     /// A name server that accepts dynamic updates
     Rfc2136,
+    /// No provider, which deletes its secret
+    None,
 }
 
 /// Options of `domain set`.
@@ -52,51 +55,51 @@ pub struct DomainSetArgs {
     #[command(flatten)]
     pub target: TargetArgs,
 
-    /// Domain, such as home.example.com [default: millpond.internal]
+    /// Domain, such as home.example.com; at first millpond.internal
     #[arg(value_name = "DOMAIN")]
     pub name: Option<String>,
 
     /// Provider of the domain's DNS zone
-    #[arg(long, value_enum, value_name = "PROVIDER", requires = "name")]
+    #[arg(long, value_enum, value_name = "PROVIDER")]
     pub dns: Option<DnsProviderChoice>,
 
     /// ID of the provider's access key, or name of the TSIG key
-    #[arg(long, value_name = "ID", requires = "dns")]
+    #[arg(long, value_name = "ID")]
     pub key_id: Option<String>,
 
-    /// File with the API token or the secret key, or - for standard input [default: the stored one]
-    #[arg(long, value_name = "FILE", requires = "dns")]
+    /// File with the API token or the secret key, or - for standard input
+    #[arg(long, value_name = "FILE")]
     pub secret_file: Option<PathBuf>,
 
     /// Primary name server for rfc2136
-    #[arg(long, value_name = "HOST[:PORT]", requires = "dns")]
+    #[arg(long, value_name = "HOST[:PORT]")]
     pub server: Option<String>,
 
-    /// Algorithm of the TSIG key [default: hmac-sha256]
-    #[arg(long, value_name = "NAME", requires = "server")]
+    /// Algorithm of the TSIG key; at first hmac-sha256
+    #[arg(long, value_name = "NAME")]
     pub algorithm: Option<String>,
 
-    /// Seconds for a new record to reach all name servers of the zone [default: 60]
-    #[arg(long, value_name = "S", requires = "dns")]
+    /// Seconds for a new record to reach all name servers of the zone; at first 60
+    #[arg(long, value_name = "S")]
     pub propagation: Option<u16>,
 
-    /// Do not point *.DOMAIN at the pool, as when a DNS server on the LAN does
-    #[arg(long, requires = "dns")]
-    pub no_address_record: bool,
+    /// Whether to point *.DOMAIN at the pool; turn it off if a DNS server on the LAN does
+    #[arg(long, value_name = "on|off", value_parser = BoolishValueParser::new(), hide_possible_values = true)]
+    pub address_record: Option<bool>,
 
-    /// URL of another ACME authority's directory
-    #[arg(long, value_name = "URL", requires = "dns")]
+    /// URL of another ACME authority's directory, or '' for Let's Encrypt
+    #[arg(long, value_name = "URL")]
     pub directory: Option<String>,
 
     /// File with a root certificate to trust for that URL
-    #[arg(long, value_name = "FILE", requires = "directory")]
+    #[arg(long, value_name = "FILE")]
     pub directory_ca: Option<PathBuf>,
 
-    /// TCP port of HTTPS
-    #[arg(long, default_value_t = 443)]
-    pub port: u16,
+    /// TCP port of HTTPS; at first 443
+    #[arg(long)]
+    pub port: Option<u16>,
 
-    /// Network with public addresses that counts as the LAN, such as 198.51.100.0/24; repeat for more
+    /// Network with public addresses that counts as the LAN, such as 198.51.100.0/24; repeat for more, or give none
     #[arg(long, value_name = "CIDR")]
     pub lan_network: Vec<String>,
 
@@ -126,7 +129,7 @@ pub struct NameArgs {
     pub target: TargetArgs,
 
     /// The part before the pool's domain
-    #[arg(value_name = "NAME")]
+    #[arg(value_name = "NAME", value_parser = NonEmptyStringValueParser::new())]
     pub name: String,
 }
 

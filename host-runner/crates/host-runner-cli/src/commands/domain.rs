@@ -1,5 +1,6 @@
 //! `domain`: sets, shows and removes the pool's domain.
 
+use std::path::PathBuf;
 use std::process::ExitCode;
 
 use api::{DnsProvider, DnsSettings, DomainSettings, DomainStatus, ErrorCode};
@@ -63,17 +64,10 @@ pub(super) async fn fetch(agent: &AgentClient) -> Result<DomainStatus, RequestEr
 }
 
 async fn set(common: &CommonArgs, args: DomainSetArgs) -> Result<(), CommandError> {
-    let settings = DomainSettings {
-        dns: args
-            .dns
-            .map(|provider| dns_settings(provider, &args))
-            .transpose()?,
-        name: args.name.unwrap_or_else(|| DomainSettings::default().name),
-        port: args.port,
-        lan_networks: args.lan_network,
-    };
-
     let agent = AgentClient::connect(common, &args.target).await?;
+    let current = fetch(&agent).await?.settings.unwrap_or_default();
+    let settings = edit(current, &args)?;
+
     let stored = agent.client.set_domain(&agent.context, &settings).await;
     let mut status = stored.map_err(|err| agent.wrap_error(err))?;
 
@@ -86,37 +80,81 @@ async fn set(common: &CommonArgs, args: DomainSetArgs) -> Result<(), CommandErro
             if let Some(problem) = &certificate.problem {
                 return Err(refusal(ErrorCode::WrongState, problem));
             }
-            Ok((!certificate.is_pending).then_some(status))
+
+            let sets_address =
+                settings.dns.as_ref().is_some_and(|dns| dns.sets_address) && status.address.is_some();
+            let awaits_record = sets_address && !status.has_set_address && status.address_problem.is_none();
+            Ok((!certificate.is_pending && !awaits_record).then_some(status))
         };
         status = waiter.until("the certificate", poll).await?;
     }
     Ok(print(&describe(&status))?)
 }
 
-fn dns_settings(provider: DnsProviderChoice, args: &DomainSetArgs) -> Result<DnsSettings, CommandError> {
-    let read = |path: &Option<std::path::PathBuf>| {
+/// Applies the options to the stored settings.
+fn edit(current: DomainSettings, args: &DomainSetArgs) -> Result<DomainSettings, CommandError> {
+    let provider = match args.dns {
+        None => current.dns.as_ref().map(|dns| dns.provider),
+        Some(DnsProviderChoice::None) => None,
+        Some(DnsProviderChoice::Cloudflare) => Some(DnsProvider::Cloudflare),
+        Some(DnsProviderChoice::Alibaba) => Some(DnsProvider::Alibaba),
+        Some(DnsProviderChoice::Dnspod) => Some(DnsProvider::Dnspod),
+        Some(DnsProviderChoice::Huawei) => Some(DnsProvider::Huawei),
+        Some(DnsProviderChoice::Rfc2136) => Some(DnsProvider::Rfc2136),
+    };
+    if provider.is_none() && (args.secret_file.is_some() || args.directory.is_some()) {
+        return Err(refusal(
+            ErrorCode::MalformedRequest,
+            "add --dns with the provider of the domain's zone",
+        )
+        .into());
+    }
+
+    let lan_networks = match args.lan_network.as_slice() {
+        [] => current.lan_networks,
+        [only] if only == "none" => Vec::new(),
+        given => given.to_vec(),
+    };
+
+    Ok(DomainSettings {
+        name: args.name.clone().unwrap_or(current.name),
+        dns: provider
+            .map(|provider| edit_dns(current.dns.unwrap_or_default(), provider, args))
+            .transpose()?,
+        port: args.port.unwrap_or(current.port),
+        lan_networks,
+    })
+}
+
+fn edit_dns(
+    current: DnsSettings,
+    provider: DnsProvider,
+    args: &DomainSetArgs,
+) -> Result<DnsSettings, CommandError> {
+    let read = |path: &Option<PathBuf>| {
         path.as_deref()
             .map(|path| text_file::read(path, FILE_BYTES_MAX))
             .transpose()
     };
-    let defaults = DnsSettings::default();
+    let directory = args
+        .directory
+        .clone()
+        .or(current.directory)
+        .filter(|url| !url.is_empty());
 
     Ok(DnsSettings {
-        provider: match provider {
-            DnsProviderChoice::Cloudflare => DnsProvider::Cloudflare,
-            DnsProviderChoice::Alibaba => DnsProvider::Alibaba,
-            DnsProviderChoice::Dnspod => DnsProvider::Dnspod,
-            DnsProviderChoice::Huawei => DnsProvider::Huawei,
-            DnsProviderChoice::Rfc2136 => DnsProvider::Rfc2136,
-        },
-        key_id: args.key_id.clone().unwrap_or_default(),
+        provider,
+        key_id: args.key_id.clone().unwrap_or(current.key_id),
+        // The agent keeps its secret in place of an empty one.
         secret: read(&args.secret_file)?.unwrap_or_default(),
-        server: args.server.clone().unwrap_or_default(),
-        algorithm: args.algorithm.clone().unwrap_or(defaults.algorithm),
-        propagation_s: args.propagation.unwrap_or(defaults.propagation_s),
-        sets_address: !args.no_address_record,
-        directory: args.directory.clone(),
-        directory_ca: read(&args.directory_ca)?,
+        server: args.server.clone().unwrap_or(current.server),
+        algorithm: args.algorithm.clone().unwrap_or(current.algorithm),
+        propagation_s: args.propagation.unwrap_or(current.propagation_s),
+        sets_address: args.address_record.unwrap_or(current.sets_address),
+        directory_ca: read(&args.directory_ca)?
+            .or(current.directory_ca)
+            .filter(|_| directory.is_some()),
+        directory,
     })
 }
 
@@ -129,7 +167,7 @@ fn describe(status: &DomainStatus) -> String {
 
     let record = match (status.address, &status.address_problem) {
         (None, _) => {
-            "none; the names of several hosts need a virtual IP, from `millpondctl pool set --virtual-ip`"
+            "the names depend on one host until the pool has a virtual IP; run `millpondctl pool set --virtual-ip`"
                 .to_owned()
         }
         (Some(address), _) if status.has_set_address => format!("{wildcard} points at {address}"),
@@ -147,6 +185,9 @@ fn describe(status: &DomainStatus) -> String {
         |at| format!("valid until {}", at.0.strftime("%F")),
     )];
     certificate_lines.extend(certificate.and_then(|status| status.problem.clone()));
+    if certificate.is_some_and(|status| status.acme.is_none()) {
+        certificate_lines.push("uploaded, so you must renew it".to_owned());
+    }
     if status.authority.is_some() {
         certificate_lines
             .push("your devices must trust the output of `millpondctl domain authority`".to_owned());
@@ -160,6 +201,11 @@ fn describe(status: &DomainStatus) -> String {
             .map(|dns| format!("DNS provider: {}", wire_name(dns.provider))),
     );
     lines.push(format!("DNS record:   {record}"));
+    let lan = ["private addresses", "the virtual IP's subnet"].into_iter();
+    let lan: Vec<_> = lan
+        .chain(settings.lan_networks.iter().map(String::as_str))
+        .collect();
+    lines.push(format!("LAN:          {}", lan.join(", ")));
     lines.push(format!("Certificate:  {}", certificate_lines.join("; ")));
     lines.extend(
         status

@@ -62,13 +62,15 @@ async fn list(agent: &AgentClient, is_json: bool) -> Result<(), CommandError> {
         .into_iter()
         .map(|found| (found.instance.id, found.instance.spec.name));
     let known: BTreeMap<Uuid, String> = services.chain(instances).collect();
-    let name_of = |id: Uuid| known.get(&id).cloned().unwrap_or_else(|| id.to_string());
+    let name_of = |id: Uuid| known.get(&id).map_or("(deleted or unreachable)", String::as_str);
 
     let mut table = Table::new(0, &[Align::Left; 4]);
     table.row(["URL", "TARGET", "ACCESS", "STATE"]);
     for name in names {
         let target = match name.target {
-            NameTarget::Instance { id, port, .. } => format!("{}:{port}", name_of(id)),
+            NameTarget::Instance { id, port, uses_tls } => {
+                format!("{}:{port}{}", name_of(id), if uses_tls { " (TLS)" } else { "" })
+            }
             NameTarget::Service { id } => format!("service {}", name_of(id)),
             NameTarget::WebConsole => "web console".to_owned(),
             NameTarget::Unknown => "unknown".to_owned(),
@@ -128,16 +130,21 @@ pub(super) async fn publish(
 ) -> Result<String, RequestError> {
     let status = fetch(agent).await?;
     let label = label_of(&status, label);
+
+    // What takes over the name of a deleted instance has not been set up yet, and must not inherit its exposure.
     let is_public = status
         .names
         .iter()
-        .any(|name| name.name == label && name.is_public);
+        .any(|name| name.name == label && name.is_public && name.target.has_same_receiver(target));
 
     let published = agent
         .client
         .publish_name(&agent.context, &label, &PublishedName { target, is_public })
         .await;
     let settings = published.map_err(|err| agent.wrap_error(err))?.settings;
+    if is_public {
+        print_notice(&format!("warning: {label} stays exposed to the Internet"));
+    }
     Ok(settings.unwrap_or_default().url(&label))
 }
 

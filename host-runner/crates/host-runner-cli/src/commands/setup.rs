@@ -180,10 +180,19 @@ fn describe(invitation: &Invitation, port: u16) -> String {
     ];
 
     if let Some(fingerprint) = &invitation.fingerprint {
-        paragraphs.push(
-            "The browser will warn of a self-signed certificate. Continue only if its SHA-256 fingerprint is"
-                .to_owned(),
-        );
+        // A published name has the domain's certificate instead.
+        let subject = if invitation
+            .links
+            .iter()
+            .all(|link| link.contains(&format!(":{port}/")))
+        {
+            "The browser".to_owned()
+        } else {
+            format!("On port {port}, the browser")
+        };
+        paragraphs.push(format!(
+            "{subject} will warn of a self-signed certificate. Continue only if its SHA-256 fingerprint is"
+        ));
         paragraphs.push(format!("  {fingerprint}"));
     }
 

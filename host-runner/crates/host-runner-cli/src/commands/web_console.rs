@@ -198,7 +198,8 @@ async fn print_status(agent: &AgentClient, is_json: bool) -> Result<(), CommandE
     print(&first.urls.join("\n"))?;
     if let Some(fingerprint) = &first.fingerprint {
         print(&format!(
-            "\nThe certificate is self-signed, with the SHA-256 fingerprint\n{fingerprint}"
+            "\nThe certificate on port {} is self-signed, with the SHA-256 fingerprint\n{fingerprint}",
+            settings.port
         ))?;
     }
     let mut table = Table::new(0, &[Align::Left; 2]);

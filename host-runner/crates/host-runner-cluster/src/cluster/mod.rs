@@ -1,6 +1,7 @@
 //! Cluster plumbing: the WireGuard mesh between hosts, the etcd cluster store, and state shared by gossip.
 
 pub mod certificates;
+pub mod client_filter;
 pub mod etcd;
 pub mod group_firewalls;
 pub mod images;

@@ -7,10 +7,15 @@ use api::{DomainSettings, NameTarget, PublishedName};
 use uuid::Uuid;
 
 use super::certificates::is_domain;
+use super::client_filter::ClientFilter;
 use super::records::RecordStore;
 
 pub const DOMAIN_KEY: &str = "domain/settings";
 pub const NAMES_PREFIX: &str = "domain/names/";
+/// The filter of each name that has one, which the host of its instance keeps current.
+pub const FILTERS_PREFIX: &str = "domain/filters/";
+/// Whether a host name was first the console's. These records are never deleted.
+pub const FIRST_USE_PREFIX: &str = "domain/first-use/";
 /// On this port, hosts take an ingress gateway's connections to HTTPS with the client's address in front, by the PROXY
 /// protocol. A gateway tries it first, and falls back to the port itself.
 pub const GATEWAY_PROXY_PORT: u16 = 4171;
@@ -25,6 +30,8 @@ pub const CONSOLE_PROXY_ADDRESS: Ipv4Addr = Ipv4Addr::new(127, 77, 0, 1);
 pub struct PoolDomain {
     pub settings: DomainSettings,
     pub names: BTreeMap<String, PublishedName>,
+    /// By name.
+    pub filters: BTreeMap<String, ClientFilter>,
 }
 
 impl PoolDomain {
@@ -42,10 +49,20 @@ impl PoolDomain {
             Some((name.to_owned(), record.parse()?))
         });
 
+        let filters = records.list(FILTERS_PREFIX).into_iter();
+        let filters = filters
+            .filter(|record| !record.value.is_null())
+            .filter_map(|record| {
+                let filter = record.parse().filter(ClientFilter::is_valid);
+                let name = record.key.strip_prefix(FILTERS_PREFIX)?;
+                Some((name.to_owned(), filter.unwrap_or_else(ClientFilter::deny_all)))
+            });
+
         let is_valid = is_domain(&settings.name) && settings.port != 0;
         is_valid.then(|| Self {
             settings,
             names: names.collect(),
+            filters: filters.collect(),
         })
     }
 

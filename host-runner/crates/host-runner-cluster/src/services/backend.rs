@@ -79,6 +79,8 @@ pub struct Backend {
     /// Passes each request on to another backend, by its host name. This one then has no members.
     pub router: Option<NameRouter>,
     pub transport: ServerTransport,
+    /// IPv4 networks, and whether their HTTP requests are allowed. The first that has the client decides.
+    pub client_rules: Vec<(String, bool)>,
 }
 
 /// How the load balancer connects to a backend's servers.

@@ -8,6 +8,7 @@ use uuid::Uuid;
 
 use super::backend::{Backend, BackendServer, NameRouter, RoutingRule, ServerTransport};
 use super::haproxy::paths::short_digest;
+use crate::cluster::client_filter::Clients;
 use crate::cluster::names::{GATEWAY_PROXY_PORT, PoolDomain};
 
 /// Above the IDs that are derived from ingress ports, and those of the pool's other backends.
@@ -46,7 +47,6 @@ impl NameRoutes {
     pub fn backends(&self) -> Vec<Backend> {
         let [first, second, third, _] = self.gateway_address.octets();
         let gateways = format!("{first}.{second}.{third}.0/24");
-        let instances = format!("{first}.{second}.0.0/16");
 
         let private = PRIVATE_NETWORKS.into_iter().map(str::to_owned);
         let lan = private
@@ -56,7 +56,9 @@ impl NameRoutes {
         // The pool network is private too, so it comes first. Instances cannot reach the console at its own port either.
         let rules = vec![
             self.rule(vec![gateways.clone()], |name| name.is_public),
-            self.rule(vec![instances], |name| name.target != NameTarget::WebConsole),
+            self.rule(vec![self.pool_network()], |name| {
+                name.target != NameTarget::WebConsole
+            }),
             self.rule(lan.collect(), |_| true),
             self.rule(Vec::new(), |name| name.is_public),
         ];
@@ -88,6 +90,29 @@ impl NameRoutes {
             NameTarget::Service { id } if self.services.contains(&id) => id,
             _ => Uuid::try_parse(&short_digest(&format!("{label} {name:?}"))).unwrap_or(ROUTER_BACKEND),
         }
+    }
+
+    fn pool_network(&self) -> String {
+        let [first, second, ..] = self.gateway_address.octets();
+        format!("{first}.{second}.0.0/16")
+    }
+
+    fn client_rules(&self, label: &str) -> Vec<(String, bool)> {
+        let network_of = |clients: &Clients| match clients {
+            Clients::All => "0.0.0.0/0".to_owned(),
+            Clients::Instances => self.pool_network(),
+            Clients::Network(network) => network.clone(),
+        };
+
+        let rules = self
+            .domain
+            .filters
+            .get(label)
+            .into_iter()
+            .flat_map(|filter| &filter.0);
+        rules
+            .map(|rule| (network_of(&rule.clients), rule.is_allowed))
+            .collect()
     }
 
     fn rule(&self, clients: Vec<String>, is_allowed: impl Fn(&PublishedName) -> bool) -> RoutingRule {
@@ -140,6 +165,7 @@ impl NameRoutes {
             is_http: true,
             members: Vec::from_iter(address.map(|address| BackendServer::new(id, address))),
             transport,
+            client_rules: self.client_rules(label),
             ..Backend::new(id, label, None)
         })
     }

@@ -21,13 +21,18 @@ impl ServiceManager {
     /// Returns `None` until the pool has a domain and its certificate.
     pub(super) async fn name_routes(&self, services: &[Service]) -> Option<NameRoutes> {
         let records = &self.mesh.records;
-        let domain = PoolDomain::read(records)?;
+        let mut domain = PoolDomain::read(records)?;
         let certificate = PoolCertificate::read(records, POOL_DOMAIN_ID).issued?.pem;
         let pool = self.host_info.cluster_config().ok()?;
 
         // A removed host has the names of its last day in the pool.
         if matches!(self.mesh.standing(), PoolStanding::Removed(_)) {
             return None;
+        }
+
+        // A name may have been limited to the LAN while this host was off.
+        if self.mesh.awaits_records(&pool) {
+            domain.names.values_mut().for_each(|name| name.is_public = false);
         }
 
         let console: Option<WebConsoleSettings> = records.get(WEB_CONSOLE_SETTINGS);

@@ -119,6 +119,7 @@ pub(crate) async fn launch(
     let host = chosen.or(host).unwrap_or_default();
 
     // The deployment tells the project its name, so that comes first.
+    let mut published = Ok(());
     if let Some(port) = review.web_port.filter(|_| launch.is_published) {
         let name = PublishedName {
             target: NameTarget::Instance {
@@ -128,13 +129,17 @@ pub(crate) async fn launch(
             },
             is_public: false,
         };
-        app.call(host, async |agent| {
-            agent.publish_name(context, &created.spec.name, &name).await
-        })
-        .await?;
+        published = app
+            .call(host, async |agent| {
+                agent.publish_name(context, &created.spec.name, &name).await
+            })
+            .await
+            .map(drop);
     }
 
-    apply(app, context, host, id, launch.definition).await
+    // The instance exists by now, so it gets its project in any case.
+    let deployed = apply(app, context, host, id, launch.definition).await?;
+    published.map(|()| deployed)
 }
 
 fn choose_image(app: &App, id: Uuid, host: Option<Uuid>, spec: &mut InstanceSpec) {

@@ -114,8 +114,14 @@ pub(super) async fn apply(common: &CommonArgs, args: AppApplyArgs) -> Result<(),
             port,
             uses_tls: false,
         };
-        let url = name::publish(&located.agent, located.name(), target).await?;
-        print_notice(&format!("published {url}"));
+
+        // The instance exists by now, so it gets its project in any case.
+        match name::publish(&located.agent, located.name(), target).await {
+            Ok(url) => print_notice(&format!("published {url}")),
+            Err(error) => print_notice(&format!(
+                "warning: the app has no name: {error}; run `millpondctl name publish` with another, and apply it again"
+            )),
+        }
     }
 
     let request = DeploymentRequest {
@@ -145,7 +151,7 @@ async fn check_publishable(agent: &AgentClient, review: &ComposeReview) -> Resul
         ));
     }
 
-    let message = "the project has no single web port; apply it without --publish, and run `millpondctl name publish NAME --port PORT`";
+    let message = "the project has no single web port; name a published one in it, as in `x-millpond: {web_port: 8080}`, or run `millpondctl name publish` later";
     review
         .web_port
         .ok_or_else(|| refusal(ErrorCode::MalformedRequest, message))

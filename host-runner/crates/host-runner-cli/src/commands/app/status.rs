@@ -132,11 +132,14 @@ pub(super) async fn show(located: &Located, is_json: bool) -> Result<(), Command
         print(&table.to_string())?;
     }
 
-    show_names(located).await
+    show_names(located, &containers).await
 }
 
 /// Prints the app's names. Without one, warns of the ports that its own links would get wrong.
-async fn show_names(Located { agent, instance }: &Located) -> Result<(), CommandError> {
+async fn show_names(
+    Located { agent, instance }: &Located,
+    containers: &[AppContainer],
+) -> Result<(), CommandError> {
     // An older agent has no names, and a viewer may not list them.
     let names = agent
         .client
@@ -150,6 +153,18 @@ async fn show_names(Located { agent, instance }: &Located) -> Result<(), Command
         .collect();
     for name in &own {
         print(&sanitize(&format!("open it at {}", name.url)))?;
+
+        if let NameTarget::Instance { port, .. } = name.target
+            && !name.answers
+            && containers
+                .iter()
+                .all(|container| !container.ports.contains(&port))
+        {
+            let (label, app) = (&name.name, &instance.spec.name);
+            print_notice(&sanitize(&format!(
+                "warning: nothing answers on its port {port}; `millpondctl name publish {label} --instance {app} --port PORT` moves it"
+            )));
+        }
     }
 
     for forward in instance

@@ -79,6 +79,21 @@ pub(super) async fn set(common: &CommonArgs, args: PoolSetArgs) -> Result<(), Co
     let changed = agent.client.set_pool_automation(&agent.context, &settings).await;
     let pool = changed.map_err(|err| agent.wrap_error(err))?;
     print_notice(&format!("changed the settings of pool {}", pool.name));
+
+    // An older agent has no domain.
+    if settings.address.is_some()
+        && let Ok(status) = agent.client.domain(&agent.context).await
+        && let Some(domain) = status.settings
+        && !domain.dns.as_ref().is_some_and(|dns| dns.sets_address)
+    {
+        let address = status
+            .address
+            .map_or_else(|| "a host".to_owned(), |address| address.to_string());
+        print_notice(&format!(
+            "warning: point {} at {address}, or the pool's names will not answer",
+            domain.host_name("*")
+        ));
+    }
     Ok(())
 }
 

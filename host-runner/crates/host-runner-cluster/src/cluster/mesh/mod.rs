@@ -104,6 +104,8 @@ pub struct ClusterNetwork {
     /// This host's copy of the groups' firewall rules.
     pub group_firewalls: GroupFirewalls,
     pub records: RecordStore,
+    /// Exists once this host has fetched a peer's records since its boot.
+    fetch_marker: PathBuf,
     pub instance_register: InstanceRegister,
     /// Whether pool networking is enabled. Without it, instances have no addresses for peers to reach.
     is_enabled: bool,
@@ -149,6 +151,7 @@ impl ClusterNetwork {
         }
         Ok(Self {
             state_dir: paths.state_dir.clone(),
+            fetch_marker: paths.runtime_dir.join("records-fetched"),
             announced_file,
             host_info: Arc::clone(host_info),
             registry: Arc::clone(registry),

@@ -4,11 +4,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use api::client::Client;
-use api::{ApiError, PoolRecord, RecordSet};
+use api::{ApiError, ClusterConfig, PoolRecord, RecordSet};
 use tokio_util::sync::CancellationToken;
 
-use super::ClusterNetwork;
 use super::gossip::GOSSIP_INTERVAL;
+use super::{ClusterNetwork, PoolStanding};
 use crate::sys::periodic::BackgroundTask;
 
 const ANNOUNCE_TIMEOUT: Duration = Duration::from_secs(2);
@@ -22,15 +22,30 @@ impl ClusterNetwork {
                 client.records(&context, "", Some(&records.revision(""))).await
             };
             let merge = |copies: Vec<RecordSet>| {
-                if let Err(error) =
-                    self.merge_records(copies.into_iter().flat_map(|set| set.records).collect())
-                {
-                    tracing::warn!(%error, "cannot store the pool records");
+                let has_answer = !copies.is_empty();
+                match self.merge_records(copies.into_iter().flat_map(|set| set.records).collect()) {
+                    Ok(_) if has_answer => self.mark_fetched(),
+                    Ok(_) => {}
+                    Err(error) => tracing::warn!(%error, "cannot store the pool records"),
                 }
                 std::future::ready(())
             };
             self.run_gossip(GOSSIP_INTERVAL, &cancel, fetch, merge).await;
         })
+    }
+
+    fn mark_fetched(&self) {
+        if !self.fetch_marker.exists()
+            && let Err(error) = std::fs::write(&self.fetch_marker, "")
+        {
+            tracing::warn!(%error, "cannot note that the pool records are current");
+        }
+    }
+
+    /// Returns whether this host has yet to learn what changed while it was off, and has peers that can tell it.
+    pub fn awaits_records(&self, pool: &ClusterConfig) -> bool {
+        let has_peers = pool.active_members().count() > 1 && self.standing() != PoolStanding::Unconfirmed;
+        has_peers && !self.fetch_marker.exists()
     }
 
     /// Merges records from another host, and returns whether anything changed.

@@ -64,6 +64,10 @@ impl HaproxyConfig<'_> {
             "  stats socket {stats_socket} mode 600 level operator expose-fd listeners"
         )?;
         writeln!(f, "  server-state-file {}", self.paths.server_state.display())?;
+        if self.backends.iter().any(|backend| backend.router.is_some()) {
+            // All names share the domain's cookies, and those of single sign-on exceed the default of 16 KiB.
+            writeln!(f, "  tune.bufsize 32768\n  tune.http.maxhdr 256")?;
+        }
         if let Some(user) = self.user {
             writeln!(f, "  user {user}\n  group {user}")?;
         }
@@ -104,6 +108,14 @@ impl HaproxyConfig<'_> {
         if let Some(proxies) = proxies {
             writeln!(f, "  tcp-request connection reject unless {{ src {proxies} }}")?;
         }
+        if backend.router.is_some() {
+            // Programs believe these headers, so none may come from the client. The backend adds X-Forwarded-For.
+            writeln!(
+                f,
+                "  http-request del-header x-forwarded- -m beg\n  http-request del-header Forwarded"
+            )?;
+            writeln!(f, "  http-request set-header X-Real-IP %[src]")?;
+        }
         if backend.is_http && backend.certificate.is_some() {
             writeln!(f, "  http-request set-header X-Forwarded-Proto https")?;
         }
@@ -125,12 +137,6 @@ impl HaproxyConfig<'_> {
 
     /// A name that a client's rule lacks leads to the default backend. No later rule is tried.
     fn write_router(&self, f: &mut Formatter<'_>, router: &NameRouter) -> fmt::Result {
-        // Programs believe these headers, so none may come from the client. The backend adds X-Forwarded-For.
-        for header in ["X-Forwarded-For", "X-Forwarded-Host", "Forwarded"] {
-            writeln!(f, "  http-request del-header {header}")?;
-        }
-        writeln!(f, "  http-request set-header X-Real-IP %[src]")?;
-
         for rule in &router.rules {
             let map = self.paths.map(&routing_map(rule));
             write!(
@@ -228,6 +234,10 @@ fn write_traffic_backend(f: &mut Formatter<'_>, backend: &Backend) -> fmt::Resul
         // The console uses no cookies, and an app on a sibling name can set some for the whole domain.
         writeln!(f, "  http-request del-header Cookie")?;
     }
+    for (network, is_allowed) in &backend.client_rules {
+        let action = if *is_allowed { "allow" } else { "deny" };
+        writeln!(f, "  http-request {action} if {{ src {network} }}")?;
+    }
     // Many browsers can share one address, so HTTP clients are recognized by a cookie.
     let uses_cookie = backend.is_sticky && backend.is_http;
     if uses_cookie {
@@ -264,7 +274,7 @@ fn write_traffic_backend(f: &mut Formatter<'_>, backend: &Backend) -> fmt::Resul
             ServerTransport::Plain | ServerTransport::Published { uses_tls: false } => {}
             // The connection stays on this host, or within WireGuard.
             ServerTransport::Published { uses_tls: true } => {
-                write!(f, " ssl verify none sni req.hdr(host),field(1,:)")?;
+                write!(f, " ssl check-ssl verify none sni req.hdr(host),field(1,:)")?;
             }
             ServerTransport::WebConsole => write!(f, " ssl verify none source {CONSOLE_PROXY_ADDRESS}")?,
         }

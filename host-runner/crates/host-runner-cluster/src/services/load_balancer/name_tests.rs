@@ -12,10 +12,12 @@ use tokio_util::task::AbortOnDropHandle;
 
 use super::tests::LoadBalancerGuard;
 use super::*;
+use crate::cluster::client_filter::{ClientFilter, ClientRule, Clients};
 use crate::cluster::names::{GATEWAY_PROXY_PORT, PoolDomain};
 use crate::services::name_routes::NameRoutes;
 
 const LAN: &str = "127.0.0.5";
+const BLOCKED: &str = "127.0.0.6";
 const GATEWAY: &str = "127.9.0.2";
 const INSTANCE: &str = "127.9.1.2";
 /// The headers of the request and of the response. HAProxy checks the two keys. Source: RFC 6455, 1.3.
@@ -72,6 +74,11 @@ fn routes(port: u16, server: SocketAddr) -> NameRoutes {
         ("console", NameTarget::WebConsole, false),
     ];
 
+    let filter = ClientFilter(vec![ClientRule {
+        clients: Clients::Network(BLOCKED.to_owned()),
+        is_allowed: false,
+    }]);
+
     NameRoutes {
         domain: PoolDomain {
             settings: DomainSettings {
@@ -81,6 +88,7 @@ fn routes(port: u16, server: SocketAddr) -> NameRoutes {
             names: names
                 .map(|(label, target, is_public)| (label.to_owned(), PublishedName { target, is_public }))
                 .into(),
+            filters: [("public".to_owned(), filter)].into(),
         },
         certificate: http_client::self_signed::generate(vec!["*.millpond.internal".to_owned()], 0).unwrap(),
         instances: [((id, 80), server)].into(),
@@ -132,6 +140,7 @@ async fn each_kind_of_client_reaches_only_its_names_and_cannot_forge_its_address
     // The console has no server here, so those who may reach it get 503.
     for (client, expected) in [
         (LAN, [200, 200, 503, 404]),
+        (BLOCKED, [200, 403, 503, 404]),
         (INSTANCE, [200, 200, 404, 404]),
         (GATEWAY, [404, 200, 404, 404]),
     ] {
@@ -154,6 +163,10 @@ async fn each_kind_of_client_reaches_only_its_names_and_cannot_forge_its_address
         "X-Real-IP: 1.2.3.4",
         "-H",
         "Forwarded: for=1.2.3.4",
+        "-H",
+        "X-Forwarded-Host: 1.2.3.4",
+        "-H",
+        &format!("Cookie: {}", "a".repeat(24_000)),
     ];
     let seen = request(LAN, port, "private", &forged).await;
     assert!(
