@@ -79,6 +79,7 @@ fn is_allowed(role: UserRole, (method, route): &Route) -> bool {
             "/container-log",
             "/exports",
             "/app/project",
+            "/app/definition",
         ]);
     let is_operating = has_any(&[
         "/start",
