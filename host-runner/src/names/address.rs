@@ -46,16 +46,18 @@ pub(super) fn wanted(mesh: &ClusterNetwork) -> Option<Ipv4Addr> {
     if pool.active_members().count() > 1 {
         return None;
     }
-    own_address()
+    own_address(None)
 }
 
-fn own_address() -> Option<Ipv4Addr> {
-    local_addresses()
-        .into_iter()
-        .find_map(|local| match local.address {
-            IpAddr::V4(address) => Some(address),
-            IpAddr::V6(_) => None,
-        })
+/// Returns one of this host's addresses. Clients that have reached `former` reach its subnet, so that is preferred.
+fn own_address(former: Option<Ipv4Addr>) -> Option<Ipv4Addr> {
+    let mut addresses = local_addresses();
+    addresses.sort_by_key(|local| former.is_none_or(|former| !local.is_same_subnet(former.into())));
+
+    addresses.into_iter().find_map(|local| match local.address {
+        IpAddr::V4(address) => Some(address),
+        IpAddr::V6(_) => None,
+    })
 }
 
 /// Returns whether the record points at `address`, or why not. `None` if the pool has not tried.
@@ -92,9 +94,9 @@ impl AddressKeeper {
         settings: &DomainSettings,
     ) -> Option<PoolRecord> {
         let dns = settings.dns.as_ref().filter(|dns| dns.sets_address)?;
-        // Without a virtual IP, any host that is up serves the names better than an address that is gone.
-        let address = wanted(mesh).or_else(own_address)?;
         let record = AddressRecord::read(&mesh.records, &settings.name);
+        // Without a virtual IP, any host that is up serves the names better than an address that is gone.
+        let address = wanted(mesh).or_else(|| own_address(record.written))?;
 
         let has_just_failed = record.failure.is_some()
             && self
