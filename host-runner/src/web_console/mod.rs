@@ -29,6 +29,7 @@ use crate::sys::steady_clock::trusted_now;
 use crate::users::SESSIONS_PREFIX;
 
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
+const STOP_TIMEOUT: Duration = Duration::from_secs(5);
 /// A server that has not listened for this long is started again.
 const START_TIMEOUT: Duration = Duration::from_secs(10);
 pub const PROXY: &str = "web-console/proxy";
@@ -47,6 +48,8 @@ pub struct WebConsole {
     mesh: Arc<ClusterNetwork>,
     /// Whether the server listens, or why it cannot.
     state: watch::Sender<Result<bool, String>>,
+    /// Whether a server that this host has started may still hold its port.
+    has_server: watch::Sender<bool>,
 }
 
 impl WebConsole {
@@ -54,6 +57,7 @@ impl WebConsole {
         Arc::new(Self {
             mesh: Arc::clone(mesh),
             state: watch::Sender::new(Ok(false)),
+            has_server: watch::Sender::new(false),
         })
     }
 
@@ -127,6 +131,12 @@ impl WebConsole {
     }
 
     pub async fn enable(&self, mut settings: WebConsoleSettings) -> Result<(), ApiError> {
+        // Just after `disable`, the port would seem to be in use by another program.
+        if self.settings().is_none() {
+            let mut has_server = self.has_server.subscribe();
+            drop(tokio::time::timeout(STOP_TIMEOUT, has_server.wait_for(|has_server| !has_server)).await);
+        }
+
         // A name outlasts `disable`.
         let name = self.published_name();
         if self.settings().is_none() && settings.domain.is_none() {
@@ -190,6 +200,7 @@ impl WebConsole {
             {
                 server.stop().await;
             }
+            self.has_server.send_replace(settings.is_some());
             let Some(settings) = settings else {
                 self.set_state(Ok(false));
                 continue;
