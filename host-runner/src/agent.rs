@@ -229,6 +229,7 @@ async fn start(
         files: files.clone(),
         allocatable_disk: config.disk_cap,
         neighbours: NeighbourMemory::default(),
+        occupancy: Arc::default(),
     });
     tasks.spawn(Arc::clone(&admission).bind_stored_instances());
     let network = start_network(config, &registry, &tasks, stop);

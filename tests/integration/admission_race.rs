@@ -1,11 +1,13 @@
-//! Admission control under concurrent requests: a host never allocates the same memory twice.
+//! Admission control under concurrent requests: a host never allocates the same memory or disk space twice.
 
 use std::sync::Arc;
 
 use api::client::{Client, ClientError, LocalConnector, RequestContext};
-use api::{CreateInstance, ErrorCode, InstanceSpec, Mib};
+use api::{CreateInstance, DiskSpec, ErrorCode, InstanceSpec, Mib};
 use support::{AgentOptions, AgentProcess, ExecTarget};
 use uuid::Uuid;
+
+use crate::agent_host::{AgentHost, SETTLE_TIMEOUT};
 
 const ROUNDS: u32 = 200;
 const ALLOCATABLE_MIB: u32 = 256;
@@ -72,4 +74,53 @@ async fn only_one_of_two_concurrent_creates_gets_the_last_memory() {
         .await
         .unwrap_or_else(|err| panic!("round {round}: {err}\n{}", agent.log()));
     }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn concurrent_creates_get_exactly_the_space_that_written_disks_leave() {
+    const MOVE_TO_SMALL_DISK: &str =
+        r#"cp -a "$0" /run/state; mount -t tmpfs -o size=500m small "$0"; cp -a /run/state/. "$0""#;
+    let mut host = AgentHost::new();
+    let state_dir = host.agent.state_dir().display().to_string();
+    host.agent.kill();
+    host.exec("sh", &["-ec", MOVE_TO_SMALL_DISK, &state_dir]);
+    host.agent
+        .restart(ExecTarget::TestHost(&host.netns))
+        .expect("agent starts");
+
+    let create = async |name: String, size_mib: u32| {
+        let mut request = create_request(name, 128);
+        (request.spec.disks, request.start) = (vec![DiskSpec::new(Mib(size_mib))], false);
+        host.client.create(&host.context, Uuid::now_v7(), &request).await
+    };
+
+    // Of 500 MiB, the image takes about 30 and these disks 240. Their data would leave nothing if it counted again.
+    for number in 0..8 {
+        let id = create(format!("written-{number}"), 30)
+            .await
+            .expect("instance is created")
+            .id;
+        let fill = r#"for disk in "$0"/disk*; do fallocate -l 30M "$disk"; done && echo filled"#;
+        let dir = format!("{state_dir}/instances/{id}");
+        let is_filled = async || {
+            host.exec("sh", &["-c", fill, &dir])
+                .contains("filled")
+                .then_some(())
+        };
+        let filled = support::wait_until_async("the disk is written", SETTLE_TIMEOUT, is_filled).await;
+        filled.expect("disk exists");
+    }
+    let refusal = create("huge".to_owned(), 490)
+        .await
+        .expect_err("it does not fit")
+        .to_api();
+    let free_mib: u32 =
+        serde_json::from_value(serde_json::json!(refusal.details["free_mib"])).expect("size is a number");
+    assert!((150..260).contains(&free_mib), "{refusal:?}");
+
+    // Half a disk is left, which absorbs what the database grows by.
+    let size_mib = 2 * free_mib / 7;
+    let attempts = (0..6).map(|number| create(format!("new-{number}"), size_mib));
+    let results = futures::future::join_all(attempts).await;
+    assert_eq!(results.iter().flatten().count(), 3, "{results:?}");
 }

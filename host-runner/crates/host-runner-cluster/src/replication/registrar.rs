@@ -24,7 +24,10 @@ use crate::sys::periodic::{BackgroundTask, Periodic};
 /// The longest time between two reports, in the absence of events.
 const REPORT_INTERVAL: Duration = Duration::from_secs(30);
 /// Changes within this interval share one write of the register.
-const REPORT_DEBOUNCE: Duration = Duration::from_millis(100);
+const REPORT_DEBOUNCE_MIN: Duration = Duration::from_millis(100);
+/// A write takes longer with every instance, so a full host lets more changes share one.
+const REPORT_DEBOUNCE_PER_INSTANCE: Duration = Duration::from_millis(1);
+const REPORT_DEBOUNCE_MAX: Duration = Duration::from_secs(1);
 /// How long an instance may be missing before it counts as lost. It is missing for a moment during a restore, and
 /// after a migration until the news of its destination arrives.
 const ABSENCE_GRACE: Duration = Duration::from_secs(120);
@@ -100,13 +103,14 @@ impl Registrar {
     ) {
         let mut schedule = Periodic::fixed_delay(REPORT_INTERVAL, cancel);
         let mut deletions = BTreeMap::new();
+        let mut debounce = REPORT_DEBOUNCE_MIN;
         let mut is_running = true;
 
         // One more report follows the cancellation, so that no deletion stays in the queue.
         while is_running {
             let changed = async {
                 let _never_closed = events.changed().await;
-                tokio::time::sleep(REPORT_DEBOUNCE).await;
+                tokio::time::sleep(debounce).await;
             };
             is_running = schedule.next_pass_or(changed).await;
 
@@ -114,6 +118,9 @@ impl Registrar {
             let inventory = registry
                 .read(|records| self.own_inventory(records, &mut removals, &mut deletions))
                 .await;
+            let count = u32::try_from(inventory.sightings.len()).unwrap_or(u32::MAX);
+            debounce = (REPORT_DEBOUNCE_PER_INSTANCE * count).clamp(REPORT_DEBOUNCE_MIN, REPORT_DEBOUNCE_MAX);
+
             let recycle_bin = &self.replication.instances.recycle_bin;
             let changes = self.changes(&inventory, |id| recycle_bin.get(id)?.deleted_at, Instant::now());
 

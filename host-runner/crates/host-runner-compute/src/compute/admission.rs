@@ -154,23 +154,28 @@ pub fn compute_capacity<'a>(
         }
         disk_allocated = disk_allocated.saturating_add(record.disk_allocated_on(None));
     }
-    // Disks are sparse, so space that is allocated but not yet written still shows as free on the file
-    // system.
-    let unwritten = disk_allocated.saturating_sub(disk.occupied);
-    let free_on_file_system = disk
-        .available
-        .saturating_add(disk.reclaimable)
-        .saturating_sub(unwritten);
-    let free_within_limit = disk
-        .allocatable
-        .unwrap_or(disk.total)
-        .saturating_sub(disk_allocated);
     Capacity {
         memory_allocated,
         memory_free: memory.free(memory_allocated, total_overhead, hypervisor),
         disk_allocated,
-        disk_free: free_on_file_system.min(free_within_limit),
+        disk_free: free_disk(disk_allocated, disk, None),
     }
+}
+
+/// Returns the space in the state directory that can be allocated beside `allocated`. It never falls as
+/// [`DiskSpace::occupied`] rises.
+pub fn free_disk(allocated: Mib, disk: DiskSpace, thin: Option<ThinProvisioning>) -> Mib {
+    let available = disk.available.saturating_add(disk.reclaimable);
+
+    // Disks are sparse, so space that is allocated but not yet written still shows as free on the file
+    // system.
+    let unwritten = allocated.saturating_sub(disk.occupied);
+    let within_limit = disk.allocatable.unwrap_or(disk.total).saturating_sub(allocated);
+    let thick_free = available.saturating_sub(unwritten).min(within_limit);
+
+    let thin_total = thin_capacity(thin, available, disk.occupied);
+    let thin_total = disk.allocatable.map_or(thin_total, |limit| limit.min(thin_total));
+    thick_free.max(thin_total.saturating_sub(allocated))
 }
 
 /// Returns the memory overhead of the hypervisor that runs the instance, or that will run it.
@@ -458,6 +463,32 @@ mod tests {
             compute_capacity([&instance].into_iter(), MEMORY, space, AUTO).disk_free,
             Mib(500)
         );
+    }
+
+    #[test]
+    fn unmeasured_disk_never_adds_free_space() {
+        let thin = ThinProvisioning {
+            ratio_percent: 300,
+            reserve_mib: Mib(500),
+        };
+        for thin in [None, Some(thin)] {
+            for allocated in [0, 5_000, 7_000, 20_000].map(Mib) {
+                let free = |occupied| {
+                    free_disk(
+                        allocated,
+                        DiskSpace {
+                            occupied: Mib(occupied),
+                            ..SPACE
+                        },
+                        thin,
+                    )
+                };
+                assert!(
+                    (0..=4_000).step_by(250).map(free).is_sorted(),
+                    "{allocated} {thin:?}"
+                );
+            }
+        }
     }
 
     fn refusals_for(spec: &InstanceSpec, memory_free: u32, disk_free: u32) -> Vec<Refusal> {

@@ -248,6 +248,19 @@ pub fn state_name(state: RunState) -> &'static str {
 }
 
 impl InstanceError {
+    /// Returns whether admission has refused for reasons that include a full storage.
+    pub(crate) fn lacks_disk_space(&self) -> bool {
+        match self {
+            Self::Refused { refusals, .. }
+            | Self::MemoryLimit { refusals, .. }
+            | Self::StorageBlocked { refusals, .. }
+            | Self::ThinLimit { refusals, .. } => refusals
+                .iter()
+                .any(|refusal| crate::compute::admission::full_storage(refusal).is_some()),
+            _ => false,
+        }
+    }
+
     /// Converts this error to its API representation.
     #[expect(clippy::too_many_lines, reason = "one arm per variant")]
     pub fn to_api(&self) -> ApiError {

@@ -25,7 +25,7 @@ use crate::compute::hardware_rules::{
 use crate::compute::reconciler::{Reconciler, check_port_change};
 use crate::compute::recycle_bin::RecycleBin;
 use crate::compute::start_checks::{
-    AdmissionController, AdmissionInputs, check_can_start, check_fits_host, check_ports_free,
+    AdmissionController, AdmissionInputs, Measurement, check_can_start, check_fits_host, check_ports_free,
 };
 use crate::hypervisor::guest_agent::{GuestAgent, GuestAgentError};
 use crate::hypervisor::instance_dir::{CloneSource, InstanceFiles, NewDiskSource, NewDisks};
@@ -89,6 +89,7 @@ pub struct InstanceManager {
 }
 
 /// What a new instance starts from.
+#[derive(Debug, Clone)]
 pub(crate) enum InstanceSource {
     CurrentImage,
     /// The version of its image with this digest.
@@ -128,10 +129,38 @@ impl InstanceManager {
     pub(crate) async fn create_with(
         &self,
         id: Uuid,
+        body: CreateInstance,
+        precondition: Precondition,
+        caller: UnixUser,
+        source: InstanceSource,
+    ) -> Result<(CreateOutcome, Instance), InstanceError> {
+        let needed = body.spec.disks.iter().map(|disk| disk.size_mib).sum();
+        let attempt = |measurement| {
+            Box::pin(self.try_create(
+                id,
+                body.clone(),
+                precondition,
+                caller.clone(),
+                source.clone(),
+                measurement,
+            ))
+        };
+
+        // A concurrent create may take the space that was proved, although the unmeasured disks leave more.
+        match attempt(Measurement::UntilFree(needed)).await {
+            Err(error) if error.lacks_disk_space() => attempt(Measurement::Complete).await,
+            result => result,
+        }
+    }
+
+    async fn try_create(
+        &self,
+        id: Uuid,
         mut body: CreateInstance,
         precondition: Precondition,
         caller: UnixUser,
         source: InstanceSource,
+        measurement: Measurement,
     ) -> Result<(CreateOutcome, Instance), InstanceError> {
         check_id(id)?;
         let (digest, disk_sources) = match source {
@@ -139,14 +168,9 @@ impl InstanceManager {
             InstanceSource::ImageVersion(digest) => (Some(digest), None),
             InstanceSource::Clone(source, disks) => (None, Some((source, disks))),
         };
-        // The instance being updated, or else the one being cloned.
-        let origin = match (self.registry.get(id).await, &disk_sources) {
-            (None, Some((source, _))) => self.registry.get(source.instance).await.map(|mut origin| {
-                origin.restore_container_image(source.snapshot);
-                origin
-            }),
-            (current, _) => current,
-        };
+        let origin = self
+            .find_origin(id, disk_sources.as_ref().map(|(source, _)| *source))
+            .await;
         // A service member's settings were validated with its service, possibly by an earlier version.
         if let Some(settings) = &mut body.spec.first_boot
             && body.spec.placement.service.is_none()
@@ -171,7 +195,10 @@ impl InstanceManager {
             }
             _ => ImageRef::new(&body.spec.image, digest.as_deref()),
         };
-        let mut inputs = self.admission.inputs_with_image(&body.spec, image).await?;
+        let mut inputs = self
+            .admission
+            .gather_inputs(&body.spec, image, measurement)
+            .await?;
         if origin.is_none() {
             self.admission.add_disk_images(&body.spec, &mut inputs).await?;
         }
@@ -234,6 +261,18 @@ impl InstanceManager {
         }
         self.reconciler.wake(id);
         Ok((outcome, record.to_api()))
+    }
+
+    /// Returns the instance that is being updated, or else the one that is being cloned.
+    async fn find_origin(&self, id: Uuid, cloned: Option<CloneSource>) -> Option<InstanceRecord> {
+        if let Some(current) = self.registry.get(id).await {
+            return Some(current);
+        }
+
+        let source = cloned?;
+        let mut origin = self.registry.get(source.instance).await?;
+        origin.restore_container_image(source.snapshot);
+        Some(origin)
     }
 
     /// Stages a new instance's files on a dedicated thread, with a timeout if a disk is on a storage pool.

@@ -13,6 +13,7 @@ use uuid::Uuid;
 use crate::compute::admission::Capacity;
 use crate::compute::lending::shared_memory;
 use crate::compute::manager::{InstanceError, InstanceManager};
+use crate::compute::start_checks::Measurement;
 use crate::host::{HostError, HostSample, ProcessSampler, UsageSampler};
 use crate::state::events::EventLog;
 use crate::sys::periodic::Periodic;
@@ -53,7 +54,7 @@ impl UsageMonitor {
 
     /// Returns the latest sample combined with the current allocations.
     pub async fn current(&self, instances: &InstanceManager) -> Result<HostUsage, UsageError> {
-        let capacity = instances.admission.capacity().await?;
+        let capacity = instances.admission.measure_capacity(Measurement::Recent).await?;
         let storages = instances.admission.storage_usage().await;
         let sample = self.latest.lock().unwrap_or_else(PoisonError::into_inner).clone();
         let shared = shared_memory(&instances.admission.facts.current());

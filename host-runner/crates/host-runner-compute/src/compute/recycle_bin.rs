@@ -406,7 +406,10 @@ pub async fn reclaim_space(recycle_bin: &Arc<RecycleBin>, admission: &AdmissionC
     if !recycle_bin.root.exists() {
         return;
     }
-    let result = match admission.disk_space().await {
+    let files = admission.files.clone();
+    let measured =
+        async { Ok::<_, InstanceError>(tokio::task::spawn_blocking(move || files.disk_space(None)).await??) };
+    let result = match measured.await {
         Ok(space) => {
             let recycle_bin = Arc::clone(recycle_bin);
             let work = move || {

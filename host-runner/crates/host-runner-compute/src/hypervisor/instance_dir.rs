@@ -710,7 +710,7 @@ impl InstanceFiles {
 
     /// Returns how much of their allocation the instance's disks in the state directory use, including
     /// incomplete disks.
-    fn disk_usage(&self, id: Uuid) -> Mib {
+    pub(crate) fn disk_usage(&self, id: Uuid) -> Mib {
         let dirs = [self.state_dir(id), self.staging_dir(id)];
         dirs.iter().map(|dir| disks::top_layer_usage(dir)).sum()
     }
@@ -728,8 +728,8 @@ impl InstanceFiles {
         entries.map(|entry| Self::occupied_in(&entry.path())).sum()
     }
 
-    /// Measures the state directory's file system and the space that the disks of `instances` use on it.
-    pub fn disk_space(&self, instances: &[Uuid], allocatable: Option<Mib>) -> Result<DiskSpace, FileError> {
+    /// Measures the state directory's file system. The caller adds the space that disks occupy on it.
+    pub fn disk_space(&self, allocatable: Option<Mib>) -> Result<DiskSpace, FileError> {
         let stats = rustix::fs::statvfs(&self.state)
             .map_err(|err| file_error("get the free space of", &self.state)(err.into()))?;
         let size = |blocks: u64| Mib::floor_from_bytes(blocks.saturating_mul(stats.f_frsize));
@@ -737,7 +737,7 @@ impl InstanceFiles {
             total: size(stats.f_blocks),
             available: size(stats.f_bavail),
             reclaimable: self.recycle_bin_usage(),
-            occupied: instances.iter().map(|id| self.disk_usage(*id)).sum(),
+            occupied: Mib::ZERO,
             allocatable,
         })
     }

@@ -133,6 +133,11 @@ impl Tombstones {
         limit: usize,
         key: impl Fn(&E) -> Uuid,
     ) -> Result<(), FileError> {
+        // Keys are hashes, and every round of gossip settles every store.
+        if entries.len() <= limit && self.lock().deleted.is_empty() {
+            return Ok(());
+        }
+
         let live_before = before.into_iter().filter(|entry| !entry.is_deleted());
         let mut was_live: BTreeSet<Uuid> = live_before.map(&key).collect();
         for entry in entries.iter_mut().filter(|entry| !entry.is_deleted()) {

@@ -6,11 +6,13 @@
 
 mod devices;
 mod image_binding;
+mod occupancy;
 mod storage_choice;
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::sync::Arc;
+use std::time::Instant;
 
 use api::planner_input::DEFAULT_STORAGE;
 use api::{CatalogueImage, HostInfo, HypervisorKind, HypervisorRequest, Image, InstanceSpec, Mib, Storage};
@@ -35,6 +37,10 @@ use crate::storage::pools::{StorageError, StorageStatus};
 
 pub use self::image_binding::bind;
 pub(crate) use self::image_binding::binding_to;
+pub(crate) use self::occupancy::Measurement;
+pub use self::occupancy::OccupancyReadings;
+
+use self::occupancy::DiskOwner;
 
 /// Gathers the inputs for admission decisions and allocates resources to starting instances.
 #[derive(Debug)]
@@ -48,6 +54,7 @@ pub struct AdmissionController {
     /// Limit on the disk space allocated to instances, or `None` for no limit.
     pub allocatable_disk: Option<Mib>,
     pub neighbours: NeighbourMemory,
+    pub occupancy: Arc<OccupancyReadings>,
 }
 
 /// Everything that an admission decision for one instance depends on, except the instance records.
@@ -151,10 +158,12 @@ impl AdmissionController {
             .await
     }
 
-    /// Like [`inputs_for_record`](Self::inputs_for_record), for a change that creates no disk from the image.
+    /// Like [`inputs_for_record`](Self::inputs_for_record), for a start, which needs no disk space and creates no disk.
     pub async fn inputs_for_start(&self, record: &InstanceRecord) -> Result<AdmissionInputs, InstanceError> {
         let image = self.image_of(record).await.for_start();
-        self.inputs_with_image(&record.spec, image).await
+        // The instance's disks are allocated already.
+        self.gather_inputs(&record.spec, image, Measurement::UntilFree(Mib::ZERO))
+            .await
     }
 
     /// Gathers the admission inputs for a spec with a given image version.
@@ -162,6 +171,15 @@ impl AdmissionController {
         &self,
         spec: &InstanceSpec,
         image: ImageRef,
+    ) -> Result<AdmissionInputs, InstanceError> {
+        self.gather_inputs(spec, image, Measurement::Complete).await
+    }
+
+    pub(crate) async fn gather_inputs(
+        &self,
+        spec: &InstanceSpec,
+        image: ImageRef,
+        measurement: Measurement,
     ) -> Result<AdmissionInputs, InstanceError> {
         let offer = if image.is_bound() || image.is_absent() {
             None
@@ -229,7 +247,7 @@ impl AdmissionController {
         Ok(AdmissionInputs {
             facts: self.facts_for(spec).await?,
             images,
-            usage: self.measure_usage().await?,
+            usage: self.measure_usage(measurement).await?,
             boot,
             disk_images: BTreeMap::new(),
             pending_image,
@@ -319,7 +337,11 @@ impl AdmissionController {
 
     /// Returns the host's current allocated and free capacity.
     pub async fn capacity(&self) -> Result<Capacity, InstanceError> {
-        let usage = self.measure_usage().await?;
+        self.measure_capacity(Measurement::Complete).await
+    }
+
+    pub(crate) async fn measure_capacity(&self, measurement: Measurement) -> Result<Capacity, InstanceError> {
+        let usage = self.measure_usage(measurement).await?;
         let facts = self.facts.current();
         let compute = |records: &InstanceRecords| {
             capacity_with_quarantined(records.values(), &facts, &usage, HypervisorRequest::Auto)
@@ -333,11 +355,6 @@ impl AdmissionController {
         self.registry
             .read(|records| admission::storage_usage(records, &pools, &self.facts.current()))
             .await
-    }
-
-    /// Measures the file system that holds the state directory.
-    pub async fn disk_space(&self) -> Result<DiskSpace, InstanceError> {
-        Ok(self.measure_usage().await?.disk)
     }
 
     /// Measures the memory that other programs use.
@@ -360,23 +377,17 @@ impl AdmissionController {
         (allocated > total.saturating_sub(neighbours)).then_some(neighbours)
     }
 
-    async fn measure_usage(&self) -> Result<ResourceUsage, InstanceError> {
+    async fn measure_usage(&self, measurement: Measurement) -> Result<ResourceUsage, InstanceError> {
         // A start can come before the first periodic sample.
         if self.neighbours.used().is_none() {
             self.sample_neighbours().await;
         }
         let neighbour_memory = self.neighbours.used().unwrap_or_default();
 
-        let with_disks: Vec<Uuid> = self
-            .registry
-            .read(|records| {
-                records
-                    .values()
-                    .filter(|record| record.disk_allocated_on(None) > Mib::ZERO)
-                    .map(|record| record.id)
-                    .collect()
-            })
-            .await;
+        let list_owners = |records: &InstanceRecords| records.values().filter_map(DiskOwner::of).collect();
+        let owners: Vec<DiskOwner> = self.registry.read(list_owners).await;
+        let readings = Arc::clone(&self.occupancy);
+        let thin = self.facts.current().thin_provisioning(DEFAULT_STORAGE);
         let (files, allocatable) = (self.files.clone(), self.allocatable_disk);
         let registry = Arc::clone(&self.registry);
         let allocatable_memory = self.facts.current().memory_offered_mib;
@@ -388,13 +399,36 @@ impl AdmissionController {
             let memory: Mib = running
                 .map(|row| row.memory_while_running().min(allocatable_memory))
                 .sum();
+            let quarantined_disk: Mib = quarantined.iter().map(|row| row.disk).sum();
+
+            let space = files.disk_space(allocatable)?;
+            let storage_pools = files.storage_statuses();
+            let measure = |id| files.disk_usage(id);
+            let occupied = match measurement {
+                // Where the local disk is not the default, it competes with other storages by its free space.
+                Measurement::UntilFree(needed)
+                    if needed == Mib::ZERO || storage_pools.iter().all(|storage| !storage.is_default) =>
+                {
+                    let allocated = owners.iter().map(|owner| owner.allocated).sum();
+                    let is_enough = |occupied| {
+                        let free = admission::free_disk(allocated, DiskSpace { occupied, ..space }, thin);
+                        free.saturating_sub(quarantined_disk) >= needed
+                    };
+                    occupancy::sum_until(owners, measure, is_enough)
+                }
+                Measurement::UntilFree(_) | Measurement::Complete => {
+                    owners.iter().map(|owner| measure(owner.id)).sum()
+                }
+                Measurement::Recent => readings.sum_recent(&owners, measure, Instant::now()),
+            };
+
             Ok(ResourceUsage {
-                disk: files.disk_space(&with_disks, allocatable)?,
-                storage_pools: files.storage_statuses(),
+                disk: DiskSpace { occupied, ..space },
+                storage_pools,
                 // The guests of unreadable rows were measured as neighbours.
                 neighbour_memory: neighbour_memory.saturating_sub(memory),
                 quarantined_memory: memory,
-                quarantined_disk: quarantined.iter().map(|row| row.disk).sum(),
+                quarantined_disk,
             })
         };
         tokio::task::spawn_blocking(measure).await?
@@ -749,18 +783,8 @@ fn capacity_with_quarantined<'a>(
     let memory =
         MemoryLimits::from_facts(facts).beside_neighbours(facts.memory_total_mib, usage.neighbour_memory);
     let mut capacity = admission::compute_capacity(records, memory, usage.disk, hypervisor);
-    let (thin, disk) = (facts.thin_provisioning(DEFAULT_STORAGE), usage.disk);
-    let thin_capacity = admission::thin_capacity(
-        thin,
-        disk.available.saturating_add(disk.reclaimable),
-        disk.occupied,
-    );
-    let thin_capacity = disk
-        .allocatable
-        .map_or(thin_capacity, |limit| limit.min(thin_capacity));
-    capacity.disk_free = capacity
-        .disk_free
-        .max(thin_capacity.saturating_sub(capacity.disk_allocated));
+    let thin = facts.thin_provisioning(DEFAULT_STORAGE);
+    capacity.disk_free = admission::free_disk(capacity.disk_allocated, usage.disk, thin);
     capacity.memory_allocated = capacity.memory_allocated.saturating_add(usage.quarantined_memory);
     capacity.memory_free = capacity.memory_free.saturating_sub(usage.quarantined_memory);
     capacity.disk_allocated = capacity.disk_allocated.saturating_add(usage.quarantined_disk);
