@@ -527,9 +527,7 @@ fn spawn_background_tasks(
     tasks.spawn(Arc::clone(&api.services).run(stop.clone()));
     tasks.spawn(Arc::clone(&api.backups).run(stop.clone()));
     tasks.spawn(Arc::clone(&api.backups).run_restore_tests(stop.clone()));
-    tasks.spawn(Arc::clone(&api.users).run_gossip(stop.clone()));
     tasks.spawn(Arc::clone(&api.users).run_expiry(stop.clone()));
-    tasks.spawn(Arc::clone(&api.cluster_network).run_record_gossip(stop.clone()));
     tasks.spawn(Arc::clone(&api.certificates).run(stop.clone()));
     tasks.spawn(Arc::clone(&api.web_console).run(config.paths.clone(), stop.clone()));
     tasks.spawn(Arc::clone(&api.vm_imports).run());
@@ -542,11 +540,22 @@ fn spawn_background_tasks(
             stop.clone(),
         ));
     }
+    spawn_cluster_tasks(config, api);
+}
+
+/// Spawns the gossip and, if this agent manages the pool network, the cluster network.
+fn spawn_cluster_tasks(config: &AgentConfig, api: &server::ApiState) {
+    let (tasks, stop, mesh) = (&api.tasks, &api.cancel, &api.cluster_network);
+
+    // The stores also follow the pool and apply its deletions in their rounds, so a host without peers needs them too.
+    tasks.spawn(Arc::clone(mesh).run_gossip(stop.clone()));
+    tasks.spawn(Arc::clone(mesh).run_record_gossip(stop.clone()));
+    tasks.spawn(Arc::clone(&api.users).run_gossip(stop.clone()));
+
     if config.manages_pool_network() {
-        let mesh = Arc::clone(&api.cluster_network);
-        tasks.spawn(Arc::clone(&mesh).run_firewall_gossip(stop.clone()));
-        tasks.spawn(Arc::clone(&mesh).run_tombstone_gossip(stop.clone()));
-        tasks.spawn(mesh.run(server::peer_routers(api), stop.clone()));
+        tasks.spawn(Arc::clone(mesh).run_firewall_gossip(stop.clone()));
+        tasks.spawn(Arc::clone(mesh).run_tombstone_gossip(stop.clone()));
+        tasks.spawn(Arc::clone(mesh).run(server::peer_routers(api), stop.clone()));
     }
 }
 

@@ -2,17 +2,18 @@
 //! gateway role.
 
 use api::{
-    ClockReading, ClusterConfig, IngressConfig, IngressStatus, JoinClusterNetwork, PeerAnnouncement,
-    PeerAnnouncementQuery, TombstoneSet,
+    AnnouncementDigest, ClockReading, ClusterConfig, GossipDigests, IngressConfig, IngressStatus,
+    JoinClusterNetwork, PeerAnnouncement, PeerAnnouncementQuery, TombstoneSet,
 };
-use axum::Json;
 use axum::extract::State;
 use axum::http::StatusCode;
+use axum::{Extension, Json};
 
 use super::ApiState;
 use super::contract::JsonResponse;
 use super::error::ErrorResponse;
-use super::extract::{JsonBody, QueryParams};
+use super::extract::{JsonBody, PathText, QueryParams};
+use crate::cluster::mesh::PeerIdentity;
 use crate::sys::clock::now;
 use crate::sys::steady_clock::untrusted_jump_ms;
 
@@ -62,11 +63,40 @@ pub async fn announcement(
     ))
 }
 
+pub async fn watch_announcement(
+    State(api): State<ApiState>,
+    PathText(known): PathText,
+) -> Json<AnnouncementDigest> {
+    Json(api.cluster_network.watch_announcement(&known).await)
+}
+
 pub async fn clock() -> Json<ClockReading> {
-    Json(ClockReading {
+    Json(read_clock())
+}
+
+fn read_clock() -> ClockReading {
+    ClockReading {
         now: now(),
         is_steady: untrusted_jump_ms() == 0,
+    }
+}
+
+pub async fn gossip_digests(State(api): State<ApiState>, PathText(digest): PathText) -> Json<GossipDigests> {
+    Json(GossipDigests {
+        clock: read_clock(),
+        stores: api.cluster_network.gossip.digests_unless(&digest),
     })
+}
+
+pub async fn notify_of_gossip(
+    State(api): State<ApiState>,
+    Extension(caller): Extension<PeerIdentity>,
+    PathText(digest): PathText,
+) -> StatusCode {
+    if let Some(peer) = api.cluster_network.caller_host(&caller) {
+        api.cluster_network.gossip.note_change(peer, digest);
+    }
+    StatusCode::NO_CONTENT
 }
 
 pub async fn tombstones(

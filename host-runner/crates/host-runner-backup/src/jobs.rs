@@ -14,7 +14,7 @@ use uuid::Uuid;
 
 use super::settings::TargetConfig;
 use super::{BackupError, BackupManager, RETRY_DELAY, TargetFailure, ensure_is_mounted, job_rules, lock};
-use crate::cluster::mesh::gossip::{GOSSIP_INTERVAL, sample_peers};
+use crate::cluster::mesh::gossip::Gossip;
 use crate::state::registry::InstanceRecords;
 use crate::sys::clock::now;
 
@@ -247,17 +247,22 @@ impl BackupManager {
             .await
     }
 
-    /// Fetches the jobs of random peers until `cancel` is triggered.
+    pub(super) fn gossip(&self) -> &Gossip {
+        &self.replication.cluster_network().gossip
+    }
+
+    /// Fetches the peers' remote targets and jobs until `cancel` is triggered.
     pub(super) async fn run_job_gossip(&self, cancel: &CancellationToken) {
-        let merge = |copies| async move {
+        // One store for the gossip, because a job must not arrive without its target.
+        let digest = || self.targets.digest() + &self.job_registry.digest();
+        let mut gossip = self.gossip().join("backup-jobs", digest, cancel);
+
+        while let Some(round) = gossip.next_round().await {
+            let copies = round
+                .fetch(|client, context| self.fetch_jobs_of(client, context))
+                .await;
             self.merge_fetched_jobs(copies).await;
-            // Also from peers that are down, so that they stop counting as answering.
-            Box::pin(self.fetch_catalogs(&sample_peers(self.peers()))).await;
-        };
-        let fetch = |client, context| self.fetch_jobs_of(client, context);
-        (self.replication.cluster_network())
-            .run_gossip(GOSSIP_INTERVAL, cancel, fetch, merge)
-            .await;
+        }
     }
 
     /// Returns the other hosts on the cluster network.

@@ -62,6 +62,7 @@ impl BackupManager {
                 () = cancel.cancelled() => {}
                 () = backup_loop => {}
                 () = self.run_job_gossip(&cancel) => {}
+                () = Box::pin(self.run_catalog_gossip(&cancel)) => {}
                 () = self.run_offsite_copies(&cancel) => {}
                 () = self.run_pool_backup(&cancel) => {}
                 () = Box::pin(self.run_target_locks(&cancel)) => {}

@@ -10,6 +10,7 @@ use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
 use crate::cluster::mesh::ClusterNetwork;
+use crate::cluster::mesh::gossip::PeerClock;
 use crate::sys::clock::now;
 use crate::sys::periodic::Periodic;
 use crate::sys::steady_clock;
@@ -21,14 +22,6 @@ const PEER_TIMEOUT: Duration = Duration::from_secs(5);
 const PEERS_MAX: usize = 6;
 /// Clocks that differ by less than this agree.
 const SKEW_MIN_MS: u64 = 30_000;
-
-/// One peer's clock.
-#[derive(Debug, Clone, Copy)]
-struct PeerClock {
-    /// How far this host's clock is ahead of it.
-    ahead_ms: i64,
-    is_steady: bool,
-}
 
 /// What the peers' clocks say about this host's.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -43,8 +36,7 @@ enum ClockVerdict {
 }
 
 fn judge(peers: Vec<PeerClock>) -> ClockVerdict {
-    let (agreeing, mut others): (Vec<_>, Vec<_>) =
-        (peers.into_iter()).partition(|peer| peer.ahead_ms.unsigned_abs() < SKEW_MIN_MS);
+    let (agreeing, mut others): (Vec<_>, Vec<_>) = peers.into_iter().partition(agrees);
     others.sort_by_key(|peer| peer.ahead_ms);
     match others.get(others.len() / 2) {
         Some(&PeerClock { ahead_ms, .. }) if others.len() > agreeing.len() => {
@@ -74,11 +66,17 @@ fn clock_problem(verdict: ClockVerdict, jump_ms: i64) -> Option<Problem> {
 async fn read_peer(client: Client) -> Option<PeerClock> {
     let (sent_ms, context) = (now().unix_ms(), RequestContext::generate());
     let reading = tokio::time::timeout(PEER_TIMEOUT, client.clock(&context)).await;
-    let reading = reading.ok()?.ok()?;
-    Some(PeerClock {
-        ahead_ms: sent_ms.midpoint(now().unix_ms()) - reading.now.unix_ms(),
-        is_steady: reading.is_steady,
-    })
+    Some(PeerClock::compare(reading.ok()?.ok()?, sent_ms))
+}
+
+async fn read_peers(network: &ClusterNetwork) -> Vec<PeerClock> {
+    let peers = network.reachable_peers().into_iter().take(PEERS_MAX);
+    let readings = join_all(peers.map(|(_, client)| read_peer(client))).await;
+    readings.into_iter().flatten().collect()
+}
+
+fn agrees(peer: &PeerClock) -> bool {
+    peer.ahead_ms.unsigned_abs() < SKEW_MIN_MS
 }
 
 /// Compares the clocks and publishes this host's problem until `cancel` fires.
@@ -90,12 +88,18 @@ pub(super) async fn run(
     let mut schedule = Periodic::fixed_delay(COMPARE_INTERVAL, &cancel);
     while schedule.next_pass().await {
         let jump_ms = steady_clock::untrusted_jump_ms();
-        let peers = network.reachable_peers().into_iter().take(PEERS_MAX);
-        let readings = join_all(peers.map(|(_, client)| read_peer(client)));
-        let Some(readings) = cancel.run_until_cancelled(readings).await else {
+
+        // The few clocks that the gossip reads anyway are enough until there is a doubt.
+        let is_in_doubt = jump_ms != 0 || !problems.borrow().is_empty();
+        let readings = match network.gossip.peer_clocks() {
+            Some(clocks) if !is_in_doubt && clocks.iter().all(agrees) => Some(clocks),
+            _ => cancel.run_until_cancelled(read_peers(&network)).await,
+        };
+        let Some(readings) = readings else {
             return;
         };
-        let verdict = judge(readings.into_iter().flatten().collect());
+
+        let verdict = judge(readings);
         match verdict {
             ClockVerdict::Confirmed => steady_clock::confirm(jump_ms),
             ClockVerdict::Skewed { .. } => steady_clock::dispute(),

@@ -49,7 +49,30 @@ pub struct IncidentRecorder {
 impl IncidentRecorder {
     /// Runs until `cancel` fires.
     pub async fn run(self, cancel: CancellationToken) {
-        let mut schedule = Periodic::fixed_rate(FAILOVER_INTERVAL, &cancel);
+        tokio::join!(self.run_passes(&cancel), self.run_gossip(&cancel));
+    }
+
+    async fn run_gossip(&self, cancel: &CancellationToken) {
+        let mut gossip = self
+            .mesh
+            .gossip
+            .join("incidents", || self.log.digest().to_string(), cancel);
+        let fetch = |client: Client, context| async move {
+            client.changed_incidents(&context, self.log.digest()).await
+        };
+
+        while let Some(round) = gossip.next_round().await {
+            let copies = round.fetch(fetch).await.concat();
+            if let Ok(pool) = self.mesh.host_info().cluster_config() {
+                let host = self.mesh.host_info().current().id;
+                self.log.follow_pool(pool.id, pool.is_alone(host));
+                self.log.merge(copies);
+            }
+        }
+    }
+
+    async fn run_passes(&self, cancel: &CancellationToken) {
+        let mut schedule = Periodic::fixed_rate(FAILOVER_INTERVAL, cancel);
         let (mut had_leader_at, mut passed_at) = (Instant::now(), Instant::now());
         let mut last_silent = Vec::new();
         while schedule.next_pass().await {
@@ -77,12 +100,21 @@ impl IncidentRecorder {
             return;
         };
         self.log.follow_pool(pool.id, pool.is_alone(host.id));
-        self.exchange(host).await;
+
+        // The gossip is too slow for a failover, and for a host that is about to record or notify one.
+        let is_unnotified = |incident: &Incident| incident.notification != IncidentNotification::Done;
+        if !silent(host).is_empty()
+            || self
+                .log
+                .any(|incident| incident.is_open() || is_unnotified(incident))
+        {
+            self.exchange(host).await;
+        }
+
         let open = self.log.list(true);
         self.notifier
             .set_incident_scope(scope(&open, &pool, silent(host)));
 
-        let is_unnotified = |incident: &Incident| incident.notification != IncidentNotification::Done;
         let has_work = !open.is_empty() || !silent(host).is_empty() || self.log.any(is_unnotified);
         if !has_work || (leader(host) != Some(host.id) && !is_leaderless) {
             return;

@@ -180,6 +180,25 @@ pub struct ClockReading {
     pub is_steady: bool,
 }
 
+/// A host's answer in a round of gossip. Response of `GET /v1/gossip/{digest}`.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct GossipDigests {
+    /// The host's clock.
+    pub clock: ClockReading,
+    /// The digest of each gossiped store, by name. Absent if all of them equal the caller's.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub stores: Option<BTreeMap<String, String>>,
+}
+
+/// Tells a peer whether to fetch a host's announcement. Response of `GET /v1/neighbours/digests/{known}`.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct AnnouncementDigest {
+    /// The revision of the host's announcement.
+    pub revision: String,
+    /// Changes with the host's quota charges.
+    pub charges: String,
+}
+
 /// The deletions that a host's gossiped stores no longer list. Response of `GET /v1/tombstones`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TombstoneSet {

@@ -107,8 +107,9 @@ pub use certificate::{
     AcmeOrder, CertificateStatus, CertificateWarning, SetCertificate, WEB_CONSOLE_CERTIFICATE,
 };
 pub use cluster_network::{
-    AddressReservation, ClockReading, ClusterNetworkStatus, ClusterPeer, JoinClusterNetwork,
-    PeerAnnouncement, PeerAnnouncementQuery, PeerState, RemoteInstance, TombstoneSet, VirtualIpPort,
+    AddressReservation, AnnouncementDigest, ClockReading, ClusterNetworkStatus, ClusterPeer, GossipDigests,
+    JoinClusterNetwork, PeerAnnouncement, PeerAnnouncementQuery, PeerState, RemoteInstance, TombstoneSet,
+    VirtualIpPort,
 };
 pub use container::{
     ContainerHealthCheck, ContainerLog, ContainerLogQuery, ContainerSettings, ContainerState,

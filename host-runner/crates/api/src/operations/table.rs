@@ -2215,6 +2215,22 @@ macro_rules! tables { ($expand:ident) => {
             client: clock "read the clock";
         }
 
+        /// Returns the digests of the gossiped stores, unless the caller's digest of all stores shows that it has them.
+        COMPARE_GOSSIP_DIGESTS: GET "/v1/gossip/{digest}" (digest: &str) -> GossipDigests {
+            client: gossip_digests "compare the gossiped stores";
+        }
+
+        /// Tells a peer that the caller's stores have changed, so that it fetches them before its next round is due.
+        NOTIFY_OF_GOSSIP: PUT "/v1/gossip/{digest}" (digest: &str) -> () {
+            client: notify_of_gossip "announce a change";
+        }
+
+        /// Returns the digest of the host's announcement, after waiting some seconds for one that the caller lacks.
+        WATCH_ANNOUNCEMENT: GET "/v1/neighbours/digests/{known}" (known: &str) -> AnnouncementDigest {
+            client: watch_announcement "watch the peer announcement";
+            with: timeout(LONG_POLL_TIMEOUT);
+        }
+
         /// Returns the recorded deletions, unless the caller already has their revision.
         GET_TOMBSTONES: GET "/v1/tombstones" () -> TombstoneSet {
             with: parameters::<PeerAnnouncementQuery>(), large();

@@ -5,13 +5,15 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use api::client::{Client, ClientError, RequestContext};
-use api::{BackupInfo, BackupLocation, ClusterConfig, ErrorCode, Timestamp};
+use api::{BackupInfo, BackupLocation, ClusterConfig, ErrorCode, PeerState, Timestamp};
 use futures::future::join_all;
 use futures::stream::{FuturesUnordered, StreamExt as _};
 use serde::{Deserialize, Serialize};
+use tokio_util::sync::CancellationToken;
 use uuid::Uuid;
 
 use super::tables::{Catalog, CatalogVersions, Listing, Mark};
+use crate::cluster::mesh::gossip::GossipRound;
 use crate::history::HostHistory;
 use crate::host::revision;
 use crate::restic::{RetentionOwner, StoredBackup};
@@ -91,6 +93,43 @@ impl BackupManager {
             }
         });
         self.catalog.cancel_delays();
+    }
+
+    /// Fetches the peers' catalogs, and notes which peers answer, until `cancel` is triggered.
+    pub(crate) async fn run_catalog_gossip(&self, cancel: &CancellationToken) {
+        let mut gossip = self
+            .gossip()
+            .join("backup-catalog", || self.catalog.store.digest(), cancel);
+
+        while let Some(round) = gossip.next_round().await {
+            // A peer whose digest agrees does not ask, so the history cannot wait for its request.
+            if !self.peers().is_empty() {
+                self.publish_history();
+            }
+            self.note_answers(&round);
+
+            let differing: Vec<Uuid> = round.differing.iter().map(|(peer, _)| *peer).collect();
+            if !differing.is_empty() {
+                self.fetch_catalogs(&differing).await;
+            }
+        }
+    }
+
+    fn note_answers(&self, round: &GossipRound) {
+        // The rounds leave out the hosts that are known to be down.
+        let silent = self
+            .replication
+            .cluster_network()
+            .peers_in_state(PeerState::Silent);
+
+        let mut answering = lock(&self.catalog.answering);
+        answering.retain(|peer, _| !silent.contains(peer) && !round.unanswered.contains(peer));
+        answering.extend(
+            round
+                .agreeing
+                .iter()
+                .map(|(peer, clock)| (*peer, -clock.ahead_ms)),
+        );
     }
 
     /// Merges the catalogs of those peers that respond.

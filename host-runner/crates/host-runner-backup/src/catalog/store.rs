@@ -9,6 +9,7 @@ use uuid::Uuid;
 
 use super::tables::{Catalog, Listing};
 use crate::cluster::pool_scope::PoolScope;
+use crate::host::revision;
 use crate::lock;
 use crate::restic::StoredBackup;
 use crate::retention::ClockReadings;
@@ -38,6 +39,8 @@ impl StoredCatalog {
 pub struct CatalogStore {
     file: StateFile<StoredCatalog>,
     stored: Mutex<Arc<StoredCatalog>>,
+    /// Computed on demand. Locked after `stored`.
+    digest: Mutex<Option<String>>,
 }
 
 impl CatalogStore {
@@ -50,12 +53,20 @@ impl CatalogStore {
         );
         Self {
             stored: Mutex::new(Arc::new(file.load_or_log().unwrap_or_default())),
+            digest: Mutex::default(),
             file,
         }
     }
 
     pub fn get(&self) -> Arc<StoredCatalog> {
         Arc::clone(&lock(&self.stored))
+    }
+
+    /// Returns a value that is equal on two hosts if they have the same versions of all entries.
+    pub fn digest(&self) -> String {
+        let stored = lock(&self.stored);
+        let compute = || revision(&stored.shared.versions()).unwrap_or_default();
+        lock(&self.digest).get_or_insert_with(compute).clone()
     }
 
     /// Changes the catalog and persists it. If that fails, it is left unchanged.
@@ -68,6 +79,7 @@ impl CatalogStore {
             changed.version = VERSION;
             self.file.save(&changed)?;
             *stored = Arc::new(changed);
+            *lock(&self.digest) = None;
         }
         Ok(())
     }

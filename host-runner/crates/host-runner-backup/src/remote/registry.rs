@@ -89,6 +89,10 @@ impl TargetRegistry {
         self.store.shared()
     }
 
+    pub(crate) fn digest(&self) -> String {
+        self.store.digest()
+    }
+
     pub(super) fn was_deleted(&self, id: Uuid) -> bool {
         let is_listed = self
             .store

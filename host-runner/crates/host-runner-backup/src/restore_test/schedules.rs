@@ -9,7 +9,6 @@ use serde::{Deserialize, Serialize};
 use tokio_util::sync::CancellationToken;
 use uuid::Uuid;
 
-use crate::cluster::mesh::gossip::GOSSIP_INTERVAL;
 use crate::cluster::pool_scope::PoolScope;
 use crate::cluster::replicated::{Replicated, ReplicatedState};
 use crate::job_rules::CLOCK_SKEW_MAX_MS;
@@ -149,19 +148,19 @@ impl BackupManager {
             .collect()
     }
 
-    /// Fetches the schedules of random peers until `cancel` is triggered.
+    /// Fetches the peers' schedules until `cancel` is triggered.
     pub(super) async fn run_test_schedule_gossip(&self, cancel: &CancellationToken) {
+        let digest = || self.restore_tests.schedules.digest();
+        let mut gossip = self.gossip().join("restore-tests", digest, cancel);
         let fetch = |client: Client, context| async move { client.restore_test_schedules(&context).await };
-        let merge = |copies: Vec<RestoreTestScheduleSet>| async move {
-            for other in copies {
+
+        while let Some(round) = gossip.next_round().await {
+            for other in round.fetch(fetch).await {
                 if let Err(error) = self.merge_restore_test_schedules(other) {
                     tracing::warn!(%error, "cannot store the restore test schedules of a peer");
                 }
             }
-        };
-        (self.replication.cluster_network())
-            .run_gossip(GOSSIP_INTERVAL, cancel, fetch, merge)
-            .await;
+        }
     }
 }
 

@@ -151,6 +151,10 @@ impl GroupFirewalls {
         self.0.shared()
     }
 
+    pub fn digest(&self) -> String {
+        self.0.digest()
+    }
+
     /// Returns a group's version, even a removed one.
     pub fn get(&self, group: &str) -> Option<GroupFirewall> {
         self.0.state().find(group).cloned()

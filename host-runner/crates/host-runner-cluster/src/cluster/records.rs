@@ -149,6 +149,11 @@ impl RecordStore {
         self.0.state().below(prefix).to_vec()
     }
 
+    /// Returns the [`revision`](Self::revision) of all records.
+    pub fn digest(&self) -> String {
+        self.0.digest()
+    }
+
     pub fn revision(&self, prefix: &str) -> String {
         revision(&self.0.state().below(prefix)).unwrap_or_default()
     }

@@ -12,6 +12,7 @@ use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
 use super::ownership::supersedes;
+use crate::host::revision;
 use crate::sys::fs::FileError;
 use crate::sys::state_file::{BackupClass, OnCorruption, StateFile};
 
@@ -32,6 +33,8 @@ struct ClaimMap {
     /// The instances that this host or a peer has now.
     existing: BTreeSet<Uuid>,
     is_dirty: bool,
+    /// Computed on demand.
+    digest: Option<String>,
 }
 
 /// Ownership claims, cached in memory and backed by a state file.
@@ -88,6 +91,13 @@ impl ClaimTable {
         self.lock().by_instance.values().copied().collect()
     }
 
+    /// Returns a value that is equal on two hosts if their claims are.
+    pub fn digest(&self) -> String {
+        let table = &mut *self.lock();
+        let compute = || revision(&table.by_instance).unwrap_or_default();
+        table.digest.get_or_insert_with(compute).clone()
+    }
+
     /// Sets the instances that exist, whose claims must outlast those of any number of newer instances.
     pub fn set_existing(&self, instances: BTreeSet<Uuid>) {
         self.lock().existing = instances;
@@ -119,7 +129,10 @@ impl ClaimTable {
             }
             added.retain(|claim| table.by_instance.contains_key(&claim.instance));
         }
-        table.is_dirty |= !added.is_empty();
+        if !added.is_empty() {
+            table.is_dirty = true;
+            table.digest = None;
+        }
         added
     }
 
@@ -164,7 +177,9 @@ mod tests {
     fn greatest_claim_wins_and_survives_a_restart() {
         let dir = tempfile::tempdir().unwrap();
         let table = ClaimTable::open(dir.path());
+        let empty = table.digest();
         assert_eq!(table.merge([claim(1, 2, 7), claim(2, 0, 7)]), [claim(1, 2, 7)]);
+        assert_ne!(table.digest(), empty);
         assert_eq!(table.merge([claim(1, 1, 8), claim(1, 2, 7)]), []);
         table.save().unwrap();
 

@@ -7,7 +7,6 @@ use std::time::Duration;
 use api::client::{Client, ClientError, RequestContext, Retry};
 use api::{ErrorCode, InstanceReport, Lineage, OwnershipClaim, OwnershipReport, ReplicaReport};
 use futures::future::join_all;
-use rand::seq::IndexedRandom as _;
 use tokio_util::sync::CancellationToken;
 use uuid::Uuid;
 
@@ -16,7 +15,6 @@ use super::{ReplicationError, ReplicationManager, adoption};
 use crate::state::db::InstanceRecord;
 use crate::sys::architecture::host_architecture;
 use crate::sys::blocking::spawn_blocking_thread;
-use crate::sys::periodic::Periodic;
 
 /// How long a host may take to respond before it counts as unreachable.
 pub const PEER_TIMEOUT: Duration = Duration::from_secs(5);
@@ -26,8 +24,6 @@ const NETWORK_WARMUP: Duration = Duration::from_secs(15);
 /// One more than the idle connections that a client keeps.
 const CONNECTION_ATTEMPTS: u32 = 3;
 const WARMUP_POLL_INTERVAL: Duration = Duration::from_millis(250);
-/// How often to fetch the claims of one random peer, which repairs missed announcements.
-const SYNC_INTERVAL: Duration = Duration::from_secs(5);
 /// Maximum claims per announcement, to stay within the request size limit.
 const ANNOUNCEMENT_CLAIMS_MAX: usize = 1000;
 
@@ -200,19 +196,14 @@ impl ReplicationManager {
         });
     }
 
-    /// Periodically fetches the claims of one random peer, until cancelled.
+    /// Fetches the claims that this host has missed, until cancelled.
     pub(super) async fn sync_claims(&self, cancel: &CancellationToken) {
-        let mut schedule = Periodic::fixed_delay(SYNC_INTERVAL, cancel).delay_first_pass();
-        while schedule.next_pass().await {
-            let peer = self.peers().choose(&mut rand::rng()).copied();
-            let Some(client) = peer.and_then(|(host, _)| self.mesh.client(host)) else {
-                continue;
-            };
-            let context = RequestContext::generate();
-            let request = tokio::time::timeout(PEER_TIMEOUT, client.ownership_claims(&context));
-            if let Some(Ok(Ok(claims))) = cancel.run_until_cancelled(request).await {
-                self.claims.merge(claims);
-            }
+        let mut gossip = self.mesh.gossip.join("claims", || self.claims.digest(), cancel);
+        let fetch = |client: Client, context| async move { client.ownership_claims(&context).await };
+
+        // A removed host is refused the digests like an older agent's peer, so it fetches the claims in every round.
+        while let Some(round) = gossip.next_round().await {
+            self.claims.merge(round.fetch(fetch).await.concat());
         }
     }
 }

@@ -14,7 +14,6 @@ use uuid::Uuid;
 
 use super::ReplicationManager;
 use crate::cluster::instance_register::rules::{self, Sighting};
-use crate::cluster::mesh::gossip::GOSSIP_INTERVAL;
 use crate::state::db::{DiskDisposition, InstanceRecord, QuarantinedRow};
 use crate::state::events::EventLog;
 use crate::state::registry::InstanceRecords;
@@ -223,14 +222,15 @@ impl Registrar {
                 entries => entries,
             }
         };
-        let merge = |copies: Vec<Vec<RegisteredInstance>>| {
-            if let Err(error) = mesh.merge_register(copies.concat()) {
+
+        let mut gossip = mesh
+            .gossip
+            .join("register", || mesh.instance_register.digest(), cancel);
+        while let Some(round) = gossip.next_round().await {
+            if let Err(error) = mesh.merge_register(round.fetch(fetch).await.concat()) {
                 tracing::warn!(%error, "cannot store the instance register");
             }
-            std::future::ready(())
-        };
-
-        mesh.run_gossip(GOSSIP_INTERVAL, cancel, fetch, merge).await;
+        }
     }
 
     async fn changes_of_older_agent(

@@ -11,11 +11,11 @@ use api::{ApiError, ErrorCode, HostCharges, Quota, QuotaCharge, User, UserStatus
 use futures::future::join_all;
 use uuid::Uuid;
 
-use super::ledger::{ChargesByHost, Reservation};
+use super::ledger::{ChargesByHost, Reservation, digest};
 use super::{PEER_TIMEOUT, UserManager, quota};
 
 /// The charges for the instances of the whole cluster network.
-pub(super) struct PoolCharges {
+struct PoolCharges {
     instances: Vec<QuotaCharge>,
     /// An unreachable host that has never reported its instances.
     unknown_host: Option<Uuid>,
@@ -73,7 +73,9 @@ impl UserManager {
         };
         let (reservation, mut concurrent) = self.ledger.reserve(charge.clone(), Instant::now());
         // Two rounds, because a reservation on one host can turn into an instance on another in between.
-        let reports = self.fetch_charges().await.into_values();
+        let reports = fetch_charges(self.cluster_network.reachable_peers())
+            .await
+            .into_values();
         concurrent.extend(reports.flat_map(|report| report.reservations));
         let pool = self.pool_charges(Some(&user.group)).await;
         let refusal = match (
@@ -112,9 +114,8 @@ impl UserManager {
 
     /// Collects the charges of all hosts. An unreachable host counts as it last reported. With a `group`, other
     /// groups may be left out.
-    pub(super) async fn pool_charges(&self, group: Option<&str>) -> PoolCharges {
-        let reports = self.fetch_charges().await.into_iter();
-        let fresh: ChargesByHost = reports.map(|(host, report)| (host, report.instances)).collect();
+    async fn pool_charges(&self, group: Option<&str>) -> PoolCharges {
+        let fresh = fetch_instance_charges(self.cluster_network.reachable_peers()).await;
         let peers = self.peers();
         let known = self.ledger.record_reports(&peers, &fresh);
         let unknown_host = peers.into_iter().find(|host| !known.contains_key(host));
@@ -134,18 +135,35 @@ impl UserManager {
         }
     }
 
-    /// Returns the reports of the peers that respond.
-    async fn fetch_charges(&self) -> BTreeMap<Uuid, HostCharges> {
-        let requests = self
-            .cluster_network
-            .reachable_peers()
-            .into_iter()
-            .map(|(host, client)| async move {
-                let report = tokio::time::timeout(PEER_TIMEOUT, charges_of_peer(&client)).await;
-                Some((host, report.ok()?.ok()?))
-            });
-        join_all(requests).await.into_iter().flatten().collect()
+    /// Announces the digest of this host's charges, and fetches those of the peers whose last report is outdated. The
+    /// reports stand in for a host that fails.
+    pub(super) async fn refresh_charges(&self) {
+        let own = self.local_charges(None).await;
+        self.cluster_network.announce_charges(digest(&own));
+
+        let mut outdated = self.cluster_network.reachable_peers();
+        outdated.retain(|(host, _)| {
+            let announced = self.cluster_network.announced_charges(*host);
+            announced.is_none() || announced != self.ledger.report_digest(*host)
+        });
+
+        let fresh = fetch_instance_charges(outdated).await;
+        self.ledger.record_reports(&self.peers(), &fresh);
     }
+}
+
+/// Returns the reports of the peers that respond.
+async fn fetch_charges(peers: Vec<(Uuid, Client)>) -> BTreeMap<Uuid, HostCharges> {
+    let requests = peers.into_iter().map(|(host, client)| async move {
+        let report = tokio::time::timeout(PEER_TIMEOUT, charges_of_peer(&client)).await;
+        Some((host, report.ok()?.ok()?))
+    });
+    join_all(requests).await.into_iter().flatten().collect()
+}
+
+async fn fetch_instance_charges(peers: Vec<(Uuid, Client)>) -> ChargesByHost {
+    let reports = fetch_charges(peers).await.into_iter();
+    reports.map(|(host, report)| (host, report.instances)).collect()
 }
 
 async fn charges_of_peer(client: &Client) -> Result<HostCharges, ClientError> {

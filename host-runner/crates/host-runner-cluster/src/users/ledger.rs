@@ -12,6 +12,7 @@ use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
 use super::{lock, quota};
+use crate::host::revision;
 use crate::sys::state_file::{BackupClass, OnCorruption, StateFile};
 
 const FILE: &str = "users-charges.json";
@@ -21,6 +22,11 @@ const RESERVATION_TIMEOUT: Duration = Duration::from_secs(90);
 
 /// The charges for each host's instances, by host ID.
 pub type ChargesByHost = BTreeMap<Uuid, Vec<QuotaCharge>>;
+
+/// Returns a value that tells whether two hosts have the same list of charges.
+pub fn digest(charges: &[QuotaCharge]) -> String {
+    revision(&charges).unwrap_or_default()
+}
 
 /// Identifies a request's claim on a quota. Ordered by arrival.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -104,6 +110,11 @@ impl QuotaLedger {
         current.map(|(charge, _)| charge.clone()).collect()
     }
 
+    /// Returns the [`digest`] of a host's last report, if it has sent one.
+    pub fn report_digest(&self, host: Uuid) -> Option<String> {
+        Some(digest(lock(&self.reports).hosts.get(&host)?))
+    }
+
     /// Stores the `fresh` reports, forgets hosts that are not `peers`, and returns the last report of each peer
     /// that has ever sent one.
     pub fn record_reports(&self, peers: &[Uuid], fresh: &ChargesByHost) -> ChargesByHost {
@@ -157,6 +168,7 @@ mod tests {
         let (reservation, _) = ledger.reserve(charge(), Instant::now());
         ledger.add_to_report(reservation, host);
         ledger.release(reservation);
+        assert_eq!(ledger.report_digest(host), Some(digest(&[charge()])));
         assert_eq!(
             ledger.record_reports(&[host], &ChargesByHost::new())[&host],
             [charge()]

@@ -15,7 +15,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use api::client::Client;
-use api::{ApiError, ClusterConfig, UserSet};
+use api::{ApiError, ClusterConfig};
 use tokio_util::sync::CancellationToken;
 use uuid::Uuid;
 
@@ -29,8 +29,8 @@ use crate::compute::manager::InstanceManager;
 use crate::sys::periodic::{BackgroundTask, Periodic};
 use crate::sys::steady_clock::trusted_now;
 
-/// Longer than usual, because a copy may have a thousand users.
-const GOSSIP_INTERVAL: Duration = Duration::from_secs(10);
+/// A change of the charges takes one interval to be announced, and another to be fetched.
+const CHARGES_INTERVAL: Duration = Duration::from_secs(5);
 const EXPIRY_INTERVAL: Duration = Duration::from_secs(1);
 /// Time limit for a request to a peer. A client's request can wait for three in a row.
 const PEER_TIMEOUT: Duration = Duration::from_secs(2);
@@ -76,19 +76,31 @@ impl UserManager {
     /// Fetches the peers' users and quota charges until `cancel` is triggered.
     pub fn run_gossip(self: Arc<Self>, cancel: CancellationToken) -> BackgroundTask {
         Box::pin(async move {
-            let this = &*self;
-            let fetch = |client: Client, context| async move { client.user_set(&context).await };
-            let merge = |copies: Vec<UserSet>| async move {
-                this.follow_pool();
-                for users in copies {
-                    log_failure(this.registry.merge(users));
-                }
-                this.pool_charges(None).await;
-            };
-            self.cluster_network
-                .run_gossip(GOSSIP_INTERVAL, &cancel, fetch, merge)
-                .await;
+            tokio::join!(self.exchange_users(&cancel), self.exchange_charges(&cancel));
         })
+    }
+
+    async fn exchange_users(&self, cancel: &CancellationToken) {
+        let mut gossip = self
+            .cluster_network
+            .gossip
+            .join("users", || self.registry.digest(), cancel);
+        let fetch = |client: Client, context| async move { client.user_set(&context).await };
+
+        while let Some(round) = gossip.next_round().await {
+            let copies = round.fetch(fetch).await;
+            self.follow_pool();
+            for users in copies {
+                log_failure(self.registry.merge(users));
+            }
+        }
+    }
+
+    async fn exchange_charges(&self, cancel: &CancellationToken) {
+        let mut schedule = Periodic::fixed_delay(CHARGES_INTERVAL, cancel);
+        while schedule.next_pass().await {
+            cancel.run_until_cancelled(self.refresh_charges()).await;
+        }
     }
 
     /// Sends the users to all reachable peers, so that a change takes effect at once. The others fetch it later.

@@ -104,6 +104,10 @@ impl UserRegistry {
         self.0.shared()
     }
 
+    pub(super) fn digest(&self) -> String {
+        self.0.digest()
+    }
+
     /// Returns the users that satisfy `predicate`, ordered by ID.
     pub fn filter(&self, predicate: impl Fn(&User) -> bool) -> Vec<User> {
         let stored = self.0.state();

@@ -12,14 +12,12 @@ use std::sync::Arc;
 
 use api::{ApiError, ClusterConfig, ErrorCode, Presence, RegisteredInstance, Timestamp};
 use serde::{Deserialize, Serialize};
-use tokio::sync::watch;
 use uuid::Uuid;
 
 pub use self::recovered::RecoveredRegister;
 use self::rules::{EntryVersion, Sighting};
 use super::pool_scope::PoolScope;
 use super::replicated::{Replicated, ReplicatedState};
-use crate::host::revision;
 use crate::state::tombstones::{Deletable, Tombstones, key_for_name};
 use crate::sys::fs::FileError;
 use crate::sys::state_file::BackupClass;
@@ -119,21 +117,18 @@ impl ReplicatedState for StoredRegister {
 #[derive(Debug)]
 pub struct InstanceRegister {
     store: Replicated<StoredRegister>,
-    digest: watch::Receiver<String>,
 }
 
 impl InstanceRegister {
     pub fn open(state_dir: &Path, tombstones: &Arc<Tombstones>) -> Self {
-        let (sender, digest) = watch::channel(String::new());
-        let store = Replicated::open(state_dir, tombstones).with_listener(move |state: &StoredRegister| {
-            sender.send_replace(revision(&state.instances).unwrap_or_default());
-        });
-        Self { store, digest }
+        Self {
+            store: Replicated::open(state_dir, tombstones),
+        }
     }
 
     /// Returns a value that is equal on two hosts if their entries are.
     pub fn digest(&self) -> String {
-        self.digest.borrow().clone()
+        self.store.digest()
     }
 
     /// Returns the entries as hosts exchange them, which do not show what was lost with a removed host.

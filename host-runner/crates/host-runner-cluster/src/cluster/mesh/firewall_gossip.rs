@@ -9,25 +9,27 @@ use api::{ApiError, GroupFirewall};
 use tokio_util::sync::CancellationToken;
 
 use super::ClusterNetwork;
-use super::gossip::GOSSIP_INTERVAL;
 use crate::sys::periodic::BackgroundTask;
 
 /// Time limit for a request to a peer, which loads the rules before it responds.
 const PEER_TIMEOUT: Duration = Duration::from_secs(5);
 
 impl ClusterNetwork {
-    /// Polls the peers' group rules until `cancel` fires.
+    /// Fetches the peers' group rules until `cancel` fires.
     pub fn run_firewall_gossip(self: Arc<Self>, cancel: CancellationToken) -> BackgroundTask {
         Box::pin(async move {
-            let this = &*self;
+            let mut gossip = self
+                .gossip
+                .join("firewalls", || self.group_firewalls.digest(), &cancel);
             let fetch = |client: Client, context| async move { client.group_firewalls(&context).await };
-            let merge = |copies: Vec<Vec<GroupFirewall>>| async move {
-                log_failure(this.scope_group_firewalls().await);
+
+            while let Some(round) = gossip.next_round().await {
+                let copies = round.fetch(fetch).await;
+                log_failure(self.scope_group_firewalls().await);
                 for groups in copies {
-                    log_failure(this.group_firewalls.merge(groups));
+                    log_failure(self.group_firewalls.merge(groups));
                 }
-            };
-            self.run_gossip(GOSSIP_INTERVAL, &cancel, fetch, merge).await;
+            }
         })
     }
 

@@ -13,6 +13,7 @@
 //! pond-link                    the WireGuard interface
 //! ```
 
+mod announcements;
 mod endpoint_discovery;
 mod error;
 mod firewall_gossip;
@@ -41,11 +42,10 @@ use std::time::{Duration, Instant};
 use api::client::Client;
 use api::{
     ClusterConfig, ClusterNetworkStatus, ClusterPeer, IngressPort, IngressPortStatus, MEMBER_ADDRESSES_MAX,
-    NetworkMode, OwnershipClaim, POOL_DOMAIN_ID, POOL_TEXT_CHARS_MAX, PeerAnnouncement, PeerConfig,
-    PoolMember, RemoteInstance, Timestamp,
+    NetworkMode, OwnershipClaim, POOL_DOMAIN_ID, POOL_TEXT_CHARS_MAX, PeerConfig, PoolMember, RemoteInstance,
 };
 use tokio::net::TcpListener;
-use tokio::sync::{Notify, watch};
+use tokio::sync::Notify;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::AbortOnDropHandle;
 use uuid::Uuid;
@@ -57,38 +57,33 @@ pub use self::peer_api::{PeerIdentity, PeerRouters};
 pub use self::standing::{PoolStanding, RemovedFromPool};
 pub use self::tls::{PinnedCertificates, client_config_from_der, fingerprint};
 
+use self::announcements::Announcements;
 use self::endpoint_discovery::{EndpointDiscovery, endpoint_candidates, order_endpoints};
+use self::gossip::Gossip;
 use self::isolated_networks::PeerNetworks;
 use self::keys::{MeshKeys, WireGuardKey, decode_key};
-use self::peer_api::{PeerConnector, poll_announcements, serve_peers};
+use self::peer_api::{PeerConnector, serve_peers};
 use self::removed_hosts::{RemovedHost, removed_hosts};
-use self::standing::{PeerVerdict, StandingTracker};
+use self::standing::StandingTracker;
 use self::wireguard::{PeerChange, WireGuardPeer};
 use crate::cluster::group_firewalls::GroupFirewalls;
 use crate::cluster::instance_register::InstanceRegister;
 use crate::cluster::names::{GATEWAY_PROXY_PORT, HTTPS_PORT, NameRouterState, PoolDomain};
 use crate::cluster::records::RecordStore;
 use crate::cluster::service_registry::ServiceRegistry;
-use crate::host::{HostError, HostInfoCache, LocalAddress, local_addresses, revision};
+use crate::host::{HostInfoCache, LocalAddress, local_addresses};
 use crate::network::{
     ClusterTopology, HOST_PREFIX_LEN6, HostSubnet, IngressRoute, IngressTarget, MeshInterface,
     POOL_PREFIX_LEN6, PoolNetwork, has_ipv6, network_address6,
 };
-use crate::state::db::InstanceRecord;
 use crate::state::events::EventLog;
 use crate::state::registry::InstanceRegistry;
-use crate::state::validation::is_valid_name;
-use crate::sys::clock::now;
 use crate::sys::fs::FileError;
 use crate::sys::paths::AgentPaths;
 use crate::sys::periodic::{BackgroundTask, Periodic};
 use crate::sys::state_file::{BackupClass, OnCorruption, StateFile};
 
 const RECONCILE_INTERVAL: Duration = Duration::from_secs(3);
-/// Longest time that a peer's request waits for a new announcement.
-const LONG_POLL_TIMEOUT: Duration = Duration::from_secs(20);
-/// Changes within this interval are combined into one announcement.
-const ANNOUNCEMENT_DEBOUNCE: Duration = Duration::from_millis(300);
 const DNS_LOOKUP_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// This host's membership in the cluster network.
@@ -112,8 +107,6 @@ pub struct ClusterNetwork {
     /// The instances that each peer last announced.
     announced: Mutex<BTreeMap<Uuid, Vec<RemoteInstance>>>,
     peer_networks: PeerNetworks,
-    /// When each peer last responded.
-    responded_at: Mutex<BTreeMap<Uuid, Timestamp>>,
     standing: StandingTracker,
     /// API clients for the peers' agents.
     clients: Mutex<BTreeMap<Uuid, Client>>,
@@ -121,8 +114,8 @@ pub struct ClusterNetwork {
     ingress_ports: Mutex<BTreeMap<u16, IngressPortStatus>>,
     /// What the load balancer last reported of the published names.
     name_router: Mutex<NameRouterState>,
-    /// This host's current announcement; `None` until it has joined.
-    announcement: watch::Sender<Option<PeerAnnouncement>>,
+    announcements: Announcements,
+    pub gossip: Gossip,
     /// Triggers reconciliation ahead of the next interval.
     wake: Notify,
 }
@@ -164,12 +157,12 @@ impl ClusterNetwork {
             is_enabled: false,
             announced: Mutex::new(announced),
             peer_networks: PeerNetworks::load(&paths.runtime_dir),
-            responded_at: Mutex::default(),
             standing: StandingTracker::open(&paths.state_dir, host_info.current().id),
             clients: Mutex::default(),
             ingress_ports: Mutex::default(),
             name_router: Mutex::default(),
-            announcement: watch::Sender::new(None),
+            announcements: Announcements::default(),
+            gossip: Gossip::default(),
             wake: Notify::new(),
         })
     }
@@ -240,93 +233,6 @@ impl ClusterNetwork {
             member.link = peer_config;
         })?;
         Ok(pool)
-    }
-
-    /// Returns this host's announcement. If the caller passes the revision it has, first waits up to
-    /// [`LONG_POLL_TIMEOUT`] for a different one (long polling).
-    ///
-    /// # Errors
-    /// Fails if the cluster configuration cannot be read.
-    pub async fn poll_announcement(
-        &self,
-        known_revision: Option<&str>,
-    ) -> Result<PeerAnnouncement, HostError> {
-        if let Some(known_revision) = known_revision {
-            let mut updates = self.announcement.subscribe();
-            let is_changed = |current: &Option<PeerAnnouncement>| {
-                current
-                    .as_ref()
-                    .is_some_and(|current| current.revision != known_revision)
-            };
-            let updated = tokio::time::timeout(LONG_POLL_TIMEOUT, updates.wait_for(is_changed)).await;
-            if let Ok(Ok(updated)) = updated
-                && let Some(updated) = updated.clone()
-            {
-                return Ok(updated);
-            }
-        }
-        self.build_announcement().await
-    }
-
-    /// Rebuilds the announcement after every change, once for all peers.
-    async fn run_announcer(&self) {
-        let mut events = self.events.subscribe();
-        let mut addresses = self.network.addresses().subscribe();
-        loop {
-            match self.build_announcement().await {
-                Ok(current) => {
-                    let revision = |published: &PeerAnnouncement| published.revision.clone();
-                    let is_changed = |published: &mut Option<PeerAnnouncement>| {
-                        let is_changed = published.as_ref().map(revision) != Some(revision(&current));
-                        *published = Some(current);
-                        is_changed
-                    };
-                    self.announcement.send_if_modified(is_changed);
-                }
-                Err(error) => tracing::warn!(%error, "cannot build the announcement for peers"),
-            }
-            tokio::time::sleep(ANNOUNCEMENT_DEBOUNCE).await;
-            tokio::select! {
-                changed = events.changed() => if changed.is_err() {
-                    return;
-                },
-                () = self.network.joined_isolated_network() => {}
-                Ok(()) = addresses.changed() => {}
-            }
-        }
-    }
-
-    async fn build_announcement(&self) -> Result<PeerAnnouncement, HostError> {
-        let host = self.host_info.current().id;
-        let pool = self.host_info.cluster_config()?;
-        let instances = self.registry.read(|records| {
-            self.network.addresses().update(&pool, host, records);
-            let reachable = records.values().filter_map(to_remote_instance);
-            (reachable.collect::<Vec<_>>(), self.network.addresses().list())
-        });
-        let ((instances, addresses), services) = (instances.await, self.services.list());
-        let cpu_models = self.host_info.announced_cpu_models();
-        let networks = self.network.isolated_networks().await;
-        let isolated_networks: Vec<String> = networks.iter().map(ToString::to_string).collect();
-        Ok(PeerAnnouncement {
-            revision: revision(&(
-                host,
-                &pool,
-                &instances,
-                &services,
-                &cpu_models,
-                &isolated_networks,
-                &addresses,
-            ))
-            .unwrap_or_default(),
-            machine: host,
-            pool,
-            instances,
-            services,
-            cpu_models,
-            isolated_networks,
-            addresses: Some(addresses),
-        })
     }
 
     /// Returns the cached information about this host.
@@ -475,18 +381,6 @@ impl ClusterNetwork {
         claims.collect()
     }
 
-    /// Returns the latest time at which an unreachable host may still have been up, or `None` if it has not
-    /// responded since this agent started.
-    pub fn last_alive(&self, host: Uuid) -> Option<Timestamp> {
-        let responded_at = *self.responded_at().get(&host)?;
-        // A running host would have completed the next long poll within this time.
-        Timestamp::from_unix_ms(responded_at.unix_ms() + i64::try_from(LONG_POLL_TIMEOUT.as_millis()).ok()?)
-    }
-
-    fn responded_at(&self) -> MutexGuard<'_, BTreeMap<Uuid, Timestamp>> {
-        self.responded_at.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     /// Returns the instances on other hosts, each with its host's ID.
     pub fn remote_instances(&self) -> Vec<(Uuid, RemoteInstance)> {
         let by_host = self.remote_instances_by_host().into_iter();
@@ -510,65 +404,6 @@ impl ClusterNetwork {
             instances.retain(|remote| owners.get(&remote.id) == Some(&(remote.moves, *host)));
         }
         announced
-    }
-
-    /// Applies a peer's announcement, ignoring anything that the peer has no authority over.
-    fn apply_announcement(&self, sender: Uuid, announcement: PeerAnnouncement) {
-        let config = match self.host_info.cluster_config() {
-            Ok(config) if config.id == announcement.pool.id && announcement.machine == sender => config,
-            _ => return,
-        };
-        self.host_info
-            .set_peer_cpu_models(sender, announcement.cpu_models);
-        let subnet = HostSubnet::for_host(&config, sender);
-        let mut instances = announcement.instances;
-        let mut addresses = BTreeSet::new();
-        instances.retain(|instance| {
-            let has_valid_address = |subnet: HostSubnet| {
-                let is_in_subnet = subnet.contains(instance.address);
-                (is_in_subnet || (instance.moves > 0 && subnet.is_instance_address(instance.address)))
-                    && (instance.ipv6.is_none() || instance.ipv6 == subnet.ipv6(instance.address))
-            };
-            is_valid_name(&instance.name)
-                && instance.ports.len() <= virtual_ip_ports::PORTS_PER_INSTANCE_MAX
-                && subnet.is_some_and(has_valid_address)
-                && addresses.insert(instance.address)
-        });
-        let (host, reservations) = (self.host_info.current().id, self.network.addresses());
-        match announcement.addresses {
-            Some(received) => reservations.merge(&config, host, sender, received),
-            None => reservations.update_for_peer(&config, sender, &instances),
-        }
-        self.peer_networks.set(sender, announcement.isolated_networks);
-        if let Err(error) = self.services.merge_gossip(announcement.services) {
-            tracing::warn!(
-                error = &error as &dyn std::error::Error,
-                "cannot persist the services announced by a peer"
-            );
-        }
-        let mut announced = self.announced();
-        announced.insert(sender, instances);
-        let saved = self.announced_file.save(&announced);
-        drop(announced);
-        if let Err(error) = saved {
-            tracing::warn!(
-                error = &error as &dyn std::error::Error,
-                "cannot persist the remote instance cache"
-            );
-        }
-        // Accept only the membership, the cluster store, the rebalancing and virtual IP settings, and the API
-        // tokens. The pool's address ranges are never taken from a peer.
-        let merged = ClusterConfig {
-            members: announcement.pool.members,
-            store: announcement.pool.store,
-            upkeep: announcement.pool.upkeep,
-            tokens: announcement.pool.tokens,
-            ..config
-        };
-        if let Err(error) = self.host_info.merge_cluster_config(&merged) {
-            tracing::warn!(%error, "rejected a peer's cluster configuration");
-        }
-        self.wake.notify_one();
     }
 
     /// Brings the address reservations up to date and stores them.
@@ -611,25 +446,6 @@ impl ClusterNetwork {
             }
         })
     }
-}
-
-/// Describes a local instance for peers, or returns `None` if they cannot reach it.
-fn to_remote_instance(record: &InstanceRecord) -> Option<RemoteInstance> {
-    if record.intent.superseded_by.is_some() || record.is_incoming() {
-        return None;
-    }
-    Some(RemoteInstance {
-        created_at: record.created_at,
-        id: record.id,
-        name: record.spec.name.clone(),
-        group: record.spec.placement.group.clone(),
-        address: record.launch.as_ref()?.address?,
-        ipv6: record.launch.as_ref()?.ipv6,
-        moves: record.intent.epoch,
-        service: record.spec.placement.service.filter(|_| record.is_serving()),
-        revision: record.spec.placement.revision,
-        ports: record.launch.as_ref()?.pool_ports(),
-    })
 }
 
 /// Truncates the list to its maximum length and checks that each entry can be a host name or an address.
@@ -1001,19 +817,7 @@ impl MeshReconciler {
         };
         (self.cluster_network.clients()).insert(host, Client::new(Arc::new(connector.clone())));
         let cluster_network = Arc::clone(&self.cluster_network);
-        let polling = poll_announcements(connector, move |verdict, announcement| {
-            if let Ok(pool) = cluster_network.host_info.cluster_config() {
-                cluster_network
-                    .standing
-                    .record(&pool, host, verdict, Instant::now());
-            }
-            if verdict == PeerVerdict::Accepted {
-                cluster_network.responded_at().insert(host, now());
-            }
-            if let Some(announcement) = announcement {
-                cluster_network.apply_announcement(host, announcement);
-            }
-        });
+        let polling = async move { cluster_network.follow_announcements(host, connector).await };
         Ok(AbortOnDropHandle::new(tokio::spawn(polling)))
     }
 

@@ -1,11 +1,11 @@
 //! Transport for the API between agents: HTTP over mutual TLS on their cluster network addresses.
 
+use std::io::ErrorKind;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use api::client::{Backoff, BoxedStream, BrokenConnection, Client, ClientError, Connector, RequestContext};
-use api::{ErrorCode, PeerAnnouncement};
+use api::client::{BoxedStream, BrokenConnection, ClientError, Connector};
 use async_trait::async_trait;
 use axum::Router;
 use hyper::Request;
@@ -18,7 +18,6 @@ use tokio_rustls::{TlsAcceptor, TlsConnector};
 use tokio_util::sync::CancellationToken;
 
 use super::removed_hosts::MemberStream;
-use super::standing::PeerVerdict;
 use super::tls::{PinnedCertificates, fingerprint};
 use crate::sys::http_server;
 
@@ -89,6 +88,8 @@ pub async fn serve_peers(
                         http_server::serve(stream, routers.removed_hosts, attach_identity, cancel).await;
                     }
                 }
+                // A peer that probes whether this host is on closes the connection at once.
+                Ok(Err(error)) if error.kind() == ErrorKind::UnexpectedEof => {}
                 Ok(Err(error)) => {
                     tracing::warn!(%error, "TLS handshake failed; the caller is not an agent of this pool");
                 }
@@ -141,42 +142,5 @@ impl Connector for PeerConnector {
             port,
             reason: "a cluster network connection reaches only the agent".to_owned(),
         })
-    }
-}
-
-/// Long-polls a peer for its announcement. Calls `on_response` for each response, passing the announcement if
-/// it has changed.
-pub async fn poll_announcements(
-    connector: PeerConnector,
-    on_response: impl Fn(PeerVerdict, Option<PeerAnnouncement>) + Send + 'static,
-) {
-    let address = connector.address;
-    let connect = || Client::new(Arc::new(connector.clone()));
-    let mut client = connect();
-    let mut backoff = Backoff::new(Duration::from_secs(1), Duration::from_secs(15));
-    let mut known_revision: Option<String> = None;
-    loop {
-        let context = RequestContext::generate();
-        match client
-            .peer_announcement(&context, known_revision.as_deref())
-            .await
-        {
-            Ok(announcement) => {
-                backoff.after_success();
-                let has_changed = known_revision.replace(announcement.revision.clone()).as_ref()
-                    != Some(&announcement.revision);
-                on_response(PeerVerdict::Accepted, has_changed.then_some(announcement));
-            }
-            Err(error) => {
-                tracing::debug!(%address, %error, "cannot fetch the peer's announcement");
-                // Agents of every version serve this route to members, and withhold it from removed hosts.
-                if error.to_api().code == ErrorCode::NoSuchEndpoint {
-                    on_response(PeerVerdict::Refused, None);
-                    // The peer decides once per connection, and this host may be added again.
-                    client = connect();
-                }
-                tokio::time::sleep(backoff.after_failure(rand::random())).await;
-            }
-        }
     }
 }

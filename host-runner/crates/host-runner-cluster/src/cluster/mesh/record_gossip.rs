@@ -7,30 +7,31 @@ use api::client::Client;
 use api::{ApiError, ClusterConfig, PoolRecord, RecordSet};
 use tokio_util::sync::CancellationToken;
 
-use super::gossip::GOSSIP_INTERVAL;
 use super::{ClusterNetwork, PoolStanding};
 use crate::sys::periodic::BackgroundTask;
 
 const ANNOUNCE_TIMEOUT: Duration = Duration::from_secs(2);
 
 impl ClusterNetwork {
-    /// Polls the peers' records until `cancel` fires.
+    /// Fetches the peers' records until `cancel` fires.
     pub fn run_record_gossip(self: Arc<Self>, cancel: CancellationToken) -> BackgroundTask {
         Box::pin(async move {
             let records = &self.records;
+            let mut gossip = self.gossip.join("records", || records.digest(), &cancel);
             let fetch = |client: Client, context| async move {
-                client.records(&context, "", Some(&records.revision(""))).await
+                client.records(&context, "", Some(&records.digest())).await
             };
-            let merge = |copies: Vec<RecordSet>| {
-                let has_answer = !copies.is_empty();
+
+            while let Some(round) = gossip.next_round().await {
+                let copies = round.fetch(fetch).await;
+                let has_answer = !(copies.is_empty() && round.agreeing.is_empty());
+
                 match self.merge_records(copies.into_iter().flat_map(|set| set.records).collect()) {
                     Ok(_) if has_answer => self.mark_fetched(),
                     Ok(_) => {}
                     Err(error) => tracing::warn!(%error, "cannot store the pool records"),
                 }
-                std::future::ready(())
-            };
-            self.run_gossip(GOSSIP_INTERVAL, &cancel, fetch, merge).await;
+            }
         })
     }
 

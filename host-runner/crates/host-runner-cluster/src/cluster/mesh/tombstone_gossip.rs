@@ -1,32 +1,32 @@
 //! Spreads the [lasting record of deletions](crate::state::tombstones), and applies it to the services and the
 //! cluster configuration. The other stores apply it in their own gossip.
 
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
 use api::client::Client;
 use api::{ApiError, ClusterConfig, TombstoneSet};
 use tokio_util::sync::CancellationToken;
 
 use super::ClusterNetwork;
-use super::gossip::GOSSIP_INTERVAL;
 use crate::sys::periodic::BackgroundTask;
 
 impl ClusterNetwork {
-    /// Polls the peers' tombstones until `cancel` fires.
+    /// Fetches the peers' tombstones until `cancel` fires.
     pub fn run_tombstone_gossip(self: Arc<Self>, cancel: CancellationToken) -> BackgroundTask {
         Box::pin(async move {
-            let (tombstones, applied_revision) = (self.host_info.tombstones(), Mutex::default());
+            let tombstones = self.host_info.tombstones();
+            let mut gossip = self.gossip.join("tombstones", || tombstones.revision(), &cancel);
             let fetch = |client: Client, context| async move {
                 client.tombstones(&context, &tombstones.revision()).await
             };
-            let merge = |copies| {
-                let mut applied = applied_revision.lock().unwrap_or_else(PoisonError::into_inner);
-                if let Err(error) = self.merge_tombstones(copies, &mut applied) {
+
+            let mut applied_revision = String::new();
+            while let Some(round) = gossip.next_round().await {
+                let copies = round.fetch(fetch).await;
+                if let Err(error) = self.merge_tombstones(copies, &mut applied_revision) {
                     tracing::warn!(%error, "cannot store the pool's deletions");
                 }
-                std::future::ready(())
-            };
-            self.run_gossip(GOSSIP_INTERVAL, &cancel, fetch, merge).await;
+            }
         })
     }
 

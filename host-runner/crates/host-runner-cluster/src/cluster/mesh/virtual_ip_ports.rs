@@ -9,7 +9,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use api::{PortForward, RemoteInstance, Timestamp, VirtualIpPort};
 use uuid::Uuid;
 
-use super::{ClusterNetwork, to_remote_instance};
+use super::ClusterNetwork;
+use super::announcements::to_remote_instance;
 use crate::cluster::names::PoolDomain;
 use crate::hypervisor::candidate_ports;
 use crate::state::db::InstanceRecord;
@@ -66,7 +67,8 @@ impl ClusterNetwork {
     /// Returns the virtual IP's forwarded ports, each with the name of its instance.
     pub fn virtual_ip_ports(&self) -> BTreeMap<u16, String> {
         let local = self
-            .announcement
+            .announcements
+            .own
             .borrow()
             .as_ref()
             .map(|announcement| announcement.instances.clone());

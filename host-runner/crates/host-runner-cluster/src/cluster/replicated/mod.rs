@@ -1,7 +1,8 @@
 //! State of which every host keeps a copy, and which the hosts merge by gossip. It needs no leader and no quorum.
 //!
-//! A [`ReplicatedState`] has the merge rule, and [`Replicated`] stores it. `ClusterNetwork::run_gossip` fetches the
-//! other hosts' copies, and the desktop app relays them to hosts outside the cluster network.
+//! A [`ReplicatedState`] has the merge rule, and [`Replicated`] stores it. The store joins the
+//! [gossip](super::mesh::gossip) to fetch the other hosts' copies, and the desktop app relays them to hosts outside the
+//! cluster network.
 
 #[cfg(any(test, feature = "testing"))]
 pub mod testing;
@@ -16,6 +17,7 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 use uuid::Uuid;
 
+use crate::host::revision;
 use crate::state::tombstones::Tombstones;
 use crate::sys::fs::FileError;
 use crate::sys::state_file::{BackupClass, OnCorruption, StateFile};
@@ -23,7 +25,7 @@ use crate::sys::state_file::{BackupClass, OnCorruption, StateFile};
 /// The content of one gossiped file.
 pub trait ReplicatedState: Clone + Default + PartialEq + Serialize + DeserializeOwned {
     /// The part that hosts send each other.
-    type Shared;
+    type Shared: Serialize;
 
     const FILE_NAME: &str;
     /// Has no default, so that no store is left out of the pool's backup by accident.
@@ -51,6 +53,8 @@ type Listener<T> = Box<dyn Fn(&T) + Send + Sync>;
 pub struct Replicated<T> {
     file: StateFile<T>,
     state: Mutex<T>,
+    /// Computed on demand, so that a burst of changes pays for it once. Locked after `state`.
+    digest: Mutex<Option<String>>,
     tombstones: Arc<Tombstones>,
     listener: Listener<T>,
 }
@@ -88,6 +92,7 @@ impl<T: ReplicatedState> Replicated<T> {
         Self {
             file,
             state: Mutex::new(stored.unwrap_or_default()),
+            digest: Mutex::default(),
             tombstones: Arc::clone(tombstones),
             listener: Box::new(|_| ()),
         }
@@ -116,6 +121,17 @@ impl<T: ReplicatedState> Replicated<T> {
     /// Returns the copy to send to another host.
     pub fn shared(&self) -> T::Shared {
         self.state().shared()
+    }
+
+    /// Returns a value that is equal on two hosts if their [shared](Self::shared) copies are.
+    pub fn digest(&self) -> String {
+        let state = self.lock();
+        let compute = || revision(&state.shared()).unwrap_or_default();
+        self.cached_digest().get_or_insert_with(compute).clone()
+    }
+
+    fn cached_digest(&self) -> MutexGuard<'_, Option<String>> {
+        self.digest.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Merges another copy, and returns whether this one changed.
@@ -155,6 +171,7 @@ impl<T: ReplicatedState> Replicated<T> {
         }
         self.file.save_with_version(&changed)?;
         *state = changed;
+        *self.cached_digest() = None;
         (self.listener)(state);
         Ok(true)
     }

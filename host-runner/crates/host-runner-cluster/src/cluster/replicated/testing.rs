@@ -104,6 +104,7 @@ fn check_convergence<T: Sample>(seed: u64) {
         *b.store.state() == state && *c.store.state() == state,
         "seed {seed} diverges"
     );
+    assert_eq!(a.store.digest(), b.store.digest(), "seed {seed}");
     assert!(
         !a.store.merge(b.store.shared()).unwrap(),
         "seed {seed} keeps changing"
@@ -115,7 +116,9 @@ fn check_deletion<T: Sample>() {
     absent.store.merge(T::entry(id, 1, 0)).unwrap();
     host.pull(&absent);
     assert!(host.has_entry(id));
+    assert_eq!(host.store.digest(), absent.store.digest());
     host.store.merge(T::deletions(&[id], 2)).unwrap();
+    assert_ne!(host.store.digest(), absent.store.digest());
     let others: Vec<Uuid> = (0..T::MANY_DELETIONS)
         .map(|n| Uuid::from_u128(u128::from(n) + 2))
         .collect();
