@@ -50,6 +50,7 @@ use crate::monitoring::prometheus::listener::MetricsListener;
 use crate::names::NameManager;
 use crate::network::PoolNetwork;
 use crate::notifications::{Notifier, PoolNotifier};
+use crate::power::PowerManager;
 use crate::replacement::ReplacementCoordinator;
 use crate::replication::registrar::Registrar;
 use crate::replication::{ReplicaStore, ReplicationManager};
@@ -386,13 +387,12 @@ fn build_api_state(
         &ha,
         &events,
     );
-    let certificates = Arc::new(CertificateManager {
-        mesh: Arc::clone(&mesh),
-        services: service_registry,
-    });
+    let certificates = CertificateManager::new(&mesh, service_registry);
+    let updates = UpdateCoordinator::open(state_dir, updater, &pool_view, &replication, &plan_executor);
     let api = server::ApiState {
         audit: AuditLog::new(state_dir),
-        updates: UpdateCoordinator::open(state_dir, updater, &pool_view, &replication, &plan_executor),
+        power: PowerManager::new(&mesh, &ha, &updates, &events),
+        updates,
         replacements: ReplacementCoordinator::open(
             &config.paths,
             &replication,
@@ -524,6 +524,7 @@ fn spawn_background_tasks(
     tasks.spawn(Arc::clone(&api.replacements).run(stop.clone()));
     tasks.spawn(Arc::clone(&api.self_tester).run(stop.clone()));
     tasks.spawn(Arc::clone(&api.ups).run(stop.clone()));
+    tasks.spawn(Arc::clone(&api.power).run(stop.clone()));
     tasks.spawn(Arc::clone(&api.services).run(stop.clone()));
     tasks.spawn(Arc::clone(&api.backups).run(stop.clone()));
     tasks.spawn(Arc::clone(&api.backups).run_restore_tests(stop.clone()));

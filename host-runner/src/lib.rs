@@ -16,6 +16,7 @@ mod certificates;
 pub mod cli;
 mod monitoring;
 mod names;
+mod power;
 mod protection;
 mod replacement;
 mod self_test;

@@ -40,6 +40,7 @@ const DOMAINS: [(&str, &[&str]); 4] = [
             "certificates",
             "web_console",
             "names",
+            "power",
             "protection",
             "replacement",
             "self_test",

@@ -36,6 +36,8 @@ mod long {
         "/v1/images",
         "/v1/pool-images",
         "/v1/ups",
+        "/v1/pool/power",
+        "/v1/pool/unresponsive-hosts",
         "/v1/metrics-listener",
         "/v1/imports/key",
         // History and measurements.
@@ -99,7 +101,7 @@ mod long {
     ];
 
     /// The keys of the pool records that each host keeps about itself.
-    const RECORDS_OF_HOSTS: [&str; 2] = ["image-hosts/", "reporters/"];
+    const RECORDS_OF_HOSTS: [&str; 3] = ["image-hosts/", "power/hosts/", "reporters/"];
 
     const STACK: &str = r#"
 version = 1

@@ -38,6 +38,13 @@ pub struct CertificateManager {
 }
 
 impl CertificateManager {
+    pub fn new(mesh: &Arc<ClusterNetwork>, services: Arc<ServiceRegistry>) -> Arc<Self> {
+        Arc::new(Self {
+            mesh: Arc::clone(mesh),
+            services,
+        })
+    }
+
     pub fn list(&self) -> Vec<CertificateStatus> {
         let status = |(name, certificate): (String, PoolCertificate)| CertificateStatus {
             id: certificate.id,

@@ -3,7 +3,7 @@
 
 use api::{
     AnnouncementDigest, ClockReading, ClusterConfig, GossipDigests, IngressConfig, IngressStatus,
-    JoinClusterNetwork, PeerAnnouncement, PeerAnnouncementQuery, TombstoneSet,
+    JoinClusterNetwork, NamedHost, PeerAnnouncement, PeerAnnouncementQuery, TombstoneSet,
 };
 use axum::extract::State;
 use axum::http::StatusCode;
@@ -61,6 +61,10 @@ pub async fn announcement(
             .poll_announcement(query.known.as_deref())
             .await?,
     ))
+}
+
+pub async fn unresponsive_hosts(State(api): State<ApiState>) -> Json<Vec<NamedHost>> {
+    Json(api.cluster_network.unresponsive_peers().await)
 }
 
 pub async fn watch_announcement(

@@ -119,6 +119,7 @@ use crate::monitoring::metrics::UsageCounters;
 use crate::monitoring::prometheus::listener::MetricsListener;
 use crate::names::NameManager;
 use crate::notifications::{Notifier, PoolNotifier};
+use crate::power::PowerManager;
 use crate::replacement::ReplacementCoordinator;
 use crate::replication::ReplicationManager;
 use crate::scheduler::auto_balance::AutoBalancer;
@@ -179,6 +180,7 @@ pub struct ApiState {
     pub replacements: Arc<ReplacementCoordinator>,
     pub self_tester: Arc<SelfTester>,
     pub ups: Arc<UpsMonitor>,
+    pub power: Arc<PowerManager>,
     pub notifier: Arc<Notifier>,
     pub pool_notifier: Arc<PoolNotifier>,
     pub incidents: Arc<IncidentLog>,

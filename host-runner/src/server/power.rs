@@ -1,34 +1,65 @@
-//! Endpoints that power off, suspend or reboot the host.
+//! Endpoints that power off, suspend or reboot the host, and those that wake and shut down many hosts together.
 
-use api::{EventBody, SetHostPower};
+use api::{ApiError, ErrorCode, HostShutdown, PoolPowerStatus, PowerSchedule, SetHostPower, ShutDownHosts};
+use axum::Json;
+use axum::extract::State;
 use axum::http::StatusCode;
 
 use super::ApiState;
 use super::error::ErrorResponse;
 use super::extract::JsonBody;
-use crate::sys::power::request_action;
 
-pub async fn suspend(
-    axum::extract::State(api): axum::extract::State<ApiState>,
-) -> Result<StatusCode, ErrorResponse> {
+pub async fn suspend(State(api): State<ApiState>) -> Result<StatusCode, ErrorResponse> {
     let result = api.replication.suspend_if_idle().await;
     result.map_err(ErrorResponse::from)?;
     Ok(StatusCode::ACCEPTED)
 }
 
 pub async fn set_power(
-    axum::extract::State(api): axum::extract::State<ApiState>,
+    State(api): State<ApiState>,
     JsonBody(request): JsonBody<SetHostPower>,
 ) -> Result<StatusCode, ErrorResponse> {
     // Instances must pause with a suspended host, not fail over. On power-off, the agent's shutdown releases
     // them too.
     api.ha.release_instances().await;
-    let announce = |action| api.events.publish(&EventBody::HostSwitching { action });
-    // Announce first: connections can drop before systemd replies.
-    announce(Some(request.action));
-    if let Err(error) = request_action(request.action).await {
-        announce(None);
-        return Err(error.to_api().into());
-    }
+    api.power.switch(request.action).await?;
     Ok(StatusCode::ACCEPTED)
+}
+
+pub async fn pool_status(State(api): State<ApiState>) -> Result<Json<PoolPowerStatus>, ErrorResponse> {
+    Ok(Json(api.power.status()?))
+}
+
+pub async fn set_schedule(
+    State(api): State<ApiState>,
+    JsonBody(schedule): JsonBody<PowerSchedule>,
+) -> Result<Json<PoolPowerStatus>, ErrorResponse> {
+    api.power.set_schedule(schedule).await?;
+    Ok(Json(api.power.status()?))
+}
+
+pub async fn wake_hosts(State(api): State<ApiState>) -> Result<Json<PoolPowerStatus>, ErrorResponse> {
+    api.power.wake_all().await?;
+    Ok(Json(api.power.status()?))
+}
+
+pub async fn shut_down_hosts(
+    State(api): State<ApiState>,
+    JsonBody(request): JsonBody<ShutDownHosts>,
+) -> Result<Json<Vec<HostShutdown>>, ErrorResponse> {
+    let shutdown = async move { api.power.shut_down_hosts(&request.hosts).await };
+    Ok(Json(outlive_request(shutdown).await?))
+}
+
+pub async fn shut_down_with_pool(State(api): State<ApiState>) -> Result<StatusCode, ErrorResponse> {
+    outlive_request(async move { api.power.shut_down_with_pool().await }).await?;
+    Ok(StatusCode::ACCEPTED)
+}
+
+/// Completes `work` even if the caller goes away, which it does when its own host shuts down.
+async fn outlive_request<T: Send + 'static>(
+    work: impl Future<Output = Result<T, ApiError>> + Send + 'static,
+) -> Result<T, ApiError> {
+    let finished = tokio::spawn(work).await;
+    finished.map_err(|error| ApiError::new(ErrorCode::Internal, error.to_string()))?
 }

@@ -43,6 +43,11 @@ pub fn for_administrators() -> Vec<Route> {
         SET_HOST_POWER => power::set_power,
         ENABLE_WITNESS => handlers::enable_witness,
         DISABLE_WITNESS => handlers::disable_witness,
+        GET_POOL_POWER => power::pool_status,
+        SET_POWER_SCHEDULE => power::set_schedule,
+        WAKE_HOSTS => power::wake_hosts,
+        SHUT_DOWN_HOSTS => power::shut_down_hosts,
+        LIST_UNRESPONSIVE_HOSTS => cluster_network::unresponsive_hosts,
         GET_UPS => ups::status,
         SET_UPS => ups::set,
         DISABLE_UPS => ups::disable,
@@ -295,6 +300,7 @@ pub fn for_administrators() -> Vec<Route> {
 pub fn for_members() -> Vec<Route> {
     let mut routes = routes! {
         SUSPEND_IF_UNUSED => power::suspend,
+        SHUT_DOWN_WITH_POOL => power::shut_down_with_pool,
         GET_AGENT_PACKAGE => updates::agent_package,
         GET_PROBE_PAYLOAD => self_test::probe_payload,
         GET_CLOCK => cluster_network::clock,

@@ -11,7 +11,7 @@ use super::{RELEASE_0_2, RELEASE_0_3, released_agent};
 use crate::agent_host::{AgentHost, SETTLE_TIMEOUT};
 use crate::chaos::faults::Fault;
 use crate::cluster_setup::{CLUSTER_TIMEOUT, connect_pool};
-use crate::updates::stand_ins::{cli_error, cli_ok};
+use crate::updates::stand_ins::{cli_error, cli_ok, restart_agent};
 
 fn start_host(program: Option<PathBuf>) -> AgentHost {
     AgentHost::in_netns(TestHost::new().expect("host namespace is created"), program)
@@ -250,4 +250,37 @@ async fn lose_an_instance_beside_release_0_3(faults: &[Fault]) {
         reason == RetentionReason::Pinned
     })
     .await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn gossip_repairs_missed_changes_to_and_from_release_0_3() {
+    let (mut hosts, _switch) = mixed_pool(RELEASE_0_3).await;
+
+    for (author, reader) in [(0, 1), (1, 0)] {
+        hosts[reader].agent.kill();
+        let request = api::SetUsers {
+            users: vec![api::UserSpec::new(format!("user{author}"), api::UserRole::Owner)],
+            update_existing: false,
+        };
+        let saved = hosts[author]
+            .client
+            .set_users(&hosts[author].context, &request)
+            .await;
+        saved.expect("user is added");
+        restart_agent(&mut hosts[reader]);
+
+        let host = &hosts[reader];
+        let has_user = async || {
+            let set = host.client.user_set(&host.context).await.ok()?;
+            (set.users.len() == author + 1).then_some(())
+        };
+        let arrived = wait_until_async("the user arrives", CLUSTER_TIMEOUT, has_user).await;
+        arrived.unwrap_or_else(|err| panic!("{err}\n{}", host.agent.log()));
+    }
+
+    let refusal = cli_error(&hosts[0], &["pool", "power", "schedule", "--shutdown", "18:00"]);
+    assert!(
+        refusal.contains("machine-2 cannot follow a power schedule"),
+        "{refusal}"
+    );
 }

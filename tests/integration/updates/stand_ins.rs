@@ -1,4 +1,4 @@
-//! Hosts whose `systemctl` and `apt-get` are scripts, and whose reboots the test performs.
+//! Hosts whose `systemctl`, `apt-get` and `rtcwake` are scripts, and whose reboots the test performs.
 
 use std::fs;
 use std::os::unix::fs::PermissionsExt as _;
@@ -30,12 +30,13 @@ const APT_GET: &str = r#"case " $* " in *' upgrade '*)
   echo finished >>$DIR/upgrades ;;
 esac"#;
 
-/// Creates a host on which nothing can reboot the computer, upgrade its packages or add users to it.
+/// Creates a host on which nothing can reboot the computer, set its alarm, upgrade its packages or add users to it.
 pub fn host_with_stand_ins() -> TestHost {
     let netns = TestHost::new().expect("host namespace is created");
     for (name, body) in [
         ("systemctl", SYSTEMCTL),
         ("apt-get", APT_GET),
+        ("rtcwake", r#"echo "$*" >$DIR/alarm"#),
         ("groupadd", ":"),
         ("useradd", ":"),
     ] {
@@ -92,6 +93,12 @@ pub fn set_flag(host: &AgentHost, name: &str, is_set: bool) {
 pub fn upgrades(host: &AgentHost) -> String {
     let log = fs::read_to_string(host.netns.dir().join("upgrades")).unwrap_or_default();
     log.trim().replace('\n', " ")
+}
+
+/// Returns the arguments of the last call of `rtcwake`.
+pub fn alarm(host: &AgentHost) -> String {
+    let arguments = fs::read_to_string(host.netns.dir().join("alarm")).unwrap_or_default();
+    arguments.trim().to_owned()
 }
 
 /// Returns the pending request to `systemctl`: `reboot`, `poweroff`, `suspend` or `restart`.

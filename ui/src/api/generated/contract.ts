@@ -611,7 +611,7 @@ disk: string, };
 /**
  * An operation recorded in the audit log.
  */
-export type AuditAction = "instance_set" | "instance_start" | "instance_stop" | "instance_restart" | "instance_reset" | "instance_delete" | "console_open" | "screen_open" | "guest_session_open" | "app_deploy" | "app_read" | "app_update" | "app_configure" | "console_login" | "firewall_set" | "firewall_merge" | "snapshot_take" | "snapshot_delete" | "snapshot_revert" | "snapshot_clone" | "snapshot_schedule_set" | "snapshot_schedule_disable" | "copy_keep" | "copy_end" | "instance_move" | "move_cancel" | "pool_move_start" | "pool_move_abandon" | "pool_arrival_open" | "pool_arrival_abort" | "copy_start" | "copy_remove" | "backups_keep" | "backups_end" | "backups_run" | "backups_key" | "backups_find" | "backups_restore" | "backup_browse" | "backup_download" | "backups_check" | "backups_remove_damaged" | "instance_give_up" | "backup_expiry_set" | "restore_point_pin" | "restore_point_delete" | "backup_job_set" | "backup_job_delete" | "backup_job_run" | "backup_jobs_merge" | "backup_target_set" | "backup_target_delete" | "backup_target_lock" | "backup_target_test" | "backup_targets_exchange" | "offsite_copy_set" | "restore_test_start" | "restore_test_schedule" | "plan_begin" | "plan_steer" | "plan_end" | "deleted_restore" | "deleted_remove" | "image_fetch" | "image_cancel" | "image_remove" | "registry_change" | "storage_add" | "storage_remove" | "storage_key_replace" | "proxy_change" | "disk_erase" | "storage_evacuate" | "host_change" | "door_open" | "door_close" | "host_power" | "rolling_update_start" | "host_update" | "ups_set" | "web_console_set" | "web_console_disable" | "identity_admit" | "sign_in" | "sign_out" | "credentials_set" | "certificate_set" | "certificate_remove" | "domain_set" | "domain_remove" | "name_publish" | "name_unpublish" | "ups_disable" | "host_link" | "host_unlink" | "pool_join" | "member_add" | "member_remove" | "host_replace" | "quorum_recover" | "self_test_start" | "failover_drill" | "notifications_set" | "notifications_test" | "notifications_read" | "metrics_listener_enable" | "metrics_listener_disable" | "failover_begin" | "failover_end" | "upkeep_set" | "token_create" | "token_revoke" | "users_set" | "user_remove" | "user_secret" | "users_merge" | "service_set" | "service_scale" | "service_end" | "stack_set" | "stack_end" | "export_start" | "export_delete" | "task_delete" | "task_retry" | "import_scan" | "import_start" | "unknown";
+export type AuditAction = "instance_set" | "instance_start" | "instance_stop" | "instance_restart" | "instance_reset" | "instance_delete" | "console_open" | "screen_open" | "guest_session_open" | "app_deploy" | "app_read" | "app_update" | "app_configure" | "console_login" | "firewall_set" | "firewall_merge" | "snapshot_take" | "snapshot_delete" | "snapshot_revert" | "snapshot_clone" | "snapshot_schedule_set" | "snapshot_schedule_disable" | "copy_keep" | "copy_end" | "instance_move" | "move_cancel" | "pool_move_start" | "pool_move_abandon" | "pool_arrival_open" | "pool_arrival_abort" | "copy_start" | "copy_remove" | "backups_keep" | "backups_end" | "backups_run" | "backups_key" | "backups_find" | "backups_restore" | "backup_browse" | "backup_download" | "backups_check" | "backups_remove_damaged" | "instance_give_up" | "backup_expiry_set" | "restore_point_pin" | "restore_point_delete" | "backup_job_set" | "backup_job_delete" | "backup_job_run" | "backup_jobs_merge" | "backup_target_set" | "backup_target_delete" | "backup_target_lock" | "backup_target_test" | "backup_targets_exchange" | "offsite_copy_set" | "restore_test_start" | "restore_test_schedule" | "plan_begin" | "plan_steer" | "plan_end" | "deleted_restore" | "deleted_remove" | "image_fetch" | "image_cancel" | "image_remove" | "registry_change" | "storage_add" | "storage_remove" | "storage_key_replace" | "proxy_change" | "disk_erase" | "storage_evacuate" | "host_change" | "door_open" | "door_close" | "host_power" | "rolling_update_start" | "host_update" | "ups_set" | "web_console_set" | "web_console_disable" | "identity_admit" | "sign_in" | "sign_out" | "credentials_set" | "certificate_set" | "certificate_remove" | "power_schedule_set" | "pool_wake" | "pool_shutdown" | "domain_set" | "domain_remove" | "name_publish" | "name_unpublish" | "ups_disable" | "host_link" | "host_unlink" | "pool_join" | "member_add" | "member_remove" | "host_replace" | "quorum_recover" | "self_test_start" | "failover_drill" | "notifications_set" | "notifications_test" | "notifications_read" | "metrics_listener_enable" | "metrics_listener_disable" | "failover_begin" | "failover_end" | "upkeep_set" | "token_create" | "token_revoke" | "users_set" | "user_remove" | "user_secret" | "users_merge" | "service_set" | "service_scale" | "service_end" | "stack_set" | "stack_end" | "export_start" | "export_delete" | "task_delete" | "task_retry" | "import_scan" | "import_start" | "unknown";
 
 /**
  * An entry in a host's audit log.
@@ -3397,6 +3397,35 @@ export type HostOutcome = { machine: string,
 error: ApiError | null, };
 
 /**
+ * What the pool knows of one host's power.
+ */
+export type HostPowerStatus = { 
+/**
+ * Host ID.
+ */
+host: string, 
+/**
+ * The host's name.
+ */
+name: string, 
+/**
+ * Whether it has been heard from in the last minute.
+ */
+is_up: boolean, 
+/**
+ * Whether the other hosts can send it a Wake-on-LAN packet.
+ */
+has_wake_on_lan: boolean, 
+/**
+ * Why the host cannot set the alarm of its hardware clock, with which it would wake by itself.
+ */
+alarm_problem: string | null, 
+/**
+ * Whether it stays on despite the schedule, because hosts that do not follow it need its vote for HA.
+ */
+is_needed_for_quorum: boolean, };
+
+/**
  * Results of a read-only probe of a host that has no reachable agent.
  */
 export type HostProbe = { 
@@ -3449,6 +3478,23 @@ instances: Array<InstanceRecovery>,
  * HA-protected instances on other hosts that would be fenced, because the failure would break quorum.
  */
 fenced: Array<string>, };
+
+/**
+ * What one host has done about a request to shut down.
+ */
+export type HostShutdown = { 
+/**
+ * Host ID.
+ */
+host: string, 
+/**
+ * The host's name.
+ */
+name: string, 
+/**
+ * Why the host stays on, or `null` if it is shutting down.
+ */
+error: ApiError | null, };
 
 /**
  * The complete state of a host at one point in time, with the cursor from which to follow its events.
@@ -6813,6 +6859,27 @@ export type PoolPlacementHost = { id: string, name: string,
 has_ssh: boolean, };
 
 /**
+ * The pool's power schedule, and how each host can be woken.
+ */
+export type PoolPowerStatus = { 
+/**
+ * The schedule, without the hosts that have left the pool.
+ */
+schedule: PowerSchedule, 
+/**
+ * The next time at which the schedule wakes its hosts.
+ */
+next_wake_at: Timestamp | null, 
+/**
+ * The next time at which it shuts them down.
+ */
+next_shutdown_at: Timestamp | null, 
+/**
+ * All hosts of the pool, ordered by name.
+ */
+hosts: Array<HostPowerStatus>, };
+
+/**
  * What the restore of a pool does.
  */
 export type PoolRestorePlan = { 
@@ -7101,6 +7168,23 @@ machine: string, } | { "change": "sleep",
  * Host ID.
  */
 machine: string, };
+
+/**
+ * When some of the pool's hosts are woken and shut down. Body of `PUT /v1/pool/power`.
+ */
+export type PowerSchedule = { 
+/**
+ * IDs of the hosts that follow the schedule. A host that joins the pool later does not.
+ */
+hosts: Array<string>, 
+/**
+ * When they are woken, or `null` for never.
+ */
+wake: Schedule | null, 
+/**
+ * When they shut down, or `null` for never. A host that is started later stays on until the next time.
+ */
+shutdown: Schedule | null, };
 
 /**
  * The public key that an SFTP server presented.
@@ -9325,6 +9409,15 @@ name: string,
 read_only?: boolean, };
 
 /**
+ * Body of `POST /v1/pool/power/shutdown`.
+ */
+export type ShutDownHosts = { 
+/**
+ * IDs of the hosts. Those that are off already are skipped.
+ */
+hosts: Array<string>, };
+
+/**
  * How a user has proved who they are.
  */
 export type SignInMethod = "access_key" | "passkey" | "password" | "oidc" | "unknown";
@@ -10584,6 +10677,10 @@ export type Command = AppCommand
   | { name: "set_overcommit", args: { host: string, request: Overcommit } }
   | { name: "set_memory_limit", args: { host: string, request: SetMemoryLimit } }
   | { name: "list_sizing_advice", args: { host: string } }
+  | { name: "get_pool_power", args: { host: string } }
+  | { name: "set_power_schedule", args: { host: string, request: PowerSchedule } }
+  | { name: "wake_hosts", args: { host: string } }
+  | { name: "shut_down_hosts", args: { host: string, request: ShutDownHosts } }
   | { name: "get_ups", args: { host: string } }
   | { name: "set_ups", args: { host: string, request: SetUps } }
   | { name: "disable_ups", args: { host: string } }
@@ -10670,6 +10767,10 @@ export type CommandResults = AppCommandResults & {
   set_overcommit: HostInfo,
   set_memory_limit: HostInfo,
   list_sizing_advice: Array<SizingAdvice>,
+  get_pool_power: PoolPowerStatus,
+  set_power_schedule: PoolPowerStatus,
+  wake_hosts: PoolPowerStatus,
+  shut_down_hosts: Array<HostShutdown>,
   get_ups: UpsStatus,
   set_ups: UpsStatus,
   disable_ups: null,

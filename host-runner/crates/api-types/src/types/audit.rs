@@ -186,6 +186,12 @@ pub enum AuditAction {
     CertificateSet,
     /// Removed a certificate.
     CertificateRemove,
+    /// Set or removed the pool's power schedule.
+    PowerScheduleSet,
+    /// Woke all hosts.
+    PoolWake,
+    /// Shut down several hosts together.
+    PoolShutdown,
     /// Set the pool's domain.
     DomainSet,
     /// Removed the pool's domain.

@@ -46,6 +46,7 @@ mod plan;
 mod pool;
 mod pool_image;
 mod pool_move;
+mod pool_power;
 mod pool_restore;
 mod prometheus;
 mod protection;
@@ -202,6 +203,7 @@ pub use pool_image::{
 pub use pool_move::{
     ARRIVAL_PROTOCOL, ArrivalState, CommitArrival, OpenArrival, PoolArrival, SshEndpoint, StartPoolMove,
 };
+pub use pool_power::{HostPowerStatus, HostShutdown, PoolPowerStatus, PowerSchedule, ShutDownHosts};
 pub use pool_restore::{
     BackedUpPool, PlannedRestore, PoolBackupPart, PoolRestorePlan, PoolRestoreRequest, PoolRestoreScope,
     PoolRestoreWarning, PoolRestoreWarningKind, RestoreHost, RestoreStanding, StartedPoolRestore,

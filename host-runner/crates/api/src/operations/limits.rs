@@ -30,6 +30,8 @@ pub const SURVEY_TIMEOUT: Duration = Duration::from_secs(35);
 pub const POOL_MOVE_TIMEOUT: Duration = Duration::from_secs(40);
 /// Longer than the agent holds a long poll for instance changes.
 pub const LONG_POLL_TIMEOUT: Duration = Duration::from_secs(30);
+/// For shutting down many hosts, in three steps that each wait for systemd.
+pub const POOL_SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(120);
 /// Allows for scanning a replica's files and for a disk that has to spin up.
 pub const REPLICA_TIMEOUT: Duration = Duration::from_secs(30);
 /// The agent may install a package and then try out a storage server.

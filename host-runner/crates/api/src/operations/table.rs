@@ -105,6 +105,44 @@ macro_rules! tables { ($expand:ident) => {
             responses: 202 "The action has been initiated", 409 "The host cannot perform this action";
         }
 
+        /// Returns the pool's power schedule, and how each host can be woken.
+        GET_POOL_POWER: GET "/v1/pool/power" () -> PoolPowerStatus {
+            client: pool_power "get the power schedule" desktop;
+            responses: 200;
+        }
+
+        /// Replaces the pool's power schedule. One without times removes it.
+        SET_POWER_SCHEDULE: PUT "/v1/pool/power" () body(&PowerSchedule) -> PoolPowerStatus {
+            client: set_power_schedule "set the power schedule" desktop;
+            with: audit(AuditAction::PowerScheduleSet);
+            responses: 200, 400 "A time is invalid, or no host is listed", 404 "A host is not in the pool",
+                409 "A host has not reported that it can follow a schedule";
+        }
+
+        /// Wakes all hosts. For five minutes, the hosts that are up send Wake-on-LAN packets to the others.
+        WAKE_HOSTS: POST "/v1/pool/power/wake" () -> PoolPowerStatus {
+            client: wake_hosts "wake the hosts" desktop;
+            with: audit(AuditAction::PoolWake);
+            responses: 200;
+        }
+
+        /// Shuts down several hosts, in an order in which HA neither fences nor fails over an instance.
+        ///
+        /// Instances are shut down first, and start again with their hosts according to their `autostart` setting.
+        SHUT_DOWN_HOSTS: POST "/v1/pool/power/shutdown" () body(&ShutDownHosts) -> [HostShutdown] {
+            client: shut_down_hosts "shut down the hosts" desktop;
+            with: audit(AuditAction::PoolShutdown), timeout(POOL_SHUTDOWN_TIMEOUT);
+            responses: 200, 404 "A host is not in the pool";
+        }
+
+        /// Lists the other hosts that are off or cut off, within about a second.
+        ///
+        /// The status of the cluster network takes a minute to show that. A host whose agent is merely busy is not listed.
+        LIST_UNRESPONSIVE_HOSTS: GET "/v1/pool/unresponsive-hosts" () -> [NamedHost] {
+            client: unresponsive_hosts "probe the other hosts";
+            responses: 200;
+        }
+
         /// Returns the settings and the latest reading of the host's UPS.
         GET_UPS: GET "/v1/ups" () -> UpsStatus {
             client: ups "get the UPS status" desktop;
@@ -2177,6 +2215,12 @@ macro_rules! tables { ($expand:ident) => {
         SUSPEND_IF_UNUSED: POST "/v1/host/sleep" () -> () {
             client: sleep_if_unused "suspend the host";
             with: timeout(EXTERNAL_CALL_TIMEOUT);
+        }
+
+        /// Shuts the host down while other hosts do the same. A voter first gives them time to withdraw from HA.
+        SHUT_DOWN_WITH_POOL: POST "/v1/host/shutdown-with-pool" () -> () {
+            client: shut_down_with_pool "shut down the host";
+            with: audit(AuditAction::HostPower), timeout(EXTERNAL_CALL_TIMEOUT);
         }
 
         /// Returns this host's installed agent as a package, for another host.

@@ -1,4 +1,4 @@
-//! Host power control through systemd (power off, suspend, reboot), and Wake-on-LAN setup.
+//! Host power control through systemd (power off, suspend, reboot), and the setup of Wake-on-LAN and of the wake alarm.
 //!
 //! Guests are not handled here. They are shut down when systemd stops the agent, as in any other host
 //! shutdown.
@@ -8,7 +8,7 @@ use std::path::Path;
 use std::process::{Output, Stdio};
 use std::time::Duration;
 
-use api::{ApiError, ErrorCode, PowerAction};
+use api::{ApiError, ErrorCode, PowerAction, Timestamp};
 use tokio::process::Command;
 
 /// Time limit for systemd to accept or reject the request. The action itself happens afterwards.
@@ -46,7 +46,7 @@ pub async fn request_action(action: PowerAction) -> Result<(), PowerError> {
         PowerAction::Sleep => "suspend",
     };
     if action != PowerAction::Restart {
-        enable_wake_on_lan(&wake_capable_nics(Path::new(SYSFS_NET_DIR))).await;
+        enable_wake_on_lan().await;
     }
     systemctl(&["--no-ask-password", verb]).await
 }
@@ -76,9 +76,13 @@ async fn systemctl(arguments: &[&str]) -> Result<(), PowerError> {
     Err(refusal(&String::from_utf8_lossy(&output.stderr)))
 }
 
+fn first_line(stderr: &str) -> String {
+    let line = stderr.lines().next().unwrap_or("no reason was given");
+    line.chars().filter(|c| !c.is_control()).take(300).collect()
+}
+
 fn refusal(stderr: &str) -> PowerError {
-    let reason = stderr.lines().next().unwrap_or("no reason was given");
-    let reason = reason.chars().filter(|c| !c.is_control()).take(300).collect();
+    let reason = first_line(stderr);
     // systemctl's own check and logind's refusal are worded differently.
     if stderr.contains("inhibit") {
         PowerError::Inhibited { reason }
@@ -103,12 +107,32 @@ async fn run(program: &str, arguments: &[&str]) -> Result<Output, PowerError> {
 }
 
 /// Enables Wake-on-LAN by magic packet. Many interfaces lose this setting on every boot.
-async fn enable_wake_on_lan(nics: &[WakeCapableNic]) {
+pub async fn enable_wake_on_lan() {
+    let nics = wake_capable_nics(Path::new(SYSFS_NET_DIR));
     for nic in nics.iter().filter(|nic| !nic.is_wake_enabled) {
         if let Err(error) = run("ethtool", &["-s", &nic.name, "wol", "g"]).await {
             tracing::debug!(%error, card = nic.name, "cannot enable Wake-on-LAN");
         }
     }
+}
+
+/// Sets the hardware clock to power the host on at `time`, or clears its alarm.
+///
+/// # Errors
+/// Returns the cause as text. Some clocks hold no alarm that is more than a day ahead, and some hosts have none.
+pub async fn set_wake_alarm(time: Option<Timestamp>) -> Result<(), String> {
+    let unix_s = time.map(|time| time.unix_ms().div_euclid(1000).to_string());
+    let arguments = match &unix_s {
+        Some(unix_s) => vec!["--mode", "no", "--time", unix_s],
+        None => vec!["--mode", "disable"],
+    };
+
+    let output = run("rtcwake", &arguments).await;
+    let output = output.map_err(|_| "rtcwake, which util-linux provides, does not run".to_owned())?;
+    if output.status.success() {
+        return Ok(());
+    }
+    Err(first_line(&String::from_utf8_lossy(&output.stderr)))
 }
 
 /// A wired network interface that can wake the host.

@@ -32,6 +32,7 @@ mod notifications;
 mod plan;
 mod pool;
 mod pool_move;
+mod pool_power;
 mod pool_settings;
 mod precedence;
 mod program;
@@ -123,6 +124,7 @@ pub use plan::{
 };
 pub use pool::{PoolCommand, PoolDumpArgs, SelfTestArgs};
 pub use pool_move::{PoolMoveAbandonArgs, PoolMoveCommand, PoolMoveStartArgs, ReceiveArgs};
+pub use pool_power::{HostChoiceArgs, PowerCommand, PowerScheduleArgs};
 pub use pool_settings::{
     GatewayArgs, GatewayCommand, NetworkCommand, PlanIdArgs, PlansCommand, PoolQueryArgs, PoolSetArgs,
 };

@@ -6,6 +6,7 @@ use api::client::ssh::SshAddress;
 use clap::{Args, Subcommand};
 
 use super::notifications::NotificationsCommand;
+use super::pool_power::PowerCommand;
 use super::pool_settings::{GatewayCommand, NetworkCommand, PlansCommand, PoolQueryArgs, PoolSetArgs};
 use super::{JsonArgs, TargetArgs};
 
@@ -30,6 +31,11 @@ pub enum PoolCommand {
     Notifications {
         #[command(subcommand)]
         command: NotificationsCommand,
+    },
+    /// Wake and shut down many hosts together, now or on a schedule
+    Power {
+        #[command(subcommand)]
+        command: PowerCommand,
     },
     /// List, pause, resume and cancel the plans that are being executed
     Plans {

@@ -1,10 +1,16 @@
 //! The hosts of the pool that a command has connected to, and requests to all of them.
 
+use std::time::Duration;
+
 use api::client::ClientError;
-use api::{ClusterConfig, HostInfo};
+use api::{ApiError, ClusterConfig, ErrorCode, HostInfo};
+use futures::FutureExt as _;
 
 use super::client::{AgentClient, RequestError};
 use super::{error_chain, print_notice};
+
+/// How long the hosts get to respond before the connected one is asked which of them are off.
+const PROBE_DELAY: Duration = Duration::from_millis(200);
 
 /// A host's response, or why there is none.
 pub(super) type HostResult<T> = (AgentClient, Result<T, RequestError>);
@@ -24,11 +30,52 @@ impl AgentClient {
         hosts
     }
 
-    /// Sends a request to all hosts at once, or only to the one given with `--on`.
+    /// Reads from all hosts at once, or only from the one given with `--on`. Does not wait for a host that is off.
     ///
     /// # Errors
     /// Fails if this host fails. The failure of a peer is returned as its result.
     pub(super) async fn try_each_host<T>(
+        &self,
+        call: impl AsyncFn(&Self) -> Result<T, ClientError>,
+    ) -> Result<Vec<HostResult<T>>, RequestError> {
+        let entry = self.entry_host();
+        let probe = async {
+            tokio::time::sleep(PROBE_DELAY).await;
+            // An older agent cannot tell, and then each request runs into its own time limit.
+            entry
+                .client
+                .unresponsive_hosts(&entry.context)
+                .await
+                .unwrap_or_default()
+        };
+        let unresponsive = Box::pin(probe).shared();
+
+        let call_unless_off = async |host: &Self| {
+            let found_off = async {
+                if unresponsive
+                    .clone()
+                    .await
+                    .iter()
+                    .all(|off| off.id != host.host_id())
+                {
+                    std::future::pending::<()>().await;
+                }
+            };
+            tokio::select! {
+                biased;
+                response = call(host) => response,
+                () = found_off => Err(ClientError::Refused {
+                    operation: "reach the host",
+                    status: 502,
+                    error: ApiError::new(ErrorCode::Unreachable, "it is off, or cut off from the cluster network"),
+                }),
+            }
+        };
+        Box::pin(self.change_each_host(call_unless_off)).await
+    }
+
+    /// Like [`try_each_host`](Self::try_each_host), but never abandons a request, which may be taking effect.
+    pub(super) async fn change_each_host<T>(
         &self,
         call: impl AsyncFn(&Self) -> Result<T, ClientError>,
     ) -> Result<Vec<HostResult<T>>, RequestError> {
@@ -78,7 +125,7 @@ impl AgentClient {
             return Ok(responses);
         };
         let message = format!("a host does not respond ({}); {remedy}", error_chain(failure));
-        Err(super::refusal(api::ErrorCode::Unreachable, message))
+        Err(super::refusal(ErrorCode::Unreachable, message))
     }
 
     /// Fetches this host's current cluster configuration.

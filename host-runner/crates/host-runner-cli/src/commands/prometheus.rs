@@ -50,7 +50,7 @@ async fn set_address(
         Some(address) => host.client.enable_metrics_listener(&host.context, address).await,
         None => host.client.disable_metrics_listener(&host.context).await,
     };
-    let (listeners, mut failures) = partition(agent.try_each_host(change).await?);
+    let (listeners, mut failures) = partition(agent.change_each_host(change).await?);
     print_listeners(&listeners, args.output.json)?;
     let last_failure = failures.pop();
     failures.iter().for_each(warn_skipped);

@@ -42,14 +42,14 @@ pub async fn run(common: &CommonArgs, command: RegistryCommand) -> Result<ExitCo
                     .set_registry(&host.context, &registry.name, &registry)
                     .await
             };
-            require_all(agent.try_each_host(set).await?)?;
+            require_all(agent.change_each_host(set).await?)?;
             print_notice(&format!("saved the pool's settings for {}", registry.name));
         }
         RegistryCommand::Remove(args) => {
             let agent = AgentClient::connect(common, &args.target).await?;
             let remove =
                 async |host: &AgentClient| host.client.remove_registry(&host.context, &args.name).await;
-            require_all(agent.try_each_host(remove).await?)?;
+            require_all(agent.change_each_host(remove).await?)?;
         }
     }
     Ok(ExitCode::SUCCESS)

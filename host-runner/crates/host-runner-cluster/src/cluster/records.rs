@@ -13,6 +13,7 @@
 //! | `registries/NAME`, `proxy` | How hosts reach the sources of images |
 //! | `notifications/…` | The notification targets, the mail server and the heartbeat URL |
 //! | `reporters/HOST`, `outages/HOST`, `notices/DIGEST` | Which hosts can notify for the pool, and what one of them has reported |
+//! | `power/schedule`, `power/request`, `power/hosts/HOST` | The power schedule, the last request to wake or shut down hosts, and how each can be woken |
 //! | `backup-locks/TARGET` | For how long an S3 target locks its backups |
 //! | `setup-administrators/HOST` | The users that `millpondctl setup` has created on a host that was alone |
 //! | `awaited-members/SERVICE/…` | The members that the restore of a pool has yet to bring back |
@@ -118,6 +119,7 @@ impl ReplicatedState for StoredRecords {
                     "domain/",
                     "image-names/",
                     "notifications/",
+                    "power/schedule",
                     "registries/",
                     "proxy",
                 ]

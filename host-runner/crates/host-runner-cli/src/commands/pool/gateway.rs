@@ -170,7 +170,8 @@ fn not_a_gateway() -> RequestError {
 }
 
 async fn distribute(agent: &AgentClient, pool: &ClusterConfig) -> Result<(), RequestError> {
-    let pushed = agent.try_each_host(async |host| host.client.join_pool(&host.context, pool.clone()).await);
+    let pushed =
+        agent.change_each_host(async |host| host.client.join_pool(&host.context, pool.clone()).await);
     require_all(pushed.await?)
 }
 

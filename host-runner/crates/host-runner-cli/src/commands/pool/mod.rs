@@ -5,6 +5,7 @@ mod dump;
 mod gateway;
 mod history;
 mod notifications;
+mod power;
 mod schema;
 mod self_test;
 mod settings;
@@ -23,6 +24,7 @@ pub async fn run(common: &CommonArgs, command: PoolCommand) -> Result<ExitCode, 
         PoolCommand::Network { command } => Box::pin(settings::network(common, command)).await?,
         PoolCommand::Gateway { command } => Box::pin(gateway::run(common, command)).await?,
         PoolCommand::Notifications { command } => Box::pin(notifications::run(common, command)).await?,
+        PoolCommand::Power { command } => Box::pin(power::run(common, command)).await?,
         PoolCommand::Plans { command } => Box::pin(executions::run(common, command)).await?,
         PoolCommand::SelfTest(args) => return Box::pin(self_test::run(common, args)).await,
         PoolCommand::Dump(options) => return dump::dump(common, &options).await,

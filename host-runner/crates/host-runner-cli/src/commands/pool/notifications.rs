@@ -69,7 +69,8 @@ pub(super) async fn run(common: &CommonArgs, command: NotificationsCommand) -> R
         NotificationsCommand::Heartbeat(args) => set_heartbeat(common, args).await?,
         NotificationsCommand::Test(target) => {
             let agent = AgentClient::connect(common, &target).await?;
-            let sent = agent.try_each_host(async |host| host.client.test_notifications(&host.context).await);
+            let sent =
+                agent.change_each_host(async |host| host.client.test_notifications(&host.context).await);
             require_all(sent.await?)?;
             print_notice("sent a test notification from each host");
         }
@@ -115,8 +116,8 @@ async fn set_default_target(agent: &AgentClient, target: Option<String>) -> Resu
     let (current, _) = partition(current.await?);
 
     let request = next_notification_target(target, current.iter().map(|(_, current)| current.generation));
-    let changed =
-        agent.try_each_host(async |host| host.client.set_notification_target(&host.context, &request).await);
+    let changed = agent
+        .change_each_host(async |host| host.client.set_notification_target(&host.context, &request).await);
     require_all(changed.await?)
 }
 

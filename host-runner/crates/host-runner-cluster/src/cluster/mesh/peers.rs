@@ -1,10 +1,18 @@
 //! Finds the agent of another host by its ID, and explains why it cannot be used.
 
+use std::time::Duration;
+
 use api::client::Client;
-use api::{ApiError, ErrorCode, PeerState};
+use api::{ApiError, ErrorCode, NamedHost, PeerState};
+use futures::future::join_all;
+use tokio::net::TcpStream;
+use tokio::time::timeout;
 use uuid::Uuid;
 
 use super::{ClusterNetwork, parse_peer};
+
+/// Linux repeats a lost SYN after one second, so a single loss does not make a host look off.
+const PROBE_TIMEOUT: Duration = Duration::from_millis(1300);
 
 /// The agent of another host on the cluster network.
 #[derive(Debug, Clone)]
@@ -71,6 +79,30 @@ impl ClusterNetwork {
             address: subnet.mesh_address(),
             client,
         })
+    }
+
+    /// Returns the peers that are known to be down, or whose kernel does not answer a connection attempt.
+    pub async fn unresponsive_peers(&self) -> Vec<NamedHost> {
+        let Ok(pool) = self.host_info.cluster_config() else {
+            return Vec::new();
+        };
+        let silent = self.peers_in_state(PeerState::Silent);
+
+        let peers = pool
+            .active_members()
+            .filter(|member| self.client(member.machine).is_some());
+        let probes = peers.map(async |member| {
+            let (config, _, subnet) = parse_peer(&pool, member)?;
+            let connect = TcpStream::connect((subnet.mesh_address(), config.port));
+
+            // Any other failure is immediate, so no request waits for that host either.
+            let is_down = silent.contains(&member.machine) || timeout(PROBE_TIMEOUT, connect).await.is_err();
+            is_down.then(|| NamedHost {
+                id: member.machine,
+                name: member.name.clone(),
+            })
+        });
+        join_all(probes).await.into_iter().flatten().collect()
     }
 
     /// Returns a client for all of another host's administrator routes. An agent that predates forwarding answers

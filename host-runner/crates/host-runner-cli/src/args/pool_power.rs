@@ -1,0 +1,85 @@
+//! Arguments of `millpondctl pool power`.
+
+use clap::{Args, Subcommand};
+
+use super::pool_settings::PoolQueryArgs;
+use super::{ConfirmArgs, TargetArgs, WaitArgs};
+use crate::schedule::DayArg;
+
+/// Subcommands of `pool power`.
+#[derive(Debug, Subcommand)]
+pub enum PowerCommand {
+    /// Show the power schedule, and how each host can be woken
+    Status(PoolQueryArgs),
+    /// Wake all hosts with Wake-on-LAN, from those that are on
+    Wake {
+        #[command(flatten)]
+        target: TargetArgs,
+        #[command(flatten)]
+        wait: WaitArgs,
+    },
+    /// Shut down the hosts' instances, and power the hosts off
+    Shutdown {
+        #[command(flatten)]
+        target: TargetArgs,
+        #[command(flatten)]
+        hosts: HostChoiceArgs,
+        #[command(flatten)]
+        confirm: ConfirmArgs,
+    },
+    /// Wake and shut down hosts at fixed times, in place of any earlier schedule
+    Schedule(PowerScheduleArgs),
+    /// Remove the power schedule
+    Unschedule {
+        #[command(flatten)]
+        target: TargetArgs,
+    },
+}
+
+/// Options that choose some of the pool's hosts.
+#[derive(Debug, Args)]
+pub struct HostChoiceArgs {
+    /// Only these hosts, separated by commas [default: those of the schedule, or else all]
+    #[arg(long, value_name = "HOSTS", value_delimiter = ',', conflicts_with_all = ["except", "all"])]
+    pub only: Vec<String>,
+
+    /// All hosts except these, separated by commas
+    #[arg(long, value_name = "HOSTS", value_delimiter = ',', conflicts_with = "all")]
+    pub except: Vec<String>,
+
+    /// All hosts
+    #[arg(long)]
+    pub all: bool,
+}
+
+/// Options of `pool power schedule`.
+#[derive(Debug, Args)]
+pub struct PowerScheduleArgs {
+    #[command(flatten)]
+    pub target: TargetArgs,
+
+    /// Time at which the hosts are woken
+    #[arg(long, value_name = "HH:MM", required_unless_present = "shutdown")]
+    pub wake: Option<String>,
+
+    /// Time at which they shut down, on every day
+    #[arg(long, value_name = "HH:MM")]
+    pub shutdown: Option<String>,
+
+    /// Days on which they are woken, separated by commas [default: every day]
+    #[arg(
+        long,
+        value_enum,
+        value_delimiter = ',',
+        ignore_case = true,
+        requires = "wake"
+    )]
+    pub days: Vec<DayArg>,
+
+    /// IANA time zone, such as Europe/Berlin [default: this computer's]
+    #[arg(long, value_name = "ZONE")]
+    pub time_zone: Option<String>,
+
+    #[command(flatten)]
+    pub hosts: HostChoiceArgs,
+}

@@ -1,0 +1,170 @@
+//! The background job with which a host follows the power schedule, and wakes the others.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use api::{PowerSchedule, Problem, Timestamp, magic_packet};
+use serde_json::json;
+use tokio::time::Instant;
+use tokio_util::sync::CancellationToken;
+
+use super::{HOSTS_PREFIX, PowerManager, REQUEST_KEY, WakeMethods, member_ids, needed_for_quorum, rules};
+use crate::cluster::mesh::PoolStanding;
+use crate::sys::clock::now;
+use crate::sys::periodic::{BackgroundTask, Periodic};
+use crate::sys::power::{enable_wake_on_lan, set_wake_alarm};
+use crate::sys::steady_clock::untrusted_jump_ms;
+
+const PASS_INTERVAL: Duration = Duration::from_secs(5);
+/// How long a voter stays on after the shutdown time, which each host reads from its own clock. It is the difference
+/// from which the hosts report a skew.
+const VOTER_DELAY: Duration = Duration::from_secs(30);
+/// An alarm that was too far ahead for the hardware may be near enough by then.
+const ALARM_RETRY_DELAY: Duration = Duration::from_mins(10);
+const SHUTDOWN_RETRY_DELAY: Duration = Duration::from_mins(1);
+/// For how long a host that is kept from shutting down, as by an update, tries again.
+const SHUTDOWN_RETRY_LIMIT: Duration = Duration::from_hours(1);
+
+/// The alarm that this agent has last tried to set. It leaves any other alone.
+#[derive(Debug)]
+struct Alarm {
+    time: Timestamp,
+    problem: Option<String>,
+    tried_at: Instant,
+}
+
+#[derive(Debug)]
+struct PendingShutdown {
+    since: Instant,
+    next_attempt_at: Instant,
+}
+
+impl PowerManager {
+    /// Runs until `cancel` fires.
+    pub fn run(self: Arc<Self>, cancel: CancellationToken) -> BackgroundTask {
+        Box::pin(async move {
+            cancel.run_until_cancelled(Box::pin(self.keep(&cancel))).await;
+        })
+    }
+
+    async fn keep(&self, cancel: &CancellationToken) {
+        let mut passes = Periodic::fixed_delay(PASS_INTERVAL, cancel);
+        let mut previous = now();
+        let mut alarm = None;
+        let mut pending = None;
+
+        while passes.next_pass_or(self.wake.notified()).await {
+            let schedule = self.schedule();
+            let is_following = schedule.hosts.contains(&self.host())
+                && !matches!(self.mesh.standing(), PoolStanding::Removed(_));
+            let time = now();
+
+            // The alarm is always set, because anyone may switch a PC off with its button.
+            let wake = schedule.wake.as_ref().filter(|_| is_following);
+            update_alarm(&mut alarm, wake.and_then(|times| times.next_after(time))).await;
+            self.publish_wake_methods(alarm.as_ref()).await;
+            self.wake_others(&schedule, time).await;
+
+            if !is_following || schedule.shutdown.is_none() {
+                pending = None;
+            } else if rules::is_shutdown_due(&schedule, previous, time) && self.may_shut_down(&schedule) {
+                tracing::info!("shutting down, as the pool's power schedule says");
+                pending = Some(PendingShutdown {
+                    since: Instant::now(),
+                    next_attempt_at: Instant::now(),
+                });
+            }
+            previous = time;
+
+            if let Some(due) = pending.take_if(|pending| pending.next_attempt_at <= Instant::now()) {
+                pending = self.attempt_shutdown(due.since).await;
+            }
+        }
+    }
+
+    fn may_shut_down(&self, schedule: &PowerSchedule) -> bool {
+        let host = self.mesh.host_info().current();
+        let mut problems = host.health.iter().flat_map(|health| &health.problems);
+        if untrusted_jump_ms() != 0 || problems.any(|problem| matches!(problem, Problem::ClockSkew { .. })) {
+            tracing::warn!("skipping the scheduled shutdown, because this host's clock is in doubt");
+            return false;
+        }
+
+        self.pool()
+            .is_ok_and(|pool| !needed_for_quorum(&schedule.hosts, &pool).contains(&host.id))
+    }
+
+    /// Returns the next attempt, if this one fails.
+    async fn attempt_shutdown(&self, since: Instant) -> Option<PendingShutdown> {
+        self.withdraw_from_ha(VOTER_DELAY).await;
+        let error = self.power_off().await.err()?;
+
+        tracing::warn!(%error, "cannot shut down on schedule");
+        (since.elapsed() < SHUTDOWN_RETRY_LIMIT).then(|| PendingShutdown {
+            since,
+            next_attempt_at: Instant::now() + SHUTDOWN_RETRY_DELAY,
+        })
+    }
+
+    async fn publish_wake_methods(&self, alarm: Option<&Alarm>) {
+        let host = self.mesh.host_info().current();
+        let methods = WakeMethods {
+            macs: host.wakes_on.clone(),
+            alarm_problem: alarm.and_then(|alarm| alarm.problem.clone()),
+        };
+
+        let stored = self.wake_methods(host.id);
+        let is_of_use = host.links.is_some() || alarm.is_some() || stored.is_some();
+        if is_of_use
+            && stored.as_ref() != Some(&methods)
+            && let Err(error) = self
+                .store(&format!("{HOSTS_PREFIX}{}", host.id), json!(methods))
+                .await
+        {
+            tracing::debug!(%error, "cannot tell the pool how this host is woken; retrying");
+        }
+    }
+
+    async fn wake_others(&self, schedule: &PowerSchedule, time: Timestamp) {
+        let request = self.mesh.records.get(REQUEST_KEY);
+        if request.is_none() && schedule.wake.is_none() {
+            return;
+        }
+        let members = self.pool().map(|pool| member_ids(&pool)).unwrap_or_default();
+        let Some(call) = rules::wake_call(schedule, request, &members, time) else {
+            return;
+        };
+
+        // A host that has answered since is awake, or was switched off again on purpose.
+        let is_awaited = |host: &_| *host != self.host() && self.mesh.last_response(*host) < Some(call.since);
+        let awaited = call.hosts.iter().copied().filter(is_awaited);
+        let macs: Vec<String> = awaited
+            .filter_map(|host| self.wake_methods(host))
+            .flat_map(|methods| methods.macs)
+            .collect();
+
+        if !macs.is_empty()
+            && let Err(error) = magic_packet::wake(&macs).await
+        {
+            tracing::debug!(%error, "cannot send the Wake-on-LAN packets from this host");
+        }
+    }
+}
+
+async fn update_alarm(alarm: &mut Option<Alarm>, wanted: Option<Timestamp>) {
+    let is_retry_due =
+        |alarm: &Alarm| alarm.problem.is_some() && alarm.tried_at.elapsed() >= ALARM_RETRY_DELAY;
+    if alarm.as_ref().map(|alarm| alarm.time) == wanted && !alarm.as_ref().is_some_and(is_retry_due) {
+        return;
+    }
+
+    if wanted.is_some() {
+        enable_wake_on_lan().await;
+    }
+    let problem = set_wake_alarm(wanted).await.err();
+    *alarm = wanted.map(|time| Alarm {
+        time,
+        problem,
+        tried_at: Instant::now(),
+    });
+}

@@ -1,0 +1,181 @@
+//! Wakes and shuts down many hosts together, such as the PCs of a computer room, on request or on a schedule.
+//!
+//! The schedule is a pool record, and each host follows it by itself, so it works whichever hosts are on.
+
+mod keeper;
+mod rules;
+mod shutdown;
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use api::{
+    ApiError, ClusterConfig, ErrorCode, EventBody, HostPowerStatus, PeerState, PoolPowerStatus, PowerAction,
+    PowerSchedule,
+};
+use serde::{Deserialize, Serialize};
+use serde_json::json;
+use tokio::sync::Notify;
+use uuid::Uuid;
+
+use self::rules::PowerRequest;
+use crate::cluster::mesh::ClusterNetwork;
+use crate::ha::HaManager;
+use crate::state::events::EventLog;
+use crate::sys::clock::now;
+use crate::sys::power::request_action;
+use crate::updates::UpdateCoordinator;
+
+const SCHEDULE_KEY: &str = "power/schedule";
+const REQUEST_KEY: &str = "power/request";
+/// Followed by a host's ID. An agent that predates the schedule writes none.
+const HOSTS_PREFIX: &str = "power/hosts/";
+
+/// How a host can be woken, which the others must know while it is off.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+struct WakeMethods {
+    macs: Vec<String>,
+    alarm_problem: Option<String>,
+}
+
+/// Switches this host and the others on and off.
+#[derive(Debug)]
+pub struct PowerManager {
+    mesh: Arc<ClusterNetwork>,
+    ha: Arc<HaManager>,
+    updates: Arc<UpdateCoordinator>,
+    events: Arc<EventLog>,
+    /// Starts a pass of the keeper.
+    wake: Notify,
+}
+
+fn member_ids(pool: &ClusterConfig) -> Vec<Uuid> {
+    pool.active_members().map(|member| member.machine).collect()
+}
+
+fn needed_for_quorum(leaving: &[Uuid], pool: &ClusterConfig) -> BTreeSet<Uuid> {
+    rules::needed_for_quorum(leaving, &member_ids(pool), rules::voters(pool))
+}
+
+impl PowerManager {
+    pub fn new(
+        mesh: &Arc<ClusterNetwork>,
+        ha: &Arc<HaManager>,
+        updates: &Arc<UpdateCoordinator>,
+        events: &Arc<EventLog>,
+    ) -> Arc<Self> {
+        Arc::new(Self {
+            mesh: Arc::clone(mesh),
+            ha: Arc::clone(ha),
+            updates: Arc::clone(updates),
+            events: Arc::clone(events),
+            wake: Notify::new(),
+        })
+    }
+
+    /// Asks systemd for a power action, and tells the connected apps that the downtime is planned.
+    pub async fn switch(&self, action: PowerAction) -> Result<(), ApiError> {
+        let announce = |action| self.events.publish(&EventBody::HostSwitching { action });
+
+        // Announce first: connections can drop before systemd replies.
+        announce(Some(action));
+        request_action(action).await.map_err(|error| {
+            announce(None);
+            error.to_api()
+        })
+    }
+
+    pub fn status(&self) -> Result<PoolPowerStatus, ApiError> {
+        let pool = self.pool()?;
+        let mut schedule = self.schedule();
+        schedule.hosts.retain(|host| pool.member(*host).is_some());
+
+        let up = self.mesh.peers_in_state(PeerState::Up);
+        let needed = needed_for_quorum(&schedule.hosts, &pool);
+        let describe = |member: &api::PoolMember| {
+            let methods = self.wake_methods(member.machine).unwrap_or_default();
+            HostPowerStatus {
+                host: member.machine,
+                name: member.name.clone(),
+                is_up: member.machine == self.host() || up.contains(&member.machine),
+                has_wake_on_lan: !methods.macs.is_empty(),
+                alarm_problem: methods.alarm_problem,
+                is_needed_for_quorum: schedule.shutdown.is_some() && needed.contains(&member.machine),
+            }
+        };
+        let mut hosts: Vec<HostPowerStatus> = pool.active_members().map(describe).collect();
+        hosts.sort_by(|left, right| left.name.cmp(&right.name));
+
+        let next = |times: &Option<api::Schedule>| {
+            let times = times.as_ref().filter(|_| !schedule.hosts.is_empty())?;
+            times.next_after(now())
+        };
+        Ok(PoolPowerStatus {
+            next_wake_at: next(&schedule.wake),
+            next_shutdown_at: next(&schedule.shutdown),
+            schedule,
+            hosts,
+        })
+    }
+
+    pub async fn set_schedule(&self, mut schedule: PowerSchedule) -> Result<(), ApiError> {
+        if schedule.wake.is_none() && schedule.shutdown.is_none() {
+            return self.store(SCHEDULE_KEY, serde_json::Value::Null).await;
+        }
+
+        let pool = self.pool()?;
+        schedule.hosts.sort_unstable();
+        schedule.hosts.dedup();
+        rules::validate(&schedule, &pool, now())?;
+
+        // Such a host would stay on, and lose quorum when the voters shut down.
+        let is_unprepared = |member: &&api::PoolMember| {
+            let is_other = member.machine != self.host();
+            is_other
+                && schedule.hosts.contains(&member.machine)
+                && self.wake_methods(member.machine).is_none()
+        };
+        if let Some(member) = pool.active_members().find(is_unprepared) {
+            let message = format!(
+                "host {} cannot follow a power schedule yet; start it, join it to the cluster network and update its agent, or leave it out",
+                member.name
+            );
+            return Err(ApiError::new(ErrorCode::WrongState, message)
+                .with("why", "power.unprepared")
+                .with("host", member.name.as_str()));
+        }
+
+        self.store(SCHEDULE_KEY, json!(schedule)).await
+    }
+
+    /// Has every host that is up wake the others, whichever network they are on.
+    pub async fn wake_all(&self) -> Result<(), ApiError> {
+        self.store(REQUEST_KEY, json!(PowerRequest::Wake(now()))).await
+    }
+
+    async fn store(&self, key: &str, value: serde_json::Value) -> Result<(), ApiError> {
+        self.mesh
+            .publish(vec![self.mesh.records.edit(key, value)])
+            .await?;
+        self.wake.notify_one();
+        Ok(())
+    }
+
+    fn host(&self) -> Uuid {
+        self.mesh.host_info().current().id
+    }
+
+    fn pool(&self) -> Result<ClusterConfig, ApiError> {
+        let pool = self.mesh.host_info().cluster_config();
+        pool.map_err(|error| ApiError::new(ErrorCode::Internal, error.to_string()))
+    }
+
+    fn schedule(&self) -> PowerSchedule {
+        self.mesh.records.get(SCHEDULE_KEY).unwrap_or_default()
+    }
+
+    fn wake_methods(&self, host: Uuid) -> Option<WakeMethods> {
+        self.mesh.records.get(&format!("{HOSTS_PREFIX}{host}"))
+    }
+}

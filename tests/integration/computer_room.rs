@@ -1,0 +1,214 @@
+//! A pool of PCs that are switched off without notice, and that are woken and shut down together.
+
+use api::{PoolRecord, RecordSet};
+use serde_json::json;
+use support::{Process, wait_until_async};
+
+use crate::agent_host::{AgentHost, SETTLE_TIMEOUT};
+use crate::cluster_setup::connect_pool;
+use crate::failover::wall_clock;
+use crate::updates::stand_ins::{cli, cli_error, cli_ok, host_with_stand_ins, start_agent, take_request};
+
+/// Prints the address in each Wake-on-LAN packet that arrives.
+const PACKET_PRINTER: &str = r"
+import socket
+listener = socket.socket(type=socket.SOCK_DGRAM)
+listener.bind(('', 9))
+while True:
+    print(listener.recv(102)[6:12].hex(':'), flush=True)
+";
+
+async fn wait_for<T>(host: &AgentHost, what: &str, look: impl AsyncFnMut() -> Option<T>) -> T {
+    let seen = wait_until_async(what, 3 * SETTLE_TIMEOUT, look).await;
+    seen.unwrap_or_else(|err| panic!("{err}\n{}", host.agent.log()))
+}
+
+async fn wait_for_power_off(host: &AgentHost) {
+    let request = wait_for(host, "the host powers off", async || take_request(host)).await;
+    assert_eq!(request, "poweroff");
+}
+
+/// Waits until every host has told `host` how it is woken.
+async fn wait_for_wake_methods(host: &AgentHost, count: usize) {
+    let has_all = async || {
+        let set = host
+            .client
+            .records(&host.context, "power/hosts/", None)
+            .await
+            .ok()?;
+        (set.records.len() == count).then_some(())
+    };
+    wait_for(host, "all hosts can follow a schedule", has_all).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn hosts_that_are_off_are_skipped_and_then_woken() {
+    let hosts: [AgentHost; 3] = std::array::from_fn(|_| start_agent(host_with_stand_ins(), None, false));
+    let switch = connect_pool(&hosts).await;
+    let [teacher, on, off] = &hosts;
+    let off_id = off.info().await.id;
+    wait_for_wake_methods(teacher, 3).await;
+    off.netns.cut_power().expect("power is cut");
+
+    // Without the probe, the warning would name the time limit of a connection.
+    let listing = cli(teacher, &["instance", "list", "--all-hosts"]);
+    let warning = String::from_utf8_lossy(&listing.stderr);
+    assert!(
+        listing.status.success() && warning.contains("machine-3") && warning.contains("it is off"),
+        "{warning}"
+    );
+
+    cli_ok(
+        teacher,
+        &["pool", "power", "shutdown", "--except", "machine-1", "--yes"],
+    );
+    assert_eq!(take_request(on).as_deref(), Some("poweroff"));
+    assert_eq!(take_request(teacher), None);
+
+    // A veth interface has no Wake-on-LAN.
+    assert!(cli_error(teacher, &["pool", "power", "wake"]).contains("cannot wake 1 host (machine-3)"));
+    let methods = json!({"macs": ["02:00:00:00:00:03"]});
+    let record = PoolRecord::edited(&format!("power/hosts/{off_id}"), methods, None, wall_clock());
+    let stored = teacher
+        .client
+        .merge_records(&teacher.context, &RecordSet::from(vec![record]))
+        .await;
+    stored.expect("record is stored");
+
+    // Only the other host reaches the listener, so it must have learned of both the address and the request.
+    on.exec("ip", &["route", "add", "255.255.255.255", "dev", "to-switch"]);
+    let log = switch.dir().join("packets");
+    let mut python = switch.command("/usr/bin/python3");
+    let _listener =
+        Process::start("listener", python.args(["-c", PACKET_PRINTER]), &log).expect("listener starts");
+    cli_ok(teacher, &["pool", "power", "wake"]);
+
+    let has_packet = async || {
+        std::fs::read_to_string(&log)
+            .ok()?
+            .contains("02:00:00:00:00:03")
+            .then_some(())
+    };
+    wait_for(on, "the packet arrives", has_packet).await;
+}
+
+mod long {
+    use std::time::Duration;
+
+    use api::{Instance, RunState, Timestamp};
+
+    use super::*;
+    use crate::agent_host::read_marker;
+    use crate::failover::{create_protected_instance, form_ha_pool, wait_for_instance};
+    use crate::idle_pool::{PoolContents, bytes_sent, fill};
+    use crate::updates::stand_ins::{alarm, restart_agent, shut_down};
+
+    /// Returns the first full minute that is at least `seconds` away.
+    fn minute_after(seconds: i64) -> Timestamp {
+        let minutes = (wall_clock().unix_ms() / 1000 + seconds) / 60 + 1;
+        Timestamp::from_unix_ms(minutes * 60_000).expect("time is valid")
+    }
+
+    fn time_of_day(time: Timestamp) -> String {
+        time.0.strftime("%H:%M").to_string()
+    }
+
+    fn is_protected(instance: &Instance) -> bool {
+        instance.state == RunState::Running
+            && instance.copy.as_ref().is_some_and(|replica| replica.is_guarded)
+    }
+
+    /// Powers the hosts off as soon as each asks for it, and starts them again.
+    async fn pass_the_night(hosts: &mut [AgentHost]) {
+        let mut on: Vec<&AgentHost> = hosts.iter().collect();
+        let all_off = async || {
+            on.retain(|host| take_request(host).inspect(|_| shut_down(host)).is_none());
+            on.is_empty().then_some(())
+        };
+        wait_for(&hosts[0], "all hosts power off", all_off).await;
+
+        hosts.iter_mut().rev().for_each(restart_agent);
+    }
+
+    #[tokio::test(flavor = "multi_thread")]
+    async fn ha_pool_shuts_down_on_schedule_and_on_request_and_returns_in_place() {
+        let hosts = std::array::from_fn(|_| start_agent(host_with_stand_ins(), None, true));
+        let (mut hosts, _switch): ([AgentHost; 4], _) = form_ha_pool(hosts).await;
+        // The last host has no vote, so it depends on all the others.
+        let web = create_protected_instance(&hosts[3], &hosts[1], "web").await;
+        let power = |hosts: &[AgentHost], line: &str| {
+            let arguments: Vec<&str> = ["pool", "power"].into_iter().chain(line.split(' ')).collect();
+            cli(&hosts[0], &arguments)
+        };
+
+        let refused = power(&hosts, "shutdown --except machine-4 --yes");
+        assert!(
+            String::from_utf8_lossy(&refused.stderr).contains("machine-2 stays on"),
+            "{refused:?}"
+        );
+        assert!(hosts.iter().all(|host| take_request(host).is_none()));
+
+        let wake = minute_after(3600);
+        let times = format!(
+            "--wake {} --shutdown {}",
+            time_of_day(wake),
+            time_of_day(minute_after(10))
+        );
+        let scheduled = power(&hosts, &format!("schedule {times} --time-zone UTC"));
+        assert!(scheduled.status.success(), "{scheduled:?}");
+
+        for line in [None, Some("shutdown --yes")] {
+            if let Some(line) = line {
+                // The hosts have started after the shutdown time, and have stayed on.
+                assert!(hosts.iter().all(|host| take_request(host).is_none()));
+                let requested = power(&hosts, line);
+                assert!(requested.status.success(), "{requested:?}");
+            }
+            pass_the_night(&mut hosts).await;
+
+            let instance =
+                wait_for_instance(&hosts[3], web, "HA protects the instance again", is_protected).await;
+            assert_eq!(instance.recovered, None);
+            hosts[3].wait_until_ready(web).await;
+            assert!(read_marker(&hosts[3], web).await.contains("kept"));
+        }
+        assert_eq!(
+            alarm(&hosts[2]),
+            format!("--mode no --time {}", wake.unix_ms() / 1000)
+        );
+        assert!(cli_ok(&hosts[0], &["incident", "list", "--json"]).trim() == "[]");
+
+        // Only the listed host follows, and the others withdraw their alarms.
+        let line = format!(
+            "schedule --shutdown {} --time-zone UTC --only machine-3",
+            time_of_day(minute_after(10))
+        );
+        assert!(power(&hosts, &line).status.success());
+        wait_for_power_off(&hosts[2]).await;
+        assert_eq!(alarm(&hosts[1]), "--mode disable");
+        assert!(hosts.iter().all(|host| take_request(host).is_none()));
+    }
+
+    #[tokio::test(flavor = "multi_thread")]
+    async fn idle_hosts_do_not_resend_their_records() {
+        const WINDOW: Duration = Duration::from_secs(40);
+        let mut hosts = [(); 3].map(|()| AgentHost::new());
+        let _switch = connect_pool(&hosts).await;
+        let measure = async |hosts: &[AgentHost]| {
+            let before: u64 = hosts.iter().map(bytes_sent).sum();
+            tokio::time::sleep(WINDOW).await;
+            hosts.iter().map(bytes_sent).sum::<u64>() - before
+        };
+        let empty = measure(&hosts).await;
+
+        let contents = PoolContents {
+            instances_per_host: 30,
+            users: 200,
+            restore_points: 500,
+        };
+        fill(&mut hosts, contents).await;
+
+        let is_quiet = async || (2 * measure(&hosts).await <= 3 * empty).then_some(());
+        wait_for(&hosts[0], "the pool is as quiet as an empty one", is_quiet).await;
+    }
+}
