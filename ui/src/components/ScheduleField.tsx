@@ -9,8 +9,15 @@ import styles from './ScheduleField.module.css';
 
 const INTERVALS_HOURS = [1, 2, 4, 6, 12, 24, 48, 72];
 
+interface ScheduleFieldProps {
+  value: Schedule;
+  /** Offers no interval, for what happens at a time of day. */
+  isDaily?: boolean;
+  onChange: (schedule: Schedule) => void;
+}
+
 /** The form rows that edit a schedule. `isValidSchedule` tells whether the result can be submitted. */
-export function ScheduleField({ value, onChange }: { value: Schedule; onChange: (schedule: Schedule) => void }) {
+export function ScheduleField({ value, isDaily = false, onChange }: ScheduleFieldProps) {
   const i18n = useI18n();
   const hintId = useId();
   // The API accepts more values than these lists offer, so they also include the current one.
@@ -20,14 +27,16 @@ export function ScheduleField({ value, onChange }: { value: Schedule; onChange: 
   return (
     <>
       <div className={styles.row}>
-        <Select
-          label={i18n.t('schedule.repeat')}
-          value={String(value.every_hours)}
-          options={intervals.map((hours) => ({ value: String(hours), label: formatInterval(hours, i18n) }))}
-          onValue={(hours) => onChange(withInterval(value, Number(hours)))}
-        />
+        {!(isDaily && value.every_hours === HOURS_PER_DAY) && (
+          <Select
+            label={i18n.t('schedule.repeat')}
+            value={String(value.every_hours)}
+            options={intervals.map((hours) => ({ value: String(hours), label: formatInterval(hours, i18n) }))}
+            onValue={(hours) => onChange(withInterval(value, Number(hours)))}
+          />
+        )}
         <Field
-          label={i18n.t('schedule.start')}
+          label={i18n.t(isDaily ? 'schedule.time' : 'schedule.start')}
           value={value.start}
           placeholder="02:00"
           maxLength={5}

@@ -6,8 +6,8 @@ import type { AddHostOutcome, ApiError, PoolSnapshot, StackTemplate } from '../a
 import { listPoolJobs } from '../domain/backupJobs';
 import type { HostTab, InstanceTab, Route } from '../domain/route';
 import { DEFAULT_DOMAIN } from '../domain/names';
-import { listServices } from '../domain/services';
 import { defaultSchedule } from '../domain/schedule';
+import { listServices } from '../domain/services';
 import { SAMPLE_APP } from '../platform/testing/apps';
 import { SAMPLE_GROUP_FIREWALL } from '../platform/testing/firewall';
 import { SAMPLE_PROXY, SAMPLE_REGISTRY } from '../platform/testing/imageSources';
@@ -787,6 +787,20 @@ export const VIEWS: Readonly<Record<string, View>> = {
     open: async ({ session }) => {
       await showDialog(session, { kind: 'new_app', dropped: SAMPLE_APP });
       await waitForElement('dialog dl');
+    },
+  },
+  power_schedule: {
+    scene: 'host_unreachable',
+    open: async ({ session, platform }) => {
+      const hosts = [...session.pool.getState().pool.hosts.values()].slice(1).map(({ id, host }) => host?.id ?? id);
+      platform.power.schedule = {
+        hosts,
+        wake: { ...defaultSchedule(), start: '07:30', days: [1, 2, 3, 4, 5] },
+        shutdown: { ...defaultSchedule(), start: '18:00' },
+      };
+      platform.power.voters = ['teacher-room-right'];
+      session.view.getState().navigate({ page: 'hosts' });
+      await waitForElement('main dl');
     },
   },
   names: {

@@ -4,6 +4,7 @@ import { IfSupported } from '../../components/IfSupported';
 import { hostStateOf } from '../../domain/hostState';
 import { HostsTable } from '../../features/hosts/HostsTable';
 import { UnlistedHostsCard } from '../../features/hosts/UnlistedHostsCard';
+import { PoolPowerCard } from '../../features/power/PoolPowerCard';
 import { RollingUpdateCard } from '../../features/updates/RollingUpdateCard';
 import { UpdateHostsButton } from '../../features/updates/UpdateHostsButton';
 import { useI18n } from '../../i18n/useI18n';
@@ -51,6 +52,7 @@ export function HostsPage() {
       <Card>
         <HostsTable pool={pool} query={query} />
       </Card>
+      <IfSupported feature="host_agents">{pool.hosts.size > 1 && <PoolPowerCard pool={pool} />}</IfSupported>
     </Page>
   );
 }

@@ -40,6 +40,7 @@ import { network } from './network';
 import { palette } from './palette';
 import { placement } from './placement';
 import { plans } from './plans';
+import { poolPower } from './poolPower';
 import { practice } from './practice';
 import { poolRestore } from './poolRestore';
 import { pools } from './pools';
@@ -101,6 +102,7 @@ export const en = {
   ...networkStorage,
   ...network,
   ...names,
+  ...poolPower,
   ...install,
   ...clusterNetwork,
   ...ingress,

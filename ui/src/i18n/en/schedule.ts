@@ -1,6 +1,7 @@
 /** Messages for recurring schedules. */
 export const schedule = {
   'schedule.repeat': 'Repeat',
+  'schedule.time': 'Time',
   'schedule.start': 'Start time',
   'schedule.start.invalid': 'Enter a 24-hour time such as 02:00.',
   'schedule.days': 'Days',

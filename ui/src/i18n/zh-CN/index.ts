@@ -41,6 +41,7 @@ import { network } from './network';
 import { palette } from './palette';
 import { placement } from './placement';
 import { plans } from './plans';
+import { poolPower } from './poolPower';
 import { practice } from './practice';
 import { poolRestore } from './poolRestore';
 import { pools } from './pools';
@@ -99,6 +100,7 @@ export const zhCN: Catalogue = {
   ...networkStorage,
   ...network,
   ...names,
+  ...poolPower,
   ...install,
   ...clusterNetwork,
   ...ingress,

@@ -4,6 +4,7 @@ import type { InWords } from '../en';
 /** Messages for recurring schedules. */
 export const schedule: InWords<typeof english> = {
   'schedule.repeat': '重复',
+  'schedule.time': '时间',
   'schedule.start': '开始时间',
   'schedule.start.invalid': '请输入 24 小时制时间，例如 02:00。',
   'schedule.days': '运行日',

@@ -60,6 +60,7 @@ import { dropPeer, listMembers, previewReplacement, startReplacement } from './h
 import { listLostInstances, previewProtection } from './protection';
 import { CONTAINER_LOG, reviewSample, ROLLED_BACK_APP, SAMPLE_APP, SAMPLE_CONTAINERS } from './apps';
 import { ScriptedDomain } from './domain';
+import { ScriptedPower } from './power';
 import { createSelfTest } from './selfTest';
 import { ScriptedHostUpdates } from './hostUpdates';
 import { listPoolImages } from './poolImages';
@@ -176,6 +177,7 @@ export class ScriptedPlatform implements Platform {
   private isChecklistDismissed = false;
   readonly webConsole = new ScriptedWebConsole();
   readonly domain = new ScriptedDomain();
+  readonly power = new ScriptedPower();
   private readonly metricsListeners = new ScriptedMetricsListeners();
   private readonly disks = new ScriptedDisks({ pool: () => this.pool, update: (update) => this.updatePool(update), toError: (error) => this.toError(error) });
   readonly users = new ScriptedUsers({ pool: () => this.pool, update: (update) => this.updatePool(update) });
@@ -608,6 +610,14 @@ export class ScriptedPlatform implements Platform {
       case 'remove_heartbeat_url':
         this.notificationSettings.heartbeatUrl = undefined;
         return null;
+      case 'get_pool_power':
+      case 'wake_hosts':
+        return this.power.status(this.pool.machines);
+      case 'set_power_schedule':
+        this.power.schedule = command.args.request;
+        return this.power.status(this.pool.machines);
+      case 'shut_down_hosts':
+        return this.power.shutDown(this.pool.machines, command.args.request.hosts);
       case 'get_domain':
         return this.domain.status();
       case 'set_domain':
