@@ -215,7 +215,11 @@ fn uses_stick_table(backend: &Backend) -> bool {
 }
 
 fn write_traffic_backend(f: &mut Formatter<'_>, backend: &Backend) -> fmt::Result {
-    writeln!(f, "backend {TRAFFIC_BACKEND}{}\n  balance leastconn", backend.id)?;
+    writeln!(f, "backend {TRAFFIC_BACKEND}{}", backend.id)?;
+    // A name has one server, and counting its connections would take a lock for every request.
+    if backend.transport == ServerTransport::Plain {
+        writeln!(f, "  balance leastconn")?;
+    }
     if backend.is_http {
         writeln!(f, "  mode http\n  option forwardfor")?;
     } else {
