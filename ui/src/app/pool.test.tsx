@@ -108,7 +108,7 @@ describe('the template dock', () => {
     const pool = buildPool([ATLAS], [{ number: 1, host: 2, name: 'web', mib: 700 }]);
     const { user } = setup('one', { pool, templates: [...TEMPLATES, custom, popular] });
     await waitFor(() => expect(cardIds()).toEqual(['popular', 'custom', 'tiny-linux', 'tiny-linux-large']));
-    await user.click(await screen.findByRole('button', { name: 'All 9' }));
-    expect(cardIds()).toEqual([...TEMPLATES.map(({ id }) => id), 'custom', 'popular', 'postgresql', 'spark', 'kubernetes']);
+    await user.click(await screen.findByRole('button', { name: 'All 10' }));
+    expect(cardIds()).toEqual([...TEMPLATES.map(({ id }) => id), 'custom', 'popular', 'shop', 'postgresql', 'spark', 'kubernetes']);
   });
 });
