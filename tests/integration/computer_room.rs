@@ -60,7 +60,14 @@ async fn hosts_that_are_off_are_skipped_and_then_woken() {
 
     cli_ok(
         teacher,
-        &["pool", "power", "shutdown", "--except", "machine-1", "--yes"],
+        &[
+            "pool",
+            "power",
+            "shutdown",
+            "--only",
+            "machine-2,machine-3",
+            "--yes",
+        ],
     );
     assert_eq!(take_request(on).as_deref(), Some("poweroff"));
     assert_eq!(take_request(teacher), None);
@@ -177,6 +184,27 @@ mod long {
             format!("--mode no --time {}", wake.unix_ms() / 1000)
         );
         assert!(cli_ok(&hosts[0], &["incident", "list", "--json"]).trim() == "[]");
+
+        // An agent that restarts across the time misses it, and its instance still needs the voters.
+        let time = minute_after(10);
+        assert!(
+            power(
+                &hosts,
+                &format!("schedule --shutdown {} --time-zone UTC", time_of_day(time))
+            )
+            .status
+            .success()
+        );
+        let is_after = |ms: i64| async move || (wall_clock().unix_ms() > time.unix_ms() + ms).then_some(());
+        wait_for(&hosts[0], "the time is near", is_after(-1500)).await;
+        hosts[3].agent.kill();
+        wait_for(&hosts[0], "the time has passed", is_after(0)).await;
+        restart_agent(&mut hosts[3]);
+        for voter in &hosts[..3] {
+            let has_declined = async || voter.agent.log().contains("need this host's vote").then_some(());
+            wait_for(voter, "the voter stays on", has_declined).await;
+            assert_eq!(take_request(voter), None);
+        }
 
         // Only the listed host follows, and the others withdraw their alarms.
         let line = format!(

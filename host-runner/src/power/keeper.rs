@@ -8,6 +8,7 @@ use serde_json::json;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
+use super::shutdown::needed_vote;
 use super::{HOSTS_PREFIX, PowerManager, REQUEST_KEY, WakeMethods, member_ids, needed_for_quorum, rules};
 use crate::cluster::mesh::PoolStanding;
 use crate::sys::clock::now;
@@ -35,6 +36,7 @@ struct Alarm {
 
 #[derive(Debug)]
 struct PendingShutdown {
+    schedule: PowerSchedule,
     since: Instant,
     next_attempt_at: Instant,
 }
@@ -51,7 +53,7 @@ impl PowerManager {
         let mut passes = Periodic::fixed_delay(PASS_INTERVAL, cancel);
         let mut previous = now();
         let mut alarm = None;
-        let mut pending = None;
+        let mut pending: Option<PendingShutdown> = None;
 
         while passes.next_pass_or(self.wake.notified()).await {
             let schedule = self.schedule();
@@ -65,11 +67,15 @@ impl PowerManager {
             self.publish_wake_methods(alarm.as_ref()).await;
             self.wake_others(&schedule, time).await;
 
-            if !is_following || schedule.shutdown.is_none() {
-                pending = None;
-            } else if rules::is_shutdown_due(&schedule, previous, time) && self.may_shut_down(&schedule) {
+            // A changed schedule, which may no longer let this host go, ends the attempts under the former one.
+            pending.take_if(|pending| pending.schedule != schedule);
+            if is_following
+                && rules::is_shutdown_due(&schedule, previous, time)
+                && self.may_shut_down(&schedule)
+            {
                 tracing::info!("shutting down, as the pool's power schedule says");
                 pending = Some(PendingShutdown {
+                    schedule,
                     since: Instant::now(),
                     next_attempt_at: Instant::now(),
                 });
@@ -77,7 +83,7 @@ impl PowerManager {
             previous = time;
 
             if let Some(due) = pending.take_if(|pending| pending.next_attempt_at <= Instant::now()) {
-                pending = self.attempt_shutdown(due.since).await;
+                pending = self.attempt_shutdown(due).await;
             }
         }
     }
@@ -85,7 +91,9 @@ impl PowerManager {
     fn may_shut_down(&self, schedule: &PowerSchedule) -> bool {
         let host = self.mesh.host_info().current();
         let mut problems = host.health.iter().flat_map(|health| &health.problems);
-        if untrusted_jump_ms() != 0 || problems.any(|problem| matches!(problem, Problem::ClockSkew { .. })) {
+
+        // A clock that is ahead and that no peer contradicts is the usual state after the holidays.
+        if untrusted_jump_ms() < 0 || problems.any(|problem| matches!(problem, Problem::ClockSkew { .. })) {
             tracing::warn!("skipping the scheduled shutdown, because this host's clock is in doubt");
             return false;
         }
@@ -95,15 +103,42 @@ impl PowerManager {
     }
 
     /// Returns the next attempt, if this one fails.
-    async fn attempt_shutdown(&self, since: Instant) -> Option<PendingShutdown> {
+    async fn attempt_shutdown(&self, shutdown: PendingShutdown) -> Option<PendingShutdown> {
         self.withdraw_from_ha(VOTER_DELAY).await;
-        let error = self.power_off().await.err()?;
+        let error = if self.is_vote_in_use(&shutdown.schedule).await {
+            needed_vote()
+        } else {
+            self.power_off().await.err()?
+        };
 
         tracing::warn!(%error, "cannot shut down on schedule");
-        (since.elapsed() < SHUTDOWN_RETRY_LIMIT).then(|| PendingShutdown {
-            since,
+        (shutdown.since.elapsed() < SHUTDOWN_RETRY_LIMIT).then(|| PendingShutdown {
             next_attempt_at: Instant::now() + SHUTDOWN_RETRY_DELAY,
+            ..shutdown
         })
+    }
+
+    /// Returns whether the voters are about to take quorum from a host that has missed the time, and so has not withdrawn
+    /// its instances.
+    async fn is_vote_in_use(&self, schedule: &PowerSchedule) -> bool {
+        let Ok(pool) = self.pool() else {
+            return false;
+        };
+        let is_whole_pool = member_ids(&pool).iter().all(|host| schedule.hosts.contains(host));
+        if !is_whole_pool || !rules::voters(&pool).contains(&self.host()) {
+            return false;
+        }
+
+        let mut dependants = self.ha.protected_hosts().await;
+        dependants.retain(|host| *host != self.host() && pool.member(*host).is_some());
+        if dependants.is_empty() {
+            return false;
+        }
+
+        let off = self.mesh.unresponsive_peers().await;
+        dependants
+            .iter()
+            .any(|host| off.iter().all(|off| off.id != *host))
     }
 
     async fn publish_wake_methods(&self, alarm: Option<&Alarm>) {

@@ -119,7 +119,7 @@ impl PowerManager {
     }
 }
 
-fn needed_vote() -> ApiError {
+pub(super) fn needed_vote() -> ApiError {
     let message =
         "the hosts that stay on need this host's vote for HA; shut them down too, or choose other voters";
     ApiError::new(ErrorCode::WrongState, message).with("why", "power.quorum")

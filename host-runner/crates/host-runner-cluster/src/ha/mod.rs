@@ -644,6 +644,19 @@ impl HaManager {
         }
     }
 
+    /// Returns the hosts that own an HA-protected instance, or none if the cluster store cannot be read.
+    pub async fn protected_hosts(&self) -> Vec<Uuid> {
+        let StoreStatus::Enabled(gateway) = self.store.current_status() else {
+            return Vec::new();
+        };
+        let Ok((_, contents)) = gateway.transact(&[], &[]).await else {
+            return Vec::new();
+        };
+
+        let instances = parse_cluster_state(&contents).instances;
+        instances.values().map(|entry| entry.value.owner.host).collect()
+    }
+
     async fn unregister_all(&self) -> Result<(), StoreError> {
         let StoreStatus::Enabled(gateway) = self.store.current_status() else {
             return Ok(());
