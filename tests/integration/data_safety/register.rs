@@ -248,6 +248,15 @@ mod long {
     async fn lost_stateful_member_takes_the_place_of_its_empty_successor() {
         let mut cluster = Cluster::with_instance().await;
         let folder = tempfile::tempdir().expect("temporary directory is created");
+        let set_draining = async |hosts: &[AgentHost], is_draining| {
+            for host in hosts {
+                let updated = host.client.set_draining(&host.context, is_draining).await;
+                updated.expect("the host's setting is changed");
+            }
+        };
+
+        // Any host could take the member, by copying its image.
+        set_draining(&cluster.hosts[1..], true).await;
         cluster.hosts[0].succeed("service create kv --like db --member-port 80 --stateful --members 1");
         let find_member = async |host: &AgentHost| {
             let mut entries = host
@@ -259,11 +268,12 @@ mod long {
             entries.find(|entry| entry.name == "kv-1" && entry.presence == Presence::Existing)
         };
 
-        // Only the first host has the image so far.
         let original = cluster
             .wait("the member exists", async || find_member(&cluster.hosts[1]).await)
             .await;
         assert_eq!(original.host, cluster.host_ids[0]);
+        set_draining(&cluster.hosts[1..], false).await;
+
         cluster.start_backup_job(0, daily_job(folder.path())).await;
         cluster.hosts[0].succeed("backup job run Nightly --wait");
         let is_listed = async || {
