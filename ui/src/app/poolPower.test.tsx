@@ -28,7 +28,7 @@ it('saves a schedule for the chosen hosts, and removes it', async () => {
   const { user, platform } = await openHosts();
 
   await user.click(screen.getByRole('button', { name: 'Edit schedule…' }));
-  await user.click(within(screen.getByRole('dialog')).getByLabelText('workbench'));
+  expect(within(screen.getByRole('dialog')).getByLabelText('This computer')).not.toBeChecked();
   await user.click(screen.getByRole('button', { name: 'Save schedule' }));
 
   expect(await screen.findByText('Mon–Fri at 07:30')).toBeVisible();
@@ -51,6 +51,7 @@ it('shuts down the hosts that are on, and says why one stays on', async () => {
   const dialog = within(screen.getByRole('dialog'));
   expect(dialog.queryByLabelText('dione')).toBeNull();
   expect(dialog.getByText('1 instance is running on these hosts.')).toBeVisible();
+  await user.click(dialog.getByLabelText('This computer'));
   await user.click(dialog.getByRole('button', { name: 'Shut down 2 hosts' }));
 
   expect(await dialog.findByText(/^workbench stays on: The hosts that stay on need its vote/)).toBeVisible();

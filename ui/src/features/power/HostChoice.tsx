@@ -1,7 +1,9 @@
 import type { HostPowerStatus } from '../../api/generated/contract';
+import { createHostNamer } from '../../domain/displayNames';
 import { useI18n } from '../../i18n/useI18n';
 import { Checkbox } from '../../primitives/Field';
 import styles from './HostChoice.module.css';
+import { useLocalHost } from './useLocalHost';
 
 interface HostChoiceProps {
   hosts: readonly HostPowerStatus[];
@@ -13,6 +15,7 @@ interface HostChoiceProps {
 /** One checkbox for each host, in columns that fit a room of them. */
 export function HostChoice({ hosts, value, onChange }: HostChoiceProps) {
   const i18n = useI18n();
+  const local = useLocalHost();
   const ids = hosts.map(({ host }) => host);
 
   return (
@@ -23,7 +26,7 @@ export function HostChoice({ hosts, value, onChange }: HostChoiceProps) {
         {hosts.map(({ host, name }) => (
           <Checkbox
             key={host}
-            label={name}
+            label={local && local.host?.id === host ? createHostNamer(i18n).title(local) : name}
             checked={value.includes(host)}
             onCheck={(isChosen) => onChange(ids.filter((id) => (id === host ? isChosen : value.includes(id))))}
           />

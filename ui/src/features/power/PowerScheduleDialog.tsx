@@ -11,6 +11,7 @@ import { Notice, Stack } from '../../primitives/Panel';
 import { useSession } from '../../session';
 import { useRequest } from '../../session/useRequest';
 import { HostChoice } from './HostChoice';
+import { useLocalHost } from './useLocalHost';
 
 const ACTIONS = ['wake', 'shutdown'] as const;
 
@@ -31,9 +32,12 @@ interface PowerScheduleDialogProps {
 export function PowerScheduleDialog({ host, status, onSaved, onClose }: PowerScheduleDialogProps) {
   const { platform } = useSession();
   const i18n = useI18n();
+  const localId = useLocalHost()?.host?.id;
   const isNew = !status.schedule.wake && !status.schedule.shutdown;
   const [schedule, setSchedule] = useState<PowerSchedule>(() =>
-    isNew ? { hosts: status.hosts.map(({ host: id }) => id), wake: suggestTimes('wake'), shutdown: suggestTimes('shutdown') } : status.schedule,
+    isNew
+      ? { hosts: status.hosts.map(({ host: id }) => id).filter((id) => id !== localId), wake: suggestTimes('wake'), shutdown: suggestTimes('shutdown') }
+      : status.schedule,
   );
   const { isBusy, error, run } = useRequest();
 
@@ -61,10 +65,10 @@ export function PowerScheduleDialog({ host, status, onSaved, onClose }: PowerSch
       onClose={onClose}
       onSubmit={() => run(save)}
     >
+      <HostChoice hosts={status.hosts} value={schedule.hosts} onChange={(hosts) => setSchedule({ ...schedule, hosts })} />
       {ACTIONS.map((action) => (
         <TimesFields key={action} action={action} value={schedule[action]} onChange={(changed) => setSchedule({ ...schedule, [action]: changed })} />
       ))}
-      {!isRemoval && <HostChoice hosts={status.hosts} value={schedule.hosts} onChange={(hosts) => setSchedule({ ...schedule, hosts })} />}
     </EditDialog>
   );
 }

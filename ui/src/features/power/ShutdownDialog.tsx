@@ -9,6 +9,7 @@ import { useSession } from '../../session';
 import { useRequest } from '../../session/useRequest';
 import { HostChoice } from './HostChoice';
 import { formatHostNames } from './hostNames';
+import { useLocalHost } from './useLocalHost';
 
 interface ShutdownDialogProps {
   /** The host that takes the request. */
@@ -21,9 +22,10 @@ interface ShutdownDialogProps {
 export function ShutdownDialog({ host, status, onClose }: ShutdownDialogProps) {
   const session = useSession();
   const i18n = useI18n();
+  const localId = useLocalHost()?.host?.id;
   const [candidates] = useState(() => status.hosts.filter(({ is_up }) => is_up));
   const [chosen, setChosen] = useState(() => {
-    const ids = candidates.map(({ host: id }) => id);
+    const ids = candidates.map(({ host: id }) => id).filter((id) => id !== localId);
     return status.schedule.hosts.length === 0 ? ids : ids.filter((id) => status.schedule.hosts.includes(id));
   });
   const [staying, setStaying] = useState<readonly HostShutdown[]>([]);
