@@ -11,7 +11,9 @@ use super::{RELEASE_0_2, RELEASE_0_3, released_agent};
 use crate::agent_host::{AgentHost, SETTLE_TIMEOUT};
 use crate::chaos::faults::Fault;
 use crate::cluster_setup::{CLUSTER_TIMEOUT, connect_pool};
-use crate::updates::stand_ins::{cli_error, cli_ok, restart_agent};
+use crate::updates::stand_ins::{
+    cli_error, cli_ok, host_with_stand_ins, restart_agent, start_agent, take_request,
+};
 
 fn start_host(program: Option<PathBuf>) -> AgentHost {
     AgentHost::in_netns(TestHost::new().expect("host namespace is created"), program)
@@ -283,4 +285,17 @@ async fn gossip_repairs_missed_changes_to_and_from_release_0_3() {
         refusal.contains("machine-2 cannot follow a power schedule"),
         "{refusal}"
     );
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn release_0_3_shuts_down_with_the_pool() {
+    let programs = [None, Some(released_agent(RELEASE_0_3))];
+    let hosts = programs.map(|program| start_agent(host_with_stand_ins(), program, false));
+    let _switch = connect_pool(&hosts).await;
+
+    cli_ok(&hosts[0], &["pool", "power", "shutdown", "--all", "--yes"]);
+
+    for host in &hosts {
+        assert_eq!(take_request(host).as_deref(), Some("poweroff"));
+    }
 }

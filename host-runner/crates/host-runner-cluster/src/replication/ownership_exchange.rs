@@ -201,7 +201,7 @@ impl ReplicationManager {
         let mut gossip = self.mesh.gossip.join("claims", || self.claims.digest(), cancel);
         let fetch = |client: Client, context| async move { client.ownership_claims(&context).await };
 
-        // A removed host is refused the digests like an older agent's peer, so it fetches the claims in every round.
+        // Members serve a removed host no digests, so it fetches their claims in every round.
         while let Some(round) = gossip.next_round().await {
             self.claims.merge(round.fetch(fetch).await.concat());
         }
