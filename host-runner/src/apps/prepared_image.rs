@@ -282,6 +282,7 @@ mod tests {
             memory_min_mib: Mib(1),
             disk_min_mib: Mib(1),
             has_kernel: false,
+            has_lab_agent: false,
             is_installer: false,
             is_data_cd: false,
             container_digest: None,

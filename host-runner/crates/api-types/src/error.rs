@@ -163,6 +163,8 @@ pub enum ErrorCode {
     NotAllowed,
     /// No user has this ID. Details: `id`.
     UserNotFound,
+    /// The pool has no such lab, or no class of that name.
+    LabNotFound,
     /// The request would exceed a user's quota. Details: `user`, `resource` (a field of the quota), `needed` (the
     /// increase), `used`, `limit`.
     QuotaExceeded,
@@ -188,6 +190,7 @@ impl ErrorCode {
             | Self::TaskNotFound
             | Self::BackupSessionNotFound
             | Self::UserNotFound
+            | Self::LabNotFound
             | Self::ImageNotFound
             | Self::MachineNotFound => 404,
             Self::ImageCorrupt

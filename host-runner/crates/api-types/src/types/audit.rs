@@ -192,6 +192,16 @@ pub enum AuditAction {
     PoolWake,
     /// Shut down several hosts together.
     PoolShutdown,
+    /// Saved a lab from a file or a group.
+    LabSave,
+    /// Deleted a lab.
+    LabDelete,
+    /// Gave a class a lab.
+    LabAssign,
+    /// Deleted a class's copies of a lab.
+    LabWithdraw,
+    /// Checked, reset or changed a student's copy of a lab.
+    LabAction,
     /// Set the pool's domain.
     DomainSet,
     /// Removed the pool's domain.

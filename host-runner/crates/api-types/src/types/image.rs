@@ -9,6 +9,10 @@ use super::{ImageState, Mib, Timestamp};
 
 /// A read-only, content-addressed image on a host.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema, TS)]
+#[expect(
+    clippy::struct_excessive_bools,
+    reason = "they are independent members of a JSON object"
+)]
 pub struct Image {
     /// Image name for use in a spec, such as `tiny-linux`.
     pub name: String,
@@ -39,6 +43,12 @@ pub struct Image {
     #[ts(as = "Option<bool>", optional)]
     #[schema(required = false)]
     pub is_data_cd: bool,
+    /// Whether an image with a kernel runs the scripts and checks of a lab, as Tiny Linux does since release 0.4.0.
+    /// Absent means false.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    #[ts(as = "Option<bool>", optional)]
+    #[schema(required = false)]
+    pub has_lab_agent: bool,
     /// For a container image: its digest in the registry, or that of its configuration if it came from an archive.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[ts(optional)]

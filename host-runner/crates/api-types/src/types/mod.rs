@@ -35,6 +35,7 @@ mod incident;
 mod ingress;
 mod instance;
 mod instance_register;
+mod lab;
 mod log;
 mod membership;
 mod metrics;
@@ -167,6 +168,12 @@ pub use instance::{
     StopInstance, StopMode, TAG_CHARS_MAX, TAGS_MAX,
 };
 pub use instance_register::{LostInstance, Presence, RegisteredInstance, SurvivingReplica};
+pub use lab::{
+    AssignLab, CaptureLab, ClassLab, LAB_EXTRAS_MAX, LAB_FILE_BYTES_MAX, LAB_SCRIPT_HEADER, Lab, LabAction,
+    LabActivity, LabAssignment, LabCapacity, LabCheck, LabCheckOutcome, LabCheckResult, LabCopyState,
+    LabFile, LabInstance, LabInstanceState, LabInterface, LabNode, LabResult, LabStudent, LabText,
+    StudentLab, WithdrawLab,
+};
 pub use log::{LogLevel, LogLine, LogQuery};
 pub use membership::{EnterPool, NewMember, RemoveMemberQuery};
 pub use metrics::{

@@ -300,6 +300,12 @@ impl ImageManifest {
     }
 }
 
+/// Returns whether the image with this kernel command line can run the script and the checks of a lab. An image that
+/// is saved from an instance inherits the command line.
+pub fn has_lab_agent(command_line: &str) -> bool {
+    command_line.split(' ').any(|word| word == "millpond.lab_agent=1")
+}
+
 #[cfg(test)]
 pub(super) mod tests {
     use proptest::prelude::*;

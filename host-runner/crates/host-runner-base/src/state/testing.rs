@@ -115,6 +115,7 @@ pub fn tiny_linux() -> Image {
         memory_min_mib: Mib(1),
         disk_min_mib: Mib::ZERO,
         has_kernel: true,
+        has_lab_agent: false,
         is_installer: false,
         is_data_cd: false,
         container_digest: None,

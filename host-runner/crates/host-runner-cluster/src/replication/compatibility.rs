@@ -19,6 +19,7 @@ const COMPOSE_FILE: InstancePart = InstancePart::new("app's COMPOSE_FILE", ApiRe
 const PROJECT_NAME: InstancePart = InstancePart::new("app's project name", ApiRevision::V0_4);
 const APP_RESOURCES: InstancePart = InstancePart::new("app's shares and devices", ApiRevision::V0_4);
 const APP_ARCHIVE: InstancePart = InstancePart::new("app's large or binary files", ApiRevision::V0_4);
+const LAB_SCRIPT: InstancePart = InstancePart::new("lab's script", ApiRevision::V0_4);
 
 /// The agent that is to receive an instance.
 #[derive(Debug)]
@@ -106,6 +107,11 @@ fn parts_of_record(record: &InstanceRecord) -> Vec<InstancePart> {
     let spec = &record.spec;
     if spec.is_container() && (0..spec.disks.len()).any(|index| spec.is_disk_placeholder(index)) {
         parts.push(CONTAINER_DISK_GAP);
+    }
+
+    // Older agents neither pass it to Tiny Linux nor run the checks.
+    if spec.lab().is_some() {
+        parts.push(LAB_SCRIPT);
     }
 
     if let Some(app) = &record.intent.app {

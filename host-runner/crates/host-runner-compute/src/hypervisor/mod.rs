@@ -16,6 +16,7 @@ pub mod guest_agent;
 pub mod instance_dir;
 pub mod io_errors;
 mod kvm_conflict;
+pub mod lab_seed;
 pub mod microvm;
 pub mod passthrough;
 mod ports;

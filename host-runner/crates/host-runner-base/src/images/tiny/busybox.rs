@@ -14,9 +14,10 @@ const LIST_TIMEOUT: Duration = Duration::from_secs(120);
 /// `BusyBox` is about 2 MB; a much larger file is something else.
 const BINARY_BYTES_MAX: u64 = 64 << 20;
 
-const REQUIRED_APPLETS: [&str; 22] = [
-    "acpid", "cmp", "cp", "dd", "devmem", "getty", "head", "hostname", "httpd", "init", "insmod", "ip",
-    "login", "mke2fs", "mount", "poweroff", "reboot", "sh", "tr", "udhcpc", "umount", "usleep",
+const REQUIRED_APPLETS: [&str; 25] = [
+    "acpid", "base64", "cmp", "cp", "dd", "devmem", "getty", "head", "hostname", "httpd", "init", "insmod",
+    "ip", "login", "mke2fs", "mount", "poweroff", "reboot", "setsid", "sh", "timeout", "tr", "udhcpc",
+    "umount", "usleep",
 ];
 
 /// Where the guest's `BusyBox` comes from.

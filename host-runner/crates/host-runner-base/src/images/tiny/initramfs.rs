@@ -12,13 +12,15 @@ use super::reseed;
 use crate::sys::architecture::with_serial_port;
 
 /// Path, mode and content of the guest's scripts and configuration files, in archive order.
-const FILES: [(&str, u32, &str); 13] = [
+const FILES: [(&str, u32, &str); 15] = [
     ("etc/acpi/PWRF/00000080", 0o755, include_str!("root/power-button")),
     ("etc/ask", 0o644, include_str!("root/ask")),
     ("etc/data", 0o755, include_str!("root/data")),
     ("etc/group", 0o644, "root:x:0:\n"),
     ("etc/inittab", 0o644, include_str!("root/inittab")),
     ("etc/issue", 0o644, include_str!("root/issue")),
+    ("etc/lab", 0o644, include_str!("root/lab")),
+    ("etc/lab-agent", 0o755, include_str!("root/lab-agent")),
     ("etc/motd", 0o644, include_str!("root/motd")),
     ("etc/network", 0o755, include_str!("root/network")),
     // No password: anyone with console access may log in, and the console is reachable only through SSH.

@@ -25,6 +25,7 @@ use api::{Image, ImageState, Mib, Timestamp};
 
 use super::digest::Sha256Hex;
 use super::manifest::ImageManifest;
+pub use super::manifest::has_lab_agent;
 use super::publish::StagingArea;
 use super::store::timestamp;
 use super::{ImageError, ImageStore};
@@ -59,8 +60,12 @@ pub const MEMORY_MIN: Mib = Mib(128);
 ///
 /// `kho=off` and `cma=0` keep a kernel from setting memory aside. Ubuntu 26.04's would take most of a small guest's for
 /// kexec handover, and on ARM another 32 MiB for devices that no guest has.
-const COMMAND_LINE: &str =
-    "console=ttyS0 quiet cryptomgr.notests no_timer_check random.trust_cpu=on kho=off cma=0 millpond.asks=1";
+const COMMAND_LINE: &str = "console=ttyS0 quiet cryptomgr.notests no_timer_check random.trust_cpu=on kho=off cma=0 millpond.lab_agent=1 millpond.asks=1";
+
+/// Tells a guest whose image [has the lab agent](has_lab_agent) that its last disk holds a lab's script.
+pub const LAB_PARAMETER: &str = "millpond.lab=1";
+/// The driver of the lab agent's channel.
+const LAB_MODULES: [&str; 1] = ["virtio_console"];
 
 /// The packages and programs that the image is built from.
 struct BuildInputs {
@@ -184,7 +189,7 @@ pub async fn build(
     }
     let mut staging = store.stage()?;
     let mut made_from = made_from;
-    let contents = match collect_contents(staging.dir(), &inputs, &[], proxy, progress).await {
+    let contents = match collect_contents(staging.dir(), &inputs, &LAB_MODULES, proxy, progress).await {
         // Stale lists refer to packages that the mirror no longer has.
         Err(BuildTinyError::CommandFailed { .. }) if may_refresh => {
             progress("refreshing the apt package lists");
@@ -193,7 +198,7 @@ pub async fn build(
             made_from = inputs.description(recipe_fingerprint());
             drop(staging);
             staging = store.stage()?;
-            collect_contents(staging.dir(), &inputs, &[], proxy, progress).await?
+            collect_contents(staging.dir(), &inputs, &LAB_MODULES, proxy, progress).await?
         }
         collected => collected?,
     };

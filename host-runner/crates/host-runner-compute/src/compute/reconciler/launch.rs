@@ -14,7 +14,7 @@ use crate::hypervisor::cgroups::{CgroupTracker, GuestCgroup};
 use crate::hypervisor::cloud_init::{self, GuestAgentPolicy, SeedDisk};
 use crate::hypervisor::{
     FailedHypervisor, Guest, GuestDisk, Hypervisor, HypervisorError, LaunchConfig, ServiceMembership,
-    describe,
+    describe, lab_seed,
 };
 use crate::images::direct_boot::{self, DirectBootError};
 use crate::images::{BootFiles, KernelFiles};
@@ -161,12 +161,13 @@ impl GuestLauncher<'_> {
         &mut self,
         hypervisor: &dyn Hypervisor,
         mut choice: HypervisorChoice,
-        boot: BootFiles,
+        mut boot: BootFiles,
     ) -> Result<Option<Box<dyn Guest>>, LaunchFailure> {
         let (context, record) = (self.context, self.record);
         let budget = context.guest_limits(record, Some(&choice), record.spec.memory_mib);
         let network = GuestNetwork::allocate(context, record).await;
         let mut network = network.map_err(LaunchFailure::Setup)?;
+        lab_seed::announce(&record.spec, &mut boot);
         let mut order = LaunchConfig {
             id: record.id,
             name: record.spec.name.clone(),
@@ -398,9 +399,13 @@ async fn seed_disk(
     };
     let container = boot.container.clone();
     let address = network.address.map(|address| address.ipv4);
-    let built = tokio::task::spawn_blocking(move || match container {
-        Some(image) => super::container::write_seed_disk(&dir, &record, *image).map(Some),
-        None => {
+    let lab_script = lab_seed::script(&record.spec, boot).map(str::to_owned);
+    let built = tokio::task::spawn_blocking(move || match (container, lab_script) {
+        (Some(image), _) => super::container::write_seed_disk(&dir, &record, *image).map(Some),
+        (None, Some(script)) => lab_seed::write_disk(&dir, &script)
+            .map(Some)
+            .map_err(|error| error.to_api()),
+        (None, None) => {
             cloud_init::ensure_seed_disk(&dir, &record, guest_agent, address).map_err(|error| error.to_api())
         }
     });

@@ -4,7 +4,7 @@ use super::arguments::CommandLine;
 use super::command_line::{GUEST_AGENT_ID, GUEST_AGENT_SOCKET, VNC_SOCKET};
 use super::guest_os;
 use super::pci_slots::PciDevice;
-use crate::hypervisor::LaunchConfig;
+use crate::hypervisor::{LaunchConfig, lab_seed};
 use crate::sys::architecture::is_arm;
 
 /// Names of the VGA adapter and of the USB and virtio-serial controllers, as persisted in the instance
@@ -21,10 +21,11 @@ pub fn has_display(config: &LaunchConfig) -> bool {
     config.boot.kernel.is_none()
 }
 
-/// Returns whether the guest may run a guest agent, which takes a container's init or a full OS with VirtIO drivers.
-/// A guest whose spec names its OS may get the drivers after it is installed.
+/// Returns whether the guest may run a guest agent, which takes a container's init, Tiny Linux in a lab, or a full OS
+/// with VirtIO drivers. A guest whose spec names its OS may get the drivers after it is installed.
 pub fn may_have_agent(config: &LaunchConfig) -> bool {
     config.boot.container.is_some()
+        || lab_seed::is_announced(config)
         || (has_display(config) && (!config.boot.needs_emulated_devices || config.requested.os.is_some()))
 }
 
@@ -78,7 +79,7 @@ fn add_display(line: &mut CommandLine) {
 /// Adds the virtio-serial port under the name that the QEMU guest agent expects.
 fn add_guest_agent(line: &mut CommandLine, config: &LaunchConfig) {
     // The guest sets up two queues for each possible port while it boots.
-    let ports = config.boot.container.as_ref().map_or("", |_| ",max_ports=2");
+    let ports = config.boot.kernel.as_ref().map_or("", |_| ",max_ports=2");
     line.device(SERIAL_ID, &format!("virtio-serial-pci,id={SERIAL_ID}{ports}"));
     line.option(
         "-chardev",
