@@ -39,7 +39,7 @@ PROVIDER := --locked --manifest-path $(PROVIDER_DIR)/Cargo.toml --target-dir $(B
 
 # The scripts that ShellCheck checks. Add each new one.
 CHECKED_SCRIPTS := .ci/run tests/setup.sh tests/setup/apt-install tests/release-check tests/boot-guest tests/*-wrapper tests/build-released-*.sh \
-	host-runner/src/apps/guest/boot.sh
+	host-runner/src/apps/guest/boot.sh host-runner/src/labs/interface.sh host-runner/crates/host-runner-base/src/images/tiny/root/lab*
 # The parts of one script, which are checked together.
 APP_JOB_SCRIPT := $(addprefix host-runner/src/apps/guest/,base.sh setup.sh project.sh)
 
@@ -49,7 +49,7 @@ LONG_lab := test(/^lab::(kvm_guest_|watchdog::|interrupted_launch::|saved_state:
 	| test(/^lab::guests::(debian_boots_|devices_work_|guests_resume_|vcpus_disks_)/)
 LONG_lab-rest := (package(tests) & test(/^lab::/)) - ($(LONG_lab))
 LONG_stacks := test(/^(stack_guests|stack_scripts)::long::/)
-LONG_debian := test(/^(apps|arm|foreign_vms)::long::|^elastic::long::debian_/)
+LONG_debian := test(/^(apps|arm|foreign_vms)::long::|^(class_labs|elastic)::long::debian_/)
 LONG_provider := test(/^opentofu::long::/)
 LONG_solver := (package(planner) & test(/^plans::/)) | (package(host-runner) & test(/^plan_solver::/))
 LONG_released := test(/^mixed_versions::long::|^updates::long::released_agent_/)

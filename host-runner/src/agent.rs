@@ -42,6 +42,7 @@ use crate::hypervisor::instance_dir::InstanceFiles;
 use crate::hypervisor::microvm::SavedStateCache;
 use crate::images::ImageStore;
 use crate::images::downloads::DownloadManager;
+use crate::labs::LabManager;
 use crate::monitoring::health::{DiskMonitor, HealthMonitor};
 use crate::monitoring::history::HistoryKeeper;
 use crate::monitoring::incidents::{IncidentLog, IncidentRecorder};
@@ -406,6 +407,7 @@ fn build_api_state(
         exports: ExportManager::open(state_dir, &instances, &images, (tasks, stop)),
         backup_browser: BackupBrowser::new(&backups, tasks, stop),
         backups,
+        labs: LabManager::new(&config.paths, &mesh, &pool_view, &users, &instances),
         users,
         web_console: WebConsole::new(&mesh),
         names: NameManager::new(&certificates, &instances, &pool_view),

@@ -89,6 +89,7 @@ const ALLOWED_DEPENDENCIES: [(&str, &[&str]); 27] = [
         "host-runner",
         &[
             "api",
+            "catalogue",
             "compose",
             "host-runner-backup",
             "host-runner-base",

@@ -41,6 +41,7 @@ const DOMAINS: [(&str, &[&str]); 4] = [
             "web_console",
             "names",
             "power",
+            "labs",
             "protection",
             "replacement",
             "self_test",

@@ -39,6 +39,7 @@ mod host_replacement;
 mod hosted_backups;
 mod instance_change;
 mod instance_register;
+mod labs;
 mod listener;
 mod live_migration;
 mod log;
@@ -113,6 +114,7 @@ use crate::compute::metrics::UsageMonitor;
 use crate::ha::HaManager;
 use crate::images::ImageStore;
 use crate::images::downloads::DownloadManager;
+use crate::labs::LabManager;
 use crate::monitoring::history::HistoryKeeper;
 use crate::monitoring::incidents::IncidentLog;
 use crate::monitoring::metrics::UsageCounters;
@@ -166,6 +168,7 @@ pub struct ApiState {
     pub backups: Arc<BackupManager>,
     pub backup_browser: Arc<BackupBrowser>,
     pub users: Arc<UserManager>,
+    pub labs: Arc<LabManager>,
     pub web_console: Arc<WebConsole>,
     pub certificates: Arc<CertificateManager>,
     pub names: Arc<NameManager>,

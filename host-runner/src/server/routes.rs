@@ -7,11 +7,11 @@ use axum::routing::{MethodFilter, MethodRouter, on};
 use super::{
     ApiState, apps, audit, backup_files, backup_jobs, backup_targets, backups, cluster_network, console,
     containers, downloads, events, exports, firewall, guest_session, ha, handlers, hardware, history,
-    host_replacement, hosted_backups, instance_register, live_migration, log, membership, metrics, mirrors,
-    name_claims, names, notifications, openapi, overcommit, ownership, physical_disks, plans, pool_images,
-    pool_moves, pool_restores, power, prometheus, protection, records, replication, restore_points,
-    restore_tests, screen, self_test, services, snapshots, stacks, storage_pools, tasks, tokens, updates,
-    ups, users, vm_imports, web_console,
+    host_replacement, hosted_backups, instance_register, labs, live_migration, log, membership, metrics,
+    mirrors, name_claims, names, notifications, openapi, overcommit, ownership, physical_disks, plans,
+    pool_images, pool_moves, pool_restores, power, prometheus, protection, records, replication,
+    restore_points, restore_tests, screen, self_test, services, snapshots, stacks, storage_pools, tasks,
+    tokens, updates, ups, users, vm_imports, web_console,
 };
 
 pub type Route = (&'static Operation, MethodRouter<ApiState>);
@@ -48,6 +48,17 @@ pub fn for_administrators() -> Vec<Route> {
         WAKE_HOSTS => power::wake_hosts,
         SHUT_DOWN_HOSTS => power::shut_down_hosts,
         LIST_UNRESPONSIVE_HOSTS => cluster_network::unresponsive_hosts,
+        LIST_LABS => labs::list,
+        SAVE_LAB => labs::save,
+        GET_LAB_FILE => labs::file,
+        DELETE_LAB => labs::delete,
+        CAPTURE_LAB => labs::capture,
+        GET_LAB_CAPACITY => labs::capacity,
+        ASSIGN_LAB => labs::assign,
+        WITHDRAW_LAB => labs::withdraw,
+        LIST_CLASS_LABS => labs::class_labs,
+        GET_STUDENT_LAB => labs::student_lab,
+        ACT_ON_STUDENT_LAB => labs::act,
         GET_UPS => ups::status,
         SET_UPS => ups::set,
         DISABLE_UPS => ups::disable,
@@ -301,6 +312,7 @@ pub fn for_members() -> Vec<Route> {
     let mut routes = routes! {
         SUSPEND_IF_UNUSED => power::suspend,
         SHUT_DOWN_WITH_POOL => power::shut_down_with_pool,
+        RUN_LAB_SCRIPT => labs::run_script,
         GET_AGENT_PACKAGE => updates::agent_package,
         GET_PROBE_PAYLOAD => self_test::probe_payload,
         GET_CLOCK => cluster_network::clock,

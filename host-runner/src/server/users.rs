@@ -31,6 +31,7 @@ pub async fn remove(State(api): State<ApiState>, PathId(id): PathId) -> Result<S
     api.users.registry.remove(id, trusted_now())?;
     api.users.announce().await;
     api.users.delete_credentials(id).await;
+    api.labs.forget_user(id).await?;
     Ok(StatusCode::NO_CONTENT)
 }
 

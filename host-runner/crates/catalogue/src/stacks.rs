@@ -5,6 +5,7 @@ use std::fmt::Write as _;
 
 use api_types::{RoleTemplate, StackTemplate};
 use serde::Deserialize;
+use serde::de::DeserializeOwned;
 
 /// Built-in template files, by stack name.
 pub const BUILT_IN: [(&str, &str); 4] = [
@@ -39,7 +40,7 @@ pub struct UnknownParameter {
 /// A parameter name that maps to a unique shell variable.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Deserialize)]
 #[serde(try_from = "String")]
-struct ParameterName(String);
+pub struct ParameterName(String);
 
 impl TryFrom<String> for ParameterName {
     type Error = &'static str;
@@ -76,15 +77,7 @@ impl TemplateFile {
     /// # Errors
     /// Fails on invalid TOML, and on missing or unknown fields.
     pub fn parse(text: &str) -> Result<Self, TemplateParseError> {
-        // Normalize line endings, so that a file saved on Windows yields the same template.
-        let text = text.replace("\r\n", "\n");
-        toml::from_str(&text).map_err(|error| {
-            let before = error.span().and_then(|span| text.get(..span.start));
-            TemplateParseError {
-                line: before.unwrap_or_default().matches('\n').count() + 1,
-                message: error.message().replace(char::is_control, " "),
-            }
-        })
+        parse_toml(text)
     }
 
     /// Overrides a parameter's default value.
@@ -104,16 +97,7 @@ impl TemplateFile {
 
     /// Returns the template that an agent deploys.
     pub fn into_template(mut self) -> StackTemplate {
-        let mut preamble = String::new();
-        for (ParameterName(name), value) in &self.parameters {
-            let name = name.to_ascii_uppercase().replace('-', "_");
-            let value = value.replace('\'', r"'\''");
-            // Writing to a String cannot fail.
-            let _ = writeln!(preamble, "export PARAM_{name}='{value}'");
-        }
-        if !self.common_script.is_empty() {
-            let _ = writeln!(preamble, "{}", self.common_script);
-        }
+        let preamble = script_preamble(&self.parameters, &self.common_script);
         for role in &mut self.roles {
             role.script.insert_str(0, &preamble);
         }
@@ -124,6 +108,38 @@ impl TemplateFile {
             roles: self.roles,
         }
     }
+}
+
+/// Parses a file in the stack format, or in the lab format that extends it.
+///
+/// # Errors
+/// Fails on invalid TOML, and on fields that do not fit `T`.
+pub fn parse_toml<T: DeserializeOwned>(text: &str) -> Result<T, TemplateParseError> {
+    // Normalize line endings, so that a file saved on Windows yields the same template.
+    let text = text.replace("\r\n", "\n");
+    toml::from_str(&text).map_err(|error| {
+        let before = error.span().and_then(|span| text.get(..span.start));
+        TemplateParseError {
+            line: before.unwrap_or_default().matches('\n').count() + 1,
+            message: error.message().replace(char::is_control, " "),
+        }
+    })
+}
+
+/// Returns what precedes the script of every role.
+pub fn script_preamble(parameters: &BTreeMap<ParameterName, String>, common_script: &str) -> String {
+    let mut preamble = String::new();
+    for (ParameterName(name), value) in parameters {
+        let name = name.to_ascii_uppercase().replace('-', "_");
+        let value = value.replace('\'', r"'\''");
+        // Writing to a String cannot fail.
+        let _ = writeln!(preamble, "export PARAM_{name}='{value}'");
+    }
+
+    if !common_script.is_empty() {
+        let _ = writeln!(preamble, "{common_script}");
+    }
+    preamble
 }
 
 /// Parses a TOML stack template, with the default value of each parameter.

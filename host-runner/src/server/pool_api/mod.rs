@@ -200,6 +200,12 @@ impl PoolApi {
                 let mut statuses = self.api.users.with_usage(vec![user.clone()]).await;
                 Ok(Json(statuses.pop()).into_response())
             }
+            (_, ["v1", "me", "lab", below @ ..], Principal::User(user)) => {
+                check_parameters(&parts.uri, &[])?;
+                let own_lab = format!("/v1/users/{}/lab/{}", user.id, below.join("/"));
+                parts.uri = own_lab.parse().map_err(|_| no_endpoint(&parts.uri))?;
+                self.forward_local(principal, parts, body).await
+            }
             (_, ["v1", "users", ..], Principal::User(_)) => self.forward_local(principal, parts, body).await,
             _ => Err(no_endpoint(&parts.uri)),
         }

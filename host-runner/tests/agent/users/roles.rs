@@ -92,8 +92,10 @@ fn is_allowed(role: UserRole, (method, route): &Route) -> bool {
         "/snapshots/",
     ]) && !has_any(&["/clone"]);
     let is_managing =
-        route == "/v1/instances/{id}" || has_any(&["/reset", "hardware", "/clone", "/firewall"]);
+        route == "/v1/instances/{id}" || has_any(&["/reset", "hardware", "/clone", "/firewall", "/me/lab"]);
     match role {
+        // The lab of another user.
+        _ if route.starts_with("/v1/users/{id}/lab") => role == UserRole::Admin,
         UserRole::Viewer => is_reading,
         UserRole::Operator => {
             is_reading || is_operating || has_any(&["/snapshot-schedule", "/app/update", "/app/settings"])
@@ -159,9 +161,12 @@ async fn tokens_do_not_gain_the_routes_of_users() {
         .secret;
     let mut routes = pool_routes(&agent, &secret).await;
     routes.retain(|(_, route)| {
-        route == "/v1/me" || route.starts_with("/v1/users") || route.ends_with("/reset")
+        route.starts_with("/v1/me/")
+            || route == "/v1/me"
+            || route.starts_with("/v1/users")
+            || route.ends_with("/reset")
     });
-    assert_eq!(routes.len(), 6);
+    assert_eq!(routes.len(), 10);
     for route in &routes {
         let response = ApiResponse::read(send(&agent, &secret, route, Uuid::now_v7()).await).await;
         response.expect_error(StatusCode::NOT_FOUND, ErrorCode::NoSuchEndpoint);

@@ -1294,6 +1294,89 @@ macro_rules! tables { ($expand:ident) => {
             responses: 200, 404;
         }
 
+        /// Lists the built-in and the saved labs.
+        LIST_LABS: GET "/v1/labs" () -> [Lab] {
+            client: labs "list labs" desktop;
+            responses: 200;
+        }
+
+        /// Saves a lab file for the whole pool, in place of any saved lab with the same name.
+        ///
+        /// Existing copies stay as they are until they are reset.
+        SAVE_LAB: POST "/v1/labs" () body(&LabFile) -> Lab {
+            client: save_lab "save a lab" desktop;
+            with: audit(AuditAction::LabSave);
+            responses: 200, 400 "The file has a mistake", 409 "A built-in lab has this name";
+        }
+
+        /// Returns the file of a lab.
+        GET_LAB_FILE: GET "/v1/labs/{name}" (name: &str = "Lab name") -> LabFile {
+            client: lab_file "get a lab's file" desktop;
+            responses: 200, 404;
+        }
+
+        /// Deletes a saved lab. Its images and the students' results stay. Idempotent.
+        DELETE_LAB: DELETE "/v1/labs/{name}" (name: &str = "Lab name") -> () {
+            client: delete_lab "delete a lab" desktop;
+            with: audit(AuditAction::LabDelete);
+            responses: 204 "The lab is deleted", 409 "The lab is built in, or a class has it";
+        }
+
+        /// Saves the instances of a group as a new lab, with an image of each one's disk.
+        ///
+        /// Images that take more than two minutes are completed after the response.
+        CAPTURE_LAB: POST "/v1/labs/{name}/capture" (name: &str = "Lab name") body(&CaptureLab) -> Lab {
+            client: capture_lab "save a group as a lab" desktop;
+            with: audit(AuditAction::LabSave), timeout(SCAN_TIMEOUT);
+            responses: 200, 400 "The group cannot be a lab", 409 "The name is in use, or an instance is running";
+        }
+
+        /// Returns whether the hosts have room for a class's copies of a lab. Changes nothing.
+        GET_LAB_CAPACITY: POST "/v1/labs/{name}/capacity" (name: &str = "Lab name") body(&AssignLab) -> LabCapacity {
+            client: lab_capacity "check the capacity for a lab" desktop;
+            with: timeout(SURVEY_TIMEOUT);
+            responses: 200, 404 "The lab or the class does not exist";
+        }
+
+        /// Gives a class a lab, in place of its earlier one, and creates the copies in the background.
+        ///
+        /// Repeating the request creates only what is missing.
+        ASSIGN_LAB: POST "/v1/labs/{name}/assign" (name: &str = "Lab name") body(&AssignLab) -> () {
+            client: assign_lab "give a class a lab" desktop;
+            with: audit(AuditAction::LabAssign), timeout(SURVEY_TIMEOUT);
+            responses: 202 "The copies are being created", 404 "The lab or the class does not exist",
+                409 "The copies do not all fit; nothing was changed";
+        }
+
+        /// Takes a lab away from a class, and moves the copies to the recycle bin in the background. Idempotent.
+        WITHDRAW_LAB: POST "/v1/labs/{name}/withdraw" (name: &str = "Lab name") body(&WithdrawLab) -> () {
+            client: withdraw_lab "end a lab" desktop;
+            with: audit(AuditAction::LabWithdraw), timeout(SURVEY_TIMEOUT);
+            responses: 202 "The copies are being deleted", 409 "The class has another lab";
+        }
+
+        /// Lists the classes, with their labs and their students' results.
+        LIST_CLASS_LABS: GET "/v1/class-labs" () -> [ClassLab] {
+            client: class_labs "list the classes' labs" desktop;
+            with: timeout(SURVEY_TIMEOUT);
+            responses: 200;
+        }
+
+        /// Returns a student's copy of their class's lab, or `null` if the class has none.
+        GET_STUDENT_LAB: GET "/v1/users/{id}/lab" (id: Uuid = "User ID") -> (Option<StudentLab>) {
+            client: student_lab "get a student's lab";
+            with: peers(), roles(ADMIN), timeout(SURVEY_TIMEOUT);
+            responses: 200, 404;
+        }
+
+        /// Checks, resets or changes a student's copy of their class's lab.
+        ACT_ON_STUDENT_LAB: POST "/v1/users/{id}/lab/actions" (id: Uuid = "User ID") body(&LabAction) -> () {
+            client: act_on_student_lab "change a student's lab" desktop;
+            with: audit(AuditAction::LabAction), peers(), roles(ADMIN), timeout(SURVEY_TIMEOUT);
+            responses: 202 "The action is done, or has begun", 404,
+                409 "The class has no lab, another action is running, or a limit is reached";
+        }
+
         /// Returns this host's copy of the users, with the digests of their secrets.
         GET_USER_SET: GET "/v1/user-set" () -> UserSet {
             client: user_set "read the users";
@@ -2399,6 +2482,12 @@ macro_rules! tables { ($expand:ident) => {
             client: ownership_report "check ownership";
         }
 
+        /// Runs a script of a lab in one of its instances, and returns the output.
+        RUN_LAB_SCRIPT: POST "/v1/lab-scripts/{id}" (id: Uuid) body(&String) -> String {
+            client: run_lab_script "run a check";
+            with: timeout(BACKUP_SESSION_TIMEOUT);
+        }
+
         /// Creates and starts a service member on this host.
         ADD_SERVICE_MEMBER: PUT "/v1/members/{id}" (id: Uuid) body(&CreateInstance) -> Instance {
             client: add_member "start a service member";
@@ -2459,6 +2548,21 @@ macro_rules! tables { ($expand:ident) => {
             client: me "get the current user";
             with: roles(EVERYONE), id("me");
             responses: 200;
+        }
+
+        /// Returns the calling owner's copy of their class's lab, or `null` if they have none.
+        GET_OWN_LAB: GET "/v1/me/lab" () -> (Option<StudentLab>) {
+            client: own_lab "get the lab";
+            with: roles(EVERYONE), timeout(SURVEY_TIMEOUT);
+            responses: 200;
+        }
+
+        /// Checks, resets or changes the calling owner's copy of their class's lab.
+        ACT_ON_OWN_LAB: POST "/v1/me/lab/actions" () body(&LabAction) -> () {
+            client: act_on_own_lab "change the lab";
+            with: roles(MANAGE), timeout(SURVEY_TIMEOUT);
+            responses: 202 "The action is done, or has begun",
+                409 "The class has no lab, another action is running, or a limit is reached";
         }
 
         /// Returns this OpenAPI document.

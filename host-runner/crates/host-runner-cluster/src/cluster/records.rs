@@ -14,6 +14,8 @@
 //! | `notifications/…` | The notification targets, the mail server and the heartbeat URL |
 //! | `reporters/HOST`, `outages/HOST`, `notices/DIGEST` | Which hosts can notify for the pool, and what one of them has reported |
 //! | `power/schedule`, `power/request`, `power/hosts/HOST` | The power schedule, the last request to wake or shut down hosts, and how each can be woken |
+//! | `labs/files/NAME`, `labs/classes/DIGEST` | The saved labs, and the lab of each class |
+//! | `labs/students/USER/…`, `labs/activities/ID` | A student's copy and results, and the work on a copy or a class that is under way |
 //! | `backup-locks/TARGET` | For how long an S3 target locks its backups |
 //! | `setup-administrators/HOST` | The users that `millpondctl setup` has created on a host that was alone |
 //! | `awaited-members/SERVICE/…` | The members that the restore of a pool has yet to bring back |

@@ -1,0 +1,134 @@
+//! Lets one piece of work at a time change a student's copy or go through a class, and shows it on every host.
+//!
+//! Other hosts see a record that expires unless it is renewed, so a host that loses power blocks nobody for long. Two
+//! hosts that begin at the same instant may both proceed; the instances' names and the quota still bound the result.
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use api::{LabActivity, PoolRecord, Timestamp};
+use serde::{Deserialize, Serialize};
+use serde_json::json;
+use uuid::Uuid;
+
+use super::error::LabError;
+use crate::cluster::mesh::ClusterNetwork;
+use crate::sys::steady_clock::trusted_now;
+
+const RENEWAL_INTERVAL: Duration = Duration::from_secs(15);
+const LIFETIME_MS: i64 = 45_000;
+
+#[derive(Debug, Serialize, Deserialize)]
+struct ActivityRecord {
+    activity: LabActivity,
+    host: Uuid,
+}
+
+/// The work under way, by the ID of its student or class.
+#[derive(Debug)]
+pub struct Activities {
+    mesh: Arc<ClusterNetwork>,
+    local: Mutex<BTreeMap<Uuid, LabActivity>>,
+}
+
+/// The right to work on one subject. Dropping it ends the work for this host.
+#[derive(Debug)]
+pub struct Claim {
+    activities: Arc<Activities>,
+    subject: Uuid,
+    activity: LabActivity,
+}
+
+fn key(subject: Uuid) -> String {
+    format!("labs/activities/{subject}")
+}
+
+impl Activities {
+    pub fn new(mesh: &Arc<ClusterNetwork>) -> Arc<Self> {
+        Arc::new(Self {
+            mesh: Arc::clone(mesh),
+            local: Mutex::default(),
+        })
+    }
+
+    pub fn current(&self, subject: Uuid) -> Option<LabActivity> {
+        let local = self.local().get(&subject).copied();
+        local.or_else(|| self.on_other_host(subject))
+    }
+
+    /// Claims a subject. The other hosts learn of it once the claim [runs](Claim::run).
+    pub fn claim(self: &Arc<Self>, subject: Uuid, activity: LabActivity) -> Result<Claim, LabError> {
+        let is_busy_elsewhere = self.on_other_host(subject).is_some();
+
+        let mut local = self.local();
+        if is_busy_elsewhere || local.contains_key(&subject) {
+            return Err(LabError::Busy);
+        }
+        local.insert(subject, activity);
+
+        Ok(Claim {
+            activities: Arc::clone(self),
+            subject,
+            activity,
+        })
+    }
+
+    /// A record of this host without a local entry is left from before a restart.
+    fn on_other_host(&self, subject: Uuid) -> Option<LabActivity> {
+        let stored = self.mesh.records.list(&key(subject)).pop()?;
+        let record: ActivityRecord = stored.parse()?;
+
+        let is_live = stored.expires_at.is_some_and(|end| trusted_now() < end);
+        (is_live && record.host != self.host()).then_some(record.activity)
+    }
+
+    async fn publish(&self, subject: Uuid, activity: Option<LabActivity>) {
+        let value = activity.map(|activity| ActivityRecord {
+            activity,
+            host: self.host(),
+        });
+        let record = PoolRecord {
+            expires_at: Timestamp::from_unix_ms(trusted_now().unix_ms() + LIFETIME_MS),
+            ..self.mesh.records.edit(&key(subject), json!(value))
+        };
+
+        // A full disk must not keep a teacher from deleting the copies.
+        if let Err(error) = self.mesh.publish(vec![record]).await {
+            tracing::warn!(%error, "cannot tell the other hosts about work on a lab");
+        }
+    }
+
+    fn host(&self) -> Uuid {
+        self.mesh.host_info().current().id
+    }
+
+    fn local(&self) -> MutexGuard<'_, BTreeMap<Uuid, LabActivity>> {
+        self.local.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl Claim {
+    /// Does the work, and keeps the claim alive on the other hosts meanwhile.
+    pub async fn run<T>(self, work: impl Future<Output = T>) -> T {
+        let activities = &self.activities;
+        activities.publish(self.subject, Some(self.activity)).await;
+
+        let mut work = Box::pin(work);
+        let outcome = loop {
+            match tokio::time::timeout(RENEWAL_INTERVAL, &mut work).await {
+                Ok(outcome) => break outcome,
+                Err(_) => activities.publish(self.subject, Some(self.activity)).await,
+            }
+        };
+
+        activities.publish(self.subject, None).await;
+        outcome
+    }
+}
+
+impl Drop for Claim {
+    fn drop(&mut self) {
+        self.activities.local().remove(&self.subject);
+    }
+}
