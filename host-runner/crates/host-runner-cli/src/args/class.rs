@@ -19,7 +19,8 @@ pub enum ClassCommand {
 
 /// Options of `class add`.
 #[derive(Debug, Args)]
-#[command(group(ArgGroup::new("model").required(true).args(["template", "like"])))]
+#[command(group(ArgGroup::new("model").required(true).args(["template", "like", "no_instances"])))]
+#[expect(clippy::struct_excessive_bools, reason = "each is a flag")]
 pub struct ClassAddArgs {
     #[command(flatten)]
     pub target: TargetArgs,
@@ -38,6 +39,10 @@ pub struct ClassAddArgs {
     /// Instance whose settings the students' instances get, without its disks' contents
     #[arg(long, value_name = "INSTANCE")]
     pub like: Option<String>,
+
+    /// Create only the users, for a class that gets its instances from `lab assign`
+    #[arg(long)]
+    pub no_instances: bool,
 
     /// Keep the cloud-init user-data, which every student can then read
     #[arg(long)]

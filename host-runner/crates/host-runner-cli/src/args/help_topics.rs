@@ -22,7 +22,7 @@ const TOPICS: [(&str, &str); 8] = [
     ),
     (
         "Access and security",
-        "user class token firewall web-console certificate domain name",
+        "user class lab token firewall web-console certificate domain name",
     ),
     ("Monitoring", "task metrics prometheus"),
     ("This program", "remote completions man"),

@@ -25,6 +25,7 @@ mod import;
 mod incident;
 mod instance;
 mod instance_settings;
+mod lab;
 mod lesson;
 mod lost_instance;
 mod metrics;
@@ -114,6 +115,7 @@ pub use instance::{
 pub use instance_settings::{
     InstanceEditArgs, InstanceRenameArgs, InstanceSettings, PortCommand, RestartArgs,
 };
+pub use lab::{LabAssignArgs, LabCommand, LabNameArgs};
 pub use lesson::{LessonCheckArgs, LessonCommand};
 pub use lost_instance::LostInstanceCommand;
 pub use metrics::MetricsArgs;
@@ -446,6 +448,11 @@ pub enum Command {
     Class {
         #[command(subcommand)]
         command: ClassCommand,
+    },
+    /// Give each student of a class a few instances and networks, and check their work
+    Lab {
+        #[command(subcommand)]
+        command: LabCommand,
     },
     /// Save the addresses of pools, and choose the default one
     #[command(hide = true)]

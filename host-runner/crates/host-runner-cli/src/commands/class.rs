@@ -38,6 +38,7 @@ pub async fn run(
     let hosts = candidate_hosts(&agent, true, &[]).await?;
     let mut template = match &args.template {
         Some(path) => read_template(path, &hosts)?,
+        None if args.no_instances => InstanceSpec::new("", "", 0, api::Mib::ZERO),
         None => {
             agent
                 .find_instance(&args.like.unwrap_or_default())
@@ -79,6 +80,11 @@ pub async fn run(
     let names = instances.iter().map(|found| found.name().to_owned()).collect();
     let mut students =
         classes::list_students(&class.name, &roster, &users, names, has_instance, Uuid::now_v7);
+    if args.no_instances {
+        for student in &mut students {
+            student.instance = None;
+        }
+    }
     place(&hosts, &spec, &mut students)?;
 
     let (mut rows, mut failure) = (Vec::new(), None);

@@ -37,6 +37,7 @@ mod incident;
 mod instance;
 mod instances;
 mod kubeconfig;
+mod lab;
 mod lesson;
 mod lookup;
 mod lost_instance;
@@ -181,6 +182,7 @@ async fn dispatch(cli: Cli, agent: Agent) -> ExitCode {
     init_logging(cli.common.log_format, manages_guests);
     PRINTS_OUTCOME.store(cli.common.prints_outcome, Ordering::Relaxed);
     let result = match cli.command {
+        Command::Lab { command } => Box::pin(lab::run(&cli.common, command)).await,
         Command::Class { command } => Box::pin(class::run(&cli.common, command)).await,
         Command::Remote { command } => Box::pin(remote::run(command)).await,
         Command::Serve(options) => serve(&cli.common, options, agent).await,

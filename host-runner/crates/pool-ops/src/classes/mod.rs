@@ -9,7 +9,7 @@ mod types;
 
 use std::collections::HashSet;
 
-use api::{InstanceSpec, Quota, User, UserRole, UserSpec};
+use api::{InstanceSpec, Mib, Quota, User, UserRole, UserSpec};
 use input::words::normalize;
 use uuid::Uuid;
 
@@ -85,15 +85,17 @@ pub fn instance_spec(spec: &InstanceSpec, name: &str, owner: &User) -> InstanceS
     spec
 }
 
-/// Returns an owner whose quota covers exactly one instance with `spec`.
+/// Returns an owner whose quota covers exactly one instance with `spec`, or none if the student is to get none.
 pub fn user_spec(class: &ClassSettings, student: &Student, spec: &InstanceSpec) -> UserSpec {
+    let spec = student.instance.as_ref().map(|_| spec);
+
     UserSpec {
         display_name: student.display_name.clone(),
         quota: Quota {
-            instances: Some(1),
-            vcpus: Some(spec.vcpus),
-            memory_mib: Some(spec.memory_mib),
-            disk_mib: Some(spec.disk_mib()),
+            instances: Some(spec.map_or(0, |_| 1)),
+            vcpus: Some(spec.map_or(0, |spec| spec.vcpus)),
+            memory_mib: Some(spec.map_or(Mib::ZERO, |spec| spec.memory_mib)),
+            disk_mib: Some(spec.map_or(Mib::ZERO, InstanceSpec::disk_mib)),
             snapshots: Some(STUDENT_SNAPSHOTS_MAX),
         },
         class: Some(class.name.clone()),

@@ -73,7 +73,7 @@ pub struct Student {
     pub is_namesake: bool,
     /// Whether the class already has this user.
     pub is_member: bool,
-    /// The instance to create. Absent if the student has one.
+    /// The instance to create. Absent if the student has one, or is to get none.
     pub instance: Option<StudentInstance>,
 }
 
