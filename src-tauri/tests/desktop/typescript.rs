@@ -92,6 +92,7 @@ fn generate_bindings() -> String {
     declarations.visit::<SessionGrant>();
     declarations.visit::<PortalOverview>();
     declarations.visit::<PortalAction>();
+    declarations.visit::<api::StudentLab>();
     declarations.visit::<PortalImage>();
     declarations.visit::<PortalInstance>();
     declarations.visit::<SignInOptions>();

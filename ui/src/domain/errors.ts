@@ -87,6 +87,7 @@ const REQUIRED_DETAILS: Readonly<Record<ErrorCode, readonly string[]>> = {
   may_run_elsewhere: [],
   not_allowed: [],
   user_not_found: [],
+  lab_not_found: [],
   quota_exceeded: ['user', 'resource', 'needed', 'used', 'limit'],
   storage: [],
   cancelled: [],
@@ -179,7 +180,9 @@ export function describeError(error: ApiError, i18n: MessageLookup): ErrorDescri
   // The practice pool words its refusals in the UI's language.
   if (details['why'] === 'simulated') return { cause: error.message, remedy: undefined, details: undefined };
   const isEnglish = i18n.locale.startsWith('en');
-  const hasDetails = REASONS_WITHOUT_DETAILS.includes(String(details['why'])) || REQUIRED_DETAILS[code].every((fact) => details[fact] !== undefined);
+  const why = String(details['why']);
+  // Each refusal about a lab has a message of its own.
+  const hasDetails = why.startsWith('lab.') || REASONS_WITHOUT_DETAILS.includes(why) || REQUIRED_DETAILS[code].every((fact) => details[fact] !== undefined);
   // Some codes have a separate message, and possibly a remedy, for each reason, form field or resource.
   const reasonKey = `error.${code}.${String(details['why'] ?? details['field'] ?? details['resource'])}`;
   if (!hasDetails) {

@@ -32,7 +32,7 @@ type AddressTable<Key extends string> = Readonly<Record<Key, ManualAddress>>;
 export const MANUAL_CONTENTS: ManualAddress = 'index.html';
 export const MANUAL_PASSWORD_RESET: ManualAddress = 'web-console.html#reset-a-forgotten-password';
 
-const BY_PAGE: AddressTable<Exclude<Section, 'tasks' | 'lessons'> | 'class'> = {
+const BY_PAGE: AddressTable<Exclude<Section, 'tasks' | 'lessons'> | 'class' | 'lab'> = {
   pool: 'console.html#pages',
   instances: 'instances.html',
   hosts: 'hosts.html',
@@ -44,6 +44,7 @@ const BY_PAGE: AddressTable<Exclude<Section, 'tasks' | 'lessons'> | 'class'> = {
   ha: 'high-availability.html',
   users: 'users.html',
   class: 'classroom.html#teach',
+  lab: 'labs.html',
   settings: 'console.html#settings',
 };
 
@@ -195,6 +196,7 @@ export function manualAddressOf(route: Route): ManualAddress {
     case 'lessons':
       return BY_LESSONS_TAB[route.tab ?? 'course'];
     case 'users':
+      if (route.tab === 'lab') return BY_PAGE.lab;
       return route.id === undefined ? BY_PAGE.users : BY_PAGE.class;
     default:
       return BY_PAGE[route.page];

@@ -17,7 +17,7 @@ export const INSTANCE_TABS = [
 export const HOST_TABS = ['overview', 'instances', 'metrics', 'storage', 'disks', 'network', 'devices', 'shell', 'logs', 'system', 'tasks'] as const;
 export const TASKS_TABS = ['tasks', 'events', 'incidents', 'audit'] as const;
 export const LESSONS_TABS = ['course', 'guides', 'results', 'own'] as const;
-export const CLASS_TABS = ['students', 'screens'] as const;
+export const CLASS_TABS = ['students', 'lab', 'screens'] as const;
 
 export type InstanceTab = (typeof INSTANCE_TABS)[number];
 export type HostTab = (typeof HOST_TABS)[number];

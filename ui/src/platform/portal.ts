@@ -1,6 +1,6 @@
 // The client of `/api/portal`, which is all that a user who is not an administrator can reach.
 
-import type { ConsoleLogin, Instance, PortalAction, PortalImage, PortalInstance, PortalOverview } from '../api/generated/contract';
+import type { ConsoleLogin, Instance, LabAction, PortalAction, PortalImage, PortalInstance, PortalOverview, StudentLab } from '../api/generated/contract';
 import { uuidV7 } from '../domain/uuid';
 import { createAccountClient } from './account';
 import { requestJson, signOut } from './browserSession';
@@ -10,6 +10,9 @@ import type { Platform } from './platform';
 /** The portal's backend. A failed request throws `CommandRefused`. */
 export interface PortalClient extends Pick<Platform, 'account' | 'openStream' | 'setFullscreen'> {
   overview(): Promise<PortalOverview>;
+  /** Resolves to `null` unless the user's class has a lab. */
+  lab(): Promise<StudentLab | null>;
+  actOnLab(action: LabAction): Promise<unknown>;
   images(): Promise<PortalImage[]>;
   create(id: string, instance: PortalInstance): Promise<Instance>;
   delete(instance: string): Promise<unknown>;
@@ -26,6 +29,8 @@ export function createPortalClient(token: string): PortalClient {
   return {
     overview: () => request('overview'),
     account: createAccountClient(token),
+    lab: () => request('lab'),
+    actOnLab: (action) => request('lab/actions', action),
     images: () => request('images'),
     create: (id, instance) => request(`instances/${id}`, instance),
     delete: (instance) => request(`instances/${instance}/delete`, {}),

@@ -5,7 +5,7 @@
 use std::sync::Arc;
 
 use api::client::{Client, RequestContext};
-use api::{ApiError, ErrorCode, Instance, StopInstance, TakeSnapshot};
+use api::{ApiError, ErrorCode, Instance, LabAction, StopInstance, TakeSnapshot};
 use axum::extract::Path;
 use axum::extract::rejection::JsonRejection;
 use axum::extract::ws::WebSocketUpgrade;
@@ -65,6 +65,8 @@ pub(super) fn router() -> Router {
     Router::new()
         .route("/overview", get(overview))
         .route("/images", get(images))
+        .route("/lab", get(lab))
+        .route("/lab/actions", post(act_on_lab))
         .route("/instances/{instance}", post(create))
         .route("/instances/{instance}/delete", post(delete))
         .route("/instances/{instance}/actions", post(act))
@@ -83,6 +85,33 @@ async fn overview(Extension(user): Extension<UserSession>) -> Response {
 async fn images(Extension(user): Extension<UserSession>) -> Response {
     let request = async { user.pool.any_client().await.map(|_| user.pool.images()) };
     user.respond(&RequestContext::generate(), Box::pin(request)).await
+}
+
+async fn lab(Extension(user): Extension<UserSession>) -> Response {
+    let context = &RequestContext::generate();
+    let request = async { Ok(user.pool.lab(context).await?.map(|(_, lab)| lab)) };
+    user.respond(context, Box::pin(request)).await
+}
+
+async fn act_on_lab(
+    Extension(user): Extension<UserSession>,
+    action: Result<Json<LabAction>, JsonRejection>,
+) -> Response {
+    let action = match action {
+        Ok(Json(action)) => action,
+        Err(rejection) => return error_response(malformed_request(&rejection.body_text())),
+    };
+
+    let context = &RequestContext::generate();
+    let request = async {
+        // Finding the host with a read means that the action is sent only once.
+        let (client, _) = user.pool.lab(context).await?.ok_or_else(|| {
+            let error = ApiError::new(ErrorCode::WrongState, "your class has no lab");
+            UserError::Refused(error.with("why", "lab.not_assigned"))
+        })?;
+        Ok(client.act_on_own_lab(context, &action).await?)
+    };
+    user.respond(context, Box::pin(request)).await
 }
 
 /// The agents choose the host, and apply the quota.

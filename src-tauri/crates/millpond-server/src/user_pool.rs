@@ -7,7 +7,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use api::client::{Client, ClientError, GuestStream, RequestContext};
-use api::{ApiError, ErrorCode, Mib, PeerState, QuotaUsage, User};
+use api::{ApiError, ApiRevision, ErrorCode, Mib, PeerState, QuotaUsage, StudentLab, User};
 use futures::future::join_all;
 use millpond_backend::app::App;
 use millpond_backend::connected_memberships;
@@ -191,6 +191,31 @@ impl UserPool {
             Ok((client.clone(), client.me(&RequestContext::generate()).await?.user))
         };
         first_success(&self.ask(&groups, me).await).cloned()
+    }
+
+    /// Returns the user's copy of their class's lab, and a client for the agent that has reported it.
+    pub(super) async fn lab(
+        &self,
+        context: &RequestContext,
+    ) -> Result<Option<(Client, StudentLab)>, UserError> {
+        let mut groups = HostGroup::all(&self.app);
+        groups.sort_by_key(|group| std::cmp::Reverse(group.0.len()));
+
+        // Only the largest group is asked, as by the teacher's console. Each host outside it would build its own copy.
+        let Some(mut group) = groups.into_iter().next() else {
+            return Err(UserError::Unreachable);
+        };
+        self.app.pool().read(|view| {
+            let revision = |host: &Uuid| Some(view.host(*host)?.info.as_ref()?.revision());
+            group.0.retain(|host| revision(host) >= Some(ApiRevision::V0_4));
+        });
+        if group.0.is_empty() {
+            return Ok(None);
+        }
+
+        let read =
+            |client: Client| async move { Ok(client.own_lab(context).await?.map(|lab| (client, lab))) };
+        first_success(&self.ask(&[group], read).await).cloned()
     }
 
     /// Lists the pool's images, all of which the agents let an owner use.

@@ -566,6 +566,23 @@ faults: Array<AppFault>, };
 export type Architecture = "x86_64" | "aarch64" | "unknown";
 
 /**
+ * Body of `POST /v1/labs/{name}/assign` and `…/capacity`.
+ */
+export type AssignLab = { 
+/**
+ * The class whose owners get the lab.
+ */
+class: string, 
+/**
+ * How many instances each student may add, at most 10.
+ */
+extra_instances: number, 
+/**
+ * How many networks each student may add, at most 10.
+ */
+extra_networks: number, };
+
+/**
  * Body of `POST /v1/ceph-storages`. `monitors`, `user` and `key` take precedence over what `config` and
  * `keyring` contain.
  */
@@ -611,7 +628,7 @@ disk: string, };
 /**
  * An operation recorded in the audit log.
  */
-export type AuditAction = "instance_set" | "instance_start" | "instance_stop" | "instance_restart" | "instance_reset" | "instance_delete" | "console_open" | "screen_open" | "guest_session_open" | "app_deploy" | "app_read" | "app_update" | "app_configure" | "console_login" | "firewall_set" | "firewall_merge" | "snapshot_take" | "snapshot_delete" | "snapshot_revert" | "snapshot_clone" | "snapshot_schedule_set" | "snapshot_schedule_disable" | "copy_keep" | "copy_end" | "instance_move" | "move_cancel" | "pool_move_start" | "pool_move_abandon" | "pool_arrival_open" | "pool_arrival_abort" | "copy_start" | "copy_remove" | "backups_keep" | "backups_end" | "backups_run" | "backups_key" | "backups_find" | "backups_restore" | "backup_browse" | "backup_download" | "backups_check" | "backups_remove_damaged" | "instance_give_up" | "backup_expiry_set" | "restore_point_pin" | "restore_point_delete" | "backup_job_set" | "backup_job_delete" | "backup_job_run" | "backup_jobs_merge" | "backup_target_set" | "backup_target_delete" | "backup_target_lock" | "backup_target_test" | "backup_targets_exchange" | "offsite_copy_set" | "restore_test_start" | "restore_test_schedule" | "plan_begin" | "plan_steer" | "plan_end" | "deleted_restore" | "deleted_remove" | "image_fetch" | "image_cancel" | "image_remove" | "registry_change" | "storage_add" | "storage_remove" | "storage_key_replace" | "proxy_change" | "disk_erase" | "storage_evacuate" | "host_change" | "door_open" | "door_close" | "host_power" | "rolling_update_start" | "host_update" | "ups_set" | "web_console_set" | "web_console_disable" | "identity_admit" | "sign_in" | "sign_out" | "credentials_set" | "certificate_set" | "certificate_remove" | "power_schedule_set" | "pool_wake" | "pool_shutdown" | "domain_set" | "domain_remove" | "name_publish" | "name_unpublish" | "ups_disable" | "host_link" | "host_unlink" | "pool_join" | "member_add" | "member_remove" | "host_replace" | "quorum_recover" | "self_test_start" | "failover_drill" | "notifications_set" | "notifications_test" | "notifications_read" | "metrics_listener_enable" | "metrics_listener_disable" | "failover_begin" | "failover_end" | "upkeep_set" | "token_create" | "token_revoke" | "users_set" | "user_remove" | "user_secret" | "users_merge" | "service_set" | "service_scale" | "service_end" | "stack_set" | "stack_end" | "export_start" | "export_delete" | "task_delete" | "task_retry" | "import_scan" | "import_start" | "unknown";
+export type AuditAction = "instance_set" | "instance_start" | "instance_stop" | "instance_restart" | "instance_reset" | "instance_delete" | "console_open" | "screen_open" | "guest_session_open" | "app_deploy" | "app_read" | "app_update" | "app_configure" | "console_login" | "firewall_set" | "firewall_merge" | "snapshot_take" | "snapshot_delete" | "snapshot_revert" | "snapshot_clone" | "snapshot_schedule_set" | "snapshot_schedule_disable" | "copy_keep" | "copy_end" | "instance_move" | "move_cancel" | "pool_move_start" | "pool_move_abandon" | "pool_arrival_open" | "pool_arrival_abort" | "copy_start" | "copy_remove" | "backups_keep" | "backups_end" | "backups_run" | "backups_key" | "backups_find" | "backups_restore" | "backup_browse" | "backup_download" | "backups_check" | "backups_remove_damaged" | "instance_give_up" | "backup_expiry_set" | "restore_point_pin" | "restore_point_delete" | "backup_job_set" | "backup_job_delete" | "backup_job_run" | "backup_jobs_merge" | "backup_target_set" | "backup_target_delete" | "backup_target_lock" | "backup_target_test" | "backup_targets_exchange" | "offsite_copy_set" | "restore_test_start" | "restore_test_schedule" | "plan_begin" | "plan_steer" | "plan_end" | "deleted_restore" | "deleted_remove" | "image_fetch" | "image_cancel" | "image_remove" | "registry_change" | "storage_add" | "storage_remove" | "storage_key_replace" | "proxy_change" | "disk_erase" | "storage_evacuate" | "host_change" | "door_open" | "door_close" | "host_power" | "rolling_update_start" | "host_update" | "ups_set" | "web_console_set" | "web_console_disable" | "identity_admit" | "sign_in" | "sign_out" | "credentials_set" | "certificate_set" | "certificate_remove" | "power_schedule_set" | "pool_wake" | "pool_shutdown" | "lab_save" | "lab_delete" | "lab_assign" | "lab_withdraw" | "lab_action" | "domain_set" | "domain_remove" | "name_publish" | "name_unpublish" | "ups_disable" | "host_link" | "host_unlink" | "pool_join" | "member_add" | "member_remove" | "host_replace" | "quorum_recover" | "self_test_start" | "failover_drill" | "notifications_set" | "notifications_test" | "notifications_read" | "metrics_listener_enable" | "metrics_listener_disable" | "failover_begin" | "failover_end" | "upkeep_set" | "token_create" | "token_revoke" | "users_set" | "user_remove" | "user_secret" | "users_merge" | "service_set" | "service_scale" | "service_end" | "stack_set" | "stack_end" | "export_start" | "export_delete" | "task_delete" | "task_retry" | "import_scan" | "import_start" | "unknown";
 
 /**
  * An entry in a host's audit log.
@@ -1393,6 +1410,19 @@ export type CapabilityName = "qemu" | "hardware_virtualization" | "microvm" | "s
 export type CapabilityState = "ok" | "limited" | "missing" | "unknown";
 
 /**
+ * Body of `POST /v1/labs/{name}/capture`.
+ */
+export type CaptureLab = { 
+/**
+ * The group whose instances become the lab. They must be stopped.
+ */
+group: string, 
+/**
+ * Display name of the lab.
+ */
+title: string, };
+
+/**
  * A built-in app, with the size that suits it.
  */
 export type CatalogApp = { title: string, app: NamedProject, size: AppSize, 
@@ -1614,6 +1644,27 @@ instances: number, };
 export type ChecklistState = "open" | "waiting" | "done";
 
 export type ChecklistStep = "second_host" | "third_host" | "backups" | "recovery_key" | "notifications" | "self_test";
+
+/**
+ * A class, with its lab and its students' results.
+ */
+export type ClassLab = { 
+/**
+ * Class name.
+ */
+class: string, 
+/**
+ * Absent if the class has no lab.
+ */
+assignment: LabAssignment | null, 
+/**
+ * Whether a host is going through the students to create or delete their copies.
+ */
+is_updating: boolean, 
+/**
+ * The class's owners, by user name.
+ */
+students: Array<LabStudent>, };
 
 /**
  * The students of a roster, and the instances that they still need.
@@ -2481,7 +2532,7 @@ error: ApiError | null, };
  *
  * Agent, connection and desktop errors share one enum, so that the UI translates them in one place.
  */
-export type ErrorCode = "malformed_request" | "body_too_large" | "invalid_name" | "out_of_range" | "no_such_endpoint" | "instance_not_found" | "snapshot_not_found" | "task_not_found" | "backup_session_not_found" | "image_not_found" | "image_corrupt" | "image_in_use" | "no_image" | "download_failed" | "name_taken" | "stale_generation" | "conflicting_spec" | "wrong_state" | "insufficient_memory" | "insufficient_disk" | "too_many_vcpus" | "no_engine" | "placement_rule" | "engine_failed" | "guest_panicked" | "port_taken" | "disk_full" | "events_lost" | "timed_out" | "internal" | "unreachable" | "host_key_unknown" | "host_key_changed" | "authentication_failed" | "passphrase_needed" | "bad_local_file" | "agent_missing" | "version_mismatch" | "protocol_violation" | "machine_not_found" | "machine_known" | "another_agent" | "storage_lost" | "storage_unfit" | "storage_in_use" | "ceph_failed" | "mount_failed" | "disk_move_failed" | "notification_failed" | "power_failed" | "update_failed" | "replacement_failed" | "self_test_failed" | "guest_agent_failed" | "app_failed" | "container_failed" | "pull_failed" | "ups_failed" | "link_failed" | "no_network" | "copy_failed" | "backup_failed" | "import_failed" | "export_failed" | "may_run_elsewhere" | "not_allowed" | "user_not_found" | "quota_exceeded" | "storage" | "cancelled" | "unknown";
+export type ErrorCode = "malformed_request" | "body_too_large" | "invalid_name" | "out_of_range" | "no_such_endpoint" | "instance_not_found" | "snapshot_not_found" | "task_not_found" | "backup_session_not_found" | "image_not_found" | "image_corrupt" | "image_in_use" | "no_image" | "download_failed" | "name_taken" | "stale_generation" | "conflicting_spec" | "wrong_state" | "insufficient_memory" | "insufficient_disk" | "too_many_vcpus" | "no_engine" | "placement_rule" | "engine_failed" | "guest_panicked" | "port_taken" | "disk_full" | "events_lost" | "timed_out" | "internal" | "unreachable" | "host_key_unknown" | "host_key_changed" | "authentication_failed" | "passphrase_needed" | "bad_local_file" | "agent_missing" | "version_mismatch" | "protocol_violation" | "machine_not_found" | "machine_known" | "another_agent" | "storage_lost" | "storage_unfit" | "storage_in_use" | "ceph_failed" | "mount_failed" | "disk_move_failed" | "notification_failed" | "power_failed" | "update_failed" | "replacement_failed" | "self_test_failed" | "guest_agent_failed" | "app_failed" | "container_failed" | "pull_failed" | "ups_failed" | "link_failed" | "no_network" | "copy_failed" | "backup_failed" | "import_failed" | "export_failed" | "may_run_elsewhere" | "not_allowed" | "user_not_found" | "lab_not_found" | "quota_exceeded" | "storage" | "cancelled" | "unknown";
 
 /**
  * How an instance or a replica leaves a storage pool.
@@ -3793,6 +3844,11 @@ is_installer?: boolean,
  */
 is_data_cd?: boolean, 
 /**
+ * Whether an image with a kernel runs the scripts and checks of a lab, as Tiny Linux does since release 0.4.0.
+ * Absent means false.
+ */
+has_lab_agent?: boolean, 
+/**
  * For a container image: its digest in the registry, or that of its configuration if it came from an archive.
  */
 container_digest?: string, 
@@ -4970,6 +5026,351 @@ schedule: Schedule,
  * The next start time. Absent while the job is paused.
  */
 next_run_at?: Timestamp, };
+
+/**
+ * A lab, without its scripts.
+ */
+export type Lab = { 
+/**
+ * Lab name.
+ */
+name: string, 
+/**
+ * Display name.
+ */
+title: LabText, 
+/**
+ * What students are to do.
+ */
+instructions: LabText, 
+/**
+ * ID of the built-in lesson on the lab's concept.
+ */
+lesson: string | null, 
+/**
+ * Whether the lab ships with the agent.
+ */
+is_built_in: boolean, 
+/**
+ * The instances of each copy.
+ */
+nodes: Array<LabNode>, 
+/**
+ * The checks, in the order in which they run.
+ */
+checks: Array<LabCheck>, };
+
+/**
+ * What a student does with their copy. Consoles and power use the routes of instances.
+ */
+export type LabAction = { "kind": "check" } | { "kind": "reset" } | { "kind": "complete" } | { "kind": "set_cable", 
+/**
+ * The instance's name within the lab.
+ */
+node: string, 
+/**
+ * Position of the interface, from 0.
+ */
+interface: number, 
+/**
+ * Whether to plug it in.
+ */
+is_connected: boolean, } | { "kind": "add_interface", 
+/**
+ * The instance's name within the lab.
+ */
+node: string, 
+/**
+ * The network to attach it to.
+ */
+network: string, } | { "kind": "add_instance", 
+/**
+ * Its name within the lab.
+ */
+node: string, 
+/**
+ * The lab's node whose image and size it gets.
+ */
+like: string, 
+/**
+ * The network to attach it to.
+ */
+network: string, } | { "kind": "add_network", 
+/**
+ * Its name.
+ */
+network: string, } | { "kind": "remove_network", 
+/**
+ * Its name.
+ */
+network: string, };
+
+/**
+ * Work on a student's copy. No other action is accepted until it ends.
+ */
+export type LabActivity = "building" | "checking" | "unknown";
+
+/**
+ * The lab that a class has been given.
+ */
+export type LabAssignment = { 
+/**
+ * Lab name.
+ */
+lab: string, 
+/**
+ * How many instances each student may add.
+ */
+extra_instances: number, 
+/**
+ * How many networks each student may add.
+ */
+extra_networks: number, };
+
+/**
+ * Whether the hosts that are on have room for a class's copies of a lab.
+ */
+export type LabCapacity = { 
+/**
+ * Number of students who lack a complete copy.
+ */
+copies_needed: number, 
+/**
+ * How many of those copies fit.
+ */
+copies_that_fit: number, 
+/**
+ * Number of hosts that they would run on.
+ */
+hosts: number, 
+/**
+ * Whether there is also room for every instance that the students may add.
+ */
+has_room_for_extras: boolean, 
+/**
+ * Why the first copy that does not fit is refused.
+ */
+refusal: ApiError | null, 
+/**
+ * Names of the hosts that are on but cannot run labs: they lack pool networking, or their agent is too old.
+ */
+unfit_hosts: Array<string>, 
+/**
+ * Number of instances of an earlier lab, which would move to the recycle bin.
+ */
+replaced_instances: number, };
+
+/**
+ * A test of a student's work.
+ */
+export type LabCheck = { 
+/**
+ * Identifies the check within its lab.
+ */
+name: string, 
+/**
+ * What is true when it passes.
+ */
+title: LabText, 
+/**
+ * Shown when it fails. May be empty.
+ */
+hint: LabText, };
+
+/**
+ * Whether a check has passed.
+ */
+export type LabCheckOutcome = "passed" | "failed" | "not_running" | "not_responding" | "unknown";
+
+/**
+ * The outcome of one check.
+ */
+export type LabCheckResult = { 
+/**
+ * Name of the check.
+ */
+name: string, 
+/**
+ * The node that it runs in.
+ */
+node: string, 
+/**
+ * The outcome.
+ */
+outcome: LabCheckOutcome, 
+/**
+ * The end of what a failed check has printed. It comes from the student's guest.
+ */
+output: string, };
+
+/**
+ * How much of a lab a student has.
+ */
+export type LabCopyState = "missing" | "incomplete" | "complete" | "host_off" | "unknown";
+
+/**
+ * The TOML file of a lab.
+ */
+export type LabFile = { 
+/**
+ * The file's text, of at most 96 KiB.
+ */
+text: string, };
+
+/**
+ * An instance of a student's copy.
+ */
+export type LabInstance = { 
+/**
+ * Name within the lab.
+ */
+node: string, 
+/**
+ * Instance ID. Absent if the instance does not exist.
+ */
+id: string | null, 
+/**
+ * Its state.
+ */
+state: LabInstanceState, 
+/**
+ * Whether the student has added it.
+ */
+is_added: boolean, 
+/**
+ * Whether an interface has been added that the guest gets when it next starts.
+ */
+needs_restart: boolean, 
+/**
+ * Its network interfaces, including such ones.
+ */
+interfaces: Array<LabInterface>, };
+
+/**
+ * The state of an instance in a lab.
+ */
+export type LabInstanceState = "missing" | "host_off" | "starting" | "running" | "stopped" | "failed" | "unknown";
+
+/**
+ * A network interface in a lab.
+ */
+export type LabInterface = { 
+/**
+ * Name of its isolated network. Absent for the pool network, which leads to the Internet.
+ */
+network: string | null, 
+/**
+ * The address that the lab gives it, such as `10.0.1.1/24`.
+ */
+address: string | null, 
+/**
+ * Whether its cable is plugged in.
+ */
+is_connected: boolean, };
+
+/**
+ * An instance as a lab defines it.
+ */
+export type LabNode = { 
+/**
+ * Name within the lab. A student's instance is named `USER-NODE`.
+ */
+name: string, 
+/**
+ * Image name.
+ */
+image: string, 
+/**
+ * Number of vCPUs.
+ */
+vcpus: number, 
+/**
+ * Guest memory.
+ */
+memory_mib: Mib, 
+/**
+ * Disk size.
+ */
+disk_mib: Mib, 
+/**
+ * Network interfaces, in the guest's order.
+ */
+interfaces: Array<LabInterface>, };
+
+/**
+ * The outcome of one run of a lab's checks.
+ */
+export type LabResult = { 
+/**
+ * Lab name.
+ */
+lab: string, 
+/**
+ * When the run ended.
+ */
+checked_at: Timestamp, 
+/**
+ * When all checks first passed in one run. Later runs and resets keep it.
+ */
+completed_at: Timestamp | null, 
+/**
+ * One entry per check.
+ */
+checks: Array<LabCheckResult>, };
+
+/**
+ * A student as the teacher sees them.
+ */
+export type LabStudent = { 
+/**
+ * User ID.
+ */
+user: string, 
+/**
+ * User name.
+ */
+user_name: string, 
+/**
+ * The student's own name.
+ */
+display_name: string, 
+/**
+ * The lab of which the student has a copy, or part of one.
+ */
+lab: string | null, 
+/**
+ * The state of their copy of the class's lab.
+ */
+state: LabCopyState, 
+/**
+ * Names of the hosts that have its instances.
+ */
+hosts: Array<string>, 
+/**
+ * What is being done with it.
+ */
+activity: LabActivity | null, 
+/**
+ * Why the last attempt to create, check or delete it failed.
+ */
+problem: ApiError | null, 
+/**
+ * The latest result of each lab that the student has checked.
+ */
+results: Array<LabResult>, };
+
+/**
+ * Text for students.
+ */
+export type LabText = { 
+/**
+ * The text as it was written.
+ */
+text: string, 
+/**
+ * Translations, by language tag such as `zh-CN`.
+ */
+translations: { [key in string]: string }, };
 
 /**
  * The local network that a host is attached to, such as an office or home LAN.
@@ -9981,7 +10382,7 @@ is_namesake: boolean,
  */
 is_member: boolean, 
 /**
- * The instance to create. Absent if the student has one.
+ * The instance to create. Absent if the student has one, or is to get none.
  */
 instance: StudentInstance | null, };
 
@@ -9993,6 +10394,43 @@ export type StudentInstance = { id: string, name: string,
  * Absent if the pool has no room for the class.
  */
 host: string | null, };
+
+/**
+ * A student's copy of their class's lab.
+ */
+export type StudentLab = { 
+/**
+ * The lab.
+ */
+lab: Lab, 
+/**
+ * How many instances the student may add.
+ */
+extra_instances: number, 
+/**
+ * How many networks the student may add.
+ */
+extra_networks: number, 
+/**
+ * The lab's nodes, followed by the instances that the student has added.
+ */
+instances: Array<LabInstance>, 
+/**
+ * The networks that the student has added.
+ */
+added_networks: Array<string>, 
+/**
+ * What is being done with the copy.
+ */
+activity: LabActivity | null, 
+/**
+ * Why the last attempt to create or check it failed.
+ */
+problem: ApiError | null, 
+/**
+ * The latest run of the checks.
+ */
+result: LabResult | null, };
 
 /**
  * Where a suggested host was found.
@@ -10667,6 +11105,15 @@ locale: string,
 edition?: string, };
 
 /**
+ * Body of `POST /v1/labs/{name}/withdraw`.
+ */
+export type WithdrawLab = { 
+/**
+ * The class whose copies are deleted.
+ */
+class: string, };
+
+/**
  * A setting of a template that students' instances do not get.
  */
 export type WithheldSetting = "user_data" | "private_key" | "port_forwards" | "networks" | "shared_folders" | "devices";
@@ -10736,6 +11183,16 @@ export type Command = AppCommand
   | { name: "replace_host", args: { host: string, request: ReplaceHost } }
   | { name: "list_self_tests", args: { host: string } }
   | { name: "start_self_test", args: { host: string, request: StartSelfTest } }
+  | { name: "list_labs", args: { host: string } }
+  | { name: "save_lab", args: { host: string, request: LabFile } }
+  | { name: "get_lab_file", args: { host: string, name: string } }
+  | { name: "delete_lab", args: { host: string, name: string } }
+  | { name: "capture_lab", args: { host: string, name: string, request: CaptureLab } }
+  | { name: "get_lab_capacity", args: { host: string, name: string, request: AssignLab } }
+  | { name: "assign_lab", args: { host: string, name: string, request: AssignLab } }
+  | { name: "withdraw_lab", args: { host: string, name: string, request: WithdrawLab } }
+  | { name: "list_class_labs", args: { host: string } }
+  | { name: "act_on_student_lab", args: { host: string, id: string, request: LabAction } }
   | { name: "get_web_console", args: { host: string } }
   | { name: "enable_web_console", args: { host: string, request: WebConsoleSettings } }
   | { name: "disable_web_console", args: { host: string } }
@@ -10826,6 +11283,16 @@ export type CommandResults = AppCommandResults & {
   replace_host: Task,
   list_self_tests: Array<SelfTest>,
   start_self_test: SelfTest,
+  list_labs: Array<Lab>,
+  save_lab: Lab,
+  get_lab_file: LabFile,
+  delete_lab: null,
+  capture_lab: Lab,
+  get_lab_capacity: LabCapacity,
+  assign_lab: null,
+  withdraw_lab: null,
+  list_class_labs: Array<ClassLab>,
+  act_on_student_lab: null,
   get_web_console: WebConsoleStatus,
   enable_web_console: WebConsoleStatus,
   disable_web_console: null,

@@ -10,10 +10,12 @@ interface ActionButtonProps {
   icon: IconName;
   /** Highlights the button while it is available. */
   isPrimary?: boolean;
+  /** Replaces the action's usual name. */
+  label?: string;
 }
 
 /** Requests an action, or says why it is unavailable. */
-export function ActionButton({ controls: { instance, role, blocker, request }, action, icon, isPrimary = false }: ActionButtonProps) {
+export function ActionButton({ controls: { instance, role, blocker, request }, action, icon, isPrimary = false, label }: ActionButtonProps) {
   const i18n = useI18n();
   const reason = disabledReason(action, instance, role);
   return (
@@ -23,7 +25,7 @@ export function ActionButton({ controls: { instance, role, blocker, request }, a
       disabledReason={reason ? i18n.format(reason) : blocker}
       onClick={() => request(action)}
     >
-      {i18n.t(`portal.action.${action.kind}`)}
+      {label ?? i18n.t(`portal.action.${action.kind}`)}
     </Button>
   );
 }

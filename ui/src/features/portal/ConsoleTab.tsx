@@ -1,6 +1,7 @@
 import { useState } from 'react';
 
 import type { ConsoleLogin } from '../../api/generated/contract';
+import { isLabInstance } from '../../domain/labs';
 import { useI18n } from '../../i18n/useI18n';
 import { toCommandRefused } from '../../platform';
 import { Button } from '../../primitives/Button';
@@ -26,10 +27,13 @@ export function ConsoleTab({ services: { client, settings, views }, controls: { 
   const roleReason = roleDisabledReason(role);
   if (roleReason) return <EmptyState icon="terminal" title={i18n.format(roleReason)} />;
   const View = kind === 'console' ? views.Console : views.GuestDisplay;
+  // Tiny Linux takes only the script from a lab's cloud-init settings, and has no password.
+  const isTinyInLab = isLabInstance(instance) && instance.has_screen !== true;
+
   return (
     <>
       <div className={styles.tools}>
-        {instance.spec.first_boot !== undefined && <Password read={() => client.consoleLogin(instance.id)} />}
+        {instance.spec.first_boot !== undefined && !isTinyInLab && <Password read={() => client.consoleLogin(instance.id)} />}
         {kind === 'console' && (
           <Checkbox
             label={i18n.t('settings.screen_reader')}

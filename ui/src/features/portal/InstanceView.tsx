@@ -1,4 +1,4 @@
-import { useId, useState } from 'react';
+import { useId, useState, type ReactNode } from 'react';
 
 import type { Instance, PlacedInstance, UserRole } from '../../api/generated/contract';
 import { PhaseBadge } from '../../components/PhaseBadge';
@@ -26,10 +26,12 @@ interface InstanceViewProps {
   role: UserRole;
   isUnreachable: boolean;
   onChanged: () => void;
+  /** In a lab, the instance has another name and other buttons. */
+  inLab?: { readonly name: string; readonly renderActions: (controls: InstanceControls) => ReactNode };
 }
 
 /** One instance: its state, its power buttons, its consoles and its snapshots. */
-export function InstanceView({ services, placed: { machine, instance }, role, isUnreachable, onChanged }: InstanceViewProps) {
+export function InstanceView({ services, placed: { machine, instance }, role, isUnreachable, onChanged, inLab }: InstanceViewProps) {
   const i18n = useI18n();
   const headingId = useId();
   const [chosenTab, setTab] = useState<TabId>('console');
@@ -50,6 +52,8 @@ export function InstanceView({ services, placed: { machine, instance }, role, is
     request: (action) => (describeLoss(action, instance, i18n.locale) ? setUnconfirmed(action) : perform(action)),
   };
   const loss = unconfirmed && describeLoss(unconfirmed, instance, i18n.locale);
+  const lossLabel = unconfirmed && i18n.t(inLab && unconfirmed.kind === 'force_stop' ? 'lab.cut_power' : `portal.action.${unconfirmed.kind}`);
+  const name = inLab?.name ?? instance.spec.name;
   const phase = phaseOf(instance);
   // A guest has no display while it restarts, which must not strand a user who was watching it.
   const hasDisplay = instance.has_screen === true || chosenTab === 'display';
@@ -58,26 +62,18 @@ export function InstanceView({ services, placed: { machine, instance }, role, is
   return (
     <section className={styles.instance} aria-labelledby={headingId}>
       <div className={styles.heading}>
-        <h2 id={headingId}>{instance.spec.name}</h2>
+        <h2 id={headingId}>{name}</h2>
         <span role="status">
           <PhaseBadge phase={phase} />
         </span>
-        <div className={styles.actions}>
-          <ActionButton controls={controls} action={{ kind: 'start' }} icon="play" isPrimary />
-          <ActionButton controls={controls} action={{ kind: 'stop' }} icon="power" />
-          <ActionButton controls={controls} action={{ kind: 'restart' }} icon="again" />
-          <ActionButton controls={controls} action={{ kind: 'force_stop' }} icon="plug" />
-          <ActionButton controls={controls} action={{ kind: 'reinstall' }} icon="disc" />
-          <ActionButton controls={controls} action={{ kind: 'resize' }} icon="chip" />
-          <ActionButton controls={controls} action={{ kind: 'delete' }} icon="bin" />
-        </div>
+        <div className={styles.actions}>{inLab ? inLab.renderActions(controls) : <Actions controls={controls} />}</div>
       </div>
-      <Summary instance={instance} />
+      {!inLab && <Summary instance={instance} />}
       <div role="alert" className={styles.notices}>
         {error && <Notice tone="no">{describeFailure(error, i18n)}</Notice>}
         {(phase === 'failed' || phase === 'crashed') && <Notice tone="no">{i18n.t(`portal.${phase}`)}</Notice>}
       </div>
-      <Tabs label={instance.spec.name} tabs={tabs.map((id) => ({ id, label: i18n.t(`portal.tab.${id}`) }))} selected={chosenTab} onSelect={setTab}>
+      <Tabs label={name} tabs={tabs.map((id) => ({ id, label: i18n.t(`portal.tab.${id}`) }))} selected={chosenTab} onSelect={setTab}>
         {chosenTab === 'snapshots' ? (
           <SnapshotsTab controls={controls} />
         ) : (
@@ -85,13 +81,13 @@ export function InstanceView({ services, placed: { machine, instance }, role, is
         )}
       </Tabs>
       {isResizing && <ResizeDialog client={client} instance={instance} onDone={onChanged} onClose={() => setResizing(false)} />}
-      {unconfirmed && loss && (
+      {unconfirmed && loss && lossLabel && (
         <FormDialog
-          title={i18n.t('portal.confirm', { action: i18n.t(`portal.action.${unconfirmed.kind}`) })}
-          subtitle={instance.spec.name}
+          title={i18n.t('portal.confirm', { action: lossLabel })}
+          subtitle={name}
           closeLabel={i18n.t('dialog.close')}
           cancelLabel={i18n.t('dialog.cancel')}
-          submit={{ label: i18n.t(`portal.action.${unconfirmed.kind}`), disabledReason: undefined, isDanger: true }}
+          submit={{ label: lossLabel, disabledReason: undefined, isDanger: true }}
           onClose={() => setUnconfirmed(undefined)}
           onSubmit={() => perform(unconfirmed)}
         >
@@ -99,6 +95,20 @@ export function InstanceView({ services, placed: { machine, instance }, role, is
         </FormDialog>
       )}
     </section>
+  );
+}
+
+function Actions({ controls }: { controls: InstanceControls }) {
+  return (
+    <>
+      <ActionButton controls={controls} action={{ kind: 'start' }} icon="play" isPrimary />
+      <ActionButton controls={controls} action={{ kind: 'stop' }} icon="power" />
+      <ActionButton controls={controls} action={{ kind: 'restart' }} icon="again" />
+      <ActionButton controls={controls} action={{ kind: 'force_stop' }} icon="plug" />
+      <ActionButton controls={controls} action={{ kind: 'reinstall' }} icon="disc" />
+      <ActionButton controls={controls} action={{ kind: 'resize' }} icon="chip" />
+      <ActionButton controls={controls} action={{ kind: 'delete' }} icon="bin" />
+    </>
   );
 }
 

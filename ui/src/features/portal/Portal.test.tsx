@@ -1,9 +1,10 @@
 import { fireEvent, render, screen, waitFor, within } from '@testing-library/react';
 import { expect, it, vi } from 'vitest';
 
-import type { Instance, PortalOverview, UserRole } from '../../api/generated/contract';
+import type { Instance, PortalOverview, StudentLab, UserRole } from '../../api/generated/contract';
 import { CommandRefused } from '../../platform';
 import type { PortalClient } from '../../platform/portal';
+import { buildLabResult, buildStudentLab, SAMPLE_LAB } from '../../platform/testing/labs';
 import { buildInstance } from '../../platform/testing/scenes';
 import { loadBrowserSettings } from '../../session/browserSettings';
 import type { GuestViewProps } from '../../session/consoleServices';
@@ -29,10 +30,12 @@ function overviewOf(role: UserRole, instances: readonly Instance[]): PortalOverv
   };
 }
 
-async function openPortal(first: PortalOverview | Error) {
+async function openPortal(first: PortalOverview | Error, lab: StudentLab | null = null) {
   const client = {
     overview: vi.fn<PortalClient['overview']>(() => (first instanceof Error ? Promise.reject(first) : Promise.resolve(first))),
     act: vi.fn<PortalClient['act']>().mockResolvedValue(WEB),
+    lab: vi.fn<PortalClient['lab']>().mockResolvedValue(lab),
+    actOnLab: vi.fn<PortalClient['actOnLab']>().mockResolvedValue(null),
     images: vi.fn<PortalClient['images']>(),
     create: vi.fn<PortalClient['create']>(),
     delete: vi.fn<PortalClient['delete']>(),
@@ -43,7 +46,7 @@ async function openPortal(first: PortalOverview | Error) {
   };
   const View = ({ instance }: GuestViewProps) => <div data-testid="console">{instance.id}</div>;
   render(<Portal client={client} settings={await loadBrowserSettings()} views={{ Console: View, GuestDisplay: View }} />);
-  if (!(first instanceof Error)) await screen.findByRole('heading', { name: '李梅' });
+  if (!(first instanceof Error)) await screen.findByRole('heading', { name: lab?.lab.title.text ?? '李梅' });
   return client;
 }
 
@@ -120,4 +123,50 @@ it('recovers from an unreachable pool, and keeps the console through a later out
   await screen.findByText(/^The connection is lost/);
   expect(view).toBeInTheDocument();
   expect(button('Shut down')).toHaveAttribute('aria-disabled', 'true');
+});
+
+const NODES = SAMPLE_LAB.nodes.map(({ name }, index) => buildInstance({ number: index + 1, host: 1, name: `mei-${name}`, mib: 128 }));
+const openLab = (changes: Partial<StudentLab> = {}, instances = NODES) => openPortal(overviewOf('owner', instances), { ...buildStudentLab(), ...changes });
+
+it('opens a console, pulls a cable and cuts the power in a lab’s diagram', async () => {
+  const client = await openLab();
+  fireEvent.click(button(/^web-1/));
+  expect(screen.getByTestId('console')).toHaveTextContent(NODES[2]?.id ?? 'missing');
+
+  fireEvent.click(button('Pull the cable between front and inside'));
+  expect(client.actOnLab).toHaveBeenCalledWith({ kind: 'set_cable', node: 'front', interface: 1, is_connected: false });
+
+  fireEvent.click(button('Cut power'));
+  confirm('Cut power');
+  await waitFor(() => expect(client.act).toHaveBeenCalledWith(NODES[2]?.id, { kind: 'force_stop' }));
+});
+
+it('shows a failed check’s hint, and takes no action while the checks run', async () => {
+  const client = await openLab({ result: buildLabResult('passed', 'failed') });
+  const checks = screen.getByRole('region', { name: 'Checks' });
+  expect(checks).toHaveTextContent(/1 of 2 passed.*Read \/data\/failover/);
+
+  client.lab.mockResolvedValue({ ...buildStudentLab(), activity: 'checking' });
+  fireEvent.click(button('Check'));
+  await waitFor(() => expect(within(checks).getByRole('status')).toHaveTextContent('Checking…'));
+  fireEvent.click(button('Pull the cable between front and inside'));
+  expect(client.actOnLab.mock.calls).toEqual([[{ kind: 'check' }]]);
+});
+
+it('asks before it resets a lab, and says why nothing more can be added', async () => {
+  const client = await openLab({ added_networks: ['dmz'] });
+  fireEvent.click(button('Change lab'));
+  expect(screen.getByRole('menuitem', { name: /^Add network/ })).toHaveAttribute('aria-disabled', 'true');
+
+  fireEvent.click(screen.getByRole('menuitem', { name: /^Reset lab/ }));
+  expect(client.actOnLab).not.toHaveBeenCalled();
+  confirm('Reset lab');
+  await waitFor(() => expect(client.actOnLab).toHaveBeenCalledWith({ kind: 'reset' }));
+});
+
+it('does not offer to create the instances of a host that is off', async () => {
+  await openLab({ instances: buildStudentLab().instances.map((instance) => ({ ...instance, state: 'host_off' })) }, []);
+
+  expect(screen.getByText(/^The computer that runs client is off/)).toBeVisible();
+  expect(screen.queryByRole('button', { name: 'Create missing instances' })).toBeNull();
 });

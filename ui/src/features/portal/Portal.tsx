@@ -13,21 +13,31 @@ import { Account } from './Account';
 import type { PortalServices } from './context';
 import { InstanceList } from './InstanceList';
 import { InstanceView } from './InstanceView';
+import { LabView } from './lab/LabView';
 import styles from './Portal.module.css';
 import { CreateDialog } from './SizeDialogs';
 import { useOverview } from './useOverview';
 
 export function Portal(services: PortalServices) {
   const i18n = useI18n();
-  const { overview, isUnreachable, refresh } = useOverview(services.client);
+  const { overview, lab, isUnreachable, refresh } = useOverview(services.client);
   const [isCreating, setCreating] = useState(false);
   const [createdId, setCreatedId] = useState<string>();
+  const [showsInstances, setShowsInstances] = useState(false);
   const { account } = services.client;
+  const shownLab = showsInstances ? null : lab;
+
   return (
     <div className={styles.portal}>
       <header className={styles.top}>
         <b>{i18n.t('portal.title')}</b>
-        {overview?.user.spec.role === 'owner' && (
+        {shownLab && <bdi>{overview?.user.spec.display_name || overview?.user.spec.name}</bdi>}
+        {lab && (
+          <Button icon={showsInstances ? 'flask' : 'list'} onClick={() => setShowsInstances(!showsInstances)}>
+            {i18n.t(showsInstances ? 'lab.show' : 'lab.show_instances')}
+          </Button>
+        )}
+        {overview?.user.spec.role === 'owner' && !shownLab && (
           <Button icon="plus" onClick={() => setCreating(true)}>
             {i18n.t('portal.action.create')}
           </Button>
@@ -39,11 +49,24 @@ export function Portal(services: PortalServices) {
       <main className={styles.main}>
         {overview ? (
           <>
-            <Account user={overview.user} usage={overview.usage} />
+            {!shownLab && <Account user={overview.user} usage={overview.usage} />}
             <div role="status" className={styles.notices}>
-              {(isUnreachable || overview.is_partial) && <Notice tone="warn">{i18n.t(isUnreachable ? 'portal.stale' : 'portal.partial')}</Notice>}
+              {(isUnreachable || (overview.is_partial && !shownLab)) && (
+                <Notice tone="warn">{i18n.t(isUnreachable ? 'portal.stale' : 'portal.partial')}</Notice>
+              )}
             </div>
-            <Instances createdId={createdId} services={services} overview={overview} isUnreachable={isUnreachable} onChanged={refresh} />
+            {shownLab ? (
+              <LabView
+                key={shownLab.lab.name}
+                services={services}
+                copy={shownLab}
+                instances={overview.instances}
+                isUnreachable={isUnreachable}
+                onChanged={refresh}
+              />
+            ) : (
+              <Instances createdId={createdId} services={services} overview={overview} isUnreachable={isUnreachable} onChanged={refresh} />
+            )}
           </>
         ) : (
           <div role="status">

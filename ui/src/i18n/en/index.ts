@@ -28,6 +28,7 @@ import { ingress } from './ingress';
 import { install } from './install';
 import { instancePage } from './instancePage';
 import { instances } from './instances';
+import { labs } from './labs';
 import { lessons } from './lessons';
 import { list } from './list';
 import { maintenance } from './maintenance';
@@ -103,6 +104,7 @@ export const en = {
   ...network,
   ...names,
   ...poolPower,
+  ...labs,
   ...install,
   ...clusterNetwork,
   ...ingress,

@@ -29,6 +29,7 @@ import { ingress } from './ingress';
 import { install } from './install';
 import { instancePage } from './instancePage';
 import { instances } from './instances';
+import { labs } from './labs';
 import { lessons } from './lessons';
 import { list } from './list';
 import { maintenance } from './maintenance';
@@ -101,6 +102,7 @@ export const zhCN: Catalogue = {
   ...network,
   ...names,
   ...poolPower,
+  ...labs,
   ...install,
   ...clusterNetwork,
   ...ingress,

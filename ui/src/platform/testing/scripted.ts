@@ -67,6 +67,7 @@ import { listPoolImages } from './poolImages';
 import { previewPoolRestore } from './poolRestore';
 import { isImageSourceCommand, ScriptedImageSources } from './imageSources';
 import { isImportCommand, ScriptedImports } from './imports';
+import { isLabCommand, ScriptedLabs } from './labs';
 import { buildMetricsCharts } from './metrics';
 import { ScriptedFirewalls } from './firewall';
 import { isPoolsCommand, type PoolMembership } from './pools';
@@ -178,6 +179,7 @@ export class ScriptedPlatform implements Platform {
   readonly webConsole = new ScriptedWebConsole();
   readonly domain = new ScriptedDomain();
   readonly power = new ScriptedPower();
+  readonly labs = new ScriptedLabs(() => this.users.list());
   private readonly metricsListeners = new ScriptedMetricsListeners();
   private readonly disks = new ScriptedDisks({ pool: () => this.pool, update: (update) => this.updatePool(update), toError: (error) => this.toError(error) });
   readonly users = new ScriptedUsers({ pool: () => this.pool, update: (update) => this.updatePool(update) });
@@ -335,6 +337,7 @@ export class ScriptedPlatform implements Platform {
     if (isExportCommand(command)) return this.exports.handle(command);
     if (isImageSourceCommand(command)) return this.imageSources.handle(command);
     if (isImportCommand(command)) return this.imports.handle(command);
+    if (isLabCommand(command)) return this.labs.handle(command);
     if (isPoolsCommand(command)) return this.pools?.handle(command);
     if (isUserCommand(command)) return this.users.handle(command);
     switch (command.name) {

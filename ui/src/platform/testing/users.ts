@@ -47,6 +47,10 @@ export class ScriptedUsers {
 
   constructor(private readonly host: ScriptedPool) {}
 
+  list(): readonly User[] {
+    return this.users;
+  }
+
   handle(command: UserCommand): unknown {
     switch (command.name) {
       case 'users_list':

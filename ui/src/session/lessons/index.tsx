@@ -8,6 +8,7 @@ import { progressFileName, type Progress } from '../../domain/lessonProgress';
 import type { PracticeController } from '../../platform';
 import { readStored, writeStored } from '../browserStorage';
 import { downloadFile } from '../download';
+import { requestedLesson } from '../lessonAddress';
 import { usePractice } from '../usePractice';
 import { BUILT_IN_LESSONS } from './builtIn';
 import { createLessonCatalogue, type CatalogueEntry, type LessonCatalogue } from './catalogue';
@@ -121,7 +122,7 @@ function createLessons(practice: PracticeController, { view, toasts }: Pick<Sess
     },
     connect: () => {
       const disconnects = [player.connect(), progress.connect()];
-      const interrupted = catalogue.find(readStored(OPEN_LESSON_KEY, 'sessionStorage') ?? '');
+      const interrupted = catalogue.find(readStored(OPEN_LESSON_KEY, 'sessionStorage') ?? requestedLesson() ?? '');
       if (interrupted && !player.store.getState().active) player.open(interrupted);
       return () => disconnects.forEach((disconnect) => disconnect());
     },
