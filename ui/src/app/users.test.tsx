@@ -9,13 +9,14 @@ import type { Command } from '../api/generated/contract';
 import type { Route } from '../domain/route';
 import { listAccounts } from '../domain/users';
 import { initI18n } from '../i18n';
+import { buildLabResult } from '../platform/testing/labs';
 import { TEMPLATES, TINY } from '../platform/testing/scenes';
 import type { Script } from '../platform/testing/scripted';
 import { createScriptedAccount } from '../platform/testing/webConsole';
 import type { Session } from '../session';
 import { showAccessSlips } from '../session/accessSlips';
 import { openScene } from '../testing/openScene';
-import { enrollSampleClass, SAMPLE_CLASS } from '../testing/sampleClass';
+import { enrollSampleClass, SAMPLE_CLASS, upgradeAgents } from '../testing/sampleClass';
 
 const STUDENTS = ['Ada Lovelace', 'Alan Turing', '张伟'];
 const CLASS_PAGE: Route = { page: 'users', id: SAMPLE_CLASS };
@@ -286,4 +287,41 @@ it('does not mention “millpond serve” in an invitation to the web console', 
   const { saved } = await open({ page: 'users' }, ['Ada Lovelace'], { account: createScriptedAccount({ id: '7', name: 'mei' }) });
   act(() => showAccessSlips(session.view, saved));
   expect(await screen.findByRole('dialog', { name: 'Access slip' })).not.toHaveTextContent('millpond serve');
+});
+
+it('creates a class without instances, for labs', async () => {
+  const { user, sent, press } = await open({ page: 'users' });
+  await press('New class…');
+  await fill('Class name', SAMPLE_CLASS);
+  await fill('Roster', STUDENTS.join('\n'));
+  await user.selectOptions(screen.getByLabelText('Template'), 'None: only labs');
+
+  await screen.findByRole('button', { name: 'Add 3 students' });
+  await press('Add 3 students');
+  await screen.findByRole('dialog', { name: /slips/ });
+  expect(sent('student_enroll')).toMatchObject(STUDENTS.map(() => ({ student: { instance: null } })));
+});
+
+it('assigns a lab only if the hosts have room, and keeps the results when it ends', async () => {
+  const { platform, user, sent, press } = await open({ ...CLASS_PAGE, tab: 'lab' }, STUDENTS);
+  await screen.findByText(/^Labs need a connected host/);
+  await act(() => upgradeAgents(platform));
+
+  platform.labs.room = 2;
+  await user.click(await screen.findByRole('button', { name: 'Assign…' }));
+  await screen.findByText(/^The hosts that are on can take 2 of 3 copies/);
+  expect(screen.getByRole('button', { name: 'Assign lab' })).toHaveAttribute('aria-disabled', 'true');
+
+  platform.labs.room = 3;
+  platform.labs.students.set('adalovelace', { results: [buildLabResult('passed', 'failed')] });
+  await user.selectOptions(screen.getByLabelText('Instances that a student may add'), '2');
+  await screen.findByText('There is room for 3 copies, on 2 hosts.');
+  await press('Assign lab');
+  expect(sent('assign_lab')).toMatchObject([{ name: 'load-balancer', request: { class: SAMPLE_CLASS, extra_instances: 2 } }]);
+
+  await user.click(await screen.findByRole('button', { name: 'End lab…' }));
+  await press('End lab');
+  await waitFor(() => expect(screen.queryByRole('button', { name: 'End lab…' })).toBeNull());
+  const marks = within(screen.getByRole('row', { name: /^Ada Lovelace/ })).getAllByRole('img');
+  expect(marks.map((mark) => mark.getAttribute('aria-label'))).toEqual(['Passed', 'Failed']);
 });

@@ -18,8 +18,9 @@ import type { ScriptedPlatform } from '../platform/testing/scripted';
 import { POSTGRESQL, SPARK } from '../platform/testing/stacks';
 import type { Session } from '../session';
 import { IDLE_DRAG } from '../session/dragStore';
+import { buildLabResult, SAMPLE_LAB } from '../platform/testing/labs';
 import { toggleMapOnly } from '../session/layout';
-import { enrollSampleClass, SAMPLE_CLASS, SAMPLE_STUDENTS } from './sampleClass';
+import { enrollSampleClass, SAMPLE_CLASS, SAMPLE_STUDENTS, upgradeAgents } from './sampleClass';
 
 /** A running session and the scripted platform behind it. */
 export interface Stage {
@@ -882,6 +883,15 @@ export const VIEWS: Readonly<Record<string, View>> = {
   'users, with a class': { scene: 'office', open: (stage) => showSampleClass(stage, { page: 'users' }, 'main table') },
   class: { scene: 'office', open: (stage) => showSampleClass(stage, { page: 'users', id: SAMPLE_CLASS }, 'main [role="tabpanel"] table') },
   'class, screens': { scene: 'office', open: (stage) => showSampleClass(stage, { page: 'users', id: SAMPLE_CLASS, tab: 'screens' }, 'main [data-tile]') },
+  'class, lab': { scene: 'office', open: showSampleLab },
+  'class, assign a lab': {
+    scene: 'office',
+    open: async (stage) => {
+      stage.platform.labs.room = 24;
+      await showSampleLab(stage);
+      await clickAndWait('main li button', 'dialog [aria-live] [data-tone="no"]');
+    },
+  },
   'class, access slips': {
     scene: 'office',
     open: async ({ session, platform }) => {
@@ -1047,6 +1057,18 @@ async function showPageWith(session: Session, route: Route, selector: string): P
 async function showSampleClass({ session, platform }: Stage, route: Route, selector: string): Promise<void> {
   await enrollSampleClass(platform);
   await showPageWith(session, route, selector);
+}
+
+/** Shows a class in the middle of a lab, while a host is off. */
+async function showSampleLab(stage: Stage): Promise<void> {
+  const { labs } = stage.platform;
+  labs.students.set('adalovelace', { results: [buildLabResult('passed', 'passed')] });
+  labs.students.set('alanturing', { results: [buildLabResult('passed', 'failed')], activity: 'checking' });
+  labs.students.set('gracehopper', { results: [buildLabResult('not_running', 'not_running')], state: 'host_off' });
+  labs.handle({ name: 'assign_lab', args: { host: '', name: SAMPLE_LAB.name, request: { class: SAMPLE_CLASS, extra_instances: 1, extra_networks: 1 } } });
+
+  await upgradeAgents(stage.platform);
+  await showSampleClass(stage, { page: 'users', id: SAMPLE_CLASS, tab: 'lab' }, 'main [role="tabpanel"] [data-outcome]');
 }
 
 /** Shows the Backups page with a job that has run once. */

@@ -4,6 +4,7 @@ import { listAccounts, listClasses, type SchoolClass } from '../../domain/users'
 import { ClassActions } from '../../features/classes/ClassActions';
 import { ClassesCard } from '../../features/classes/ClassesCard';
 import { ScreenWall } from '../../features/classes/ScreenWall';
+import { ClassLabTab } from '../../features/labs/ClassLabTab';
 import { UsersCard } from '../../features/users/UsersCard';
 import { UserTable } from '../../features/users/UserTable';
 import { useI18n } from '../../i18n/useI18n';
@@ -62,15 +63,16 @@ function ClassPage({ schoolClass, tab, problem }: { schoolClass: SchoolClass; ta
   const { name, members } = schoolClass;
   const tabs = [
     { id: 'students', label: i18n.t('classes.students') },
+    { id: 'lab', label: i18n.t('labs.tab') },
     { id: 'screens', label: i18n.t('classes.screens') },
   ] as const;
   return (
     <Page title={name} summary={i18n.t('classes.size', { count: members.length })} actions={<ClassActions schoolClass={schoolClass} />}>
       {problem !== undefined && <Notice tone="no">{problem}</Notice>}
       <Tabs label={name} tabs={tabs} selected={tab} onSelect={(next) => navigate({ page: 'users', id: name, tab: next }, { replace: true })}>
-        {tab === 'screens' ? (
-          <ScreenWall members={members} renderThumbnail={({ host, instance }) => <ConsoleThumbnail host={host} instance={instance} />} />
-        ) : (
+        {tab === 'lab' && <ClassLabTab className={name} />}
+        {tab === 'screens' && <ScreenWall members={members} renderThumbnail={({ host, instance }) => <ConsoleThumbnail host={host} instance={instance} />} />}
+        {tab === 'students' && (
           <Card>
             <UserTable isClass label={i18n.t('classes.students')} accounts={members} empty={null} />
           </Card>

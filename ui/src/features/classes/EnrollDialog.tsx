@@ -6,6 +6,7 @@ import { EndDateField } from '../../components/EndDate';
 import { templateDisplayTitle } from '../../domain/displayNames';
 import { formatError } from '../../domain/errors';
 import { formatList } from '../../domain/format';
+import { isLabInstance } from '../../domain/labs';
 import { totalDiskMib } from '../../domain/limits';
 import { classEnd, endOfDay, isUnusableEndDay, toDayInput, userLabel, type SchoolClass } from '../../domain/users';
 import { useI18n, type I18n } from '../../i18n/useI18n';
@@ -29,6 +30,8 @@ interface TemplateChoice {
   readonly value: string;
   readonly label: string;
   readonly spec: InstanceSpec;
+  /** Whether the students get only users. The spec then serves only to read the roster. */
+  readonly isForLabs?: boolean;
 }
 
 /** Creates a class from a roster, or adds students to `existing`. */
@@ -57,9 +60,11 @@ export function EnrollDialog({ existing }: { existing: SchoolClass | undefined }
     ends_at: endOfDay(endDay) ?? null,
   };
   const { preview, error, isCurrent } = useClassPreview(isSubmitted ? undefined : settings, roster);
-  const plan = preview?.outcome === 'read' ? preview : undefined;
+  const isForLabs = template?.isForLabs === true;
+  const fullPlan = preview?.outcome === 'read' ? preview : undefined;
+  const plan = fullPlan && isForLabs ? withoutInstances(fullPlan) : fullPlan;
   const rosterProblem = preview?.outcome === 'unreadable' ? describeRosterProblem(preview.problem, i18n) : undefined;
-  const pending = bulk.remaining ?? plan?.students.filter(({ instance }) => instance !== null) ?? [];
+  const pending = bulk.remaining ?? plan?.students.filter(({ instance, is_member }) => instance !== null || !is_member) ?? [];
   const isEndInvalid = isUnusableEndDay(endDay, now);
 
   const findObstacle = () => {
@@ -68,12 +73,12 @@ export function EnrollDialog({ existing }: { existing: SchoolClass | undefined }
     if (isEndInvalid) return i18n.t('users.end.past');
     if (!isCurrent) return error ? formatError(error, i18n) : i18n.t('classes.checking');
     if (plan?.refusal) return i18n.t('classes.no_room');
-    return rosterProblem ?? (pending.length === 0 ? i18n.t('classes.complete') : undefined);
+    return rosterProblem ?? (pending.length === 0 ? i18n.t(isForLabs ? 'classes.complete.users' : 'classes.complete') : undefined);
   };
   const disabledReason = isSubmitted ? undefined : findObstacle();
 
   const finish = () => {
-    if (saved.current.length > 0) session.view.getState().navigate({ page: 'users', id: name.trim() });
+    if (saved.current.length > 0) session.view.getState().navigate({ page: 'users', id: name.trim(), ...(isForLabs && { tab: 'lab' }) });
     showAccessSlips(session.view, saved.current);
   };
   const enroll = async (classSettings: ClassSettings) => {
@@ -90,6 +95,7 @@ export function EnrollDialog({ existing }: { existing: SchoolClass | undefined }
   };
 
   const count = pending.length;
+  const submitKey = isForLabs ? 'classes.submit.users' : 'classes.submit';
   const isNameInUse = !existing && users?.some(({ spec }) => spec.class === name.trim());
   return (
     <FormDialog
@@ -98,7 +104,7 @@ export function EnrollDialog({ existing }: { existing: SchoolClass | undefined }
       closeLabel={i18n.t('dialog.close')}
       cancelLabel={i18n.t(bulk.progress ? 'bulk.rest' : isSubmitted ? 'slips.continue' : 'dialog.cancel')}
       submit={{
-        label: isSubmitted ? i18n.t('add_host.failed.retry') : count > 0 ? i18n.t('classes.submit', { count }) : i18n.t('classes.submit.empty'),
+        label: isSubmitted ? i18n.t('add_host.failed.retry') : count > 0 ? i18n.t(submitKey, { count }) : i18n.t(`${submitKey}.empty`),
         disabledReason,
       }}
       busyLabel={bulk.progress && i18n.t('classes.creating')}
@@ -134,7 +140,7 @@ export function EnrollDialog({ existing }: { existing: SchoolClass | undefined }
           <div className={styles.pair}>
             <Select
               label={i18n.t('classes.template')}
-              hint={template && describeTemplate(template.spec, plan, i18n)}
+              hint={isForLabs ? i18n.t('classes.template.none.hint') : template && describeTemplate(template.spec, plan, i18n)}
               value={template?.value ?? ''}
               options={templates}
               onValue={(id) => {
@@ -144,8 +150,13 @@ export function EnrollDialog({ existing }: { existing: SchoolClass | undefined }
             />
             <EndDateField day={endDay} onDay={setEndDay} isInvalid={isEndInvalid} />
           </div>
-          <UserDataChoice userData={template?.spec.first_boot?.user_data} plan={plan} isKept={keepsUserData} onKept={setKeepsUserData} />
-          {canSharePages && (
+          <UserDataChoice
+            userData={isForLabs ? undefined : template?.spec.first_boot?.user_data}
+            plan={plan}
+            isKept={keepsUserData}
+            onKept={setKeepsUserData}
+          />
+          {canSharePages && !isForLabs && (
             <Checkbox
               label={i18n.t('overcommit.share')}
               hint={i18n.t('overcommit.share.risk')}
@@ -165,11 +176,19 @@ export function EnrollDialog({ existing }: { existing: SchoolClass | undefined }
 function useTemplateChoices(existing: SchoolClass | undefined): readonly TemplateChoice[] {
   const i18n = useI18n();
   const templates = useSession().templates((state) => state.templates);
-  const classmate = existing?.members.flatMap(({ owned }) => owned)[0]?.instance.spec;
-  return [
+  const classmate = existing?.members.flatMap(({ owned }) => owned).find(({ instance }) => !isLabInstance(instance))?.instance.spec;
+
+  const choices = [
     ...(classmate ? [{ value: '', label: i18n.t('classes.template.same', { name: classmate.name }), spec: classmate }] : []),
     ...templates.map((template) => ({ value: template.id, label: templateDisplayTitle(template, i18n), spec: template.spec })),
   ];
+  const none = choices.slice(0, 1).map(({ spec }) => ({ value: 'none', label: i18n.t('classes.template.none'), spec, isForLabs: true }));
+  const hasOnlyLabs = !classmate && existing?.members.some(({ owned }) => owned.length > 0) === true;
+  return hasOnlyLabs ? [...none, ...choices] : [...choices, ...none];
+}
+
+function withoutInstances(plan: ClassPlan): ClassPlan {
+  return { ...plan, refusal: null, students: plan.students.map((student) => ({ ...student, instance: null })) };
 }
 
 /** Lists the students who have no instance. The header makes the backend take each line as it is. */

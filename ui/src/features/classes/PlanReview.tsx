@@ -45,9 +45,9 @@ export function StudentList({ plan: { students, skipped } }: { plan: ClassPlan }
   );
 }
 
-function StudentOutcome({ student: { instance } }: { student: Student }) {
+function StudentOutcome({ student: { instance, is_member, user_name } }: { student: Student }) {
   const i18n = useI18n();
-  return instance ? <code>{instance.name}</code> : <Badge>{i18n.t('classes.enrolled')}</Badge>;
+  return instance || !is_member ? <code>{instance?.name ?? user_name}</code> : <Badge>{i18n.t('classes.enrolled')}</Badge>;
 }
 
 /** Where the instances would run, or why they do not fit. */

@@ -1,0 +1,42 @@
+import type { ApiError, ClassLab, Lab } from '../../api/generated/contract';
+import { findRecordHost } from '../../domain/webConsole';
+import { useSession } from '../../session';
+import { useQuery } from '../../session/useQuery';
+
+const RESULTS_INTERVAL_MS = 3_000;
+const LIBRARY_INTERVAL_MS = 15_000;
+/** The API revision of release 0.4.0, the first with labs. */
+const LABS_REVISION = 5;
+
+export interface Labs {
+  /** The host that is asked, and that takes changes. Undefined while none that knows labs is connected. */
+  readonly host: string | undefined;
+  readonly library: readonly Lab[] | undefined;
+  readonly classLab: ClassLab | undefined;
+  readonly error: ApiError | undefined;
+  readonly reload: () => void;
+}
+
+/** Follows the pool's labs, and the work of one class. */
+export function useLabs(className: string): Labs {
+  const host = useSession().pool(({ pool }) => {
+    const able = [...pool.hosts].filter(([, member]) => (member.host?.api_revision ?? 0) >= LABS_REVISION);
+    return findRecordHost(new Map(able))?.id;
+  });
+  const args = host === undefined ? undefined : { host };
+  const library = useQuery('list_labs', args, LIBRARY_INTERVAL_MS);
+  const classes = useQuery('list_class_labs', args, RESULTS_INTERVAL_MS);
+
+  // The agents list only classes that have an owner.
+  const empty: ClassLab = { class: className, assignment: null, is_updating: false, students: [] };
+  return {
+    host,
+    library: library.data,
+    classLab: classes.data && (classes.data.find((found) => found.class === className) ?? empty),
+    error: library.error ?? classes.error,
+    reload: () => {
+      library.reload();
+      classes.reload();
+    },
+  };
+}
