@@ -23,6 +23,7 @@ mod boot_sector;
 mod browser_tutorial;
 mod ceph_hosts;
 mod chaos;
+mod class_labs;
 mod classroom;
 mod cli_guides;
 mod cli_verbs;

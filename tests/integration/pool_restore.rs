@@ -357,6 +357,7 @@ exec restic "$@"
         for (name, content) in [
             ("service.json", service.to_string().as_str()),
             ("stack.toml", STACK),
+            ("roster.txt", "Ada"),
             ("secret", "secret"),
             ("webhook", "http://127.0.0.1:1/alerts"),
         ] {
@@ -386,6 +387,8 @@ exec restic "$@"
             "capacity thin nas --ratio 300 --on machine-2",
             "service apply @/service.json",
             "stack apply @/stack.toml",
+            "class add networks --roster @/roster.txt --no-instances",
+            "lab save @/stack.toml",
             "backup target set-s3 vault --endpoint http://127.0.0.1:1 --bucket vault --access-key-id KEY --secret-file @/secret",
         ] {
             site.succeed(line);

@@ -3,13 +3,16 @@
 use std::path::PathBuf;
 use std::process::Command;
 
-use api::{CreateInstance, DiskSpec, Instance, InstanceSpec, Mib, RetentionReason, RunState};
+use api::{
+    CreateInstance, DiskSpec, Instance, InstanceSpec, LabCheckOutcome, Mib, RetentionReason, RunState,
+};
 use support::{TestHost, wait_until_async};
 use uuid::Uuid;
 
 use super::{RELEASE_0_2, RELEASE_0_3, released_agent};
 use crate::agent_host::{AgentHost, SETTLE_TIMEOUT};
 use crate::chaos::faults::Fault;
+use crate::class_labs::room::{CLASS, Room};
 use crate::cluster_setup::{CLUSTER_TIMEOUT, connect_pool};
 use crate::updates::stand_ins::{
     cli_error, cli_ok, host_with_stand_ins, restart_agent, start_agent, take_request,
@@ -298,4 +301,28 @@ async fn release_0_3_shuts_down_with_the_pool() {
     for host in &hosts {
         assert_eq!(take_request(host).as_deref(), Some("poweroff"));
     }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn lab_stays_off_a_host_with_release_0_3() {
+    let hosts = [None, Some(released_agent(RELEASE_0_3))].map(start_host);
+    let room = Room::on_hosts(hosts, &["ada", "mei"]).await;
+    room.save_lab(
+        "solo",
+        128,
+        "[[checks]]\nname = 'up'\ntitle = 'Up'\nfrom = 'box'\nscript = 'true'",
+    );
+
+    let report = room.teach(&["lab", "assign", "solo", "--class", CLASS, "--wait"]);
+    assert!(report.contains("machine-2"), "{report}");
+    for student in &room.students {
+        student.wait_until_running().await;
+        assert_eq!(student.check().await, [LabCheckOutcome::Passed]);
+    }
+
+    let released = &room.hosts[1];
+    let listed = released.client.instances(&released.context).await;
+    assert_eq!(listed.expect("instances are listed"), []);
+    let refusal = room.refusal(&words("instance migrate mei-box --to machine-2"));
+    assert!(refusal.contains("upgrade the agent on machine-2"), "{refusal}");
 }

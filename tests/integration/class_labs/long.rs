@@ -1,0 +1,192 @@
+//! The other built-in labs, labs together with the pool's other operations, and the browser.
+
+use std::time::Duration;
+
+use api::{DiskSpec, LabAction, LabCheckOutcome, LabInstanceState, Mib, NicHardware};
+use support::wait_until_async;
+
+use super::room::{CLASS, ROUTER_SOLUTION, Room, cable};
+use crate::agent_host::write_marker;
+use crate::boot_sector::import_disk;
+use crate::browser_tutorial::{browser_command, set_up, start_hosts};
+use crate::lab::cloud_image::build_cloud_image;
+use crate::updates::stand_ins::cli_ok;
+
+use LabCheckOutcome::{Failed, Passed};
+
+#[tokio::test(flavor = "multi_thread")]
+async fn load_balancer_and_firewall_labs_are_solved_as_their_instructions_say() {
+    let room = Room::<1>::with_students(&["mei"]).await;
+    let mei = &room.students[0];
+
+    room.teach(&["lab", "assign", "load-balancer", "--class", CLASS, "--wait"]);
+    mei.wait_until_running().await;
+    assert_eq!(mei.check().await, [Failed, Failed, Passed]);
+    mei.run_all(&[("front", "echo 10.0.2.12 >> /data/servers")]).await;
+    assert_eq!(mei.check().await, [Passed, Failed, Failed]);
+    mei.run_all(&[("front", "echo on > /data/failover")]).await;
+    mei.cut_power("front").await;
+    mei.start("front").await;
+    assert_eq!(mei.check().await, [Passed; 3]);
+    let instances = mei.lab().await.instances;
+    assert!(
+        instances
+            .iter()
+            .flat_map(|node| &node.interfaces)
+            .all(|nic| nic.is_connected)
+    );
+
+    assert!(
+        room.refusal(&["lab", "assign", "firewall", "--class", CLASS])
+            .contains("4 instances of the earlier lab")
+    );
+    room.teach(&["lab", "assign", "firewall", "--class", CLASS, "--yes", "--wait"]);
+    mei.wait_until_running().await;
+    assert_eq!(mei.check().await, [Passed, Passed, Failed, Failed]);
+    mei.run_all(&[(
+        "firewall",
+        "ip rule add from 10.0.0.0/16 type prohibit priority 900",
+    )])
+    .await;
+    assert_eq!(mei.check().await, [Failed, Failed, Passed, Passed]);
+
+    for (one, other) in [("10.0.1.0/24", "10.0.2.10"), ("10.0.2.10", "10.0.3.10")] {
+        for (from, to) in [(one, other), (other, one)] {
+            mei.run_all(&[(
+                "firewall",
+                &format!("ip rule add from {from} to {to} table main priority 100"),
+            )])
+            .await;
+        }
+    }
+    assert_eq!(mei.check().await, [Passed; 4]);
+    assert!(!mei.can_ping("client", "10.0.3.10").await);
+    assert_eq!(room.class().await.students[0].results.len(), 2);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn lab_survives_a_migration_and_keeps_its_result_while_a_host_is_off() {
+    let room = Room::<2>::with_students(&["mei"]).await;
+    let mei = &room.students[0];
+    room.teach(&["host", "drain", "machine-2", "--wait"]);
+    room.teach(&["lab", "assign", "router", "--class", CLASS, "--wait"]);
+    room.teach(&["host", "undrain", "machine-2"]);
+    mei.wait_until_running().await;
+    mei.run_all(&ROUTER_SOLUTION).await;
+
+    // The route is only in the guest's memory, and one of the checks runs in this guest.
+    room.teach(&["instance", "migrate", "mei-server", "--to", "machine-2", "--wait"]);
+    assert!(mei.can_ping("client", "10.0.2.10").await);
+    assert_eq!(mei.check().await, [Passed; 3]);
+    cli_ok(&room.hosts[1], &["lab", "check", "mei"]);
+
+    let before = mei.wait_until_idle().await;
+    room.hosts[1].netns.cut_power().expect("power is cut");
+    mei.wait_for("the host is off", |lab| {
+        lab.instances[2].state == LabInstanceState::HostOff
+    })
+    .await;
+
+    for action in [LabAction::Check, LabAction::Reset] {
+        mei.act(action).await.expect("action starts");
+        let after = mei.wait_until_idle().await;
+        assert_eq!(
+            after.problem.expect("action fails").details["why"],
+            "lab.host_off".into()
+        );
+        assert_eq!(
+            (after.result, after.instances[0].id),
+            (before.result.clone(), before.instances[0].id)
+        );
+    }
+    assert!(room.teach(&["lab", "results", CLASS]).contains("host_off"));
+
+    // Once the host is given up, only its instance is created again.
+    room.teach(&["host", "remove", "machine-2", "--force", "--yes"]);
+    room.teach(&["lab", "assign", "router", "--class", CLASS, "--wait"]);
+    mei.wait_until_running().await;
+    mei.run_all(&ROUTER_SOLUTION[2..]).await;
+    assert_eq!(mei.check().await, [Passed; 3]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn group_becomes_a_lab_whose_copies_have_its_disks() {
+    let room = Room::<2>::with_students(&["ada", "mei"]).await;
+    let teacher = &room.hosts[0];
+    let model = teacher.create_instance_with("demo-web", |spec| {
+        spec.placement.group = Some("demo".to_owned());
+        spec.disks = vec![DiskSpec::new(Mib(64))];
+        spec.ports.clear();
+        spec.hardware_mut().nics = vec![NicHardware {
+            isolated_network: Some("inside".to_owned()),
+            ..NicHardware::default()
+        }];
+    });
+    let model = teacher.wait_until_ready(model.await).await.id;
+    write_marker(teacher, model, "prepared").await;
+
+    let capture = ["lab", "capture", "mine", "--group", "demo"];
+    assert!(room.refusal(&capture).contains("demo-web is running"));
+    room.teach(&["instance", "stop", "demo-web"]);
+    room.teach(&capture);
+    assert!(room.refusal(&capture).contains("a lab named mine exists"));
+
+    let check =
+        "[[checks]]\nname = 'file'\ntitle = 'File'\nfrom = 'web'\nscript = 'grep prepared /data/file'";
+    let file = room.write(
+        "mine.toml",
+        &format!("{}\n{check}", room.teach(&["lab", "template", "mine"])),
+    );
+    room.teach(&["lab", "save", &file]);
+    room.teach(&["lab", "assign", "mine", "--class", CLASS, "--wait"]);
+
+    let class = room.class().await;
+    assert_ne!(class.students[0].hosts, class.students[1].hosts);
+    for student in &room.students {
+        student.wait_until_running().await;
+        assert_eq!(student.check().await, [Passed]);
+        student.run("web", "rm /data/file").await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn debian_guest_keeps_its_addresses_through_a_pulled_cable_and_a_restart() {
+    let image = std::fs::read(build_cloud_image().expect("image is built")).expect("image is read");
+    let room = Room::<1>::with_students(&["mei"]).await;
+    let mei = &room.students[0];
+    import_disk(&room.hosts[0], "debian", &image);
+
+    let file = room.write("lab.toml", include_str!("debian.toml"));
+    room.teach(&["lab", "save", &file]);
+    room.teach(&["lab", "assign", "debian", "--class", CLASS, "--wait"]);
+
+    // cloud-init runs the scripts after the login prompt has appeared.
+    let wait_until_passed = async || {
+        let has_passed = async || (mei.check().await == [Passed; 2]).then_some(());
+        let waited = wait_until_async("the checks pass", Duration::from_secs(900), has_passed).await;
+        waited.expect("the lab works");
+    };
+    wait_until_passed().await;
+
+    mei.act(cable("server", 1, false)).await.expect("cable is pulled");
+    assert_eq!(mei.check().await, [Passed, Failed]);
+    mei.act(cable("server", 1, true))
+        .await
+        .expect("cable is plugged in");
+    wait_until_passed().await;
+
+    room.teach(&["instance", "stop", "mei-server"]);
+    room.teach(&["instance", "start", "mei-server"]);
+    wait_until_passed().await;
+}
+
+#[test]
+fn two_students_finish_a_lab_in_a_browser() {
+    let lan = start_hosts();
+    let link = set_up(&lan, "atlas", "teacher");
+    lan.expect("millpondctl host add root@borea --wait", "");
+
+    let mut browser = browser_command(&lan, "classLab", &[format!("LOGIN_LINK={link}")]);
+    let output = support::run(&mut browser).expect("the browser's test passes");
+    assert!(output.contains("1 passed"), "{output}");
+}
