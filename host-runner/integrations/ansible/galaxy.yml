@@ -1,6 +1,6 @@
 namespace: millpond
 name: pool
-version: 0.3.0
+version: 0.4.0
 description: Dynamic inventory and instance module for a Millpond pool of KVM hosts
 readme: README.md
 authors: [The Millpond authors]

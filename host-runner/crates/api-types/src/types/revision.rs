@@ -23,7 +23,7 @@ impl ApiRevision {
     pub const V0_2: Self = Self(3);
     /// Release 0.3.0, the last that does not state its revision.
     pub const V0_3: Self = Self(4);
-    /// The release after 0.3.0.
+    /// Release 0.4.0.
     pub const V0_4: Self = Self(5);
     /// The revision of this build.
     pub const CURRENT: Self = Self::V0_4;
