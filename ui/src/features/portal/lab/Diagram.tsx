@@ -5,6 +5,9 @@ import { Icon } from '../../../primitives/Icon';
 import { tooltipProps } from '../../../primitives/Tooltip';
 import styles from './Diagram.module.css';
 
+/** In a narrow window the diagram is squeezed, as far as a usual address still fits between two cables. */
+const SCALE_MIN = 0.78;
+
 interface DiagramProps {
   copy: StudentLab;
   /** The node whose console is open. */
@@ -19,6 +22,7 @@ interface DiagramProps {
 export function Diagram({ copy, selected, blocker, onSelect, onToggleCable }: DiagramProps) {
   const i18n = useI18n();
   const { width, height, lineStart, nodes, networks, cables } = layOutLab(copy.instances, copy.added_networks);
+  const across = (x: number) => `${String((100 * x) / width)}%`;
   const networkName = (name: string | null) => name ?? i18n.t('lab.pool_network');
 
   const renderPlug = (cable: DiagramCable) => {
@@ -28,7 +32,7 @@ export function Diagram({ copy, selected, blocker, onSelect, onToggleCable }: Di
     const reason = network === null ? i18n.t('lab.cable.fixed') : exists ? blocker : i18n.t(`lab.state.${instance.state}`);
 
     return (
-      <span key={index} className={styles.plug} style={{ left: x, top: y }}>
+      <span key={index} className={styles.plug} style={{ left: across(x), top: y }}>
         <button
           type="button"
           aria-label={label}
@@ -45,19 +49,19 @@ export function Diagram({ copy, selected, blocker, onSelect, onToggleCable }: Di
   };
 
   return (
-    <div role="group" aria-label={i18n.t('lab.diagram')} className={styles.frame}>
-      <div className={styles.canvas} style={{ width, height }}>
-        <svg width={width} height={height} aria-hidden="true">
+    <div role="group" aria-label={i18n.t('lab.diagram')} className={styles.frame} style={{ flexBasis: width * SCALE_MIN + 8 }}>
+      <div className={styles.canvas} style={{ minWidth: width * SCALE_MIN, maxWidth: width, height }}>
+        <svg width="100%" height={height} aria-hidden="true">
           {networks.map(({ name, y }) => (
-            <line key={name} className={styles.network} x1={lineStart} x2={width - 8} y1={y} y2={y} />
+            <line key={name} className={styles.network} x1={across(lineStart)} x2={across(width - 8)} y1={y} y2={y} />
           ))}
           {cables.map(({ x, y, is_connected }) => (
-            <line key={x} className={styles.cable} data-pulled={!is_connected} x1={x} x2={x} y1={NODE_HEIGHT} y2={y} />
+            <line key={x} className={styles.cable} data-pulled={!is_connected} x1={across(x)} x2={across(x)} y1={NODE_HEIGHT} y2={y} />
           ))}
         </svg>
 
         {networks.map(({ name, y }) => (
-          <span key={name} className={styles.label} style={{ top: y, width: lineStart - 8 }} {...tooltipProps(networkName(name))}>
+          <span key={name} className={styles.label} style={{ top: y, width: across(lineStart - 8) }} {...tooltipProps(networkName(name))}>
             {networkName(name)}
           </span>
         ))}
@@ -67,7 +71,7 @@ export function Diagram({ copy, selected, blocker, onSelect, onToggleCable }: Di
             <button
               type="button"
               className={styles.node}
-              style={{ left: x, width: nodeWidth, height: NODE_HEIGHT }}
+              style={{ left: across(x), width: across(nodeWidth), height: NODE_HEIGHT }}
               {...tooltipProps(instance.node)}
               aria-current={instance.node === selected}
               data-state={instance.state}
