@@ -101,7 +101,8 @@ impl LabManager {
         let mut created: Vec<InstanceSpec> = lab.nodes.iter().map(|node| blueprint.spec(node)).collect();
         created.retain(|spec| !kept.iter().any(|(_, instance)| instance.spec.name == spec.name));
 
-        let home = kept.first().map(|(host, _)| *host);
+        // A copy that is reset stays where it is. Otherwise a class's simultaneous resets would all choose one host.
+        let home = survey.copy(student, lab.name()).first().map(|(host, _)| *host);
         let changes = CopyChanges {
             deleted,
             created,

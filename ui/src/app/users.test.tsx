@@ -319,7 +319,11 @@ it('assigns a lab only if the hosts have room, and keeps the results when it end
   await press('Assign lab');
   expect(sent('assign_lab')).toMatchObject([{ name: 'load-balancer', request: { class: SAMPLE_CLASS, extra_instances: 2 } }]);
 
-  await user.click(await screen.findByRole('button', { name: 'End lab…' }));
+  await user.click(await screen.findByRole('button', { name: 'Reset all copies…' }));
+  await press('Reset all copies');
+  await waitFor(() => expect(sent('act_on_student_lab')).toMatchObject(STUDENTS.map(() => ({ request: { kind: 'reset' } }))));
+
+  await press('End lab…');
   await press('End lab');
   await waitFor(() => expect(screen.queryByRole('button', { name: 'End lab…' })).toBeNull());
   const marks = within(screen.getByRole('row', { name: /^Ada Lovelace/ })).getAllByRole('img');

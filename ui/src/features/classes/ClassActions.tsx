@@ -1,5 +1,6 @@
 import type { InstanceAction } from '../../api/generated/contract';
 import { actionDisabledReason } from '../../domain/actions';
+import { isLabInstance } from '../../domain/labs';
 import type { SchoolClass } from '../../domain/users';
 import { useI18n } from '../../i18n/useI18n';
 import { Button } from '../../primitives/Button';
@@ -13,17 +14,21 @@ export function ClassActions({ schoolClass }: { schoolClass: SchoolClass }) {
   const i18n = useI18n();
   const { name, members } = schoolClass;
   const owned = members.flatMap((member) => member.owned);
-  const onAll = (action: InstanceAction) => ({
-    disabledReason: owned.some(({ host, instance }) => !actionDisabledReason(action, instance, host.link)) ? undefined : i18n.t('classes.all.none'),
+  const onAll = (action: InstanceAction, targets = owned) => ({
+    disabledReason: targets.some(({ host, instance }) => !actionDisabledReason(action, instance, host.link)) ? undefined : i18n.t('classes.all.none'),
     onClick: () =>
       openDialog({
         kind: 'bulk_action',
         action,
-        ids: owned.map(({ instance }) => instance.id),
+        ids: targets.map(({ instance }) => instance.id),
         ...(action === 'reset' && { warning: { key: 'classes.all.reset.loss' } }),
       }),
   });
-  const reset = onAll('reset');
+
+  // Reinstalling a lab's instances would keep its pulled cables and what the student has added.
+  const outsideLabs = owned.filter(({ instance }) => !isLabInstance(instance));
+  const reset = onAll('reset', outsideLabs);
+  const hasOnlyLabs = owned.length > 0 && outsideLabs.length === 0;
 
   const includesSelf = session.signedInUser(({ id }) => members.some(({ user }) => user.id === id));
   const lockoutReason = includesSelf ? i18n.t('users.self.class') : undefined;
@@ -54,7 +59,7 @@ export function ClassActions({ schoolClass }: { schoolClass: SchoolClass }) {
             note: i18n.t('classes.all.reset.note'),
             isDanger: true,
             separated: true,
-            disabledReason: reset.disabledReason,
+            disabledReason: hasOnlyLabs ? i18n.t('labs.reset_all.elsewhere') : reset.disabledReason,
             run: reset.onClick,
           },
           {

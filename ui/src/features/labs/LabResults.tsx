@@ -27,6 +27,7 @@ export function LabResults({ host, library, classLab, onChanged }: LabResultsPro
   const i18n = useI18n();
   const [chosen, setChosen] = useState<string>();
   const [isEnding, setEnding] = useState(false);
+  const [isResettingAll, setResettingAll] = useState(false);
   const [resetting, setResetting] = useState<LabStudent>();
   const { assignment, students } = classLab;
 
@@ -63,6 +64,11 @@ export function LabResults({ host, library, classLab, onChanged }: LabResultsPro
     report(platform.call('assign_lab', { host, name, request: { class: classLab.class, ...extras } }));
   };
 
+  // One student's refusal, such as during a check, neither stops the others nor keeps the form open for a second reset.
+  const resetAll = async () => {
+    for (const student of students) await act(student, { kind: 'reset' }).catch((thrown: unknown) => showCommandError(toasts, thrown));
+  };
+
   const actions = (
     <>
       {isAssigned && isAnyMissing && !classLab.is_updating && (
@@ -73,6 +79,11 @@ export function LabResults({ host, library, classLab, onChanged }: LabResultsPro
       <Button icon="import" onClick={exportCsv}>
         {i18n.t('labs.export')}
       </Button>
+      {isAssigned && (
+        <Button icon="again" onClick={() => setResettingAll(true)}>
+          {i18n.t('labs.reset_all.open')}
+        </Button>
+      )}
       {lab.name === active && (
         <Button icon="bin" onClick={() => setEnding(true)}>
           {i18n.t('labs.end.open')}
@@ -115,6 +126,19 @@ export function LabResults({ host, library, classLab, onChanged }: LabResultsPro
           onClose={() => setEnding(false)}
         >
           <Notice tone="warn">{i18n.t('labs.end.loss')}</Notice>
+        </RequestDialog>
+      )}
+      {isResettingAll && (
+        <RequestDialog
+          isDanger
+          title={i18n.t('labs.reset_all')}
+          subtitle={localize(lab.title, i18n.locale)}
+          submitLabel={i18n.t('labs.reset_all')}
+          request={resetAll}
+          onDone={onChanged}
+          onClose={() => setResettingAll(false)}
+        >
+          <Notice tone="warn">{i18n.t('labs.reset_all.loss')}</Notice>
         </RequestDialog>
       )}
       {resetting && (

@@ -66,7 +66,7 @@ export const classes = {
   'classes.all.start': 'Start all',
   'classes.all.stop': 'Stop all',
   'classes.all.reset': 'Reset all…',
-  'classes.all.reset.note': 'Reinstalls every instance. Students lose their files.',
+  'classes.all.reset.note': 'Reinstalls every instance outside a lab. Students lose their files.',
   'classes.all.reset.loss': 'Students lose all their files, installed programs and snapshots. Their links keep working.',
   'classes.all.none': 'No instance of this class is in a state that allows this.',
   'classes.slips.open': 'Print new slips…',

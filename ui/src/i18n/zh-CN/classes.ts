@@ -68,7 +68,7 @@ export const classes: InWords<typeof english> = {
   'classes.all.start': '全部启动',
   'classes.all.stop': '全部停止',
   'classes.all.reset': '全部重置…',
-  'classes.all.reset.note': '重装所有实例，学生的文件将丢失。',
+  'classes.all.reset.note': '重装实验以外的所有实例，学生的文件将丢失。',
   'classes.all.reset.loss': '学生的所有文件、已安装的程序和快照都将丢失，个人链接仍然有效。',
   'classes.all.none': '此班级没有处于可执行此操作状态的实例。',
   'classes.slips.open': '打印新凭条…',
