@@ -46,9 +46,9 @@ impl PoolApi {
     ) -> Result<Option<Located>, ErrorResponse> {
         let peers = self.api.cluster_network.reachable_peers().into_iter();
         let requests = peers.map(|(host, client)| async move {
-            let answer =
-                tokio::time::timeout(PEER_TIMEOUT, client.instance(&RequestContext::generate(), id)).await;
-            match answer.ok()? {
+            let context = RequestContext::generate();
+            let request = tokio::time::timeout(PEER_TIMEOUT, client.instance(&context, id));
+            match self.api.cluster_network.unless_off(host, request).await?.ok()? {
                 Ok(instance) => Some((host, Some(instance))),
                 Err(ClientError::Refused { error, .. }) if error.code == ErrorCode::InstanceNotFound => {
                     Some((host, None))

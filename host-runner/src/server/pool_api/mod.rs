@@ -240,7 +240,7 @@ impl PoolApi {
 
     /// Lists all hosts. A token that is restricted to groups sees only their IDs and names.
     async fn list_hosts(&self, principal: &Principal) -> Vec<PooledHost> {
-        let mut snapshots = self.api.pool_view.snapshots().await;
+        let mut snapshots = self.api.pool_view.prompt_snapshots().await;
         let pool = self.api.instances.admission.facts.cluster_config().ok();
         let members = pool.iter().flat_map(api::ClusterConfig::active_members);
         members
@@ -269,7 +269,7 @@ impl PoolApi {
             let member = pool.as_ref()?.member(host)?;
             Some(member.name.clone())
         };
-        let snapshots = self.api.pool_view.snapshots().await;
+        let snapshots = self.api.pool_view.prompt_snapshots().await;
         let reported = (snapshots.iter()).flat_map(|snapshot| {
             snapshot
                 .instances

@@ -79,17 +79,39 @@ impl PoolView {
 
     /// Returns a snapshot of each reachable host, including this one.
     pub async fn snapshots(&self) -> Vec<HostSnapshot> {
+        self.collect_snapshots(|host| self.peer_snapshot(host)).await
+    }
+
+    /// Like [`Self::snapshots`], for a user who is waiting: gives up early on a host that has just lost power.
+    pub async fn prompt_snapshots(&self) -> Vec<HostSnapshot> {
+        let fetch = |host| async move {
+            self.cluster_network
+                .unless_off(host, self.peer_snapshot(host))
+                .await?
+        };
+        self.collect_snapshots(fetch).await
+    }
+
+    async fn collect_snapshots<F: Future<Output = Option<HostSnapshot>>>(
+        &self,
+        fetch: impl Fn(Uuid) -> F,
+    ) -> Vec<HostSnapshot> {
         let host_info = self.host_info.current();
         let peers = host_info.links.iter().flat_map(|status| &status.machines);
-        let peers = peers.filter(|peer| peer.state == PeerState::Up);
-        let clients = peers.filter_map(|peer| self.cluster_network.client(peer.machine));
-        let requests = clients.map(async |client| {
-            let context = RequestContext::generate();
-            let response = tokio::time::timeout(PEER_REQUEST_TIMEOUT, client.snapshot(&context)).await;
-            response.ok()?.ok()
-        });
+        let requests: Vec<F> = peers
+            .filter(|peer| peer.state == PeerState::Up)
+            .map(|peer| fetch(peer.machine))
+            .collect();
+
         let (local, peers) = tokio::join!(self.local_snapshot(), futures::future::join_all(requests));
         local.into_iter().chain(peers.into_iter().flatten()).collect()
+    }
+
+    async fn peer_snapshot(&self, host: Uuid) -> Option<HostSnapshot> {
+        let client = self.cluster_network.client(host)?;
+        let response =
+            tokio::time::timeout(PEER_REQUEST_TIMEOUT, client.snapshot(&RequestContext::generate())).await;
+        response.ok()?.ok()
     }
 
     async fn local_snapshot(&self) -> Option<HostSnapshot> {

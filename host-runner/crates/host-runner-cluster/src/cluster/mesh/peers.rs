@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use api::client::Client;
-use api::{ApiError, ErrorCode, NamedHost, PeerState};
+use api::{ApiError, ClusterConfig, ErrorCode, NamedHost, PeerState, PoolMember};
 use futures::future::join_all;
 use tokio::net::TcpStream;
 use tokio::time::timeout;
@@ -13,6 +13,8 @@ use super::{ClusterNetwork, parse_peer};
 
 /// Linux repeats a lost SYN after one second, so a single loss does not make a host look off.
 const PROBE_TIMEOUT: Duration = Duration::from_millis(1300);
+/// Most responses come sooner, and so cost no probe.
+const PROBE_DELAY: Duration = Duration::from_millis(200);
 
 /// The agent of another host on the cluster network.
 #[derive(Debug, Clone)]
@@ -44,6 +46,16 @@ impl PeerAgent {
         );
         ApiError::new(ErrorCode::VersionMismatch, message)
     }
+}
+
+/// Returns whether a connection attempt gets no answer. Any other failure is immediate, so no request waits for it.
+async fn ignores_connections(pool: &ClusterConfig, member: &PoolMember) -> bool {
+    let Some((config, _, subnet)) = parse_peer(pool, member) else {
+        return false;
+    };
+
+    let connect = TcpStream::connect((subnet.mesh_address(), config.port));
+    timeout(PROBE_TIMEOUT, connect).await.is_err()
 }
 
 impl ClusterNetwork {
@@ -92,17 +104,31 @@ impl ClusterNetwork {
             .active_members()
             .filter(|member| self.client(member.machine).is_some());
         let probes = peers.map(async |member| {
-            let (config, _, subnet) = parse_peer(&pool, member)?;
-            let connect = TcpStream::connect((subnet.mesh_address(), config.port));
-
-            // Any other failure is immediate, so no request waits for that host either.
-            let is_down = silent.contains(&member.machine) || timeout(PROBE_TIMEOUT, connect).await.is_err();
+            let is_down = silent.contains(&member.machine) || ignores_connections(&pool, member).await;
             is_down.then(|| NamedHost {
                 id: member.machine,
                 name: member.name.clone(),
             })
         });
         join_all(probes).await.into_iter().flatten().collect()
+    }
+
+    /// Awaits a request to a peer, or returns `None` as soon as that host turns out to be off.
+    ///
+    /// A peer counts as up for a minute after it has lost power, and a user should not wait for the request's timeout
+    /// all that time. A slow agent is still waited for, because its kernel accepts the connection.
+    pub async fn unless_off<T>(&self, host: Uuid, request: impl Future<Output = T>) -> Option<T> {
+        let is_off = async {
+            tokio::time::sleep(PROBE_DELAY).await;
+            let pool = self.host_info.cluster_config().ok()?;
+            ignores_connections(&pool, pool.member(host)?).await.then_some(())
+        };
+
+        tokio::select! {
+            biased;
+            response = request => Some(response),
+            Some(()) = is_off => None,
+        }
     }
 
     /// Returns a client for all of another host's administrator routes. An agent that predates forwarding answers
