@@ -69,6 +69,8 @@ impl LabManager {
     }
 
     async fn perform(&self, participant: &Participant, action: LabAction) -> Result<(), ApiError> {
+        Box::pin(self.restore_cables(&participant.student)).await?;
+
         match action {
             LabAction::Check => Box::pin(self.run_checks(participant)).await,
             LabAction::Reset => Box::pin(self.build_copy(participant, ExistingInstances::Replace)).await,

@@ -1,15 +1,11 @@
 //! Runs a lab's checks inside a student's instances, through their guest agents. No script runs on a host.
-//!
-//! To show that a lab survives the loss of an instance, a check pulls that instance's cables. The other instances
-//! cannot tell this from a power cut, and the student loses nothing that is only in its memory.
 
 use std::time::Duration;
 
 use api::client::ssh::shell_quote;
-use api::{ApiError, ErrorCode, Instance, LabCheckOutcome, LabCheckResult, LabResult, RunState};
+use api::{ApiError, ErrorCode, LabCheckOutcome, LabCheckResult, LabResult, RunState};
 use uuid::Uuid;
 
-use super::actions::requested_hardware;
 use super::copies::check_reachable;
 use super::error::LabError;
 use super::file::Check;
@@ -43,6 +39,11 @@ fn interpret(printed: &str) -> (LabCheckOutcome, String) {
         return (LabCheckOutcome::Passed, String::new());
     }
 
+    // The status of `timeout`: that of GNU coreutils, and that of BusyBox.
+    if matches!(status, "124" | "143") {
+        return (LabCheckOutcome::TimedOut, String::new());
+    }
+
     let printable = output
         .trim()
         .chars()
@@ -50,17 +51,6 @@ fn interpret(printed: &str) -> (LabCheckOutcome, String) {
     (
         LabCheckOutcome::Failed,
         printable.take(OUTPUT_BYTES_MAX).collect(),
-    )
-}
-
-/// Returns a script that waits, for up to five seconds, until the number of the guest's NICs with a link passes `test`.
-fn wait_for_links(test: &str) -> String {
-    format!(
-        "for attempt in $(seq 25); do\n\
-         links=$(cat /sys/bus/pci/devices/*/net/*/carrier /sys/bus/pci/devices/*/*/net/*/carrier 2>/dev/null | grep -c 1)\n\
-         [ \"$links\" {test} ] && break\n\
-         sleep 0.2\n\
-         done\n"
     )
 }
 
@@ -117,19 +107,13 @@ impl LabManager {
         let cut_off: Vec<Located<'_>> = check.without.iter().filter_map(running).collect();
 
         let printed = async {
-            for (host, instance) in &cut_off {
-                self.pull_cables(*host, instance).await?;
-            }
+            self.pull_cables(student.id, &cut_off).await?;
             self.run_script_on(host, instance.id, &wrap(check)).await
         };
         let printed = printed.await;
 
         // Every instance gets its cables back, whatever has failed.
-        let mut restored = Ok(());
-        for (host, instance) in &cut_off {
-            restored = restored.and(self.restore_cables(*host, instance).await);
-        }
-        restored?;
+        self.restore_cables(student).await?;
 
         match printed {
             Ok(printed) => Ok(interpret(&printed)),
@@ -143,41 +127,12 @@ impl LabManager {
         }
     }
 
-    /// Pulls the cables on the lab's networks, which are those that a student could plug in again.
-    async fn pull_cables(&self, host: Uuid, instance: &Instance) -> Result<(), ApiError> {
-        let mut config = requested_hardware(instance);
-        for nic in &mut config.hardware.nics {
-            nic.disconnected |= nic.isolated_network.is_some();
-        }
-        self.set_hardware(host, instance.id, &config).await?;
-
-        // The host applies the change after it has responded. A guest that does not answer takes longer than that.
-        let left = config
-            .hardware
-            .nics
-            .iter()
-            .filter(|nic| !nic.disconnected)
-            .count();
-        let _may_not_answer = self
-            .run_script_on(host, instance.id, &wait_for_links(&format!("-le {left}")))
-            .await;
-        Ok(())
-    }
-
-    /// `instance` is from before the cables were pulled.
-    async fn restore_cables(&self, host: Uuid, instance: &Instance) -> Result<(), ApiError> {
-        self.set_hardware(host, instance.id, &requested_hardware(instance))
-            .await?;
-
-        let nics = (0..instance.spec.networks.len()).map(|index| instance.spec.hardware().nic(index));
-        let connected = nics.filter(|nic| !nic.disconnected).count();
-        let _may_not_answer = self
-            .run_script_on(host, instance.id, &wait_for_links(&format!("-ge {connected}")))
-            .await;
-        Ok(())
-    }
-
-    async fn run_script_on(&self, host: Uuid, instance: Uuid, script: &String) -> Result<String, ApiError> {
+    pub(super) async fn run_script_on(
+        &self,
+        host: Uuid,
+        instance: Uuid,
+        script: &String,
+    ) -> Result<String, ApiError> {
         if self.is_local(host) {
             return self.run_script(instance, script).await;
         }
@@ -228,6 +183,7 @@ mod tests {
             outcome_of("echo 0; echo no >&2; exit 3"),
             (LabCheckOutcome::Failed, "0\nno".to_owned())
         );
+        assert_eq!(outcome_of("timeout 0.01 sleep 9").0, LabCheckOutcome::TimedOut);
         assert_eq!(interpret("").0, LabCheckOutcome::Failed);
     }
 

@@ -4,7 +4,10 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use api::{ApiError, AssignLab, ErrorCode, LAB_EXTRAS_MAX, LabActivity, LabAssignment, LabCapacity};
+use api::{
+    ApiError, AssignLab, ErrorCode, LAB_EXTRAS_MAX, LabActivity, LabAssignment, LabCapacity, SkippedStudent,
+    User,
+};
 use uuid::Uuid;
 
 use super::activity::Claim;
@@ -12,9 +15,9 @@ use super::copies::{CopyChanges, ExistingInstances, has_unfit_image};
 use super::error::LabError;
 use super::node_spec::CopyBlueprint;
 use super::placement::{CopyPlacer, without_instances};
-use super::store::class_id;
+use super::store::{CopyRecord, class_id};
 use super::survey::{Survey, can_run_labs};
-use super::{LabManager, Participant, wait_for};
+use super::{LabManager, Participant, is_student_of, wait_for};
 use crate::images::tiny;
 use crate::sys::steady_clock::trusted_now;
 
@@ -57,16 +60,23 @@ impl LabManager {
             assignment: assignment.clone(),
         });
 
-        // A student whose copy cannot be planned, as on a host that is off, must not hold up the others. The teacher
-        // sees the cause in their row.
-        let plan = |participant| {
-            let changes = self
-                .plan_copy(&survey, &participant, ExistingInstances::Keep)
-                .ok()?;
-            Some((participant, changes))
-        };
-        let plans: Vec<_> = participants.filter_map(plan).collect();
-        Ok(measure_capacity(&survey, &plans))
+        // A student whose copy cannot be planned, as on a host that is off, must not hold up the others.
+        let mut plans = Vec::new();
+        let mut skipped_students = Vec::new();
+        for participant in participants {
+            match self.plan_copy(&survey, &participant, ExistingInstances::Keep) {
+                Ok(changes) => plans.push((participant, changes)),
+                Err(cause) => skipped_students.push(SkippedStudent {
+                    user_name: participant.student.spec.name,
+                    cause: cause.into(),
+                }),
+            }
+        }
+
+        Ok(LabCapacity {
+            skipped_students,
+            ..measure_capacity(&survey, &plans)
+        })
     }
 
     pub async fn assign(self: &Arc<Self>, lab: &str, request: &AssignLab) -> Result<(), ApiError> {
@@ -120,7 +130,11 @@ impl LabManager {
 
     /// Takes the students in turn, so that each placement sees the earlier ones, and guests do not all boot at once.
     async fn update_class(&self, class: &str) {
-        for student in self.students(class) {
+        for student in self
+            .former_students(class)
+            .into_iter()
+            .chain(self.students(class))
+        {
             let work = self.record_outcome(student.id, self.update_student(student.id));
 
             match self.wait_for_claim(student.id).await {
@@ -128,6 +142,16 @@ impl LabManager {
                 Err(error) => tracing::warn!(%student.id, %error, "cannot update a student's lab"),
             }
         }
+    }
+
+    /// Returns the users who have left the class with a copy of a lab that the class no longer has.
+    fn former_students(&self, class: &str) -> Vec<User> {
+        let current = self.store.assignment(class).map(|assignment| assignment.lab);
+        let has_ended = |copy: CopyRecord| copy.class.as_deref() == Some(class) && Some(copy.lab) != current;
+
+        let mut users = self.users.registry.filter(|user| !is_student_of(user, class));
+        users.retain(|user| self.store.copy(user.id).is_some_and(has_ended));
+        users
     }
 
     /// The class's lab is read for each student, so a teacher who changes their mind need not wait for the rest.
@@ -165,6 +189,7 @@ fn measure_capacity(survey: &Survey, plans: &[(Participant, CopyChanges<'_>)]) -
         has_room_for_extras: false,
         refusal: None,
         unfit_hosts: unfit.map(|snapshot| survey.host_name(snapshot.host.id)).collect(),
+        skipped_students: Vec::new(),
         replaced_instances: count(deleted.len()),
     };
 

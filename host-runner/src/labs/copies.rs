@@ -15,10 +15,11 @@ use super::error::LabError;
 use super::node_spec::CopyBlueprint;
 use super::placement::{CopyPlacer, without_instances};
 use super::store::CopyRecord;
-use super::survey::{Located, Survey};
+use super::survey::{Located, Survey, images_named};
 use super::{LabManager, Participant, context, quota, wait_for};
 use crate::images::tiny;
 use crate::sys::steady_clock::trusted_now;
+use crate::users::quota::Earmark;
 
 const DELETION_TIMEOUT: Duration = Duration::from_secs(120);
 const IMAGE_BUILD_TIMEOUT: Duration = Duration::from_secs(600);
@@ -55,7 +56,7 @@ pub fn check_reachable(survey: &Survey, student: &User, nodes: &[String]) -> Res
 }
 
 impl LabManager {
-    /// Decides how to complete or replace a student's copy. Instances of other labs are always deleted.
+    /// Decides how to complete or replace a student's copy.
     pub(super) fn plan_copy<'a>(
         &self,
         survey: &'a Survey,
@@ -74,11 +75,15 @@ impl LabManager {
             ExistingInstances::Replace => Vec::new(),
         };
         let mut deleted = survey.lab_instances(student);
+
+        // Once the student has this lab, an instance of another was restored from the recycle bin on purpose.
+        let is_same_lab = earlier.lab == lab.name();
+        deleted.retain(|(_, instance)| !is_same_lab || instance.spec.lab() == Some(lab.name()));
         deleted.retain(|(_, instance)| !kept.iter().any(|(_, other)| other.id == instance.id));
 
         let allowance = quota::allowance(lab, assignment.extra_instances);
         let grant = Some(quota::grant(student.spec.quota, earlier.grant, allowance));
-        let mut record = if kept.is_empty() || earlier.lab != lab.name() {
+        let mut record = if kept.is_empty() || !is_same_lab {
             CopyRecord {
                 lab: lab.name().to_owned(),
                 seed: Uuid::from_u128(rand::random()),
@@ -88,6 +93,7 @@ impl LabManager {
         } else {
             CopyRecord { grant, ..earlier }
         };
+        record.class.clone_from(&student.spec.class);
         record.nodes.retain(|name| lab.node(name).is_none());
         record
             .nodes
@@ -155,6 +161,24 @@ impl LabManager {
             self.create_instance(host, spec).await?;
         }
         Ok(())
+    }
+
+    /// Returns the part of the quota of a group's owner that is for their lab, if they have one.
+    pub async fn earmark(&self, group: &str) -> Option<Earmark> {
+        let student = self.users.registry.filter(|user| user.group == group).pop()?;
+        let record = self.store.copy(student.id)?;
+
+        let survey = self.survey().await;
+        let reported = survey.lab_instances(&student).into_iter();
+        let out_of_reach = (record.nodes.iter()).filter_map(|node| survey.node_out_of_reach(&student, node));
+
+        Some(Earmark {
+            instances: reported
+                .map(|(_, instance)| instance.id)
+                .chain(out_of_reach.map(|entry| entry.id))
+                .collect(),
+            remainder: quota::without_grant(student.spec.quota, record.grant),
+        })
     }
 
     /// Deletes a student's instances of any lab, and takes back the quota for them.
@@ -281,14 +305,5 @@ fn is_fit(image: &Image) -> bool {
 
 /// Returns whether the host has, or would copy, a version of the image that is unfit for labs.
 pub fn has_unfit_image(survey: &Survey, host: Uuid, name: &str) -> bool {
-    let snapshot = survey.snapshots.iter().find(|snapshot| snapshot.host.id == host);
-    let on_peers = snapshot
-        .iter()
-        .flat_map(|snapshot| &snapshot.peer_images)
-        .map(|offer| &offer.image);
-    let own = snapshot.iter().flat_map(|snapshot| &snapshot.images);
-
-    on_peers
-        .chain(own)
-        .any(|image| image.name == name && !is_fit(image))
+    images_named(&survey.snapshots, host, name).any(|image| !is_fit(image))
 }

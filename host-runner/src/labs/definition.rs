@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::net::Ipv4Addr;
 
-use api::{LAB_FILE_BYTES_MAX, Lab, LabCheck, LabInterface, LabNode, LabText, Mib};
+use api::{Bounds, LAB_FILE_BYTES_MAX, Lab, LabCheck, LabInterface, LabNode, LabText, Mib, SPEC_BOUNDS};
 use catalogue::stacks::{parse_toml, script_preamble};
 
 use super::error::LabError;
@@ -230,11 +230,22 @@ fn check_role(role: &Role, template: &LabTemplate) -> Result<(), Mistake> {
     if role.image.is_empty() || api::is_container_image(&role.image) {
         return Err("`image` must name an image that is not a container's".to_owned());
     }
-    if role.vcpus == 0 || role.memory_mib == Mib::ZERO || role.disk_mib < DISK_MIN {
-        return Err(format!(
-            "it needs a vCPU, memory, and a disk of at least {} MiB",
-            DISK_MIN.0
-        ));
+    if !is_valid_name(&role.image) {
+        return Err(format!("no image can have the name {:?}", role.image));
+    }
+
+    let disk_bounds = Bounds {
+        min: DISK_MIN.0,
+        ..SPEC_BOUNDS.disk_mib
+    };
+    for (field, value, bounds) in [
+        ("vcpus", role.vcpus, SPEC_BOUNDS.vcpus),
+        ("memory_mib", role.memory_mib.0, SPEC_BOUNDS.memory_mib),
+        ("disk_mib", role.disk_mib.0, disk_bounds),
+    ] {
+        if !bounds.contains(value) {
+            return Err(format!("`{field}` must be {} to {}", bounds.min, bounds.max));
+        }
     }
     if role.interfaces.len() > INTERFACES_MAX {
         return Err(format!("it has more than {INTERFACES_MAX} interfaces"));
@@ -457,6 +468,13 @@ script = "true"
             (r#"name = "shop""#, r#"name = "My shop""#, "the lab's name must"),
             ("members = 2", "membrs = 2", "line 16: unknown field `membrs`"),
             ("members = 2", "members = 4294967295", "`members` must be"),
+            (
+                "memory_mib = 128",
+                "memory_mib = 2",
+                "role \"web\": `memory_mib` must be 16 to",
+            ),
+            ("vcpus = 1", "vcpus = 65", "`vcpus` must be 1 to 64"),
+            ("tiny-linux", "Tiny Linux", "no image can have the name"),
             ("members = 2", "members = 16", "at most 16 instances"),
             (r#"name = "db""#, r#"name = "web-1""#, "the unknown role \"db\""),
             ("10.0.2.11/24", "10.0.2.11", "with a prefix length"),

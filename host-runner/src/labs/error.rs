@@ -1,6 +1,6 @@
 //! Why a request about a lab is refused.
 
-use api::{ApiError, ErrorCode};
+use api::{ApiError, ErrorCode, Mib};
 use uuid::Uuid;
 
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -29,7 +29,7 @@ pub enum LabError {
     AccessEnded,
     #[error("the lab is being built or checked; try again when that has ended")]
     Busy,
-    #[error("{0} is on a host that does not respond; ask the teacher to switch it on")]
+    #[error("{0} is on a host that does not respond, and that must be switched on first")]
     HostOff(String),
     #[error("no host can run labs, which need pool networking and an agent of release 0.4.0 or later")]
     NoFitHost,
@@ -37,6 +37,16 @@ pub enum LabError {
         "image {0} cannot run a lab's scripts; it needs a boot loader, or must be Tiny Linux as built by release 0.4.0 or later"
     )]
     UnfitImage(String),
+    #[error(
+        "image {image} needs {memory_min} of memory and a disk of {disk_min}; raise `memory_mib` or `disk_mib` in the lab's file"
+    )]
+    RoleTooSmall {
+        image: String,
+        memory_min: Mib,
+        disk_min: Mib,
+    },
+    #[error("no host that is on has the image {0}; add it, or correct its name in the lab's file")]
+    MissingImage(String),
     #[error("the lab has no instance named {0}; create the missing instances first")]
     NoSuchNode(String),
     #[error("the lab has no network named {0}")]
@@ -57,6 +67,13 @@ pub enum LabError {
     TimedOut(String),
 }
 
+pub fn is_host_off(error: &ApiError) -> bool {
+    error
+        .details
+        .get("why")
+        .is_some_and(|why| *why == "lab.host_off".into())
+}
+
 impl From<LabError> for ApiError {
     fn from(error: LabError) -> Self {
         let (code, why) = match &error {
@@ -75,6 +92,8 @@ impl From<LabError> for ApiError {
             LabError::HostOff(_) => (ErrorCode::WrongState, "host_off"),
             LabError::NoFitHost => (ErrorCode::NoNetwork, "no_fit_host"),
             LabError::UnfitImage(_) => (ErrorCode::WrongState, "unfit_image"),
+            LabError::RoleTooSmall { .. } => (ErrorCode::OutOfRange, "role_too_small"),
+            LabError::MissingImage(_) => (ErrorCode::ImageNotFound, "missing_image"),
             LabError::NoSuchNode(_) => (ErrorCode::InstanceNotFound, "no_node"),
             LabError::NoSuchNetwork(_) | LabError::NoSuchInterface(_) => {
                 (ErrorCode::OutOfRange, "no_network")
@@ -94,7 +113,16 @@ impl From<LabError> for ApiError {
             | LabError::NameTaken(name)
             | LabError::HostOff(name)
             | LabError::UnfitImage(name)
+            | LabError::MissingImage(name)
             | LabError::InUse { class: name, .. } => converted.with("name", name),
+            LabError::RoleTooSmall {
+                image,
+                memory_min,
+                disk_min,
+            } => converted
+                .with("name", image)
+                .with("memory_mib", memory_min.0)
+                .with("disk_mib", disk_min.0),
             _ => converted,
         }
     }

@@ -13,7 +13,9 @@ mod copies;
 mod definition;
 mod error;
 mod file;
+mod lessons;
 mod node_spec;
+mod outage;
 mod placement;
 mod quota;
 mod status;
@@ -77,6 +79,11 @@ struct Participant {
 
 fn context() -> RequestContext {
     RequestContext::generate()
+}
+
+/// Only owners count, because other roles have no instances of their own.
+fn is_student_of(user: &User, class: &str) -> bool {
+    user.spec.role == UserRole::Owner && user.spec.class.as_deref() == Some(class)
 }
 
 fn built_in_file(name: &str) -> Option<&'static str> {
@@ -146,6 +153,10 @@ impl LabManager {
         if built_in_file(lab.name()).is_some() {
             return Err(LabError::BuiltIn(lab.name().to_owned()).into());
         }
+        lab.template
+            .lesson
+            .as_deref()
+            .map_or(Ok(()), lessons::check_lesson)?;
 
         self.store.set_file(lab.name(), Some(&file.text)).await?;
         Ok(lab.describe(false))
@@ -187,12 +198,9 @@ impl LabManager {
         Ok(LabDefinition::parse(&self.file(name)?.text)?)
     }
 
-    /// Returns the owners of a class, by name. Other roles have no instances of their own.
+    /// Returns the students of a class, by name.
     fn students(&self, class: &str) -> Vec<User> {
-        let is_student =
-            |user: &User| user.spec.role == UserRole::Owner && user.spec.class.as_deref() == Some(class);
-
-        let mut students = self.users.registry.filter(is_student);
+        let mut students = self.users.registry.filter(|user| is_student_of(user, class));
         students.sort_by(|left, right| left.spec.name.cmp(&right.spec.name));
         students
     }
@@ -252,7 +260,7 @@ impl LabManager {
         let view = Arc::clone(&self.view);
         let mesh = Arc::clone(&self.mesh);
         let survey = async move {
-            let snapshots = view.snapshots().await;
+            let snapshots = view.prompt_snapshots().await;
 
             let pool = mesh.host_info().cluster_config();
             let members = pool.iter().flat_map(api::ClusterConfig::active_members);

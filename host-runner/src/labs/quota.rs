@@ -36,20 +36,19 @@ pub fn grant(current: Quota, earlier: Option<QuotaGrant>, allowance: QuotaUsage)
     QuotaGrant { base, raised }
 }
 
-/// Returns the quota without a lab's share. What an administrator has changed in the meantime stays.
+/// Returns the quota without a lab's share. A limit that an administrator has changed in the meantime stays as it was
+/// set, and so does one that was never raised because a failure came between.
 pub fn without_grant(current: Quota, grant: Option<QuotaGrant>) -> Quota {
-    // The grant is recorded first, so it may never have been applied.
-    let Some(grant) = grant.filter(|grant| grant.base != current) else {
+    let Some(grant) = grant else {
         return current;
     };
 
     let base = limits(grant.base);
     let raised = limits(grant.raised);
     with_limits(current, |index, limit| {
-        let share = raised[index]
-            .unwrap_or(0)
-            .saturating_sub(base[index].unwrap_or(0));
-        limit.saturating_sub(share)
+        base[index]
+            .filter(|_| raised[index] == Some(limit))
+            .unwrap_or(limit)
     })
 }
 
@@ -104,7 +103,12 @@ mod tests {
     #[test]
     fn administrators_change_outlasts_the_lab() {
         let granted = grant(quota(1, 1000), None, example_allowance(0));
-        assert_eq!(without_grant(quota(6, 1512), Some(granted)), quota(3, 1000));
+        for instances in [0, 2, 6] {
+            assert_eq!(
+                without_grant(quota(instances, 1512), Some(granted)),
+                quota(instances, 1000)
+            );
+        }
     }
 
     #[test]

@@ -1,6 +1,7 @@
 //! Describes copies for students and teachers.
 
 use std::collections::BTreeSet;
+use std::sync::Arc;
 
 use api::{
     ApiError, BootProgress, ClassLab, Instance, LabCopyState, LabInstance, LabInstanceState, LabInterface,
@@ -13,10 +14,10 @@ use super::definition::{LabDefinition, Node};
 use super::node_spec::node_name;
 use super::store::class_id;
 use super::survey::Survey;
-use super::{LabManager, Participant, built_in_file};
+use super::{LabManager, Participant, built_in_file, error};
 
 impl LabManager {
-    pub async fn student_lab(&self, user: Uuid) -> Result<Option<StudentLab>, ApiError> {
+    pub async fn student_lab(self: &Arc<Self>, user: Uuid) -> Result<Option<StudentLab>, ApiError> {
         let Some(Participant {
             student,
             lab,
@@ -30,6 +31,7 @@ impl LabManager {
         let activity = self.activities.current(user);
         let survey = self.recent_survey().await;
         let record = self.store.copy(user).filter(|record| record.lab == lab.name());
+        self.repair_cables(&survey, &student);
 
         Ok(Some(StudentLab {
             lab: lab.describe(built_in_file(lab.name()).is_some()),
@@ -38,7 +40,7 @@ impl LabManager {
             instances: describe_copy(&survey, &student, &lab),
             added_networks: record.map(|record| record.added_networks).unwrap_or_default(),
             activity,
-            problem: self.store.problem(user),
+            problem: self.current_problem(&survey, &student),
             result: self.store.result(user, lab.name()),
         }))
     }
@@ -76,6 +78,14 @@ impl LabManager {
         classes.into_iter().map(describe_class).collect()
     }
 
+    /// Returns why the last work on a copy has failed, unless the cause was a host that is on again.
+    fn current_problem(&self, survey: &Survey, student: &User) -> Option<ApiError> {
+        let is_host_off = survey.group_out_of_reach(&student.group).next().is_some();
+        self.store
+            .problem(student.id)
+            .filter(|problem| is_host_off || !error::is_host_off(problem))
+    }
+
     fn describe_student(&self, survey: &Survey, student: User, lab: Option<&LabDefinition>) -> LabStudent {
         let record = self.store.copy(student.id);
         let instances = survey.lab_instances(&student);
@@ -105,7 +115,7 @@ impl LabManager {
             state,
             hosts: hosts.into_iter().map(|host| survey.host_name(host)).collect(),
             activity: self.activities.current(student.id),
-            problem: self.store.problem(student.id),
+            problem: self.current_problem(survey, &student),
             results: self.store.results(student.id),
             user_name: student.spec.name,
             display_name: student.spec.display_name,

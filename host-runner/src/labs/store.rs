@@ -19,6 +19,8 @@ const CLASSES_PREFIX: &str = "labs/classes/";
 #[serde(default)]
 pub struct CopyRecord {
     pub lab: String,
+    /// The class that gave the lab, which the student may have left since.
+    pub class: Option<String>,
     /// See [`CopyBlueprint::seed`](super::node_spec::CopyBlueprint::seed).
     pub seed: Uuid,
     /// The nodes that have been created, by which the instances of a host that is off are recognized.
@@ -32,6 +34,14 @@ pub struct CopyRecord {
 pub struct QuotaGrant {
     pub base: Quota,
     pub raised: Quota,
+}
+
+/// A cable that a check has pulled, and has yet to plug in again.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub struct PulledCable {
+    pub instance: Uuid,
+    /// Position of the interface, from 0.
+    pub interface: usize,
 }
 
 #[derive(Debug, Serialize, Deserialize)]
@@ -103,6 +113,19 @@ impl LabStore {
 
     pub async fn set_copy(&self, student: Uuid, copy: Option<&CopyRecord>) -> Result<(), ApiError> {
         self.set(&student_key(student, "copy"), json!(copy)).await
+    }
+
+    pub fn pulled_cables(&self, student: Uuid) -> Vec<PulledCable> {
+        self.0
+            .records
+            .get(&student_key(student, "pulled-cables"))
+            .unwrap_or_default()
+    }
+
+    pub async fn set_pulled_cables(&self, student: Uuid, cables: &[PulledCable]) -> Result<(), ApiError> {
+        let cables = Some(cables).filter(|cables| !cables.is_empty());
+        self.set(&student_key(student, "pulled-cables"), json!(cables))
+            .await
     }
 
     pub fn problem(&self, student: Uuid) -> Option<ApiError> {

@@ -2,7 +2,9 @@
 
 use std::collections::BTreeMap;
 
-use api::{ApiRevision, HostSnapshot, Instance, NetworkMode, Presence, RegisteredInstance, RunState, User};
+use api::{
+    ApiRevision, HostSnapshot, Image, Instance, NetworkMode, Presence, RegisteredInstance, RunState, User,
+};
 use pool_ops::inventory::deduplicate_instances;
 use uuid::Uuid;
 
@@ -23,6 +25,20 @@ pub type Located<'a> = (Uuid, &'a Instance);
 /// Returns whether a host keeps students apart, and can run their labs' scripts.
 pub fn can_run_labs(snapshot: &HostSnapshot) -> bool {
     snapshot.host.network == NetworkMode::Pool && snapshot.host.revision() >= ApiRevision::V0_4
+}
+
+/// Returns the versions of an image that a host has, or would copy.
+pub fn images_named<'a>(
+    snapshots: &'a [HostSnapshot],
+    host: Uuid,
+    name: &'a str,
+) -> impl Iterator<Item = &'a Image> {
+    let snapshot = snapshots.iter().filter(move |snapshot| snapshot.host.id == host);
+    let images = snapshot.flat_map(|snapshot| {
+        let on_peers = snapshot.peer_images.iter().map(|offer| &offer.image);
+        on_peers.chain(&snapshot.images)
+    });
+    images.filter(move |image| image.name == name)
 }
 
 impl Survey {

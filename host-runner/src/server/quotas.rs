@@ -1,7 +1,7 @@
 //! Applies users' quotas to requests, on the host that receives them. A request that a peer forwards has already
 //! been checked there.
 
-use api::{ApiError, Instance, QuotaCharge};
+use api::{ApiError, Instance, InstanceSpec, QuotaCharge};
 use axum::body::Body;
 use axum::extract::{Request, State};
 use axum::http::Method;
@@ -53,7 +53,27 @@ pub async fn admit(
             (spec, _) => spec.and_then(|spec| charge_for_spec(change.derived_id().unwrap_or(id), &spec)),
         },
     };
-    api.users.admit(charge).await
+
+    let spec = match (current, change) {
+        (Some(current), _) => Some(&current.spec),
+        (None, InstanceChange::Put(spec)) => Some(spec.as_ref()),
+        (None, _) => None,
+    };
+    admit_charge(api, charge, spec).await
+}
+
+/// Keeps what a lab has added to a quota for the lab's instances, because any other would outlast the lab.
+async fn admit_charge(
+    api: &ApiState,
+    charge: Option<QuotaCharge>,
+    spec: Option<&InstanceSpec>,
+) -> Result<Option<Reservation>, ApiError> {
+    let is_for_lab = spec.is_some_and(|spec| spec.lab().is_some());
+    let earmark = match &charge {
+        Some(charge) if !is_for_lab => api.labs.earmark(&charge.group).await,
+        _ => None,
+    };
+    api.users.admit_outside(earmark, charge).await
 }
 
 /// Middleware that applies quotas to administrators, who create instances for users and restore them.
@@ -78,18 +98,20 @@ pub async fn enforce(
         (&Method::POST, ["v1", "deleted-instances", id, "restore"]) => {
             let id = parse_canonical_uuid(id)?;
             let deleted = api.instances.recycle_bin.get(id);
-            let charge = deleted.and_then(|deleted| charge_for_manifest(id, &deleted));
-            (api.users.admit(charge).await?, request)
+            let charge = deleted
+                .as_ref()
+                .and_then(|deleted| charge_for_manifest(id, deleted));
+            let spec = deleted.as_ref().map(|deleted| &deleted.spec);
+            (admit_charge(&api, charge, spec).await?, request)
         }
         (&Method::PUT, ["v1", "imports", id]) => {
             let id = parse_canonical_uuid(id)?;
             let (parts, body) = request.into_parts();
             let body = read_body(Request::from_parts(parts.clone(), body), api::BODY_BYTES_MAX).await?;
-            let charge = parse_json::<api::StartImport>(&body)?
-                .spec
-                .and_then(|spec| charge_for_spec(id, &spec));
+            let spec = parse_json::<api::StartImport>(&body)?.spec;
+            let charge = spec.as_ref().and_then(|spec| charge_for_spec(id, spec));
             (
-                api.users.admit(charge).await?,
+                admit_charge(&api, charge, spec.as_ref()).await?,
                 Request::from_parts(parts, Body::from(body)),
             )
         }

@@ -1,9 +1,10 @@
 //! The other built-in labs, labs together with the pool's other operations, and the browser.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
-use api::{DiskSpec, LabAction, LabCheckOutcome, LabInstanceState, Mib, NicHardware};
-use support::wait_until_async;
+use api::{DiskSpec, LabAction, LabCheckOutcome, LabInstanceState, Mib, NicHardware, StudentLab};
+use support::{ExecTarget, wait_until_async};
 
 use super::room::{CLASS, ROUTER_SOLUTION, Room, cable};
 use crate::agent_host::write_marker;
@@ -101,8 +102,16 @@ async fn lab_survives_a_migration_and_keeps_its_result_while_a_host_is_off() {
     }
     assert!(room.teach(&["lab", "results", CLASS]).contains("host_off"));
 
+    let report = room.notices(&["lab", "assign", "firewall", "--class", CLASS, "--dry-run"]);
+    assert!(
+        report.contains("skipping mei: server is on a host that does not respond"),
+        "{report}"
+    );
+
     // Once the host is given up, only its instance is created again.
     room.teach(&["host", "remove", "machine-2", "--force", "--yes"]);
+    mei.wait_for("the host is no longer blamed", |lab| lab.problem.is_none())
+        .await;
     room.teach(&["lab", "assign", "router", "--class", CLASS, "--wait"]);
     mei.wait_until_running().await;
     mei.run_all(&ROUTER_SOLUTION[2..]).await;
@@ -178,6 +187,76 @@ async fn debian_guest_keeps_its_addresses_through_a_pulled_cable_and_a_restart()
     room.teach(&["instance", "stop", "mei-server"]);
     room.teach(&["instance", "start", "mei-server"]);
     wait_until_passed().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn interrupted_check_leaves_no_cable_pulled_but_the_students_own() {
+    let mut room = Room::<1>::with_students(&["mei"]).await;
+    let role = "[[roles]]\nname = 'web'\nimage = 'tiny-linux'\nvcpus = 1\nmemory_mib = 128\ndisk_mib = 64\n\
+        interfaces = [{ network = 'inside' }, { network = 'other' }]";
+    let check =
+        "[[checks]]\nname = 'slow'\ntitle = 'Slow'\nfrom = 'box'\nwithout = ['web']\nscript = 'sleep 25'";
+    room.save_lab("solo", 128, &format!("{role}\n{check}"));
+    room.teach(&["lab", "assign", "solo", "--class", CLASS, "--wait"]);
+    let mei = room.students.remove(0);
+    mei.wait_until_running().await;
+
+    let cables = |lab: &StudentLab| [0, 1].map(|index| lab.instances[1].interfaces[index].is_connected);
+    mei.act(cable("web", 1, false)).await.expect("cable is pulled");
+    mei.act(LabAction::Check).await.expect("checks start");
+    mei.wait_for("the check cuts web off", |lab| cables(lab) == [false, false])
+        .await;
+
+    let host = &mut room.hosts[0];
+    host.agent.kill();
+    host.agent
+        .restart(ExecTarget::TestHost(&host.netns))
+        .expect("agent restarts");
+
+    let is_repaired = |lab: &StudentLab| lab.activity.is_none() && cables(lab) == [true, false];
+    assert_eq!(mei.wait_for("the cable is back", is_repaired).await.result, None);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn copies_end_with_their_lab_and_with_nothing_else() {
+    let room = Room::<1>::with_students(&["ada", "lin", "mei"]).await;
+    let host = &room.hosts[0];
+    let names = async || {
+        let instances = host
+            .client
+            .instances(&host.context)
+            .await
+            .expect("instances are listed");
+        instances
+            .into_iter()
+            .map(|instance| instance.spec.name)
+            .collect::<BTreeSet<_>>()
+    };
+    room.save_lab("first", 128, "");
+    let second = room
+        .teach(&["lab", "template", "first"])
+        .replace("first", "second")
+        .replace("box", "pc");
+    room.teach(&["lab", "save", &room.write("second.toml", &second)]);
+    for lab in ["first", "second"] {
+        room.teach(&["lab", "assign", lab, "--class", CLASS, "--yes", "--wait"]);
+    }
+
+    room.teach(&["recycle-bin", "restore", "ada-box"]);
+    room.teach(&["user", "set", "lin", "--role", "viewer"]);
+    room.teach(&["user", "set", "mei", "--class", "other"]);
+    room.teach(&["lab", "assign", "second", "--class", CLASS, "--wait"]);
+    room.teach(&["lab", "reset", "ada", "--yes"]);
+    assert_eq!(
+        Vec::from_iter(names().await),
+        ["ada-box", "ada-pc", "lin-pc", "mei-pc"]
+    );
+
+    room.teach(&["lab", "withdraw", CLASS, "--yes", "--wait"]);
+    assert_eq!(names().await, BTreeSet::new());
+    let mei = &room.students[2];
+    let moved = mei.client.me(&mei.context).await.expect("user is read");
+    assert_eq!(moved.user.spec.quota.instances, Some(0));
 }
 
 #[test]

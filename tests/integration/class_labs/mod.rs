@@ -3,7 +3,10 @@
 mod long;
 pub mod room;
 
-use api::{ErrorCode, LabAction, LabActivity, LabCheckOutcome, LabInstanceState};
+use api::{
+    CreateInstance, ErrorCode, InstanceSpec, LabAction, LabActivity, LabCheckOutcome, LabInstanceState, Mib,
+};
+use uuid::Uuid;
 
 use self::room::{CLASS, ROUTER_SOLUTION, Room, cable};
 
@@ -142,6 +145,58 @@ async fn student_extends_a_lab_within_its_limits_and_resets_it() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn labs_share_of_the_quota_is_only_for_the_lab() {
+    let room = Room::<1>::with_students(&["mei"]).await;
+    let mei = &room.students[0];
+    room.teach(&[
+        "user",
+        "set",
+        "mei",
+        "--instances",
+        "1",
+        "--vcpus",
+        "9",
+        "--memory",
+        "1GiB",
+        "--disk",
+        "1GiB",
+    ]);
+    room.save_lab("solo", 128, "");
+    room.teach(&["lab", "assign", "solo", "--class", CLASS, "--wait"]);
+
+    let of_lab = mei.client.instance(&mei.context, mei.id("box").await).await;
+    let of_lab = of_lab.expect("instance is read").spec;
+    let create = async |name: &str, first_boot| {
+        let mut spec = InstanceSpec::new(name, "tiny-linux", 1, Mib(128));
+        spec.placement.group.clone_from(&of_lab.placement.group);
+        spec.first_boot = first_boot;
+
+        let request = CreateInstance {
+            generation: 1,
+            spec,
+            start: false,
+        };
+        let created = mei.client.create(&mei.context, Uuid::now_v7(), &request).await;
+        created.map(drop).map_err(|error| error.to_api().code)
+    };
+
+    // The quota has room for the instance that the student may add to the lab.
+    assert_eq!(create("mei-first", None).await, Ok(()));
+    assert_eq!(create("mei-second", None).await, Err(ErrorCode::QuotaExceeded));
+    assert_eq!(
+        create("mei-forged", of_lab.first_boot.clone()).await,
+        Err(ErrorCode::NotAllowed)
+    );
+
+    let add = LabAction::AddInstance {
+        node: "probe".to_owned(),
+        like: "box".to_owned(),
+        network: "inside".to_owned(),
+    };
+    mei.act(add).await.expect("instance is added");
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn lab_that_does_not_fit_changes_nothing() {
     let room = Room::<1>::with_students(&["ada", "mei"]).await;
     let usage = room.hosts[0]
@@ -163,6 +218,10 @@ async fn lab_that_does_not_fit_changes_nothing() {
         room.refusal(&["lab", "delete", "small"])
             .contains("has the lab small")
     );
+
+    room.save_lab("cramped", 16, "");
+    let refusal = room.refusal(&["lab", "assign", "cramped", "--class", CLASS, "--yes"]);
+    assert!(refusal.contains("raise `memory_mib`"), "{refusal}");
 
     // Nor does a reset delete what it cannot replace.
     room.save_lab("small", 1 << 24, "");

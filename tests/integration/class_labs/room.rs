@@ -9,7 +9,7 @@ use uuid::Uuid;
 use crate::agent_host::{AgentHost, BOOT_TIMEOUT};
 use crate::cluster_setup::connect_pool;
 use crate::guest_console::{log_in, run_in_guest};
-use crate::updates::stand_ins::{cli_error, cli_ok};
+use crate::updates::stand_ins::{cli, cli_error, cli_ok};
 
 pub const CLASS: &str = "计科 1/2";
 pub const ROUTER_SOLUTION: [(&str, &str); 3] = [
@@ -99,6 +99,11 @@ impl<const HOSTS: usize> Room<HOSTS> {
 
     pub fn teach(&self, arguments: &[&str]) -> String {
         cli_ok(&self.hosts[0], arguments)
+    }
+
+    /// Returns what a command says on its standard error.
+    pub fn notices(&self, arguments: &[&str]) -> String {
+        String::from_utf8_lossy(&cli(&self.hosts[0], arguments).stderr).into_owned()
     }
 
     pub fn refusal(&self, arguments: &[&str]) -> String {

@@ -313,7 +313,7 @@ async fn lab_stays_off_a_host_with_release_0_3() {
         "[[checks]]\nname = 'up'\ntitle = 'Up'\nfrom = 'box'\nscript = 'true'",
     );
 
-    let report = room.teach(&["lab", "assign", "solo", "--class", CLASS, "--wait"]);
+    let report = room.notices(&["lab", "assign", "solo", "--class", CLASS, "--wait"]);
     assert!(report.contains("machine-2"), "{report}");
     for student in &room.students {
         student.wait_until_running().await;

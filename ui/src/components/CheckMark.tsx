@@ -7,6 +7,7 @@ import styles from './CheckMark.module.css';
 const ICONS: Record<LabCheckOutcome | 'none', IconName> = {
   passed: 'check',
   failed: 'close',
+  timed_out: 'close',
   not_running: 'power',
   not_responding: 'clock',
   unknown: 'help',

@@ -100,6 +100,10 @@ fn check_spec(
     if !is_own_name && current.is_none_or(|current| is_clone || current.name != spec.name) {
         return Err(Denial::Name(user_name.to_owned()));
     }
+    // It would count as one of the lab's instances, and so use the lab's share of the quota.
+    if current.is_none() && spec.lab().is_some() {
+        return Err(Denial::Closed("first_boot.user_data".to_owned()));
+    }
     if current.is_some_and(|current| spec.networks.len() > current.networks.len() && is_confined(current)) {
         return Err(Denial::Interface);
     }

@@ -5158,7 +5158,11 @@ unfit_hosts: Array<string>,
 /**
  * Number of instances of an earlier lab, which would move to the recycle bin.
  */
-replaced_instances: number, };
+replaced_instances: number, 
+/**
+ * The students who would get no copy for now. The other figures leave them out.
+ */
+skipped_students: Array<SkippedStudent>, };
 
 /**
  * A test of a student's work.
@@ -5180,7 +5184,7 @@ hint: LabText, };
 /**
  * Whether a check has passed.
  */
-export type LabCheckOutcome = "passed" | "failed" | "not_running" | "not_responding" | "unknown";
+export type LabCheckOutcome = "passed" | "failed" | "timed_out" | "not_running" | "not_responding" | "unknown";
 
 /**
  * The outcome of one check.
@@ -9883,6 +9887,19 @@ memory_peak_mib: Mib | null, };
  * Why a check does not apply.
  */
 export type SkipReason = "suspended" | "maintenance" | "off_network" | "agent_too_old" | "witness" | "no_microvm" | "no_pool_network" | "no_backup_job" | "unknown";
+
+/**
+ * A student whose copy cannot be created or replaced, such as while its host is off.
+ */
+export type SkippedStudent = { 
+/**
+ * User name.
+ */
+user_name: string, 
+/**
+ * Why not.
+ */
+cause: ApiError, };
 
 /**
  * An operation on an instance's disk snapshots.

@@ -43,7 +43,7 @@ export function AssignLabDialog({ host, lab, classLab, ...dialog }: AssignLabDia
     <RequestDialog
       title={localize(lab.title, i18n.locale)}
       subtitle={i18n.t('labs.assign.line')}
-      submitLabel={i18n.t('labs.assign')}
+      submitLabel={i18n.t(classLab.assignment?.lab === lab.name ? 'labs.limits' : 'labs.assign')}
       disabledReason={capacity ? refusalReason : pendingReason}
       request={() => platform.call('assign_lab', args)}
       {...dialog}
@@ -63,6 +63,8 @@ export function AssignLabDialog({ host, lab, classLab, ...dialog }: AssignLabDia
 function Verdict({ capacity }: { capacity: LabCapacity }) {
   const i18n = useI18n();
   const { copies_needed: needed, copies_that_fit: fitting, refusal, unfit_hosts: unfit, replaced_instances: replaced } = capacity;
+  const [firstSkipped] = capacity.skipped_students;
+  const skippedNames = capacity.skipped_students.map((student) => student.user_name);
   const room =
     needed === 0
       ? i18n.t('labs.capacity.none_needed')
@@ -76,6 +78,11 @@ function Verdict({ capacity }: { capacity: LabCapacity }) {
         <Status tone="ok">{room}</Status>
       )}
       {!refusal && !capacity.has_room_for_extras && <Notice tone="warn">{i18n.t('labs.capacity.extras')}</Notice>}
+      {firstSkipped && (
+        <Notice tone="warn">
+          {i18n.join(i18n.t('labs.capacity.skipped', { names: formatNameList(skippedNames, i18n) }), formatError(firstSkipped.cause, i18n))}
+        </Notice>
+      )}
       {unfit.length > 0 && <Notice tone="warn">{i18n.t('labs.capacity.unfit', { hosts: formatNameList(unfit, i18n) })}</Notice>}
       {replaced > 0 && <Notice tone="warn">{i18n.t('labs.capacity.replaces', { count: replaced })}</Notice>}
     </>

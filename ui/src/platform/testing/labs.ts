@@ -153,6 +153,7 @@ export class ScriptedLabs {
       refusal: needed > this.room ? refusal : null,
       unfit_hosts: [],
       replaced_instances: 0,
+      skipped_students: [],
     };
   }
 

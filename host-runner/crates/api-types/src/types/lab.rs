@@ -149,6 +149,17 @@ pub struct LabCapacity {
     pub unfit_hosts: Vec<String>,
     /// Number of instances of an earlier lab, which would move to the recycle bin.
     pub replaced_instances: u32,
+    /// The students who would get no copy for now. The other figures leave them out.
+    pub skipped_students: Vec<SkippedStudent>,
+}
+
+/// A student whose copy cannot be created or replaced, such as while its host is off.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema, TS)]
+pub struct SkippedStudent {
+    /// User name.
+    pub user_name: String,
+    /// Why not.
+    pub cause: ApiError,
 }
 
 /// The lab that a class has been given.
@@ -260,8 +271,10 @@ pub struct LabCheckResult {
 pub enum LabCheckOutcome {
     /// Its script exited with 0.
     Passed,
-    /// Its script exited with another status, or ran out of time.
+    /// Its script exited with another status.
     Failed,
+    /// Its script did not end in time.
+    TimedOut,
     /// The instance that it runs in is missing or not running.
     NotRunning,
     /// That instance's guest agent does not respond, as while it boots.

@@ -172,7 +172,7 @@ pub use lab::{
     AssignLab, CaptureLab, ClassLab, LAB_EXTRAS_MAX, LAB_FILE_BYTES_MAX, LAB_SCRIPT_HEADER, Lab, LabAction,
     LabActivity, LabAssignment, LabCapacity, LabCheck, LabCheckOutcome, LabCheckResult, LabCopyState,
     LabFile, LabInstance, LabInstanceState, LabInterface, LabNode, LabResult, LabStudent, LabText,
-    StudentLab, WithdrawLab,
+    SkippedStudent, StudentLab, WithdrawLab,
 };
 pub use log::{LogLevel, LogLine, LogQuery};
 pub use membership::{EnterPool, NewMember, RemoveMemberQuery};

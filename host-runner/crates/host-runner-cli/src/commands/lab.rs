@@ -179,6 +179,13 @@ fn print_capacity(capacity: &LabCapacity) {
         ));
     }
 
+    for student in &capacity.skipped_students {
+        print_notice(&format!(
+            "skipping {}: {}",
+            student.user_name, student.cause.message
+        ));
+    }
+
     print_notice(&format!(
         "copies to create: {}; {} of them fit, on {}",
         capacity.copies_needed,

@@ -12,6 +12,7 @@ use futures::future::join_all;
 use uuid::Uuid;
 
 use super::ledger::{ChargesByHost, Reservation, digest};
+use super::quota::Earmark;
 use super::{PEER_TIMEOUT, UserManager, quota};
 
 /// The charges for the instances of the whole cluster network.
@@ -66,6 +67,15 @@ impl UserManager {
     ///
     /// [Settle](Self::settle) the reservation once the outcome is known. Otherwise it times out.
     pub async fn admit(&self, charge: Option<QuotaCharge>) -> Result<Option<Reservation>, ApiError> {
+        self.admit_outside(None, charge).await
+    }
+
+    /// Like [`admit`](Self::admit), for a request that must not use an earmarked part of the quota.
+    pub async fn admit_outside(
+        &self,
+        earmark: Option<Earmark>,
+        charge: Option<QuotaCharge>,
+    ) -> Result<Option<Reservation>, ApiError> {
         let Some((user, charge)) =
             charge.and_then(|charge| Some((self.limited_user(&charge.group)?, charge)))
         else {
@@ -78,10 +88,11 @@ impl UserManager {
             .into_values();
         concurrent.extend(reports.flat_map(|report| report.reservations));
         let pool = self.pool_charges(Some(&user.group)).await;
-        let refusal = match (
-            quota::check(&user, &pool.instances, &concurrent, &charge),
-            pool.unknown_host,
-        ) {
+
+        let verdict = (earmark.iter())
+            .try_for_each(|earmark| earmark.check(&user, &pool.instances, &concurrent, &charge))
+            .and_then(|()| quota::check(&user, &pool.instances, &concurrent, &charge));
+        let refusal = match (verdict, pool.unknown_host) {
             (Ok(true), Some(host)) => unknown_usage(&user, host),
             (Ok(_), _) => return Ok(Some(reservation)),
             (Err(exceeded), _) => exceeded,

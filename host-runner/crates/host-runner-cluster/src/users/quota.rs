@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use api::{ApiError, ErrorCode, Instance, InstanceSpec, Mib, QuotaCharge, QuotaUsage, RunState, User};
+use api::{ApiError, ErrorCode, Instance, InstanceSpec, Mib, Quota, QuotaCharge, QuotaUsage, RunState, User};
 use uuid::Uuid;
 
 /// Returns the charge for an instance with this spec and no snapshots, or `None` if it has no group.
@@ -122,6 +122,35 @@ pub fn check(
     Ok(is_growth)
 }
 
+/// Sets a part of a user's quota aside for certain instances.
+#[derive(Debug, Clone)]
+pub struct Earmark {
+    pub instances: BTreeSet<Uuid>,
+    /// What remains for the user's other instances.
+    pub remainder: Quota,
+}
+
+impl Earmark {
+    /// Like [`check`], for a `request` that concerns one of the other instances.
+    pub fn check(
+        &self,
+        user: &User,
+        instances: &[QuotaCharge],
+        concurrent: &[QuotaCharge],
+        request: &QuotaCharge,
+    ) -> Result<(), ApiError> {
+        let others = |charges: &[QuotaCharge]| {
+            let mut charges = charges.to_vec();
+            charges.retain(|charge| !self.instances.contains(&charge.instance));
+            charges
+        };
+
+        let mut user = user.clone();
+        user.spec.quota = self.remainder;
+        check(&user, &others(instances), &others(concurrent), request).map(drop)
+    }
+}
+
 #[derive(Debug, Clone, Copy)]
 enum Resource {
     Instances,
@@ -191,7 +220,7 @@ impl Resource {
 
 #[cfg(test)]
 mod tests {
-    use api::{Quota, Timestamp, UserRole, UserSpec};
+    use api::{Timestamp, UserRole, UserSpec};
     use serde_json::json;
 
     use super::*;

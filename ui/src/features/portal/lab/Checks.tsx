@@ -44,14 +44,14 @@ export function Checks({ copy: { lab, result, activity }, blocker, onCheck }: { 
 function Check({ check, result }: { check: LabCheck; result: LabCheckResult | undefined }) {
   const i18n = useI18n();
   const hint = localize(check.hint, i18n.locale);
-  const hasAdvice = result?.outcome === 'failed' && (hint !== '' || result.output !== '');
+  const hasAdvice = (result?.outcome === 'failed' || result?.outcome === 'timed_out') && (hint !== '' || result.output !== '');
 
   return (
     <li>
       <CheckMark outcome={result?.outcome} />
       <div>
         <span dir="auto">{localize(check.title, i18n.locale)}</span>
-        {(result?.outcome === 'not_running' || result?.outcome === 'not_responding') && (
+        {(result?.outcome === 'timed_out' || result?.outcome === 'not_running' || result?.outcome === 'not_responding') && (
           <p>{i18n.t(`lab.outcome.${result.outcome}.why`, { name: result.node })}</p>
         )}
         {hasAdvice && (
