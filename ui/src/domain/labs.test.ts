@@ -3,7 +3,7 @@ import { expect, it } from 'vitest';
 import type { LabStudent } from '../api/generated/contract';
 import { buildLabResult, buildStudentLab, SAMPLE_LAB } from '../platform/testing/labs';
 import { layOutLab } from './labDiagram';
-import { formatLabCsv, localize, parseInstructions } from './labs';
+import { formatLabCsv, localize } from './labs';
 
 const HEADERS = { student: 'Student', user: 'User', passed: 'Passed', completed: 'Completed', checked: 'Checked' };
 
@@ -28,16 +28,6 @@ it.each(['=1+1', '+49 30', '-2', '@mei', '2024017', '007', '1/2'])('exports the 
 it('falls back from a language to a related one, and then to the original', () => {
   const text = { text: 'Router', translations: { 'zh-Hans': '路由器' } };
   expect(['zh-CN', 'en'].map((locale) => localize(text, locale))).toEqual(['路由器', 'Router']);
-});
-
-it('finds paragraphs, lists and code in instructions', () => {
-  expect(parseInstructions('Do this:\n3. One\n   and more\n4) Two\n\n- <b>Note</b>\n```sh\nls\n\n1. pwd\n```\nDone')).toEqual([
-    { kind: 'paragraph', text: 'Do this:' },
-    { kind: 'steps', start: 3, items: ['One\n   and more', 'Two'] },
-    { kind: 'bullets', start: 1, items: ['<b>Note</b>'] },
-    { kind: 'code', text: 'ls\n\n1. pwd' },
-    { kind: 'paragraph', text: 'Done' },
-  ]);
 });
 
 it('ends each cable on its network, and moves nothing when a student adds an instance and a network', () => {

@@ -17,34 +17,6 @@ export function localize({ text, translations }: LabText, locale: string): strin
   return translations[locale] ?? related?.[1] ?? text;
 }
 
-export type TextBlock =
-  | { readonly kind: 'paragraph' | 'code'; readonly text: string }
-  | { readonly kind: 'steps' | 'bullets'; readonly start: number; readonly items: readonly string[] };
-
-const LIST_ITEM = /^(?:(\d{1,3})[.)]|[-*]) +/;
-
-/** Splits instructions into paragraphs, lists and code between lines of three backticks. Nothing else is markup. */
-export function parseInstructions(text: string): TextBlock[] {
-  return text.split(/^```.*$/m).flatMap((part, index): TextBlock[] => {
-    if (index % 2 === 1) return [{ kind: 'code', text: part.replace(/^\n|\n$/g, '') }];
-
-    // A list may follow its introduction without a blank line.
-    const pieces = part.split(/\n\s*\n|\n(?=(?:\d{1,3}[.)]|[-*]) )/).map((piece) => piece.trim());
-    return pieces.filter((piece) => piece !== '').reduce(appendPiece, []);
-  });
-}
-
-function appendPiece(blocks: TextBlock[], piece: string): TextBlock[] {
-  const marker = LIST_ITEM.exec(piece);
-  if (!marker) return [...blocks, { kind: 'paragraph', text: piece }];
-
-  const kind = marker[1] === undefined ? 'bullets' : 'steps';
-  const item = piece.slice(marker[0].length);
-  const last = blocks.at(-1);
-  if (last?.kind === kind) return blocks.with(-1, { ...last, items: [...last.items, item] });
-  return [...blocks, { kind, start: Number(marker[1] ?? 1), items: [item] }];
-}
-
 export function resultFor(student: LabStudent, lab: Lab): LabResult | undefined {
   return student.results.find((result) => result.lab === lab.name);
 }

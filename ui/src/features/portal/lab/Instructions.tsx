@@ -1,15 +1,17 @@
-import { parseInstructions, type TextBlock } from '../../../domain/labs';
+import { parseInstructions, type TextBlock } from '../../../domain/labInstructions';
 import styles from './Lab.module.css';
 
 /** A lab's instructions. They are only ever text. */
 export function Instructions({ text }: { text: string }) {
   return (
     <div className={styles.instructions}>
-      {parseInstructions(text).map((block, index) => (
-        <Block key={index} block={block} />
-      ))}
+      <Blocks blocks={parseInstructions(text)} />
     </div>
   );
+}
+
+function Blocks({ blocks }: { blocks: readonly TextBlock[] }) {
+  return blocks.map((block, index) => <Block key={index} block={block} />);
 }
 
 function Block({ block }: { block: TextBlock }) {
@@ -25,7 +27,7 @@ function Block({ block }: { block: TextBlock }) {
 
   const items = block.items.map((item, index) => (
     <li key={index} dir="auto">
-      <InlineText text={item} />
+      <Blocks blocks={item} />
     </li>
   ));
   return block.kind === 'steps' ? <ol start={block.start}>{items}</ol> : <ul>{items}</ul>;
