@@ -303,7 +303,7 @@ it('creates a class without instances, for labs', async () => {
 });
 
 it('assigns a lab only if the hosts have room, and keeps the results when it ends', async () => {
-  const { platform, user, sent, press } = await open({ ...CLASS_PAGE, tab: 'lab' }, STUDENTS);
+  const { platform, user, sent, press, choose } = await open({ ...CLASS_PAGE, tab: 'lab' }, STUDENTS);
   await screen.findByText(/^Labs need a connected host/);
   await act(() => upgradeAgents(platform));
 
@@ -328,4 +328,7 @@ it('assigns a lab only if the hosts have room, and keeps the results when it end
   await waitFor(() => expect(screen.queryByRole('button', { name: 'End lab…' })).toBeNull());
   const marks = within(screen.getByRole('row', { name: /^Ada Lovelace/ })).getAllByRole('img');
   expect(marks.map((mark) => mark.getAttribute('aria-label'))).toEqual(['Passed', 'Failed']);
+
+  await choose('More', /^End class/);
+  await screen.findByText(/^The lab results of 1 student are deleted/);
 });

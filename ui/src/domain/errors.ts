@@ -181,8 +181,9 @@ export function describeError(error: ApiError, i18n: MessageLookup): ErrorDescri
   if (details['why'] === 'simulated') return { cause: error.message, remedy: undefined, details: undefined };
   const isEnglish = i18n.locale.startsWith('en');
   const why = String(details['why']);
-  // Each refusal about a lab has a message of its own.
-  const hasDetails = why.startsWith('lab.') || REASONS_WITHOUT_DETAILS.includes(why) || REQUIRED_DETAILS[code].every((fact) => details[fact] !== undefined);
+  // Each refusal about a lab has a message of its own, which the general remedy for its code would not fit.
+  const isAboutLab = why.startsWith('lab.');
+  const hasDetails = isAboutLab || REASONS_WITHOUT_DETAILS.includes(why) || REQUIRED_DETAILS[code].every((fact) => details[fact] !== undefined);
   // Some codes have a separate message, and possibly a remedy, for each reason, form field or resource.
   const reasonKey = `error.${code}.${String(details['why'] ?? details['field'] ?? details['resource'])}`;
   if (!hasDetails) {
@@ -192,7 +193,7 @@ export function describeError(error: ApiError, i18n: MessageLookup): ErrorDescri
   }
   const values = { ...details, ...translatedState(details, i18n) };
   const reason = i18n.find(reasonKey, values);
-  const remedy = i18n.find(`${reasonKey}.remedy`, values) ?? i18n.find(`error.${code}.remedy`, values);
+  const remedy = i18n.find(`${reasonKey}.remedy`, values) ?? (isAboutLab ? undefined : i18n.find(`error.${code}.remedy`, values));
 
   const hasParticulars = REASONS_WITH_USEFUL_MESSAGE.includes(reasonKey);
   const extraMessage = hasParticulars || CODES_WITH_USEFUL_MESSAGE.includes(code) ? hostMessage(error) : undefined;

@@ -4,7 +4,7 @@ import { guaranteedMib } from '../domain/elastic';
 import { uuidV7 } from '../domain/uuid';
 import { CommandRefused, type Platform } from '../platform';
 import type { DragStore } from './dragStore';
-import type { ToastStore } from './toasts';
+import type { ToastBody, ToastStore } from './toasts';
 import type { ViewStore } from './view';
 
 /** Instance operations shared by menus, keyboard shortcuts, buttons and drag and drop. */
@@ -41,11 +41,15 @@ interface Dependencies {
   readonly getSuspendedHostName: (host: string) => string | null;
 }
 
-/** Shows a failed command as an error toast. Rethrows anything that is not a `CommandRefused`. */
-export function showCommandError(toasts: ToastStore, thrown: unknown): void {
+/** Returns the error toast for a failed command. Rethrows anything that is not a `CommandRefused`. */
+export function describeCommandError(thrown: unknown): ToastBody {
   if (!(thrown instanceof CommandRefused)) throw thrown;
   const { error, host, requestId } = thrown;
-  toasts.getState().show({ kind: 'error', error, host, requestId });
+  return { kind: 'error', error, host, requestId };
+}
+
+export function showCommandError(toasts: ToastStore, thrown: unknown): void {
+  toasts.getState().show(describeCommandError(thrown));
 }
 
 function offerToOpen(toasts: ToastStore, id: string, name: string, open: () => void): void {

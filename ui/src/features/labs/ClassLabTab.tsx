@@ -7,10 +7,10 @@ import { formatError } from '../../domain/errors';
 import { useI18n } from '../../i18n/useI18n';
 import { Card, EmptyState } from '../../primitives/Page';
 import { Notice } from '../../primitives/Panel';
+import { useLabs } from '../../session/useLabs';
 import { AssignLabDialog } from './AssignLabDialog';
 import { LabLibrary } from './LabLibrary';
 import { LabResults } from './LabResults';
-import { useLabs } from './useLabs';
 
 export function ClassLabTab({ className }: { className: string }) {
   const i18n = useI18n();

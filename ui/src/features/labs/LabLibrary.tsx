@@ -10,8 +10,9 @@ import { Card, Item, Items } from '../../primitives/Page';
 import { Notice } from '../../primitives/Panel';
 import { useSession } from '../../session';
 import { downloadFile } from '../../session/download';
-import { showCommandError } from '../../session/instances';
+import { describeCommandError, showCommandError } from '../../session/instances';
 import { readBase64 } from '../../session/readBase64';
+import type { ToastBody } from '../../session/toasts';
 import { CaptureLabDialog } from './CaptureLabDialog';
 import { describeSize } from './labSize';
 import { RequestDialog } from './RequestDialog';
@@ -109,22 +110,30 @@ function OpenLabButton({ host, onSaved }: { host: string; onSaved: () => void })
   const { platform, toasts } = useSession();
   const i18n = useI18n();
   const input = useRef<HTMLInputElement>(null);
+  const latestToast = useRef<number>(undefined);
 
-  const save = async (file: File) => {
+  const save = async (file: File): Promise<ToastBody> => {
     // Teachers save these with the same editors as rosters, and so in the same encodings.
     const decoded = file.size > FILE_BYTES_MAX ? undefined : await platform.call('roster_decode', { base64: await readBase64(file), language: i18n.locale });
     if (decoded?.outcome !== 'text') {
-      toasts.getState().show({
+      return {
         kind: 'refused',
         title: { key: 'labs.open.failed', values: { file: file.name } },
         reasons: [{ key: 'labs.open.unreadable', values: { kib: FILE_BYTES_MAX / 1024 } }],
-      });
-      return;
+      };
     }
 
     const lab = await platform.call('save_lab', { host, request: { text: decoded.text } });
-    toasts.getState().show({ kind: 'said', message: { key: 'labs.open.saved', values: { name: localize(lab.title, i18n.locale) } } });
     onSaved();
+    return { kind: 'said', message: { key: 'labs.open.saved', values: { name: localize(lab.title, i18n.locale) } } };
+  };
+
+  // A mistake stays on the screen while the teacher corrects it, and no longer.
+  const open = async (file: File) => {
+    const { show, dismiss } = toasts.getState();
+    if (latestToast.current !== undefined) dismiss(latestToast.current);
+
+    latestToast.current = show(await save(file).catch(describeCommandError));
   };
 
   return (
@@ -139,7 +148,7 @@ function OpenLabButton({ host, onSaved }: { host: string; onSaved: () => void })
         aria-label={i18n.t('labs.open.file')}
         onChange={({ target }) => {
           const file = target.files?.[0];
-          if (file) save(file).catch((thrown: unknown) => showCommandError(toasts, thrown));
+          if (file) void open(file);
           // Lets the same file be chosen again after it was corrected.
           target.value = '';
         }}

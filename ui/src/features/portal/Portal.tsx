@@ -20,7 +20,7 @@ import { useOverview } from './useOverview';
 
 export function Portal(services: PortalServices) {
   const i18n = useI18n();
-  const { overview, lab, isUnreachable, refresh } = useOverview(services.client);
+  const { overview, lab, isUnreachable, isRefreshing, refresh } = useOverview(services.client);
   const [isCreating, setCreating] = useState(false);
   const [createdId, setCreatedId] = useState<string>();
   const [showsInstances, setShowsInstances] = useState(false);
@@ -60,6 +60,7 @@ export function Portal(services: PortalServices) {
                 key={shownLab.lab.name}
                 services={services}
                 copy={shownLab}
+                isRefreshing={isRefreshing}
                 instances={overview.instances}
                 isUnreachable={isUnreachable}
                 onChanged={refresh}

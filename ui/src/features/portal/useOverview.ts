@@ -11,11 +11,13 @@ interface OverviewState {
   /** The latest state of the user's lab, or `null` if they have none. */
   readonly lab: StudentLab | null;
   readonly isUnreachable: boolean;
+  /** How many refreshes had been asked for when it was read. */
+  readonly round: number;
 }
 
 /** Polls the overview while the page is visible. `refresh` reads it at once, and discards a response on its way. */
-export function useOverview(client: PortalClient): OverviewState & { readonly refresh: () => void } {
-  const [state, setState] = useState<OverviewState>({ overview: undefined, lab: null, isUnreachable: false });
+export function useOverview(client: PortalClient): OverviewState & { readonly refresh: () => void; readonly isRefreshing: boolean } {
+  const [state, setState] = useState<OverviewState>({ overview: undefined, lab: null, isUnreachable: false, round: 0 });
   const [round, setRound] = useState(0);
   const refresh = useCallback(() => setRound((count) => count + 1), []);
 
@@ -25,7 +27,12 @@ export function useOverview(client: PortalClient): OverviewState & { readonly re
     const poll = async () => {
       const [overview, lab] = await Promise.all([client.overview().catch(() => undefined), client.lab().catch(() => undefined)]);
       if (!isCurrent) return;
-      setState((previous) => ({ overview: overview ?? previous.overview, lab: lab === undefined ? previous.lab : lab, isUnreachable: overview === undefined }));
+      setState((previous) => ({
+        overview: overview ?? previous.overview,
+        lab: lab === undefined ? previous.lab : lab,
+        isUnreachable: overview === undefined,
+        round,
+      }));
       if (!document.hidden) timer = setTimeout(() => void poll(), POLL_INTERVAL_MS);
     };
     void poll();
@@ -37,5 +44,5 @@ export function useOverview(client: PortalClient): OverviewState & { readonly re
     };
   }, [client, round, refresh]);
 
-  return { ...state, refresh };
+  return { ...state, refresh, isRefreshing: state.round !== round };
 }

@@ -6,9 +6,11 @@ import { userLabel, type Account } from '../../domain/users';
 import { useI18n } from '../../i18n/useI18n';
 import { Checkbox } from '../../primitives/Field';
 import { FormDialog } from '../../primitives/FormDialog';
+import { Notice } from '../../primitives/Panel';
 import { useSession } from '../../session';
 import { useBulkRun } from '../../session/useBulkRun';
 import { useCloseDialog } from '../../session/useCloseDialog';
+import { useLabResultCount } from '../../session/useLabs';
 
 /** Removes one user, or with `className` ends a class by removing all of its members. */
 export function RemoveUsersDialog({ accounts, className }: { accounts: readonly Account[]; className: string | undefined }) {
@@ -23,6 +25,8 @@ export function RemoveUsersDialog({ accounts, className }: { accounts: readonly 
     i18n,
   );
   const instanceNames = accounts.flatMap(({ owned }) => owned.map(({ instance }) => instance.spec.name));
+  const resultCount = useLabResultCount(accounts.map(({ user }) => user.id));
+
   const remove = async () => {
     const isComplete = await bulk.run(bulk.remaining ?? accounts, ({ user }) =>
       session.platform.call('user_remove', { id: user.id, delete_instances: deletesInstances }),
@@ -50,6 +54,7 @@ export function RemoveUsersDialog({ accounts, className }: { accounts: readonly 
         if (!bulk.progress) void remove();
       }}
     >
+      {resultCount > 0 && <Notice tone="warn">{i18n.t('labs.results.loss', { count: resultCount })}</Notice>}
       {instanceNames.length > 0 && (
         <>
           <Checkbox

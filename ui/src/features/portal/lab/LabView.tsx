@@ -28,13 +28,15 @@ const LAB_ROLE = 'owner';
 interface LabViewProps {
   services: PortalServices;
   copy: StudentLab;
+  /** Whether `copy` is from before the latest action. */
+  isRefreshing: boolean;
   /** All instances of the student. */
   instances: readonly PlacedInstance[];
   isUnreachable: boolean;
   onChanged: () => void;
 }
 
-export function LabView({ services, copy, instances, isUnreachable, onChanged }: LabViewProps) {
+export function LabView({ services, copy, isRefreshing, instances, isUnreachable, onChanged }: LabViewProps) {
   const i18n = useI18n();
   const [chosen, setChosen] = useState<string>();
   const [dialog, setDialog] = useState<LabDialogKind>();
@@ -44,14 +46,16 @@ export function LabView({ services, copy, instances, isUnreachable, onChanged }:
   const perform = (action: LabAction) => services.client.actOnLab(action).finally(onChanged);
   const request = (action: LabAction) => run(() => perform(action));
 
-  const workReason = activity !== null || isBusy ? i18n.t(activity === 'checking' ? 'lab.checking' : 'dialog.working') : undefined;
+  const workReason = activity !== null || isBusy || isRefreshing ? i18n.t(activity === 'checking' ? 'lab.checking' : 'dialog.working') : undefined;
   const blocker = isUnreachable ? i18n.t('sign_in.pool_unreachable') : workReason;
   const networkReason = networksOf(copy).length === 0 ? i18n.t('lab.no_network') : undefined;
 
   const node = copy.instances.find((instance) => instance.node === chosen) ?? copy.instances[0];
   const placed = instances.find(({ instance }) => instance.id === node?.id);
   // An earlier failure says nothing about the work that is under way.
-  const problem = error ?? (activity === null ? copy.problem : null);
+  const failure = error ?? (activity === null ? copy.problem : null);
+  // The placeholder already says that the host is off.
+  const problem = node?.state === 'host_off' ? null : failure;
 
   const renderActions = (controls: InstanceControls) => (
     <>

@@ -1,7 +1,7 @@
-import type { ApiError, ClassLab, Lab } from '../../api/generated/contract';
-import { findRecordHost } from '../../domain/webConsole';
-import { useSession } from '../../session';
-import { useQuery } from '../../session/useQuery';
+import type { ApiError, ClassLab, Lab } from '../api/generated/contract';
+import { findRecordHost } from '../domain/webConsole';
+import { useSession } from '.';
+import { useQuery } from './useQuery';
 
 const RESULTS_INTERVAL_MS = 3_000;
 const LIBRARY_INTERVAL_MS = 15_000;
@@ -17,12 +17,24 @@ export interface Labs {
   readonly reload: () => void;
 }
 
-/** Follows the pool's labs, and the work of one class. */
-export function useLabs(className: string): Labs {
-  const host = useSession().pool(({ pool }) => {
+function useLabHost(): string | undefined {
+  return useSession().pool(({ pool }) => {
     const able = [...pool.hosts].filter(([, member]) => (member.host?.api_revision ?? 0) >= LABS_REVISION);
     return findRecordHost(new Map(able))?.id;
   });
+}
+
+/** Returns how many of these users have a result in any lab. */
+export function useLabResultCount(users: readonly string[]): number {
+  const host = useLabHost();
+  const classes = useQuery('list_class_labs', host === undefined ? undefined : { host }).data ?? [];
+
+  return classes.flatMap(({ students }) => students).filter(({ user, results }) => users.includes(user) && results.length > 0).length;
+}
+
+/** Follows the pool's labs, and the work of one class. */
+export function useLabs(className: string): Labs {
+  const host = useLabHost();
   const args = host === undefined ? undefined : { host };
   const library = useQuery('list_labs', args, LIBRARY_INTERVAL_MS);
   const classes = useQuery('list_class_labs', args, RESULTS_INTERVAL_MS);
