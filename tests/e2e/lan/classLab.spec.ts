@@ -69,10 +69,17 @@ async function createClass(page: Page, names: readonly string[]): Promise<string
   await dialog.getByRole('textbox', { name: 'Roster' }).fill(names.join('\n'));
   await press(page, `Add ${String(names.length)} students`);
 
-  // The hosts have a second address, which the test's desktop cannot reach.
-  await dialog.getByLabel('Sign-in address').fill(new URL(page.url()).origin);
+  // The hosts have a second address, which the test's desktop cannot reach. It may arrive in the field during the typing.
+  const { origin } = new URL(page.url());
   const links = dialog.locator('li pre');
-  await expect(links).toHaveCount(names.length);
+  await expect(async () => {
+    await dialog.getByLabel('Sign-in address').fill(origin);
+    await expect(links).toContainText(
+      names.map(() => `${origin}/#key=`),
+      { timeout: 1000 },
+    );
+  }).toPass();
+
   const texts = await links.allTextContents();
   await page.keyboard.press('Escape');
   return texts;
