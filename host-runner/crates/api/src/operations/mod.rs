@@ -234,6 +234,7 @@ mod tests {
             &PREVIEW_HOST_REPLACEMENT,
             &PREVIEW_PROTECTION,
             &PREVIEW_CERTIFICATE,
+            &GET_LAB_CAPACITY,
             &UPLOAD_IMAGE_CHUNK,
             &UPLOAD_IMPORT_CHUNK,
             &DELETE_UPLOAD,
