@@ -11,7 +11,14 @@ use std::time::{Duration, Instant};
 use tempfile::TempDir;
 
 const KERNEL_PACKAGE: &str = "linux-image-9.9-cloud-amd64";
-const MODULES: [&str; 5] = ["virtio_pci", "virtio_blk", "virtio_net", "evdev", "button"];
+const MODULES: [&str; 6] = [
+    "virtio_pci",
+    "virtio_blk",
+    "virtio_net",
+    "virtio_console",
+    "evdev",
+    "button",
+];
 
 /// Fake `apt-get`: creates a package file for `download` and ignores all other commands.
 const APT_GET_SCRIPT: &str = r#"case "$*" in *download*) : >kernel.deb ;; esac"#;
