@@ -206,6 +206,13 @@ mod long {
             assert_eq!(take_request(voter), None);
         }
 
+        // Each further attempt would withdraw the voters' own instances again, so they wait for that host to leave.
+        wait_for(&hosts[0], "a second attempt would have ended", is_after(135_000)).await;
+        assert_eq!(hosts[0].agent.log().matches("need this host's vote").count(), 1);
+        assert!(power(&hosts, "shutdown --only machine-4 --yes").status.success());
+        pass_the_night(&mut hosts).await;
+        wait_for_instance(&hosts[3], web, "HA protects the instance again", is_protected).await;
+
         // Only the listed host follows, and the others withdraw their alarms.
         let line = format!(
             "schedule --shutdown {} --time-zone UTC --only machine-3",

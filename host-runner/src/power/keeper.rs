@@ -1,5 +1,6 @@
 //! The background job with which a host follows the power schedule, and wakes the others.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -7,6 +8,7 @@ use api::{PowerSchedule, Problem, Timestamp, magic_packet};
 use serde_json::json;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
+use uuid::Uuid;
 
 use super::shutdown::needed_vote;
 use super::{HOSTS_PREFIX, PowerManager, REQUEST_KEY, WakeMethods, member_ids, needed_for_quorum, rules};
@@ -39,6 +41,8 @@ struct PendingShutdown {
     schedule: PowerSchedule,
     since: Instant,
     next_attempt_at: Instant,
+    /// The hosts that needed this one's vote at the last attempt.
+    dependants: BTreeSet<Uuid>,
 }
 
 impl PowerManager {
@@ -69,6 +73,7 @@ impl PowerManager {
 
             // A changed schedule, which may no longer let this host go, ends the attempts under the former one.
             pending.take_if(|pending| pending.schedule != schedule);
+            pending.take_if(|pending| pending.since.elapsed() >= SHUTDOWN_RETRY_LIMIT);
             if is_following
                 && rules::is_shutdown_due(&schedule, previous, time)
                 && self.may_shut_down(&schedule)
@@ -78,6 +83,7 @@ impl PowerManager {
                     schedule,
                     since: Instant::now(),
                     next_attempt_at: Instant::now(),
+                    dependants: BTreeSet::new(),
                 });
             }
             previous = time;
@@ -103,42 +109,56 @@ impl PowerManager {
     }
 
     /// Returns the next attempt, if this one fails.
-    async fn attempt_shutdown(&self, shutdown: PendingShutdown) -> Option<PendingShutdown> {
-        self.withdraw_from_ha(VOTER_DELAY).await;
-        let error = if self.is_vote_in_use(&shutdown.schedule).await {
-            needed_vote()
-        } else {
-            self.power_off().await.err()?
+    ///
+    /// Withdrawing from HA costs a minute of protection, so a host that already knows that it stays on does not withdraw.
+    async fn attempt_shutdown(&self, mut shutdown: PendingShutdown) -> Option<PendingShutdown> {
+        // The voters check on every pass, so that they all withdraw at the same time once a dependant has left.
+        if !shutdown.dependants.is_empty() {
+            let current = self.dependants(&shutdown.schedule).await;
+            if shutdown.dependants.is_subset(&current) {
+                return Some(shutdown);
+            }
+            shutdown.dependants.clear();
+        }
+
+        let result = async {
+            self.check_not_updating()?;
+            self.withdraw_from_ha(VOTER_DELAY).await;
+
+            shutdown.dependants = self.dependants(&shutdown.schedule).await;
+            if !shutdown.dependants.is_empty() {
+                return Err(needed_vote());
+            }
+            self.power_off().await
         };
+        let error = result.await.err()?;
 
         tracing::warn!(%error, "cannot shut down on schedule");
-        (shutdown.since.elapsed() < SHUTDOWN_RETRY_LIMIT).then(|| PendingShutdown {
-            next_attempt_at: Instant::now() + SHUTDOWN_RETRY_DELAY,
-            ..shutdown
-        })
+        if shutdown.dependants.is_empty() {
+            shutdown.next_attempt_at = Instant::now() + SHUTDOWN_RETRY_DELAY;
+        }
+        Some(shutdown)
     }
 
-    /// Returns whether the voters are about to take quorum from a host that has missed the time, and so has not withdrawn
-    /// its instances.
-    async fn is_vote_in_use(&self, schedule: &PowerSchedule) -> bool {
+    /// Returns the hosts from which the voters are about to take quorum, although they have not withdrawn their instances.
+    /// They have missed the time, or are installing updates.
+    async fn dependants(&self, schedule: &PowerSchedule) -> BTreeSet<Uuid> {
         let Ok(pool) = self.pool() else {
-            return false;
+            return BTreeSet::new();
         };
         let is_whole_pool = member_ids(&pool).iter().all(|host| schedule.hosts.contains(host));
         if !is_whole_pool || !rules::voters(&pool).contains(&self.host()) {
-            return false;
+            return BTreeSet::new();
         }
 
-        let mut dependants = self.ha.protected_hosts().await;
+        let mut dependants = BTreeSet::from_iter(self.ha.protected_hosts().await);
         dependants.retain(|host| *host != self.host() && pool.member(*host).is_some());
-        if dependants.is_empty() {
-            return false;
+        if !dependants.is_empty() {
+            for host in self.mesh.unresponsive_peers().await {
+                dependants.remove(&host.id);
+            }
         }
-
-        let off = self.mesh.unresponsive_peers().await;
         dependants
-            .iter()
-            .any(|host| off.iter().all(|off| off.id != *host))
     }
 
     async fn publish_wake_methods(&self, alarm: Option<&Alarm>) {

@@ -106,6 +106,11 @@ impl PowerManager {
     }
 
     pub(super) async fn power_off(&self) -> Result<(), ApiError> {
+        self.check_not_updating()?;
+        self.switch(PowerAction::Off).await
+    }
+
+    pub(super) fn check_not_updating(&self) -> Result<(), ApiError> {
         let updates = self.updates.host_status();
         let is_installing = updates
             .operation
@@ -114,8 +119,7 @@ impl PowerManager {
             let message = "the host is busy with an update; shut it down once that has ended";
             return Err(ApiError::new(ErrorCode::WrongState, message).with("why", "power.updating"));
         }
-
-        self.switch(PowerAction::Off).await
+        Ok(())
     }
 }
 
