@@ -38,6 +38,17 @@ impl AgentClient {
         &self,
         call: impl AsyncFn(&Self) -> Result<T, ClientError>,
     ) -> Result<Vec<HostResult<T>>, RequestError> {
+        let hosts = self.targets();
+        let responses = self.read_hosts(&hosts, call).await;
+        self.pair_with_hosts(hosts, responses)
+    }
+
+    /// Reads from `hosts` at once, and returns the responses in the same order. Does not wait for a host that is off.
+    pub(super) async fn read_hosts<T>(
+        &self,
+        hosts: &[Self],
+        call: impl AsyncFn(&Self) -> Result<T, ClientError>,
+    ) -> Vec<Result<T, ClientError>> {
         let entry = self.entry_host();
         let probe = async {
             tokio::time::sleep(PROBE_DELAY).await;
@@ -71,7 +82,7 @@ impl AgentClient {
                 }),
             }
         };
-        Box::pin(self.change_each_host(call_unless_off)).await
+        Box::pin(futures::future::join_all(hosts.iter().map(&call_unless_off))).await
     }
 
     /// Like [`try_each_host`](Self::try_each_host), but never abandons a request, which may be taking effect.
@@ -79,12 +90,24 @@ impl AgentClient {
         &self,
         call: impl AsyncFn(&Self) -> Result<T, ClientError>,
     ) -> Result<Vec<HostResult<T>>, RequestError> {
-        let hosts = if self.is_pinned() {
+        let hosts = self.targets();
+        let responses = futures::future::join_all(hosts.iter().map(|host| call(host))).await;
+        self.pair_with_hosts(hosts, responses)
+    }
+
+    fn targets(&self) -> Vec<Self> {
+        if self.is_pinned() {
             vec![self.clone()]
         } else {
             self.hosts()
-        };
-        let responses = futures::future::join_all(hosts.iter().map(|host| call(host))).await;
+        }
+    }
+
+    fn pair_with_hosts<T>(
+        &self,
+        hosts: Vec<Self>,
+        responses: Vec<Result<T, ClientError>>,
+    ) -> Result<Vec<HostResult<T>>, RequestError> {
         let mut results = Vec::new();
         for (host, response) in hosts.into_iter().zip(responses) {
             match response.map_err(|err| host.wrap_error(err)) {

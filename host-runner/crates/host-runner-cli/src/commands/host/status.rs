@@ -104,16 +104,27 @@ impl HostReport {
 
 pub(super) async fn list(agent: &AgentClient, output: JsonArgs) -> Result<(), CommandError> {
     let pool = agent.fetch_pool().await?;
-    let members =
-        (pool.active_members()).filter(|member| !agent.is_pinned() || member.machine == agent.host_id());
-    let reports = members.map(async |member| {
-        let host = agent.for_host(member.machine);
-        match host.client.snapshot(&host.context).await {
-            Ok(snapshot) => HostReport::responding(&host, snapshot),
-            Err(err) => HostReport::failing(member, err.to_api()),
-        }
-    });
-    let mut reports = futures::future::join_all(reports).await;
+    let members: Vec<_> = (pool.active_members())
+        .filter(|member| !agent.is_pinned() || member.machine == agent.host_id())
+        .collect();
+    let hosts: Vec<AgentClient> = members
+        .iter()
+        .map(|member| agent.for_host(member.machine))
+        .collect();
+
+    let read = async |host: &AgentClient| host.client.snapshot(&host.context).await;
+    let snapshots = agent.read_hosts(&hosts, read).await;
+
+    let report = |((member, host), snapshot): ((_, _), Result<_, api::client::ClientError>)| match snapshot {
+        Ok(snapshot) => HostReport::responding(host, snapshot),
+        Err(err) => HostReport::failing(member, err.to_api()),
+    };
+    let mut reports: Vec<HostReport> = members
+        .into_iter()
+        .zip(&hosts)
+        .zip(snapshots)
+        .map(report)
+        .collect();
     reports.sort_by(|left, right| left.name.cmp(&right.name));
     if output.json {
         return print_json(&reports);
