@@ -28,6 +28,12 @@ async fn wait_for_power_off(host: &AgentHost) {
     assert_eq!(request, "poweroff");
 }
 
+/// Runs `millpondctl pool power` with the words of `line`.
+fn run_power(host: &AgentHost, line: &str) -> std::process::Output {
+    let arguments: Vec<&str> = ["pool", "power"].into_iter().chain(line.split(' ')).collect();
+    cli(host, &arguments)
+}
+
 /// Waits until every host has told `host` how it is woken.
 async fn wait_for_wake_methods(host: &AgentHost, count: usize) {
     let has_all = async || {
@@ -57,20 +63,30 @@ async fn hosts_that_are_off_are_skipped_and_then_woken() {
         listing.status.success() && warning.contains("machine-3") && warning.contains("it is off"),
         "{warning}"
     );
+    assert!(cli_ok(teacher, &["host", "list", "--json"]).contains("it is off"));
 
-    cli_ok(
-        teacher,
-        &[
-            "pool",
-            "power",
-            "shutdown",
-            "--only",
-            "machine-2,machine-3",
-            "--yes",
-        ],
+    let power = |line: &str| {
+        let output = run_power(teacher, line);
+        let text = String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned();
+        (output.status.success(), text)
+    };
+    let (is_done, text) = power("shutdown --on machine-2 --yes");
+    assert!(!is_done && text.contains("--only"), "{text}");
+
+    let (is_done, text) = power("shutdown --only machine-2,machine-3 --yes");
+    assert!(
+        is_done && text.contains("no answer from 1 host (machine-3)"),
+        "{text}"
     );
     assert_eq!(take_request(on).as_deref(), Some("poweroff"));
     assert_eq!(take_request(teacher), None);
+
+    // A host that is off sets no alarm, and a change of the time keeps the zone.
+    assert!(power("schedule --wake 6:00 --time-zone Asia/Tokyo").0);
+    let (_, text) = power("schedule --wake 7:30 --days monday");
+    assert!(text.contains("Mon at 07:30 (Asia/Tokyo)"), "{text}");
+    assert!(text.contains("has not reached 1 host (machine-3)"), "{text}");
+    assert_eq!(power("unschedule").1.trim(), "removed the power schedule");
 
     // A veth interface has no Wake-on-LAN.
     assert!(cli_error(teacher, &["pool", "power", "wake"]).contains("cannot wake 1 host (machine-3)"));
@@ -88,7 +104,7 @@ async fn hosts_that_are_off_are_skipped_and_then_woken() {
     let mut python = switch.command("/usr/bin/python3");
     let _listener =
         Process::start("listener", python.args(["-c", PACKET_PRINTER]), &log).expect("listener starts");
-    cli_ok(teacher, &["pool", "power", "wake"]);
+    cli_ok(teacher, &["host", "wake", "machine-3"]);
 
     let has_packet = async || {
         std::fs::read_to_string(&log)
@@ -143,10 +159,7 @@ mod long {
         let (mut hosts, _switch): ([AgentHost; 4], _) = form_ha_pool(hosts).await;
         // The last host has no vote, so it depends on all the others.
         let web = create_protected_instance(&hosts[3], &hosts[1], "web").await;
-        let power = |hosts: &[AgentHost], line: &str| {
-            let arguments: Vec<&str> = ["pool", "power"].into_iter().chain(line.split(' ')).collect();
-            cli(&hosts[0], &arguments)
-        };
+        let power = |hosts: &[AgentHost], line: &str| run_power(&hosts[0], line);
 
         let refused = power(&hosts, "shutdown --except machine-4 --yes");
         assert!(
@@ -159,7 +172,7 @@ mod long {
         let times = format!(
             "--wake {} --shutdown {}",
             time_of_day(wake),
-            time_of_day(minute_after(10))
+            time_of_day(minute_after(20))
         );
         let scheduled = power(&hosts, &format!("schedule {times} --time-zone UTC"));
         assert!(scheduled.status.success(), "{scheduled:?}");
@@ -186,7 +199,7 @@ mod long {
         assert!(cli_ok(&hosts[0], &["incident", "list", "--json"]).trim() == "[]");
 
         // An agent that restarts across the time misses it, and its instance still needs the voters.
-        let time = minute_after(10);
+        let time = minute_after(20);
         assert!(
             power(
                 &hosts,
@@ -209,6 +222,8 @@ mod long {
         // Each further attempt would withdraw the voters' own instances again, so they wait for that host to leave.
         wait_for(&hosts[0], "a second attempt would have ended", is_after(135_000)).await;
         assert_eq!(hosts[0].agent.log().matches("need this host's vote").count(), 1);
+        let notices = power(&hosts, "status").stderr;
+        assert!(String::from_utf8_lossy(&notices).contains("host machine-2 has stayed on"));
         assert!(power(&hosts, "shutdown --only machine-4 --yes").status.success());
         pass_the_night(&mut hosts).await;
         wait_for_instance(&hosts[3], web, "HA protects the instance again", is_protected).await;
@@ -216,7 +231,7 @@ mod long {
         // Only the listed host follows, and the others withdraw their alarms.
         let line = format!(
             "schedule --shutdown {} --time-zone UTC --only machine-3",
-            time_of_day(minute_after(10))
+            time_of_day(minute_after(20))
         );
         assert!(power(&hosts, &line).status.success());
         wait_for_power_off(&hosts[2]).await;

@@ -10,8 +10,11 @@ use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 use uuid::Uuid;
 
+use super::rules::PowerRequest;
 use super::shutdown::needed_vote;
-use super::{HOSTS_PREFIX, PowerManager, REQUEST_KEY, WakeMethods, member_ids, needed_for_quorum, rules};
+use super::{
+    HOSTS_PREFIX, HostTimes, PowerManager, PowerReport, REQUEST_KEY, member_ids, needed_for_quorum, rules,
+};
 use crate::cluster::mesh::PoolStanding;
 use crate::sys::clock::now;
 use crate::sys::periodic::{BackgroundTask, Periodic};
@@ -43,6 +46,20 @@ struct PendingShutdown {
     next_attempt_at: Instant,
     /// The hosts that needed this one's vote at the last attempt.
     dependants: BTreeSet<Uuid>,
+    /// Why the last attempt has failed.
+    problem: Option<String>,
+}
+
+impl PendingShutdown {
+    fn new(schedule: PowerSchedule) -> Self {
+        Self {
+            schedule,
+            since: Instant::now(),
+            next_attempt_at: Instant::now(),
+            dependants: BTreeSet::new(),
+            problem: None,
+        }
+    }
 }
 
 impl PowerManager {
@@ -58,54 +75,72 @@ impl PowerManager {
         let mut previous = now();
         let mut alarm = None;
         let mut pending: Option<PendingShutdown> = None;
+        let mut report = PowerReport::default();
+        let mut has_enabled_wake_on_lan = false;
 
         while passes.next_pass_or(self.wake.notified()).await {
             let schedule = self.schedule();
-            let is_following = schedule.hosts.contains(&self.host())
-                && !matches!(self.mesh.standing(), PoolStanding::Removed(_));
+            let times = match self.mesh.standing() {
+                PoolStanding::Removed(_) => HostTimes::default(),
+                _ => HostTimes::of(self.host(), &schedule),
+            };
             let time = now();
 
-            // The alarm is always set, because anyone may switch a PC off with its button.
-            let wake = schedule.wake.as_ref().filter(|_| is_following);
-            update_alarm(&mut alarm, wake.and_then(|times| times.next_after(time))).await;
-            self.publish_wake_methods(alarm.as_ref()).await;
+            // Anyone may switch a PC off with its button, so it is always ready to be woken, once the pool uses that.
+            let is_in_use =
+                times.wake.is_some() || self.mesh.records.get::<PowerRequest>(REQUEST_KEY).is_some();
+            if is_in_use && !std::mem::replace(&mut has_enabled_wake_on_lan, true) {
+                enable_wake_on_lan().await;
+            }
+            update_alarm(
+                &mut alarm,
+                times.wake.as_ref().and_then(|wake| wake.next_after(time)),
+            )
+            .await;
+
+            if report.times != times {
+                report.shutdown_problem = None;
+            }
+            report.times = times;
+            report.alarm_problem = alarm.as_ref().and_then(|alarm| alarm.problem.clone());
+            self.publish_report(&mut report).await;
             self.wake_others(&schedule, time).await;
 
             // A changed schedule, which may no longer let this host go, ends the attempts under the former one.
             pending.take_if(|pending| pending.schedule != schedule);
             pending.take_if(|pending| pending.since.elapsed() >= SHUTDOWN_RETRY_LIMIT);
-            if is_following
-                && rules::is_shutdown_due(&schedule, previous, time)
-                && self.may_shut_down(&schedule)
-            {
-                tracing::info!("shutting down, as the pool's power schedule says");
-                pending = Some(PendingShutdown {
-                    schedule,
-                    since: Instant::now(),
-                    next_attempt_at: Instant::now(),
-                    dependants: BTreeSet::new(),
-                });
+            if report.times.shutdown.is_some() && rules::is_shutdown_due(&schedule, previous, time) {
+                if self.is_clock_in_doubt() {
+                    tracing::warn!("skipping the scheduled shutdown, because this host's clock is in doubt");
+                    report.shutdown_problem =
+                        Some("its clock was set back, or disagrees with the other hosts".to_owned());
+                } else if !self.is_needed_for_quorum(&schedule) {
+                    tracing::info!("shutting down, as the pool's power schedule says");
+                    pending = Some(PendingShutdown::new(schedule));
+                }
             }
             previous = time;
 
             if let Some(due) = pending.take_if(|pending| pending.next_attempt_at <= Instant::now()) {
                 pending = self.attempt_shutdown(due).await;
+                report.shutdown_problem = pending.as_ref().and_then(|pending| pending.problem.clone());
             }
         }
     }
 
-    fn may_shut_down(&self, schedule: &PowerSchedule) -> bool {
+    fn is_clock_in_doubt(&self) -> bool {
         let host = self.mesh.host_info().current();
         let mut problems = host.health.iter().flat_map(|health| &health.problems);
 
         // A clock that is ahead and that no peer contradicts is the usual state after the holidays.
-        if untrusted_jump_ms() < 0 || problems.any(|problem| matches!(problem, Problem::ClockSkew { .. })) {
-            tracing::warn!("skipping the scheduled shutdown, because this host's clock is in doubt");
-            return false;
-        }
+        untrusted_jump_ms() < 0 || problems.any(|problem| matches!(problem, Problem::ClockSkew { .. }))
+    }
 
-        self.pool()
-            .is_ok_and(|pool| !needed_for_quorum(&schedule.hosts, &pool).contains(&host.id))
+    fn is_needed_for_quorum(&self, schedule: &PowerSchedule) -> bool {
+        // Without the pool's configuration, staying on is the safe choice.
+        self.pool().map_or(true, |pool| {
+            needed_for_quorum(&schedule.hosts, &pool).contains(&self.host())
+        })
     }
 
     /// Returns the next attempt, if this one fails.
@@ -134,6 +169,7 @@ impl PowerManager {
         let error = result.await.err()?;
 
         tracing::warn!(%error, "cannot shut down on schedule");
+        shutdown.problem = Some(error.message);
         if shutdown.dependants.is_empty() {
             shutdown.next_attempt_at = Instant::now() + SHUTDOWN_RETRY_DELAY;
         }
@@ -161,19 +197,16 @@ impl PowerManager {
         dependants
     }
 
-    async fn publish_wake_methods(&self, alarm: Option<&Alarm>) {
+    async fn publish_report(&self, report: &mut PowerReport) {
         let host = self.mesh.host_info().current();
-        let methods = WakeMethods {
-            macs: host.wakes_on.clone(),
-            alarm_problem: alarm.and_then(|alarm| alarm.problem.clone()),
-        };
+        report.macs.clone_from(&host.wakes_on);
 
-        let stored = self.wake_methods(host.id);
-        let is_of_use = host.links.is_some() || alarm.is_some() || stored.is_some();
+        let stored = self.report_of(host.id);
+        let is_of_use = host.links.is_some() || report.times != HostTimes::default() || stored.is_some();
         if is_of_use
-            && stored.as_ref() != Some(&methods)
+            && stored.as_ref() != Some(report)
             && let Err(error) = self
-                .store(&format!("{HOSTS_PREFIX}{}", host.id), json!(methods))
+                .store(&format!("{HOSTS_PREFIX}{}", host.id), json!(report))
                 .await
         {
             tracing::debug!(%error, "cannot tell the pool how this host is woken; retrying");
@@ -181,21 +214,10 @@ impl PowerManager {
     }
 
     async fn wake_others(&self, schedule: &PowerSchedule, time: Timestamp) {
-        let request = self.mesh.records.get(REQUEST_KEY);
-        if request.is_none() && schedule.wake.is_none() {
-            return;
-        }
-        let members = self.pool().map(|pool| member_ids(&pool)).unwrap_or_default();
-        let Some(call) = rules::wake_call(schedule, request, &members, time) else {
-            return;
-        };
-
-        // A host that has answered since is awake, or was switched off again on purpose.
-        let is_awaited = |host: &_| *host != self.host() && self.mesh.last_response(*host) < Some(call.since);
-        let awaited = call.hosts.iter().copied().filter(is_awaited);
+        let awaited = self.awaited_hosts(schedule, time).into_iter();
         let macs: Vec<String> = awaited
-            .filter_map(|host| self.wake_methods(host))
-            .flat_map(|methods| methods.macs)
+            .filter_map(|host| self.report_of(host))
+            .flat_map(|report| report.macs)
             .collect();
 
         if !macs.is_empty()
@@ -213,9 +235,6 @@ async fn update_alarm(alarm: &mut Option<Alarm>, wanted: Option<Timestamp>) {
         return;
     }
 
-    if wanted.is_some() {
-        enable_wake_on_lan().await;
-    }
     let problem = set_wake_alarm(wanted).await.err();
     *alarm = wanted.map(|time| Alarm {
         time,

@@ -8,14 +8,16 @@ mod shutdown;
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
+use std::time::Duration;
 
 use api::{
     ApiError, ClusterConfig, ErrorCode, EventBody, HostPowerStatus, PeerState, PoolPowerStatus, PowerAction,
-    PowerSchedule,
+    PowerSchedule, Schedule,
 };
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 use tokio::sync::Notify;
+use tokio::time::{sleep, timeout};
 use uuid::Uuid;
 
 use self::rules::PowerRequest;
@@ -30,13 +32,39 @@ const SCHEDULE_KEY: &str = "power/schedule";
 const REQUEST_KEY: &str = "power/request";
 /// Followed by a host's ID. An agent that predates the schedule writes none.
 const HOSTS_PREFIX: &str = "power/hosts/";
+/// A little more than one pass of the other hosts' keepers.
+const CONFIRM_TIMEOUT: Duration = Duration::from_secs(7);
+const CONFIRM_POLL_INTERVAL: Duration = Duration::from_millis(200);
 
-/// How a host can be woken, which the others must know while it is off.
+/// What a host tells the pool about its power, which the others must know while it is off.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
-struct WakeMethods {
+struct PowerReport {
     macs: Vec<String>,
+    /// The part of the schedule that the host follows.
+    times: HostTimes,
     alarm_problem: Option<String>,
+    shutdown_problem: Option<String>,
+}
+
+/// When one host wakes and shuts down.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+struct HostTimes {
+    wake: Option<Schedule>,
+    shutdown: Option<Schedule>,
+}
+
+impl HostTimes {
+    fn of(host: Uuid, schedule: &PowerSchedule) -> Self {
+        if !schedule.hosts.contains(&host) {
+            return Self::default();
+        }
+        Self {
+            wake: schedule.wake.clone(),
+            shutdown: schedule.shutdown.clone(),
+        }
+    }
 }
 
 /// Switches this host and the others on and off.
@@ -94,20 +122,22 @@ impl PowerManager {
         let up = self.mesh.peers_in_state(PeerState::Up);
         let needed = needed_for_quorum(&schedule.hosts, &pool);
         let describe = |member: &api::PoolMember| {
-            let methods = self.wake_methods(member.machine).unwrap_or_default();
+            let report = self.report_of(member.machine).unwrap_or_default();
             HostPowerStatus {
                 host: member.machine,
                 name: member.name.clone(),
                 is_up: member.machine == self.host() || up.contains(&member.machine),
-                has_wake_on_lan: !methods.macs.is_empty(),
-                alarm_problem: methods.alarm_problem,
+                has_wake_on_lan: !report.macs.is_empty(),
+                alarm_problem: report.alarm_problem,
+                shutdown_problem: report.shutdown_problem,
+                is_schedule_pending: report.times != HostTimes::of(member.machine, &schedule),
                 is_needed_for_quorum: schedule.shutdown.is_some() && needed.contains(&member.machine),
             }
         };
         let mut hosts: Vec<HostPowerStatus> = pool.active_members().map(describe).collect();
         hosts.sort_by(|left, right| left.name.cmp(&right.name));
 
-        let next = |times: &Option<api::Schedule>| {
+        let next = |times: &Option<Schedule>| {
             let times = times.as_ref().filter(|_| !schedule.hosts.is_empty())?;
             times.next_after(now())
         };
@@ -119,7 +149,25 @@ impl PowerManager {
         })
     }
 
-    pub async fn set_schedule(&self, mut schedule: PowerSchedule) -> Result<(), ApiError> {
+    /// Replaces the schedule, and gives the hosts that are up time to confirm it.
+    pub async fn set_schedule(&self, schedule: PowerSchedule) -> Result<(), ApiError> {
+        self.store_schedule(schedule).await?;
+
+        let is_awaited = |host: &HostPowerStatus| host.is_up && host.is_schedule_pending;
+        let confirmed = async {
+            while self
+                .status()
+                .is_ok_and(|status| status.hosts.iter().any(is_awaited))
+            {
+                sleep(CONFIRM_POLL_INTERVAL).await;
+            }
+        };
+        // The status names any host that has not.
+        let _ = timeout(CONFIRM_TIMEOUT, confirmed).await;
+        Ok(())
+    }
+
+    async fn store_schedule(&self, mut schedule: PowerSchedule) -> Result<(), ApiError> {
         if schedule.wake.is_none() && schedule.shutdown.is_none() {
             return self.store(SCHEDULE_KEY, serde_json::Value::Null).await;
         }
@@ -132,9 +180,7 @@ impl PowerManager {
         // Such a host would stay on, and lose quorum when the voters shut down.
         let is_unprepared = |member: &&api::PoolMember| {
             let is_other = member.machine != self.host();
-            is_other
-                && schedule.hosts.contains(&member.machine)
-                && self.wake_methods(member.machine).is_none()
+            is_other && schedule.hosts.contains(&member.machine) && self.report_of(member.machine).is_none()
         };
         if let Some(member) = pool.active_members().find(is_unprepared) {
             let message = format!(
@@ -149,9 +195,31 @@ impl PowerManager {
         self.store(SCHEDULE_KEY, json!(schedule)).await
     }
 
-    /// Has every host that is up wake the others, whichever network they are on.
-    pub async fn wake_all(&self) -> Result<(), ApiError> {
-        self.store(REQUEST_KEY, json!(PowerRequest::Wake(now()))).await
+    /// Has every host that is up wake `hosts`, whichever network they are on.
+    pub async fn wake_hosts(&self, mut hosts: Vec<Uuid>) -> Result<(), ApiError> {
+        rules::check_members(&hosts, &self.pool()?)?;
+
+        // Only the latest request counts, so it takes over the hosts that an earlier one is still waking.
+        let at = now();
+        hosts.extend(self.awaited_hosts(&self.schedule(), at));
+        hosts.sort_unstable();
+        hosts.dedup();
+
+        self.store(REQUEST_KEY, json!(PowerRequest::Wake { at, hosts }))
+            .await
+    }
+
+    /// Returns the hosts that are being woken at `time`, and have not answered yet.
+    fn awaited_hosts(&self, schedule: &PowerSchedule, time: api::Timestamp) -> Vec<Uuid> {
+        let request = self.mesh.records.get(REQUEST_KEY);
+        let Some(call) = rules::wake_call(schedule, request.as_ref(), time) else {
+            return Vec::new();
+        };
+
+        // A host that has answered since is awake, or was switched off again on purpose.
+        let is_awaited =
+            |host: &Uuid| *host != self.host() && self.mesh.last_response(*host) < Some(call.since);
+        call.hosts.iter().copied().filter(is_awaited).collect()
     }
 
     async fn store(&self, key: &str, value: serde_json::Value) -> Result<(), ApiError> {
@@ -175,7 +243,7 @@ impl PowerManager {
         self.mesh.records.get(SCHEDULE_KEY).unwrap_or_default()
     }
 
-    fn wake_methods(&self, host: Uuid) -> Option<WakeMethods> {
+    fn report_of(&self, host: Uuid) -> Option<PowerReport> {
         self.mesh.records.get(&format!("{HOSTS_PREFIX}{host}"))
     }
 }

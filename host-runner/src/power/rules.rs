@@ -11,11 +11,11 @@ const WAKE_WINDOW_MS: i64 = 5 * 60_000;
 /// A host that notices a shutdown time later than this was suspended or has had its clock set, and stays on.
 const SHUTDOWN_WINDOW_MS: i64 = 2 * 60_000;
 
-/// The last request to wake all hosts or to shut some down.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+/// The last request to wake or shut down hosts.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub(super) enum PowerRequest {
-    Wake(Timestamp),
+    Wake { at: Timestamp, hosts: Vec<Uuid> },
     Shutdown(Timestamp),
 }
 
@@ -106,14 +106,13 @@ pub(super) fn is_shutdown_due(schedule: &PowerSchedule, previous: Timestamp, now
 /// Returns the hosts to wake at `now`. Of the schedule's times and the request, the latest counts.
 pub(super) fn wake_call(
     schedule: &PowerSchedule,
-    request: Option<PowerRequest>,
-    members: &[Uuid],
+    request: Option<&PowerRequest>,
     now: Timestamp,
 ) -> Option<WakeCall> {
     let latest = |times: &Option<api::Schedule>| times.as_ref()?.previous_at(now);
     let requested = request.map(|request| match request {
-        PowerRequest::Wake(at) => (at, members),
-        PowerRequest::Shutdown(at) => (at, &[][..]),
+        PowerRequest::Wake { at, hosts } => (*at, hosts.as_slice()),
+        PowerRequest::Shutdown(at) => (*at, &[][..]),
     });
     let events = [
         latest(&schedule.wake).map(|at| (at, schedule.hosts.as_slice())),
@@ -176,11 +175,16 @@ mod tests {
     #[test]
     fn latest_event_decides_who_is_woken() {
         let members = hosts(&[1, 2]);
-        let woken = |request, now| {
-            let call = wake_call(&schedule("07:30", "18:00"), request, &members, at(now));
+        let woken = |request: Option<PowerRequest>, now| {
+            let call = wake_call(&schedule("07:30", "18:00"), request.as_ref(), at(now));
             call.map(|call| call.hosts).unwrap_or_default()
         };
-        let wake = |time| Some(PowerRequest::Wake(at(time)));
+        let wake = |time| {
+            Some(PowerRequest::Wake {
+                at: at(time),
+                hosts: members.clone(),
+            })
+        };
         let shutdown = |time| Some(PowerRequest::Shutdown(at(time)));
 
         assert_eq!(woken(None, "07:29:59"), hosts(&[]));

@@ -22,7 +22,7 @@ const VOTER_DELAY: Duration = Duration::from_secs(6);
 const RELEASE_TIMEOUT: Duration = Duration::from_secs(10);
 
 impl PowerManager {
-    /// Shuts down those of `hosts` that are on, and returns what each has done.
+    /// Shuts down those of `hosts` that answer, and returns what each has done.
     pub async fn shut_down_hosts(&self, hosts: &[Uuid]) -> Result<Vec<HostShutdown>, ApiError> {
         let pool = self.pool()?;
         rules::check_members(hosts, &pool)?;
@@ -48,28 +48,35 @@ impl PowerManager {
         let leaving = outcomes.iter_mut().filter(|outcome| outcome.error.is_none());
         let (own, mut others): (Vec<_>, Vec<_>) = leaving.partition(|outcome| outcome.host == self.host());
         let ask_others = join_all(others.iter_mut().map(async |outcome| {
-            outcome.error = self.ask_to_shut_down(outcome.host).await.err();
+            let answer = self.ask_to_shut_down(outcome.host).await;
+            let silent = matches!(answer, Ok(false)).then_some(outcome.host);
+            outcome.error = answer.err();
+            silent
         }));
         let withdraw_own = async {
             if !own.is_empty() {
                 self.withdraw_from_ha(VOTER_DELAY).await;
             }
         };
-        tokio::join!(ask_others, withdraw_own);
+        let (silent, ()) = tokio::join!(ask_others, withdraw_own);
 
         // This host goes last, so that it can report on the others.
         for outcome in own {
             outcome.error = self.power_off().await.err();
         }
+
+        // A host whose agent does not answer may be shutting down already, so nothing is known of it.
+        outcomes.retain(|outcome| !silent.contains(&Some(outcome.host)));
         Ok(outcomes)
     }
 
-    async fn ask_to_shut_down(&self, host: Uuid) -> Result<(), ApiError> {
+    /// Returns whether the host has answered.
+    async fn ask_to_shut_down(&self, host: Uuid) -> Result<bool, ApiError> {
         let context = RequestContext::generate();
         let peer = self.mesh.peer(host)?;
 
         match peer.client.shut_down_with_pool(&context).await {
-            Ok(()) => Ok(()),
+            Ok(()) => Ok(true),
             Err(error) if error.to_api().code == ErrorCode::NoSuchEndpoint => {
                 // An older agent withdraws and powers off in one step, so as a voter it goes after the others.
                 if rules::voters(&self.pool()?).contains(&host) {
@@ -77,8 +84,9 @@ impl PowerManager {
                 }
                 let agent = self.mesh.admin_client(host)?;
                 let requested = pool_ops::host::set_power(&agent, &context, PowerAction::Off).await;
-                requested.map(drop).map_err(|error| error.to_api())
+                requested.map_err(|error| error.to_api())
             }
+            Err(error) if error.is_connection_error() => Ok(false),
             Err(error) => Err(error.to_api()),
         }
     }

@@ -1,6 +1,8 @@
 //! Endpoints that power off, suspend or reboot the host, and those that wake and shut down many hosts together.
 
-use api::{ApiError, ErrorCode, HostShutdown, PoolPowerStatus, PowerSchedule, SetHostPower, ShutDownHosts};
+use api::{
+    ApiError, ErrorCode, HostShutdown, PoolPowerStatus, PowerSchedule, SetHostPower, ShutDownHosts, WakeHosts,
+};
 use axum::Json;
 use axum::extract::State;
 use axum::http::StatusCode;
@@ -38,8 +40,11 @@ pub async fn set_schedule(
     Ok(Json(api.power.status()?))
 }
 
-pub async fn wake_hosts(State(api): State<ApiState>) -> Result<Json<PoolPowerStatus>, ErrorResponse> {
-    api.power.wake_all().await?;
+pub async fn wake_hosts(
+    State(api): State<ApiState>,
+    JsonBody(request): JsonBody<WakeHosts>,
+) -> Result<Json<PoolPowerStatus>, ErrorResponse> {
+    api.power.wake_hosts(request.hosts).await?;
     Ok(Json(api.power.status()?))
 }
 

@@ -33,6 +33,7 @@ it('saves a schedule for the chosen hosts, and removes it', async () => {
 
   expect(await screen.findByText('Mon–Fri at 07:30')).toBeVisible();
   expect(screen.getByText('2 of 3')).toBeVisible();
+  expect(screen.getByText(/has not reached these hosts: dione\./)).toBeVisible();
   expect(platform.power.schedule).toMatchObject({ wake: { start: '07:30', days: [1, 2, 3, 4, 5] }, shutdown: { start: '18:00', days: [] } });
 
   await user.click(screen.getByRole('button', { name: 'Edit schedule…' }));

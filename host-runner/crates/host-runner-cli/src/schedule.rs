@@ -27,12 +27,19 @@ pub struct ScheduleArgs {
 /// A day of the week, numbered as in [`Schedule::days`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
 pub enum DayArg {
+    #[value(alias = "monday")]
     Mon = 1,
+    #[value(alias = "tuesday")]
     Tue,
+    #[value(alias = "wednesday")]
     Wed,
+    #[value(alias = "thursday")]
     Thu,
+    #[value(alias = "friday")]
     Fri,
+    #[value(alias = "saturday")]
     Sat,
+    #[value(alias = "sunday")]
     Sun,
 }
 
@@ -50,6 +57,13 @@ impl ScheduleArgs {
             every_hours: self.every_hours,
         }
     }
+}
+
+/// Parses a time of day on the 24-hour clock, and returns it as `HH:MM`.
+pub fn parse_time_of_day(text: &str) -> Result<String, &'static str> {
+    let time = jiff::civil::Time::strptime("%H:%M", text.trim());
+    let time = time.map_err(|_| "expected a time on the 24-hour clock, such as 7:30 or 18:00")?;
+    Ok(time.strftime("%H:%M").to_string())
 }
 
 /// Words a schedule, such as `Mon, Fri at 02:00 (Europe/Berlin)`.

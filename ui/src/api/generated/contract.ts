@@ -3472,6 +3472,14 @@ has_wake_on_lan: boolean,
  */
 alarm_problem: string | null, 
 /**
+ * Why it has stayed on at the last shutdown time.
+ */
+shutdown_problem: string | null, 
+/**
+ * Whether it has yet to confirm the last change of the schedule. Until then, it follows the earlier one.
+ */
+is_schedule_pending: boolean, 
+/**
  * Whether it stays on despite the schedule, because hosts that do not follow it need its vote for HA.
  */
 is_needed_for_quorum: boolean, };
@@ -9818,7 +9826,7 @@ read_only?: boolean, };
  */
 export type ShutDownHosts = { 
 /**
- * IDs of the hosts. Those that are off already are skipped.
+ * IDs of the hosts. Those that do not answer are left out of the response.
  */
 hosts: Array<string>, };
 
@@ -11004,6 +11012,15 @@ export type VmFormat = "proxmox" | "vma" | "libvirt" | "vmx" | "ovf" | "vhdx" | 
 export type VolumeObstacle = "encrypted" | "swap" | "no_file_system" | "mount_failed" | "unknown";
 
 /**
+ * Body of `POST /v1/pool/power/wake`.
+ */
+export type WakeHosts = { 
+/**
+ * IDs of the hosts. Those that are on already are skipped.
+ */
+hosts: Array<string>, };
+
+/**
  * A reverse proxy that serves the web console over HTTPS, under the console's domain.
  */
 export type WebConsoleProxy = { 
@@ -11143,7 +11160,7 @@ export type Command = AppCommand
   | { name: "list_sizing_advice", args: { host: string } }
   | { name: "get_pool_power", args: { host: string } }
   | { name: "set_power_schedule", args: { host: string, request: PowerSchedule } }
-  | { name: "wake_hosts", args: { host: string } }
+  | { name: "wake_hosts", args: { host: string, request: WakeHosts } }
   | { name: "shut_down_hosts", args: { host: string, request: ShutDownHosts } }
   | { name: "get_ups", args: { host: string } }
   | { name: "set_ups", args: { host: string, request: SetUps } }

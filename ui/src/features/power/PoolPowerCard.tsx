@@ -32,7 +32,7 @@ export function PoolPowerCard({ pool }: { pool: Pool }) {
 
   // The hosts that are on reach every network of the pool. While all are off, only this app can send the packets.
   const wake = async () => {
-    const byPool = host !== undefined && status ? [platform.call('wake_hosts', { host })] : [];
+    const byPool = host !== undefined && status ? [platform.call('wake_hosts', { host, request: { hosts: status.hosts.map(({ host: id }) => id) } })] : [];
     const attempts = [...byPool, ...wakeable.map(({ id }) => platform.call('host_wake', { machine: id }))];
     try {
       await Promise.any(attempts);
@@ -63,7 +63,10 @@ export function PoolPowerCard({ pool }: { pool: Pool }) {
 
   return (
     <Card padded title={i18n.t('power.title')} actions={actions}>
-      {status && (status.schedule.wake ?? status.schedule.shutdown) ? <ScheduleFacts status={status} /> : <p>{i18n.t('pool_power.line')}</p>}
+      <Stack>
+        {status && (status.schedule.wake ?? status.schedule.shutdown) ? <ScheduleFacts status={status} /> : <p>{i18n.t('pool_power.line')}</p>}
+        {status && <HostProblems hosts={status.hosts} />}
+      </Stack>
       {dialog?.kind === 'shutdown' && <ShutdownDialog host={dialog.host} status={dialog.status} onClose={close} />}
       {dialog?.kind === 'schedule' && <PowerScheduleDialog host={dialog.host} status={dialog.status} onSaved={reload} onClose={close} />}
     </Card>
@@ -93,5 +96,24 @@ function ScheduleFacts({ status: { schedule, hosts } }: { status: PoolPowerStatu
         <Notice tone="warn">{i18n.t('pool_power.stranded', { hosts: formatHostNames(stranded, i18n), why: stranded[0]?.alarm_problem ?? '' })}</Notice>
       )}
     </Stack>
+  );
+}
+
+/** Names the hosts that do not do what the schedule says. */
+function HostProblems({ hosts }: Pick<PoolPowerStatus, 'hosts'>) {
+  const i18n = useI18n();
+  const pending = hosts.filter(({ is_schedule_pending }) => is_schedule_pending);
+  const reasons = new Set(hosts.flatMap(({ shutdown_problem }) => shutdown_problem ?? []));
+  const stayedOn = (why: string) => hosts.filter(({ shutdown_problem }) => shutdown_problem === why);
+
+  return (
+    <>
+      {pending.length > 0 && <Notice tone="warn">{i18n.t('pool_power.pending', { hosts: formatHostNames(pending, i18n) })}</Notice>}
+      {[...reasons].map((why) => (
+        <Notice key={why} tone="warn">
+          {i18n.t('pool_power.stayed_on', { hosts: formatHostNames(stayedOn(why), i18n), why })}
+        </Notice>
+      ))}
+    </>
   );
 }

@@ -29,6 +29,7 @@ export function ShutdownDialog({ host, status, onClose }: ShutdownDialogProps) {
     return status.schedule.hosts.length === 0 ? ids : ids.filter((id) => status.schedule.hosts.includes(id));
   });
   const [staying, setStaying] = useState<readonly HostShutdown[]>([]);
+  const [silent, setSilent] = useState<typeof candidates>([]);
   const { isBusy, error, run } = useRequest();
 
   const running = session.pool(({ pool }) => {
@@ -44,13 +45,17 @@ export function ShutdownDialog({ host, status, onClose }: ShutdownDialogProps) {
     const count = outcomes.length - refused.length;
     if (count > 0) session.toasts.getState().show({ kind: 'said', message: { key: 'pool_power.shutdown.asked', values: { count } } });
 
-    if (refused.length === 0) onClose();
+    const unanswered = candidates.filter(({ host: id }) => chosen.includes(id) && outcomes.every((outcome) => outcome.host !== id));
+
+    if (refused.length === 0 && unanswered.length === 0) onClose();
+    setSilent(unanswered);
     setStaying(refused);
-    setChosen(refused.map(({ host: id }) => id));
+    setChosen([...refused, ...unanswered].map(({ host: id }) => id));
   };
 
   const problems = [
     ...(error ? [formatError(error, i18n)] : []),
+    ...(silent.length > 0 ? [i18n.t('pool_power.no_answer', { hosts: formatHostNames(silent, i18n) })] : []),
     ...staying.map((outcome) => i18n.t('pool_power.stays_on', { host: outcome.name, why: outcome.error ? formatError(outcome.error, i18n) : '' })),
   ];
   const disabledReason = chosen.length === 0 ? i18n.t('pool_power.no_hosts') : undefined;
@@ -60,7 +65,7 @@ export function ShutdownDialog({ host, status, onClose }: ShutdownDialogProps) {
       title={i18n.t('pool_power.shutdown.title')}
       subtitle={i18n.t('power.off.line')}
       closeLabel={i18n.t('dialog.close')}
-      cancelLabel={i18n.t(staying.length > 0 ? 'dialog.close' : 'dialog.cancel')}
+      cancelLabel={i18n.t(staying.length + silent.length > 0 ? 'dialog.close' : 'dialog.cancel')}
       submit={{ label: i18n.t('pool_power.shutdown.yes', { count: chosen.length }), icon: 'power', isDanger: true, disabledReason }}
       busyLabel={isBusy ? i18n.t('dialog.working') : undefined}
       note={problems.length > 0 && <Notice tone="no">{i18n.join(...problems)}</Notice>}

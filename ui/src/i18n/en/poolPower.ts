@@ -34,8 +34,12 @@ export const poolPower = {
   'pool_power.fact.hosts': '{{number}} of {{total}}',
   'pool_power.voters_stay': 'Staying on, because the hosts outside the schedule need their votes for HA: {{hosts}}.',
   'pool_power.stranded': 'Neither an alarm nor Wake-on-LAN will start these hosts: {{hosts}}. Setting the alarm failed: {{why}}',
+  'pool_power.pending':
+    'The last change of the schedule has not reached these hosts: {{hosts}}. They keep their earlier times until they are on and have stored it.',
+  'pool_power.stayed_on': 'Stayed on at the shutdown time: {{hosts}}. Cause: {{why}}',
+  'pool_power.no_answer': 'No answer from {{hosts}}. A host that is still on stays on.',
   'audit.power_schedule_set': 'changed the power schedule',
-  'audit.pool_wake': 'woke all hosts',
+  'audit.pool_wake': 'woke hosts',
   'audit.pool_shutdown': 'shut down several hosts',
   'error.wrong_state.power.quorum': 'The hosts that stay on need its vote for HA. Shut them down too, or choose other voters.',
   'error.wrong_state.power.updating': 'It is busy with an update. Shut it down once that has ended.',

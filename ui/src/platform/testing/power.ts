@@ -14,6 +14,8 @@ export class ScriptedPower {
       is_up: link.state === 'connected',
       has_wake_on_lan: (host?.wakes_on ?? []).length > 0,
       alarm_problem: null,
+      shutdown_problem: null,
+      is_schedule_pending: link.state !== 'connected' && this.schedule.hosts.includes(host?.id ?? id),
       is_needed_for_quorum: this.voters.includes(name),
     });
     return { schedule: this.schedule, next_wake_at: null, next_shutdown_at: null, hosts: hosts.map(describe) };

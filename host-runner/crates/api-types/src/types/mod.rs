@@ -210,7 +210,9 @@ pub use pool_image::{
 pub use pool_move::{
     ARRIVAL_PROTOCOL, ArrivalState, CommitArrival, OpenArrival, PoolArrival, SshEndpoint, StartPoolMove,
 };
-pub use pool_power::{HostPowerStatus, HostShutdown, PoolPowerStatus, PowerSchedule, ShutDownHosts};
+pub use pool_power::{
+    HostPowerStatus, HostShutdown, PoolPowerStatus, PowerSchedule, ShutDownHosts, WakeHosts,
+};
 pub use pool_restore::{
     BackedUpPool, PlannedRestore, PoolBackupPart, PoolRestorePlan, PoolRestoreRequest, PoolRestoreScope,
     PoolRestoreWarning, PoolRestoreWarningKind, RestoreHost, RestoreStanding, StartedPoolRestore,

@@ -35,6 +35,7 @@ pub struct PoolPowerStatus {
 
 /// What the pool knows of one host's power.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema, TS)]
+#[expect(clippy::struct_excessive_bools, reason = "independent facts")]
 pub struct HostPowerStatus {
     /// Host ID.
     pub host: Uuid,
@@ -46,14 +47,25 @@ pub struct HostPowerStatus {
     pub has_wake_on_lan: bool,
     /// Why the host cannot set the alarm of its hardware clock, with which it would wake by itself.
     pub alarm_problem: Option<String>,
+    /// Why it has stayed on at the last shutdown time.
+    pub shutdown_problem: Option<String>,
+    /// Whether it has yet to confirm the last change of the schedule. Until then, it follows the earlier one.
+    pub is_schedule_pending: bool,
     /// Whether it stays on despite the schedule, because hosts that do not follow it need its vote for HA.
     pub is_needed_for_quorum: bool,
+}
+
+/// Body of `POST /v1/pool/power/wake`.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema, TS)]
+pub struct WakeHosts {
+    /// IDs of the hosts. Those that are on already are skipped.
+    pub hosts: Vec<Uuid>,
 }
 
 /// Body of `POST /v1/pool/power/shutdown`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema, TS)]
 pub struct ShutDownHosts {
-    /// IDs of the hosts. Those that are off already are skipped.
+    /// IDs of the hosts. Those that do not answer are left out of the response.
     pub hosts: Vec<Uuid>,
 }
 

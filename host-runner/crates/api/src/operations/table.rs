@@ -112,18 +112,20 @@ macro_rules! tables { ($expand:ident) => {
         }
 
         /// Replaces the pool's power schedule. One without times removes it.
+        ///
+        /// Waits a few seconds for the hosts that are up to confirm it.
         SET_POWER_SCHEDULE: PUT "/v1/pool/power" () body(&PowerSchedule) -> PoolPowerStatus {
             client: set_power_schedule "set the power schedule" desktop;
-            with: audit(AuditAction::PowerScheduleSet);
+            with: audit(AuditAction::PowerScheduleSet), timeout(SURVEY_TIMEOUT);
             responses: 200, 400 "A time is invalid, or no host is listed", 404 "A host is not in the pool",
                 409 "A host has not reported that it can follow a schedule";
         }
 
-        /// Wakes all hosts. For five minutes, the hosts that are up send Wake-on-LAN packets to the others.
-        WAKE_HOSTS: POST "/v1/pool/power/wake" () -> PoolPowerStatus {
+        /// Wakes several hosts. For five minutes, the hosts that are up send them Wake-on-LAN packets.
+        WAKE_HOSTS: POST "/v1/pool/power/wake" () body(&WakeHosts) -> PoolPowerStatus {
             client: wake_hosts "wake the hosts" desktop;
             with: audit(AuditAction::PoolWake);
-            responses: 200;
+            responses: 200, 404 "A host is not in the pool";
         }
 
         /// Shuts down several hosts, in an order in which HA neither fences nor fails over an instance.

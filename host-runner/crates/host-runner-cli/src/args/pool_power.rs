@@ -4,17 +4,20 @@ use clap::{Args, Subcommand};
 
 use super::pool_settings::PoolQueryArgs;
 use super::{ConfirmArgs, TargetArgs, WaitArgs};
-use crate::schedule::DayArg;
+use crate::schedule::{DayArg, parse_time_of_day};
 
 /// Subcommands of `pool power`.
 #[derive(Debug, Subcommand)]
 pub enum PowerCommand {
     /// Show the power schedule, and how each host can be woken
     Status(PoolQueryArgs),
-    /// Wake all hosts with Wake-on-LAN, from those that are on
+    /// Wake hosts with Wake-on-LAN, from those that are on
     Wake {
         #[command(flatten)]
         target: TargetArgs,
+        /// Only these hosts, separated by commas [default: all]
+        #[arg(long, value_name = "HOSTS", value_delimiter = ',')]
+        only: Vec<String>,
         #[command(flatten)]
         wait: WaitArgs,
     },
@@ -59,11 +62,11 @@ pub struct PowerScheduleArgs {
     pub target: TargetArgs,
 
     /// Time at which the hosts are woken
-    #[arg(long, value_name = "HH:MM", required_unless_present = "shutdown")]
+    #[arg(long, value_name = "HH:MM", value_parser = parse_time_of_day, required_unless_present = "shutdown")]
     pub wake: Option<String>,
 
     /// Time at which they shut down, on every day
-    #[arg(long, value_name = "HH:MM")]
+    #[arg(long, value_name = "HH:MM", value_parser = parse_time_of_day)]
     pub shutdown: Option<String>,
 
     /// Days on which they are woken, separated by commas [default: every day]
@@ -76,7 +79,7 @@ pub struct PowerScheduleArgs {
     )]
     pub days: Vec<DayArg>,
 
-    /// IANA time zone, such as Europe/Berlin [default: this computer's]
+    /// IANA time zone, such as Europe/Berlin [default: that of the earlier schedule, or else this computer's]
     #[arg(long, value_name = "ZONE")]
     pub time_zone: Option<String>,
 

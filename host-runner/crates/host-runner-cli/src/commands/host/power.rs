@@ -88,9 +88,12 @@ pub(super) async fn wake(host: &AgentClient, macs: &[String], wait: WaitArgs) ->
     } else if host.fetch_info().await.is_ok() {
         print_notice(&format!("host {name} is already up"));
         return Ok(());
+    } else if has_known_mac(&entry, host).await {
+        return crate::commands::pool::power::wake(&entry, vec![host.host_id()], wait).await;
     } else {
-        let message =
-            format!("the pool has not suspended host {name}, so it does not know its MAC address; add --mac");
+        let message = format!(
+            "the pool knows no interface of host {name} with Wake-on-LAN, and so no MAC address; add --mac"
+        );
         return Err(RequestError::Failed(ApiError::new(
             ErrorCode::WrongState,
             message,
@@ -102,4 +105,13 @@ pub(super) async fn wake(host: &AgentClient, macs: &[String], wait: WaitArgs) ->
         waiter.until(&format!("host {name} to wake"), poll).await?;
     }
     Ok(())
+}
+
+/// An agent before 0.4.0 knows the addresses only of the hosts that the pool has suspended.
+async fn has_known_mac(entry: &AgentClient, host: &AgentClient) -> bool {
+    let Ok(status) = entry.client.pool_power(&entry.context).await else {
+        return false;
+    };
+    let mut hosts = status.hosts.iter();
+    hosts.any(|known| known.host == host.host_id() && known.has_wake_on_lan)
 }

@@ -5,7 +5,7 @@ mod dump;
 mod gateway;
 mod history;
 mod notifications;
-mod power;
+pub(super) mod power;
 mod schema;
 mod self_test;
 mod settings;

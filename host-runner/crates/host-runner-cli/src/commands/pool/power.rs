@@ -1,9 +1,11 @@
 //! `pool power`: wakes and shuts down many hosts together.
 
-use api::{ErrorCode, HostPowerStatus, PoolPowerStatus, PowerSchedule, ShutDownHosts};
+use api::{ErrorCode, HostPowerStatus, PoolPowerStatus, PowerSchedule, ShutDownHosts, WakeHosts};
 use uuid::Uuid;
 
-use crate::args::{CommonArgs, ConfirmArgs, HostChoiceArgs, PowerCommand, PowerScheduleArgs, WaitArgs};
+use crate::args::{
+    CommonArgs, ConfirmArgs, HostChoiceArgs, PowerCommand, PowerScheduleArgs, TargetArgs, WaitArgs,
+};
 use crate::commands::client::{AgentClient, RequestError};
 use crate::commands::formatting::{format_list, pluralize, sanitize_line};
 use crate::commands::output::{confirm, print_json};
@@ -17,31 +19,90 @@ const NAMES_SHOWN_MAX: usize = 10;
 pub(super) async fn run(common: &CommonArgs, command: PowerCommand) -> Result<(), CommandError> {
     match command {
         PowerCommand::Status(args) => {
-            let status = fetch(&AgentClient::connect(common, &args.target).await?).await?;
+            let agent = AgentClient::connect(common, &args.target).await?;
+            let status = with_probed_states(&agent, fetch(&agent).await?).await?;
             if args.output.json {
                 print_json(&status)?;
             } else {
                 print(&format_status(&status))?;
+                warn_of_problems(&agent, &status);
             }
         }
-        PowerCommand::Wake { target, wait } => {
-            wake(&AgentClient::connect(common, &target).await?, wait).await?;
+        PowerCommand::Wake { target, only, wait } => {
+            let agent = connect(common, &target).await?;
+            let choice = HostChoiceArgs {
+                only,
+                except: Vec::new(),
+                all: true,
+            };
+            wake(&agent, choose_hosts(&agent, &choice).await?, wait).await?;
         }
         PowerCommand::Shutdown {
             target,
             hosts,
             confirm,
         } => {
-            shut_down(&AgentClient::connect(common, &target).await?, &hosts, confirm).await?;
+            shut_down(&connect(common, &target).await?, &hosts, confirm).await?;
         }
         PowerCommand::Schedule(args) => set_schedule(common, args).await?,
         PowerCommand::Unschedule { target } => {
-            let agent = AgentClient::connect(common, &target).await?;
-            store(&agent, &PowerSchedule::default()).await?;
+            let agent = connect(common, &target).await?;
+            let status = store(&agent, &PowerSchedule::default()).await?;
             print_notice("removed the power schedule");
+            warn_of_problems(&agent, &status);
         }
     }
     Ok(())
+}
+
+/// Connects for a command that acts on many hosts, which `--on` would only seem to limit.
+async fn connect(common: &CommonArgs, target: &TargetArgs) -> Result<AgentClient, CommandError> {
+    let agent = AgentClient::connect(common, target).await?;
+    if agent.is_pinned() {
+        let message = "--on does not apply to this command; choose hosts with --only";
+        return Err(refusal(ErrorCode::MalformedRequest, message).into());
+    }
+    Ok(agent)
+}
+
+async fn find_off(agent: &AgentClient) -> Result<Vec<Uuid>, RequestError> {
+    let off = agent.client.unresponsive_hosts(&agent.context).await;
+    let off = off.map_err(|err| agent.wrap_error(err))?;
+    Ok(off.iter().map(|host| host.id).collect())
+}
+
+/// The agent counts a host as up for a minute after it was last heard from.
+async fn with_probed_states(
+    agent: &AgentClient,
+    mut status: PoolPowerStatus,
+) -> Result<PoolPowerStatus, RequestError> {
+    let off = find_off(agent).await?;
+    for host in &mut status.hosts {
+        host.is_up &= !off.contains(&host.host);
+    }
+    Ok(status)
+}
+
+fn select_hosts(status: &PoolPowerStatus, is_selected: impl Fn(&HostPowerStatus) -> bool) -> Vec<Uuid> {
+    let selected = status.hosts.iter().filter(|host| is_selected(host));
+    selected.map(|host| host.host).collect()
+}
+
+fn warn_of_problems(agent: &AgentClient, status: &PoolPowerStatus) {
+    let pending = select_hosts(status, |host| host.is_schedule_pending);
+    if !pending.is_empty() {
+        print_notice(&format!(
+            "the change has not reached {}; a host keeps its earlier times until it is on and has stored the new ones",
+            list_hosts(agent, &pending)
+        ));
+    }
+
+    for host in &status.hosts {
+        if let Some(problem) = &host.shutdown_problem {
+            let notice = format!("host {} has stayed on at the shutdown time: {problem}", host.name);
+            print_notice(&sanitize_line(&notice));
+        }
+    }
 }
 
 async fn fetch(agent: &AgentClient) -> Result<PoolPowerStatus, RequestError> {
@@ -66,7 +127,13 @@ async fn choose_hosts(agent: &AgentClient, choice: &HostChoiceArgs) -> Result<Ve
     }
 
     let status = fetch(agent).await?;
-    if !choice.all && choice.except.is_empty() && !status.schedule.hosts.is_empty() {
+    let has_schedule = status.schedule.wake.is_some() || status.schedule.shutdown.is_some();
+    if !choice.all && choice.except.is_empty() && has_schedule {
+        if status.schedule.hosts.is_empty() {
+            let message =
+                "the hosts of the schedule have left the pool; choose others with --only, --except or --all";
+            return Err(refusal(ErrorCode::WrongState, message));
+        }
         return Ok(status.schedule.hosts);
     }
 
@@ -88,31 +155,28 @@ fn list_hosts(agent: &AgentClient, hosts: &[Uuid]) -> String {
     )
 }
 
-async fn wake(agent: &AgentClient, wait: WaitArgs) -> Result<(), RequestError> {
-    let status = agent.client.wake_hosts(&agent.context).await;
+pub(in crate::commands) async fn wake(
+    agent: &AgentClient,
+    hosts: Vec<Uuid>,
+    wait: WaitArgs,
+) -> Result<(), RequestError> {
+    let request = WakeHosts { hosts };
+    let status = agent.client.wake_hosts(&agent.context, &request).await;
     let status = status.map_err(|err| agent.wrap_error(err))?;
 
-    let find_off = async || {
-        let off = agent.client.unresponsive_hosts(&agent.context).await;
-        let off = off.map_err(|err| agent.wrap_error(err))?;
-        Ok::<Vec<Uuid>, RequestError>(off.iter().map(|host| host.id).collect())
-    };
-    let has_wake_on_lan = |id: &Uuid| {
-        status
-            .hosts
-            .iter()
-            .any(|host| host.host == *id && host.has_wake_on_lan)
-    };
-    let (woken, left_off): (Vec<Uuid>, Vec<Uuid>) = find_off().await?.into_iter().partition(has_wake_on_lan);
+    let wakeable = select_hosts(&status, |host| host.has_wake_on_lan);
+    let mut off = find_off(agent).await?;
+    off.retain(|host| request.hosts.contains(host));
+    let (woken, left_off): (Vec<Uuid>, Vec<Uuid>) = off.into_iter().partition(|host| wakeable.contains(host));
 
     if !woken.is_empty() {
         print_notice(&format!("waking {}", list_hosts(agent, &woken)));
     } else if left_off.is_empty() {
-        print_notice("all hosts are already up");
+        print_notice("these hosts are already up");
     }
     if let Some(waiter) = Waiter::if_requested(wait) {
         let poll = async || {
-            let off = find_off().await?;
+            let off = find_off(agent).await?;
             Ok(woken.iter().all(|host| !off.contains(host)).then_some(()))
         };
         waiter.until("the hosts to wake", poll).await?;
@@ -134,14 +198,20 @@ async fn shut_down(
     answer: ConfirmArgs,
 ) -> Result<(), RequestError> {
     let hosts = choose_hosts(agent, choice).await?;
+    let unwakeable = select_hosts(&fetch(agent).await?, |host| {
+        hosts.contains(&host.host) && host.is_up && !host.has_wake_on_lan
+    });
+    if !unwakeable.is_empty() {
+        let unwakeable = list_hosts(agent, &unwakeable);
+        print_notice(&format!(
+            "the pool cannot wake {unwakeable} on request, for lack of Wake-on-LAN"
+        ));
+    }
     confirm(answer, &format!("shut down {}", list_hosts(agent, &hosts)))?;
 
     let includes_agent = hosts.contains(&agent.host_id());
-    let outcomes = match agent
-        .client
-        .shut_down_hosts(&agent.context, &ShutDownHosts { hosts })
-        .await
-    {
+    let request = ShutDownHosts { hosts };
+    let outcomes = match agent.client.shut_down_hosts(&agent.context, &request).await {
         Ok(outcomes) => outcomes,
         Err(err) if includes_agent && err.is_connection_error() => {
             print_notice(
@@ -151,6 +221,13 @@ async fn shut_down(
         }
         Err(err) => return Err(agent.wrap_error(err)),
     };
+
+    let mut silent = request.hosts;
+    silent.retain(|host| outcomes.iter().all(|outcome| outcome.host != *host));
+    if !silent.is_empty() {
+        let silent = list_hosts(agent, &silent);
+        print_notice(&format!("no answer from {silent}; any that is still on stays on"));
+    }
 
     let mut leaving = Vec::new();
     let mut staying = Vec::new();
@@ -168,8 +245,6 @@ async fn shut_down(
 
     if !leaving.is_empty() {
         print_notice(&format!("shutting down {}", list_hosts(agent, &leaving)));
-    } else if staying.is_empty() {
-        print_notice("these hosts are already off");
     }
     if staying.is_empty() {
         return Ok(());
@@ -181,11 +256,14 @@ async fn shut_down(
 }
 
 async fn set_schedule(common: &CommonArgs, args: PowerScheduleArgs) -> Result<(), CommandError> {
-    let agent = AgentClient::connect(common, &args.target).await?;
+    let agent = connect(common, &args.target).await?;
+    let earlier = fetch(&agent).await?.schedule;
+    let earlier_zone = earlier.wake.or(earlier.shutdown).map(|times| times.time_zone);
+    let time_zone = args.time_zone.or(earlier_zone);
     let daily = |at, days| {
         let times = ScheduleArgs {
             at,
-            time_zone: args.time_zone.clone(),
+            time_zone: time_zone.clone(),
             days,
             every_hours: 24,
         };
@@ -197,7 +275,11 @@ async fn set_schedule(common: &CommonArgs, args: PowerScheduleArgs) -> Result<()
         wake: args.wake.map(|at| daily(at, args.days)),
         shutdown: args.shutdown.map(|at| daily(at, Vec::new())),
     };
-    Ok(print(&format_status(&store(&agent, &schedule).await?))?)
+    let status = with_probed_states(&agent, store(&agent, &schedule).await?).await?;
+
+    print(&format_status(&status))?;
+    warn_of_problems(&agent, &status);
+    Ok(())
 }
 
 fn format_status(status: &PoolPowerStatus) -> String {
@@ -215,6 +297,7 @@ fn format_status(status: &PoolPowerStatus) -> String {
             if host.has_wake_on_lan { "yes" } else { "no" },
             match &host.alarm_problem {
                 _ if !is_following || schedule.wake.is_none() => "-",
+                _ if host.is_schedule_pending => "pending",
                 Some(problem) => problem,
                 None => "yes",
             },
@@ -229,6 +312,7 @@ fn format_status(status: &PoolPowerStatus) -> String {
 
 fn describe_part(host: &HostPowerStatus, is_following: bool) -> &'static str {
     match (is_following, host.is_needed_for_quorum) {
+        _ if host.is_schedule_pending => "pending",
         (true, true) => "stays on for HA",
         (true, false) => "follows",
         (false, _) => "-",
