@@ -86,7 +86,8 @@ async fn hosts_that_are_off_are_skipped_and_then_woken() {
     let (_, text) = power("schedule --wake 7:30 --days monday");
     assert!(text.contains("Mon at 07:30 (Asia/Tokyo)"), "{text}");
     assert!(text.contains("has not reached 1 host (machine-3)"), "{text}");
-    assert_eq!(power("unschedule").1.trim(), "removed the power schedule");
+    let (is_done, text) = power("unschedule");
+    assert!(is_done && !text.contains("has not reached"), "{text}");
 
     // A veth interface has no Wake-on-LAN.
     assert!(cli_error(teacher, &["pool", "power", "wake"]).contains("cannot wake 1 host (machine-3)"));
