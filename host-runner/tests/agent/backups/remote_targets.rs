@@ -65,9 +65,16 @@ impl Site {
     }
 
     async fn wait_for_copy(&self, condition: impl Fn(&OffsiteCopyStatus) -> bool) -> OffsiteCopyStatus {
+        let mut last_seen = None;
         eventually("the copy has the expected state", BOOT_TIMEOUT, async || {
             let status: BackupStatus = self.agent().get("/v1/backups").await;
-            status.jobs?.remove(0).offsite.filter(&condition)
+            let copy = status.jobs?.remove(0).offsite?;
+
+            // A failed pass is not repeated within the timeout, and only this output then has its cause.
+            if last_seen.replace(copy.clone()).as_ref() != Some(&copy) {
+                eprintln!("{copy:?}");
+            }
+            Some(copy).filter(&condition)
         })
         .await
     }
