@@ -82,9 +82,14 @@ async fn hosts_that_are_off_are_skipped_and_then_woken() {
     assert_eq!(take_request(teacher), None);
 
     // A host that is off sets no alarm, and a change of the time keeps the zone.
-    assert!(power("schedule --wake 6:00 --time-zone Asia/Tokyo").0);
+    let output = run_power(teacher, "schedule --wake 6:00 --time-zone Asia/Tokyo --json");
+    let status: api::PoolPowerStatus = serde_json::from_slice(&output.stdout).expect("status is printed");
+    assert!(status.next_wake_at.is_some());
     let (_, text) = power("schedule --wake 7:30 --days monday");
-    assert!(text.contains("Mon at 07:30 (Asia/Tokyo)"), "{text}");
+    assert!(
+        text.contains("Mon at 07:30 (Asia/Tokyo), next on Mon 20"),
+        "{text}"
+    );
     assert!(text.contains("has not reached 1 host (machine-3)"), "{text}");
     let (is_done, text) = power("unschedule");
     assert!(is_done && !text.contains("has not reached"), "{text}");
@@ -125,7 +130,7 @@ mod long {
     use crate::agent_host::read_marker;
     use crate::failover::{create_protected_instance, form_ha_pool, wait_for_instance};
     use crate::idle_pool::{PoolContents, bytes_sent, fill};
-    use crate::updates::stand_ins::{alarm, restart_agent, shut_down};
+    use crate::updates::stand_ins::{alarm, restart_agent, set_flag, shut_down};
 
     /// Returns the first full minute that is at least `seconds` away.
     fn minute_after(seconds: i64) -> Timestamp {

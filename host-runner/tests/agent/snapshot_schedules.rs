@@ -22,7 +22,7 @@ async fn schedule_rotates_its_own_snapshots_and_survives_a_crash() {
     let mut agent = TestAgent::start(AgentOptions::with_tiny_image()).await;
     let (id, _console) = boot_with_disk(&agent, "web").await;
     let manual = take_snapshot(&agent, id, "manual").await;
-    let set = "snapshot-schedule set web --at 03:30 --time-zone Asia/Tokyo --days fri,mon --keep 1";
+    let set = "snapshot-schedule set web --at 3:30 --time-zone Asia/Tokyo --days fri,mon --keep 1";
     let set: Vec<&str> = set.split(' ').collect();
     let (succeeded, _, stderr) = run_cli(&agent, &set).await;
     assert!(succeeded, "{stderr}");

@@ -52,7 +52,7 @@ impl ScheduleArgs {
             .filter(|day| self.days.contains(day));
         Schedule {
             days: days.map(|day| *day as u32).collect(),
-            start: self.at,
+            start: normalize_time_of_day(&self.at).unwrap_or(self.at),
             time_zone: self.time_zone.unwrap_or_else(system_zone),
             every_hours: self.every_hours,
         }
@@ -60,7 +60,7 @@ impl ScheduleArgs {
 }
 
 /// Parses a time of day on the 24-hour clock, and returns it as `HH:MM`.
-pub fn parse_time_of_day(text: &str) -> Result<String, &'static str> {
+pub fn normalize_time_of_day(text: &str) -> Result<String, &'static str> {
     let time = jiff::civil::Time::strptime("%H:%M", text.trim());
     let time = time.map_err(|_| "expected a time on the 24-hour clock, such as 7:30 or 18:00")?;
     Ok(time.strftime("%H:%M").to_string())

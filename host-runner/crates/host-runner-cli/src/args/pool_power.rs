@@ -3,8 +3,8 @@
 use clap::{Args, Subcommand};
 
 use super::pool_settings::PoolQueryArgs;
-use super::{ConfirmArgs, TargetArgs, WaitArgs};
-use crate::schedule::{DayArg, parse_time_of_day};
+use super::{ConfirmArgs, JsonArgs, TargetArgs, WaitArgs};
+use crate::schedule::{DayArg, normalize_time_of_day};
 
 /// Subcommands of `pool power`.
 #[derive(Debug, Subcommand)]
@@ -62,11 +62,11 @@ pub struct PowerScheduleArgs {
     pub target: TargetArgs,
 
     /// Time at which the hosts are woken
-    #[arg(long, value_name = "HH:MM", value_parser = parse_time_of_day, required_unless_present = "shutdown")]
+    #[arg(long, value_name = "HH:MM", value_parser = normalize_time_of_day, required_unless_present = "shutdown")]
     pub wake: Option<String>,
 
     /// Time at which they shut down, on every day
-    #[arg(long, value_name = "HH:MM", value_parser = parse_time_of_day)]
+    #[arg(long, value_name = "HH:MM", value_parser = normalize_time_of_day)]
     pub shutdown: Option<String>,
 
     /// Days on which they are woken, separated by commas [default: every day]
@@ -85,4 +85,7 @@ pub struct PowerScheduleArgs {
 
     #[command(flatten)]
     pub hosts: HostChoiceArgs,
+
+    #[command(flatten)]
+    pub output: JsonArgs,
 }

@@ -1,10 +1,12 @@
 //! `pool power`: wakes and shuts down many hosts together.
 
-use api::{ErrorCode, HostPowerStatus, PoolPowerStatus, PowerSchedule, ShutDownHosts, WakeHosts};
+use api::{
+    ErrorCode, HostPowerStatus, PoolPowerStatus, PowerSchedule, Schedule, ShutDownHosts, Timestamp, WakeHosts,
+};
 use uuid::Uuid;
 
 use crate::args::{
-    CommonArgs, ConfirmArgs, HostChoiceArgs, PowerCommand, PowerScheduleArgs, TargetArgs, WaitArgs,
+    CommonArgs, ConfirmArgs, HostChoiceArgs, JsonArgs, PowerCommand, PowerScheduleArgs, TargetArgs, WaitArgs,
 };
 use crate::commands::client::{AgentClient, RequestError};
 use crate::commands::formatting::{format_list, pluralize, sanitize_line};
@@ -20,13 +22,7 @@ pub(super) async fn run(common: &CommonArgs, command: PowerCommand) -> Result<()
     match command {
         PowerCommand::Status(args) => {
             let agent = AgentClient::connect(common, &args.target).await?;
-            let status = with_probed_states(&agent, fetch(&agent).await?).await?;
-            if args.output.json {
-                print_json(&status)?;
-            } else {
-                print(&format_status(&status))?;
-                warn_of_problems(&agent, &status);
-            }
+            show_status(&agent, fetch(&agent).await?, args.output).await?;
         }
         PowerCommand::Wake { target, only, wait } => {
             let agent = connect(common, &target).await?;
@@ -35,7 +31,8 @@ pub(super) async fn run(common: &CommonArgs, command: PowerCommand) -> Result<()
                 except: Vec::new(),
                 all: true,
             };
-            wake(&agent, choose_hosts(&agent, &choice).await?, wait).await?;
+            let hosts = choose_hosts(&agent, &fetch(&agent).await?, &choice)?;
+            wake(&agent, hosts, wait).await?;
         }
         PowerCommand::Shutdown {
             target,
@@ -115,7 +112,11 @@ async fn store(agent: &AgentClient, schedule: &PowerSchedule) -> Result<PoolPowe
     status.map_err(|err| agent.wrap_error(err))
 }
 
-async fn choose_hosts(agent: &AgentClient, choice: &HostChoiceArgs) -> Result<Vec<Uuid>, RequestError> {
+fn choose_hosts(
+    agent: &AgentClient,
+    status: &PoolPowerStatus,
+    choice: &HostChoiceArgs,
+) -> Result<Vec<Uuid>, RequestError> {
     let find = |names: &[String]| -> Result<Vec<Uuid>, RequestError> {
         names
             .iter()
@@ -126,7 +127,6 @@ async fn choose_hosts(agent: &AgentClient, choice: &HostChoiceArgs) -> Result<Ve
         return find(&choice.only);
     }
 
-    let status = fetch(agent).await?;
     let has_schedule = status.schedule.wake.is_some() || status.schedule.shutdown.is_some();
     if !choice.all && choice.except.is_empty() && has_schedule {
         if status.schedule.hosts.is_empty() {
@@ -134,7 +134,7 @@ async fn choose_hosts(agent: &AgentClient, choice: &HostChoiceArgs) -> Result<Ve
                 "the hosts of the schedule have left the pool; choose others with --only, --except or --all";
             return Err(refusal(ErrorCode::WrongState, message));
         }
-        return Ok(status.schedule.hosts);
+        return Ok(status.schedule.hosts.clone());
     }
 
     let excepted = find(&choice.except)?;
@@ -197,8 +197,9 @@ async fn shut_down(
     choice: &HostChoiceArgs,
     answer: ConfirmArgs,
 ) -> Result<(), RequestError> {
-    let hosts = choose_hosts(agent, choice).await?;
-    let unwakeable = select_hosts(&fetch(agent).await?, |host| {
+    let status = fetch(agent).await?;
+    let hosts = choose_hosts(agent, &status, choice)?;
+    let unwakeable = select_hosts(&status, |host| {
         hosts.contains(&host.host) && host.is_up && !host.has_wake_on_lan
     });
     if !unwakeable.is_empty() {
@@ -257,8 +258,9 @@ async fn shut_down(
 
 async fn set_schedule(common: &CommonArgs, args: PowerScheduleArgs) -> Result<(), CommandError> {
     let agent = connect(common, &args.target).await?;
-    let earlier = fetch(&agent).await?.schedule;
-    let earlier_zone = earlier.wake.or(earlier.shutdown).map(|times| times.time_zone);
+    let earlier = fetch(&agent).await?;
+    let earlier_times = earlier.schedule.wake.iter().chain(&earlier.schedule.shutdown);
+    let earlier_zone = earlier_times.map(|times| times.time_zone.clone()).next();
     let time_zone = args.time_zone.or(earlier_zone);
     let daily = |at, days| {
         let times = ScheduleArgs {
@@ -271,20 +273,40 @@ async fn set_schedule(common: &CommonArgs, args: PowerScheduleArgs) -> Result<()
     };
 
     let schedule = PowerSchedule {
-        hosts: choose_hosts(&agent, &args.hosts).await?,
+        hosts: choose_hosts(&agent, &earlier, &args.hosts)?,
         wake: args.wake.map(|at| daily(at, args.days)),
         shutdown: args.shutdown.map(|at| daily(at, Vec::new())),
     };
-    let status = with_probed_states(&agent, store(&agent, &schedule).await?).await?;
+    show_status(&agent, store(&agent, &schedule).await?, args.output).await
+}
 
-    print(&format_status(&status))?;
-    warn_of_problems(&agent, &status);
+async fn show_status(
+    agent: &AgentClient,
+    status: PoolPowerStatus,
+    output: JsonArgs,
+) -> Result<(), CommandError> {
+    let status = with_probed_states(agent, status).await?;
+    if output.json {
+        print_json(&status)?;
+    } else {
+        print(&format_status(&status))?;
+        warn_of_problems(agent, &status);
+    }
     Ok(())
+}
+
+fn describe_times(times: Option<&Schedule>, next: Option<Timestamp>) -> String {
+    let Some(times) = times else {
+        return "never".to_owned();
+    };
+    match next.and_then(|next| times.local_time(next)) {
+        Some(next) => format!("{}, next on {}", describe(times), next.strftime("%a %F")),
+        None => describe(times),
+    }
 }
 
 fn format_status(status: &PoolPowerStatus) -> String {
     let schedule = &status.schedule;
-    let times = |times: &Option<api::Schedule>| times.as_ref().map_or_else(|| "never".to_owned(), describe);
 
     let mut table = Table::new(0, &[Align::Left; 5]);
     table.row(["HOST", "STATE", "SCHEDULE", "WAKE-ON-LAN", "ALARM"]);
@@ -305,8 +327,8 @@ fn format_status(status: &PoolPowerStatus) -> String {
     }
     format!(
         "Wake:      {}\nShutdown:  {}\n\n{table}",
-        times(&schedule.wake),
-        times(&schedule.shutdown)
+        describe_times(schedule.wake.as_ref(), status.next_wake_at),
+        describe_times(schedule.shutdown.as_ref(), status.next_shutdown_at)
     )
 }
 
