@@ -246,6 +246,54 @@ mod long {
     }
 
     #[tokio::test(flavor = "multi_thread")]
+    async fn reason_for_staying_on_outlasts_a_crash_but_not_the_next_shutdown() {
+        let mut hosts: [AgentHost; 2] =
+            std::array::from_fn(|_| start_agent(host_with_stand_ins(), None, false));
+        let _switch = connect_pool(&hosts).await;
+        wait_for_wake_methods(&hosts[0], 2).await;
+        let has_stayed_on = |host: &AgentHost| {
+            let status = run_power(host, "status");
+            assert!(status.status.success(), "{status:?}");
+            String::from_utf8_lossy(&status.stderr).contains("host machine-2 has stayed on")
+        };
+        let schedule_for = |host: &AgentHost, time| {
+            let line = format!(
+                "schedule --shutdown {} --time-zone UTC --only machine-2",
+                time_of_day(time)
+            );
+            assert!(run_power(host, &line).status.success());
+        };
+
+        set_flag(&hosts[1], "inhibited", true);
+        schedule_for(&hosts[0], minute_after(15));
+        wait_for(&hosts[1], "the host stays on", async || {
+            has_stayed_on(&hosts[0]).then_some(())
+        })
+        .await;
+
+        // The retry succeeds, and the host is off before its next pass.
+        set_flag(&hosts[1], "inhibited", false);
+        wait_for_power_off(&hosts[1]).await;
+        hosts[1].agent.kill();
+        restart_agent(&mut hosts[1]);
+        assert!(!has_stayed_on(&hosts[1]));
+
+        set_flag(&hosts[1], "inhibited", true);
+        schedule_for(&hosts[0], minute_after(15));
+        wait_for(&hosts[1], "the host stays on", async || {
+            has_stayed_on(&hosts[0]).then_some(())
+        })
+        .await;
+        restart_agent(&mut hosts[1]);
+
+        // Two passes of the new agent.
+        let restarted_at = wall_clock().unix_ms();
+        let has_passed = async || (wall_clock().unix_ms() > restarted_at + 10_000).then_some(());
+        wait_for(&hosts[1], "the agent has reported", has_passed).await;
+        assert!(has_stayed_on(&hosts[1]));
+    }
+
+    #[tokio::test(flavor = "multi_thread")]
     async fn idle_hosts_do_not_resend_their_records() {
         const WINDOW: Duration = Duration::from_secs(40);
         let mut hosts = [(); 3].map(|()| AgentHost::new());

@@ -46,8 +46,6 @@ struct PendingShutdown {
     next_attempt_at: Instant,
     /// The hosts that needed this one's vote at the last attempt.
     dependants: BTreeSet<Uuid>,
-    /// Why the last attempt has failed.
-    problem: Option<String>,
 }
 
 impl PendingShutdown {
@@ -57,7 +55,6 @@ impl PendingShutdown {
             since: Instant::now(),
             next_attempt_at: Instant::now(),
             dependants: BTreeSet::new(),
-            problem: None,
         }
     }
 }
@@ -75,7 +72,7 @@ impl PowerManager {
         let mut previous = now();
         let mut alarm = None;
         let mut pending: Option<PendingShutdown> = None;
-        let mut report = PowerReport::default();
+        let mut report = self.report_of(self.host()).unwrap_or_default();
         let mut has_enabled_wake_on_lan = false;
 
         while passes.next_pass_or(self.wake.notified()).await {
@@ -110,6 +107,7 @@ impl PowerManager {
             pending.take_if(|pending| pending.schedule != schedule);
             pending.take_if(|pending| pending.since.elapsed() >= SHUTDOWN_RETRY_LIMIT);
             if report.times.shutdown.is_some() && rules::is_shutdown_due(&schedule, previous, time) {
+                report.shutdown_problem = None;
                 if self.is_clock_in_doubt() {
                     tracing::warn!("skipping the scheduled shutdown, because this host's clock is in doubt");
                     report.shutdown_problem =
@@ -122,8 +120,8 @@ impl PowerManager {
             previous = time;
 
             if let Some(due) = pending.take_if(|pending| pending.next_attempt_at <= Instant::now()) {
-                pending = self.attempt_shutdown(due).await;
-                report.shutdown_problem = pending.as_ref().and_then(|pending| pending.problem.clone());
+                pending = self.attempt_shutdown(due, &mut report).await;
+                self.publish_report(&mut report).await;
             }
         }
     }
@@ -146,7 +144,11 @@ impl PowerManager {
     /// Returns the next attempt, if this one fails.
     ///
     /// Withdrawing from HA costs a minute of protection, so a host that already knows that it stays on does not withdraw.
-    async fn attempt_shutdown(&self, mut shutdown: PendingShutdown) -> Option<PendingShutdown> {
+    async fn attempt_shutdown(
+        &self,
+        mut shutdown: PendingShutdown,
+        report: &mut PowerReport,
+    ) -> Option<PendingShutdown> {
         // The voters check on every pass, so that they all withdraw at the same time once a dependant has left.
         if !shutdown.dependants.is_empty() {
             let current = self.dependants(&shutdown.schedule).await;
@@ -164,12 +166,16 @@ impl PowerManager {
             if !shutdown.dependants.is_empty() {
                 return Err(needed_vote());
             }
+
+            // The report outlasts the night, and there may be no further pass.
+            report.shutdown_problem = None;
+            self.publish_report(report).await;
             self.power_off().await
         };
         let error = result.await.err()?;
 
         tracing::warn!(%error, "cannot shut down on schedule");
-        shutdown.problem = Some(error.message);
+        report.shutdown_problem = Some(error.message);
         if shutdown.dependants.is_empty() {
             shutdown.next_attempt_at = Instant::now() + SHUTDOWN_RETRY_DELAY;
         }

@@ -13,10 +13,13 @@ use crate::agent_host::{AgentHost, BOOT_TIMEOUT};
 /// The test host's own `/usr/local/bin` comes first.
 const SEARCH_PATH: &str = "/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin";
 
-/// Leaves each request in a file for [`take_request`]. A restart returns once the test has performed it.
+/// Leaves each request in a file for [`take_request`]. A restart returns once the test has performed it, and a power
+/// action fails while `inhibited` exists.
 const SYSTEMCTL: &str = r#"case "$*" in
   is-system-running) if [ -e $DIR/stopping ]; then echo stopping; else echo running; fi ;;
-  *reboot | *poweroff | *suspend) echo "$2" >$DIR/request.new; mv $DIR/request.new $DIR/request ;;
+  *reboot | *poweroff | *suspend)
+    if [ -e $DIR/inhibited ]; then echo 'Operation inhibited by "Backup"' >&2; exit 1; fi
+    echo "$2" >$DIR/request.new; mv $DIR/request.new $DIR/request ;;
   'restart host-runner.service')
     : >$DIR/restarting; echo restart >$DIR/request.new; mv $DIR/request.new $DIR/request
     while [ -e $DIR/restarting ]; do sleep 0.1; done ;;
