@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use api::{PowerSchedule, Problem, Timestamp, magic_packet};
+use api::{ApiError, ErrorCode, PowerSchedule, Problem, Timestamp, magic_packet};
 use serde_json::json;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
@@ -110,8 +110,7 @@ impl PowerManager {
                 report.shutdown_problem = None;
                 if self.is_clock_in_doubt() {
                     tracing::warn!("skipping the scheduled shutdown, because this host's clock is in doubt");
-                    report.shutdown_problem =
-                        Some("its clock was set back, or disagrees with the other hosts".to_owned());
+                    report.shutdown_problem = Some(doubtful_clock());
                 } else if !self.is_needed_for_quorum(&schedule) {
                     tracing::info!("shutting down, as the pool's power schedule says");
                     pending = Some(PendingShutdown::new(schedule));
@@ -175,7 +174,7 @@ impl PowerManager {
         let error = result.await.err()?;
 
         tracing::warn!(%error, "cannot shut down on schedule");
-        report.shutdown_problem = Some(error.message);
+        report.shutdown_problem = Some(error);
         if shutdown.dependants.is_empty() {
             shutdown.next_attempt_at = Instant::now() + SHUTDOWN_RETRY_DELAY;
         }
@@ -232,6 +231,11 @@ impl PowerManager {
             tracing::debug!(%error, "cannot send the Wake-on-LAN packets from this host");
         }
     }
+}
+
+fn doubtful_clock() -> ApiError {
+    let message = "its clock was set back, or disagrees with the other hosts";
+    ApiError::new(ErrorCode::WrongState, message).with("why", "power.clock")
 }
 
 async fn update_alarm(alarm: &mut Option<Alarm>, wanted: Option<Timestamp>) {

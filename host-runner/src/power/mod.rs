@@ -44,7 +44,7 @@ struct PowerReport {
     /// The part of the schedule that the host follows.
     times: HostTimes,
     alarm_problem: Option<String>,
-    shutdown_problem: Option<String>,
+    shutdown_problem: Option<ApiError>,
 }
 
 /// When one host wakes and shuts down.

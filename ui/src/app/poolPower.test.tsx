@@ -55,8 +55,36 @@ it('shuts down the hosts that are on, and says why one stays on', async () => {
   await user.click(dialog.getByLabelText('This computer'));
   await user.click(dialog.getByRole('button', { name: 'Shut down 2 hosts' }));
 
-  expect(await dialog.findByText(/^workbench stays on: The hosts that stay on need its vote/)).toBeVisible();
+  expect(await dialog.findByText(/^This computer stays on: The hosts that stay on need its vote/)).toBeVisible();
   expect(screen.getByText('1 host is shutting down.')).toBeInTheDocument();
+});
+
+it('names a host that does not answer, and keeps it chosen for another attempt', async () => {
+  const { user, platform } = await openHosts();
+  platform.power.silent = ['teacher-room-right'];
+
+  await user.click(screen.getByRole('button', { name: 'Shut down hosts…' }));
+  const dialog = within(screen.getByRole('dialog'));
+  await user.click(dialog.getByLabelText('This computer'));
+  await user.click(dialog.getByRole('button', { name: 'Shut down 2 hosts' }));
+
+  expect(await dialog.findByText(/^No answer from teacher-room-right\./)).toBeVisible();
+  expect(dialog.getByLabelText('teacher-room-right')).toBeChecked();
+  expect(dialog.getByLabelText('This computer')).not.toBeChecked();
+});
+
+it('names together the hosts that have stayed on for the same cause', async () => {
+  const { user, platform } = await openHosts();
+  platform.power.shutdownProblems = { workbench: 'updating', 'teacher-room-right': 'updating', dione: 'clock' };
+
+  await user.click(screen.getByRole('button', { name: 'Edit schedule…' }));
+  await user.click(screen.getByRole('button', { name: 'Save schedule' }));
+
+  const notices = await screen.findAllByText(/^Stayed on at the shutdown time/);
+  expect(notices.map(({ textContent }) => textContent)).toEqual([
+    expect.stringMatching(/: This computer, teacher-room-right\. Cause: It is busy with an update/),
+    expect.stringMatching(/: dione\. Cause: Its clock was set back/),
+  ]);
 });
 
 it('wakes the hosts through the pool and from this computer', async () => {

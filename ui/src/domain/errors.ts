@@ -114,6 +114,7 @@ const REASONS_WITHOUT_DETAILS: readonly string[] = [
   'power.quorum',
   'power.unprepared',
   'power.updating',
+  'power.clock',
   'replica_is_last_copy',
   'in_other_pool',
   'key_not_kept',

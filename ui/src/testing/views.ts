@@ -800,6 +800,7 @@ export const VIEWS: Readonly<Record<string, View>> = {
         shutdown: { ...defaultSchedule(), start: '18:00' },
       };
       platform.power.voters = ['teacher-room-right'];
+      platform.power.shutdownProblems = { workbench: 'updating' };
       session.view.getState().navigate({ page: 'hosts' });
       await waitForElement('main dl');
     },

@@ -3474,7 +3474,7 @@ alarm_problem: string | null,
 /**
  * Why it has stayed on at the last shutdown time.
  */
-shutdown_problem: string | null, 
+shutdown_problem: ApiError | null, 
 /**
  * Whether it has yet to confirm the last change of the schedule. Until then, it follows the earlier one.
  */

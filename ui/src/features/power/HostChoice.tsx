@@ -1,9 +1,8 @@
 import type { HostPowerStatus } from '../../api/generated/contract';
-import { createHostNamer } from '../../domain/displayNames';
 import { useI18n } from '../../i18n/useI18n';
 import { Checkbox } from '../../primitives/Field';
 import styles from './HostChoice.module.css';
-import { useLocalHost } from './useLocalHost';
+import { useHostNames } from './useHostNames';
 
 interface HostChoiceProps {
   hosts: readonly HostPowerStatus[];
@@ -15,7 +14,7 @@ interface HostChoiceProps {
 /** One checkbox for each host, in columns that fit a room of them. */
 export function HostChoice({ hosts, value, onChange }: HostChoiceProps) {
   const i18n = useI18n();
-  const local = useLocalHost();
+  const { formatName } = useHostNames();
   const ids = hosts.map(({ host }) => host);
 
   return (
@@ -26,7 +25,7 @@ export function HostChoice({ hosts, value, onChange }: HostChoiceProps) {
         {hosts.map(({ host, name }) => (
           <Checkbox
             key={host}
-            label={local && local.host?.id === host ? createHostNamer(i18n).title(local) : name}
+            label={formatName({ host, name })}
             checked={value.includes(host)}
             onCheck={(isChosen) => onChange(ids.filter((id) => (id === host ? isChosen : value.includes(id))))}
           />

@@ -2,7 +2,7 @@
 
 import { useState } from 'react';
 
-import type { PoolPowerStatus } from '../../api/generated/contract';
+import type { HostPowerStatus, PoolPowerStatus } from '../../api/generated/contract';
 import { formatError } from '../../domain/errors';
 import type { Pool } from '../../domain/pool';
 import { formatSchedule } from '../../i18n/schedule';
@@ -12,9 +12,9 @@ import { Card } from '../../primitives/Page';
 import { Fact, Facts, Notice, Stack } from '../../primitives/Panel';
 import { useSession } from '../../session';
 import { showCommandError } from '../../session/instances';
-import { formatHostNames } from './hostNames';
 import { PowerScheduleDialog } from './PowerScheduleDialog';
 import { ShutdownDialog } from './ShutdownDialog';
+import { useHostNames } from './useHostNames';
 import { usePoolPower } from './usePoolPower';
 
 export function PoolPowerCard({ pool }: { pool: Pool }) {
@@ -75,6 +75,7 @@ export function PoolPowerCard({ pool }: { pool: Pool }) {
 
 function ScheduleFacts({ status: { schedule, hosts } }: { status: PoolPowerStatus }) {
   const i18n = useI18n();
+  const { formatNames } = useHostNames();
   const following = hosts.filter(({ host }) => schedule.hosts.includes(host));
   const voters = following.filter(({ is_needed_for_quorum }) => is_needed_for_quorum);
 
@@ -91,9 +92,9 @@ function ScheduleFacts({ status: { schedule, hosts } }: { status: PoolPowerStatu
         <Fact name={i18n.t('pool_power.fact.shutdown')}>{describe(schedule.shutdown)}</Fact>
         <Fact name={i18n.t('nav.hosts')}>{i18n.t('pool_power.fact.hosts', { number: following.length, total: hosts.length })}</Fact>
       </Facts>
-      {voters.length > 0 && <Notice tone="warn">{i18n.t('pool_power.voters_stay', { hosts: formatHostNames(voters, i18n) })}</Notice>}
+      {voters.length > 0 && <Notice tone="warn">{i18n.t('pool_power.voters_stay', { hosts: formatNames(voters) })}</Notice>}
       {schedule.wake && stranded.length > 0 && (
-        <Notice tone="warn">{i18n.t('pool_power.stranded', { hosts: formatHostNames(stranded, i18n), why: stranded[0]?.alarm_problem ?? '' })}</Notice>
+        <Notice tone="warn">{i18n.t('pool_power.stranded', { hosts: formatNames(stranded), why: stranded[0]?.alarm_problem ?? '' })}</Notice>
       )}
     </Stack>
   );
@@ -102,16 +103,19 @@ function ScheduleFacts({ status: { schedule, hosts } }: { status: PoolPowerStatu
 /** Names the hosts that do not do what the schedule says. */
 function HostProblems({ hosts }: Pick<PoolPowerStatus, 'hosts'>) {
   const i18n = useI18n();
+  const { formatNames } = useHostNames();
   const pending = hosts.filter(({ is_schedule_pending }) => is_schedule_pending);
-  const reasons = new Set(hosts.flatMap(({ shutdown_problem }) => shutdown_problem ?? []));
-  const stayedOn = (why: string) => hosts.filter(({ shutdown_problem }) => shutdown_problem === why);
+
+  const causeOf = ({ shutdown_problem }: HostPowerStatus) => (shutdown_problem ? formatError(shutdown_problem, i18n) : undefined);
+  const causes = new Set(hosts.flatMap((host) => causeOf(host) ?? []));
+  const stayedOn = (why: string) => hosts.filter((host) => causeOf(host) === why);
 
   return (
     <>
-      {pending.length > 0 && <Notice tone="warn">{i18n.t('pool_power.pending', { hosts: formatHostNames(pending, i18n) })}</Notice>}
-      {[...reasons].map((why) => (
+      {pending.length > 0 && <Notice tone="warn">{i18n.t('pool_power.pending', { hosts: formatNames(pending) })}</Notice>}
+      {[...causes].map((why) => (
         <Notice key={why} tone="warn">
-          {i18n.t('pool_power.stayed_on', { hosts: formatHostNames(stayedOn(why), i18n), why })}
+          {i18n.t('pool_power.stayed_on', { hosts: formatNames(stayedOn(why)), why })}
         </Notice>
       ))}
     </>

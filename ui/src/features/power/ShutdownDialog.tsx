@@ -8,7 +8,7 @@ import { Notice } from '../../primitives/Panel';
 import { useSession } from '../../session';
 import { useRequest } from '../../session/useRequest';
 import { HostChoice } from './HostChoice';
-import { formatHostNames } from './hostNames';
+import { useHostNames } from './useHostNames';
 import { useLocalHost } from './useLocalHost';
 
 interface ShutdownDialogProps {
@@ -22,6 +22,7 @@ interface ShutdownDialogProps {
 export function ShutdownDialog({ host, status, onClose }: ShutdownDialogProps) {
   const session = useSession();
   const i18n = useI18n();
+  const { formatName, formatNames } = useHostNames();
   const localId = useLocalHost()?.host?.id;
   const [candidates] = useState(() => status.hosts.filter(({ is_up }) => is_up));
   const [chosen, setChosen] = useState(() => {
@@ -55,8 +56,8 @@ export function ShutdownDialog({ host, status, onClose }: ShutdownDialogProps) {
 
   const problems = [
     ...(error ? [formatError(error, i18n)] : []),
-    ...(silent.length > 0 ? [i18n.t('pool_power.no_answer', { hosts: formatHostNames(silent, i18n) })] : []),
-    ...staying.map((outcome) => i18n.t('pool_power.stays_on', { host: outcome.name, why: outcome.error ? formatError(outcome.error, i18n) : '' })),
+    ...(silent.length > 0 ? [i18n.t('pool_power.no_answer', { hosts: formatNames(silent) })] : []),
+    ...staying.map((outcome) => i18n.t('pool_power.stays_on', { host: formatName(outcome), why: outcome.error ? formatError(outcome.error, i18n) : '' })),
   ];
   const disabledReason = chosen.length === 0 ? i18n.t('pool_power.no_hosts') : undefined;
 
@@ -76,7 +77,7 @@ export function ShutdownDialog({ host, status, onClose }: ShutdownDialogProps) {
     >
       <HostChoice hosts={candidates} value={chosen} onChange={setChosen} />
       {running > 0 && <p>{i18n.t('pool_power.shutdown.running', { count: running })}</p>}
-      {unwakeable.length > 0 && <Notice tone="warn">{i18n.t('pool_power.no_wake_on_lan', { hosts: formatHostNames(unwakeable, i18n) })}</Notice>}
+      {unwakeable.length > 0 && <Notice tone="warn">{i18n.t('pool_power.no_wake_on_lan', { hosts: formatNames(unwakeable) })}</Notice>}
     </FormDialog>
   );
 }

@@ -43,6 +43,7 @@ export const poolPower = {
   'audit.pool_shutdown': 'shut down several hosts',
   'error.wrong_state.power.quorum': 'The hosts that stay on need its vote for HA. Shut them down too, or choose other voters.',
   'error.wrong_state.power.updating': 'It is busy with an update. Shut it down once that has ended.',
+  'error.wrong_state.power.clock': 'Its clock was set back, or disagrees with the other hosts. Correct the clock.',
   'error.wrong_state.power.unprepared':
     '{{host}} cannot follow a power schedule yet. Start it, join it to the cluster network and update its agent, or leave it out.',
 } as const;

@@ -1,11 +1,19 @@
 // A scripted power schedule.
 
-import type { HostShutdown, PoolHost, PoolPowerStatus, PowerSchedule } from '../../api/generated/contract';
+import type { ApiError, HostShutdown, PoolHost, PoolPowerStatus, PowerSchedule } from '../../api/generated/contract';
+
+type Refusal = 'clock' | 'quorum' | 'updating';
+
+const refuse = (why: Refusal): ApiError => ({ code: 'wrong_state', message: 'the host stays on', details: { why: `power.${why}` } });
 
 export class ScriptedPower {
   schedule: PowerSchedule = { hosts: [], wake: null, shutdown: null };
   /** The names of the hosts that stay on for HA's quorum. */
   voters: readonly string[] = [];
+  /** Why hosts have stayed on at the shutdown time, by name. */
+  shutdownProblems: Readonly<Record<string, Refusal>> = {};
+  /** The names of the hosts that do not answer a request to shut down. */
+  silent: readonly string[] = [];
 
   status(hosts: readonly PoolHost[]): PoolPowerStatus {
     const describe = ({ id, name, host, link }: PoolHost) => ({
@@ -14,7 +22,7 @@ export class ScriptedPower {
       is_up: link.state === 'connected',
       has_wake_on_lan: (host?.wakes_on ?? []).length > 0,
       alarm_problem: null,
-      shutdown_problem: null,
+      shutdown_problem: this.shutdownProblems[name] ? refuse(this.shutdownProblems[name]) : null,
       is_schedule_pending: link.state !== 'connected' && this.schedule.hosts.includes(host?.id ?? id),
       is_needed_for_quorum: this.voters.includes(name),
     });
@@ -22,8 +30,7 @@ export class ScriptedPower {
   }
 
   shutDown(hosts: readonly PoolHost[], ids: readonly string[]): HostShutdown[] {
-    const error = { code: 'wrong_state', message: 'its vote is needed', details: { why: 'power.quorum' } } as const;
-    const chosen = this.status(hosts).hosts.filter(({ host }) => ids.includes(host));
-    return chosen.map(({ host, name, is_needed_for_quorum }) => ({ host, name, error: is_needed_for_quorum ? error : null }));
+    const chosen = this.status(hosts).hosts.filter(({ host, name }) => ids.includes(host) && !this.silent.includes(name));
+    return chosen.map(({ host, name, is_needed_for_quorum }) => ({ host, name, error: is_needed_for_quorum ? refuse('quorum') : null }));
   }
 }

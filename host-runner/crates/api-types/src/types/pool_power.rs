@@ -48,7 +48,7 @@ pub struct HostPowerStatus {
     /// Why the host cannot set the alarm of its hardware clock, with which it would wake by itself.
     pub alarm_problem: Option<String>,
     /// Why it has stayed on at the last shutdown time.
-    pub shutdown_problem: Option<String>,
+    pub shutdown_problem: Option<ApiError>,
     /// Whether it has yet to confirm the last change of the schedule. Until then, it follows the earlier one.
     pub is_schedule_pending: bool,
     /// Whether it stays on despite the schedule, because hosts that do not follow it need its vote for HA.

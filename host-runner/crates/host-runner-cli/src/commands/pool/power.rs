@@ -96,7 +96,10 @@ fn warn_of_problems(agent: &AgentClient, status: &PoolPowerStatus) {
 
     for host in &status.hosts {
         if let Some(problem) = &host.shutdown_problem {
-            let notice = format!("host {} has stayed on at the shutdown time: {problem}", host.name);
+            let notice = format!(
+                "host {} has stayed on at the shutdown time: {}",
+                host.name, problem.message
+            );
             print_notice(&sanitize_line(&notice));
         }
     }
