@@ -26,12 +26,11 @@ pub(super) async fn run(common: &CommonArgs, command: PowerCommand) -> Result<()
         }
         PowerCommand::Wake { target, only, wait } => {
             let agent = connect(common, &target).await?;
-            let choice = HostChoiceArgs {
-                only,
-                except: Vec::new(),
-                all: true,
+            let hosts = if only.is_empty() {
+                select_hosts(&fetch(&agent).await?, |_| true)
+            } else {
+                find_hosts(&agent, &only)?
             };
-            let hosts = choose_hosts(&agent, &fetch(&agent).await?, &choice)?;
             wake(&agent, hosts, wait).await?;
         }
         PowerCommand::Shutdown {
@@ -115,19 +114,18 @@ async fn store(agent: &AgentClient, schedule: &PowerSchedule) -> Result<PoolPowe
     status.map_err(|err| agent.wrap_error(err))
 }
 
+fn find_hosts(agent: &AgentClient, names: &[String]) -> Result<Vec<Uuid>, RequestError> {
+    let hosts = names.iter().map(|name| Ok(agent.find_host(name)?.host_id()));
+    hosts.collect()
+}
+
 fn choose_hosts(
     agent: &AgentClient,
     status: &PoolPowerStatus,
     choice: &HostChoiceArgs,
 ) -> Result<Vec<Uuid>, RequestError> {
-    let find = |names: &[String]| -> Result<Vec<Uuid>, RequestError> {
-        names
-            .iter()
-            .map(|name| Ok(agent.find_host(name)?.host_id()))
-            .collect()
-    };
     if !choice.only.is_empty() {
-        return find(&choice.only);
+        return find_hosts(agent, &choice.only);
     }
 
     let has_schedule = status.schedule.wake.is_some() || status.schedule.shutdown.is_some();
@@ -140,9 +138,8 @@ fn choose_hosts(
         return Ok(status.schedule.hosts.clone());
     }
 
-    let excepted = find(&choice.except)?;
-    let all = status.hosts.iter().map(|host| host.host);
-    Ok(all.filter(|host| !excepted.contains(host)).collect())
+    let excepted = find_hosts(agent, &choice.except)?;
+    Ok(select_hosts(status, |host| !excepted.contains(&host.host)))
 }
 
 fn list_hosts(agent: &AgentClient, hosts: &[Uuid]) -> String {
