@@ -91,6 +91,8 @@ async fn hosts_that_are_off_are_skipped_and_then_woken() {
         "{text}"
     );
     assert!(text.contains("has not reached 1 host (machine-3)"), "{text}");
+    let (_, text) = power("schedule --wake 7:30 --days sun,mon-fri,wed");
+    assert!(text.contains("Mon, Tue, Wed, Thu, Fri, Sun at 07:30"), "{text}");
     let (is_done, text) = power("unschedule");
     assert!(is_done && !text.contains("has not reached"), "{text}");
 

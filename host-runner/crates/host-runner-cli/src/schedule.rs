@@ -1,8 +1,13 @@
 //! Command-line options and wording of a [`Schedule`].
 
+use std::collections::BTreeSet;
+use std::ops::RangeInclusive;
+
 use api::Schedule;
 use clap::{Args, ValueEnum};
 use jiff::tz::TimeZone;
+
+const DAY_NAMES: [&str; 7] = ["Mon", "Tue", "Wed", "Thu", "Fri", "Sat", "Sun"];
 
 /// Options that define a schedule.
 #[derive(Debug, Args)]
@@ -24,7 +29,7 @@ pub struct ScheduleArgs {
     pub every_hours: u32,
 }
 
-/// A day of the week, numbered as in [`Schedule::days`].
+/// A day of the week, or the working week.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
 pub enum DayArg {
     #[value(alias = "monday")]
@@ -41,17 +46,27 @@ pub enum DayArg {
     Sat,
     #[value(alias = "sunday")]
     Sun,
+    #[value(name = "mon-fri", alias = "weekdays")]
+    Weekdays,
+}
+
+impl DayArg {
+    /// Returns the days, numbered as in [`Schedule::days`].
+    fn numbers(self) -> RangeInclusive<u32> {
+        match self {
+            Self::Weekdays => Self::Mon as u32..=Self::Fri as u32,
+            day => day as u32..=day as u32,
+        }
+    }
 }
 
 impl ScheduleArgs {
     /// Builds the schedule, which the agent validates.
     pub fn into_schedule(self) -> Schedule {
         let system_zone = || TimeZone::system().iana_name().unwrap_or("UTC").to_owned();
-        let days = DayArg::value_variants()
-            .iter()
-            .filter(|day| self.days.contains(day));
+        let days: BTreeSet<u32> = self.days.into_iter().flat_map(DayArg::numbers).collect();
         Schedule {
-            days: days.map(|day| *day as u32).collect(),
+            days: days.into_iter().collect(),
             start: normalize_time_of_day(&self.at).unwrap_or(self.at),
             time_zone: self.time_zone.unwrap_or_else(system_zone),
             every_hours: self.every_hours,
@@ -68,9 +83,9 @@ pub fn normalize_time_of_day(text: &str) -> Result<String, &'static str> {
 
 /// Words a schedule, such as `Mon, Fri at 02:00 (Europe/Berlin)`.
 pub fn describe(schedule: &Schedule) -> String {
-    let days = DayArg::value_variants().iter();
-    let days = days.filter(|day| schedule.days.contains(&(**day as u32)));
-    let days = days.map(|day| format!("{day:?}")).collect::<Vec<_>>().join(", ");
+    let days = (1..).zip(DAY_NAMES);
+    let days = days.filter(|(number, _)| schedule.days.contains(number));
+    let days = days.map(|(_, name)| name).collect::<Vec<_>>().join(", ");
     let repetition = match (schedule.every_hours, days.is_empty()) {
         (24, true) => "daily at".to_owned(),
         (24, false) => format!("{days} at"),
