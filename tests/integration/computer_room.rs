@@ -260,8 +260,9 @@ mod long {
         };
         let schedule_for = |host: &AgentHost, time| {
             let line = format!(
-                "schedule --shutdown {} --time-zone UTC --only machine-2",
-                time_of_day(time)
+                "schedule --shutdown {} --wake {} --time-zone UTC --only machine-2",
+                time_of_day(time),
+                time_of_day(minute_after(3600))
             );
             assert!(run_power(host, &line).status.success());
         };
@@ -286,12 +287,15 @@ mod long {
             has_stayed_on(&hosts[0]).then_some(())
         })
         .await;
-        restart_agent(&mut hosts[1]);
 
-        // Two passes of the new agent.
-        let restarted_at = wall_clock().unix_ms();
-        let has_passed = async || (wall_clock().unix_ms() > restarted_at + 10_000).then_some(());
-        wait_for(&hosts[1], "the agent has reported", has_passed).await;
+        // Only the new agent sets the alarm again, so its failure marks that agent's report.
+        set_flag(&hosts[1], "no-alarm", true);
+        restart_agent(&mut hosts[1]);
+        let has_reported = async || {
+            let table = cli_ok(&hosts[1], &["pool", "power", "status"]);
+            table.contains("not enabled for wakeup").then_some(())
+        };
+        wait_for(&hosts[1], "the agent has reported", has_reported).await;
         assert!(has_stayed_on(&hosts[1]));
     }
 

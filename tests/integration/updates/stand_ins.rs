@@ -33,13 +33,17 @@ const APT_GET: &str = r#"case " $* " in *' upgrade '*)
   echo finished >>$DIR/upgrades ;;
 esac"#;
 
+/// Leaves its arguments in a file for [`alarm`], and fails while `no-alarm` exists.
+const RTCWAKE: &str = r#"if [ -e $DIR/no-alarm ]; then echo 'rtc0 not enabled for wakeup events' >&2; exit 1; fi
+echo "$*" >$DIR/alarm"#;
+
 /// Creates a host on which nothing can reboot the computer, set its alarm, upgrade its packages or add users to it.
 pub fn host_with_stand_ins() -> TestHost {
     let netns = TestHost::new().expect("host namespace is created");
     for (name, body) in [
         ("systemctl", SYSTEMCTL),
         ("apt-get", APT_GET),
-        ("rtcwake", r#"echo "$*" >$DIR/alarm"#),
+        ("rtcwake", RTCWAKE),
         ("groupadd", ":"),
         ("useradd", ":"),
     ] {
