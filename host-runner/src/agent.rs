@@ -392,7 +392,7 @@ fn build_api_state(
     let updates = UpdateCoordinator::open(state_dir, updater, &pool_view, &replication, &plan_executor);
     let api = server::ApiState {
         audit: AuditLog::new(state_dir),
-        power: PowerManager::new(&mesh, &ha, &updates, &events),
+        power: PowerManager::new(&config.paths.runtime_dir, &mesh, &ha, &updates, &events),
         updates,
         replacements: ReplacementCoordinator::open(
             &config.paths,

@@ -132,7 +132,7 @@ mod long {
     use crate::agent_host::read_marker;
     use crate::failover::{create_protected_instance, form_ha_pool, wait_for_instance};
     use crate::idle_pool::{PoolContents, bytes_sent, fill};
-    use crate::updates::stand_ins::{alarm, restart_agent, set_flag, shut_down};
+    use crate::updates::stand_ins::{alarm, cli_command, restart_agent, set_flag, shut_down};
 
     /// Returns the first full minute that is at least `seconds` away.
     fn minute_after(seconds: i64) -> Timestamp {
@@ -231,7 +231,11 @@ mod long {
         wait_for(&hosts[0], "a second attempt would have ended", is_after(135_000)).await;
         assert_eq!(hosts[0].agent.log().matches("need this host's vote").count(), 1);
         let notices = power(&hosts, "status").stderr;
-        assert!(String::from_utf8_lossy(&notices).contains("host machine-2 has stayed on"));
+        let notices = String::from_utf8_lossy(&notices);
+        assert!(
+            notices.contains("host machine-2 has stayed on") && notices.contains("on machine-4 need"),
+            "{notices}"
+        );
         assert!(power(&hosts, "shutdown --only machine-4 --yes").status.success());
         pass_the_night(&mut hosts).await;
         wait_for_instance(&hosts[3], web, "HA protects the instance again", is_protected).await;
@@ -245,6 +249,54 @@ mod long {
         wait_for_power_off(&hosts[2]).await;
         assert_eq!(alarm(&hosts[1]), "--mode disable");
         assert!(hosts.iter().all(|host| take_request(host).is_none()));
+    }
+
+    #[tokio::test(flavor = "multi_thread")]
+    async fn agent_that_crashes_during_a_requested_shutdown_is_not_left_without_quorum() {
+        let hosts = std::array::from_fn(|_| start_agent(host_with_stand_ins(), None, true));
+        let (mut hosts, _switch): ([AgentHost; 3], _) = form_ha_pool(hosts).await;
+        let web = create_protected_instance(&hosts[1], &hosts[2], "web").await;
+        let request_shutdown = |host: &AgentHost| {
+            let mut command = cli_command(host, &["pool", "power", "shutdown", "--yes"]);
+            tokio::task::spawn_blocking(move || command.output().expect("command runs"))
+        };
+        let wait_until_leaving = async |host: &AgentHost| {
+            let file = host.netns.run_path("host-runner/shutdown.json");
+            wait_for(host, "the shutdown begins", async || file.exists().then_some(())).await;
+        };
+
+        // The agent misses the request, so its instance still needs the others.
+        hosts[1].agent.kill();
+        let request = request_shutdown(&hosts[0]);
+        wait_until_leaving(&hosts[2]).await;
+        restart_agent(&mut hosts[1]);
+
+        let refused = request.await.expect("command ends");
+        let notices = String::from_utf8_lossy(&refused.stderr);
+        assert!(!refused.status.success(), "{notices}");
+        assert_eq!(
+            notices.matches("instances on machine-2 need").count(),
+            2,
+            "{notices}"
+        );
+        assert!(hosts.iter().all(|host| take_request(host).is_none()));
+
+        // First an agent that was asked crashes, and then the one that asks.
+        for asking in [0, 1] {
+            wait_for_instance(&hosts[1], web, "HA protects the instance", is_protected).await;
+            let request = request_shutdown(&hosts[asking]);
+            wait_until_leaving(&hosts[2]).await;
+            let is_withdrawn = |instance: &Instance| !is_protected(instance);
+            wait_for_instance(&hosts[1], web, "the instance is withdrawn", is_withdrawn).await;
+            restart_agent(&mut hosts[1]);
+
+            request.await.expect("command ends");
+            pass_the_night(&mut hosts).await;
+        }
+
+        let instance = wait_for_instance(&hosts[1], web, "HA protects the instance", is_protected).await;
+        assert_eq!(instance.recovered, None);
+        assert_eq!(cli_ok(&hosts[0], &["incident", "list", "--json"]).trim(), "[]");
     }
 
     #[tokio::test(flavor = "multi_thread")]

@@ -11,10 +11,7 @@ use tokio_util::sync::CancellationToken;
 use uuid::Uuid;
 
 use super::rules::PowerRequest;
-use super::shutdown::needed_vote;
-use super::{
-    HOSTS_PREFIX, HostTimes, PowerManager, PowerReport, REQUEST_KEY, member_ids, needed_for_quorum, rules,
-};
+use super::{HOSTS_PREFIX, HostTimes, PowerManager, PowerReport, REQUEST_KEY, needed_for_quorum, rules};
 use crate::cluster::mesh::PoolStanding;
 use crate::sys::clock::now;
 use crate::sys::periodic::{BackgroundTask, Periodic};
@@ -74,6 +71,11 @@ impl PowerManager {
         let mut pending: Option<PendingShutdown> = None;
         let mut report = self.report_of(self.host()).unwrap_or_default();
         let mut has_enabled_wake_on_lan = false;
+
+        if let Some(leaving) = self.take_interrupted_shutdown() {
+            tracing::info!("completing the shutdown that the previous agent began");
+            report.shutdown_problem = self.shut_down_with_pool(&leaving).await.err();
+        }
 
         while passes.next_pass_or(self.wake.notified()).await {
             let schedule = self.schedule();
@@ -150,7 +152,7 @@ impl PowerManager {
     ) -> Option<PendingShutdown> {
         // The voters check on every pass, so that they all withdraw at the same time once a dependant has left.
         if !shutdown.dependants.is_empty() {
-            let current = self.dependants(&shutdown.schedule).await;
+            let current = self.dependants(&shutdown.schedule.hosts).await;
             if shutdown.dependants.is_subset(&current) {
                 return Some(shutdown);
             }
@@ -159,12 +161,8 @@ impl PowerManager {
 
         let result = async {
             self.check_not_updating()?;
-            self.withdraw_from_ha(VOTER_DELAY).await;
-
-            shutdown.dependants = self.dependants(&shutdown.schedule).await;
-            if !shutdown.dependants.is_empty() {
-                return Err(needed_vote());
-            }
+            shutdown.dependants = self.withdraw_from_ha(&shutdown.schedule.hosts, VOTER_DELAY).await;
+            self.check_no_dependants(&shutdown.dependants)?;
 
             // The report outlasts the night, and there may be no further pass.
             report.shutdown_problem = None;
@@ -179,27 +177,6 @@ impl PowerManager {
             shutdown.next_attempt_at = Instant::now() + SHUTDOWN_RETRY_DELAY;
         }
         Some(shutdown)
-    }
-
-    /// Returns the hosts from which the voters are about to take quorum, although they have not withdrawn their instances.
-    /// They have missed the time, or are installing updates.
-    async fn dependants(&self, schedule: &PowerSchedule) -> BTreeSet<Uuid> {
-        let Ok(pool) = self.pool() else {
-            return BTreeSet::new();
-        };
-        let is_whole_pool = member_ids(&pool).iter().all(|host| schedule.hosts.contains(host));
-        if !is_whole_pool || !rules::voters(&pool).contains(&self.host()) {
-            return BTreeSet::new();
-        }
-
-        let mut dependants = BTreeSet::from_iter(self.ha.protected_hosts().await);
-        dependants.retain(|host| *host != self.host() && pool.member(*host).is_some());
-        if !dependants.is_empty() {
-            for host in self.mesh.unresponsive_peers().await {
-                dependants.remove(&host.id);
-            }
-        }
-        dependants
     }
 
     async fn publish_report(&self, report: &mut PowerReport) {

@@ -5,14 +5,16 @@
 mod keeper;
 mod rules;
 mod shutdown;
+mod withdrawal;
 
 use std::collections::BTreeSet;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
 use api::{
     ApiError, ClusterConfig, ErrorCode, EventBody, HostPowerStatus, PeerState, PoolPowerStatus, PowerAction,
-    PowerSchedule, Schedule,
+    PowerSchedule, Schedule, TaskState,
 };
 use serde::{Deserialize, Serialize};
 use serde_json::json;
@@ -74,6 +76,8 @@ pub struct PowerManager {
     ha: Arc<HaManager>,
     updates: Arc<UpdateCoordinator>,
     events: Arc<EventLog>,
+    /// Exists while this host prepares to shut down.
+    shutdown_file: PathBuf,
     /// Starts a pass of the keeper.
     wake: Notify,
 }
@@ -86,8 +90,14 @@ fn needed_for_quorum(leaving: &[Uuid], pool: &ClusterConfig) -> BTreeSet<Uuid> {
     rules::needed_for_quorum(leaving, &member_ids(pool), rules::voters(pool))
 }
 
+fn busy_with_update() -> ApiError {
+    let message = "the host is busy with an update; try again once that has ended";
+    ApiError::new(ErrorCode::WrongState, message).with("why", "power.updating")
+}
+
 impl PowerManager {
     pub fn new(
+        runtime_dir: &Path,
         mesh: &Arc<ClusterNetwork>,
         ha: &Arc<HaManager>,
         updates: &Arc<UpdateCoordinator>,
@@ -98,12 +108,30 @@ impl PowerManager {
             ha: Arc::clone(ha),
             updates: Arc::clone(updates),
             events: Arc::clone(events),
+            shutdown_file: runtime_dir.join("shutdown.json"),
             wake: Notify::new(),
         })
     }
 
+    /// Powers off, suspends or reboots this host alone.
+    pub async fn set_power(&self, action: PowerAction) -> Result<(), ApiError> {
+        // Instances must pause with a suspended host, not fail over. On power-off, the agent's shutdown releases
+        // them too.
+        self.ha.release_instances().await;
+        self.switch(action).await
+    }
+
+    /// An interrupted package manager can leave a host that does not boot.
+    fn check_not_installing(&self) -> Result<(), ApiError> {
+        let operation = self.updates.host_status().operation;
+        if operation.is_some_and(|operation| operation.state == TaskState::Running) {
+            return Err(busy_with_update());
+        }
+        Ok(())
+    }
+
     /// Asks systemd for a power action, and tells the connected apps that the downtime is planned.
-    pub async fn switch(&self, action: PowerAction) -> Result<(), ApiError> {
+    async fn switch(&self, action: PowerAction) -> Result<(), ApiError> {
         let announce = |action| self.events.publish(&EventBody::HostSwitching { action });
 
         // Announce first: connections can drop before systemd replies.

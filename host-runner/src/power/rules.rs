@@ -100,7 +100,12 @@ pub(super) fn is_shutdown_due(schedule: &PowerSchedule, previous: Timestamp, now
         .shutdown
         .as_ref()
         .and_then(|times| times.previous_at(now));
-    latest.is_some_and(|at| at > previous && now.unix_ms() - at.unix_ms() < SHUTDOWN_WINDOW_MS)
+    latest.is_some_and(|at| at > previous && is_within_shutdown_window(at, now))
+}
+
+/// Returns whether a shutdown that was due `at` may still take place.
+pub(super) fn is_within_shutdown_window(at: Timestamp, now: Timestamp) -> bool {
+    (0..SHUTDOWN_WINDOW_MS).contains(&(now.unix_ms() - at.unix_ms()))
 }
 
 /// Returns the hosts to wake at `now`. Of the schedule's times and the request, the latest counts.

@@ -6,20 +6,18 @@
 use std::time::Duration;
 
 use api::client::RequestContext;
-use api::{ApiError, ErrorCode, HostShutdown, PowerAction, TaskState};
+use api::{ApiError, ErrorCode, HostShutdown, PowerAction, ShutDownHosts};
 use futures::future::join_all;
 use serde_json::json;
-use tokio::time::{sleep, timeout};
+use tokio::time::sleep;
 use uuid::Uuid;
 
 use super::rules::{self, PowerRequest};
-use super::{PowerManager, REQUEST_KEY, needed_for_quorum};
+use super::{PowerManager, REQUEST_KEY, busy_with_update, needed_for_quorum};
 use crate::sys::clock::now;
 
 /// How long a voter stays on after a request, which all hosts get at the same moment.
 const VOTER_DELAY: Duration = Duration::from_secs(6);
-/// A host that has no quorum cannot withdraw anything, and shuts down regardless.
-const RELEASE_TIMEOUT: Duration = Duration::from_secs(10);
 
 impl PowerManager {
     /// Shuts down those of `hosts` that answer, and returns what each has done.
@@ -34,7 +32,8 @@ impl PowerManager {
         // A host that is off needs no quorum, and gives none.
         let off = self.mesh.unresponsive_peers().await;
         let off: Vec<Uuid> = off.iter().map(|host| host.id).collect();
-        let needed = needed_for_quorum(&[hosts, &off].concat(), &pool);
+        let leaving = [hosts, &off].concat();
+        let needed = needed_for_quorum(&leaving, &pool);
         let mut outcomes: Vec<HostShutdown> = pool
             .active_members()
             .filter(|member| hosts.contains(&member.machine) && !off.contains(&member.machine))
@@ -45,24 +44,28 @@ impl PowerManager {
             })
             .collect();
 
-        let leaving = outcomes.iter_mut().filter(|outcome| outcome.error.is_none());
-        let (own, mut others): (Vec<_>, Vec<_>) = leaving.partition(|outcome| outcome.host == self.host());
+        let asked = outcomes.iter_mut().filter(|outcome| outcome.error.is_none());
+        let (own, mut others): (Vec<_>, Vec<_>) = asked.partition(|outcome| outcome.host == self.host());
         let ask_others = join_all(others.iter_mut().map(async |outcome| {
-            let answer = self.ask_to_shut_down(outcome.host).await;
+            let answer = self.ask_to_shut_down(outcome.host, &leaving).await;
             let silent = matches!(answer, Ok(false)).then_some(outcome.host);
             outcome.error = answer.err();
             silent
         }));
-        let withdraw_own = async {
-            if !own.is_empty() {
-                self.withdraw_from_ha(VOTER_DELAY).await;
+        let prepare_own = async {
+            if own.is_empty() {
+                return Ok(());
             }
+            self.prepare_shutdown(&leaving).await
         };
-        let (silent, ()) = tokio::join!(ask_others, withdraw_own);
+        let (silent, prepared) = tokio::join!(ask_others, prepare_own);
 
         // This host goes last, so that it can report on the others.
-        for outcome in own {
-            outcome.error = self.power_off().await.err();
+        if let Some(outcome) = own.into_iter().next() {
+            outcome.error = match prepared {
+                Ok(()) => self.power_off().await.err(),
+                Err(error) => Some(error),
+            };
         }
 
         // A host whose agent does not answer may be shutting down already, so nothing is known of it.
@@ -71,11 +74,14 @@ impl PowerManager {
     }
 
     /// Returns whether the host has answered.
-    async fn ask_to_shut_down(&self, host: Uuid) -> Result<bool, ApiError> {
+    async fn ask_to_shut_down(&self, host: Uuid, leaving: &[Uuid]) -> Result<bool, ApiError> {
         let context = RequestContext::generate();
         let peer = self.mesh.peer(host)?;
+        let request = ShutDownHosts {
+            hosts: leaving.to_vec(),
+        };
 
-        match peer.client.shut_down_with_pool(&context).await {
+        match peer.client.shut_down_with_pool(&context, &request).await {
             Ok(()) => Ok(true),
             Err(error) if error.to_api().code == ErrorCode::NoSuchEndpoint => {
                 // An older agent withdraws and powers off in one step, so as a voter it goes after the others.
@@ -92,46 +98,33 @@ impl PowerManager {
     }
 
     /// Does this host's part of [`shut_down_hosts`](Self::shut_down_hosts) on another host.
-    pub async fn shut_down_with_pool(&self) -> Result<(), ApiError> {
-        self.withdraw_from_ha(VOTER_DELAY).await;
+    pub async fn shut_down_with_pool(&self, leaving: &[Uuid]) -> Result<(), ApiError> {
+        self.prepare_shutdown(leaving).await?;
         self.power_off().await
     }
 
-    /// Withdraws this host's instances from HA. A voter then leaves the other hosts `voter_delay` to do the same.
-    pub(super) async fn withdraw_from_ha(&self, voter_delay: Duration) {
-        let is_voter = self
-            .pool()
-            .is_ok_and(|pool| rules::voters(&pool).contains(&self.host()));
-        let delay = if is_voter { voter_delay } else { Duration::ZERO };
+    async fn prepare_shutdown(&self, leaving: &[Uuid]) -> Result<(), ApiError> {
+        self.check_not_updating()?;
 
-        let (released, ()) = tokio::join!(
-            timeout(RELEASE_TIMEOUT, self.ha.release_instances()),
-            sleep(delay)
-        );
-        if released.is_err() {
-            tracing::warn!("timed out releasing HA-protected instances");
-        }
+        let dependants = self.withdraw_from_ha(leaving, VOTER_DELAY).await;
+        self.check_no_dependants(&dependants)
     }
 
     pub(super) async fn power_off(&self) -> Result<(), ApiError> {
+        self.forget_shutdown();
         self.check_not_updating()?;
         self.switch(PowerAction::Off).await
     }
 
     pub(super) fn check_not_updating(&self) -> Result<(), ApiError> {
-        let updates = self.updates.host_status();
-        let is_installing = updates
-            .operation
-            .is_some_and(|operation| operation.state == TaskState::Running);
-        if is_installing || updates.coordinates.is_some() {
-            let message = "the host is busy with an update; shut it down once that has ended";
-            return Err(ApiError::new(ErrorCode::WrongState, message).with("why", "power.updating"));
+        if self.updates.host_status().coordinates.is_some() {
+            return Err(busy_with_update());
         }
-        Ok(())
+        self.check_not_installing()
     }
 }
 
-pub(super) fn needed_vote() -> ApiError {
+fn needed_vote() -> ApiError {
     let message =
         "the hosts that stay on need this host's vote for HA; shut them down too, or choose other voters";
     ApiError::new(ErrorCode::WrongState, message).with("why", "power.quorum")

@@ -21,10 +21,7 @@ pub async fn set_power(
     State(api): State<ApiState>,
     JsonBody(request): JsonBody<SetHostPower>,
 ) -> Result<StatusCode, ErrorResponse> {
-    // Instances must pause with a suspended host, not fail over. On power-off, the agent's shutdown releases
-    // them too.
-    api.ha.release_instances().await;
-    api.power.switch(request.action).await?;
+    api.power.set_power(request.action).await?;
     Ok(StatusCode::ACCEPTED)
 }
 
@@ -56,8 +53,11 @@ pub async fn shut_down_hosts(
     Ok(Json(outlive_request(shutdown).await?))
 }
 
-pub async fn shut_down_with_pool(State(api): State<ApiState>) -> Result<StatusCode, ErrorResponse> {
-    outlive_request(async move { api.power.shut_down_with_pool().await }).await?;
+pub async fn shut_down_with_pool(
+    State(api): State<ApiState>,
+    JsonBody(request): JsonBody<ShutDownHosts>,
+) -> Result<StatusCode, ErrorResponse> {
+    outlive_request(async move { api.power.shut_down_with_pool(&request.hosts).await }).await?;
     Ok(StatusCode::ACCEPTED)
 }
 

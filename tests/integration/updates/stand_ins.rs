@@ -135,12 +135,17 @@ pub fn restart_agent(host: &mut AgentHost) {
 
 /// Runs the command line against the host's agent.
 pub fn cli(host: &AgentHost, arguments: &[&str]) -> Output {
+    cli_command(host, arguments).output().expect("command runs")
+}
+
+pub fn cli_command(host: &AgentHost, arguments: &[&str]) -> Command {
     let mut command = Command::new(support::host_runner().expect("agent binary is built"));
     command
         .arg("--socket")
         .arg(host.netns.run_path("host-runner/api.sock"));
     command.arg("--state-dir").arg(host.agent.state_dir());
-    command.args(arguments).output().expect("command runs")
+    command.args(arguments);
+    command
 }
 
 /// Like [`cli`], for a command that must succeed. Returns its standard output.

@@ -82,7 +82,7 @@ it('names together the hosts that have stayed on for the same cause', async () =
 
   const notices = await screen.findAllByText(/^Stayed on at the shutdown time/);
   expect(notices.map(({ textContent }) => textContent)).toEqual([
-    expect.stringMatching(/: This computer, teacher-room-right\. Cause: It is busy with an update/),
+    expect.stringMatching(/: This computer, teacher-room-right\. Cause: The host is busy with an update/),
     expect.stringMatching(/: dione\. Cause: Its clock was set back/),
   ]);
 });

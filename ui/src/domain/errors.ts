@@ -112,6 +112,7 @@ const REASONS_WITHOUT_DETAILS: readonly string[] = [
   'guarded',
   'has_images',
   'power.quorum',
+  'power.dependants',
   'power.unprepared',
   'power.updating',
   'power.clock',

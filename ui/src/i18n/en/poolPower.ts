@@ -42,7 +42,8 @@ export const poolPower = {
   'audit.pool_wake': 'woke hosts',
   'audit.pool_shutdown': 'shut down several hosts',
   'error.wrong_state.power.quorum': 'The hosts that stay on need its vote for HA. Shut them down too, or choose other voters.',
-  'error.wrong_state.power.updating': 'It is busy with an update. Shut it down once that has ended.',
+  'error.wrong_state.power.dependants': 'The HA-protected instances on {{hosts}} need its vote. Shut their hosts down too.',
+  'error.wrong_state.power.updating': 'The host is busy with an update. Try again once that has ended.',
   'error.wrong_state.power.clock': 'Its clock was set back, or disagrees with the other hosts. Correct the clock.',
   'error.wrong_state.power.unprepared':
     '{{host}} cannot follow a power schedule yet. Start it, join it to the cluster network and update its agent, or leave it out.',

@@ -2302,8 +2302,8 @@ macro_rules! tables { ($expand:ident) => {
             with: timeout(EXTERNAL_CALL_TIMEOUT);
         }
 
-        /// Shuts the host down while other hosts do the same. A voter first gives them time to withdraw from HA.
-        SHUT_DOWN_WITH_POOL: POST "/v1/host/shutdown-with-pool" () -> () {
+        /// Shuts the host down while the listed hosts do the same, or are off. A voter first waits for them to withdraw from HA.
+        SHUT_DOWN_WITH_POOL: POST "/v1/host/shutdown-with-pool" () body(&ShutDownHosts) -> () {
             client: shut_down_with_pool "shut down the host";
             with: audit(AuditAction::HostPower), timeout(EXTERNAL_CALL_TIMEOUT);
         }
