@@ -115,6 +115,8 @@ impl PowerManager {
 
     /// Powers off, suspends or reboots this host alone.
     pub async fn set_power(&self, action: PowerAction) -> Result<(), ApiError> {
+        self.check_not_installing()?;
+
         // Instances must pause with a suspended host, not fail over. On power-off, the agent's shutdown releases
         // them too.
         self.ha.release_instances().await;

@@ -117,6 +117,12 @@ async fn cancelled_update_lets_the_upgrade_finish_and_skips_the_reboot() {
     cli_ok(&hosts[0], &["update", "start", "--packages", "--yes"]);
     wait_for_upgrades(&hosts[0], "started").await;
     assert!(cli_error(&hosts[0], &["update", "start", "--yes"]).contains("busy with another update"));
+    let name = hosts[0].info().await.id.to_string();
+    for action in ["shutdown", "reboot", "suspend"] {
+        let refusal = cli_error(&hosts[0], &["host", action, &name, "--yes"]);
+        assert!(refusal.contains("busy with an update"), "{refusal}");
+    }
+    assert!(cli_error(&hosts[0], &["pool", "power", "shutdown", "--yes"]).contains("busy with an update"));
     cli_ok(&hosts[0], &["update", "cancel"]);
     set_flag(&hosts[0], "hold", false);
 
