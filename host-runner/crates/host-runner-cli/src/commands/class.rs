@@ -1,9 +1,10 @@
 //! `class add`: gives each student on a roster a user and an instance.
 
+use std::collections::HashSet;
 use std::path::Path;
 use std::process::ExitCode;
 
-use api::{CreateInstance, ErrorCode, HostSnapshot, InstanceSpec, User};
+use api::{CreateInstance, ErrorCode, HostSnapshot, Instance, InstanceSpec, User};
 use planner::placement::{Policy, PolicyName};
 use pool_ops::classes::{self, ClassSettings, Roster, RosterFile, RosterProblem, Student};
 use serde::Serialize;
@@ -26,6 +27,13 @@ struct Enrolled {
     /// Only if this command has created the user.
     secret: Option<String>,
     error: Option<String>,
+}
+
+/// What the pool's instances already use.
+#[derive(Default)]
+struct ExistingInstances {
+    names: Vec<String>,
+    groups: HashSet<String>,
 }
 
 /// Runs a `class` subcommand.
@@ -69,17 +77,16 @@ pub async fn run(
         .into_iter()
         .map(|status| status.user)
         .collect();
-    let instances = Box::pin(agent.entry_host().all_instances_strict()).await?;
-    let specs = || {
-        instances
-            .iter()
-            .filter(|found| found.instance.left_of.is_none())
-            .map(|found| &found.instance.spec)
-    };
-    let has_instance = |user: &User| specs().any(|spec| spec.placement.group.as_ref() == Some(&user.group));
-    let names = instances.iter().map(|found| found.name().to_owned()).collect();
-    let mut students =
-        classes::list_students(&class.name, &roster, &users, names, has_instance, Uuid::now_v7);
+    let existing = Box::pin(list_existing(&agent, &hosts)).await?;
+    let has_instance = |user: &User| existing.groups.contains(&user.group);
+    let mut students = classes::list_students(
+        &class.name,
+        &roster,
+        &users,
+        existing.names,
+        has_instance,
+        Uuid::now_v7,
+    );
     if args.no_instances {
         for student in &mut students {
             student.instance = None;
@@ -109,6 +116,39 @@ pub async fn run(
         print(&format_table(&agent, &rows))?;
     }
     failure.map_or(Ok(ExitCode::SUCCESS), |error| Err(error.into()))
+}
+
+/// The pool's register speaks for the hosts that are not among `hosts`, such as those that are off.
+async fn list_existing(
+    agent: &AgentClient,
+    hosts: &[(AgentClient, HostSnapshot)],
+) -> Result<ExistingInstances, RequestError> {
+    let mut existing = ExistingInstances::default();
+
+    let instances: Vec<Instance> = if let Some(mut registered) = agent.existing_instances().await? {
+        let is_listed = |id| hosts.iter().any(|(host, _)| host.host_id() == id);
+        registered.retain(|entry| !is_listed(entry.host) && !agent.has_left(entry.host));
+        for entry in registered {
+            existing.names.push(entry.name);
+            existing.groups.extend(entry.group);
+        }
+
+        let snapshots = hosts.iter().map(|(_, snapshot)| snapshot);
+        snapshots
+            .flat_map(|snapshot| snapshot.instances.clone())
+            .collect()
+    } else {
+        let found = Box::pin(agent.entry_host().all_instances_strict()).await?;
+        found.into_iter().map(|found| found.instance).collect()
+    };
+
+    for instance in instances {
+        existing.names.push(instance.spec.name);
+        if instance.left_of.is_none() {
+            existing.groups.extend(instance.spec.placement.group);
+        }
+    }
+    Ok(existing)
 }
 
 fn read_roster(path: &Path) -> Result<Roster, RequestError> {
