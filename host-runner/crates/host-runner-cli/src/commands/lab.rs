@@ -4,7 +4,7 @@ use std::process::ExitCode;
 
 use api::{
     AssignLab, CaptureLab, ClassLab, ErrorCode, LAB_FILE_BYTES_MAX, Lab, LabAction, LabCapacity,
-    LabCheckOutcome, LabFile, LabStudent, StudentLab, WithdrawLab,
+    LabCheckOutcome, LabCopyState, LabFile, LabStudent, StudentLab, WithdrawLab,
 };
 
 use super::client::{AgentClient, RequestError};
@@ -206,7 +206,7 @@ async fn withdraw(
     let found = find_class(agent, &class).await?;
 
     // Copies can be left from an earlier attempt, such as on a host that was off.
-    let left = found.students.into_iter().find_map(|student| student.lab);
+    let left = found.students.iter().find_map(|student| student.lab.clone());
     let Some(lab) = found.assignment.map(|assignment| assignment.lab).or(left) else {
         print_notice(&format!("class {class} has no lab"));
         return Ok(());
@@ -221,6 +221,18 @@ async fn withdraw(
     withdrawn.map_err(|err| agent.wrap_error(err))?;
 
     print_notice(&format!("ended lab {lab}; deleting its copies"));
+    let out_of_reach = found
+        .students
+        .into_iter()
+        .filter(|student| student.state == LabCopyState::HostOff);
+    let out_of_reach: Vec<String> = out_of_reach.map(|student| student.user_name).collect();
+    if !out_of_reach.is_empty() {
+        print_notice(&format!(
+            "the copies of {} stay on hosts that are off; repeat the command once those are on",
+            format_list(&out_of_reach, NAMES_SHOWN_MAX)
+        ));
+    }
+
     wait_for_class(agent, &request.class, wait).await
 }
 
