@@ -31,6 +31,10 @@ pub enum LabError {
     Busy,
     #[error("{0} is on a host that does not respond, and that must be switched on first")]
     HostOff(String),
+    #[error(
+        "two instances are named {0}, as when hosts that were on at different times each made a copy; delete one, or reset the lab"
+    )]
+    DuplicateInstance(String),
     #[error("no host can run labs, which need pool networking and an agent of release 0.4.0 or later")]
     NoFitHost,
     #[error(
@@ -90,6 +94,7 @@ impl From<LabError> for ApiError {
             LabError::AccessEnded => (ErrorCode::WrongState, "access_ended"),
             LabError::Busy => (ErrorCode::WrongState, "busy"),
             LabError::HostOff(_) => (ErrorCode::WrongState, "host_off"),
+            LabError::DuplicateInstance(_) => (ErrorCode::WrongState, "duplicate"),
             LabError::NoFitHost => (ErrorCode::NoNetwork, "no_fit_host"),
             LabError::UnfitImage(_) => (ErrorCode::WrongState, "unfit_image"),
             LabError::RoleTooSmall { .. } => (ErrorCode::OutOfRange, "role_too_small"),
@@ -112,6 +117,7 @@ impl From<LabError> for ApiError {
             | LabError::LabExists(name)
             | LabError::NameTaken(name)
             | LabError::HostOff(name)
+            | LabError::DuplicateInstance(name)
             | LabError::UnfitImage(name)
             | LabError::MissingImage(name)
             | LabError::InUse { class: name, .. } => converted.with("name", name),

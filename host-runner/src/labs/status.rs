@@ -11,6 +11,7 @@ use uuid::Uuid;
 
 use super::actions::requested_hardware;
 use super::definition::{LabDefinition, Node};
+use super::error::LabError;
 use super::node_spec::node_name;
 use super::store::class_id;
 use super::survey::Survey;
@@ -78,8 +79,14 @@ impl LabManager {
         classes.into_iter().map(describe_class).collect()
     }
 
-    /// Returns why the last work on a copy has failed, unless the cause was a host that is on again.
+    /// Returns why the last work on a copy has failed, unless the cause was a host that is on again. A duplicate comes
+    /// first, because it is unclear which of the two that work has used.
     fn current_problem(&self, survey: &Survey, student: &User) -> Option<ApiError> {
+        let copy = self.store.copy(student.id);
+        if let Some(name) = copy.and_then(|copy| survey.duplicate_name(student, &copy.lab)) {
+            return Some(LabError::DuplicateInstance(name.to_owned()).into());
+        }
+
         let is_host_off = survey.group_out_of_reach(&student.group).next().is_some();
         self.store
             .problem(student.id)

@@ -1,6 +1,6 @@
 //! Where the students' instances are, from the reports of all hosts. Performs no I/O.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use api::{
     ApiRevision, HostSnapshot, Image, Instance, NetworkMode, Presence, RegisteredInstance, RunState, User,
@@ -96,6 +96,15 @@ impl Survey {
         instances
             .retain(|(_, instance)| instance.spec.lab() == Some(lab) && instance.state != RunState::Deleting);
         instances
+    }
+
+    /// Returns a name that two instances of a copy have. Hosts that cannot reach each other may each have built one.
+    pub fn duplicate_name(&self, student: &User, lab: &str) -> Option<&str> {
+        let instances = self.copy(student, lab).into_iter();
+        let mut names = instances.map(|(_, instance)| instance.spec.name.as_str());
+
+        let mut seen = BTreeSet::new();
+        names.find(|name| !seen.insert(*name))
     }
 
     pub fn node(&self, student: &User, lab: &str, node: &str) -> Option<Located<'_>> {

@@ -7,11 +7,11 @@ use api::{DiskSpec, LabAction, LabCheckOutcome, LabInstanceState, Mib, NicHardwa
 use support::{ExecTarget, wait_until_async};
 
 use super::room::{CLASS, ROUTER_SOLUTION, Room, cable};
-use crate::agent_host::write_marker;
+use crate::agent_host::{BOOT_TIMEOUT, write_marker};
 use crate::boot_sector::import_disk;
 use crate::browser_tutorial::{browser_command, set_up, start_hosts};
 use crate::lab::cloud_image::build_cloud_image;
-use crate::updates::stand_ins::cli_ok;
+use crate::updates::stand_ins::{cli_ok, restart_agent};
 
 use LabCheckOutcome::{Failed, Passed};
 
@@ -116,6 +116,80 @@ async fn lab_survives_a_migration_and_keeps_its_result_while_a_host_is_off() {
     mei.wait_until_running().await;
     mei.run_all(&ROUTER_SOLUTION[2..]).await;
     assert_eq!(mei.check().await, [Passed; 3]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn class_is_managed_while_its_hosts_are_on_at_different_times() {
+    let mut room = Room::<2>::with_students(&["mei"]).await;
+    room.save_lab("solo", 128, "");
+    let assign = ["lab", "assign", "solo", "--class", CLASS, "--wait"];
+    let has_lab = async || {
+        let labs = cli_ok(&room.hosts[1], &["lab", "list"]);
+        let users = cli_ok(&room.hosts[1], &["user", "list"]);
+        (labs.contains("solo") && users.contains("mei")).then_some(())
+    };
+    wait_until_async("both hosts have the class and the lab", BOOT_TIMEOUT, has_lab)
+        .await
+        .expect("records spread");
+
+    for (on, off) in [(1, 0), (0, 1)] {
+        room.hosts[off].netns.cut_power().expect("power is cut");
+        restart_agent(&mut room.hosts[on]);
+        cli_ok(&room.hosts[on], &assign);
+    }
+    restart_agent(&mut room.hosts[1]);
+    let mei = &room.students[0];
+    let lab = mei
+        .wait_for("the second copy shows", |lab| lab.problem.is_some())
+        .await;
+    assert_eq!(
+        lab.problem.map(|problem| problem.details["why"].clone()),
+        Some("lab.duplicate".into())
+    );
+    assert!(
+        room.teach(&["lab", "results", CLASS])
+            .contains("two instances are named mei-box")
+    );
+
+    room.teach(&["lab", "reset", "mei", "--yes"]);
+
+    // The copy moves to the second host, which then goes off.
+    let first = room.hosts[0].info().await.id.to_string();
+    room.teach(&["host", "drain", &first, "--wait"]);
+    room.teach(&["host", "undrain", &first]);
+    let is_registered = async || {
+        let (asked, owner) = (&room.hosts[0], room.hosts[1].info().await.id);
+        let entries = asked.client.registered_instances(&asked.context).await.ok()?;
+        let id = mei.lab().await.instances[0].id?;
+        let has_entry = entries.iter().any(|entry| entry.id == id && entry.host == owner);
+        has_entry.then_some(())
+    };
+    wait_until_async("the copy is on the second host", BOOT_TIMEOUT, is_registered)
+        .await
+        .expect("register spreads");
+    room.hosts[1].netns.cut_power().expect("power is cut");
+
+    // Only the register knows that mei has an instance.
+    room.hosts[0]
+        .create_instance_with("model", |spec| spec.ports.clear())
+        .await;
+    let roster = room.write("late.txt", "mei\nlin");
+    let rows = room.teach(&[
+        "class", "add", CLASS, "--roster", &roster, "--like", "model", "--json",
+    ]);
+    let rows: Vec<serde_json::Value> = serde_json::from_str(&rows).expect("output is JSON");
+    let gets_instance: Vec<bool> = rows.iter().map(|row| !row["instance"].is_null()).collect();
+    assert_eq!(gets_instance, [false, true], "{rows:?}");
+
+    mei.wait_for("the host is off", |lab| {
+        lab.instances[0].state == LabInstanceState::HostOff
+    })
+    .await;
+    let notices = room.notices(&["lab", "withdraw", CLASS, "--yes"]);
+    assert!(
+        notices.contains("the copies of mei stay on hosts that are off"),
+        "{notices}"
+    );
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -168,6 +168,8 @@ export const labs = {
   'error.wrong_state.lab.not_assigned': 'The lab has been ended.',
   'error.wrong_state.lab.access_ended': 'This student’s access has ended. Change the end date first.',
   'error.wrong_state.lab.busy': 'The lab is being built or checked. Try again in a moment.',
+  'error.wrong_state.lab.duplicate':
+    'Two instances are named {{name}}, as when computers that were on at different times each made a copy. Delete one, or reset the lab.',
   'error.wrong_state.lab.host_off': 'The computer that runs {{name}} is off or not answering, and must be switched on first.',
   'error.wrong_state.lab.unfit_image': 'The image {{name}} cannot run labs. It needs a boot loader, or must be Tiny Linux from release 0.4.0 or later.',
   'error.wrong_state.lab.network_in_use': 'An instance is attached to this network.',

@@ -171,6 +171,7 @@ export const labs: InWords<typeof english> = {
   'error.wrong_state.lab.not_assigned': '实验已结束。',
   'error.wrong_state.lab.access_ended': '该学生的访问已到期。请先更改结束日期。',
   'error.wrong_state.lab.busy': '正在搭建或检查实验，请稍后再试。',
+  'error.wrong_state.lab.duplicate': '有两个实例都叫 {{name}}，可能是不同时间开机的计算机各自创建了一份副本。请删除其中一个，或重置实验。',
   'error.wrong_state.lab.host_off': '运行 {{name}} 的计算机已关机或没有响应，必须先将它开机。',
   'error.wrong_state.lab.unfit_image': '镜像 {{name}} 不能用于实验。它必须带有引导程序，或是 0.4.0 及更高版本构建的 Tiny Linux。',
   'error.wrong_state.lab.network_in_use': '该网络上还有实例。',
