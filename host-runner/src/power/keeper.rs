@@ -74,7 +74,12 @@ impl PowerManager {
 
         if let Some(leaving) = self.take_interrupted_shutdown() {
             tracing::info!("completing the shutdown that the previous agent began");
-            report.shutdown_problem = self.shut_down_with_pool(&leaving).await.err();
+            if let Err(error) = self.shut_down_with_pool(&leaving).await {
+                tracing::warn!(%error, "cannot complete the shutdown");
+
+                // Only the next scheduled shutdown would clear the cause.
+                report.shutdown_problem = report.times.shutdown.is_some().then_some(error);
+            }
         }
 
         while passes.next_pass_or(self.wake.notified()).await {
