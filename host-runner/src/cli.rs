@@ -1,6 +1,6 @@
 //! The command line: argument definitions in [`args`], their implementation in [`commands`].
 
-pub use host_runner_cli::{args, schedule};
+pub use host_runner_cli::args;
 
 /// Implementations of the subcommands.
 pub mod commands {

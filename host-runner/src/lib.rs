@@ -26,9 +26,8 @@ pub mod server;
 mod web_console;
 
 use host_runner_backup as backup;
-pub use host_runner_base::{images, network, state, storage, sys};
+use host_runner_base::{images, network, state, storage, sys};
 use host_runner_cluster::{
     cluster, ha, notifications, replication, scheduler, services, updates, ups, users,
 };
-use host_runner_compute::vm_import;
-pub use host_runner_compute::{compute, host, hypervisor};
+use host_runner_compute::{compute, host, hypervisor, vm_import};

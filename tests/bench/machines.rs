@@ -16,13 +16,13 @@ use std::time::{Duration, Instant};
 
 use api::client::{Client, LocalConnector, RequestContext};
 use api::{BootProgress, CreateInstance, Instance, InstanceSpec, Mib, PortForwardSpec};
-use millpond::app::App;
-use millpond::commands::dispatch;
-use millpond::contract::{
+use millpond_backend::app::App;
+use millpond_backend::commands::dispatch;
+use millpond_backend::contract::{
     AddHostOutcome, AddHostRequest, Command, CommandRequest, HostAddress, InstallConfirmation,
     LoginCredentials,
 };
-use millpond::hosts::{LocalAgent, LocalAgentPaths, SystemDialer};
+use millpond_backend::hosts::{LocalAgent, LocalAgentPaths, SystemDialer};
 use packages::{AgentBinaries, RUNTIME_DEPENDENCIES};
 use support::{
     AgentOptions, AgentProcess, DebianRootfs, ExecTarget, KeyKind, Process, SshClientHome, SshKey, SshServer,

@@ -6,7 +6,7 @@ use std::process::Command as Program;
 use std::time::Duration;
 
 use api::ErrorCode;
-use millpond::contract::{
+use millpond_backend::contract::{
     AddHostOutcome, AddHostRequest, Command, CommandError, HostAddress, InstallConfirmation, InstallMethod,
     InstallPrivileges, InstallProposal, LoginCredentials, PoolHost, UninstallOutcome, UninstallRequest,
 };

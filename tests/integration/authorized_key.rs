@@ -1,6 +1,6 @@
 //! Installing the user's public key on a host that was added with a password, tested against a real `sshd`.
 
-use millpond::contract::{
+use millpond_backend::contract::{
     AddHostOutcome, AddHostRequest, Command, CommandError, HostAddress, LoginCredentials,
 };
 use support::{

@@ -7,7 +7,7 @@ use api::{
     InstanceSpec, Mib, PromoteReplica, RemoteTargetSpec, RestorePoint, S3Bucket, Schedule, SetRemoteTarget,
     Timestamp,
 };
-use millpond::contract::{BackupAction, Command, InstanceRequest};
+use millpond_backend::contract::{BackupAction, Command, InstanceRequest};
 use support::{ExecTarget, wait_until_async};
 use uuid::Uuid;
 

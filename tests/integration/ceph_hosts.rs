@@ -8,7 +8,7 @@ mod long {
         MigrateInstance, MigrationPhase, PromoteReplica, RestoreRequest, RunState, StopInstance,
         TakeSnapshot,
     };
-    use millpond::contract::DataLoss;
+    use millpond_backend::contract::DataLoss;
     use rustix::process::Signal;
     use support::{CephCluster, CephOptions, ExecTarget, TestHost, wait_until_async};
     use uuid::Uuid;

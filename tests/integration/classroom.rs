@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use api::client::{Client, LocalConnector, RequestContext};
 use api::{ErrorCode, InstanceSpec, Mib, SavedUser, SetUsers, UserRole, UserSpec};
-use millpond::contract::{
+use millpond_backend::contract::{
     ClassPlan, ClassPreview, ClassSettings, Command, Enrollment, InstanceAction, RecycleBinItem, Student,
     UserDirectory,
 };

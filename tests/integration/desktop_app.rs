@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use api::{BootProgress, Instance, InstanceSpec, Mib, RunState};
-use millpond::contract::{
+use millpond_backend::contract::{
     AddHostOutcome, AddHostRequest, BackupAction, Command, ConnectionState, HostAddress, InstanceAction,
     InstanceRequest, LoginCredentials, PlacedInstance, PoolHost, PoolSnapshot, Template,
 };

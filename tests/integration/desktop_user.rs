@@ -5,12 +5,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use api::client::ssh::SshOptions;
-use millpond::app::App;
-use millpond::commands::dispatch;
-use millpond::contract::{
+use millpond_backend::app::App;
+use millpond_backend::commands::dispatch;
+use millpond_backend::contract::{
     Command, CommandError, CommandRequest, ConnectionState, HostAddress, PoolHost, PoolSnapshot,
 };
-use millpond::hosts::{LocalAgent, LocalAgentPaths, SystemDialer};
+use millpond_backend::hosts::{LocalAgent, LocalAgentPaths, SystemDialer};
 use serde::de::DeserializeOwned;
 use support::{AgentProcess, SshClientHome, wait_until_async};
 

@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 
 use api::client::{Client, ClientError, LocalConnector, RequestContext};
 use api::{BackupConfig, BackupLocation, ClusterConfig, DiskSpec, ErrorCode, InstanceSpec, Mib};
-use millpond::contract::{
+use millpond_backend::contract::{
     BackupAction, BackupActionResult, BackupRetention, Command, InstanceRequest, PoolHost, Template,
 };
 use rustix::process::Signal;

@@ -9,8 +9,8 @@ use api::{
     DiskSpec, HaState, Incident, Instance, InstanceSpec, Mib, Problem, ReplicationConfig, RunState,
     SetPoolAutomation, Timestamp,
 };
-use millpond::contract::{DataLoss, InstanceRecovery, RecoveryOutcome};
-use millpond::recovery::{ObservedHost, forecast};
+use millpond_backend::contract::{DataLoss, InstanceRecovery, RecoveryOutcome};
+use millpond_backend::recovery::{ObservedHost, forecast};
 use rustix::process::Signal;
 use support::{TestHost, run, wait_until_async};
 use uuid::Uuid;

@@ -1,7 +1,7 @@
 //! Enforces the import structure of the agent, the VMM, the API crates and the desktop program.
 //!
 //! The checker reads `crate::` and `super::` paths from the source text, and relies on rustfmt's layout. It
-//! ignores comments, test-only code, fuzzing code and `deprecated` aliases. Only imports between siblings
+//! ignores comments, test-only code and fuzzing code. Only imports between siblings
 //! count: a module may use its parent's items, including those that the parent re-exports.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -234,9 +234,9 @@ fn read_modules(dir: &Path, parent: &[String], sources: &mut Sources) {
     }
 }
 
-/// Returns whether a module holds only tests, fuzzing code or deprecated aliases.
+/// Returns whether a module holds only tests or fuzzing code.
 fn is_exempt(name: &str) -> bool {
-    name.ends_with("tests") || ["testing", "test_double", "fuzz", "fuzzing", "deprecated"].contains(&name)
+    name.ends_with("tests") || ["testing", "test_double", "fuzz", "fuzzing"].contains(&name)
 }
 
 /// Returns the imports between the direct children of `parent`. A child includes its descendants.

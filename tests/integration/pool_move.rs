@@ -8,8 +8,8 @@ mod long {
         ApiError, DiskSpec, ErrorCode, Instance, InstanceSpec, Mib, MigrationPhase, PromoteReplica,
         RestoreInstance, RunState, SetFirewall, StopInstance, Task, TaskKind, TaskState,
     };
-    use millpond::commands::dispatch;
-    use millpond::contract::{
+    use millpond_backend::commands::dispatch;
+    use millpond_backend::contract::{
         AddHostOutcome, AddHostRequest, Command, CommandRequest, HostAddress, LoginCredentials,
         PoolMoveTarget,
     };

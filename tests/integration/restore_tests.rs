@@ -2,7 +2,7 @@
 
 mod long {
     use api::{DiskSpec, InstanceSpec, Mib, RestoreTestOutcome, Schedule, StartRestoreTest};
-    use millpond::contract::{BackupAction, Command, InstanceRequest};
+    use millpond_backend::contract::{BackupAction, Command, InstanceRequest};
     use support::wait_until_async;
     use uuid::Uuid;
 

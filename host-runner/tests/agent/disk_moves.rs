@@ -6,7 +6,7 @@ use api::{
     DiskSpec, ErrorCode, HostUsage, Instance, Mib, RunState, StopInstance, Storage, StorageState, Task,
     TaskKind, TaskState,
 };
-use host_runner::storage::disks::{Disk, DiskReader};
+use host_runner_base::storage::disks::{Disk, DiskReader};
 use hyper::{Method, StatusCode};
 use serde_json::{Value, json};
 use sqlx::sqlite::SqliteConnectOptions;

@@ -9,7 +9,7 @@ use api::{
     CreateInstance, DiskSpec, ErrorCode, Firmware, Instance, InstanceExport, Mib, RunState, TaskKind,
     TaskState,
 };
-use host_runner::storage::disks::Disk;
+use host_runner_base::storage::disks::Disk;
 use hyper::{Method, StatusCode};
 use serde_json::json;
 use sha2::{Digest as _, Sha256};
@@ -127,7 +127,12 @@ async fn ova_of_a_snapshot_has_its_disks_and_a_matching_manifest() {
     assert_eq!(digests.len(), 3);
     for digest in digests {
         let actual = Sha256::digest(fs::read(dir.join(&digest.name)).unwrap());
-        assert_eq!(host_runner::host::hex(&actual), digest.hex, "{}", digest.name);
+        assert_eq!(
+            host_runner_compute::host::hex(&actual),
+            digest.hex,
+            "{}",
+            digest.name
+        );
     }
     assert_disk(dir, "shop-disk1.vmdk", "vmdk", &expected);
     assert_disk(dir, "shop-disk2.vmdk", "vmdk", &vec![0; 1 << 20]);

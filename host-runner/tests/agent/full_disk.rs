@@ -75,7 +75,7 @@ async fn persisted_ids(state_dir: &Path) -> Vec<Uuid> {
     for name in ["ledger.sqlite", "ledger.sqlite-wal"] {
         std::fs::copy(state_dir.join(name), copy.path().join(name)).unwrap();
     }
-    let db = host_runner::state::db::InstanceDb::open(copy.path())
+    let db = host_runner_base::state::db::InstanceDb::open(copy.path())
         .await
         .unwrap();
     let loaded = db.load().await.unwrap();

@@ -1,7 +1,7 @@
 //! The specs that the readers of other hypervisors' definitions propose must pass the agent's validation.
 
 use api::CreateInstance;
-use host_runner::state::validation::check_create;
+use host_runner_base::state::validation::check_create;
 use proptest::prelude::*;
 use proptest::sample::Index;
 use vm_formats::{ForeignVm, libvirt, ovf, proxmox, vmx};

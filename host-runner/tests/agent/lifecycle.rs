@@ -581,7 +581,7 @@ fn assert_port_taken_by_second(response: &crate::support::ApiResponse) {
 }
 
 async fn backdate_boot_id(agent: &TestAgent, id: Uuid) {
-    let db = host_runner::state::db::InstanceDb::open(&agent.state_dir())
+    let db = host_runner_base::state::db::InstanceDb::open(&agent.state_dir())
         .await
         .unwrap();
     let mut records = db.load().await.unwrap().records;

@@ -2,8 +2,8 @@
 //! there.
 
 use api::{ApiError, DeletedInstance, DiskSpec, ErrorCode, Instance, LanNetwork, Mib, NetworkSpec, RunState};
-use host_runner::state::mac_address::MacAddress;
-use host_runner::state::manifest::InstanceManifest;
+use host_runner_base::state::mac_address::MacAddress;
+use host_runner_base::state::manifest::InstanceManifest;
 use hyper::{Method, StatusCode};
 use serde_json::json;
 use uuid::Uuid;

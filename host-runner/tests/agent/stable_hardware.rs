@@ -2,7 +2,7 @@
 //! creator.
 
 use api::{Instance, RunState, StopInstance};
-use host_runner::state::db::{InstanceDb, InstanceRecord};
+use host_runner_base::state::db::{InstanceDb, InstanceRecord};
 use uuid::Uuid;
 
 use crate::support::{AgentOptions, BOOT_TIMEOUT, TestAgent, eventually, guest_pid};

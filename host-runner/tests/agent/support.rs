@@ -15,7 +15,7 @@ use api::{
     RunState, StopInstance,
 };
 use bytes::Bytes;
-use host_runner::storage::disks::Disk;
+use host_runner_base::storage::disks::Disk;
 use http_body_util::{BodyExt, Full};
 use hyper::body::Incoming;
 use hyper::client::conn::http1;

@@ -7,9 +7,9 @@ use std::ops::ControlFlow;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use host_runner::storage::disks::Disk;
-use host_runner::storage::file_volume::FileVolume;
-use host_runner::storage::volume::{DiskBackend, Volume, VolumeContents};
+use host_runner_base::storage::disks::Disk;
+use host_runner_base::storage::file_volume::FileVolume;
+use host_runner_base::storage::volume::{DiskBackend, Volume, VolumeContents};
 
 const MIB: usize = 1 << 20;
 
@@ -147,8 +147,8 @@ fn file_volumes_keep_their_data_through_their_life_cycle() {
 mod long {
     use ::support::CephCluster;
     use api::ErrorCode;
-    use host_runner::storage::ceph::{CephPool, Monitor};
-    use host_runner::storage::rbd::{RbdStorage, RbdVolume, RemovalQueue};
+    use host_runner_base::storage::ceph::{CephPool, Monitor};
+    use host_runner_base::storage::rbd::{RbdStorage, RbdVolume, RemovalQueue};
     use uuid::Uuid;
 
     use super::*;

@@ -10,9 +10,9 @@ use std::process::ExitCode;
 
 use axum::Router;
 use clap::Parser;
-use millpond::app::App;
-use millpond::cli::CommonOptions;
-use millpond::http::{DEFAULT_SESSION_HOURS, Listener, LoginLinks, ServerAccess};
+use millpond_backend::app::App;
+use millpond_backend::cli::CommonOptions;
+use millpond_server::{DEFAULT_SESSION_HOURS, Listener, LoginLinks, ServerAccess};
 use tokio::net::TcpListener;
 use tower_http::services::ServeDir;
 
@@ -39,7 +39,10 @@ async fn main() -> ExitCode {
     match serve(options).await {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
-            eprintln!("millpond-dev-server: {}", millpond::error::error_chain(&*error));
+            eprintln!(
+                "millpond-dev-server: {}",
+                millpond_backend::error::error_chain(&*error)
+            );
             ExitCode::FAILURE
         }
     }
@@ -53,6 +56,6 @@ async fn serve(options: Options) -> Result<(), BoxError> {
     let (address, token) = (listener.local_addr()?, access.create_permanent_token());
     println!("millpond-dev-server listening on http://{address}/?token={token}");
     let ui_files = Router::new().fallback_service(ServeDir::new(options.page));
-    millpond::http::serve(Listener::plain(listener), app, ui_files, access).await;
+    millpond_server::serve(Listener::plain(listener), app, ui_files, access).await;
     Ok(())
 }

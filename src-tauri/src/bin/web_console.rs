@@ -10,9 +10,9 @@ use std::process::ExitCode;
 use axum::Router;
 use axum::http::Uri;
 use clap::Parser;
-use millpond::cli::CommonOptions;
-use millpond::history::create_private_dir;
-use millpond::http::ui_file_response;
+use millpond_backend::cli::CommonOptions;
+use millpond_backend::history::create_private_dir;
+use millpond_server::ui_file_response;
 use rustix::process::{Gid, Signal, Uid};
 
 /// The paths and contents of the built UI's files.
@@ -39,7 +39,7 @@ fn main() -> ExitCode {
     match run(options) {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
-            eprintln!("millpond-web: {}", millpond::error::error_chain(&*error));
+            eprintln!("millpond-web: {}", millpond_backend::error::error_chain(&*error));
             ExitCode::FAILURE
         }
     }
@@ -68,7 +68,7 @@ fn run(options: Options) -> Result<(), Box<dyn Error>> {
             ))
         })
     });
-    tokio::runtime::Runtime::new()?.block_on(millpond::http::web_console::serve(
+    tokio::runtime::Runtime::new()?.block_on(millpond_server::web_console::serve(
         socket,
         options.socket,
         &data_dir,

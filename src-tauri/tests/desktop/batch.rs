@@ -1,7 +1,7 @@
 //! Tests of batch creation, which creates either all of the requested instances or none.
 
 use api::{ApiError, ErrorCode};
-use millpond::contract::{BatchOutcome, BatchPreview, Command, InstanceBatch};
+use millpond_backend::contract::{BatchOutcome, BatchPreview, Command, InstanceBatch};
 use planner::Refusal;
 use planner::placement::BatchFailure;
 use uuid::Uuid;

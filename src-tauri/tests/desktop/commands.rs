@@ -5,11 +5,11 @@ use api::{
     Affinity, AffinityKind, AffinityTarget, ApiError, CloudInitSettings, DiskSpec, ErrorCode, EventBody,
     HostInfo, Instance, InstanceSpec, Mib, Placement,
 };
-use millpond::contract::{
+use millpond_backend::contract::{
     ActivityKind, AddHostOutcome, Command, InitialState, InstanceAction, InstanceRequest, PoolSnapshot,
     SavedFile, Settings, Template, ThemeChoice, ViewMode,
 };
-use millpond::hosts::streams::{self, StreamTarget};
+use millpond_backend::hosts::streams::{self, StreamTarget};
 use planner::Refusal;
 use planner::placement::{PlacementPreview, PolicyName};
 use uuid::Uuid;
@@ -336,7 +336,7 @@ async fn settings_persist_across_restart() {
         zoom_percent: Some(125),
         ssh_aliases: false,
         source: Some("https://example.org/millpond.git".into()),
-        import_servers: vec![millpond::contract::SavedImportServer {
+        import_servers: vec![millpond_backend::contract::SavedImportServer {
             kind: api::ImportSourceKind::Proxmox,
             address: "pve.example".into(),
             port: 22,

@@ -3,7 +3,7 @@
 use api::{
     CdDrive, ErrorCode, EventBody, Firmware, HardwareConfig, Instance, Mib, NicHardware, VIRTIO_WIN_IMAGE,
 };
-use millpond::contract::{Command, InstanceUpdate, SavedFile, Template};
+use millpond_backend::contract::{Command, InstanceUpdate, SavedFile, Template};
 use uuid::Uuid;
 
 use crate::harness::{Fixture, create_command, setup, tiny_request_with};

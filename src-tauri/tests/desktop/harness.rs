@@ -11,14 +11,14 @@ use api::client::{Client, LocalConnector};
 use api::{ErrorCode, InstanceSpec, Mib};
 use async_trait::async_trait;
 use futures::FutureExt as _;
-use millpond::app::App;
-use millpond::commands::dispatch;
-use millpond::contract::{
+use millpond_backend::app::App;
+use millpond_backend::commands::dispatch;
+use millpond_backend::contract::{
     ActivityEntry, ActivityKind, ActivityPage, AddHostOutcome, AddHostRequest, Command, CommandError,
     CommandRequest, ConnectionState, HostAddress, InstanceRequest, LoginCredentials, PlacedInstance,
     PoolHost, PoolSnapshot,
 };
-use millpond::hosts::{AgentConnection, ConnectionError, DialCredentials, Dialer, LocalAgentError};
+use millpond_backend::hosts::{AgentConnection, ConnectionError, DialCredentials, Dialer, LocalAgentError};
 use serde::de::DeserializeOwned;
 use tempfile::TempDir;
 use uuid::Uuid;

@@ -4,13 +4,13 @@
 use std::time::Duration;
 
 use api::{Mib, Timestamp};
-use millpond::contract::{ActivityKind, ThemeChoice};
-use millpond::history::{
+use millpond_backend::contract::{ActivityKind, ThemeChoice};
+use millpond_backend::history::{
     ACTIVITY_ENTRIES_MAX, FILE_NAME, History, HistoryError, LOCATION_RETENTION, NewActivityEntry,
     USAGE_RETENTION, UsageSample,
 };
-use millpond::instances::next_name;
-use millpond::pool::InstanceLocation;
+use millpond_backend::instances::next_name;
+use millpond_backend::pool::InstanceLocation;
 use proptest::prelude::*;
 use sqlx::SqlitePool;
 use sqlx::sqlite::SqliteConnectOptions;

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use api::client::ssh::SshError;
 use api::{ErrorCode, EventBody, Failure, Instance, PortForward, PortForwardSpec, RunState};
-use millpond::contract::{
+use millpond_backend::contract::{
     ActivityKind, AddHostOutcome, AddHostRequest, Command, ConnectionState, InstanceAction, LoginChallenge,
     LoginCredentials, PortTunnel,
 };
@@ -13,7 +13,7 @@ use planner::placement::PlacementPreview;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::{TcpListener, TcpStream};
 
-use millpond::hosts::{LocalAgent, LocalAgentError, LocalAgentPaths};
+use millpond_backend::hosts::{LocalAgent, LocalAgentError, LocalAgentPaths};
 
 use crate::harness::{
     activity_kinds, add_host_command, create_command, find_instance, setup, ssh_address, tiny_request,
@@ -115,7 +115,9 @@ async fn unreachable_host_keeps_last_state_and_catches_up() {
 async fn manual_reconnect_skips_backoff() {
     let mut fixture = setup().await;
     fixture.agent.stop().await;
-    let has_long_backoff = |snapshot: &millpond::contract::PoolSnapshot| match &snapshot.hosts[0].connection {
+    let has_long_backoff = |snapshot: &millpond_backend::contract::PoolSnapshot| match &snapshot.hosts[0]
+        .connection
+    {
         ConnectionState::Unreachable { retry_at, since, .. } => retry_at.unix_ms() - since.unix_ms() > 5_000,
         _ => false,
     };
@@ -427,7 +429,7 @@ async fn password_must_be_entered_again_after_restart() {
         })
     });
     let desktop = fixture.desktop.restart(&fixture.dialer).await;
-    let is_refused = |snapshot: &millpond::contract::PoolSnapshot| {
+    let is_refused = |snapshot: &millpond_backend::contract::PoolSnapshot| {
         matches!(snapshot.hosts[1].connection, ConnectionState::Refused { .. })
     };
     let snapshot = desktop.wait_until("the login is refused", is_refused).await;
@@ -479,7 +481,7 @@ async fn verification_code_is_requested_on_add_and_reconnect() {
     );
 
     let desktop = fixture.desktop.restart(&fixture.dialer).await;
-    let is_refused = |snapshot: &millpond::contract::PoolSnapshot| {
+    let is_refused = |snapshot: &millpond_backend::contract::PoolSnapshot| {
         matches!(snapshot.hosts[1].connection, ConnectionState::Refused { .. })
     };
     let host = desktop.wait_until("the login is refused", is_refused).await.hosts[1].id;
@@ -628,7 +630,7 @@ async fn changed_agent_identity_requires_confirmation_and_logs_no_deletions() {
     fixture.agent.stop().await;
     let other_agent = MockAgent::start(fixture.dir.path(), "roots", 77);
     fixture.dialer.register("local", &other_agent);
-    let is_refused = |current: &millpond::contract::PoolSnapshot| match &current.hosts[0].connection {
+    let is_refused = |current: &millpond_backend::contract::PoolSnapshot| match &current.hosts[0].connection {
         ConnectionState::Refused { error } => error.code == ErrorCode::AnotherAgent,
         _ => false,
     };

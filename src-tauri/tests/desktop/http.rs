@@ -9,8 +9,8 @@ use axum::body::Bytes;
 use http_body_util::{BodyExt as _, Full};
 use hyper::{Request, StatusCode};
 use hyper_util::rt::TokioIo;
-use millpond::contract::{CommandError, PoolSnapshot};
-use millpond::http::{DEFAULT_SESSION_HOURS, Listener, LoginLinks, ServerAccess};
+use millpond_backend::contract::{CommandError, PoolSnapshot};
+use millpond_server::{DEFAULT_SESSION_HOURS, Listener, LoginLinks, ServerAccess};
 use serde_json::{Value, json};
 use tokio::net::{TcpListener, TcpStream};
 use tokio_util::sync::CancellationToken;
@@ -33,7 +33,7 @@ pub async fn start_server() -> TestServer {
     let access = ServerAccess::new(login_links.clone(), DEFAULT_SESSION_HOURS, None);
     let token = access.create_permanent_token();
     let ui_files = axum::Router::new().fallback(async || "<title>Millpond</title>");
-    let router = millpond::http::router(fixture.desktop.app.clone(), ui_files, access);
+    let router = millpond_server::router(fixture.desktop.app.clone(), ui_files, access);
     tokio::spawn(Listener::plain(listener).serve(router, CancellationToken::new()));
     TestServer {
         fixture,

@@ -6,7 +6,7 @@ use api::{
     ClusterConfig, ClusterNetworkStatus, EventBody, IngressPort, PeerConfig, PoolMember, PoolMembership,
     Timestamp,
 };
-use millpond::contract::{AddHostOutcome, Command};
+use millpond_backend::contract::{AddHostOutcome, Command};
 use uuid::Uuid;
 
 use crate::harness::{add_host_command, setup};
@@ -91,7 +91,7 @@ async fn gateway_can_be_enabled_forward_ports_and_be_disabled() {
         Uuid::from_u128(2),
     );
     join_cluster_network(&fixture.agent, gateway_id);
-    let is_joined = |snapshot: &millpond::contract::PoolSnapshot| {
+    let is_joined = |snapshot: &millpond_backend::contract::PoolSnapshot| {
         let mut hosts = snapshot.hosts.iter().filter_map(|host| host.info.as_ref());
         hosts.any(|info| info.links.is_some())
     };

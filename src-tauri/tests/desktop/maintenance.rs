@@ -1,7 +1,7 @@
 //! Tests of host maintenance: alert notifications, backup configuration and power management.
 
 use api::{Health, Instance, PoolMembership, PowerAction};
-use millpond::contract::{
+use millpond_backend::contract::{
     ActivityKind, AddHostOutcome, BackupAction, BackupActionResult, BackupRetention, Command,
     ConnectionState, HostOutcome, PoolSnapshot,
 };

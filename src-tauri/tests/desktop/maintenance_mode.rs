@@ -4,7 +4,7 @@ use api::{
     Affinity, AffinityKind, AffinityTarget, ClusterNetworkStatus, ErrorCode, EventBody, Instance,
     InstanceSpec, Mobility,
 };
-use millpond::contract::{Command, GeneratedPlan, InstanceAction, PlanRequest};
+use millpond_backend::contract::{Command, GeneratedPlan, InstanceAction, PlanRequest};
 use planner::Refusal;
 use uuid::Uuid;
 

@@ -2,7 +2,7 @@
 
 use api::membership::JoiningHost;
 use api::{ClusterConfig, EventBody, Timestamp};
-use millpond::contract::{Command, PoolHost};
+use millpond_backend::contract::{Command, PoolHost};
 use serde_json::json;
 use uuid::Uuid;
 

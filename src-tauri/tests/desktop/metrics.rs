@@ -3,8 +3,8 @@
 use api::{
     ErrorCode, Metric, MetricPoint, MetricSeries, MetricSummary, MetricsHistory, MetricsRange, Mib, Timestamp,
 };
-use millpond::contract::{ChartKind, ChartStyle, Command, MetricsChart};
-use millpond::history::UsageSample;
+use millpond_backend::contract::{ChartKind, ChartStyle, Command, MetricsChart};
+use millpond_backend::history::UsageSample;
 use uuid::Uuid;
 
 use crate::harness::setup;

@@ -1,7 +1,7 @@
 //! No command gives an instance a name that an instance on another host has.
 
 use api::{BackupLocation, ErrorCode, Instance, Presence, RegisteredInstance, RestoreOptions};
-use millpond::contract::{BackupAction, Command, ConnectionState, InstanceUpdate, SnapshotAction};
+use millpond_backend::contract::{BackupAction, Command, ConnectionState, InstanceUpdate, SnapshotAction};
 use uuid::Uuid;
 
 use crate::harness::{Fixture, create_command, setup, tiny_request_with};

@@ -2,7 +2,7 @@
 //! reports and checked for validity, but never executed.
 
 use api::{ErrorCode, Instance};
-use millpond::contract::{
+use millpond_backend::contract::{
     Command, GeneratedPlan, HostFailureReport, InstanceAction, PlanRequest, PlanValidity, PoolEdit,
     ReserveViolation,
 };

@@ -8,8 +8,10 @@ use api::{
     ApiError, CreateInstance, ErrorCode, Event, EventBody, EventCursor, HostSnapshot, InstanceSpec,
     InstanceUsage, Mib, PowerAction, RunState, Timestamp,
 };
-use millpond::contract::{ActivityKind, ConnectionState, PoolDelta, PoolHost, PoolSnapshot, UiEvent};
-use millpond::pool::{EVENT_QUEUE_CAPACITY, EventSubscription, LivePoolView, METRIC_UPDATES_PER_PUSH, Pool};
+use millpond_backend::contract::{ActivityKind, ConnectionState, PoolDelta, PoolHost, PoolSnapshot, UiEvent};
+use millpond_backend::pool::{
+    EVENT_QUEUE_CAPACITY, EventSubscription, LivePoolView, METRIC_UPDATES_PER_PUSH, Pool,
+};
 use proptest::prelude::*;
 use uuid::Uuid;
 

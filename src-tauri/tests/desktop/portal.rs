@@ -10,7 +10,7 @@ use hyper::body::Incoming;
 use hyper::http::request::Builder;
 use hyper::{Request, Response, StatusCode};
 use hyper_util::rt::TokioIo;
-use millpond::contract::{PortalOverview, SessionGrant, SessionScope};
+use millpond_backend::contract::{PortalOverview, SessionGrant, SessionScope};
 use serde_json::{Value, json};
 use tokio::io::{AsyncRead, AsyncReadExt as _};
 use uuid::Uuid;

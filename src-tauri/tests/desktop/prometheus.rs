@@ -7,7 +7,7 @@ use api::{EnableMetricsListener, MetricsListenerStatus};
 use axum::extract::State;
 use axum::routing::get;
 use axum::{Json, Router};
-use millpond::contract::{Command, HostOutcome, MetricsListeners};
+use millpond_backend::contract::{Command, HostOutcome, MetricsListeners};
 
 use crate::harness::setup;
 

@@ -5,11 +5,11 @@ use api::{
     HaStatus, Instance, InstanceReplication, InstanceSpec, Mib, PeerState, ReplicaLocation, RunState,
     Storage, StorageState, StoredReplica, SyncState, Timestamp,
 };
-use millpond::contract::{
+use millpond_backend::contract::{
     BackupGap, BackupProof, Command, DataLoss, HostRecovery, InstanceRecovery, RecoveryFix as Fix,
     RecoveryGap as Gap, RecoveryOutcome as Outcome,
 };
-use millpond::recovery::{ObservedHost, forecast};
+use millpond_backend::recovery::{ObservedHost, forecast};
 use planner::Refusal;
 use serde_json::json;
 use uuid::Uuid;

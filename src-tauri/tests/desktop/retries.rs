@@ -7,13 +7,13 @@ use std::time::Duration;
 
 use api::client::ssh::SshError;
 use async_trait::async_trait;
-use millpond::contract::{ConnectionState, HostAddress};
-use millpond::history::recorder::Recorder;
-use millpond::history::{History, SavedHost};
-use millpond::hosts::{
+use millpond_backend::contract::{ConnectionState, HostAddress};
+use millpond_backend::history::recorder::Recorder;
+use millpond_backend::history::{History, SavedHost};
+use millpond_backend::hosts::{
     AgentConnection, ConnectionError, DialCredentials, Dialer, HostSessions, LocalAgentError,
 };
-use millpond::pool::Pool;
+use millpond_backend::pool::Pool;
 use uuid::Uuid;
 
 use crate::harness::ssh_address;

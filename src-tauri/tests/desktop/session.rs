@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use api::client::Backoff;
 use api::{ApiError, ErrorCode, Timestamp};
-use millpond::contract::ConnectionState;
-use millpond::hosts::{SessionAction, SessionInput, SessionPhase, SessionState};
+use millpond_backend::contract::ConnectionState;
+use millpond_backend::hosts::{SessionAction, SessionInput, SessionPhase, SessionState};
 use proptest::prelude::*;
 
 fn at(ms: i64) -> Timestamp {

@@ -1,7 +1,7 @@
 //! Tasks of all hosts: the merged list, live updates, and cancelling and dismissing.
 
 use api::{EventBody, Task, TaskKind, TaskState, TaskTarget};
-use millpond::contract::{Command, TaskAction, TaskList, UiEvent};
+use millpond_backend::contract::{Command, TaskAction, TaskList, UiEvent};
 use uuid::Uuid;
 
 use crate::harness::{WAIT_TIMEOUT, setup};

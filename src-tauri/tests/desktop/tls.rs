@@ -6,8 +6,8 @@ use std::path::Path;
 use std::sync::Arc;
 
 use jiff::{SignedDuration, Timestamp};
-use millpond::error::error_chain;
-use millpond::http::{CertificateSource, Listener, ServerCertificate};
+use millpond_backend::error::error_chain;
+use millpond_server::{CertificateSource, Listener, ServerCertificate};
 use rustls::pki_types::pem::PemObject as _;
 use rustls::pki_types::{CertificateDer, ServerName};
 use rustls::{ClientConfig, RootCertStore};

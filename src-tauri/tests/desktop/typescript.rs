@@ -9,7 +9,7 @@ use std::path::PathBuf;
 
 use api::client::{DesktopSignature, desktop_signatures};
 use api::{ErrorCode, Hardware, HostSnapshot, SPEC_BOUNDS, SpecBounds, VIRTIO_WIN_IMAGE, windows_spec};
-use millpond::contract::{
+use millpond_backend::contract::{
     AccountChange, AccountOverview, Challenge, CommandError, CommandRequest, CommandResults, PortalAction,
     PortalImage, PortalInstance, PortalOverview, SessionGrant, SignInOptions, SignInProof, TotpSetup,
     UiEvent, UploadedPackage,

@@ -3,7 +3,7 @@
 use api::{
     ErrorCode, EventBody, PoolMembership, SecretDigest, User, UserRecord, UserRole, UserSet, UserSpec,
 };
-use millpond::contract::{Command, UserDirectory};
+use millpond_backend::contract::{Command, UserDirectory};
 use uuid::Uuid;
 
 use crate::harness::{Fixture, setup};

@@ -4,7 +4,7 @@ use api::{
     AfterImport, ErrorCode, EventBody, ImportSource, ImportSourceKind, InstanceSpec, Mib, SourceServer,
     SourceVm, StartImport, Task,
 };
-use millpond::contract::{
+use millpond_backend::contract::{
     Command, CommandError, ImportPlacementRequest, ImportUpload, PlannedImport, PoolHost,
 };
 use planner::Refusal;

@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use millpond::contract::{
+use millpond_backend::contract::{
     AddHostOutcome, AddHostRequest, Command, HostAddress, InstallConfirmation, LoginCredentials,
     UninstallOutcome, UninstallRequest,
 };

@@ -17,9 +17,6 @@ use crate::{
     PoolToken, RecoveryKey, RestoreAllResponse, RunState, Service, StackPlan, Storage, StoredReplica,
 };
 
-#[doc(hidden)]
-pub use crate::deprecated::contract_1::*;
-
 /// A response type that can be sent to contract 1.0 clients.
 pub trait Contract1Response {
     /// Rewrites the serialized response into its 1.0 form.

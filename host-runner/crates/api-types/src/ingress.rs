@@ -16,9 +16,6 @@ use crate::{
     IngressGateway, MEMBER_ADDRESSES_MAX, POOL_TEXT_CHARS_MAX,
 };
 
-#[doc(hidden)]
-pub use crate::deprecated::ingress::*;
-
 /// Third octet of the hosts' addresses on the cluster network. Never assigned as a host number.
 pub const HOST_SUBNET_OCTET: u8 = 255;
 /// Third octet of the ingress gateways' addresses. The first address of this subnet is the instances' default

@@ -1,7 +1,6 @@
 //! The wire types of the agent's API, and the rules that clients and agents both apply to them.
 //!
-//! This crate has no client and no async runtime. The `api` crate adds those, and re-exports everything here under
-//! the released paths.
+//! This crate has no client and no async runtime. The `api` crate adds those, and re-exports everything here.
 //!
 //! - [`types`]: wire types (JSON over HTTP/1.1 on a Unix socket).
 //! - [`error`]: the error body and its closed set of codes.
@@ -20,7 +19,6 @@ pub mod container_init;
 pub mod contract_1;
 #[doc(hidden)]
 pub mod cpu_compatibility;
-mod deprecated;
 pub mod error;
 pub mod failover_rules;
 pub mod guest_session;

@@ -13,9 +13,6 @@ use crate::{
     Timestamp, ingress,
 };
 
-#[doc(hidden)]
-pub use crate::deprecated::membership::*;
-
 /// Maximum length of a member's etcd certificate, in characters.
 const CERTIFICATE_CHARS_MAX: usize = 4000;
 /// By this factor a list may exceed its limit. Full lists of hosts that were apart must still be able to merge.

@@ -7,9 +7,6 @@ use uuid::Uuid;
 
 use crate::{ExecutePlan, HostInfo, MigrationReason, PlanStep, PlannedMigration, PlannedMigrationState};
 
-#[doc(hidden)]
-pub use crate::deprecated::plan_execution::*;
-
 /// Returns whether a host must stay awake regardless of its instances, because it could not be woken again or
 /// the pool depends on it. Considers only what the host itself reports.
 pub fn must_stay_awake(host: &HostInfo) -> bool {

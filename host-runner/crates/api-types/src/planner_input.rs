@@ -24,9 +24,6 @@ use crate::{
 };
 
 pub(crate) use self::hardware::device_requirement;
-#[doc(hidden)]
-pub use crate::deprecated::planner_input::*;
-
 /// Name of a host's local disk among its storage pools.
 pub const DEFAULT_STORAGE: &str = planner::storage_choice::LOCAL_DISK;
 

@@ -15,7 +15,6 @@
 #![warn(missing_docs)]
 
 pub mod client;
-mod deprecated;
 pub mod generalize;
 #[doc(hidden)]
 pub mod guest_session;
@@ -31,6 +30,3 @@ pub use api_types::{
 };
 #[doc(hidden)]
 pub use api_types::{compatibility, container_init, cpu_compatibility, storage_choice, stream_digest};
-
-#[doc(hidden)]
-pub use crate::deprecated::root::*;

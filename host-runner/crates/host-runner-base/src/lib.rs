@@ -1,6 +1,6 @@
 //! The lowest layer of the agent: the operating system, stored state, disks, images and the host's network.
 //!
-//! An internal part of the `host-runner` crate, which re-exports what other programs may use.
+//! An internal part of the `host-runner` crate.
 
 pub mod images;
 pub mod network;

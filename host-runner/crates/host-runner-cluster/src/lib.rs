@@ -1,6 +1,6 @@
 //! What spans the hosts of a pool: the cluster network, users, replication, HA, plans, updates and services.
 //!
-//! An internal part of the `host-runner` crate, which re-exports what other programs may use.
+//! An internal part of the `host-runner` crate.
 
 pub mod cluster;
 pub mod ha;

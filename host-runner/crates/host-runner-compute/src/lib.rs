@@ -1,6 +1,6 @@
 //! The instances of one host: hypervisors, host facts, admission, the reconciler and VM imports.
 //!
-//! An internal part of the `host-runner` crate, which re-exports what other programs may use.
+//! An internal part of the `host-runner` crate.
 
 pub mod compute;
 pub mod host;

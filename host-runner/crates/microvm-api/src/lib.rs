@@ -18,7 +18,6 @@
 #![warn(missing_docs)]
 
 mod config;
-mod deprecated;
 mod event;
 mod exit_reason;
 mod socket;
@@ -36,6 +35,3 @@ pub use socket::{
     OverlayRequest, Route, RunState, SnapshotInfo, SnapshotRequest, VmIdentity, VmInfo, VmStatus,
 };
 pub use stats::{DiskIo, IoStats, NetworkIo, Traffic};
-
-#[doc(hidden)]
-pub use crate::deprecated::root::*;

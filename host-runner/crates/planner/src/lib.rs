@@ -14,7 +14,6 @@ pub mod automation;
 pub mod autoscaling;
 mod backoff;
 pub mod consolidation;
-mod deprecated;
 pub mod forecast;
 pub mod ha;
 pub mod inventory;
@@ -33,6 +32,3 @@ pub use backoff::Backoff;
 pub use refusal::Refusal;
 pub use state::Pool;
 pub use types::{HypervisorKind, ImageAvailability, ImageState, Mib};
-
-#[doc(hidden)]
-pub use crate::deprecated::root::*;

@@ -128,7 +128,7 @@ mod long {
         let mut guestfish = Command::new("guestfish");
         guestfish.args(["--format=raw", "--file", "script"]);
         for index in 0..2 {
-            let disk = host_runner::storage::disks::Disk::in_dir(instance_dir, index);
+            let disk = host_runner_base::storage::disks::Disk::in_dir(instance_dir, index);
             guestfish.arg("--add").arg(disk.top().unwrap().path);
         }
         let output = guestfish

@@ -1,8 +1,5 @@
 //! Backend of Millpond's console: connections to the hosts, the live view of the pool (cluster), and the commands
 //! that the UI calls. It knows neither the window nor the web server that carries them.
-//!
-//! The `millpond` crate re-exports the public modules, except `clock`. What only the web server needs is exported
-//! here at the root, or hidden from the documentation.
 
 pub mod app;
 pub mod assets;

@@ -300,9 +300,6 @@ pub use web_console::{
 };
 pub use windows::{VIRTIO_WIN_IMAGE, WindowsSetup, windows_spec};
 
-#[doc(hidden)]
-pub use crate::deprecated::types::*;
-
 /// Newest API contract that this build supports. Each contract extends the previous one; see
 /// [`contract_1`](crate::contract_1).
 pub const CONTRACT: u32 = 2;

@@ -70,9 +70,6 @@ use http::HttpTransport;
 
 use crate::{API_VERSION, HostInfo, HostSnapshot, operations};
 
-#[doc(hidden)]
-pub use crate::deprecated::client::*;
-
 /// API client for one agent. Cheap to clone; clones share a connection pool.
 ///
 /// Each method documents its HTTP request; `host-runner openapi` prints the full API contract. A call fails

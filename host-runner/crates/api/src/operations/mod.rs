@@ -15,8 +15,6 @@
 //!   bytes has a handwritten one instead. With `desktop`, the UI can send `move_disk` as a command.
 //! - `with` calls the builder methods of [`Operation`].
 //! - In `responses`, a status below 400 carries the result, and any other an [`ApiError`](crate::ApiError).
-//!
-//! This module serves the project's own programs, and may change in any release.
 
 #![allow(
     clippy::wildcard_imports,

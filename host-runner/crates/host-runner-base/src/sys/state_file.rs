@@ -85,12 +85,6 @@ pub struct StateFile<T> {
 }
 
 impl<T> StateFile<T> {
-    /// Like [`declare`](Self::declare), for a file that the pool's backup does not hold.
-    #[deprecated = "use `declare`, which says whether the pool's backup holds the file"]
-    pub fn new(path: PathBuf, version: u32, on_corruption: OnCorruption) -> Self {
-        Self::declare(path, version, on_corruption, BackupClass::HostSpecific)
-    }
-
     /// Describes the file at `path`. `version` is the newest format version that this agent understands.
     pub fn declare(
         path: PathBuf,
@@ -302,18 +296,6 @@ mod tests {
         let mode = fs::metadata(file.path()).unwrap().permissions().mode();
         assert_eq!(mode & 0o777, 0o600);
         assert_eq!(fs::read_dir(dir.path()).unwrap().count(), 1);
-    }
-
-    #[test]
-    #[expect(deprecated, reason = "programs written against release 0.3.0 call it")]
-    fn released_constructor_describes_the_same_file() {
-        let dir = tempfile::tempdir().unwrap();
-        let released = StateFile::new(dir.path().join("counter.json"), 2, FAIL);
-
-        released.save(&Counter { count: 7 }).unwrap();
-
-        let loaded = counter_file(dir.path(), FAIL).load().unwrap();
-        assert_eq!(loaded, Some(Counter { count: 7 }));
     }
 
     #[test]

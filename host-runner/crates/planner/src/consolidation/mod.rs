@@ -29,9 +29,6 @@ pub use demand::{Demand, DemandParameters, estimate_demand};
 
 use trial::TentativePool;
 
-#[doc(hidden)]
-pub use crate::deprecated::consolidation::*;
-
 /// A host's resources and availability. Hosts and instances are identified by their indices in the input
 /// slices.
 #[derive(Debug, Clone, Copy, PartialEq)]

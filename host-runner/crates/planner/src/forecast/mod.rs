@@ -23,6 +23,3 @@ pub use history::{
 pub use load::{AGE_S_MAX, effort_for, predict_load, predict_load_with, predict_loads};
 pub use selection::forecast;
 pub use types::{Effort, Forecast, HORIZON_STEPS_MAX, LEVEL_DEFAULT, Method, Note, PredictedLoad};
-
-#[doc(hidden)]
-pub use crate::deprecated::forecast::*;

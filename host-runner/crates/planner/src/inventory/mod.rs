@@ -31,9 +31,6 @@ pub use lookalikes::Lookalikes;
 pub use usage::UsageSeries;
 pub use validation::{InventoryError, InventoryFault};
 
-#[doc(hidden)]
-pub use crate::deprecated::inventory::*;
-
 /// Inventory format version that this crate reads and writes.
 pub const INVENTORY_FORMAT: u32 = 1;
 

@@ -32,6 +32,3 @@ pub use selection::{
     evaluate_hosts, explain,
 };
 pub use weighers::{ScoreTerm, TermName};
-
-#[doc(hidden)]
-pub use crate::deprecated::placement::*;

@@ -53,6 +53,3 @@ pub use plan::{
 };
 pub use recover::recover;
 pub use what_if::{EDITS_MAX, what_if};
-
-#[doc(hidden)]
-pub use crate::deprecated::plans::*;

@@ -26,6 +26,3 @@ pub use scenario::{
 };
 pub use time::Millis;
 pub use world::{Guest, HISTORY_MIN, Host, HostSpec, InstanceSpec, MemoryMode, Migration, World};
-
-#[doc(hidden)]
-pub use crate::deprecated::simulation::*;

@@ -8,9 +8,6 @@ use super::time::Millis;
 use super::traces::{PLANETLAB_STEP, Trace};
 use super::world::{HostSpec, InstanceSpec, MemoryMode, World};
 
-#[doc(hidden)]
-pub use crate::deprecated::simulation_planetlab::*;
-
 /// Number of hosts in the benchmark.
 pub const HOST_COUNT: usize = 800;
 /// Duration of one run.

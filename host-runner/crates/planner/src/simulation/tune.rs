@@ -12,9 +12,6 @@ use super::policies::{PolicyName, Settings};
 use super::power::PowerCurveError;
 use super::world::MemoryMode;
 
-#[doc(hidden)]
-pub use crate::deprecated::simulation_tune::*;
-
 /// Cost of unmet CPU demand: 1 % of demand withheld weighs as much as 5 % of the energy lower bound.
 const WITHHELD_CPU_WEIGHT: f64 = 5.0;
 /// Limits that a candidate must meet on every training day. They are tighter than the targets (1, 1, 0.2,

@@ -41,9 +41,6 @@ pub use symbols::{
     Groups, HardwareClasses, Images, Sites, Storages, Symbol, SymbolTable, SymbolTables, Tags,
 };
 
-#[doc(hidden)]
-pub use crate::deprecated::state::*;
-
 /// Index of a host in a [`Pool`], equal to its position in the inventory.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct HostIndex(pub u32);

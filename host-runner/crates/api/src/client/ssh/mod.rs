@@ -54,9 +54,6 @@ pub use session::{CloseReason, SshSession, connect, shell_quote};
 pub use shell::Shell;
 pub use user_keys::{UserKeyError, ecdsa_public_key, generate_key_pair, public_keys};
 
-#[doc(hidden)]
-pub use crate::deprecated::client_ssh::*;
-
 /// Runs file I/O or a long computation on the blocking thread pool.
 async fn run_blocking<T: Send + 'static>(
     work: impl FnOnce() -> Result<T, SshError> + Send + 'static,
