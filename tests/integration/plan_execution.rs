@@ -46,7 +46,7 @@ mod long {
 
         let host = atlas.info().await.id.to_string();
         let mut command = cli_command(&borea);
-        command.args(["plan", "drain", "--inventory", "-", "--machine", &host, "--apply"]);
+        command.args(["plan", "drain", "--inventory", "-", "--host", &host, "--apply"]);
         command
             .stdin(Stdio::piped())
             .stdout(Stdio::piped())

@@ -52,7 +52,7 @@ fn run_pool_dump(desktop: &SshClientHome, hosts: &[&RemoteHost]) -> Output {
         )
         .env_remove("SSH_AUTH_SOCK");
     for remote in hosts {
-        command.arg("--machine").arg(remote.ssh_destination());
+        command.arg("--host").arg(remote.ssh_destination());
     }
     command.output().expect("pool dump runs")
 }

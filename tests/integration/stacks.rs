@@ -312,7 +312,7 @@ mod long {
         })
         .await;
 
-        assert!(run_stack_command(&borea, "end shop", "").contains("deleted stack shop"));
+        assert!(run_stack_command(&borea, "delete shop", "").contains("deleted stack shop"));
         let member_host = host_of(pool, second).await;
         let restored = wait_until_async(
             "the member is restored from the recycle bin",

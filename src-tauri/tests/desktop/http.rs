@@ -119,9 +119,8 @@ async fn malformed_calls_are_rejected_with_specific_codes() {
     let unknown_top_level_field =
         json!({"request_id": "r", "command": {"name": "pool_get", "args": {}}, "as": "root"});
     let address = json!({"kind": "ssh", "host": "atlas", "proxy_command": "sh"});
-    let unknown_address_field =
-        call(json!({"name": "machine_add", "args": {"request": {"address": address}}}));
-    let bad_uuid = call(json!({"name": "machine_remove", "args": {"machine": "../1"}}));
+    let unknown_address_field = call(json!({"name": "host_add", "args": {"request": {"address": address}}}));
+    let bad_uuid = call(json!({"name": "host_remove", "args": {"machine": "../1"}}));
     let cases = [
         (
             "application/json",

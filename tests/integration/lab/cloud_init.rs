@@ -141,7 +141,7 @@ impl GuestLogin<'_> {
         snapshot_action(json!({"kind": "revert", "snapshot": snapshot["id"]}));
         let change = json!({"ssh_keys": [self.rotate_key()]});
         let request = json!({"machine": host, "instance": self.id, "change": change});
-        let _changed: Instance = app.call("instance_change", request);
+        let _changed: Instance = app.call("instance_update", request);
         instance_action("start");
         let rolled_back = async || {
             self.run("cat moment")
@@ -203,11 +203,11 @@ impl GuestLogin<'_> {
         );
 
         let action = json!({"kind": "add", "path": storage_dir, "name": "shelf"});
-        let added: String = app.call("machine_storage", json!({"machine": host, "action": action}));
+        let added: String = app.call("host_storage", json!({"machine": host, "action": action}));
         let Instance { started_at, spec, .. } = instance();
         let change = json!({"disks_mib": [spec.disk_mib(), 48], "storage": added});
         let request = json!({"machine": host, "instance": self.id, "change": change});
-        let _changed: Instance = app.call("instance_change", request);
+        let _changed: Instance = app.call("instance_update", request);
         let found = async || self.run("grep -w 49152 /proc/partitions").ok();
         let found = wait_until_async("the guest sees the new disk", Duration::from_secs(120), found).await;
         assert!(

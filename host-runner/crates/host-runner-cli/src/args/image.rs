@@ -199,7 +199,7 @@ pub struct ImageImportArgs {
     pub disk: Option<PathBuf>,
 
     /// Files that the disk refers to: its backing files or extents
-    #[arg(long = "extra-file", alias = "with", value_name = "FILE", requires = "disk", num_args = 1..)]
+    #[arg(long = "extra-file", value_name = "FILE", requires = "disk", num_args = 1..)]
     pub extra_files: Vec<PathBuf>,
 
     /// Disk format; overrides detection

@@ -437,7 +437,7 @@ pub struct InstanceCreateArgs {
     pub tags: Vec<String>,
 
     /// Hypervisor to run the instance on
-    #[arg(long, alias = "engine", value_enum, default_value_t = HypervisorArg::Auto)]
+    #[arg(long, value_enum, default_value_t = HypervisorArg::Auto)]
     pub hypervisor: HypervisorArg,
 
     /// SSH login to create if the image has cloud-init [default: based on your user name]

@@ -1,6 +1,5 @@
 //! Command-line arguments of `millpondctl` and `host-runner`. Doc comments on the clap items are the `--help` text
-//! and the source of `docs/cli.md`. A renamed command, option or value keeps its released spelling as a hidden
-//! alias.
+//! and the source of `docs/cli.md`.
 
 mod app;
 mod backup;

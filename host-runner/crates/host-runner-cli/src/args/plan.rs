@@ -98,7 +98,6 @@ pub enum PolicyChoice {
     /// Fill few hosts to leave capacity for large instances; never wakes a host
     Pack,
     /// Keep as few hosts awake as possible
-    #[value(alias = "save_power")]
     SavePower,
 }
 
@@ -168,7 +167,7 @@ pub struct PlaceArgs {
     pub group: Option<String>,
 
     /// Require a host without other instances of the group (anti-affinity)
-    #[arg(long, alias = "apart", requires = "group")]
+    #[arg(long, requires = "group")]
     pub anti_affinity: bool,
 
     /// Preferred host, by name or ID; not binding
@@ -192,7 +191,7 @@ pub struct PlaceArgs {
     pub recovery: RecoveryChoice,
 
     /// Explain why this host (name or ID) was or was not chosen
-    #[arg(long = "host", alias = "machine", value_name = "HOST")]
+    #[arg(long = "host", value_name = "HOST")]
     pub explain: Vec<String>,
 }
 
@@ -211,7 +210,7 @@ pub struct DrainArgs {
     pub allow_restart: bool,
 
     /// Host to drain, by name or ID
-    #[arg(long, alias = "machine", value_name = "HOST")]
+    #[arg(long, value_name = "HOST")]
     pub host: String,
 
     /// Drain the host even if that overloads the other hosts' CPUs
@@ -234,11 +233,11 @@ pub struct BalanceArgs {
     pub allow_restart: bool,
 
     /// Imbalance above which balancing starts, 0 to 10
-    #[arg(long, alias = "begin", value_name = "X")]
+    #[arg(long, value_name = "X")]
     pub start_threshold: Option<f64>,
 
     /// Imbalance at which balancing stops, 0 to the value of --start-threshold
-    #[arg(long, alias = "end", value_name = "X")]
+    #[arg(long, value_name = "X")]
     pub stop_threshold: Option<f64>,
 
     /// Minimum time between migrations of an instance, in seconds
@@ -246,11 +245,11 @@ pub struct BalanceArgs {
     pub cooldown: Option<u32>,
 
     /// Maximum number of migrations
-    #[arg(long, alias = "moves-max", value_name = "N")]
+    #[arg(long, value_name = "N")]
     pub max_migrations: Option<u32>,
 
     /// Balance even if more host failures become unrecoverable
-    #[arg(long, alias = "give-up-recovery")]
+    #[arg(long)]
     pub ignore_recovery: bool,
 }
 
@@ -273,7 +272,7 @@ pub struct ConsolidateArgs {
     pub awake_min: Option<u32>,
 
     /// Suspend hosts even if a host failure becomes unrecoverable
-    #[arg(long, alias = "give-up-recovery")]
+    #[arg(long)]
     pub ignore_recovery: bool,
 
     /// Minimum time between migrations of an instance, in seconds
@@ -288,7 +287,7 @@ pub struct RecoverArgs {
     pub common: CommonPlanArgs,
 
     /// Failed host, by name or ID; treated as failed even if the inventory lists it as ready
-    #[arg(long, alias = "machine", value_name = "HOST")]
+    #[arg(long, value_name = "HOST")]
     pub host: String,
 }
 
@@ -323,7 +322,7 @@ pub struct WhatIfArgs {
     pub drain: Vec<String>,
 
     /// Treat a host as suspended
-    #[arg(long, alias = "sleep", value_name = "HOST")]
+    #[arg(long, value_name = "HOST")]
     pub suspend: Vec<String>,
 
     /// Treat a host as awake and ready

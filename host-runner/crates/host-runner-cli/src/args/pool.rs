@@ -81,7 +81,7 @@ pub struct PoolDumpArgs {
     ///
     /// Either [ssh://][USER@]HOST[:PORT] or an alias from your SSH configuration. Uses the same keys and
     /// known hosts as `ssh` but never prompts, so connect with `ssh` once first.
-    #[arg(long = "host", alias = "machine", value_name = "ADDRESS")]
+    #[arg(long = "host", value_name = "ADDRESS")]
     pub hosts: Vec<SshAddress>,
 
     /// Also query the local agent (with --host)

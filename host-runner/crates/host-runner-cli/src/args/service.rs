@@ -70,7 +70,6 @@ pub enum ServiceCommand {
     /// keeps that setting; `null` removes it.
     Apply(ServiceApplyArgs),
     /// Delete a service and its members
-    #[command(alias = "end")]
     Delete(ServiceNameArgs),
 }
 

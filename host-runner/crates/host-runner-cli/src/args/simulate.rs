@@ -75,16 +75,12 @@ pub enum SimulatedPolicy {
     /// Millpond's own policy: use few hosts without overloading them
     Consolidate,
     /// Never migrate
-    #[value(alias = "dvfs")]
     Stay,
     /// CloudSim's THR-MMT 0.8: static threshold
-    #[value(alias = "thr")]
     ThrMmt,
     /// CloudSim's IQR-MMT 1.5: threshold from the interquartile range
-    #[value(alias = "iqr")]
     IqrMmt,
     /// CloudSim's LR-MMT 1.2: overload prediction by local regression
-    #[value(alias = "lr")]
     LrMmt,
 }
 

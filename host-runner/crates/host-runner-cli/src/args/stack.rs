@@ -29,7 +29,6 @@ pub enum StackCommand {
     /// Print a kubeconfig with full access to a Kubernetes stack, valid for one year
     Kubeconfig(StackKubeconfigArgs),
     /// Delete a stack and its members; stateful members can be restored for seven days
-    #[command(alias = "end")]
     Delete(StackNameArgs),
 }
 

@@ -19,13 +19,10 @@ pub enum TokenCommand {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
 pub enum TokenPermission {
     /// View hosts, instances and services.
-    #[value(alias = "look")]
     Read,
     /// Start, stop and restart instances.
-    #[value(alias = "switch")]
     Power,
     /// Create, update and delete instances, snapshots and services.
-    #[value(alias = "change")]
     Write,
 }
 
@@ -51,13 +48,7 @@ pub struct TokenCreateArgs {
     pub name: String,
 
     /// Comma-separated permissions to grant
-    #[arg(
-        long,
-        alias = "may",
-        value_enum,
-        value_delimiter = ',',
-        default_value = "read"
-    )]
+    #[arg(long, value_enum, value_delimiter = ',', default_value = "read")]
     pub permissions: Vec<TokenPermission>,
 
     /// Restrict the token to the instances of this group; repeat for more groups

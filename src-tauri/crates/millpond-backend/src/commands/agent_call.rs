@@ -102,11 +102,9 @@ mod tests {
     }
 
     #[test]
-    fn released_names_of_commands_are_accepted() {
+    fn commands_of_both_tables_are_parsed() {
         let args = json!({"machine": Uuid::nil()});
-        let [old, new] =
-            ["door_open", "ingress_enable"].map(|name| parse_command(json!({"name": name, "args": args})));
-        assert_eq!(old.unwrap(), new.unwrap());
+        assert!(parse_command(json!({"name": "ingress_enable", "args": args})).is_ok());
         assert!(parse_command(json!({"name": "ups_get", "args": args})).is_ok());
     }
 }

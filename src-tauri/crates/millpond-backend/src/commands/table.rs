@@ -1,7 +1,7 @@
 //! Every command of the app, declared once: its arguments, its result, its [subject](super::subject) and its code.
 //!
-//! A command's name is that of its variant in snake case. An `alias` is a released name, which `millpond serve` still
-//! accepts. A plain call to one host needs no row here; see [`AgentCall`].
+//! A command's name is that of its variant in snake case. A plain call to one host needs no row here; see
+//! [`AgentCall`].
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -200,12 +200,10 @@ commands! { |app, context|
         => firewall::set_group(app, context, &group, &request).await?;
 
     /// Adds or removes a storage pool on a host. Returns the storage pool's name if one was added.
-    #[serde(alias = "machine_storage")]
     HostStorage { #[serde(rename = "machine")] host: Uuid, action: StorageAction } -> Option<String>, write().on(*host)
         => pools::perform(app, context, host, action).await?;
 
     /// Performs a backup operation on a host and returns the resulting status.
-    #[serde(alias = "machine_backups")]
     HostBackups { #[serde(rename = "machine")] host: Uuid, action: BackupAction }
         -> BackupActionResult, read().on(*host) => Box::pin(backups::perform(app, context, host, action)).await?;
 
@@ -220,7 +218,6 @@ commands! { |app, context|
         => app.call(host, async |agent| agent.find_backups(context, &location).await).await?;
 
     /// Connects to a host and adds it to the pool.
-    #[serde(alias = "machine_add")]
     HostAdd { request: AddHostRequest } -> AddHostOutcome, write().after_sign_in().at(&request.address)
         => hosts::add(app, request, None).await?;
 
@@ -230,13 +227,11 @@ commands! { |app, context|
         => hosts::add(app, request, Some(package)).await?;
 
     /// Removes a host from this desktop's pool. Nothing changes on the host.
-    #[serde(alias = "machine_remove")]
     HostRemove { #[serde(rename = "machine")] host: Uuid } -> (), write().after_sign_in().on(*host)
         => remove_host(app, context, host).await?;
 
     /// Sets whether a host is draining, and returns the host. A draining host gets no new instances but keeps
     /// its existing ones.
-    #[serde(alias = "machine_drain_set")]
     HostDrainSet { #[serde(rename = "machine")] host: Uuid, draining: bool } -> PoolHost, write().on(*host)
         => maintenance::set_draining(app, context, host, draining).await?;
 
@@ -255,7 +250,6 @@ commands! { |app, context|
     /// Connects to a host now instead of waiting for the next retry. Returns the SSH server's challenge if it
     /// sends one. Otherwise returns `null` after the attempt, and the host's connection state shows the
     /// result.
-    #[serde(alias = "machine_reconnect")]
     HostReconnect {
         #[serde(rename = "machine")]
         host: Uuid,
@@ -280,19 +274,16 @@ commands! { |app, context|
 
     /// Confirms one of the plans in an [`InstallProposal`]. Returns the outcome of adding the host, or the
     /// next prompt.
-    #[serde(alias = "machine_install")]
     AgentInstall { #[serde(rename = "answer")] confirmation: InstallConfirmation } -> Option<AddHostOutcome>, write()
         => hosts::confirm_install(app, confirmation).await?;
 
     /// Declines an installation or stops waiting for it. The host completes an installation that it has
     /// already started. Returns whether there was anything to cancel.
-    #[serde(alias = "machine_install_cancel")]
     AgentInstallCancel { #[serde(rename = "question")] proposal: Uuid } -> bool, write()
         => hosts::cancel_install(app, proposal);
 
     /// Upgrades a host's agent to the version bundled with this app. First returns an [`InstallProposal`] to
     /// confirm.
-    #[serde(alias = "machine_upgrade")]
     AgentUpgrade { #[serde(rename = "machine")] host: Uuid } -> Option<AddHostOutcome>, write().on_desktop().on(*host)
         => upgrade::over_session(app, host).await?;
 
@@ -306,16 +297,13 @@ commands! { |app, context|
         => upgrade::over_new_login(app, host, login, package).await?;
 
     /// Uninstalls the agent and everything installed for it, and removes the host from the pool.
-    #[serde(alias = "machine_leave")]
     AgentUninstall { request: UninstallRequest } -> UninstallOutcome, write().on_desktop().on(request.host)
         => uninstall::uninstall_agent(app, request).await?;
 
     /// Lists hosts that could be added.
-    #[serde(alias = "machine_suggest")]
     HostSuggest {} -> Vec<HostSuggestion>, read().on_desktop() => discovery::suggest_hosts(app).await;
 
     /// Powers off, suspends or restarts a host.
-    #[serde(alias = "machine_switch")]
     HostPowerSet { #[serde(rename = "machine")] host: Uuid, action: PowerAction } -> (), write().on(*host)
         => power::perform(app, context, host, action).await?;
 
@@ -333,12 +321,10 @@ commands! { |app, context|
         => membership::remove_unlisted(app, host, agent).await?;
 
     /// Wakes a suspended or powered-off host with Wake-on-LAN. The host must be on this computer's network.
-    #[serde(alias = "machine_wake")]
     HostWake { #[serde(rename = "machine")] host: Uuid } -> (), write().on(*host) => power::wake(app, host).await?;
 
     /// Joins hosts to the cluster network, so that their instances can reach each other. Returns the outcome
     /// for each host.
-    #[serde(alias = "machines_link")]
     ClusterNetworkJoin { #[serde(rename = "machines")] hosts: Vec<Uuid> } -> Vec<HostOutcome>, write().after_sign_in()
         => mesh::join_cluster_network(app, context, &hosts).await;
 
@@ -366,7 +352,6 @@ commands! { |app, context|
     } -> (), write() => services::set_certificate(app, context, host, service, certificate).await?;
 
     /// Configures scheduled scaling for a service.
-    #[serde(alias = "service_hours_set")]
     ServiceScheduleSet {
         #[serde(rename = "machine")]
         host: Uuid,
@@ -377,7 +362,6 @@ commands! { |app, context|
     } -> (), write() => services::set_schedules(app, context, host, service, schedule).await?;
 
     /// Sets the cost of a service's members on rented hosts, and the spending limit.
-    #[serde(alias = "service_rent_set")]
     ServiceBudgetSet {
         #[serde(rename = "machine")]
         host: Uuid,
@@ -467,12 +451,10 @@ commands! { |app, context|
 
     /// Turns a host with a public IP address into an ingress gateway. The host forwards ports to the pool and
     /// stops being a member of it.
-    #[serde(alias = "door_open")]
     IngressEnable { #[serde(rename = "machine")] host: Uuid } -> (), write().on_desktop()
         => ingress::enable(app, context, host).await?;
 
     /// Sets the ports that an ingress gateway forwards.
-    #[serde(alias = "door_ports_set")]
     IngressPortsSet {
         /// Agent id of the gateway.
         #[serde(rename = "door")]
@@ -482,7 +464,6 @@ commands! { |app, context|
     } -> (), write().on_desktop() => ingress::set_ports(app, context, gateway, ports).await?;
 
     /// Disables an ingress gateway.
-    #[serde(alias = "door_close")]
     IngressDisable {
         /// Agent id of the gateway.
         #[serde(rename = "door")]
@@ -491,15 +472,12 @@ commands! { |app, context|
 
     /// Enables high availability (HA), which restarts the instances of a failed host on other hosts. The
     /// cluster store runs on at least three hosts of the cluster network.
-    #[serde(alias = "failover_begin")]
     HaEnable {} -> (), write() => ha::enable(app, context).await?;
 
     /// Disables HA.
-    #[serde(alias = "failover_end")]
     HaDisable {} -> (), write() => ha::disable(app, context).await?;
 
     /// Configures what the pool does automatically, whether or not the app is running.
-    #[serde(alias = "upkeep_set")]
     AutomationSet { #[serde(rename = "change")] update: SetPoolAutomation } -> (), write()
         => tokens::set_automation(app, context, &update).await?;
 
@@ -541,7 +519,6 @@ commands! { |app, context|
     QrEncode { texts: Vec<String> } -> Vec<QrSymbol>, read() => qr::encode_all(&texts)?;
 
     /// Migrates an instance to another host, or configures its replication.
-    #[serde(alias = "instance_travel")]
     InstanceMigrate { #[serde(rename = "machine")] host: Uuid, instance: Uuid, action: MigrationAction }
         -> Instance, write().on(*host).about(*instance)
         => migration::perform(app, context, host, instance, action, None).await?;
@@ -553,7 +530,6 @@ commands! { |app, context|
         => migration::perform(app, context, host, instance, action, Some(storages)).await?;
 
     /// Starts an instance of a failed host from its replica.
-    #[serde(alias = "copy_start")]
     ReplicaPromote { instance: Uuid } -> (), write().about(*instance)
         => migration::promote_replica(app, context, instance).await?;
 
@@ -561,24 +537,20 @@ commands! { |app, context|
     PlanApply { plan: Uuid } -> Uuid, write() => plans::apply(app, context, plan).await?;
 
     /// Executes migrations chosen by the user as a single plan. Returns the host that executes it.
-    #[serde(alias = "moves_apply")]
     MigrationsApply {
         /// Migrations grouped into steps. Each step starts when the previous one has finished.
         steps: Vec<Vec<ManualMigration>>,
     } -> Uuid, write() => plans::apply_migrations(app, context, &steps).await?;
 
     /// Pauses, resumes, cancels or undoes a plan that a host is executing.
-    #[serde(alias = "plan_steer")]
     PlanControl { #[serde(rename = "machine")] host: Uuid, plan: Uuid, action: PlanAction } -> (), write().on(*host)
         => plans::control(app, context, host, plan, action).await?;
 
     /// Removes a host from the cluster network.
-    #[serde(alias = "machine_unlink")]
     ClusterNetworkLeave { #[serde(rename = "machine")] host: Uuid } -> (), write().after_sign_in().on(*host)
         => mesh::leave_cluster_network(app, context, host).await?;
 
     /// Returns the most recent lines of a host's agent log.
-    #[serde(alias = "machine_log")]
     HostLog {
         #[serde(rename = "machine")]
         host: Uuid,
@@ -692,7 +664,6 @@ commands! { |app, context|
     ImportRequestGet { id: Uuid } -> Option<api::StartImport>, read() => app.history().import_request(id).await?;
 
     /// Returns a page of a host's audit log, which covers requests from all desktops.
-    #[serde(alias = "machine_audit")]
     HostAudit {
         #[serde(rename = "machine")]
         host: Uuid,
@@ -702,7 +673,6 @@ commands! { |app, context|
         => app.call(host, async |agent| agent.audit(context, before.as_deref()).await).await?;
 
     /// Sets a host's site for all desktops of the pool. An empty string clears it.
-    #[serde(alias = "machine_site_set")]
     HostSiteSet {
         #[serde(rename = "machine")]
         host: Uuid,
@@ -712,7 +682,6 @@ commands! { |app, context|
 
     /// Adds the user's SSH key to a host's `authorized_keys`, so that no password is needed the next time the
     /// app starts. Generates a key if the user has none.
-    #[serde(alias = "machine_key_authorize")]
     UserKeyAuthorize {
         /// A host that the user is logged in to.
         #[serde(rename = "machine")]
@@ -720,13 +689,11 @@ commands! { |app, context|
     } -> (), read().on_desktop().on(*host) => hosts::authorize_key(app.hosts(), host).await?;
 
     /// Makes a forwarded port of an instance reachable from this computer.
-    #[serde(alias = "port_open")]
     PortTunnelOpen { instance: Uuid, #[serde(rename = "guest")] guest_port: u16 } -> PortTunnel, read().on_desktop()
         => port_tunnels::open(app, instance, guest_port).await?;
 
     /// Starts uploading a file to the login user's home directory in an instance. Progress is reported by
     /// [`UiEvent::FileUpload`](super::UiEvent).
-    #[serde(alias = "file_send")]
     FileUpload {
         instance: Uuid,
         /// Path on this computer.
@@ -734,15 +701,12 @@ commands! { |app, context|
     } -> FileUpload, read().on_desktop() => uploads::start(app, instance, &path).await?;
 
     /// Cancels a file upload. Returns whether it was still in progress.
-    #[serde(alias = "file_send_cancel")]
     FileUploadCancel { id: Uuid } -> bool, read() => uploads::cancel(app, id);
 
     /// Lists the restorable deleted instances of all reachable hosts.
-    #[serde(alias = "deleted_list")]
     RecycleBinList {} -> Vec<RecycleBinItem>, read() => recycle_bin::list(app, context).await;
 
     /// Updates an instance. A running instance is restarted if the change requires it.
-    #[serde(alias = "instance_change")]
     InstanceUpdate {
         #[serde(rename = "machine")]
         host: Uuid,
@@ -757,7 +721,6 @@ commands! { |app, context|
         -> Instance, write().on(*host).about(*instance) => hardware::set(app, context, host, instance, &config).await?;
 
     /// Uploads a disk file from this computer to a host as an image. Returns once the upload has started.
-    #[serde(alias = "image_send")]
     ImageUpload {
         #[serde(rename = "machine")]
         host: Uuid,
@@ -780,11 +743,9 @@ commands! { |app, context|
 
     /// Returns the default login for new instances: the local user and their SSH keys. Generates a key if the
     /// user has none.
-    #[serde(alias = "own_login_get")]
     DefaultLoginGet {} -> DefaultLogin, read() => default_login::local_login(app).await?;
 
     /// Restores a deleted instance, in the stopped state.
-    #[serde(alias = "deleted_restore")]
     RecycleBinRestore {
         #[serde(rename = "machine")]
         host: Uuid,
@@ -804,7 +765,6 @@ commands! { |app, context|
     } -> ActivityPage, read() => list_activity(app, before, limit).await?;
 
     /// Generates a plan for the current state of the pool, without executing it.
-    #[serde(alias = "plan_make")]
     PlanGenerate { #[serde(rename = "ask")] request: PlanRequest } -> GeneratedPlan, read()
         => plans::create(app, context, request).await?;
 
@@ -856,7 +816,6 @@ commands! { |app, context|
     SettingsSet { settings: Settings } -> Settings, write() => save_settings(app, settings).await?;
 
     /// Looks up the latest release of this app. Installs nothing.
-    #[serde(alias = "versions_look")]
     ReleaseCheck {
         /// URL of the app's git repository.
         source: String,
