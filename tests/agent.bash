@@ -4,7 +4,7 @@ chmod 755 "$work"
 logs=${OUT:-$work} state=$work/state timeout_s=${TIMEOUT_S:-120}
 
 ctl() { "$host_runner" --state-dir "$state" --runtime-dir "$work/run" "$@"; }
-api() { curl -fsS -m 60 --unix-socket "$work/run/api.sock" -H 'Millpond-Api: 2' "http://agent/v1/$1" "${@:2}"; }
+api() { curl -fsS -m 60 --unix-socket "$work/run/api.sock" "http://agent/v1/$1" "${@:2}"; }
 
 # Runs a command, whose output must contain the text $1.
 expect() {

@@ -288,7 +288,6 @@ exec restic "$@"
     }
 
     fn items(host: &AgentHost, path: &str) -> BTreeSet<String> {
-        let contract = format!("{}: {}", api::CONTRACT_HEADER, api::CONTRACT);
         let url = format!("http://agent{path}");
         let body = host.exec(
             "curl",
@@ -298,8 +297,6 @@ exec restic "$@"
                 "20",
                 "--unix-socket",
                 "/run/host-runner/api.sock",
-                "-H",
-                &contract,
                 &url,
             ],
         );

@@ -26,7 +26,7 @@ wait_for_instance() {
 # Waits until a command succeeds.
 wait_until() {
   for _ in $(seq "$max_polls"); do ! "$@" || return 0; sleep "$poll_interval_s"; done
-  echo "$0: timed out waiting for: $*; the instance: $(api -H 'Millpond-Api: 2' "$instance")" >&2
+  echo "$0: timed out waiting for: $*; the instance: $(api "$instance")" >&2
   return 1
 }
 # Prints the state and kernel stack of each thread of process $1, to help diagnose a hang.

@@ -3,7 +3,7 @@
 export HOST_RUNNER_NETWORK=pool
 
 # Sends a request to a host's agent: HOST PATH [CURL_ARGUMENT...]
-host_api() { curl --silent --show-error --fail-with-body --max-time 40 --unix-socket "/run/$1/api.sock" -H 'millpond-api: 2' -H 'content-type: application/json' "${@:3}" "http://agent/v1/$2"; }
+host_api() { curl --silent --show-error --fail-with-body --max-time 40 --unix-socket "/run/$1/api.sock" -H 'content-type: application/json' "${@:3}" "http://agent/v1/$2"; }
 start_host() {
   "${@:2}" "$host_runner" --state-dir "/run/state-$1" --runtime-dir "/run/$1" serve >> "$OUT/$1.log" 2>&1 &
   for _ in $(seq 400); do ! host_api "$1" host > /dev/null 2>&1 || return 0; sleep 0.1; done

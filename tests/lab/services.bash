@@ -27,5 +27,5 @@ set_service() {
 }
 delete_service() { api -X DELETE "http://agent/v1/services/0197a6b4-0000-7000-8000-00000000$1" > /dev/null; }
 # Succeeds if exactly $1 members are healthy across all services.
-healthy_member_count_is() { (($(api -H 'Millpond-Api: 2' http://agent/v1/host | grep -o '"answers":true' | wc -l) == $1)); }
+healthy_member_count_is() { (($(api http://agent/v1/host | grep -o '"answers":true' | wc -l) == $1)); }
 no_guests_running() { ! pgrep -x microvm > /dev/null; }

@@ -1,13 +1,13 @@
 //! Endpoints for the Compose project of an app.
 
 use api::{AppContainer, AppDefinition, AppProject, AppResources, AppSettings};
+use axum::Json;
 use axum::extract::State;
 use axum::http::StatusCode;
 use uuid::Uuid;
 
 use super::ApiState;
 use super::changes::Changes;
-use super::contract::JsonResponse;
 use super::error::ErrorResponse;
 use super::extract::{JsonBody, PathId};
 use super::handlers::{InstanceResult, run_write};
@@ -17,22 +17,22 @@ use crate::state::tasks::requester;
 pub async fn project(
     State(api): State<ApiState>,
     PathId(id): PathId,
-) -> Result<JsonResponse<AppProject>, ErrorResponse> {
-    Ok(JsonResponse(apps::definition(&api.instances, id).await?.project))
+) -> Result<Json<AppProject>, ErrorResponse> {
+    Ok(Json(apps::definition(&api.instances, id).await?.project))
 }
 
 pub async fn definition(
     State(api): State<ApiState>,
     PathId(id): PathId,
-) -> Result<JsonResponse<AppDefinition>, ErrorResponse> {
-    Ok(JsonResponse(apps::definition(&api.instances, id).await?))
+) -> Result<Json<AppDefinition>, ErrorResponse> {
+    Ok(Json(apps::definition(&api.instances, id).await?))
 }
 
 pub async fn containers(
     State(api): State<ApiState>,
     PathId(id): PathId,
-) -> Result<JsonResponse<Vec<AppContainer>>, ErrorResponse> {
-    Ok(JsonResponse(apps::containers(&api.instances, id).await?))
+) -> Result<Json<Vec<AppContainer>>, ErrorResponse> {
+    Ok(Json(apps::containers(&api.instances, id).await?))
 }
 
 pub async fn deploy(
@@ -62,7 +62,7 @@ async fn start_deployment(
             Ok(apps::deploy(&instances, id, project, resources).await)
         })
     });
-    Ok((StatusCode::ACCEPTED, JsonResponse(deployed.await??)))
+    Ok((StatusCode::ACCEPTED, Json(deployed.await??)))
 }
 
 pub async fn update(State(api): State<ApiState>, PathId(id): PathId) -> InstanceResult {
@@ -71,7 +71,7 @@ pub async fn update(State(api): State<ApiState>, PathId(id): PathId) -> Instance
             Ok(apps::update(&instances, id).await)
         })
     });
-    Ok((StatusCode::ACCEPTED, JsonResponse(updated.await??)))
+    Ok((StatusCode::ACCEPTED, Json(updated.await??)))
 }
 
 pub async fn configure(
@@ -86,5 +86,5 @@ pub async fn configure(
     let configured = run_write(&api, |instances| async move {
         Ok(apps::configure(&instances, id, settings).await)
     });
-    Ok((StatusCode::OK, JsonResponse(configured.await??)))
+    Ok((StatusCode::OK, Json(configured.await??)))
 }

@@ -3,6 +3,7 @@
 
 use api::operations::Operation;
 use api::{ApiError, AuditAction, AuditEntry, AuditPage, AuditQuery, ErrorCode, ON_BEHALF_HEADER, TaskKind};
+use axum::Json;
 use axum::body::Body;
 use axum::extract::{Request, State};
 use axum::middleware::Next;
@@ -12,7 +13,6 @@ use uuid::Uuid;
 
 use super::ApiState;
 use super::caller::{Caller, OnBehalfOf};
-use super::contract::JsonResponse;
 use super::error::ErrorResponse;
 use super::extract::{QueryParams, read_body};
 use super::request_id::RequestId;
@@ -26,7 +26,7 @@ const NAME_CHARS_MAX: usize = 200;
 pub async fn page(
     State(api): State<ApiState>,
     QueryParams(query): QueryParams<AuditQuery>,
-) -> Result<JsonResponse<AuditPage>, ErrorResponse> {
+) -> Result<Json<AuditPage>, ErrorResponse> {
     let before = query
         .before
         .map(|before| before.parse::<u64>())
@@ -38,7 +38,7 @@ pub async fn page(
     let log = api.audit.clone();
     let page = tokio::task::spawn_blocking(move || log.read_page(before)).await;
     let page = page.map_err(std::io::Error::other).and_then(|page| page);
-    page.map(JsonResponse).map_err(|err| {
+    page.map(Json).map_err(|err| {
         ErrorResponse::from(ApiError::new(
             ErrorCode::Internal,
             format!("cannot read the audit log: {err}"),

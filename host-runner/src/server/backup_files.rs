@@ -4,11 +4,11 @@ use api::{
     BackupChunk, BackupDownload, BackupListing, BackupListingQuery, BackupSession, OpenBackup,
     StartBackupDownload,
 };
+use axum::Json;
 use axum::extract::State;
 use axum::http::StatusCode;
 
 use super::ApiState;
-use super::contract::JsonResponse;
 use super::error::ErrorResponse;
 use super::extract::{JsonBody, PathId, QueryParams, SnapshotPathIds as PathIds};
 use crate::backup::BrowseError;
@@ -23,16 +23,16 @@ pub async fn open(
     State(api): State<ApiState>,
     PathId(id): PathId,
     JsonBody(request): JsonBody<OpenBackup>,
-) -> Result<(StatusCode, JsonResponse<BackupSession>), ErrorResponse> {
+) -> Result<(StatusCode, Json<BackupSession>), ErrorResponse> {
     let session = Box::pin(api.backup_browser.open(id, request)).await?;
-    Ok((StatusCode::ACCEPTED, JsonResponse(session)))
+    Ok((StatusCode::ACCEPTED, Json(session)))
 }
 
 pub async fn show(
     State(api): State<ApiState>,
     PathId(id): PathId,
-) -> Result<JsonResponse<BackupSession>, ErrorResponse> {
-    Ok(JsonResponse(api.backup_browser.status(id)?))
+) -> Result<Json<BackupSession>, ErrorResponse> {
+    Ok(Json(api.backup_browser.status(id)?))
 }
 
 pub async fn close(State(api): State<ApiState>, PathId(id): PathId) -> StatusCode {
@@ -44,18 +44,16 @@ pub async fn list(
     State(api): State<ApiState>,
     PathId(id): PathId,
     QueryParams(query): QueryParams<BackupListingQuery>,
-) -> Result<JsonResponse<BackupListing>, ErrorResponse> {
-    Ok(JsonResponse(api.backup_browser.list(id, query).await?))
+) -> Result<Json<BackupListing>, ErrorResponse> {
+    Ok(Json(api.backup_browser.list(id, query).await?))
 }
 
 pub async fn start_download(
     State(api): State<ApiState>,
     PathId(id): PathId,
     JsonBody(request): JsonBody<StartBackupDownload>,
-) -> Result<JsonResponse<BackupDownload>, ErrorResponse> {
-    Ok(JsonResponse(
-        api.backup_browser.start_download(id, request).await?,
-    ))
+) -> Result<Json<BackupDownload>, ErrorResponse> {
+    Ok(Json(api.backup_browser.start_download(id, request).await?))
 }
 
 pub async fn read(

@@ -3,17 +3,17 @@
 use std::sync::Arc;
 
 use api::{ApiError, BackupJobSet, BackupRun, BackupStatus, ErrorCode, SetBackupJob};
+use axum::Json;
 use axum::extract::State;
 use axum::http::StatusCode;
 
 use super::ApiState;
 use super::changes::Changes;
-use super::contract::JsonResponse;
 use super::error::ErrorResponse;
 use super::extract::{PathId, RawBody, parse_json};
 use crate::backup::BackupError;
 
-type StatusResult = Result<JsonResponse<BackupStatus>, ErrorResponse>;
+type StatusResult = Result<Json<BackupStatus>, ErrorResponse>;
 
 /// Completes a change even if the client disconnects, and returns the resulting status.
 async fn apply(
@@ -23,11 +23,11 @@ async fn apply(
     let result = api.tasks.spawn(change).await;
     let result = result.map_err(|error| ApiError::new(ErrorCode::Internal, error.to_string()))?;
     result.map_err(|error| error.to_api())?;
-    Ok(JsonResponse(api.backups.status().await))
+    Ok(Json(api.backups.status().await))
 }
 
-pub async fn list(State(api): State<ApiState>) -> JsonResponse<BackupJobSet> {
-    JsonResponse(api.backups.jobs())
+pub async fn list(State(api): State<ApiState>) -> Json<BackupJobSet> {
+    Json(api.backups.jobs())
 }
 
 pub async fn merge(State(api): State<ApiState>, body: RawBody) -> StatusResult {
@@ -60,12 +60,12 @@ pub async fn delete(State(api): State<ApiState>, PathId(id): PathId) -> StatusRe
 pub async fn run(
     State(api): State<ApiState>,
     PathId(id): PathId,
-) -> Result<(StatusCode, JsonResponse<BackupStatus>), ErrorResponse> {
+) -> Result<(StatusCode, Json<BackupStatus>), ErrorResponse> {
     let backups = Arc::clone(&api.backups);
     let status = apply(&api, Box::pin(async move { backups.run_job(id).await })).await?;
     Ok((StatusCode::ACCEPTED, status))
 }
 
-pub async fn runs(State(api): State<ApiState>, PathId(id): PathId) -> JsonResponse<Vec<BackupRun>> {
-    JsonResponse(api.backups.runs(id).await)
+pub async fn runs(State(api): State<ApiState>, PathId(id): PathId) -> Json<Vec<BackupRun>> {
+    Json(api.backups.runs(id).await)
 }

@@ -6,17 +6,17 @@ use api::{
     ApiError, BackupStatus, ErrorCode, LockPointList, OffsiteCopy, RemoteTargetKey, RemoteTargetList,
     RemoteTargetSet, RemoteTargetTest, SetRemoteTarget, SetTargetLock,
 };
+use axum::Json;
 use axum::extract::State;
 
 use super::ApiState;
 use super::changes::Changes;
-use super::contract::JsonResponse;
 use super::error::ErrorResponse;
 use super::extract::{JsonBody, PathId, RawBody, parse_json};
 use crate::backup::{BackupError, BackupManager};
 use crate::sys::blocking::spawn_blocking_thread;
 
-type Reply<T> = Result<JsonResponse<T>, ErrorResponse>;
+type Reply<T> = Result<Json<T>, ErrorResponse>;
 
 /// Runs an operation that may write the state file.
 async fn run<T: Send + 'static>(
@@ -29,8 +29,8 @@ async fn run<T: Send + 'static>(
     Ok(result.map_err(|error| error.to_api())?)
 }
 
-pub async fn list(State(api): State<ApiState>) -> JsonResponse<RemoteTargetList> {
-    JsonResponse(api.backups.remote_targets())
+pub async fn list(State(api): State<ApiState>) -> Json<RemoteTargetList> {
+    Json(api.backups.remote_targets())
 }
 
 pub async fn set(
@@ -46,12 +46,12 @@ pub async fn set(
     }))?;
 
     run(&api, move |backups| backups.set_remote_target(id, request)).await?;
-    Ok(JsonResponse(api.backups.status().await))
+    Ok(Json(api.backups.status().await))
 }
 
 pub async fn delete(State(api): State<ApiState>, PathId(id): PathId) -> Reply<BackupStatus> {
     run(&api, move |backups| backups.delete_remote_target(id)).await?;
-    Ok(JsonResponse(api.backups.status().await))
+    Ok(Json(api.backups.status().await))
 }
 
 pub async fn lock(
@@ -61,18 +61,18 @@ pub async fn lock(
 ) -> Reply<BackupStatus> {
     let locked = Box::pin(api.backups.lock_target(id, request.days)).await;
     locked.map_err(|error| error.to_api())?;
-    Ok(JsonResponse(api.backups.status().await))
+    Ok(Json(api.backups.status().await))
 }
 
 pub async fn unlock(State(api): State<ApiState>, PathId(id): PathId) -> Reply<BackupStatus> {
     let unlocked = api.backups.unlock_target(id).await;
     unlocked.map_err(|error| error.to_api())?;
-    Ok(JsonResponse(api.backups.status().await))
+    Ok(Json(api.backups.status().await))
 }
 
 pub async fn lock_points(State(api): State<ApiState>, PathId(id): PathId) -> Reply<LockPointList> {
     let points = api.backups.lock_points(id).await;
-    Ok(JsonResponse(points.map_err(|error| error.to_api())?))
+    Ok(Json(points.map_err(|error| error.to_api())?))
 }
 
 pub async fn test(
@@ -81,17 +81,17 @@ pub async fn test(
     JsonBody(request): JsonBody<SetRemoteTarget>,
 ) -> Reply<RemoteTargetTest> {
     let result = api.backups.test_remote_target(id, &request).await;
-    Ok(JsonResponse(result.map_err(|error| error.to_api())?))
+    Ok(Json(result.map_err(|error| error.to_api())?))
 }
 
 pub async fn key(State(api): State<ApiState>, PathId(id): PathId) -> Reply<RemoteTargetKey> {
-    (run(&api, move |backups| backups.remote_target_key(id)).await).map(JsonResponse)
+    (run(&api, move |backups| backups.remote_target_key(id)).await).map(Json)
 }
 
 pub async fn exchange(State(api): State<ApiState>, body: RawBody) -> Reply<RemoteTargetSet> {
     // Several targets with certificates exceed the size limit of an ordinary request.
     let incoming: RemoteTargetSet = parse_json(&body.0)?;
-    (run(&api, move |backups| backups.exchange_remote_targets(incoming)).await).map(JsonResponse)
+    (run(&api, move |backups| backups.exchange_remote_targets(incoming)).await).map(Json)
 }
 
 pub async fn set_offsite_copy(
@@ -104,10 +104,10 @@ pub async fn set_offsite_copy(
     let copy = changes.apply_to(job.and_then(|status| Some(status.offsite?.copy)))?;
 
     run(&api, move |backups| backups.set_offsite_copy(id, Some(copy))).await?;
-    Ok(JsonResponse(api.backups.status().await))
+    Ok(Json(api.backups.status().await))
 }
 
 pub async fn disable_offsite_copy(State(api): State<ApiState>, PathId(id): PathId) -> Reply<BackupStatus> {
     run(&api, move |backups| backups.set_offsite_copy(id, None)).await?;
-    Ok(JsonResponse(api.backups.status().await))
+    Ok(Json(api.backups.status().await))
 }

@@ -6,12 +6,12 @@ use api::{
     ApiError, BackupConfig, BackupInfo, BackupLocation, BackupStatus, DesktopTemplates, ErrorCode,
     RecoveryKey, RestoreOptions, strict,
 };
+use axum::Json;
 use axum::extract::State;
 use axum::http::StatusCode;
 
 use super::ApiState;
 use super::changes::Changes;
-use super::contract::JsonResponse;
 use super::error::ErrorResponse;
 use super::extract::{JsonBody, RawBody};
 use crate::backup::{self, BackupError};
@@ -21,14 +21,14 @@ fn error_response(error: &BackupError) -> ErrorResponse {
     error.to_api().into()
 }
 
-pub async fn status(State(api): State<ApiState>) -> JsonResponse<BackupStatus> {
-    JsonResponse(api.backups.status().await)
+pub async fn status(State(api): State<ApiState>) -> Json<BackupStatus> {
+    Json(api.backups.status().await)
 }
 
 pub async fn enable(
     State(api): State<ApiState>,
     changes: Changes<BackupConfig>,
-) -> Result<JsonResponse<BackupStatus>, ErrorResponse> {
+) -> Result<Json<BackupStatus>, ErrorResponse> {
     let stored = api.backups.status().await.keep;
     let config = changes.apply_to(stored)?;
 
@@ -36,84 +36,80 @@ pub async fn enable(
     let result = api.tasks.spawn(async move { backups.enable(config).await }).await;
     let result = result.map_err(|error| ApiError::new(ErrorCode::Internal, error.to_string()))?;
     result.map_err(|error| error_response(&error))?;
-    Ok(JsonResponse(api.backups.status().await))
+    Ok(Json(api.backups.status().await))
 }
 
-pub async fn disable(State(api): State<ApiState>) -> Result<JsonResponse<BackupStatus>, ErrorResponse> {
+pub async fn disable(State(api): State<ApiState>) -> Result<Json<BackupStatus>, ErrorResponse> {
     api.backups
         .disable()
         .await
         .map_err(|error| error_response(&error))?;
-    Ok(JsonResponse(api.backups.status().await))
+    Ok(Json(api.backups.status().await))
 }
 
-pub async fn run(
-    State(api): State<ApiState>,
-) -> Result<(StatusCode, JsonResponse<BackupStatus>), ErrorResponse> {
+pub async fn run(State(api): State<ApiState>) -> Result<(StatusCode, Json<BackupStatus>), ErrorResponse> {
     api.backups
         .back_up_now()
         .await
         .map_err(|error| error_response(&error))?;
-    Ok((StatusCode::ACCEPTED, JsonResponse(api.backups.status().await)))
+    Ok((StatusCode::ACCEPTED, Json(api.backups.status().await)))
 }
 
 pub async fn retry_backups(
     State(api): State<ApiState>,
-) -> Result<(StatusCode, JsonResponse<BackupStatus>), ErrorResponse> {
+) -> Result<(StatusCode, Json<BackupStatus>), ErrorResponse> {
     api.backups
         .retry_failed_backups()
         .map_err(|error| error_response(&error))?;
-    Ok((StatusCode::ACCEPTED, JsonResponse(api.backups.status().await)))
+    Ok((StatusCode::ACCEPTED, Json(api.backups.status().await)))
 }
 
-pub async fn check(
-    State(api): State<ApiState>,
-) -> Result<(StatusCode, JsonResponse<BackupStatus>), ErrorResponse> {
+pub async fn check(State(api): State<ApiState>) -> Result<(StatusCode, Json<BackupStatus>), ErrorResponse> {
     api.backups
         .request_check()
         .map_err(|error| error_response(&error))?;
-    Ok((StatusCode::ACCEPTED, JsonResponse(api.backups.status().await)))
+    Ok((StatusCode::ACCEPTED, Json(api.backups.status().await)))
 }
 
 pub async fn remove_damaged(
     State(api): State<ApiState>,
-) -> Result<(StatusCode, JsonResponse<BackupStatus>), ErrorResponse> {
+) -> Result<(StatusCode, Json<BackupStatus>), ErrorResponse> {
     api.backups
         .request_removal_of_damaged()
         .map_err(|error| error_response(&error))?;
-    Ok((StatusCode::ACCEPTED, JsonResponse(api.backups.status().await)))
+    Ok((StatusCode::ACCEPTED, Json(api.backups.status().await)))
 }
 
-pub async fn generate_key(State(_): State<ApiState>) -> JsonResponse<RecoveryKey> {
-    JsonResponse(backup::BackupManager::generate_recovery_key())
+pub async fn generate_key(State(_): State<ApiState>) -> Json<RecoveryKey> {
+    Json(backup::BackupManager::generate_recovery_key())
 }
 
 pub async fn find(
     State(api): State<ApiState>,
     JsonBody(location): JsonBody<BackupLocation>,
-) -> Result<JsonResponse<Vec<BackupInfo>>, ErrorResponse> {
+) -> Result<Json<Vec<BackupInfo>>, ErrorResponse> {
     let found = api.backups.list_backups(&location).await;
-    found.map(JsonResponse).map_err(|error| error_response(&error))
+    found.map(Json).map_err(|error| error_response(&error))
 }
 
 pub async fn restore(
     State(api): State<ApiState>,
     JsonBody(request): JsonBody<RestoreOptions>,
-) -> Result<(StatusCode, JsonResponse<BackupStatus>), ErrorResponse> {
+) -> Result<(StatusCode, Json<BackupStatus>), ErrorResponse> {
     api.backups
         .restore(request)
         .await
         .map_err(|error| error_response(&error))?;
-    Ok((StatusCode::ACCEPTED, JsonResponse(api.backups.status().await)))
+    Ok((StatusCode::ACCEPTED, Json(api.backups.status().await)))
 }
 
 pub async fn retry_restore(
     State(api): State<ApiState>,
-) -> Result<(StatusCode, JsonResponse<BackupStatus>), ErrorResponse> {
+) -> Result<(StatusCode, Json<BackupStatus>), ErrorResponse> {
     api.backups
         .retry_restores()
         .map_err(|error| error_response(&error))?;
-    Ok((StatusCode::ACCEPTED, JsonResponse(api.backups.status().await)))
+    Ok((StatusCode::ACCEPTED, Json(api.backups.status().await)))
 }
 
 pub async fn store_templates(

@@ -10,7 +10,6 @@ use axum::http::StatusCode;
 use axum::{Extension, Json};
 
 use super::ApiState;
-use super::contract::JsonResponse;
 use super::error::ErrorResponse;
 use super::extract::{JsonBody, PathText, QueryParams};
 use crate::cluster::mesh::PeerIdentity;
@@ -20,29 +19,29 @@ use crate::sys::steady_clock::untrusted_jump_ms;
 pub async fn join(
     State(api): State<ApiState>,
     JsonBody(request): JsonBody<JoinClusterNetwork>,
-) -> Result<JsonResponse<ClusterConfig>, ErrorResponse> {
+) -> Result<Json<ClusterConfig>, ErrorResponse> {
     let config = api.cluster_network.join(request.hosts).await;
     config
-        .map(JsonResponse)
+        .map(Json)
         .map_err(|error| ErrorResponse::from(error.to_api()))
 }
 
-pub async fn leave(State(api): State<ApiState>) -> Result<JsonResponse<ClusterConfig>, ErrorResponse> {
+pub async fn leave(State(api): State<ApiState>) -> Result<Json<ClusterConfig>, ErrorResponse> {
     // The other hosts are about to lose contact with this one, and must not fail its instances over.
     api.ha.release_instances().await;
     let config = api.cluster_network.leave().await;
     config
-        .map(JsonResponse)
+        .map(Json)
         .map_err(|error| ErrorResponse::from(error.to_api()))
 }
 
 pub async fn enable_ingress(
     State(api): State<ApiState>,
     JsonBody(config): JsonBody<IngressConfig>,
-) -> Result<JsonResponse<IngressStatus>, ErrorResponse> {
+) -> Result<Json<IngressStatus>, ErrorResponse> {
     let status = api.cluster_network.enable_ingress(config).await;
     status
-        .map(JsonResponse)
+        .map(Json)
         .map_err(|error| ErrorResponse::from(error.to_api()))
 }
 
@@ -55,8 +54,8 @@ pub async fn disable_ingress(State(api): State<ApiState>) -> Result<StatusCode, 
 pub async fn announcement(
     State(api): State<ApiState>,
     QueryParams(query): QueryParams<PeerAnnouncementQuery>,
-) -> Result<JsonResponse<PeerAnnouncement>, ErrorResponse> {
-    Ok(JsonResponse(
+) -> Result<Json<PeerAnnouncement>, ErrorResponse> {
+    Ok(Json(
         api.cluster_network
             .poll_announcement(query.known.as_deref())
             .await?,

@@ -1,12 +1,12 @@
 //! Endpoints for containers' logs and for the settings of container registries.
 
 use api::{ContainerLog, ContainerLogQuery, Registry};
+use axum::Json;
 use axum::extract::State;
 use axum::http::StatusCode;
 
 use super::ApiState;
 use super::changes::Changes;
-use super::contract::JsonResponse;
 use super::error::ErrorResponse;
 use super::extract::{PathId, PathText, QueryParams};
 
@@ -14,16 +14,14 @@ pub async fn log(
     State(api): State<ApiState>,
     PathId(id): PathId,
     QueryParams(query): QueryParams<ContainerLogQuery>,
-) -> Result<JsonResponse<ContainerLog>, ErrorResponse> {
-    Ok(JsonResponse(
+) -> Result<Json<ContainerLog>, ErrorResponse> {
+    Ok(Json(
         api.instances.container_log(id, query.after.unwrap_or(0)).await?,
     ))
 }
 
-pub async fn list_registries(
-    State(api): State<ApiState>,
-) -> Result<JsonResponse<Vec<Registry>>, ErrorResponse> {
-    Ok(JsonResponse(registries(&api).await?))
+pub async fn list_registries(State(api): State<ApiState>) -> Result<Json<Vec<Registry>>, ErrorResponse> {
+    Ok(Json(registries(&api).await?))
 }
 
 /// Returns the pool's registries without their passwords.

@@ -3,13 +3,12 @@
 use std::sync::Arc;
 
 use api::{ApiError, CatalogueImage, DownloadImage, ErrorCode, ImageDownload, ImageFromUpload, UploadChunk};
-use axum::Extension;
 use axum::extract::State;
 use axum::http::StatusCode;
+use axum::{Extension, Json};
 
 use super::ApiState;
 use super::caller::{Caller, OnBehalfOf};
-use super::contract::JsonResponse;
 use super::error::ErrorResponse;
 use super::extract::{JsonBody, PathText, QueryParams, RawBody};
 use crate::cluster::images::check_unused;
@@ -17,19 +16,19 @@ use crate::images::ImageError;
 use crate::images::downloads::InstanceDisk;
 use crate::state::tasks::requester;
 
-pub async fn catalogue(State(api): State<ApiState>) -> JsonResponse<Vec<CatalogueImage>> {
-    JsonResponse(api.downloads.catalogue().to_api())
+pub async fn catalogue(State(api): State<ApiState>) -> Json<Vec<CatalogueImage>> {
+    Json(api.downloads.catalogue().to_api())
 }
 
-pub async fn list(State(api): State<ApiState>) -> JsonResponse<Vec<ImageDownload>> {
-    JsonResponse(api.downloads.list())
+pub async fn list(State(api): State<ApiState>) -> Json<Vec<ImageDownload>> {
+    Json(api.downloads.list())
 }
 
 pub async fn download(
     State(api): State<ApiState>,
     PathText(image): PathText,
     JsonBody(request): JsonBody<DownloadImage>,
-) -> Result<(StatusCode, JsonResponse<ImageDownload>), ErrorResponse> {
+) -> Result<(StatusCode, Json<ImageDownload>), ErrorResponse> {
     let status = match request.instance {
         None if request.snapshot.is_some() => {
             let message = "`snapshot` requires `instance`";
@@ -59,7 +58,7 @@ pub async fn download(
                 .create_from_disk(&image, request, InstanceDisk::new(files, boot))?
         }
     };
-    Ok((StatusCode::ACCEPTED, JsonResponse(status)))
+    Ok((StatusCode::ACCEPTED, Json(status)))
 }
 
 pub async fn upload_chunk(
@@ -69,7 +68,7 @@ pub async fn upload_chunk(
     PathText(image): PathText,
     QueryParams(chunk): QueryParams<UploadChunk>,
     body: RawBody,
-) -> Result<(StatusCode, JsonResponse<ImageDownload>), ErrorResponse> {
+) -> Result<(StatusCode, Json<ImageDownload>), ErrorResponse> {
     let downloads = Arc::clone(&api.downloads);
     // Chunks are not audited, so no requester is set. Only the first chunk starts a task.
     let login = match (chunk.at, on_behalf) {
@@ -81,7 +80,7 @@ pub async fn upload_chunk(
     let result = tokio::task::spawn_blocking(move || requester::sync_scope(login, receive)).await;
     Ok((
         StatusCode::ACCEPTED,
-        JsonResponse(result.map_err(ImageError::Interrupted)??),
+        Json(result.map_err(ImageError::Interrupted)??),
     ))
 }
 
@@ -89,7 +88,7 @@ pub async fn create_from_upload(
     State(api): State<ApiState>,
     PathText(image): PathText,
     JsonBody(request): JsonBody<ImageFromUpload>,
-) -> Result<(StatusCode, JsonResponse<ImageDownload>), ErrorResponse> {
+) -> Result<(StatusCode, Json<ImageDownload>), ErrorResponse> {
     let file = api
         .vm_imports
         .complete_file(request.upload, &request.file)
@@ -108,7 +107,7 @@ pub async fn create_from_upload(
     .await;
     let status = result.map_err(ImageError::Interrupted)??;
     api.vm_imports.delete_upload(request.upload).await?;
-    Ok((StatusCode::ACCEPTED, JsonResponse(status)))
+    Ok((StatusCode::ACCEPTED, Json(status)))
 }
 
 pub async fn cancel(State(api): State<ApiState>, PathText(image): PathText) -> StatusCode {

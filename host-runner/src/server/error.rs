@@ -1,10 +1,10 @@
 //! Converts errors to HTTP responses, all with the same JSON body ([`ApiError`]) and a matching status.
 
 use api::{ApiError, ErrorCode};
+use axum::Json;
 use axum::http::{HeaderValue, StatusCode, header};
 use axum::response::{IntoResponse, Response};
 
-use super::contract::JsonResponse;
 use crate::compute::manager::InstanceError;
 use crate::compute::metrics::UsageError;
 
@@ -68,7 +68,7 @@ impl From<UsageError> for ErrorResponse {
 impl IntoResponse for ErrorResponse {
     fn into_response(self) -> Response {
         tracing::info!(code = ?self.error.code, status = self.status.as_u16(), reason = %self.error, "request rejected");
-        let mut response = (self.status, JsonResponse(self.error)).into_response();
+        let mut response = (self.status, Json(self.error)).into_response();
         if self.status == StatusCode::PAYLOAD_TOO_LARGE {
             // The rest of the body is not read, so the connection cannot be reused.
             response

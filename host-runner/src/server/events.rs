@@ -9,7 +9,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use api::{ApiError, ErrorCode, EventCursor};
-use axum::Extension;
 use axum::extract::{Query, State};
 use axum::http::{HeaderMap, StatusCode};
 use axum::response::sse::{Event, KeepAlive, Sse};
@@ -18,7 +17,6 @@ use serde::Deserialize;
 use tokio::sync::{OwnedSemaphorePermit, watch};
 use tokio_util::sync::CancellationToken;
 
-use super::contract::{ContractVersion, event_to_contract_1};
 use super::error::ErrorResponse;
 use super::{ApiState, EVENT_STREAMS_MAX};
 use crate::state::events::{EncodedEvent, EventLog, EventsLost};
@@ -40,7 +38,6 @@ impl From<EventsLost> for ErrorResponse {
 
 pub async fn stream(
     State(api): State<ApiState>,
-    Extension(version): Extension<ContractVersion>,
     headers: HeaderMap,
     query: Result<Query<EventsQuery>, axum::extract::rejection::QueryRejection>,
 ) -> Result<Sse<impl Stream<Item = Result<Event, Infallible>>>, ErrorResponse> {
@@ -72,14 +69,9 @@ pub async fn stream(
         cancel: api.cancel,
         _permit: permit,
     };
-    let events = futures::stream::unfold(subscriber, move |mut subscriber| async move {
+    let events = futures::stream::unfold(subscriber, |mut subscriber| async move {
         let entry = subscriber.next().await?;
-        let event = Event::default().id(entry.cursor.to_string());
-        let event = if version.is_v1() {
-            event.data(event_to_contract_1(&entry.json))
-        } else {
-            event.data(&*entry.json)
-        };
+        let event = Event::default().id(entry.cursor.to_string()).data(&*entry.json);
         Some((Ok(event), subscriber))
     });
     Ok(Sse::new(events).keep_alive(KeepAlive::new().interval(KEEP_ALIVE_INTERVAL)))

@@ -1,11 +1,11 @@
 //! Endpoints for exporting an instance and downloading the files.
 
 use api::{ExportChunk, InstanceExport, StartExport};
+use axum::Json;
 use axum::extract::State;
 use axum::http::StatusCode;
 
 use super::ApiState;
-use super::contract::JsonResponse;
 use super::error::ErrorResponse;
 use super::extract::{JsonBody, QueryParams, SnapshotPathIds as PathIds};
 use crate::compute::export::ExportError;
@@ -20,16 +20,16 @@ pub async fn start(
     State(api): State<ApiState>,
     PathIds(id, export): PathIds,
     JsonBody(request): JsonBody<StartExport>,
-) -> Result<(StatusCode, JsonResponse<InstanceExport>), ErrorResponse> {
+) -> Result<(StatusCode, Json<InstanceExport>), ErrorResponse> {
     let started = Box::pin(api.exports.start(id, export, request)).await?;
-    Ok((StatusCode::ACCEPTED, JsonResponse(started)))
+    Ok((StatusCode::ACCEPTED, Json(started)))
 }
 
 pub async fn show(
     State(api): State<ApiState>,
     PathIds(id, export): PathIds,
-) -> Result<JsonResponse<InstanceExport>, ErrorResponse> {
-    Ok(JsonResponse(api.exports.status(id, export)?))
+) -> Result<Json<InstanceExport>, ErrorResponse> {
+    Ok(Json(api.exports.status(id, export)?))
 }
 
 pub async fn delete(State(api): State<ApiState>, PathIds(id, export): PathIds) -> StatusCode {

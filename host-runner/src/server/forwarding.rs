@@ -29,7 +29,7 @@ use super::extract::parse_canonical_uuid;
 use super::{ApiState, SLOW_REQUEST_TIMEOUT, upgrade};
 use crate::cluster::mesh::PeerIdentity;
 
-/// Response header by which a peer shows that it knows forwarding. An older agent answers 404 without it.
+/// Response header by which a peer shows that it has served a forwarded request.
 const FORWARDED_HEADER: &str = "millpond-forwarded";
 /// Shorter than a client's timeout, so that the client learns which host is unreachable.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
@@ -63,7 +63,7 @@ pub async fn forward(State(api): State<ApiState>, mut request: Request, next: Ne
 
 fn refusal(error: ApiError) -> Response {
     let mut response = ErrorResponse::from(error).into_response();
-    // Without this header, the client would take the host for one of contract 1.0.
+    // The routes' middleware, which adds this header to all other responses, has not run.
     (response.headers_mut()).insert(CONTRACT_HEADER, HeaderValue::from(CONTRACT));
     response
 }
@@ -93,7 +93,7 @@ async fn relay(api: &ApiState, host: Uuid, request: Request) -> Result<Response,
     let sent = send(&peer.client, upstream).await;
     let mut response = sent.map_err(|cause| peer.unreachable(&cause))?;
     if response.headers_mut().remove(FORWARDED_HEADER).is_none() {
-        return Err(peer.too_old());
+        return Err(peer.unreachable("it does not accept forwarded requests from this host"));
     }
     if response.status() == StatusCode::SWITCHING_PROTOCOLS {
         let upgraded = hyper::upgrade::on(&mut response).await;

@@ -2,10 +2,10 @@
 //! fails.
 
 use api::{ClusterConfig, EnableHa};
+use axum::Json;
 use axum::extract::State;
 
 use super::ApiState;
-use super::contract::JsonResponse;
 use super::error::ErrorResponse;
 use super::extract::JsonBody;
 use crate::cluster::etcd::check_installed_etcd;
@@ -13,7 +13,7 @@ use crate::cluster::etcd::check_installed_etcd;
 pub async fn enable(
     State(api): State<ApiState>,
     JsonBody(request): JsonBody<EnableHa>,
-) -> Result<JsonResponse<ClusterConfig>, ErrorResponse> {
+) -> Result<Json<ClusterConfig>, ErrorResponse> {
     // Only an etcd already installed on this host can be checked here. Otherwise an unsupported version
     // appears in the host's HA status.
     let host = api.instances.admission.facts.current();
@@ -23,13 +23,13 @@ pub async fn enable(
     }
     let changed = api.ha.set_voting_hosts(request.machines);
     changed
-        .map(JsonResponse)
+        .map(Json)
         .map_err(|error| ErrorResponse::from(error.to_api()))
 }
 
-pub async fn disable(State(api): State<ApiState>) -> Result<JsonResponse<ClusterConfig>, ErrorResponse> {
+pub async fn disable(State(api): State<ApiState>) -> Result<Json<ClusterConfig>, ErrorResponse> {
     let changed = api.ha.set_voting_hosts(Vec::new());
     changed
-        .map(JsonResponse)
+        .map(Json)
         .map_err(|error| ErrorResponse::from(error.to_api()))
 }

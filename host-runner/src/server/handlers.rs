@@ -6,9 +6,9 @@ use api::{
     ApiError, ConsoleLogin, CreateInstance, DeletedInstance, ErrorCode, HostInfo, HostSnapshot, HostUsage,
     Image, Instance, ReinstallInstance, RestoreInstance, StopInstance, UpdateHost,
 };
-use axum::Extension;
 use axum::extract::State;
 use axum::http::StatusCode;
+use axum::{Extension, Json};
 use tokio::sync::Semaphore;
 use tokio::task::JoinError;
 use tokio_util::task::TaskTracker;
@@ -16,7 +16,6 @@ use tracing::Instrument as _;
 
 use super::ApiState;
 use super::caller::Caller;
-use super::contract::JsonResponse;
 use super::error::ErrorResponse;
 use super::extract::{Filter, JsonBody, PathId, PathText};
 use super::older_clients::Edit;
@@ -28,8 +27,8 @@ use crate::images::ImageError;
 use crate::sys::blocking::spawn_blocking_thread;
 use crate::sys::fs::FileError;
 
-type JsonResult<T> = Result<JsonResponse<T>, ErrorResponse>;
-pub(super) type InstanceResult = Result<(StatusCode, JsonResponse<Instance>), ErrorResponse>;
+type JsonResult<T> = Result<Json<T>, ErrorResponse>;
+pub(super) type InstanceResult = Result<(StatusCode, Json<Instance>), ErrorResponse>;
 
 /// Runs a write in its own task, so that a client disconnect or a request timeout cannot leave it half done.
 pub(super) async fn run_write<T, Work>(
@@ -97,8 +96,8 @@ impl From<ImageError> for ErrorResponse {
     }
 }
 
-pub async fn host(State(api): State<ApiState>) -> JsonResponse<HostInfo> {
-    JsonResponse(HostInfo::clone(&api.instances.admission.facts.current()))
+pub async fn host(State(api): State<ApiState>) -> Json<HostInfo> {
+    Json(HostInfo::clone(&api.instances.admission.facts.current()))
 }
 
 pub async fn update_host(
@@ -110,7 +109,7 @@ pub async fn update_host(
         Some(draining) => host_info.set_draining(draining)?,
         None => host_info.current(),
     };
-    Ok(JsonResponse(HostInfo::clone(&info)))
+    Ok(Json(HostInfo::clone(&info)))
 }
 
 pub async fn allow_guest_traffic(State(api): State<ApiState>) -> JsonResult<HostInfo> {
@@ -119,7 +118,7 @@ pub async fn allow_guest_traffic(State(api): State<ApiState>) -> JsonResult<Host
         Ok(Box::pin(instances.admission.facts.allow_guest_traffic()).await)
     });
     let info = allowed.await??;
-    Ok(JsonResponse(HostInfo::clone(&info)))
+    Ok(Json(HostInfo::clone(&info)))
 }
 
 pub async fn dismiss_upgrade_notice(State(api): State<ApiState>) -> Result<StatusCode, ErrorResponse> {
@@ -139,16 +138,16 @@ pub async fn enable_witness(State(api): State<ApiState>) -> JsonResult<HostInfo>
             .into());
     }
     let info = api.instances.admission.facts.set_witness(true).await?;
-    Ok(JsonResponse(HostInfo::clone(&info)))
+    Ok(Json(HostInfo::clone(&info)))
 }
 
 pub async fn disable_witness(State(api): State<ApiState>) -> JsonResult<HostInfo> {
     let info = api.instances.admission.facts.set_witness(false).await?;
-    Ok(JsonResponse(HostInfo::clone(&info)))
+    Ok(Json(HostInfo::clone(&info)))
 }
 
 pub async fn usage(State(api): State<ApiState>) -> JsonResult<HostUsage> {
-    Ok(JsonResponse(api.usage.current(&api.instances).await?))
+    Ok(Json(api.usage.current(&api.instances).await?))
 }
 
 pub async fn snapshot(State(api): State<ApiState>) -> JsonResult<HostSnapshot> {
@@ -156,7 +155,7 @@ pub async fn snapshot(State(api): State<ApiState>) -> JsonResult<HostSnapshot> {
     // as an event.
     let (instances, cursor) = api.instances.registry.snapshot().await;
     let images = api.images.list().await?;
-    Ok(JsonResponse(HostSnapshot {
+    Ok(Json(HostSnapshot {
         host: HostInfo::clone(&api.instances.admission.facts.current()),
         usage: api.usage.current(&api.instances).await?,
         peer_images: api.downloads.offers(&images),
@@ -171,7 +170,7 @@ pub async fn snapshot(State(api): State<ApiState>) -> JsonResult<HostSnapshot> {
 }
 
 pub async fn images(State(api): State<ApiState>) -> JsonResult<Vec<Image>> {
-    Ok(JsonResponse(api.images.list().await?))
+    Ok(Json(api.images.list().await?))
 }
 
 pub async fn image(State(api): State<ApiState>, PathText(name): PathText) -> JsonResult<Image> {
@@ -181,7 +180,7 @@ pub async fn image(State(api): State<ApiState>, PathText(name): PathText) -> Jso
         .await?
         .into_iter()
         .find(|image| image.name == name);
-    found.map(JsonResponse).ok_or_else(|| {
+    found.map(Json).ok_or_else(|| {
         let truncated: String = name.chars().take(80).collect();
         ApiError::new(
             ErrorCode::ImageNotFound,
@@ -192,21 +191,21 @@ pub async fn image(State(api): State<ApiState>, PathText(name): PathText) -> Jso
     })
 }
 
-pub async fn instances(State(api): State<ApiState>, Filter(filter): Filter) -> JsonResponse<Vec<Instance>> {
+pub async fn instances(State(api): State<ApiState>, Filter(filter): Filter) -> Json<Vec<Instance>> {
     let (mut instances, _) = api.instances.registry.snapshot().await;
     instances.retain(|instance| filter.matches(instance));
-    JsonResponse(instances)
+    Json(instances)
 }
 
 pub async fn instance(State(api): State<ApiState>, PathId(id): PathId) -> JsonResult<Instance> {
-    Ok(JsonResponse(api.instances.get(id).await?))
+    Ok(Json(api.instances.get(id).await?))
 }
 
 pub async fn console_login(
     State(api): State<ApiState>,
     PathId(id): PathId,
 ) -> JsonResult<Option<ConsoleLogin>> {
-    Ok(JsonResponse(api.instances.console_login(id).await?))
+    Ok(Json(api.instances.console_login(id).await?))
 }
 
 pub async fn create(
@@ -233,15 +232,12 @@ pub async fn create(
         CreateOutcome::Created => StatusCode::CREATED,
         CreateOutcome::Existing => StatusCode::OK,
     };
-    Ok((status, JsonResponse(instance)))
+    Ok((status, Json(instance)))
 }
 
 pub async fn delete(State(api): State<ApiState>, PathId(id): PathId) -> InstanceResult {
     let work = |instances: Arc<InstanceManager>| async move { instances.delete(id).await };
-    Ok((
-        StatusCode::ACCEPTED,
-        JsonResponse(Box::pin(run_write(&api, work)).await?),
-    ))
+    Ok((StatusCode::ACCEPTED, Json(Box::pin(run_write(&api, work)).await?)))
 }
 
 pub async fn reinstall(
@@ -266,16 +262,13 @@ pub async fn reinstall(
         }
         Ok(instance)
     };
-    Ok((
-        StatusCode::ACCEPTED,
-        JsonResponse(Box::pin(run_write(&api, work)).await?),
-    ))
+    Ok((StatusCode::ACCEPTED, Json(Box::pin(run_write(&api, work)).await?)))
 }
 
 pub async fn deleted_instances(State(api): State<ApiState>) -> JsonResult<Vec<DeletedInstance>> {
     let recycle_bin = Arc::clone(&api.instances.recycle_bin);
     let listed = tokio::task::spawn_blocking(move || recycle_bin.list()).await;
-    Ok(JsonResponse(
+    Ok(Json(
         listed
             .map_err(InstanceError::from)?
             .map_err(InstanceError::from)?,
@@ -288,10 +281,7 @@ pub async fn restore(
     JsonBody(request): JsonBody<RestoreInstance>,
 ) -> InstanceResult {
     let work = |instances: Arc<InstanceManager>| async move { instances.restore(id, request.name).await };
-    Ok((
-        StatusCode::ACCEPTED,
-        JsonResponse(Box::pin(run_write(&api, work)).await?),
-    ))
+    Ok((StatusCode::ACCEPTED, Json(Box::pin(run_write(&api, work)).await?)))
 }
 
 pub async fn purge_deleted(
@@ -308,10 +298,7 @@ pub async fn purge_deleted(
 
 pub async fn start(State(api): State<ApiState>, PathId(id): PathId) -> InstanceResult {
     let work = |instances: Arc<InstanceManager>| async move { instances.start(id).await };
-    Ok((
-        StatusCode::ACCEPTED,
-        JsonResponse(Box::pin(run_write(&api, work)).await?),
-    ))
+    Ok((StatusCode::ACCEPTED, Json(Box::pin(run_write(&api, work)).await?)))
 }
 
 pub async fn stop(
@@ -320,10 +307,7 @@ pub async fn stop(
     JsonBody(request): JsonBody<StopInstance>,
 ) -> InstanceResult {
     let work = |instances: Arc<InstanceManager>| async move { instances.stop(id, request).await };
-    Ok((
-        StatusCode::ACCEPTED,
-        JsonResponse(Box::pin(run_write(&api, work)).await?),
-    ))
+    Ok((StatusCode::ACCEPTED, Json(Box::pin(run_write(&api, work)).await?)))
 }
 
 pub async fn restart(
@@ -332,10 +316,7 @@ pub async fn restart(
     JsonBody(request): JsonBody<StopInstance>,
 ) -> InstanceResult {
     let work = |instances: Arc<InstanceManager>| async move { instances.restart(id, request).await };
-    Ok((
-        StatusCode::ACCEPTED,
-        JsonResponse(Box::pin(run_write(&api, work)).await?),
-    ))
+    Ok((StatusCode::ACCEPTED, Json(Box::pin(run_write(&api, work)).await?)))
 }
 
 #[cfg(test)]

@@ -3,11 +3,11 @@
 use std::sync::Arc;
 
 use api::{DeleteDisk, HardwareConfig, Instance, MoveDisk};
+use axum::Json;
 use axum::extract::State;
 use axum::http::StatusCode;
 
 use super::ApiState;
-use super::contract::JsonResponse;
 use super::error::ErrorResponse;
 use super::extract::{JsonBody, PathId};
 use super::handlers::{InstanceResult, run_write};
@@ -23,34 +23,28 @@ pub async fn set(
     let config = edit.complete(&api.instances.get(id).await?);
 
     let work = |instances: Arc<InstanceManager>| async move { instances.set_hardware(id, config).await };
-    Ok((
-        StatusCode::OK,
-        JsonResponse(Box::pin(run_write(&api, work)).await?),
-    ))
+    Ok((StatusCode::OK, Json(Box::pin(run_write(&api, work)).await?)))
 }
 
 pub async fn connect_nics(State(api): State<ApiState>, PathId(id): PathId) -> InstanceResult {
     let work = |instances: Arc<InstanceManager>| async move { instances.connect_nics(id).await };
-    Ok((
-        StatusCode::OK,
-        JsonResponse(Box::pin(run_write(&api, work)).await?),
-    ))
+    Ok((StatusCode::OK, Json(Box::pin(run_write(&api, work)).await?)))
 }
 
 pub async fn discard_pending(State(api): State<ApiState>, PathId(id): PathId) -> InstanceResult {
     let work = |instances: Arc<InstanceManager>| async move { instances.discard_pending_hardware(id).await };
-    Ok((StatusCode::OK, JsonResponse(run_write(&api, work).await?)))
+    Ok((StatusCode::OK, Json(run_write(&api, work).await?)))
 }
 
 pub async fn move_disk(
     State(api): State<ApiState>,
     PathId(id): PathId,
     JsonBody(request): JsonBody<MoveDisk>,
-) -> Result<(StatusCode, JsonResponse<Instance>), ErrorResponse> {
+) -> Result<(StatusCode, Json<Instance>), ErrorResponse> {
     let moving = run_detached(&api, |replication| async move {
         Box::pin(replication.move_disk(id, request)).await
     });
-    Ok((StatusCode::ACCEPTED, JsonResponse(moving.await?)))
+    Ok((StatusCode::ACCEPTED, Json(moving.await?)))
 }
 
 pub async fn delete_disk(
@@ -59,8 +53,5 @@ pub async fn delete_disk(
     JsonBody(request): JsonBody<DeleteDisk>,
 ) -> InstanceResult {
     let work = |instances: Arc<InstanceManager>| async move { instances.delete_disk(id, request.disk).await };
-    Ok((
-        StatusCode::ACCEPTED,
-        JsonResponse(Box::pin(run_write(&api, work)).await?),
-    ))
+    Ok((StatusCode::ACCEPTED, Json(Box::pin(run_write(&api, work)).await?)))
 }

@@ -5,7 +5,6 @@
 
 use api::operations::FileQuery;
 use api::{ApiError, ErrorCode, HostedRepository};
-use axum::Extension;
 use axum::Router;
 use axum::body::Body;
 use axum::extract::{Path, Request, State};
@@ -13,12 +12,12 @@ use axum::http::header::{CONTENT_LENGTH, CONTENT_RANGE, CONTENT_TYPE};
 use axum::http::{Method, StatusCode};
 use axum::response::{IntoResponse, Response};
 use axum::routing::any;
+use axum::{Extension, Json};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use uuid::Uuid;
 
 use super::ApiState;
-use super::contract::JsonResponse;
 use super::error::ErrorResponse;
 use super::extract::{PathId, QueryParams, RawBody};
 use crate::backup::{
@@ -41,22 +40,22 @@ pub(super) fn calling_host(api: &ApiState, caller: OptionalPeer) -> Result<Uuid,
     host.ok_or_else(|| not_a_peer().into())
 }
 
-pub async fn list(State(api): State<ApiState>) -> Result<JsonResponse<Vec<HostedRepository>>, ErrorResponse> {
+pub async fn list(State(api): State<ApiState>) -> Result<Json<Vec<HostedRepository>>, ErrorResponse> {
     let hosted = api.backups.hosted.clone();
     let listed = spawn_blocking_thread(move || hosted.list()).await;
     listed
-        .map(JsonResponse)
+        .map(Json)
         .map_err(|error| ApiError::new(ErrorCode::Internal, error.to_string()).into())
 }
 
 pub async fn cluster_metadata(
     State(api): State<ApiState>,
     Path(host): Path<Uuid>,
-) -> Result<JsonResponse<Option<String>>, ErrorResponse> {
+) -> Result<Json<Option<String>>, ErrorResponse> {
     let hosted = api.backups.hosted.clone();
     let metadata = spawn_blocking_thread(move || hosted.read_cluster_metadata(host)).await;
     let metadata = metadata.map_err(|error| ApiError::new(ErrorCode::Internal, error.to_string()))?;
-    Ok(JsonResponse(metadata.map(|metadata| STANDARD.encode(metadata))))
+    Ok(Json(metadata.map(|metadata| STANDARD.encode(metadata))))
 }
 
 pub async fn read_file(

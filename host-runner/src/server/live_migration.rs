@@ -1,6 +1,7 @@
 //! Endpoints for the destination side of a live migration. Only other hosts call them.
 
 use api::{Instance, MIGRATION_PROTOCOL, MigrationChannel, MigrationReadiness, PrepareMigration};
+use axum::Json;
 use axum::extract::{Path, Request, State};
 use axum::response::Response;
 use hyper_util::rt::TokioIo;
@@ -8,7 +9,6 @@ use tokio::io::copy_bidirectional_with_sizes;
 use uuid::Uuid;
 
 use super::ApiState;
-use super::contract::JsonResponse;
 use super::error::ErrorResponse;
 use super::extract::{JsonBody, PathId};
 use super::replication::run_detached;
@@ -21,11 +21,11 @@ pub async fn prepare(
     State(api): State<ApiState>,
     PathId(id): PathId,
     JsonBody(request): JsonBody<PrepareMigration>,
-) -> Result<JsonResponse<MigrationReadiness>, ErrorResponse> {
+) -> Result<Json<MigrationReadiness>, ErrorResponse> {
     let readiness = run_detached(&api, |replication| async move {
         Box::pin(replication.prepare_incoming(id, request, None)).await
     });
-    Ok(JsonResponse(readiness.await?))
+    Ok(Json(readiness.await?))
 }
 
 pub async fn open_stream(
@@ -61,9 +61,9 @@ pub async fn open_stream(
 pub async fn complete(
     State(api): State<ApiState>,
     PathId(id): PathId,
-) -> Result<JsonResponse<Instance>, ErrorResponse> {
+) -> Result<Json<Instance>, ErrorResponse> {
     let instance = run_detached(&api, |replication| async move {
         replication.complete_incoming(id).await
     });
-    Ok(JsonResponse(instance.await?))
+    Ok(Json(instance.await?))
 }

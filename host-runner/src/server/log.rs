@@ -2,10 +2,9 @@
 
 use api::{LogLine, LogQuery};
 
-use super::contract::JsonResponse;
 use super::extract::QueryParams;
 use crate::sys::log_buffer::lines_after;
 
-pub async fn lines(QueryParams(query): QueryParams<LogQuery>) -> JsonResponse<Vec<LogLine>> {
-    JsonResponse(lines_after(query.after.unwrap_or(0)))
+pub async fn lines(QueryParams(query): QueryParams<LogQuery>) -> Json<Vec<LogLine>> {
+    Json(lines_after(query.after.unwrap_or(0)))
 }

@@ -8,28 +8,28 @@ use api::{
     ApiError, BackupDestination, ClusterConfig, EnterPool, ErrorCode, JoinPool, NewMember, PoolMember,
     RemoveMemberQuery, RetentionReason,
 };
+use axum::Json;
 use axum::extract::State;
 use axum::http::StatusCode;
 use uuid::Uuid;
 
 use super::ApiState;
-use super::contract::JsonResponse;
 use super::error::ErrorResponse;
 use super::extract::{JsonBody, PathId, QueryParams};
 use crate::cluster::removal::{RemovalFacts, refusal};
 use crate::sys::clock::now;
 
-type JsonResult<T> = Result<JsonResponse<T>, ErrorResponse>;
+type JsonResult<T> = Result<Json<T>, ErrorResponse>;
 
 pub async fn pool(State(api): State<ApiState>) -> JsonResult<ClusterConfig> {
-    Ok(JsonResponse(api.cluster_network.host_info().cluster_config()?))
+    Ok(Json(api.cluster_network.host_info().cluster_config()?))
 }
 
 pub async fn join_pool(
     State(api): State<ApiState>,
     JsonBody(request): JsonBody<JoinPool>,
 ) -> JsonResult<ClusterConfig> {
-    merge(&api, &request.pool).map(JsonResponse)
+    merge(&api, &request.pool).map(Json)
 }
 
 fn merge(api: &ApiState, received: &ClusterConfig) -> Result<ClusterConfig, ErrorResponse> {
@@ -93,7 +93,7 @@ pub async fn enter(
     }
     let member = config.member(host.id).filter(|_| config.id == request.pool.id);
     let member = member.cloned().ok_or_else(|| outdated_join(&joining.name))?;
-    Ok(JsonResponse(NewMember {
+    Ok(Json(NewMember {
         pool: config.id,
         member,
     }))
@@ -129,7 +129,7 @@ pub async fn add(
     if config.member(id).is_none() {
         return Err(outdated_join(&name).into());
     }
-    Ok(JsonResponse(config))
+    Ok(Json(config))
 }
 
 fn outdated_join(name: &str) -> ApiError {
@@ -205,7 +205,7 @@ async fn notify_removed(api: &ApiState, host: Uuid, config: ClusterConfig) {
     let Ok(client) = api.cluster_network.admin_client(host) else {
         return;
     };
-    // The host may take its network down before it responds, and an older agent learns of its removal by gossip.
+    // The host may take its network down before it responds.
     if let Err(error) = client.join_pool(&RequestContext::generate(), config).await {
         tracing::info!(%host, %error, "the removed host did not confirm its removal");
     }
@@ -232,17 +232,13 @@ async fn leave(
         return follow_pool(api, true);
     };
     facts.check(config, member, false)?;
-    let peer = network.peer(other)?;
-    let (client, context) = (peer.client.for_host(other), RequestContext::generate());
+    let (client, context) = (network.admin_client(other)?, RequestContext::generate());
     let removed = client.remove_pool_member(&context, id, false).await;
     // The response is lost if this host's network goes down first.
     if network.host_info().cluster_config()?.id != config.id {
         return Ok(());
     }
-    removed.map_err(|error| match error.to_api() {
-        error if error.code == ErrorCode::NoSuchEndpoint => peer.too_old(),
-        error => error,
-    })?;
+    removed.map_err(|error| error.to_api())?;
     network.host_info().leave_pool()?;
     follow_pool(api, true)
 }

@@ -3,10 +3,10 @@
 use std::path::Path;
 
 use api::{MetricsHistory, MetricsQuery, MetricsRange, Mib};
+use axum::Json;
 use axum::extract::State;
 
 use super::ApiState;
-use super::contract::JsonResponse;
 use super::error::ErrorResponse;
 use super::extract::{PathId, QueryParams};
 use crate::compute::manager::InstanceError;
@@ -14,7 +14,7 @@ use crate::monitoring::metrics::{MetricsArchive, histories_dir};
 use crate::sys::blocking::spawn_blocking_thread;
 use crate::sys::clock;
 
-type HistoryResult = Result<JsonResponse<MetricsHistory>, ErrorResponse>;
+type HistoryResult = Result<Json<MetricsHistory>, ErrorResponse>;
 
 pub async fn host_metrics(
     State(api): State<ApiState>,
@@ -38,5 +38,5 @@ async fn read_history(dir: &Path, range: MetricsRange, memory: Mib) -> HistoryRe
     let archive = MetricsArchive::in_dir(dir);
     let read = spawn_blocking_thread(move || archive.read(range, clock::now(), memory));
     let history = read.await.map_err(InstanceError::from)?;
-    Ok(JsonResponse(history.map_err(InstanceError::from)?))
+    Ok(Json(history.map_err(InstanceError::from)?))
 }

@@ -1,6 +1,7 @@
 //! Endpoints for the replica's side of synchronous replication. Only other hosts call them.
 
 use api::{MIGRATION_PROTOCOL, MigrationReadiness, PrepareMigration, StartMirror};
+use axum::Json;
 use axum::extract::{Path, Request, State};
 use axum::http::StatusCode;
 use axum::response::Response;
@@ -9,7 +10,6 @@ use tokio::io::copy_bidirectional_with_sizes;
 use uuid::Uuid;
 
 use super::ApiState;
-use super::contract::JsonResponse;
 use super::error::ErrorResponse;
 use super::extract::JsonBody;
 use super::replication::run_detached;
@@ -85,9 +85,9 @@ pub async fn prepare_migration(
     State(api): State<ApiState>,
     Path((id, mirror)): Path<(Uuid, Uuid)>,
     JsonBody(request): JsonBody<PrepareMigration>,
-) -> Result<JsonResponse<MigrationReadiness>, ErrorResponse> {
+) -> Result<Json<MigrationReadiness>, ErrorResponse> {
     let readiness = run_detached(&api, |replication| async move {
         Box::pin(replication.prepare_incoming(id, request, Some(mirror))).await
     });
-    Ok(JsonResponse(readiness.await?))
+    Ok(Json(readiness.await?))
 }

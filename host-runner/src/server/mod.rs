@@ -49,7 +49,6 @@ mod metrics;
 mod mirrors;
 mod name_claims;
 mod names;
-mod negotiation;
 mod notifications;
 mod older_clients;
 mod openapi;
@@ -95,7 +94,7 @@ use std::time::Duration;
 use api::{ApiError, ErrorCode};
 use axum::extract::Request;
 use axum::http::StatusCode;
-use axum::middleware::{Next, from_fn, from_fn_with_state};
+use axum::middleware::{Next, from_fn, from_fn_with_state, map_response};
 use axum::response::{IntoResponse, Response};
 use axum::{Router, http::Uri};
 use tokio::sync::{Semaphore, watch};
@@ -278,7 +277,7 @@ fn with_middleware(routes: Vec<Route>, enforces_quotas: bool, api: ApiState) -> 
         .route_layer(from_fn_with_state(operations, query::identify_operation))
         .fallback(path_not_found)
         .method_not_allowed_fallback(method_not_allowed)
-        .layer(from_fn(negotiation::negotiate))
+        .layer(map_response(contract::add_header))
         .layer(from_fn(request_id::trace))
         .with_state(api);
     // This must run before routing, which a layer on the inner router would not.

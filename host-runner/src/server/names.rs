@@ -1,25 +1,25 @@
 //! Endpoints for the pool's domain and its published names.
 
 use api::{DomainSettings, DomainStatus, PublishedName};
+use axum::Json;
 use axum::extract::State;
 use axum::http::StatusCode;
 
 use super::ApiState;
 use super::changes::Changes;
-use super::contract::JsonResponse;
 use super::error::ErrorResponse;
 use super::extract::{JsonBody, PathText};
 
-type StatusResult = Result<JsonResponse<DomainStatus>, ErrorResponse>;
+type StatusResult = Result<Json<DomainStatus>, ErrorResponse>;
 
-pub async fn domain(State(api): State<ApiState>) -> JsonResponse<DomainStatus> {
-    JsonResponse(api.names.status())
+pub async fn domain(State(api): State<ApiState>) -> Json<DomainStatus> {
+    Json(api.names.status())
 }
 
 pub async fn set_domain(State(api): State<ApiState>, changes: Changes<DomainSettings>) -> StatusResult {
     let settings = changes.apply_to(api.names.status().settings)?;
 
-    Ok(JsonResponse(api.names.set_domain(settings).await?))
+    Ok(Json(api.names.set_domain(settings).await?))
 }
 
 pub async fn remove_domain(State(api): State<ApiState>) -> Result<StatusCode, ErrorResponse> {
@@ -32,7 +32,7 @@ pub async fn publish(
     PathText(label): PathText,
     JsonBody(name): JsonBody<PublishedName>,
 ) -> StatusResult {
-    Ok(JsonResponse(api.names.publish(&label, name).await?))
+    Ok(Json(api.names.publish(&label, name).await?))
 }
 
 pub async fn unpublish(

@@ -7,23 +7,22 @@ use axum::http::StatusCode;
 
 use super::ApiState;
 use super::changes::Changes;
-use super::contract::JsonResponse;
 use super::error::ErrorResponse;
 use super::extract::{JsonBody, PathId};
 
-pub async fn target(State(api): State<ApiState>) -> JsonResponse<NotificationTarget> {
-    JsonResponse(api.notifier.target())
+pub async fn target(State(api): State<ApiState>) -> Json<NotificationTarget> {
+    Json(api.notifier.target())
 }
 
 pub async fn set_target(
     State(api): State<ApiState>,
     JsonBody(request): JsonBody<NotificationTarget>,
-) -> Result<JsonResponse<NotificationTarget>, ErrorResponse> {
+) -> Result<Json<NotificationTarget>, ErrorResponse> {
     api.notifier
         .set_target(&request)
         .map_err(|error| ErrorResponse::from(error.to_api()))?;
     api.publish_notification_status();
-    Ok(JsonResponse(api.notifier.target()))
+    Ok(Json(api.notifier.target()))
 }
 
 pub async fn settings(State(api): State<ApiState>) -> Json<NotificationSettings> {

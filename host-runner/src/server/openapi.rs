@@ -13,8 +13,7 @@ use utoipa::openapi::{OpenApi as Document, RefOr};
 #[openapi(info(
     title = "host-runner",
     description = "API of the agent on each host of a Millpond pool: HTTP/1.1 and JSON on a Unix socket. \
-        Clients send the newest contract version that they support as an integer in the `Millpond-Api` header; without it, responses follow \
-        contract 1.0. Responses can gain fields, so ignore unknown ones. \
+        Responses can gain fields, so ignore unknown ones. \
         Invalid HTTP gets status 400 with an empty body; every other error has an ApiError body.",
     version = "2",
     license(name = "Apache-2.0", identifier = "Apache-2.0")
@@ -113,5 +112,20 @@ mod tests {
             committed == document().unwrap(),
             "docs/openapi.json is out of date; run `cargo run -p host-runner -- openapi > host-runner/docs/openapi.json`"
         );
+    }
+
+    #[test]
+    fn operation_ids_are_unique() {
+        for document in [&*DOCUMENT, &crate::server::pool_api::openapi::document()] {
+            let document = serde_json::to_value(document).unwrap();
+            let mut seen = std::collections::BTreeSet::new();
+
+            for (path, methods) in document["paths"].as_object().unwrap() {
+                for (method, operation) in methods.as_object().unwrap() {
+                    let id = operation["operationId"].as_str().unwrap();
+                    assert!(seen.insert(id), "{method} {path} repeats the ID {id}");
+                }
+            }
+        }
     }
 }

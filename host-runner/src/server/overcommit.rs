@@ -2,11 +2,11 @@
 
 use api::planner_input::DEFAULT_STORAGE;
 use api::{ApiError, Bounds, ErrorCode, HostInfo, MetricsRange, Overcommit, SizingAdvice, ThinProvisioning};
+use axum::Json;
 use axum::extract::State;
 
 use super::ApiState;
 use super::changes::Changes;
-use super::contract::JsonResponse;
 use super::error::ErrorResponse;
 use super::extract::JsonBody;
 use crate::compute::manager::InstanceError;
@@ -17,7 +17,7 @@ use crate::sys::clock;
 pub async fn set(
     State(api): State<ApiState>,
     changes: Changes<Overcommit>,
-) -> Result<JsonResponse<HostInfo>, ErrorResponse> {
+) -> Result<Json<HostInfo>, ErrorResponse> {
     let settings = changes.apply_to(api.instances.admission.facts.current().overcommit.clone())?;
 
     let (storages, facts) = (
@@ -46,7 +46,7 @@ pub async fn set(
             .into());
         }
     }
-    Ok(JsonResponse(HostInfo::clone(
+    Ok(Json(HostInfo::clone(
         &*facts.update_overcommit(|stored| *stored = settings)?,
     )))
 }
@@ -54,19 +54,17 @@ pub async fn set(
 pub async fn set_memory_limit(
     State(api): State<ApiState>,
     JsonBody(request): JsonBody<api::SetMemoryLimit>,
-) -> Result<JsonResponse<HostInfo>, ErrorResponse> {
+) -> Result<Json<HostInfo>, ErrorResponse> {
     let facts = api
         .instances
         .admission
         .facts
         .set_memory_limit(request.limit_mib)
         .await?;
-    Ok(JsonResponse(HostInfo::clone(&facts)))
+    Ok(Json(HostInfo::clone(&facts)))
 }
 
-pub async fn sizing_advice(
-    State(api): State<ApiState>,
-) -> Result<JsonResponse<Vec<SizingAdvice>>, ErrorResponse> {
+pub async fn sizing_advice(State(api): State<ApiState>) -> Result<Json<Vec<SizingAdvice>>, ErrorResponse> {
     let (instances, _) = api.instances.registry.snapshot().await;
     let (dir, threads) = (
         histories_dir(api.instances.files.agent_state_dir()),
@@ -84,5 +82,5 @@ pub async fn sizing_advice(
         .into_iter()
         .filter(|instance| instance.spec.placement.service.is_none() && instance.pending_hardware.is_none());
     let advice = spawn_blocking_thread(move || candidates.filter_map(advise).collect()).await;
-    Ok(JsonResponse(advice.map_err(InstanceError::from)?))
+    Ok(Json(advice.map_err(InstanceError::from)?))
 }

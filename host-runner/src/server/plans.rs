@@ -1,11 +1,11 @@
 //! Endpoints for executing migration plans on behalf of the pool.
 
 use api::{ApiError, ErrorCode, ExecutePlan, PlanExecution, SetPlanPaused};
+use axum::Json;
 use axum::extract::State;
 use axum::http::StatusCode;
 
 use super::ApiState;
-use super::contract::JsonResponse;
 use super::error::ErrorResponse;
 use super::extract::{JsonBody, PathId};
 
@@ -13,24 +13,24 @@ pub async fn execute(
     State(api): State<ApiState>,
     PathId(id): PathId,
     JsonBody(request): JsonBody<ExecutePlan>,
-) -> Result<(StatusCode, JsonResponse<PlanExecution>), ErrorResponse> {
+) -> Result<(StatusCode, Json<PlanExecution>), ErrorResponse> {
     Ok((
         StatusCode::ACCEPTED,
-        JsonResponse(api.plan_executor.execute(id, request)?),
+        Json(api.plan_executor.execute(id, request)?),
     ))
 }
 
-pub async fn list(State(api): State<ApiState>) -> JsonResponse<Vec<PlanExecution>> {
-    JsonResponse(api.plan_executor.list())
+pub async fn list(State(api): State<ApiState>) -> Json<Vec<PlanExecution>> {
+    Json(api.plan_executor.list())
 }
 
 pub async fn set_paused(
     State(api): State<ApiState>,
     PathId(id): PathId,
     JsonBody(request): JsonBody<SetPlanPaused>,
-) -> Result<JsonResponse<PlanExecution>, ErrorResponse> {
+) -> Result<Json<PlanExecution>, ErrorResponse> {
     let plan = api.plan_executor.set_paused(id, request.paused);
-    plan.map(JsonResponse)
+    plan.map(Json)
         .ok_or_else(|| ApiError::new(ErrorCode::NoSuchEndpoint, "plan not found on this host").into())
 }
 

@@ -5,6 +5,7 @@ use api::{
     ARRIVAL_PROTOCOL, CommitArrival, MissingFiles, OpenArrival, PoolArrival, ReplicaChunk, StartPoolMove,
     Task,
 };
+use axum::Json;
 use axum::extract::{Path, Request, State};
 use axum::http::StatusCode;
 use axum::response::Response;
@@ -15,7 +16,6 @@ use hyper_util::rt::TokioIo;
 use uuid::Uuid;
 
 use super::ApiState;
-use super::contract::JsonResponse;
 use super::error::ErrorResponse;
 use super::extract::{JsonBody, PathId, QueryParams, RawBody};
 use super::handlers::InstanceResult;
@@ -23,7 +23,7 @@ use super::replication::{parse_offer, run_detached};
 use super::upgrade;
 use crate::sys::http_server;
 
-type ArrivalResult = Result<JsonResponse<PoolArrival>, ErrorResponse>;
+type ArrivalResult = Result<Json<PoolArrival>, ErrorResponse>;
 
 /// Request extension with the one arrival that a connection may reach.
 #[derive(Debug, Clone, Copy)]
@@ -33,22 +33,22 @@ pub async fn start(
     State(api): State<ApiState>,
     PathId(id): PathId,
     JsonBody(request): JsonBody<StartPoolMove>,
-) -> Result<(StatusCode, JsonResponse<Task>), ErrorResponse> {
+) -> Result<(StatusCode, Json<Task>), ErrorResponse> {
     let task = run_detached(&api, |replication| async move {
         replication.start_pool_move(id, request).await
     });
-    Ok((StatusCode::ACCEPTED, JsonResponse(task.await?)))
+    Ok((StatusCode::ACCEPTED, Json(task.await?)))
 }
 
 pub async fn abandon(State(api): State<ApiState>, PathId(id): PathId) -> InstanceResult {
     let instance = run_detached(&api, |replication| async move {
         replication.abandon_pool_move(id).await
     });
-    Ok((StatusCode::ACCEPTED, JsonResponse(instance.await?)))
+    Ok((StatusCode::ACCEPTED, Json(instance.await?)))
 }
 
-pub async fn arrivals(State(api): State<ApiState>) -> JsonResponse<Vec<PoolArrival>> {
-    JsonResponse(api.replication.arrivals())
+pub async fn arrivals(State(api): State<ApiState>) -> Json<Vec<PoolArrival>> {
+    Json(api.replication.arrivals())
 }
 
 pub async fn open_arrival(
@@ -59,7 +59,7 @@ pub async fn open_arrival(
     let arrival = run_detached(&api, |replication| async move {
         replication.open_arrival(id, request).await
     });
-    Ok(JsonResponse(arrival.await?))
+    Ok(Json(arrival.await?))
 }
 
 pub async fn abort_arrival(State(api): State<ApiState>, PathId(id): PathId) -> ArrivalResult {
@@ -67,7 +67,7 @@ pub async fn abort_arrival(State(api): State<ApiState>, PathId(id): PathId) -> A
         &api,
         |replication| async move { replication.abort_arrival(id).await },
     );
-    Ok(JsonResponse(arrival.await?))
+    Ok(Json(arrival.await?))
 }
 
 pub async fn connect(
@@ -104,9 +104,7 @@ async fn own_arrival(
     State(api): State<ApiState>,
     Extension(ArrivalId(id)): Extension<ArrivalId>,
 ) -> ArrivalResult {
-    Ok(JsonResponse(
-        api.replication.arrival(id).map_err(|error| error.to_api())?,
-    ))
+    Ok(Json(api.replication.arrival(id).map_err(|error| error.to_api())?))
 }
 
 async fn handle_offer(
@@ -114,12 +112,12 @@ async fn handle_offer(
     Extension(ArrivalId(id)): Extension<ArrivalId>,
     PathId(instance): PathId,
     body: RawBody,
-) -> Result<JsonResponse<MissingFiles>, ErrorResponse> {
+) -> Result<Json<MissingFiles>, ErrorResponse> {
     let offer = parse_offer(&body)?;
     let missing = run_detached(&api, |replication| async move {
         replication.handle_arrival_offer(id, instance, offer).await
     });
-    Ok(JsonResponse(missing.await?))
+    Ok(Json(missing.await?))
 }
 
 async fn write_chunk(
@@ -144,7 +142,7 @@ async fn commit(
     let arrival = run_detached(&api, |replication| async move {
         replication.commit_arrival(id, request).await
     });
-    Ok(JsonResponse(arrival.await?))
+    Ok(Json(arrival.await?))
 }
 
 async fn release(
@@ -154,5 +152,5 @@ async fn release(
     let arrival = run_detached(&api, |replication| async move {
         replication.release_arrival(id).await
     });
-    Ok(JsonResponse(arrival.await?))
+    Ok(Json(arrival.await?))
 }

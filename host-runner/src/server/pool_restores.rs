@@ -12,13 +12,12 @@ use axum::http::StatusCode;
 use serde::de::DeserializeOwned;
 
 use super::ApiState;
-use super::contract::JsonResponse;
 use super::error::ErrorResponse;
 use super::extract::{JsonBody, RawBody};
 use super::hosted_backups::{OptionalPeer, calling_host};
 use crate::backup::{BackupError, HostReadiness};
 
-type Accepted<T> = Result<(StatusCode, JsonResponse<T>), ErrorResponse>;
+type Accepted<T> = Result<(StatusCode, Json<T>), ErrorResponse>;
 
 /// Runs `work` to its end, even if the client disconnects.
 async fn complete<T: Send + 'static>(
@@ -40,17 +39,17 @@ fn parse_from_peer<T: DeserializeOwned>(body: &RawBody) -> Result<T, ApiError> {
 pub async fn choose_host(
     State(api): State<ApiState>,
     JsonBody(request): JsonBody<RestoreRequest>,
-) -> Result<JsonResponse<RestoreHost>, ErrorResponse> {
+) -> Result<Json<RestoreHost>, ErrorResponse> {
     let host = Box::pin(api.backups.choose_restore_host(&request)).await;
-    Ok(JsonResponse(host.map_err(|error| error.to_api())?))
+    Ok(Json(host.map_err(|error| error.to_api())?))
 }
 
 pub async fn preview(
     State(api): State<ApiState>,
     JsonBody(request): JsonBody<PoolRestoreRequest>,
-) -> Result<JsonResponse<PoolRestorePlan>, ErrorResponse> {
+) -> Result<Json<PoolRestorePlan>, ErrorResponse> {
     let plan = api.backups.preview_pool_restore(request).await;
-    Ok(JsonResponse(plan.map_err(|error| error.to_api())?))
+    Ok(Json(plan.map_err(|error| error.to_api())?))
 }
 
 pub async fn start(
@@ -59,7 +58,7 @@ pub async fn start(
 ) -> Accepted<StartedPoolRestore> {
     let backups = Arc::clone(&api.backups);
     let started = complete(&api, async move { backups.restore_pool(request).await }).await?;
-    Ok((StatusCode::ACCEPTED, JsonResponse(started)))
+    Ok((StatusCode::ACCEPTED, Json(started)))
 }
 
 pub async fn start_here(
@@ -68,7 +67,7 @@ pub async fn start_here(
 ) -> Accepted<RestoreAllResponse> {
     let backups = Arc::clone(&api.backups);
     let started = complete(&api, async move { backups.restore_all(&location).await }).await?;
-    Ok((StatusCode::ACCEPTED, JsonResponse(started)))
+    Ok((StatusCode::ACCEPTED, Json(started)))
 }
 
 pub async fn survey(

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use api::{ApiError, EnableMetricsListener, ErrorCode, MetricsListenerStatus, PoolToken, TokenRight};
+use axum::Json;
 use axum::Router;
 use axum::extract::State;
 use axum::http::{HeaderMap, HeaderValue, StatusCode, header};
@@ -11,7 +12,6 @@ use axum::response::{IntoResponse as _, Response};
 use axum::routing::get;
 
 use super::ApiState;
-use super::contract::JsonResponse;
 use super::error::ErrorResponse;
 use super::extract::JsonBody;
 use super::tokens::{bearer_secret, find_token};
@@ -20,7 +20,7 @@ use crate::monitoring::prometheus::{CONTENT_TYPE, ScrapeInputs, render};
 use crate::sys::clock::now;
 use crate::sys::steady_clock::trusted_now;
 
-type StatusResult = Result<JsonResponse<MetricsListenerStatus>, ErrorResponse>;
+type StatusResult = Result<Json<MetricsListenerStatus>, ErrorResponse>;
 
 pub async fn scrape(State(api): State<ApiState>) -> Result<Response, ErrorResponse> {
     let (instances, _) = api.instances.registry.snapshot().await;
@@ -48,7 +48,7 @@ pub async fn status(State(api): State<ApiState>) -> StatusResult {
         api.metrics_listener.state(),
     );
     let name = pool.member(host.id).map_or(&host.hostname, |member| &member.name);
-    Ok(JsonResponse(MetricsListenerStatus {
+    Ok(Json(MetricsListenerStatus {
         host_name: name.clone(),
         address: state.address,
         public: state.is_public,

@@ -6,13 +6,13 @@ use api::{
     ApiError, BODY_BYTES_MAX, ErrorCode, InstancePresence, MigrationRequest, MissingFiles,
     PromoteReplicaOptions, ReplicaChunk, ReplicaOffer, ReplicationRequest, StoredReplica, strict,
 };
+use axum::Json;
 use axum::extract::{Path, State};
 use axum::http::StatusCode;
 use uuid::Uuid;
 
 use super::ApiState;
 use super::changes::Changes;
-use super::contract::JsonResponse;
 use super::error::ErrorResponse;
 use super::extract::{JsonBody, PathId, QueryParams, RawBody};
 use super::handlers::InstanceResult;
@@ -54,14 +54,14 @@ pub async fn enable(
     let instance = run_detached(&api, |replication| async move {
         replication.enable_replication(id, config).await
     });
-    Ok((StatusCode::ACCEPTED, JsonResponse(instance.await?)))
+    Ok((StatusCode::ACCEPTED, Json(instance.await?)))
 }
 
 pub async fn disable(State(api): State<ApiState>, PathId(id): PathId) -> InstanceResult {
     let instance = run_detached(&api, |replication| async move {
         replication.disable_replication(id).await
     });
-    Ok((StatusCode::ACCEPTED, JsonResponse(instance.await?)))
+    Ok((StatusCode::ACCEPTED, Json(instance.await?)))
 }
 
 pub async fn start_migration(
@@ -72,17 +72,17 @@ pub async fn start_migration(
     let instance = run_detached(&api, |replication| async move {
         replication.start_migration(id, request).await
     });
-    Ok((StatusCode::ACCEPTED, JsonResponse(instance.await?)))
+    Ok((StatusCode::ACCEPTED, Json(instance.await?)))
 }
 
 pub async fn cancel_migration(State(api): State<ApiState>, PathId(id): PathId) -> InstanceResult {
     let instance = run_detached(&api, |replication| async move {
         replication.cancel_migration(id).await
     });
-    Ok((StatusCode::ACCEPTED, JsonResponse(instance.await?)))
+    Ok((StatusCode::ACCEPTED, Json(instance.await?)))
 }
 
-pub async fn list(State(api): State<ApiState>) -> Result<JsonResponse<Vec<StoredReplica>>, ErrorResponse> {
+pub async fn list(State(api): State<ApiState>) -> Result<Json<Vec<StoredReplica>>, ErrorResponse> {
     let replicas = run_detached(&api, |replication| async move {
         let list = move || {
             let mut replicas = replication.replicas.list();
@@ -91,7 +91,7 @@ pub async fn list(State(api): State<ApiState>) -> Result<JsonResponse<Vec<Stored
         };
         Ok(crate::sys::blocking::spawn_blocking_thread(list).await?)
     });
-    Ok(JsonResponse(replicas.await?))
+    Ok(Json(replicas.await?))
 }
 
 pub async fn promote(
@@ -102,7 +102,7 @@ pub async fn promote(
     let instance = run_detached(&api, |replication| async move {
         replication.promote_replica(id, request).await
     });
-    Ok((StatusCode::ACCEPTED, JsonResponse(instance.await?)))
+    Ok((StatusCode::ACCEPTED, Json(instance.await?)))
 }
 
 pub async fn remove(State(api): State<ApiState>, PathId(id): PathId) -> Result<StatusCode, ErrorResponse> {
@@ -126,12 +126,12 @@ pub async fn handle_offer(
     State(api): State<ApiState>,
     PathId(id): PathId,
     body: RawBody,
-) -> Result<JsonResponse<MissingFiles>, ErrorResponse> {
+) -> Result<Json<MissingFiles>, ErrorResponse> {
     let offer = parse_offer(&body)?;
     let missing = run_detached(&api, |replication| async move {
         replication.handle_offer(id, offer).await
     });
-    Ok(JsonResponse(missing.await?))
+    Ok(Json(missing.await?))
 }
 
 pub(super) fn parse_offer(body: &RawBody) -> Result<ReplicaOffer, ErrorResponse> {
@@ -155,6 +155,6 @@ pub async fn write_chunk(
     Ok(StatusCode::NO_CONTENT)
 }
 
-pub async fn presence(State(api): State<ApiState>, PathId(id): PathId) -> JsonResponse<InstancePresence> {
-    JsonResponse(api.replication.presence(id).await)
+pub async fn presence(State(api): State<ApiState>, PathId(id): PathId) -> Json<InstancePresence> {
+    Json(api.replication.presence(id).await)
 }

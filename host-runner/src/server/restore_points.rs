@@ -5,21 +5,20 @@ use axum::extract::State;
 use axum::{Extension, Json};
 
 use super::ApiState;
-use super::contract::JsonResponse;
 use super::error::ErrorResponse;
 use super::extract::{JsonBody, PathText, RawBody};
 use crate::backup::{BackupError, CatalogChanges};
 use crate::cluster::mesh::PeerIdentity;
 
-type ListResult = Result<JsonResponse<RestorePointList>, ErrorResponse>;
+type ListResult = Result<Json<RestorePointList>, ErrorResponse>;
 
 async fn list_after(api: &ApiState, change: Result<(), BackupError>) -> ListResult {
     change.map_err(|error| error.to_api())?;
-    Ok(JsonResponse(api.backups.restore_points().await))
+    Ok(Json(api.backups.restore_points().await))
 }
 
-pub async fn list(State(api): State<ApiState>) -> JsonResponse<RestorePointList> {
-    JsonResponse(api.backups.restore_points().await)
+pub async fn list(State(api): State<ApiState>) -> Json<RestorePointList> {
+    Json(api.backups.restore_points().await)
 }
 
 pub async fn pin(

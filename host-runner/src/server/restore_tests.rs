@@ -1,34 +1,34 @@
 //! Endpoints for restore tests and their schedules.
 
 use api::{RestoreTest, RestoreTestScheduleSet, Schedule, StartRestoreTest, Task};
+use axum::Json;
 use axum::extract::State;
 use axum::http::StatusCode;
 
 use super::ApiState;
 use super::changes::Changes;
-use super::contract::JsonResponse;
 use super::error::ErrorResponse;
 use super::extract::{JsonBody, PathId, RawBody, parse_json};
 use crate::backup::BackupError;
 
-type SchedulesResult = Result<JsonResponse<RestoreTestScheduleSet>, ErrorResponse>;
+type SchedulesResult = Result<Json<RestoreTestScheduleSet>, ErrorResponse>;
 
 fn schedules_after(api: &ApiState, change: Result<(), BackupError>) -> SchedulesResult {
     change.map_err(|error| error.to_api())?;
-    Ok(JsonResponse(api.backups.restore_test_schedules()))
+    Ok(Json(api.backups.restore_test_schedules()))
 }
 
 pub async fn start(
     State(api): State<ApiState>,
     PathId(id): PathId,
     JsonBody(request): JsonBody<StartRestoreTest>,
-) -> Result<(StatusCode, JsonResponse<Task>), ErrorResponse> {
+) -> Result<(StatusCode, Json<Task>), ErrorResponse> {
     let task = api.backups.start_restore_test(id, request).await?;
-    Ok((StatusCode::ACCEPTED, JsonResponse(task)))
+    Ok((StatusCode::ACCEPTED, Json(task)))
 }
 
-pub async fn list(State(api): State<ApiState>, PathId(id): PathId) -> JsonResponse<Vec<RestoreTest>> {
-    JsonResponse(api.backups.restore_test_results(id))
+pub async fn list(State(api): State<ApiState>, PathId(id): PathId) -> Json<Vec<RestoreTest>> {
+    Json(api.backups.restore_test_results(id))
 }
 
 pub async fn set_schedule(
@@ -47,8 +47,8 @@ pub async fn disable_schedule(State(api): State<ApiState>, PathId(id): PathId) -
     schedules_after(&api, api.backups.set_restore_test_schedule(id, None))
 }
 
-pub async fn schedules(State(api): State<ApiState>) -> JsonResponse<RestoreTestScheduleSet> {
-    JsonResponse(api.backups.restore_test_schedules())
+pub async fn schedules(State(api): State<ApiState>) -> Json<RestoreTestScheduleSet> {
+    Json(api.backups.restore_test_schedules())
 }
 
 pub async fn merge_schedules(State(api): State<ApiState>, body: RawBody) -> SchedulesResult {

@@ -3,33 +3,33 @@
 
 use api::compatibility::{AgentTooOld, parts_of_spec};
 use api::{ApiError, CreateInstance, ErrorCode, Instance, Service, ServiceScale, ServiceSpec, SetService};
+use axum::Json;
 use axum::extract::State;
 use axum::http::StatusCode;
 
 use super::ApiState;
 use super::changes::Changes;
-use super::contract::JsonResponse;
 use super::error::ErrorResponse;
 use super::extract::{JsonBody, PathId, PathParts};
 use super::handlers::InstanceResult;
 use super::older_clients::Edit;
 
-pub async fn list(State(api): State<ApiState>) -> JsonResponse<Vec<Service>> {
-    JsonResponse(api.services.list())
+pub async fn list(State(api): State<ApiState>) -> Json<Vec<Service>> {
+    Json(api.services.list())
 }
 
 pub async fn set(
     State(api): State<ApiState>,
     PathId(id): PathId,
     edit: Edit<SetService>,
-) -> Result<JsonResponse<Service>, ErrorResponse> {
+) -> Result<Json<Service>, ErrorResponse> {
     let current = api.services.list().into_iter().find(|service| service.id == id);
     let request = edit.complete(current.as_ref());
     check_agents_keep_member(&api, &request.spec, current.as_ref()).await?;
 
     let service = api.services.set(id, request).await;
     service
-        .map(JsonResponse)
+        .map(Json)
         .map_err(|error| ErrorResponse::from(error.to_api()))
 }
 
@@ -45,8 +45,8 @@ async fn check_agents_keep_member(
         .iter()
         .flat_map(|current| parts_of_spec(&current.spec.member))
         .collect();
-    let mut added: Vec<_> = parts_of_spec(&spec.member).collect();
-    added.retain(|part| part.is_at_risk() && !present.contains(part));
+    let mut added = parts_of_spec(&spec.member);
+    added.retain(|part| !present.contains(part));
     if added.is_empty() {
         return Ok(());
     }
@@ -67,21 +67,21 @@ pub async fn scale(
     State(api): State<ApiState>,
     PathId(id): PathId,
     changes: Changes<ServiceScale>,
-) -> Result<JsonResponse<Service>, ErrorResponse> {
+) -> Result<Json<Service>, ErrorResponse> {
     let current = api.services.list().into_iter().find(|service| service.id == id);
     let scale = changes.apply_to(current.map(|service| service.spec.scale))?;
 
     let scaled = api.services.set_scale(id, scale);
     scaled
-        .map(JsonResponse)
+        .map(Json)
         .map_err(|error| ErrorResponse::from(error.to_api()))
 }
 
 pub async fn roll_out(
     State(api): State<ApiState>,
     PathId(id): PathId,
-) -> Result<JsonResponse<Service>, ErrorResponse> {
-    Ok(JsonResponse(
+) -> Result<Json<Service>, ErrorResponse> {
+    Ok(Json(
         api.services.roll_out(id).await.map_err(|error| error.to_api())?,
     ))
 }
@@ -99,7 +99,7 @@ pub async fn add_member(
     JsonBody(member): JsonBody<CreateInstance>,
 ) -> InstanceResult {
     let added: Instance = Box::pin(api.services.add_member(id, member, None)).await?;
-    Ok((StatusCode::ACCEPTED, JsonResponse(added)))
+    Ok((StatusCode::ACCEPTED, Json(added)))
 }
 
 pub async fn add_pinned_member(
@@ -108,7 +108,7 @@ pub async fn add_pinned_member(
     JsonBody(member): JsonBody<CreateInstance>,
 ) -> InstanceResult {
     let added: Instance = Box::pin(api.services.add_member(id, member, Some(digest))).await?;
-    Ok((StatusCode::ACCEPTED, JsonResponse(added)))
+    Ok((StatusCode::ACCEPTED, Json(added)))
 }
 
 pub async fn remove_member(State(api): State<ApiState>, PathId(id): PathId) -> StatusCode {

@@ -3,14 +3,13 @@
 use std::sync::Arc;
 
 use api::{CloneInstance, RollBack, SnapshotPolicy, TakeSnapshot};
-use axum::Extension;
 use axum::extract::State;
 use axum::http::StatusCode;
+use axum::{Extension, Json};
 
 use super::ApiState;
 use super::caller::Caller;
 use super::changes::Changes;
-use super::contract::JsonResponse;
 use super::extract::{JsonBody, PathId, SnapshotPathIds};
 use super::handlers::{InstanceResult, run_write};
 use crate::compute::manager::{CreateOutcome, InstanceManager};
@@ -22,10 +21,7 @@ pub async fn take(
 ) -> InstanceResult {
     let work =
         |instances: Arc<InstanceManager>| async move { instances.take_snapshot(id, snapshot, body).await };
-    Ok((
-        StatusCode::ACCEPTED,
-        JsonResponse(Box::pin(run_write(&api, work)).await?),
-    ))
+    Ok((StatusCode::ACCEPTED, Json(Box::pin(run_write(&api, work)).await?)))
 }
 
 pub async fn delete(
@@ -33,10 +29,7 @@ pub async fn delete(
     SnapshotPathIds(id, snapshot): SnapshotPathIds,
 ) -> InstanceResult {
     let work = |instances: Arc<InstanceManager>| async move { instances.delete_snapshot(id, snapshot).await };
-    Ok((
-        StatusCode::ACCEPTED,
-        JsonResponse(Box::pin(run_write(&api, work)).await?),
-    ))
+    Ok((StatusCode::ACCEPTED, Json(Box::pin(run_write(&api, work)).await?)))
 }
 
 pub async fn revert(
@@ -46,10 +39,7 @@ pub async fn revert(
 ) -> InstanceResult {
     let work =
         |instances: Arc<InstanceManager>| async move { instances.roll_back(id, snapshot, options).await };
-    Ok((
-        StatusCode::ACCEPTED,
-        JsonResponse(Box::pin(run_write(&api, work)).await?),
-    ))
+    Ok((StatusCode::ACCEPTED, Json(Box::pin(run_write(&api, work)).await?)))
 }
 
 pub async fn clone_instance(
@@ -67,7 +57,7 @@ pub async fn clone_instance(
         CreateOutcome::Created => StatusCode::CREATED,
         CreateOutcome::Existing => StatusCode::OK,
     };
-    Ok((status, JsonResponse(instance)))
+    Ok((status, Json(instance)))
 }
 
 pub async fn set_schedule(
@@ -82,10 +72,10 @@ pub async fn set_schedule(
     let work = |instances: Arc<InstanceManager>| async move {
         Box::pin(instances.set_snapshot_schedule(id, policy)).await
     };
-    Ok((StatusCode::ACCEPTED, JsonResponse(run_write(&api, work).await?)))
+    Ok((StatusCode::ACCEPTED, Json(run_write(&api, work).await?)))
 }
 
 pub async fn disable_schedule(State(api): State<ApiState>, PathId(id): PathId) -> InstanceResult {
     let work = |instances: Arc<InstanceManager>| async move { instances.disable_snapshot_schedule(id).await };
-    Ok((StatusCode::ACCEPTED, JsonResponse(run_write(&api, work).await?)))
+    Ok((StatusCode::ACCEPTED, Json(run_write(&api, work).await?)))
 }

@@ -1,11 +1,11 @@
 //! Endpoints for stacks: groups of related services, one per role.
 
 use api::{SetStack, StackPlan};
+use axum::Json;
 use axum::extract::State;
 use axum::http::StatusCode;
 
 use super::ApiState;
-use super::contract::JsonResponse;
 use super::error::ErrorResponse;
 use super::extract::{JsonBody, PathText};
 
@@ -13,9 +13,9 @@ pub async fn set(
     State(api): State<ApiState>,
     PathText(name): PathText,
     JsonBody(request): JsonBody<SetStack>,
-) -> Result<JsonResponse<StackPlan>, ErrorResponse> {
+) -> Result<Json<StackPlan>, ErrorResponse> {
     let plan = api.services.set_stack(&name, &request).await;
-    plan.map(JsonResponse)
+    plan.map(Json)
         .map_err(|error| ErrorResponse::from(error.to_api()))
 }
 
@@ -23,9 +23,9 @@ pub async fn plan(
     State(api): State<ApiState>,
     PathText(name): PathText,
     JsonBody(request): JsonBody<SetStack>,
-) -> Result<JsonResponse<StackPlan>, ErrorResponse> {
+) -> Result<Json<StackPlan>, ErrorResponse> {
     let plan = api.services.plan_stack(&name, &request).await;
-    plan.map(JsonResponse)
+    plan.map(Json)
         .map_err(|error| ErrorResponse::from(error.to_api()))
 }
 

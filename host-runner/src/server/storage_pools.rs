@@ -5,11 +5,11 @@ use std::sync::Arc;
 use api::{
     AddStorage, ApiError, AttachCeph, ErrorCode, MountShare, ReplaceCephKey, SetDefaultStorage, Storage,
 };
+use axum::Json;
 use axum::extract::State;
 use axum::http::StatusCode;
 
 use super::ApiState;
-use super::contract::JsonResponse;
 use super::error::ErrorResponse;
 use super::extract::{JsonBody, PathText};
 use super::handlers::run_write;
@@ -17,51 +17,51 @@ use crate::compute::manager::InstanceManager;
 use crate::storage::pools::StorageStatus;
 use crate::sys::blocking::spawn_blocking_thread;
 
-pub async fn list(State(api): State<ApiState>) -> JsonResponse<Vec<Storage>> {
-    JsonResponse(api.instances.admission.storage_usage().await)
+pub async fn list(State(api): State<ApiState>) -> Json<Vec<Storage>> {
+    Json(api.instances.admission.storage_usage().await)
 }
 
 pub async fn add(
     State(api): State<ApiState>,
     JsonBody(body): JsonBody<AddStorage>,
-) -> Result<JsonResponse<Storage>, ErrorResponse> {
+) -> Result<Json<Storage>, ErrorResponse> {
     let work = |instances: Arc<InstanceManager>| async move { instances.add_storage(body).await };
-    Ok(JsonResponse(run_write(&api, work).await?))
+    Ok(Json(run_write(&api, work).await?))
 }
 
 pub async fn mount_share(
     State(api): State<ApiState>,
     JsonBody(body): JsonBody<MountShare>,
-) -> Result<JsonResponse<Storage>, ErrorResponse> {
+) -> Result<Json<Storage>, ErrorResponse> {
     let work = |instances: Arc<InstanceManager>| async move { instances.mount_share(body).await };
-    Ok(JsonResponse(run_write(&api, work).await?))
+    Ok(Json(run_write(&api, work).await?))
 }
 
 pub async fn attach_ceph(
     State(api): State<ApiState>,
     JsonBody(body): JsonBody<AttachCeph>,
-) -> Result<JsonResponse<Storage>, ErrorResponse> {
+) -> Result<Json<Storage>, ErrorResponse> {
     let work = |instances: Arc<InstanceManager>| async move { instances.attach_ceph(body).await };
-    Ok(JsonResponse(run_write(&api, work).await?))
+    Ok(Json(run_write(&api, work).await?))
 }
 
 pub async fn replace_ceph_key(
     State(api): State<ApiState>,
     PathText(name): PathText,
     JsonBody(body): JsonBody<ReplaceCephKey>,
-) -> Result<JsonResponse<Storage>, ErrorResponse> {
+) -> Result<Json<Storage>, ErrorResponse> {
     let work =
         |instances: Arc<InstanceManager>| async move { instances.replace_ceph_key(name, &body.key).await };
-    Ok(JsonResponse(run_write(&api, work).await?))
+    Ok(Json(run_write(&api, work).await?))
 }
 
 pub async fn set_default(
     State(api): State<ApiState>,
     JsonBody(body): JsonBody<SetDefaultStorage>,
-) -> Result<JsonResponse<Vec<Storage>>, ErrorResponse> {
+) -> Result<Json<Vec<Storage>>, ErrorResponse> {
     let work =
         |instances: Arc<InstanceManager>| async move { instances.set_default_storage(&body.storage).await };
-    Ok(JsonResponse(run_write(&api, work).await?))
+    Ok(Json(run_write(&api, work).await?))
 }
 
 /// Fails if removing a storage would end the protection of other hosts' instances. One that is unavailable protects

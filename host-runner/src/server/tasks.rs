@@ -1,12 +1,12 @@
 //! Endpoints for tasks. Cancelling and retrying are delegated to the component that owns the operation.
 
 use api::{ApiError, ErrorCode, ReplicationConfig, Task, TaskKind, TaskState};
+use axum::Json;
 use axum::extract::State;
 use axum::http::StatusCode;
 use uuid::Uuid;
 
 use super::ApiState;
-use super::contract::JsonResponse;
 use super::error::ErrorResponse;
 use super::extract::PathId;
 use super::handlers::run_write;
@@ -14,19 +14,16 @@ use super::replication::run_detached;
 use crate::compute::error::InstanceError;
 use crate::state::tasks::TaskEntry;
 
-pub async fn list(State(api): State<ApiState>) -> JsonResponse<Vec<Task>> {
-    JsonResponse(api.history.tasks().await)
+pub async fn list(State(api): State<ApiState>) -> Json<Vec<Task>> {
+    Json(api.history.tasks().await)
 }
 
-pub async fn show(
-    State(api): State<ApiState>,
-    PathId(id): PathId,
-) -> Result<JsonResponse<Task>, ErrorResponse> {
+pub async fn show(State(api): State<ApiState>, PathId(id): PathId) -> Result<Json<Task>, ErrorResponse> {
     let task = match api.instances.task_log.get(id) {
         Some(entry) => Some(entry.task),
         None => api.history.tasks().await.into_iter().find(|task| task.id == id),
     };
-    task.map(JsonResponse).ok_or_else(|| not_found(id))
+    task.map(Json).ok_or_else(|| not_found(id))
 }
 
 pub async fn delete(State(api): State<ApiState>, PathId(id): PathId) -> Result<StatusCode, ErrorResponse> {

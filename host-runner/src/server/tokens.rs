@@ -4,13 +4,13 @@ use api::{
     ApiError, ClusterConfig, CreateToken, CreatedToken, ErrorCode, POOL_TEXT_CHARS_MAX, PoolToken,
     SetPoolAutomation, TOKEN_GROUPS_MAX, TOKENS_MAX, Timestamp, TokenRight,
 };
+use axum::Json;
 use axum::extract::State;
 use axum::http::{HeaderMap, StatusCode, header};
 use sha2::{Digest as _, Sha256};
 use uuid::Uuid;
 
 use super::ApiState;
-use super::contract::JsonResponse;
 use super::error::ErrorResponse;
 use super::extract::{JsonBody, PathId};
 use crate::host::hex;
@@ -61,17 +61,17 @@ pub fn find_token(tokens: Vec<PoolToken>, secret: &str, now: Timestamp) -> Resul
     }
 }
 
-pub async fn list(State(api): State<ApiState>) -> Result<JsonResponse<Vec<PoolToken>>, ErrorResponse> {
+pub async fn list(State(api): State<ApiState>) -> Result<Json<Vec<PoolToken>>, ErrorResponse> {
     let mut tokens = api.instances.admission.facts.cluster_config()?.tokens;
     tokens.retain(|token| !token.revoked);
     tokens.sort_by_key(|token| (token.created_at, token.id));
-    Ok(JsonResponse(tokens))
+    Ok(Json(tokens))
 }
 
 pub async fn create(
     State(api): State<ApiState>,
     JsonBody(request): JsonBody<CreateToken>,
-) -> Result<(StatusCode, JsonResponse<CreatedToken>), ErrorResponse> {
+) -> Result<(StatusCode, Json<CreatedToken>), ErrorResponse> {
     validate(&request)?;
     let secret = format!("{SECRET_PREFIX}{}", hex(&rand::random::<[u8; 32]>()));
     let token = PoolToken {
@@ -99,7 +99,7 @@ pub async fn create(
             ),
         ));
     }
-    Ok((StatusCode::CREATED, JsonResponse(CreatedToken { token, secret })))
+    Ok((StatusCode::CREATED, Json(CreatedToken { token, secret })))
 }
 
 /// Adds a token and returns whether there was room. If the valid and expired tokens leave none, it revokes the expired.
@@ -136,8 +136,8 @@ pub async fn revoke(State(api): State<ApiState>, PathId(id): PathId) -> Result<S
 pub async fn set_automation(
     State(api): State<ApiState>,
     JsonBody(request): JsonBody<SetPoolAutomation>,
-) -> Result<JsonResponse<ClusterConfig>, ErrorResponse> {
-    Ok(JsonResponse(api.auto_balancer.update_settings(&request).await?))
+) -> Result<Json<ClusterConfig>, ErrorResponse> {
+    Ok(Json(api.auto_balancer.update_settings(&request).await?))
 }
 
 fn validate(request: &CreateToken) -> Result<(), ErrorResponse> {

@@ -4,45 +4,45 @@ use api::{
     AgentPackageFormat, ApiError, ErrorCode, HostUpdateStatus, RollingUpdate, RollingUpdateOptions,
     StartUpdateOperation, UpdatePreview,
 };
+use axum::Json;
 use axum::body::Body;
 use axum::extract::State;
 use axum::http::StatusCode;
 
 use super::ApiState;
-use super::contract::JsonResponse;
 use super::error::ErrorResponse;
 use super::extract::{JsonBody, PathId, PathText};
 
-pub async fn list(State(api): State<ApiState>) -> JsonResponse<Vec<RollingUpdate>> {
-    JsonResponse(api.updates.latest().into_iter().collect())
+pub async fn list(State(api): State<ApiState>) -> Json<Vec<RollingUpdate>> {
+    Json(api.updates.latest().into_iter().collect())
 }
 
 pub async fn preview(
     State(api): State<ApiState>,
     JsonBody(options): JsonBody<RollingUpdateOptions>,
-) -> Result<JsonResponse<UpdatePreview>, ErrorResponse> {
-    Ok(JsonResponse(api.updates.preview(&options).await?))
+) -> Result<Json<UpdatePreview>, ErrorResponse> {
+    Ok(Json(api.updates.preview(&options).await?))
 }
 
 pub async fn start(
     State(api): State<ApiState>,
     PathId(id): PathId,
     JsonBody(options): JsonBody<RollingUpdateOptions>,
-) -> Result<(StatusCode, JsonResponse<RollingUpdate>), ErrorResponse> {
+) -> Result<(StatusCode, Json<RollingUpdate>), ErrorResponse> {
     let update = api.updates.start(id, options).await?;
-    Ok((StatusCode::ACCEPTED, JsonResponse(update)))
+    Ok((StatusCode::ACCEPTED, Json(update)))
 }
 
-pub async fn host_status(State(api): State<ApiState>) -> JsonResponse<HostUpdateStatus> {
-    JsonResponse(api.updates.host_status())
+pub async fn host_status(State(api): State<ApiState>) -> Json<HostUpdateStatus> {
+    Json(api.updates.host_status())
 }
 
 pub async fn start_operation(
     State(api): State<ApiState>,
     JsonBody(request): JsonBody<StartUpdateOperation>,
-) -> Result<(StatusCode, JsonResponse<HostUpdateStatus>), ErrorResponse> {
+) -> Result<(StatusCode, Json<HostUpdateStatus>), ErrorResponse> {
     api.updates.updater().start(request)?;
-    Ok((StatusCode::ACCEPTED, JsonResponse(api.updates.host_status())))
+    Ok((StatusCode::ACCEPTED, Json(api.updates.host_status())))
 }
 
 pub async fn agent_package(

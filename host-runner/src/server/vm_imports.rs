@@ -4,14 +4,13 @@
 use api::{
     ApiError, ErrorCode, ImportChunk, ImportKey, ImportSource, SourceVm, StartImport, Task, UploadedFile,
 };
-use axum::Extension;
 use axum::extract::rejection::PathRejection;
 use axum::extract::{Path, State};
 use axum::http::StatusCode;
+use axum::{Extension, Json};
 
 use super::ApiState;
 use super::caller::Caller;
-use super::contract::JsonResponse;
 use super::error::ErrorResponse;
 use super::extract::{JsonBody, PathId, QueryParams, RawBody, parse_canonical_uuid};
 use crate::vm_import::VmImportError;
@@ -29,13 +28,13 @@ pub async fn scan(
     State(api): State<ApiState>,
     Extension(caller): Extension<Caller>,
     JsonBody(source): JsonBody<ImportSource>,
-) -> Result<JsonResponse<Vec<SourceVm>>, ErrorResponse> {
+) -> Result<Json<Vec<SourceVm>>, ErrorResponse> {
     let caller = caller.resolve_user().await;
-    Ok(JsonResponse(api.vm_imports.scan(source, &caller).await?))
+    Ok(Json(api.vm_imports.scan(source, &caller).await?))
 }
 
-pub async fn key(State(api): State<ApiState>) -> Result<JsonResponse<ImportKey>, ErrorResponse> {
-    Ok(JsonResponse(api.vm_imports.key().await?))
+pub async fn key(State(api): State<ApiState>) -> Result<Json<ImportKey>, ErrorResponse> {
+    Ok(Json(api.vm_imports.key().await?))
 }
 
 pub async fn start(
@@ -43,17 +42,17 @@ pub async fn start(
     Extension(caller): Extension<Caller>,
     PathId(id): PathId,
     JsonBody(request): JsonBody<StartImport>,
-) -> Result<(StatusCode, JsonResponse<Task>), ErrorResponse> {
+) -> Result<(StatusCode, Json<Task>), ErrorResponse> {
     let caller = caller.resolve_user().await;
     let task = Box::pin(api.vm_imports.start(id, request, caller)).await?;
-    Ok((StatusCode::ACCEPTED, JsonResponse(task)))
+    Ok((StatusCode::ACCEPTED, Json(task)))
 }
 
 pub async fn uploaded_files(
     State(api): State<ApiState>,
     PathId(upload): PathId,
-) -> Result<JsonResponse<Vec<UploadedFile>>, ErrorResponse> {
-    Ok(JsonResponse(api.vm_imports.uploaded_files(upload).await?))
+) -> Result<Json<Vec<UploadedFile>>, ErrorResponse> {
+    Ok(Json(api.vm_imports.uploaded_files(upload).await?))
 }
 
 pub async fn delete_upload(
@@ -69,11 +68,11 @@ pub async fn upload_chunk(
     path: Result<Path<(String, String)>, PathRejection>,
     QueryParams(chunk): QueryParams<ImportChunk>,
     body: RawBody,
-) -> Result<JsonResponse<UploadedFile>, ErrorResponse> {
+) -> Result<Json<UploadedFile>, ErrorResponse> {
     let Path((upload, name)) =
         path.map_err(|_| ApiError::new(ErrorCode::MalformedRequest, "the path is not valid UTF-8"))?;
     let upload = parse_canonical_uuid(&upload)?;
-    Ok(JsonResponse(
+    Ok(Json(
         api.vm_imports.receive_chunk(upload, name, chunk, body.0).await?,
     ))
 }

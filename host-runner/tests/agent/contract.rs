@@ -1,42 +1,29 @@
-//! Compatibility with API contract 1.0 in both directions: old clients with the current agent, and the
-//! current client with an old agent.
-//!
-//! `tests/contract-1.0` contains the released OpenAPI document and responses recorded from a released agent.
+//! The API has one contract: responses are those that `openapi.json` describes, whatever the headers, and the requests
+//! in the manual of release 0.4.0 are accepted.
 
-use std::collections::HashMap;
-use std::path::Path;
-use std::sync::{Arc, Mutex};
-
-use api::client::{Client, LocalConnector, RequestContext};
-use api::{
-    CONTRACT, CONTRACT_HEADER, CreateInstance, DiskLimit, DiskSpec, ErrorCode, Instance, InstanceSpec, Mib,
-    NetworkLimit,
-};
-use axum::extract::{Request, State};
-use axum::response::{IntoResponse, Response};
+use api::{ApiError, CONTRACT, CONTRACT_HEADER, ErrorCode, HostInfo, Instance, RunState, strict};
 use bytes::Bytes;
 use http_body_util::{BodyExt as _, Full};
-use hyper::StatusCode;
+use hyper::{Method, StatusCode};
 use serde_json::{Value, json};
-use tokio::net::UnixListener;
 use uuid::Uuid;
 
-use crate::support::{AgentOptions, DEFAULT_TIMEOUT, TestAgent, tiny_request};
+use crate::support::{AgentOptions, ApiResponse, DEFAULT_TIMEOUT, TestAgent, tiny_request};
 
-fn load_fixture(file: &str) -> Value {
-    let dir = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/contract-1.0");
-    let text = std::fs::read_to_string(dir.join(file)).expect("cannot read the contract 1.0 fixture");
-    serde_json::from_str(&text).expect("the fixture is not JSON")
-}
+type Headers = &'static [(&'static str, &'static str)];
 
-/// Strict validator for the released OpenAPI document: a field that the schema does not list is a violation.
-struct ReleasedSchemas(Value);
+/// The headers that the manual of 0.4.0 shows, in each combination.
+const HEADER_SETS: [Headers; 4] = [
+    &[],
+    &[("Millpond-Api", "2")],
+    &[("Millpond-Revision", "5")],
+    &[("Millpond-Api", "2"), ("Millpond-Revision", "5")],
+];
 
-impl ReleasedSchemas {
-    fn load() -> Self {
-        Self(load_fixture("openapi.json"))
-    }
+/// Strict validator for an OpenAPI document: a field that the schema does not list is a violation.
+struct Document(Value);
 
+impl Document {
     fn assert_valid(&self, schema: &str, value: &Value) {
         let reference = json!({ "$ref": format!("#/components/schemas/{schema}") });
         let violations = self.validate(&reference, value, schema);
@@ -89,7 +76,7 @@ impl ReleasedSchemas {
                 .or_else(|| schema.get("additionalProperties"))
             {
                 Some(schema) if schema.is_object() => violations.extend(self.validate(schema, member, &path)),
-                _ => violations.push(format!("{path}: field does not exist in contract 1.0")),
+                _ => violations.push(format!("{path}: the document lacks this field")),
             }
         }
         violations
@@ -114,84 +101,83 @@ fn is_of_type(types: &Value, value: &Value) -> bool {
     }
 }
 
-/// Sends a request like a 1.0 client, without the contract version header.
-async fn call_as_v1_client(agent: &TestAgent, method: &str, path: &str, body: &Value) -> (StatusCode, Value) {
-    let body = if body.is_null() {
-        String::new()
-    } else {
-        body.to_string()
-    };
-    let request = hyper::Request::builder()
-        .method(method)
-        .uri(path)
-        .header("host", "agent")
-        .body(Full::new(Bytes::from(body)))
-        .expect("invalid request");
-    let response = agent.send(request).await;
-    assert_eq!(response.headers()[CONTRACT_HEADER], CONTRACT.to_string());
-    let status = response.status();
-    let body = response
-        .into_body()
-        .collect()
-        .await
-        .expect("cannot read the response body")
-        .to_bytes();
-    (
-        status,
-        serde_json::from_slice(&body).expect("the response is not JSON"),
-    )
+/// Sends requests as `curl` does, with nothing but the given headers.
+struct Curl<'a> {
+    agent: &'a TestAgent,
+    headers: Headers,
+}
+
+impl Curl<'_> {
+    async fn send(&self, method: &str, path: &str, body: &str) -> ApiResponse {
+        let mut request = hyper::Request::builder().method(method).uri(path);
+        for (name, value) in [("host", "host")].iter().chain(self.headers) {
+            request = request.header(*name, *value);
+        }
+        let request = request.body(Full::new(Bytes::from(body.to_owned())));
+
+        let response = self.agent.send(request.expect("invalid request")).await;
+        assert_eq!(response.headers()[CONTRACT_HEADER], CONTRACT.to_string());
+        ApiResponse::read(response).await
+    }
+
+    async fn succeed(&self, method: &str, path: &str, body: &str) -> Value {
+        let response = self.send(method, path, body).await;
+        assert!(
+            response.status.is_success(),
+            "{method} {path} with {:?}: {response:?}",
+            self.headers
+        );
+        serde_json::from_slice(&response.body).unwrap_or_default()
+    }
 }
 
 #[tokio::test]
-async fn v1_client_is_understood_and_receives_only_v1_fields() {
-    let (agent, contract) = (
-        TestAgent::start(AgentOptions::with_tiny_image()).await,
-        ReleasedSchemas::load(),
-    );
-    let (_, before) = call_as_v1_client(&agent, "GET", "/v1/snapshot", &Value::Null).await;
+async fn responses_are_those_of_the_document_whatever_the_headers() {
+    let agent = TestAgent::start(AgentOptions::with_tiny_image()).await;
+    let document = Document(agent.get("/v1/openapi.json").await);
+    let before: Value = agent.get("/v1/snapshot").await;
+
+    let spec = json!({
+        "name": "db", "image": "tiny-linux", "note": "Ann's", "tags": ["prod"],
+        "disks": [{"size_mib": 16}, {"size_mib": 8}],
+    });
+    let request = json!({"spec": spec, "start": false}).to_string();
     let path = format!("/v1/instances/{}", Uuid::now_v7());
-    let create = load_fixture("create.json");
-    contract.assert_valid("CreateInstance", &create);
-    let (status, created) = call_as_v1_client(&agent, "PUT", &path, &create).await;
-    assert_eq!(status, StatusCode::CREATED, "{created}");
-    contract.assert_valid("Instance", &created);
-    assert_eq!(
-        created["spec"], create["spec"],
-        "the spec should be returned as requested"
-    );
-    assert_eq!(
-        call_as_v1_client(&agent, "PUT", &path, &create).await.0,
-        StatusCode::OK,
-        "a repeated create should succeed"
-    );
+    let response = agent.call(Method::PUT, &path, request).await;
+    let created: Value = response.expect(StatusCode::CREATED);
+    assert_eq!(created["spec"]["disks"], spec["disks"]);
 
-    for (route, schema) in [
-        ("/v1/host", "HostFacts"),
-        ("/v1/usage", "HostUsage"),
-        ("/v1/snapshot", "Snapshot"),
-        ("/v1/images/tiny-linux", "Image"),
-        (path.as_str(), "Instance"),
-    ] {
-        let (status, response) = call_as_v1_client(&agent, "GET", route, &Value::Null).await;
-        assert_eq!(status, StatusCode::OK, "{response}");
-        contract.assert_valid(schema, &response);
+    let unsupported: Headers = &[("Millpond-Api", "1")];
+    for headers in HEADER_SETS.into_iter().chain([unsupported]) {
+        let curl = Curl {
+            agent: &agent,
+            headers,
+        };
+        for (route, schema) in [
+            ("/v1/host", "HostFacts"),
+            ("/v1/usage", "HostUsage"),
+            ("/v1/snapshot", "Snapshot"),
+            ("/v1/images/tiny-linux", "Image"),
+            (path.as_str(), "Instance"),
+        ] {
+            document.assert_valid(schema, &curl.succeed("GET", route, "").await);
+        }
+        assert_eq!(curl.succeed("GET", &path, "").await["spec"], created["spec"]);
+
+        let absent = curl
+            .send("GET", &format!("/v1/instances/{}", Uuid::now_v7()), "")
+            .await;
+        document.assert_valid("ApiError", &absent.expect(StatusCode::NOT_FOUND));
     }
-    let event = first_event(
-        &agent,
-        before["cursor"].as_str().expect("the snapshot has no cursor"),
-    )
-    .await;
-    contract.assert_valid("EventBody", &event);
-    assert_eq!(event["instance"]["spec"], create["spec"]);
 
-    let absent = format!("/v1/instances/{}", Uuid::now_v7());
-    let (status, error) = call_as_v1_client(&agent, "GET", &absent, &Value::Null).await;
-    assert_eq!(status, StatusCode::NOT_FOUND);
-    contract.assert_valid("ApiError", &error);
+    let cursor = before["cursor"].as_str().expect("the snapshot has no cursor");
+    let event = first_instance_event(&agent, cursor).await;
+    document.assert_valid("EventBody", &event);
+    assert_eq!(event["instance"]["spec"], created["spec"]);
 }
 
-/// Returns the first event after the given cursor.
-async fn first_event(agent: &TestAgent, after: &str) -> Value {
+/// Returns the first event about an instance after the given cursor.
+async fn first_instance_event(agent: &TestAgent, after: &str) -> Value {
     let request = hyper::Request::get(format!("/v1/events?after={after}"))
         .header("host", "agent")
         .body(Full::default())
@@ -208,16 +194,17 @@ async fn first_event(agent: &TestAgent, after: &str) -> Value {
             .into_data()
             .expect("expected a data frame");
         text.push_str(std::str::from_utf8(&data).expect("the event is not UTF-8"));
-        if let Some((_, data)) = text.split_once("data: ")
-            && let Some((data, _)) = data.split_once('\n')
-        {
+
+        let mut lines = text.split_inclusive('\n').filter(|line| line.ends_with('\n'));
+        let line = lines.find(|line| line.contains("instance_changed"));
+        if let Some(data) = line.and_then(|line| line.strip_prefix("data: ")) {
             return serde_json::from_str(data).expect("the event is not JSON");
         }
     }
 }
 
 #[tokio::test]
-async fn current_client_may_send_disk_mib_instead_of_disks() {
+async fn disk_mib_is_short_for_the_first_disk() {
     let agent = TestAgent::start(AgentOptions::with_tiny_image()).await;
     let mut request = serde_json::to_value(tiny_request("tiny-1")).expect("cannot serialize the request");
     request["start"] = false.into();
@@ -226,7 +213,7 @@ async fn current_client_may_send_disk_mib_instead_of_disks() {
     spec.insert("disk_mib".into(), 8.into());
     let path = format!("/v1/instances/{}", Uuid::now_v7());
     let created: Value = agent
-        .call(hyper::Method::PUT, &path, request.to_string())
+        .call(Method::PUT, &path, request.to_string())
         .await
         .expect(StatusCode::CREATED);
     assert_eq!(created["spec"]["disks"], json!([{ "size_mib": 8 }]));
@@ -234,154 +221,123 @@ async fn current_client_may_send_disk_mib_instead_of_disks() {
 
     request["spec"]["disks"] = json!([]);
     let error = agent
-        .call(hyper::Method::PUT, &path, request.to_string())
+        .call(Method::PUT, &path, request.to_string())
         .await
         .expect_error(StatusCode::BAD_REQUEST, ErrorCode::MalformedRequest);
     assert!(error.message.contains("`disks`"), "{error}");
 }
 
-/// A fake 1.0 agent that replays recorded responses and logs the requests it receives.
-struct FakeV1Agent {
-    client: Client,
-    requests: Arc<Mutex<Vec<(String, Value)>>>,
-    _dir: tempfile::TempDir,
-}
+#[tokio::test(flavor = "multi_thread")]
+async fn requests_in_the_manual_of_0_4_are_accepted_whatever_the_headers() {
+    let agent = TestAgent::start(AgentOptions::with_tiny_image()).await;
+    let host: HostInfo = agent.get("/v1/host").await;
 
-type RequestLog = Arc<Mutex<Vec<(String, Value)>>>;
+    for (number, headers) in HEADER_SETS.into_iter().enumerate() {
+        let curl = Curl {
+            agent: &agent,
+            headers,
+        };
+        let through_host = format!("/hosts/{}/v1/instances", host.id);
+        for path in [
+            "/v1/instances",
+            "/v1/instances?state=running&group=web",
+            &through_host,
+        ] {
+            curl.succeed("GET", path, "").await;
+        }
 
-async fn replay_response(State(requests): State<RequestLog>, request: Request) -> Response {
-    let route = format!("{} {}", request.method(), request.uri().path());
-    let body = request
-        .into_body()
-        .collect()
-        .await
-        .expect("cannot read the request body")
-        .to_bytes();
-    let fixtures = HashMap::from([
-        ("GET /v1/host", "host.json"),
-        ("GET /v1/snapshot", "snapshot.json"),
-        ("GET /v1/instances", "instances.json"),
-    ]);
-    let fixture = fixtures.get(route.as_str()).copied().unwrap_or("created.json");
-    let body = serde_json::from_slice(&body).unwrap_or_default();
-    requests
-        .lock()
-        .expect("request log lock poisoned")
-        .push((route, body));
-    axum::Json(load_fixture(fixture)).into_response()
-}
+        let chunk = format!("/v1/downloads/shop-{number}/file?at=0&total=1024");
+        curl.succeed("POST", &chunk, "first chunk").await;
 
-fn start_v1_agent() -> FakeV1Agent {
-    let dir = tempfile::tempdir().expect("cannot create a temporary directory");
-    let socket = dir.path().join("api.sock");
-    let listener = UnixListener::bind(&socket).expect("cannot bind the socket");
-    let requests = RequestLog::default();
-    let router = axum::Router::new()
-        .fallback(replay_response)
-        .with_state(Arc::clone(&requests));
-    tokio::spawn(async move { axum::serve(listener, router).await });
-    FakeV1Agent {
-        client: Client::new(Arc::new(LocalConnector { socket })),
-        requests,
-        _dir: dir,
+        let minimal = json!({"spec": {"name": format!("minimal-{number}"), "image": "tiny-linux"}});
+        let id = Uuid::now_v7();
+        curl.succeed("PUT", &format!("/v1/instances/{id}"), &minimal.to_string())
+            .await;
+        agent.delete(id).await.expect::<Instance>(StatusCode::ACCEPTED);
+        agent.wait_until_deleted(id).await;
+
+        let instance = create_and_update(&curl, &format!("web-{number}")).await;
+        send_requests_about_disks(&curl, &instance).await;
     }
 }
 
-#[tokio::test]
-async fn client_translates_requests_and_responses_for_v1_agent() {
-    let agent = start_v1_agent();
-    let context = RequestContext::generate();
-    let snapshot = agent
-        .client
-        .snapshot(&context)
-        .await
-        .expect("cannot read a 1.0 snapshot");
-    assert_eq!(snapshot.instances.len(), 1);
-    let instances = agent
-        .client
-        .instances(&context)
-        .await
-        .expect("cannot read a 1.0 instance list");
-    let limit = DiskLimit {
-        mib_per_second: Some(20),
-        requests_per_second: None,
-    };
-    let size_mib = Mib(64);
+/// Returns the path of the instance.
+async fn create_and_update(curl: &Curl<'_>, name: &str) -> String {
+    let id = Uuid::now_v7();
+    let path = format!("/v1/instances/{id}");
+    let spec = json!({
+        "name": name, "image": "tiny-linux", "vcpus": "1", "memory_mib": 128, "ports": [{"guest": 80}], "note": null,
+        "disk_mib": 16, "disk_limit": {"mib_per_second": 20}, "network_limit": {},
+    });
+    let mut request = json!({"spec": spec, "start": "false"});
+    let created = curl.succeed("PUT", &path, &request.to_string()).await;
+    curl.agent.wait_for_state(id, RunState::Stopped).await;
+
+    request["generation"] = json!(2);
+    request["spec"]["disk_mib"] = json!(24);
+    let grown = curl.succeed("PUT", &path, &request.to_string()).await;
     assert_eq!(
-        instances[0].spec.disks,
-        [DiskSpec {
-            limit,
-            ..DiskSpec::new(size_mib)
-        }]
+        grown["spec"]["disks"],
+        json!([{"size_mib": 24, "limit": {"mib_per_second": 20}}])
     );
 
-    let mut create = CreateInstance {
-        generation: 1,
-        spec: InstanceSpec {
-            disks: vec![DiskSpec {
-                limit,
-                ..DiskSpec::new(size_mib)
-            }],
-            ..InstanceSpec::new("web-1", "tiny-linux", 1, Mib(128))
-        },
-        start: true,
-    };
-    create.spec.networks[0].limit = NetworkLimit {
-        mbit_per_second: Some(100),
-        frames_per_second: None,
-    };
-    let created: Instance = agent
-        .client
-        .create(&context, Uuid::now_v7(), &create)
-        .await
-        .expect("cannot read a 1.0 create response");
-    assert_eq!(created.spec.name, "web-1");
-    let last_request_body = || {
-        agent
-            .requests
-            .lock()
-            .expect("request log lock poisoned")
-            .last()
-            .cloned()
-            .expect("no request was sent")
-            .1
-    };
-    ReleasedSchemas::load().assert_valid("CreateInstance", &last_request_body());
-    assert_eq!(last_request_body()["spec"]["disk_mib"], 64);
+    let mut spec = created["spec"].clone();
+    spec["disks"] = json!([{"size_mib": 32}]);
+    let request = json!({"generation": 3, "spec": spec});
     assert_eq!(
-        last_request_body()["spec"]["network_limit"],
-        json!({ "mbit_per_second": 100 })
+        curl.succeed("PUT", &path, &request.to_string()).await["spec"],
+        spec
     );
+
+    let hardware = r#"{"vcpus": 1, "memory_mib": 192, "networks": [{}], "hardware": {}}"#;
+    let changed = curl.succeed("PUT", &format!("{path}/hardware"), hardware).await;
+    assert_eq!(changed["spec"]["memory_mib"], 192);
+    path
 }
 
-#[tokio::test]
-async fn client_does_not_send_unsupported_features_to_v1_agent() {
-    let agent = start_v1_agent();
-    let create = CreateInstance {
-        generation: 1,
-        spec: InstanceSpec {
-            disks: vec![DiskSpec::new(Mib(1)); 2],
-            ..InstanceSpec::new("web-1", "tiny-linux", 1, Mib(128))
-        },
-        start: true,
-    };
-    let context = RequestContext::generate();
-    let error = agent
-        .client
-        .create(&context, Uuid::now_v7(), &create)
-        .await
-        .unwrap_err()
-        .to_api();
-    assert_eq!(error.code, ErrorCode::VersionMismatch);
-    assert!(
-        error
-            .message
-            .ends_with("contract 1.0 does not support multiple disks"),
-        "{error}"
-    );
-    let requests = agent.requests.lock().expect("request log lock poisoned");
-    assert!(
-        requests.iter().all(|(route, _)| route.starts_with("GET")),
-        "{requests:?}"
-    );
+async fn send_requests_about_disks(curl: &Curl<'_>, instance: &str) {
+    let schedule =
+        r#"{"schedule": {"start": "02:00", "time_zone": "Europe/Berlin", "every_hours": 24}, "keep": 7}"#;
+    curl.succeed("PUT", &format!("{instance}/snapshot-schedule"), schedule)
+        .await;
+
+    let snapshot = format!("{instance}/snapshots/{}", Uuid::now_v7());
+    curl.succeed("PUT", &snapshot, r#"{"name": "before the upgrade"}"#)
+        .await;
+
+    // These name what does not exist, so that they have no effect. Only a request that is understood gets that far.
+    let absent = format!("/v1/instances/{}", Uuid::now_v7());
+    let snapshot = format!("{absent}/snapshots/{}", Uuid::now_v7());
+    let clone = json!({"id": Uuid::now_v7(), "name": "web-copy", "start": true}).to_string();
+    let destination = json!({"machine": Uuid::now_v7()}).to_string();
+    for (method, path, body) in [
+        ("POST", format!("{snapshot}/revert"), ""),
+        ("POST", format!("{snapshot}/clone"), clone.as_str()),
+        ("DELETE", snapshot, ""),
+        (
+            "POST",
+            format!("{absent}/disk-move"),
+            r#"{"disk": 0, "storage": "nas"}"#,
+        ),
+        ("PUT", format!("{absent}/move"), destination.as_str()),
+    ] {
+        let error: ApiError = curl.send(method, &path, body).await.expect(StatusCode::NOT_FOUND);
+        assert_ne!(error.code, ErrorCode::NoSuchEndpoint, "{method} {path}");
+    }
+}
+
+/// Sending these would reboot the computer that runs the test, change its network, or reach another server.
+#[test]
+fn bodies_in_the_manual_of_0_4_that_act_on_the_host_are_understood() {
+    strict::from_slice::<api::SetHostPower>(br#"{"action": "restart"}"#).unwrap();
+    strict::from_slice::<api::JoinClusterNetwork>(b"{}").unwrap();
+    strict::from_slice::<api::AddStorage>(br#"{"path": "/mnt/nas"}"#).unwrap();
+    strict::from_slice::<api::MountShare>(
+        br#"{"protocol": "nfs", "server": "nas.lan", "share": "/srv/vms"}"#,
+    )
+    .unwrap();
+    strict::from_slice::<api::AttachCeph>(
+        br#"{"pool": "vms", "monitors": ["ceph.lan"], "user": "millpond", "key": "AQ=="}"#,
+    )
+    .unwrap();
 }

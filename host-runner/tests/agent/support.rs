@@ -284,13 +284,12 @@ impl TestAgent {
             .expect("request failed")
     }
 
-    /// Sends a request with the current contract version and reads the complete response.
+    /// Sends a request, and reads the complete response.
     pub async fn call(&self, method: Method, path: &str, body: impl Into<Bytes>) -> ApiResponse {
         let request = Request::builder()
             .method(method)
             .uri(path)
             .header("host", "agent")
-            .header(api::CONTRACT_HEADER, api::CONTRACT)
             .body(Full::new(body.into()))
             .expect("invalid request");
         ApiResponse::read(self.send(request).await).await

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use api::client::ssh::SshError;
-use api::{ErrorCode, EventBody, Failure, Instance, PortForward, PortForwardSpec, RunState};
+use api::{ErrorCode, EventBody, Failure, Instance, PortForward, RunState};
 use millpond_backend::contract::{
     ActivityKind, AddHostOutcome, AddHostRequest, Command, ConnectionState, InstanceAction, LoginChallenge,
     LoginCredentials, PortTunnel,
@@ -768,7 +768,7 @@ async fn remote_port_forward_is_tunnelled_to_local_host() {
 }
 
 #[tokio::test]
-async fn reinstall_keeps_name_host_and_ports() {
+async fn reinstall_replaces_the_instance_on_its_host() {
     let fixture = setup().await;
     let first: Instance = fixture
         .desktop
@@ -776,28 +776,6 @@ async fn reinstall_keeps_name_host_and_ports() {
         .await
         .expect("create instance");
     let host = fixture.desktop.snapshot().await.hosts[0].id;
-    let mut running = first.clone();
-    running.spec.ports = vec![PortForwardSpec {
-        guest: 80,
-        host: None,
-        open: false,
-        public: false,
-    }];
-    running.ports = vec![PortForward {
-        guest: 80,
-        host: 20_080,
-        open: false,
-        pool: None,
-    }];
-    fixture
-        .agent
-        .emit(EventBody::InstanceChanged { instance: running });
-    fixture
-        .desktop
-        .wait_until("the port forward is reported", |snapshot| {
-            !snapshot.instances[0].instance.ports.is_empty()
-        })
-        .await;
     let reinstall = Command::InstanceAct {
         host,
         instance: first.id,
@@ -805,16 +783,8 @@ async fn reinstall_keeps_name_host_and_ports() {
     };
     let second: Instance = fixture.desktop.call(reinstall).await.expect("reinstall instance");
     assert_ne!(second.id, first.id);
-    assert_eq!(second.spec.name, first.spec.name);
-    assert_eq!(
-        second.spec.ports,
-        [PortForwardSpec {
-            guest: 80,
-            host: Some(20_080),
-            open: false,
-            public: false
-        }]
-    );
+    assert_eq!(second.reset_of, Some(first.id));
+    assert_eq!(second.spec, first.spec);
     let snapshot = fixture
         .desktop
         .wait_until("only the new instance remains", |snapshot| {

@@ -63,19 +63,18 @@ pub struct AgentState {
     pub responses_to_drop: u32,
     pub notifications: NotificationTarget,
     pub backup_config: Option<BackupConfig>,
-    /// The history of the host and of every instance. `None` imitates an agent that records no metrics.
+    /// The history of the host and of every instance. `None` makes the request fail.
     pub metrics: Option<api::MetricsHistory>,
     /// The cluster configuration, if the host is in a pool.
     pub pool: Option<ClusterConfig>,
     /// The most recent ingress gateway configuration received.
     pub ingress_config: Option<IngressConfig>,
-    /// `None` simulates an agent that predates tasks.
-    pub tasks: Option<Vec<Task>>,
-    /// `None` simulates an agent that predates users.
+    pub tasks: Vec<Task>,
+    /// `None` makes the request fail.
     pub users: Option<api::UserSet>,
-    /// `None` simulates an agent that predates backup jobs.
+    /// `None` makes the request fail.
     pub backup_jobs: Option<api::BackupJobSet>,
-    /// `None` simulates an agent that predates the instance register.
+    /// `None` makes the request fail.
     pub register: Option<Vec<api::RegisteredInstance>>,
     /// Every request received, as `METHOD path` and its request ID.
     pub requests: Vec<(String, String)>,
@@ -119,7 +118,7 @@ pub fn host_info(name: &str, number: u128) -> HostInfo {
         addresses: Vec::new(),
         health: None,
         wakes_on: Vec::new(),
-        supports_firewall: false,
+        supports_firewall: true,
         api_revision: Some(api::ApiRevision::CURRENT),
         supports_containers: false,
         witness: false,
@@ -207,7 +206,7 @@ impl MockAgent {
             metrics: None,
             pool: None,
             ingress_config: None,
-            tasks: None,
+            tasks: Vec::new(),
             users: None,
             backup_jobs: None,
             register: None,
@@ -404,6 +403,8 @@ fn router(shared: Arc<SharedState>, imports: &MockImports) -> Router {
             "/v1/instances/{id}/pending-hardware",
             delete(discard_pending_hardware),
         )
+        .route("/v1/instances/{id}/reset", post(reinstall_instance))
+        .route("/v1/instances/{id}/snapshots/{snapshot}/revert", post(roll_back))
         .route("/v1/instances/{id}/start", post(start_instance))
         .route("/v1/instances/{id}/stop", post(stop_instance))
         .route("/v1/instances/{id}/restart", post(stop_instance))
@@ -427,55 +428,43 @@ async fn record_request(
     let id = request.headers().get(REQUEST_ID_HEADER);
     let id = id.map(|id| id.to_str().unwrap_or_default().to_owned());
     let line = format!("{} {}", request.method(), request.uri().path());
-    let supports_hardware = {
+    {
         let mut state = shared.state.lock().expect("lock agent state");
         state.requests.push((line, id.unwrap_or_default()));
-        state.host.hardware.is_some()
-    };
-    let mut response = next.run(request).await;
-    // Without the header, clients assume contract 1, which has no hardware section.
-    if supports_hardware {
-        let contract = axum::http::HeaderValue::from(api::CONTRACT);
-        response.headers_mut().insert(api::CONTRACT_HEADER, contract);
     }
-    response
+    next.run(request).await
 }
 
 fn error_response(status: StatusCode, error: ApiError) -> Response {
     (status, Json(error)).into_response()
 }
 
-async fn get_tasks(State(shared): State<Arc<SharedState>>) -> Response {
-    let tasks = shared.state.lock().expect("lock agent state").tasks.clone();
-    let error = ApiError::new(ErrorCode::NoSuchEndpoint, "no endpoint at /v1/tasks");
-    tasks.map_or_else(
-        || error_response(StatusCode::NOT_FOUND, error),
-        |tasks| Json(tasks).into_response(),
-    )
+async fn get_tasks(State(shared): State<Arc<SharedState>>) -> Json<Vec<Task>> {
+    Json(shared.state.lock().expect("lock agent state").tasks.clone())
 }
 
 async fn get_task(State(shared): State<Arc<SharedState>>, UrlPath(id): UrlPath<Uuid>) -> Json<Option<Task>> {
     let state = shared.state.lock().expect("lock agent state");
-    Json(state.tasks.iter().flatten().find(|task| task.id == id).cloned())
+    Json(state.tasks.iter().find(|task| task.id == id).cloned())
 }
 
 async fn get_users(State(shared): State<Arc<SharedState>>) -> Response {
     let users = shared.state.lock().expect("lock agent state").users.clone();
-    respond_if_supported(users)
+    respond_if_set(users)
 }
 
 async fn get_backup_jobs(State(shared): State<Arc<SharedState>>) -> Response {
     let jobs = shared.state.lock().expect("lock agent state").backup_jobs.clone();
-    respond_if_supported(jobs)
+    respond_if_set(jobs)
 }
 
 async fn get_register(State(shared): State<Arc<SharedState>>) -> Response {
     let register = shared.state.lock().expect("lock agent state").register.clone();
-    respond_if_supported(register)
+    respond_if_set(register)
 }
 
-/// Without a `body`, responds as an agent that predates the route.
-fn respond_if_supported(body: Option<impl serde::Serialize>) -> Response {
+/// Without a `body`, refuses the request.
+fn respond_if_set(body: Option<impl serde::Serialize>) -> Response {
     let error = ApiError::new(ErrorCode::NoSuchEndpoint, "no such endpoint");
     body.map_or_else(
         || error_response(StatusCode::NOT_FOUND, error),
@@ -774,6 +763,13 @@ async fn create_instance(
     Json(instance).into_response()
 }
 
+async fn roll_back(
+    State(shared): State<Arc<SharedState>>,
+    UrlPath((id, _)): UrlPath<(Uuid, Uuid)>,
+) -> Json<Instance> {
+    Json(shared.state.lock().expect("lock agent state").instances[&id].clone())
+}
+
 pub fn new_instance(id: Uuid, request: CreateInstance) -> Instance {
     Instance {
         id,
@@ -858,6 +854,32 @@ async fn delete_instance(State(shared): State<Arc<SharedState>>, UrlPath(id): Ur
         }
         None => not_found(id),
     }
+}
+
+async fn reinstall_instance(
+    State(shared): State<Arc<SharedState>>,
+    UrlPath(id): UrlPath<Uuid>,
+    Json(request): Json<api::ReinstallInstance>,
+) -> Response {
+    let instance = {
+        let mut state = shared.state.lock().expect("lock agent state");
+        let Some(old) = state.instances.remove(&id) else {
+            return not_found(id);
+        };
+        let instance = Instance {
+            id: request.id,
+            reset_of: Some(id),
+            ..old
+        };
+        state.instances.insert(instance.id, instance.clone());
+        instance
+    };
+
+    shared.emit(EventBody::InstanceDeleted { id });
+    shared.emit(EventBody::InstanceChanged {
+        instance: instance.clone(),
+    });
+    Json(instance).into_response()
 }
 
 async fn start_instance(State(shared): State<Arc<SharedState>>, UrlPath(id): UrlPath<Uuid>) -> Response {

@@ -53,7 +53,7 @@ function get(socketPath: string, path: string): Promise<unknown> {
 }
 
 function send(socketPath: string, method: string, path: string, payload?: object): Promise<unknown> {
-  const headers = payload && { 'content-type': 'application/json', 'millpond-api': '2' };
+  const headers = payload && { 'content-type': 'application/json' };
   return new Promise((resolve, reject) => {
     const req = request({ socketPath, method, path, headers, timeout: 10_000 }, (response) => {
       let body = '';

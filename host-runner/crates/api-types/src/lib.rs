@@ -4,7 +4,7 @@
 //!
 //! - [`types`]: wire types (JSON over HTTP/1.1 on a Unix socket).
 //! - [`error`]: the error body and its closed set of codes.
-//! - [`contract_1`], [`compatibility`]: compatibility with older clients and agents.
+//! - [`compatibility`]: what an older agent would drop.
 //! - [`planner_input`]: conversion of wire types to the planner's inventory.
 //! - [`admission`], [`failover_rules`], [`migration_rules`]: decisions that the agent makes and clients predict.
 //! - [`container_init`], [`guest_session`]: the protocols that reach into a guest.
@@ -16,7 +16,6 @@ pub mod admission;
 pub mod compatibility;
 #[doc(hidden)]
 pub mod container_init;
-pub mod contract_1;
 #[doc(hidden)]
 pub mod cpu_compatibility;
 pub mod error;

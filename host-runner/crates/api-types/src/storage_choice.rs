@@ -1,13 +1,12 @@
 //! Applies [the rule for choosing a storage](planner::storage_choice) to what a host reports.
 //!
-//! A storage is `Some(name)`, and the local disk is `None`, as in a [`DiskSpec`](crate::DiskSpec). This module serves
-//! the project's own programs, and may change in any release.
+//! A storage is `Some(name)`, and the local disk is `None`, as in a [`DiskSpec`](crate::DiskSpec).
 
 use std::cmp::Reverse;
 
 use planner::storage_choice::{LOCAL_DISK, StorageOption, choose};
 
-use crate::{ApiRevision, HostInfo, HostUsage, Mib, Storage, StorageKind, StorageState};
+use crate::{HostUsage, Mib, Storage, StorageKind, StorageState};
 
 /// Converts a name that a user gave to the form in a spec.
 pub fn parse_name(name: &str) -> Option<&str> {
@@ -17,15 +16,6 @@ pub fn parse_name(name: &str) -> Option<&str> {
 /// Returns the name by which users know a storage.
 pub fn display_name(storage: Option<&str>) -> &str {
     storage.unwrap_or(LOCAL_DISK)
-}
-
-impl HostInfo {
-    /// Returns whether the host's agent chooses among its storages. An older one uses the local disk for whatever
-    /// names none, and does not know that disk by name.
-    #[doc(hidden)]
-    pub fn chooses_storage(&self) -> bool {
-        self.revision() >= ApiRevision::V0_4
-    }
 }
 
 /// Returns whether the local disk takes disks that do not ask for it. It must not fill up in place of a missing
@@ -104,9 +94,8 @@ impl StorageChooser {
     }
 
     /// Predicts the choices of a host from its report.
-    pub fn of_host(host: &HostInfo, usage: &HostUsage) -> Self {
-        let storages = host.chooses_storage().then_some(usage.storages.as_slice());
-        Self::new(usage.disk_free_mib, storages.unwrap_or_default())
+    pub fn of_host(usage: &HostUsage) -> Self {
+        Self::new(usage.disk_free_mib, &usage.storages)
     }
 
     /// Leaves out a default that is a file server.

@@ -3,7 +3,6 @@
 //! - [`types`]: wire types (JSON over HTTP/1.1 on a Unix socket).
 //! - [`error`]: the error body and its closed set of codes.
 //! - [`client`]: a typed client that works over a local socket or SSH.
-//! - [`contract_1`]: compatibility with older clients and agents.
 //! - [`schedule`]: when recurring jobs run.
 //! - [`planner_input`]: conversion of wire types to the planner's inventory.
 //! - [`admission`], [`failover_rules`]: decisions that the agent makes and clients predict.
@@ -25,8 +24,8 @@ pub mod operations;
 
 pub use api_types::types::*;
 pub use api_types::{
-    ApiError, DetailValue, ErrorCode, admission, contract_1, error, failover_rules, ingress, membership,
-    migration_rules, plan_execution, planner_input, strict, types, user_secret,
+    ApiError, DetailValue, ErrorCode, admission, error, failover_rules, ingress, membership, migration_rules,
+    plan_execution, planner_input, strict, types, user_secret,
 };
 #[doc(hidden)]
 pub use api_types::{compatibility, container_init, cpu_compatibility, storage_choice, stream_digest};

@@ -9,7 +9,7 @@ mod fair_share;
 mod group_limits;
 mod image_limits;
 mod instances;
-mod openapi;
+pub(super) mod openapi;
 mod owner_limits;
 mod principal;
 mod redaction;
@@ -21,8 +21,8 @@ use std::time::{Duration, Instant};
 use api::client::{Client, ForwardedRequest, RequestContext};
 use api::operations::InstanceFilter;
 use api::{
-    ApiError, CONSOLE_PROTOCOL, CONTRACT, CONTRACT_HEADER, ErrorCode, ON_BEHALF_HEADER, POOL_API_PREFIX,
-    PooledHost, PooledInstance, SCREEN_PROTOCOL,
+    ApiError, CONSOLE_PROTOCOL, ErrorCode, ON_BEHALF_HEADER, POOL_API_PREFIX, PooledHost, PooledInstance,
+    SCREEN_PROTOCOL,
 };
 use axum::Json;
 use axum::body::{Body, Bytes};
@@ -131,7 +131,6 @@ async fn handle_request(State(pool_api): State<PoolApi>, request: Request) -> Re
     let _turn = pool_api.fair_share.begin_request(principal.id()).await;
     let (method, path) = (request.method().clone(), request.uri().path().to_owned());
     let request_id = request.extensions().get::<RequestId>().map(|id| id.0.clone());
-    // No contract conversion is needed: this API was introduced with the newest contract.
     let response = Box::pin(pool_api.dispatch(&principal, request)).await;
     // A request that reaches a host is recorded there.
     let segments: Vec<&str> = path.trim_matches('/').split('/').collect();
@@ -387,7 +386,6 @@ impl PoolApi {
         *request.uri_mut() = parts.uri;
         let headers = request.headers_mut();
         headers.insert(header::CONTENT_TYPE, HeaderValue::from_static("application/json"));
-        headers.insert(CONTRACT_HEADER, HeaderValue::from(CONTRACT));
         headers.extend(
             forwarded_headers(principal, &parts.headers)
                 .into_iter()

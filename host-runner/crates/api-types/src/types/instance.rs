@@ -305,8 +305,8 @@ impl Autostart {
     }
 }
 
-/// Input form of [`InstanceSpec`]. Applies defaults and accepts the contract 1.0 fields that `disks` and
-/// `networks` replaced.
+/// Input form of [`InstanceSpec`]. Applies defaults and accepts shorthands for the first disk and the first NIC,
+/// which stored specs have too.
 #[derive(Deserialize)]
 struct RawInstanceSpec {
     name: String,
@@ -348,19 +348,19 @@ fn default_memory() -> Mib {
 }
 
 impl TryFrom<RawInstanceSpec> for InstanceSpec {
-    type Error = LegacyFieldConflict;
+    type Error = ShorthandConflict;
 
-    fn try_from(raw: RawInstanceSpec) -> Result<Self, LegacyFieldConflict> {
+    fn try_from(raw: RawInstanceSpec) -> Result<Self, ShorthandConflict> {
         let disks = match (raw.disks, raw.disk_mib, raw.disk_limit) {
             (Some(disks), None, None) => disks,
-            (Some(_), ..) => return Err(LegacyFieldConflict("disks")),
+            (Some(_), ..) => return Err(ShorthandConflict("disks")),
             (None, size_mib, limit) => {
-                disks_from_legacy(size_mib.unwrap_or_default(), limit.unwrap_or_default())
+                disks_from_shorthands(size_mib.unwrap_or_default(), limit.unwrap_or_default())
             }
         };
         let networks = match (raw.networks, raw.network_limit) {
             (Some(networks), None) => networks,
-            (Some(_), Some(_)) => return Err(LegacyFieldConflict("networks")),
+            (Some(_), Some(_)) => return Err(ShorthandConflict("networks")),
             (None, limit) => vec![NetworkSpec {
                 limit: limit.unwrap_or_default(),
                 lan: None,
@@ -389,8 +389,8 @@ impl TryFrom<RawInstanceSpec> for InstanceSpec {
     }
 }
 
-/// Converts the single disk size and limit of a 1.0 spec to a disk list, which is empty if the size is zero.
-fn disks_from_legacy(size_mib: Mib, limit: DiskLimit) -> Vec<DiskSpec> {
+/// Converts the single disk size and limit of the shorthands to a disk list, which is empty if the size is zero.
+fn disks_from_shorthands(size_mib: Mib, limit: DiskLimit) -> Vec<DiskSpec> {
     let disk = DiskSpec {
         limit,
         ..DiskSpec::new(size_mib)
@@ -401,10 +401,10 @@ fn disks_from_legacy(size_mib: Mib, limit: DiskLimit) -> Vec<DiskSpec> {
         .collect()
 }
 
-/// A spec has both a list field and a contract 1.0 field that the list replaced.
+/// A spec has both a list and a shorthand for its first entry.
 #[derive(Debug, thiserror::Error)]
-#[error("`{0}` cannot be combined with the contract 1.0 field that it replaces; remove one of them")]
-struct LegacyFieldConflict(&'static str);
+#[error("`{0}` cannot be combined with a shorthand for its first entry; remove one of them")]
+struct ShorthandConflict(&'static str);
 
 impl InstanceSpec {
     /// Maximum number of NICs of a microVM.

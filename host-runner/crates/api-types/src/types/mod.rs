@@ -300,12 +300,11 @@ pub use web_console::{
 };
 pub use windows::{VIRTIO_WIN_IMAGE, WindowsSetup, windows_spec};
 
-/// Newest API contract that this build supports. Each contract extends the previous one; see
-/// [`contract_1`](crate::contract_1).
+/// The version of the API's contract, as [`CONTRACT_HEADER`] states it.
 pub const CONTRACT: u32 = 2;
 
-/// Header in which the client and the agent each state the newest contract that they support. Its absence
-/// means 1.0.
+/// Header that the client and the agent both send, and neither reads. Release 0.4.0 needs it: without it, its agent
+/// strips its responses, and its clients refuse to send most settings of an instance.
 pub const CONTRACT_HEADER: &str = "millpond-api";
 
 /// Version of the routes. The desktop app refuses a host with a different major version.

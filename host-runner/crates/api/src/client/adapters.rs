@@ -11,10 +11,10 @@ use super::call::ApiCall;
 use super::{Client, ClientError, RequestContext};
 use crate::{
     AuditPage, BackupStatus, ClusterConfig, CreateInstance, DeletedInstance, EnableHa, EnableMetricsListener,
-    ErrorCode, HostInfo, Incident, Instance, JoinPool, LogLine, MetricsHistory, MetricsListenerStatus,
-    MetricsRange, NewMember, OffsiteCopy, OwnershipClaim, PeerAnnouncement, PinRestorePoint, PowerAction,
-    PromoteReplica, RecoverQuorum, ReinstallInstance, RestoreBackup, RestorePointList,
-    RestoreTestScheduleSet, Schedule, SetHostPower, Task, TombstoneSet, UpdateHost, contract_1, operations,
+    HostInfo, Incident, Instance, JoinPool, LogLine, MetricsHistory, MetricsListenerStatus, MetricsRange,
+    NewMember, OffsiteCopy, OwnershipClaim, PeerAnnouncement, PinRestorePoint, PowerAction, PromoteReplica,
+    RecoverQuorum, ReinstallInstance, RestoreBackup, RestorePointList, RestoreTestScheduleSet, Schedule,
+    SetHostPower, Task, TombstoneSet, UpdateHost, operations,
 };
 
 impl Client {
@@ -59,27 +59,6 @@ impl Client {
     ) -> Result<Instance, ClientError> {
         self.revert_with_options(context, id, snapshot, &crate::RollBack::default())
             .await
-    }
-
-    /// Like [`revert_with_options`](Self::revert_with_options), but also keeps the present state on a host with release
-    /// 0.4.0, whose agent ignores the options.
-    pub async fn roll_back(
-        &self,
-        context: &RequestContext,
-        id: Uuid,
-        snapshot: Uuid,
-        options: &crate::RollBack,
-    ) -> Result<Instance, ClientError> {
-        if !options.discard && self.host(context).await?.revision() < crate::ApiRevision::V0_5 {
-            // That agent takes the snapshot first, and cancels the rollback if it fails.
-            let request = crate::TakeSnapshot {
-                name: options.save_as.as_deref().unwrap_or("before-rollback").to_owned(),
-                without_identity: false,
-                memory: false,
-            };
-            self.take_snapshot(context, id, Uuid::now_v7(), &request).await?;
-        }
-        self.revert_with_options(context, id, snapshot, options).await
     }
 
     /// Pins or unpins a restore point: `PATCH /v1/restore-points/{backup}`.
@@ -275,10 +254,6 @@ impl Client {
     }
 
     /// Sets whether the host is draining, and so accepts no new instances: `PATCH /v1/host`.
-    ///
-    /// # Errors
-    /// Fails with [`NoSuchEndpoint`](crate::ErrorCode::NoSuchEndpoint) if the agent does not support
-    /// draining.
     pub async fn set_draining(
         &self,
         context: &RequestContext,
@@ -296,24 +271,19 @@ impl Client {
     /// # Errors
     /// Each validation rule of [`InstanceSpec`](crate::InstanceSpec) has its own error code. If the host
     /// lacks resources, the code is [`InsufficientMemory`](crate::ErrorCode::InsufficientMemory) or similar,
-    /// with the amounts in the details. Returns [`ClientError::TooOld`] if the agent's version does not
-    /// support the request.
+    /// with the amounts in the details.
     pub async fn create(
         &self,
         context: &RequestContext,
         id: Uuid,
         create: &CreateInstance,
     ) -> Result<Instance, ClientError> {
-        let call = ApiCall::new(&operations::CREATE_INSTANCE, "create an instance", &[&id]);
-        let call = if self.contract(context).await? == 1 {
-            call.with_json(&contract_1::create(create).map_err(|err| ClientError::TooOld { err })?)?
-        } else {
-            call.with_json(create)?
-        };
+        let call =
+            ApiCall::new(&operations::CREATE_INSTANCE, "create an instance", &[&id]).with_json(create)?;
         self.call_json(context, call).await
     }
 
-    /// Deletes an instance: `DELETE /v1/instances/{id}`. From contract 2, the agent retains it in the recycle
+    /// Deletes an instance: `DELETE /v1/instances/{id}`. The agent retains it in the recycle
     /// bin for a limited time.
     ///
     /// # Errors
@@ -324,7 +294,7 @@ impl Client {
     }
 
     /// Reinstalls an instance by replacing it with a new one, `new_id`, which is returned: `POST
-    /// /v1/instances/{id}/reset`. Requires an agent [with a recycle bin](Self::has_recycle_bin).
+    /// /v1/instances/{id}/reset`.
     ///
     /// # Errors
     /// Fails like [`start`](Self::start) if the new instance could not start; in that case nothing changes.
@@ -339,25 +309,16 @@ impl Client {
         self.call_json(context, call).await
     }
 
-    /// Lists the instances in the recycle bin: `GET /v1/deleted-instances`. The list is empty if the agent is
-    /// too old to have one.
+    /// Lists the instances in the recycle bin: `GET /v1/deleted-instances`.
     pub async fn deleted_instances(
         &self,
         context: &RequestContext,
     ) -> Result<Vec<DeletedInstance>, ClientError> {
         let call = ApiCall::new(&operations::LIST_DELETED_INSTANCES, "list deleted instances", &[]);
-        match self.call_json(context, call).await {
-            Err(ClientError::Refused { error, .. }) if error.code == ErrorCode::NoSuchEndpoint => {
-                Ok(Vec::new())
-            }
-            result => result,
-        }
+        self.call_json(context, call).await
     }
 
     /// Returns the host's recorded resource usage: `GET /v1/metrics`.
-    ///
-    /// # Errors
-    /// Fails with [`NoSuchEndpoint`](crate::ErrorCode::NoSuchEndpoint) if the agent does not record metrics.
     pub async fn host_metrics(
         &self,
         context: &RequestContext,
@@ -369,9 +330,6 @@ impl Client {
     }
 
     /// Returns an instance's recorded resource usage: `GET /v1/instances/{id}/metrics`.
-    ///
-    /// # Errors
-    /// Fails with [`NoSuchEndpoint`](crate::ErrorCode::NoSuchEndpoint) if the agent does not record metrics.
     pub async fn instance_metrics(
         &self,
         context: &RequestContext,
@@ -425,9 +383,6 @@ impl Client {
     }
 
     /// Lists the pool's incidents, newest first: `GET /v1/incidents`.
-    ///
-    /// # Errors
-    /// Fails with [`NoSuchEndpoint`](crate::ErrorCode::NoSuchEndpoint) if the agent predates incidents.
     pub async fn incidents(
         &self,
         context: &RequestContext,

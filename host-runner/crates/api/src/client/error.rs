@@ -7,8 +7,7 @@ use std::time::Duration;
 
 use super::error_text::format_chain;
 use super::ssh::SshError;
-use crate::contract_1::UnsupportedFeature;
-use crate::{API_VERSION, ApiError, CONTRACT, ErrorCode};
+use crate::{API_VERSION, ApiError, ErrorCode};
 
 /// Error from a call to the agent.
 ///
@@ -79,15 +78,6 @@ pub enum ClientError {
         /// The size limit that was exceeded.
         limit_bytes: usize,
     },
-    /// The agent is too old to support the request, so the request was not sent.
-    #[error(
-        "host-runner on this host is older than this client and does not support the request; upgrade it"
-    )]
-    TooOld {
-        /// The feature that the agent's contract cannot express.
-        #[source]
-        err: UnsupportedFeature,
-    },
     /// The agent has a different major API version.
     #[error(
         "host-runner uses API version {host}, but this client uses {API_VERSION}; upgrade the older of the two"
@@ -136,7 +126,6 @@ impl ClientError {
             | Self::OpenPort { .. }
             | Self::BadAnswer { .. }
             | Self::AnswerTooLarge { .. }
-            | Self::TooOld { .. }
             | Self::VersionMismatch { .. } => false,
         }
     }
@@ -153,7 +142,6 @@ impl ClientError {
             | Self::Broken { .. }
             | Self::DeadlineExceeded { .. }
             | Self::BadAnswer { .. }
-            | Self::TooOld { .. }
             | Self::AnswerTooLarge { .. } => false,
         }
     }
@@ -179,9 +167,6 @@ impl ClientError {
             Self::BadAnswer { .. } | Self::AnswerTooLarge { .. } => {
                 ApiError::new(ErrorCode::ProtocolViolation, message)
             }
-            Self::TooOld { .. } => ApiError::new(ErrorCode::VersionMismatch, message)
-                .with("desktop", CONTRACT)
-                .with("host", 1),
             Self::VersionMismatch { host } => ApiError::new(ErrorCode::VersionMismatch, message)
                 .with("desktop", API_VERSION)
                 .with("host", host.as_str()),

@@ -4,7 +4,6 @@
 use std::error::Error;
 use std::io;
 use std::pin::Pin;
-use std::sync::atomic::{AtomicU32, Ordering};
 use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 use std::task::{Context, Poll};
 use std::time::Duration;
@@ -50,8 +49,6 @@ pub(super) struct HttpTransport {
     /// Idle connections, each with the time at which it became idle.
     idle: Mutex<Vec<(HttpConnection, Instant)>>,
     call_permits: Semaphore,
-    /// The newest contract that the agent has reported; 0 before its first response.
-    contract: AtomicU32,
     /// If set, every request goes to the pool API with this `Authorization` header.
     pool_credential: Option<HeaderValue>,
     /// If set, the agent forwards every request to this host.
@@ -73,7 +70,6 @@ impl HttpTransport {
             connector,
             idle: Mutex::default(),
             call_permits: Semaphore::new(CONCURRENT_CALLS_MAX),
-            contract: AtomicU32::new(0),
             pool_credential: None,
             host: None,
         }
@@ -97,7 +93,6 @@ impl HttpTransport {
             HeaderValue::from_str(&format!("Bearer {secret}")).unwrap_or(HeaderValue::from_static("Bearer"));
         credential.set_sensitive(true);
         Self {
-            contract: AtomicU32::new(CONTRACT),
             pool_credential: Some(credential),
             ..Self::new(Arc::clone(&self.connector))
         }
@@ -132,19 +127,6 @@ impl HttpTransport {
         with_timeout("open a connection", OPEN_TIMEOUT, self.connector.open()).await
     }
 
-    /// Returns the newest contract that the agent supports, or `None` before its first response.
-    pub(super) fn contract(&self) -> Option<u32> {
-        Some(self.contract.load(Ordering::Relaxed)).filter(|contract| *contract > 0)
-    }
-
-    /// Records the contract from a response header. Agents of contract 1.0 do not send the header.
-    fn record_contract(&self, response: &Response<Incoming>) {
-        let header = response.headers().get(CONTRACT_HEADER);
-        let contract = header.and_then(|value| value.to_str().ok()?.parse().ok());
-        self.contract
-            .store(contract.unwrap_or(1).max(1), Ordering::Relaxed);
-    }
-
     /// Performs a call and returns the response body. An error status becomes an error.
     pub(super) async fn call(&self, context: &RequestContext, call: ApiCall) -> Result<Bytes, ClientError> {
         let (operation, timeout) = (call.operation, call.timeout);
@@ -155,7 +137,7 @@ impl HttpTransport {
                 .await
                 .map_err(|_| shutdown_error(operation))?;
             let limit_bytes = call.response_bytes_max;
-            let (response, connection) = self.exchange(context, &call, true).await?;
+            let (response, connection) = self.send(context, &call, true).await?;
             if !response.status().is_success() {
                 let error = error_from_response(operation, response).await;
                 self.release(connection);
@@ -181,7 +163,7 @@ impl HttpTransport {
                 .acquire()
                 .await
                 .map_err(|_| shutdown_error(operation))?;
-            let (response, connection) = self.exchange(context, &call, true).await?;
+            let (response, connection) = self.send(context, &call, true).await?;
             let status = response.status().as_u16();
             let body = read_body(operation, response.into_body(), call.response_bytes_max).await?;
             self.release(connection);
@@ -198,7 +180,7 @@ impl HttpTransport {
     ) -> Result<(HttpConnection, Incoming), ClientError> {
         let operation = call.operation;
         with_timeout(operation, call.timeout, async {
-            let (response, connection) = self.exchange(context, &call, false).await?;
+            let (response, connection) = self.send(context, &call, false).await?;
             if response.status() != StatusCode::OK {
                 return Err(error_from_response(operation, response).await);
             }
@@ -220,7 +202,7 @@ impl HttpTransport {
             .push((CONNECTION, HeaderValue::from_static("Upgrade")));
         call.headers.push((UPGRADE, requested.clone()));
         with_timeout(operation, call.timeout, async {
-            let (response, connection) = self.exchange(context, &call, false).await?;
+            let (response, connection) = self.send(context, &call, false).await?;
             if response.status() != StatusCode::SWITCHING_PROTOCOLS {
                 return Err(error_from_response(operation, response).await);
             }
@@ -238,20 +220,6 @@ impl HttpTransport {
             })
         })
         .await
-    }
-
-    async fn exchange(
-        &self,
-        context: &RequestContext,
-        call: &ApiCall,
-        reuse: bool,
-    ) -> Result<(Response<Incoming>, HttpConnection), ClientError> {
-        let exchanged = self.send(context, call, reuse).await?;
-        // The pool API has only the newest contract, and does not state it.
-        if self.pool_credential.is_none() {
-            self.record_contract(&exchanged.0);
-        }
-        Ok(exchanged)
     }
 
     /// Sends a request, on an idle connection if `reuse` is set and one is available.

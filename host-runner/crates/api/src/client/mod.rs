@@ -91,8 +91,7 @@ impl Client {
     /// Returns a client for another host of the pool, which this client's agent reaches over the cluster network.
     /// It has a connection pool of its own, and cannot open raw streams such as [`port`](Self::port).
     ///
-    /// Calls fail with [`Unreachable`](ErrorCode::Unreachable) if the host is down or not on the cluster network,
-    /// and with [`VersionMismatch`](ErrorCode::VersionMismatch) if its agent is too old.
+    /// Calls fail with [`Unreachable`](ErrorCode::Unreachable) if the host is down or not on the cluster network.
     #[must_use]
     pub fn for_host(&self, host: Uuid) -> Self {
         Self {
@@ -123,12 +122,6 @@ impl Client {
         parse_host(OPERATION, &body)
     }
 
-    /// Returns whether the agent has a recycle bin for deleted instances (contract 2 and later). Always false
-    /// before the agent's first response.
-    pub fn has_recycle_bin(&self) -> bool {
-        self.http.contract().is_some_and(|contract| contract >= 2)
-    }
-
     /// Connects to a TCP port on the host's 127.0.0.1, where port forwards to guests listen. Bypasses the
     /// agent's API.
     ///
@@ -136,14 +129,6 @@ impl Client {
     /// Returns [`ClientError::OpenPort`] if the port is unreachable.
     pub async fn port(&self, port: u16) -> Result<BoxedStream, ClientError> {
         self.http.open_port(port).await
-    }
-
-    /// Returns the newest contract that the agent supports, querying the agent if it has not responded yet.
-    async fn contract(&self, context: &RequestContext) -> Result<u32, ClientError> {
-        if self.http.contract().is_none() {
-            self.host(context).await?;
-        }
-        Ok(self.http.contract().unwrap_or(1))
     }
 
     async fn call_json<T: DeserializeOwned>(

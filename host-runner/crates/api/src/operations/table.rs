@@ -354,7 +354,7 @@ macro_rules! tables { ($expand:ident) => {
         /// Creates an instance, or updates it to a newer generation. Idempotent.
         CREATE_INSTANCE: PUT "/v1/instances/{id}"
             (id: Uuid = "A UUID of any version, chosen by the client") body(&CreateInstance) -> Instance {
-            with: audit(AuditAction::InstanceSet), peers(), roles(MANAGE), id("create"), timeout(CREATE_TIMEOUT),
+            with: audit(AuditAction::InstanceSet), peers(), roles(MANAGE), timeout(CREATE_TIMEOUT),
                 parameters::<Preconditions>();
             responses: 201 "The instance was created", 200 "The instance already existed and now matches the request",
                 400 "Malformed request",
@@ -367,7 +367,7 @@ macro_rules! tables { ($expand:ident) => {
         ///
         /// The instance can be restored for seven days, and keeps its disk space meanwhile.
         DELETE_INSTANCE: DELETE "/v1/instances/{id}" (id: Uuid = "Instance ID") -> Instance {
-            with: audit(AuditAction::InstanceDelete), peers(), roles(MANAGE), id("delete");
+            with: audit(AuditAction::InstanceDelete), peers(), roles(MANAGE);
             responses: 202, 404;
         }
 
@@ -451,7 +451,7 @@ macro_rules! tables { ($expand:ident) => {
         RESTORE_DELETED_INSTANCE: POST "/v1/deleted-instances/{id}/restore"
             (id: Uuid = "Instance ID") body(&RestoreInstance) -> Instance {
             client: restore "restore a deleted instance";
-            with: audit(AuditAction::DeletedRestore), id("restore");
+            with: audit(AuditAction::DeletedRestore);
             responses: 202, 404 "The instance is not in this host's recycle bin",
                 409 "The name is in use, or there is no longer enough space for the disks";
         }
@@ -468,7 +468,7 @@ macro_rules! tables { ($expand:ident) => {
         /// Replays the last 64 KiB of output, then streams new output. Bytes from the client are typed into the
         /// console.
         OPEN_CONSOLE: GET "/v1/instances/{id}/console" (id: Uuid = "Instance ID") -> () {
-            with: audit(AuditAction::ConsoleOpen), peers(), roles(OPERATE), id("open"), timeout(CONSOLE_TIMEOUT),
+            with: audit(AuditAction::ConsoleOpen), peers(), roles(OPERATE), timeout(CONSOLE_TIMEOUT),
                 parameters::<ConsoleUpgrade>();
             responses: 101 "The connection now carries raw bytes in both directions",
                 400 "The request is not an upgrade to `millpond-console`", 404, 409 "The instance is not running";
@@ -479,7 +479,7 @@ macro_rules! tables { ($expand:ident) => {
         /// The protocol is RFB 3.8 (VNC) without a password. The instance's `has_screen` shows whether it has a
         /// screen.
         OPEN_SCREEN: GET "/v1/instances/{id}/screen" (id: Uuid = "Instance ID") -> () {
-            with: audit(AuditAction::ScreenOpen), peers(), roles(OPERATE), id("open"), parameters::<ScreenUpgrade>();
+            with: audit(AuditAction::ScreenOpen), peers(), roles(OPERATE), parameters::<ScreenUpgrade>();
             responses: 101 "The connection now carries RFB; the server sends first",
                 400 "The request is not an upgrade to `millpond-screen`", 404,
                 409 "The instance is not running, or has no screen";
@@ -560,7 +560,7 @@ macro_rules! tables { ($expand:ident) => {
         DELETE_SNAPSHOT: DELETE "/v1/instances/{id}/snapshots/{snapshot}"
             (id: Uuid = "Instance ID", snapshot: Uuid = "Snapshot ID") -> Instance {
             client: delete_snapshot "delete a snapshot";
-            with: audit(AuditAction::SnapshotDelete), peers(), roles(OPERATE), id("delete");
+            with: audit(AuditAction::SnapshotDelete), peers(), roles(OPERATE);
             responses: 202, 404;
         }
 
@@ -911,7 +911,6 @@ macro_rules! tables { ($expand:ident) => {
 
         /// Lists the image downloads that are in progress or whose last attempt failed.
         LIST_DOWNLOADS: GET "/v1/downloads" () -> [ImageDownload] {
-            with: id("list");
             responses: 200;
         }
 
@@ -954,7 +953,7 @@ macro_rules! tables { ($expand:ident) => {
         /// The data received so far is retained for a week, so that the download can resume.
         CANCEL_DOWNLOAD: DELETE "/v1/downloads/{image}" (image: &str = "Image name") -> () {
             client: cancel_download "cancel a download";
-            with: audit(AuditAction::ImageCancel), id("cancel");
+            with: audit(AuditAction::ImageCancel);
             responses: 204 "The download is cancelled";
         }
 
@@ -969,7 +968,6 @@ macro_rules! tables { ($expand:ident) => {
         /// Lists the host's storage pools other than its local disk, sorted by name.
         LIST_STORAGES: GET "/v1/storages" () -> [Storage] {
             client: storages "list the storage pools";
-            with: id("list");
             responses: 200;
         }
 
@@ -1018,7 +1016,7 @@ macro_rules! tables { ($expand:ident) => {
         /// Its data is not touched, and adding it again restores the same storage pool.
         REMOVE_STORAGE: DELETE "/v1/storages/{name}" (name: &str = "Storage pool name") -> () {
             client: remove_storage "remove a storage pool";
-            with: audit(AuditAction::StorageRemove), id("remove"), timeout(PACKAGE_TIMEOUT);
+            with: audit(AuditAction::StorageRemove), timeout(PACKAGE_TIMEOUT);
             responses: 204 "The storage pool is removed from this host", 409 "Instances or replicas have disks in the storage pool";
         }
 
@@ -1188,7 +1186,7 @@ macro_rules! tables { ($expand:ident) => {
         /// Installs etcd from the distribution's packages on the given hosts and starts it. This host propagates the
         /// change to the rest of the pool. Returns the updated cluster configuration. Idempotent.
         ENABLE_HA: PUT "/v1/failover" () body(&EnableHa) -> ClusterConfig {
-            with: audit(AuditAction::FailoverBegin), id("enable");
+            with: audit(AuditAction::FailoverBegin);
             responses: 200, 409 "One of the hosts is not on the cluster network",
                 422 "The cluster store cannot run on this number of hosts";
         }
@@ -1198,7 +1196,7 @@ macro_rules! tables { ($expand:ident) => {
         /// Instances keep running. Idempotent.
         DISABLE_HA: DELETE "/v1/failover" () -> ClusterConfig {
             client: disable_ha "disable high availability";
-            with: audit(AuditAction::FailoverEnd), id("disable");
+            with: audit(AuditAction::FailoverEnd);
             responses: 200;
         }
 
@@ -1278,7 +1276,6 @@ macro_rules! tables { ($expand:ident) => {
         /// Lists the pool's unrevoked tokens, oldest first.
         LIST_TOKENS: GET "/v1/tokens" () -> [PoolToken] {
             client: tokens "list tokens";
-            with: id("list");
             responses: 200;
         }
 
@@ -1288,7 +1285,7 @@ macro_rules! tables { ($expand:ident) => {
         /// the rest of the pool. The secret appears only in this response.
         CREATE_TOKEN: POST "/v1/tokens" () body(&CreateToken) -> CreatedToken {
             client: create_token "create a token";
-            with: audit(AuditAction::TokenCreate), id("create");
+            with: audit(AuditAction::TokenCreate);
             responses: 201, 422 "The name or the permissions are missing, or a limit is exceeded";
         }
 
@@ -1667,7 +1664,6 @@ macro_rules! tables { ($expand:ident) => {
         /// Lists the host's active and recently finished plans.
         LIST_PLANS: GET "/v1/plans" () -> [PlanExecution] {
             client: plans "list plans";
-            with: id("list");
             responses: 200;
         }
 
@@ -1683,7 +1679,7 @@ macro_rules! tables { ($expand:ident) => {
         /// Migrations in progress are cancelled if possible. Completed migrations are not undone.
         CANCEL_PLAN: DELETE "/v1/plans/{id}" (id: Uuid = "Plan ID") -> () {
             client: cancel_plan "cancel a plan";
-            with: audit(AuditAction::PlanEnd), id("cancel");
+            with: audit(AuditAction::PlanEnd);
             responses: 204 "No further step will start";
         }
 
@@ -1696,7 +1692,7 @@ macro_rules! tables { ($expand:ident) => {
         ENABLE_REPLICATION: PUT "/v1/instances/{id}/copy"
             (id: Uuid = "Instance ID") body(&ReplicationRequest) -> Instance {
             client: enable_replication_with_options "enable replication";
-            with: audit(AuditAction::CopyKeep), peers(), roles(ADMIN), id("enable");
+            with: audit(AuditAction::CopyKeep), peers(), roles(ADMIN);
             responses: 202, 404, 409 "The host is not a peer on the cluster network, or the instance is migrating",
                 422 "The replication interval is out of range";
         }
@@ -1704,7 +1700,7 @@ macro_rules! tables { ($expand:ident) => {
         /// Disables replication. The existing replica is deleted if its host is reachable.
         DISABLE_REPLICATION: DELETE "/v1/instances/{id}/copy" (id: Uuid = "Instance ID") -> Instance {
             client: disable_replication "disable replication";
-            with: audit(AuditAction::CopyEnd), peers(), roles(ADMIN), id("disable");
+            with: audit(AuditAction::CopyEnd), peers(), roles(ADMIN);
             responses: 202, 404;
         }
 
@@ -1731,7 +1727,6 @@ macro_rules! tables { ($expand:ident) => {
         /// Lists the replicas that this host stores for other hosts.
         LIST_REPLICAS: GET "/v1/copies" () -> [StoredReplica] {
             client: replicas "list replicas";
-            with: id("list");
             responses: 200;
         }
 
@@ -1754,7 +1749,7 @@ macro_rules! tables { ($expand:ident) => {
         /// The instance is not affected. While it is configured to replicate to this host, a new replica is made.
         REMOVE_REPLICA: DELETE "/v1/copies/{id}" (id: Uuid = "Instance ID") -> () {
             client: remove_replica "remove a replica";
-            with: audit(AuditAction::CopyRemove), id("remove");
+            with: audit(AuditAction::CopyRemove);
             responses: 204 "The replica is deleted";
         }
 
@@ -1815,7 +1810,7 @@ macro_rules! tables { ($expand:ident) => {
         /// Lists the pool's services.
         LIST_SERVICES: GET "/v1/services" () -> [Service] {
             client: services "list services";
-            with: peers(), roles(STAFF), id("list");
+            with: peers(), roles(STAFF);
             responses: 200;
         }
 
@@ -1850,7 +1845,7 @@ macro_rules! tables { ($expand:ident) => {
         /// Deletes a service and its members. Succeeds if the service does not exist.
         DELETE_SERVICE: DELETE "/v1/services/{id}" (id: Uuid = "Service ID") -> () {
             client: delete_service "delete a service" desktop;
-            with: audit(AuditAction::ServiceEnd), peers(), roles(ADMIN), id("delete");
+            with: audit(AuditAction::ServiceEnd), peers(), roles(ADMIN);
             responses: 204 "The members are being removed";
         }
 
@@ -1899,14 +1894,14 @@ macro_rules! tables { ($expand:ident) => {
         /// Idempotent.
         ENABLE_BACKUPS: PUT "/v1/backups" () body(&BackupConfig) -> BackupStatus {
             client: enable_backups "enable backups";
-            with: audit(AuditAction::BackupsKeep), id("enable"), timeout(REPOSITORY_TIMEOUT);
+            with: audit(AuditAction::BackupsKeep), timeout(REPOSITORY_TIMEOUT);
             responses: 200, 409 "The backup target is unusable", 422 "A number or the directory is invalid";
         }
 
         /// Removes the host's own backup settings. Their backups expire as those of a deleted job.
         DISABLE_BACKUPS: DELETE "/v1/backups" () -> BackupStatus {
             client: disable_backups "disable backups";
-            with: audit(AuditAction::BackupsEnd), id("disable");
+            with: audit(AuditAction::BackupsEnd);
             responses: 200;
         }
 
@@ -1968,7 +1963,7 @@ macro_rules! tables { ($expand:ident) => {
         /// name.
         RESTORE_BACKUP: POST "/v1/backups/restore" () body(&RestoreOptions) -> BackupStatus {
             client: restore_backup_with_options "restore a backup";
-            with: audit(AuditAction::BackupsRestore), id("restore"), timeout(REPOSITORY_TIMEOUT);
+            with: audit(AuditAction::BackupsRestore), timeout(REPOSITORY_TIMEOUT);
             responses: 202, 409 "Another restore is running, or the storage cannot be used";
         }
 

@@ -18,6 +18,7 @@ from .errors import ApiError, MillpondError
 
 Json = dict[str, Any]
 
+# Without it, an agent of release 0.4.0 strips its responses.
 CONTRACT = "2"
 RESPONSE_TIMEOUT_S = 60
 # The agent closes a connection after ten idle seconds.

@@ -60,7 +60,7 @@ pub(crate) async fn restore(
 
 /// Waits until the instance has left the pool view. A timeout is ignored, because the host reports the
 /// problem on the next request.
-pub(crate) async fn wait_for_deletion(app: &App, instance: Uuid) {
+async fn wait_for_deletion(app: &App, instance: Uuid) {
     let _ignored_timeout = tokio::time::timeout(DELETE_TIMEOUT, wait_until_absent(app, instance)).await;
 }
 

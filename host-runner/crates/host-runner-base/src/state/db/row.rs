@@ -49,7 +49,7 @@ impl QuarantinedRow {
                 .map(|mib| Mib(u32::try_from(mib).unwrap_or(u32::MAX)))
         };
         let spec = spec.unwrap_or_default();
-        // API version 1.0 has a single `disk_mib`; later versions have a `disks` list.
+        // The first release stored a single `disk_mib`; later ones store a `disks` list.
         let disks = spec["disks"]
             .as_array()
             .into_iter()
