@@ -60,16 +60,17 @@ impl Author {
         spec: &mut InstanceSpec,
         current: Option<&InstanceSpec>,
     ) -> Result<(), OwnerDenial> {
-        // A spec without rules keeps the current ones.
-        if let Some(requested) = &mut spec.firewall {
-            let current = current.map(|current| current.firewall().clone());
-            let current = current.unwrap_or_default();
+        let current = current.map(|current| current.firewall().clone());
+        let current = current.unwrap_or_default();
 
-            if **requested == current.without_authors() {
-                restore_marks(requested, &current);
-            }
-            **requested = self.attribute(requested, &current)?;
+        // A spec without rules removes them, which an owner may not do to an administrator's either.
+        let mut requested = spec.firewall().clone();
+        if requested == current.without_authors() {
+            restore_marks(&mut requested, &current);
         }
+
+        let attributed = self.attribute(&requested, &current)?;
+        spec.firewall = Some(Box::new(attributed)).filter(|firewall| !firewall.is_default());
         Ok(())
     }
 }
@@ -228,6 +229,16 @@ mod tests {
 
         let rest = firewall(json!({"rules": [out("drop")]}));
         assert_eq!(set_by_owner(&rest, &stored).unwrap(), rest);
+    }
+
+    #[test]
+    fn owner_cannot_remove_the_firewall_of_an_administrator() {
+        let mut without = InstanceSpec::new("web", "tiny-linux", 1, api::Mib(128));
+        let mut stored = without.clone();
+        stored.firewall = Some(Box::new(firewall(json!({"rules": [out("reject")]}))));
+
+        let denial = Author::Owner.attribute_spec(&mut without, Some(&stored));
+        assert_eq!(denial, Err(OwnerDenial::Rule(1)));
     }
 
     #[test]

@@ -9,7 +9,7 @@ use uuid::Uuid;
 use super::ApiState;
 use super::changes::Changes;
 use super::error::ErrorResponse;
-use super::extract::{JsonBody, PathId};
+use super::extract::PathId;
 use super::handlers::{InstanceResult, run_write};
 use crate::apps;
 use crate::state::tasks::requester;
@@ -38,16 +38,21 @@ pub async fn containers(
 pub async fn deploy(
     State(api): State<ApiState>,
     PathId(id): PathId,
-    JsonBody(project): JsonBody<AppProject>,
+    changes: Changes<AppProject>,
 ) -> InstanceResult {
+    let stored = apps::definition(&api.instances, id).await.ok();
+    let project = changes.apply_to(stored.map(|definition| definition.project))?;
+
     start_deployment(&api, id, project, None).await
 }
 
 pub async fn deploy_definition(
     State(api): State<ApiState>,
     PathId(id): PathId,
-    JsonBody(definition): JsonBody<AppDefinition>,
+    changes: Changes<AppDefinition>,
 ) -> InstanceResult {
+    let definition = changes.apply_to(apps::definition(&api.instances, id).await.ok())?;
+
     start_deployment(&api, id, definition.project, Some(definition.resources)).await
 }
 

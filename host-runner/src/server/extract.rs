@@ -183,7 +183,7 @@ fn too_large(bytes_max: usize) -> ErrorResponse {
     .into()
 }
 
-fn malformed(Malformed { field, reason }: Malformed) -> ApiError {
+pub fn malformed(Malformed { field, reason }: Malformed) -> ApiError {
     let message = format!("invalid request body: {reason}");
     let error = ApiError::new(ErrorCode::MalformedRequest, message);
     match field {

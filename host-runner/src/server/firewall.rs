@@ -9,9 +9,11 @@ use axum::http::{HeaderMap, StatusCode};
 use uuid::Uuid;
 
 use super::ApiState;
+use super::changes::Changes;
 use super::error::ErrorResponse;
 use super::extract::{JsonBody, PathId, PathText};
 use super::handlers::run_write;
+use super::instance_change::edit_firewall;
 use crate::compute::manager::{InstanceError, InstanceManager};
 use crate::firewall_authors::{Author, restore_marks};
 use crate::sys::steady_clock::trusted_now;
@@ -27,9 +29,10 @@ pub async fn set(
     State(api): State<ApiState>,
     PathId(id): PathId,
     headers: HeaderMap,
-    JsonBody(mut request): JsonBody<SetFirewall>,
+    changes: Changes<SetFirewall>,
 ) -> Result<Json<FirewallStatus>, ErrorResponse> {
     let current = api.instances.get(id).await?.spec.firewall().clone();
+    let mut request = edit_firewall(changes, Some(&current))?;
     if !request.may_replace(&current) {
         return Err(InstanceError::FirewallChanged.into());
     }
@@ -66,10 +69,13 @@ pub async fn list_groups(State(api): State<ApiState>) -> Result<Json<Vec<GroupFi
 pub async fn set_group(
     State(api): State<ApiState>,
     PathText(group): PathText,
-    JsonBody(request): JsonBody<SetFirewall>,
+    changes: Changes<SetFirewall>,
 ) -> Result<Json<SavedGroupFirewall>, ErrorResponse> {
     let cluster = &api.cluster_network;
     cluster.scope_group_firewalls().await?;
+    let stored = cluster.group_firewalls.get(&group);
+    let request = edit_firewall(changes, stored.as_ref().map(|stored| &stored.firewall))?;
+
     let saved = cluster.group_firewalls.set(&group, request, trusted_now())?;
     let (unconfirmed_hosts, ()) = tokio::join!(cluster.announce_group_firewall(&saved), apply_now(&api));
     Ok(Json(SavedGroupFirewall {

@@ -16,9 +16,10 @@ use tracing::Instrument as _;
 
 use super::ApiState;
 use super::caller::Caller;
+use super::changes::Changes;
 use super::error::ErrorResponse;
 use super::extract::{Filter, JsonBody, PathId, PathText};
-use super::older_clients::Edit;
+use super::instance_change::edit_spec;
 use super::preconditions::RequestPrecondition;
 use crate::compute::manager::{CreateOutcome, InstanceError, InstanceManager};
 use crate::firewall_authors::Author;
@@ -214,11 +215,11 @@ pub async fn create(
     PathId(id): PathId,
     RequestPrecondition(precondition): RequestPrecondition,
     headers: axum::http::HeaderMap,
-    edit: Edit<CreateInstance>,
+    changes: Changes<CreateInstance>,
 ) -> InstanceResult {
     // Should the instance change before the write, its generation refuses the request.
     let current = api.instances.get(id).await.ok();
-    let mut body = edit.complete(current.as_ref());
+    let mut body = edit_spec(changes, current.as_ref())?;
     Author::of(&headers)
         .attribute_spec(&mut body.spec, current.map(|current| current.spec).as_ref())
         .map_err(|denial| denial.to_api())?;

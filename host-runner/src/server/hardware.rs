@@ -8,19 +8,20 @@ use axum::extract::State;
 use axum::http::StatusCode;
 
 use super::ApiState;
+use super::changes::Changes;
 use super::error::ErrorResponse;
 use super::extract::{JsonBody, PathId};
 use super::handlers::{InstanceResult, run_write};
-use super::older_clients::Edit;
+use super::instance_change::edit_hardware;
 use super::replication::run_detached;
 use crate::compute::manager::InstanceManager;
 
 pub async fn set(
     State(api): State<ApiState>,
     PathId(id): PathId,
-    edit: Edit<HardwareConfig>,
+    changes: Changes<HardwareConfig>,
 ) -> InstanceResult {
-    let config = edit.complete(&api.instances.get(id).await?);
+    let config = edit_hardware(changes, Some(&api.instances.get(id).await?))?;
 
     let work = |instances: Arc<InstanceManager>| async move { instances.set_hardware(id, config).await };
     Ok((StatusCode::OK, Json(Box::pin(run_write(&api, work)).await?)))

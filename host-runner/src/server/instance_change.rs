@@ -1,12 +1,14 @@
-//! What a request adds to an instance, for the checks that run before its handler.
+//! What a request changes in an instance, for its handler and for the checks that run before it.
 
 use api::{
-    CloneInstance, CreateInstance, Firewall, HardwareConfig, InstanceSpec, ReinstallInstance, RollBack,
-    SetFirewall,
+    ApiError, CloneInstance, CreateInstance, ErrorCode, Firewall, HardwareConfig, Instance, InstanceSpec,
+    ReinstallInstance, RollBack, SetFirewall, edit,
 };
+use axum::body::Bytes;
 use axum::http::Method;
 use uuid::Uuid;
 
+use super::changes::Changes;
 use super::error::ErrorResponse;
 use super::extract::{parse_canonical_uuid, parse_json};
 use crate::compute::spec_copy::make_ports_private;
@@ -35,12 +37,22 @@ pub enum InstanceChange {
 impl InstanceChange {
     /// Classifies a request by the path segments after `/v1/instances/{id}`. It parses exactly as the handler will,
     /// or the handler could accept something that was not checked.
-    pub fn parse(method: &Method, below_instance: &[&str], body: &[u8]) -> Result<Self, ErrorResponse> {
+    pub fn parse(
+        method: &Method,
+        below_instance: &[&str],
+        body: &Bytes,
+        current: Option<&Instance>,
+    ) -> Result<Self, ErrorResponse> {
         Ok(match (method, below_instance) {
-            (&Method::PUT, []) => Self::Put(Box::new(parse_json::<CreateInstance>(body)?.spec)),
-            (&Method::PUT, ["hardware"]) => Self::SetHardware(Box::new(parse_json(body)?)),
+            (&Method::PUT, []) => Self::Put(Box::new(edit_spec(Changes::new(body.clone()), current)?.spec)),
+            (&Method::PUT, ["hardware"]) => {
+                Self::SetHardware(Box::new(edit_hardware(Changes::new(body.clone()), current)?))
+            }
             (&Method::PUT, ["firewall"]) => {
-                Self::SetFirewall(Box::new(parse_json::<SetFirewall>(body)?.firewall))
+                let rules = current.map(|instance| instance.spec.firewall());
+                Self::SetFirewall(Box::new(
+                    edit_firewall(Changes::new(body.clone()), rules)?.firewall,
+                ))
             }
             (&Method::DELETE, ["pending-hardware"]) => Self::DiscardHardware,
             (&Method::POST, ["snapshots", _, "clone"]) => Self::Clone(parse_json(body)?),
@@ -65,7 +77,7 @@ impl InstanceChange {
     }
 
     /// Returns the name that the request gives to a new instance, or to `current` in place of its own.
-    pub fn new_name(&self, current: Option<&api::Instance>) -> Option<&str> {
+    pub fn new_name(&self, current: Option<&Instance>) -> Option<&str> {
         match (self, current) {
             (Self::Put(spec), current) if current.is_none_or(|current| current.spec.name != spec.name) => {
                 Some(&spec.name)
@@ -79,12 +91,7 @@ impl InstanceChange {
     pub fn requested_spec(&self, current: Option<&InstanceSpec>) -> Option<InstanceSpec> {
         match self {
             Self::Put(spec) => Some(InstanceSpec::clone(spec)),
-            Self::SetHardware(config) => {
-                let mut spec = current?.with_hardware_config(HardwareConfig::clone(config));
-                // Here a default hardware section replaces the current one.
-                spec.hardware.get_or_insert_default();
-                Some(spec)
-            }
+            Self::SetHardware(config) => Some(current?.with_hardware_config(HardwareConfig::clone(config))),
             Self::Clone(clone) => {
                 let mut spec = current?.clone();
                 spec.name.clone_from(&clone.name);
@@ -98,4 +105,83 @@ impl InstanceChange {
             | Self::Other => None,
         }
     }
+}
+
+/// Returns the request that creates an instance, or that changes `current`.
+pub fn edit_spec(
+    changes: Changes<CreateInstance>,
+    current: Option<&Instance>,
+) -> Result<CreateInstance, ErrorResponse> {
+    changes.apply_to(current.map(|current| CreateInstance {
+        generation: current.generation,
+        spec: current.spec.clone(),
+        start: false,
+    }))
+}
+
+/// Returns the hardware that a request asks for. It edits the pending changes, if there are any.
+pub fn edit_hardware(
+    changes: Changes<HardwareConfig>,
+    current: Option<&Instance>,
+) -> Result<HardwareConfig, ErrorResponse> {
+    changes.apply_to(current.map(|current| {
+        let pending = current.pending_hardware.as_deref().cloned();
+        pending.unwrap_or_else(|| current.spec.hardware_config())
+    }))
+}
+
+/// Returns the request that changes the `current` rules of an instance or a group.
+pub fn edit_firewall(
+    changes: Changes<SetFirewall>,
+    current: Option<&Firewall>,
+) -> Result<SetFirewall, ErrorResponse> {
+    changes.apply_to(current.map(|current| SetFirewall {
+        firewall: current.clone(),
+        replaces: None,
+    }))
+}
+
+/// Returns `body` with every setting named, if it is an edit of the spec, the hardware or the firewall.
+///
+/// What the pool API has checked is then what the instance's host applies, whatever that host has stored by then.
+pub fn complete_body(
+    method: &Method,
+    below_instance: &[&str],
+    body: Bytes,
+    current: Option<&Instance>,
+) -> Result<Bytes, ErrorResponse> {
+    let request = match (method, below_instance) {
+        (&Method::PUT, []) => {
+            let mut request = edit_spec(Changes::new(body), current)?;
+            if let Some(current) = current {
+                empty_removed_members(&mut request.spec, &current.spec);
+            }
+            edit::to_request(&request)
+        }
+        (&Method::PUT, ["hardware"]) => edit::to_request(&edit_hardware(Changes::new(body), current)?),
+        (&Method::PUT, ["firewall"]) => {
+            let rules = current.map(|instance| instance.spec.firewall());
+            edit::to_request(&edit_firewall(Changes::new(body), rules)?)
+        }
+        _ => return Ok(body),
+    };
+
+    let request = request.map_err(|error| ApiError::new(ErrorCode::Internal, error.to_string()))?;
+    Ok(request.to_string().into())
+}
+
+/// An agent of release 0.4.0 keeps these members if they are `null`, and removes them only if they are empty.
+fn empty_removed_members(spec: &mut InstanceSpec, current: &InstanceSpec) {
+    fn empty<T: Default>(member: &mut Option<T>, current: Option<&T>) {
+        if current.is_some() {
+            member.get_or_insert_default();
+        }
+    }
+
+    empty(&mut spec.hardware, current.hardware.as_ref());
+    empty(&mut spec.udp_ports, current.udp_ports.as_ref());
+    empty(&mut spec.firewall, current.firewall.as_ref());
+    empty(&mut spec.tags, current.tags.as_ref());
+    empty(&mut spec.description, current.description.as_ref());
+    empty(&mut spec.container, current.container.as_ref());
 }

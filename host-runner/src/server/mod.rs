@@ -50,7 +50,6 @@ mod mirrors;
 mod name_claims;
 mod names;
 mod notifications;
-mod older_clients;
 mod openapi;
 mod overcommit;
 mod ownership;

@@ -8,7 +8,7 @@ use axum::http::StatusCode;
 use super::ApiState;
 use super::changes::Changes;
 use super::error::ErrorResponse;
-use super::extract::{JsonBody, PathText};
+use super::extract::PathText;
 
 type StatusResult = Result<Json<DomainStatus>, ErrorResponse>;
 
@@ -30,8 +30,19 @@ pub async fn remove_domain(State(api): State<ApiState>) -> Result<StatusCode, Er
 pub async fn publish(
     State(api): State<ApiState>,
     PathText(label): PathText,
-    JsonBody(name): JsonBody<PublishedName>,
+    changes: Changes<PublishedName>,
 ) -> StatusResult {
+    let stored = api
+        .names
+        .status()
+        .names
+        .into_iter()
+        .find(|name| name.name == label);
+    let name = changes.apply_to(stored.map(|stored| PublishedName {
+        target: stored.target,
+        is_public: stored.is_public,
+    }))?;
+
     Ok(Json(api.names.publish(&label, name).await?))
 }
 

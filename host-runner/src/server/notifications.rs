@@ -16,8 +16,10 @@ pub async fn target(State(api): State<ApiState>) -> Json<NotificationTarget> {
 
 pub async fn set_target(
     State(api): State<ApiState>,
-    JsonBody(request): JsonBody<NotificationTarget>,
+    changes: Changes<NotificationTarget>,
 ) -> Result<Json<NotificationTarget>, ErrorResponse> {
+    let request = changes.apply_to(Some(api.notifier.target()))?;
+
     api.notifier
         .set_target(&request)
         .map_err(|error| ErrorResponse::from(error.to_api()))?;
@@ -32,8 +34,15 @@ pub async fn settings(State(api): State<ApiState>) -> Json<NotificationSettings>
 pub async fn set_pool_target(
     State(api): State<ApiState>,
     PathId(id): PathId,
-    JsonBody(request): JsonBody<SetPoolNotificationTarget>,
+    changes: Changes<SetPoolNotificationTarget>,
 ) -> Result<StatusCode, ErrorResponse> {
+    let targets = api.pool_notifier.settings().redacted().targets;
+    let stored = targets.into_iter().find(|target| target.id == id);
+    let request = changes.apply_to(stored.map(|target| SetPoolNotificationTarget {
+        address: None,
+        min_severity: target.min_severity,
+    }))?;
+
     api.pool_notifier.set_target(id, request).await?;
     Ok(StatusCode::NO_CONTENT)
 }

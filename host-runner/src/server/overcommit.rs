@@ -8,7 +8,6 @@ use axum::extract::State;
 use super::ApiState;
 use super::changes::Changes;
 use super::error::ErrorResponse;
-use super::extract::JsonBody;
 use crate::compute::manager::InstanceError;
 use crate::monitoring::metrics::{MetricsArchive, histories_dir, right_sizing};
 use crate::sys::blocking::spawn_blocking_thread;
@@ -53,8 +52,11 @@ pub async fn set(
 
 pub async fn set_memory_limit(
     State(api): State<ApiState>,
-    JsonBody(request): JsonBody<api::SetMemoryLimit>,
+    changes: Changes<api::SetMemoryLimit>,
 ) -> Result<Json<HostInfo>, ErrorResponse> {
+    let limit_mib = api.instances.admission.facts.current().memory_limit_mib;
+    let request = changes.apply_to(Some(api::SetMemoryLimit { limit_mib }))?;
+
     let facts = api
         .instances
         .admission

@@ -12,8 +12,8 @@ use axum::response::{IntoResponse as _, Response};
 use axum::routing::get;
 
 use super::ApiState;
+use super::changes::Changes;
 use super::error::ErrorResponse;
-use super::extract::JsonBody;
 use super::tokens::{bearer_secret, find_token};
 use crate::monitoring::prometheus::listener::scrape_target;
 use crate::monitoring::prometheus::{CONTENT_TYPE, ScrapeInputs, render};
@@ -57,20 +57,23 @@ pub async fn status(State(api): State<ApiState>) -> StatusResult {
     }))
 }
 
-pub async fn enable(
-    State(api): State<ApiState>,
-    JsonBody(request): JsonBody<EnableMetricsListener>,
-) -> StatusResult {
+pub async fn enable(State(api): State<ApiState>, changes: Changes<EnableMetricsListener>) -> StatusResult {
+    let state = api.metrics_listener.state();
+    let request = changes.apply_to(state.address.map(|address| EnableMetricsListener {
+        address,
+        public: Some(state.is_public),
+    }))?;
+
     let changed = api
         .metrics_listener
-        .set_address(Some(request.address), request.public)
+        .set_address(Some(request.address), request.public == Some(true))
         .await;
     changed.map_err(|error| error.to_api())?;
     status(State(api)).await
 }
 
 pub async fn disable(State(api): State<ApiState>) -> StatusResult {
-    let changed = api.metrics_listener.set_address(None, None).await;
+    let changed = api.metrics_listener.set_address(None, false).await;
     changed.map_err(|error| error.to_api())?;
     status(State(api)).await
 }

@@ -90,8 +90,8 @@ pub async fn enforce(
             let id = parse_canonical_uuid(id)?;
             let (parts, body) = request.into_parts();
             let body = read_body(Request::from_parts(parts.clone(), body), api::BODY_BYTES_MAX).await?;
-            let change = InstanceChange::parse(&method, below, &body)?;
             let current = api.instances.get(id).await.ok();
+            let change = InstanceChange::parse(&method, below, &body, current.as_ref())?;
             let reservation = admit(&api, id, &change, current.as_ref()).await?;
             (reservation, Request::from_parts(parts, Body::from(body)))
         }

@@ -5,6 +5,7 @@ use axum::extract::State;
 use axum::{Extension, Json};
 
 use super::ApiState;
+use super::changes::Changes;
 use super::error::ErrorResponse;
 use super::extract::{JsonBody, PathText, RawBody};
 use crate::backup::{BackupError, CatalogChanges};
@@ -37,7 +38,9 @@ pub async fn delete(State(api): State<ApiState>, PathText(backup): PathText) -> 
     list_after(&api, api.backups.delete_restore_point(&backup).await).await
 }
 
-pub async fn set_expiry(State(api): State<ApiState>, JsonBody(expiry): JsonBody<BackupExpiry>) -> ListResult {
+pub async fn set_expiry(State(api): State<ApiState>, changes: Changes<BackupExpiry>) -> ListResult {
+    let expiry = changes.apply_to(Some(api.backups.restore_points().await.expiry))?;
+
     list_after(&api, api.backups.set_expiry(expiry)).await
 }
 

@@ -12,7 +12,6 @@ use super::changes::Changes;
 use super::error::ErrorResponse;
 use super::extract::{JsonBody, PathId, PathParts};
 use super::handlers::InstanceResult;
-use super::older_clients::Edit;
 
 pub async fn list(State(api): State<ApiState>) -> Json<Vec<Service>> {
     Json(api.services.list())
@@ -21,10 +20,13 @@ pub async fn list(State(api): State<ApiState>) -> Json<Vec<Service>> {
 pub async fn set(
     State(api): State<ApiState>,
     PathId(id): PathId,
-    edit: Edit<SetService>,
+    changes: Changes<SetService>,
 ) -> Result<Json<Service>, ErrorResponse> {
     let current = api.services.list().into_iter().find(|service| service.id == id);
-    let request = edit.complete(current.as_ref());
+    let request = changes.apply_to(current.as_ref().map(|current| SetService {
+        generation: current.generation,
+        spec: current.spec.clone(),
+    }))?;
     check_agents_keep_member(&api, &request.spec, current.as_ref()).await?;
 
     let service = api.services.set(id, request).await;

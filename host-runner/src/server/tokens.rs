@@ -12,7 +12,7 @@ use uuid::Uuid;
 
 use super::ApiState;
 use super::error::ErrorResponse;
-use super::extract::{JsonBody, PathId};
+use super::extract::{JsonBody, PathId, parse_json};
 use crate::host::hex;
 use crate::state::tombstones::Deletable as _;
 use crate::sys::steady_clock::trusted_now;
@@ -135,8 +135,24 @@ pub async fn revoke(State(api): State<ApiState>, PathId(id): PathId) -> Result<S
 
 pub async fn set_automation(
     State(api): State<ApiState>,
-    JsonBody(request): JsonBody<SetPoolAutomation>,
+    JsonBody(changes): JsonBody<serde_json::Value>,
 ) -> Result<Json<ClusterConfig>, ErrorResponse> {
+    // The body's type already keeps what is omitted, but takes `null` for that too.
+    let mut request: SetPoolAutomation = parse_json(changes.to_string().as_bytes())?;
+    let is_removed = |name| changes.get(name).is_some_and(serde_json::Value::is_null);
+    for (name, switch) in [
+        ("balance", &mut request.balance),
+        ("save_power", &mut request.save_power),
+        ("fast_failover", &mut request.fast_failover),
+    ] {
+        if is_removed(name) {
+            *switch = Some(false);
+        }
+    }
+    if is_removed("address") {
+        request.address = Some(String::new());
+    }
+
     Ok(Json(api.auto_balancer.update_settings(&request).await?))
 }
 

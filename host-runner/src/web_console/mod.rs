@@ -138,8 +138,6 @@ impl WebConsole {
             drop(tokio::time::timeout(STOP_TIMEOUT, has_server.wait_for(|has_server| !has_server)).await);
         }
 
-        settings.public = settings.public.or_else(|| self.settings()?.public);
-
         // A name outlasts `disable`.
         let name = self.published_name();
         if self.settings().is_none() && settings.domain.is_none() {

@@ -1,11 +1,15 @@
 //! An edit changes only what it names, through the CLI and through the API.
 
-use api::ErrorCode;
-use hyper::{Method, StatusCode};
+use std::sync::Arc;
+
+use api::client::{Client, LocalConnector, RequestContext};
+use api::{CreateInstance, CreatedToken, ErrorCode, Instance, InstanceSpec, Mib, POOL_API_PREFIX};
+use http_body_util::Full;
+use hyper::{Method, Request, StatusCode};
 use serde_json::{Value, json};
 
 use crate::cli_verbs::{USAGE, agent_with_instance, fail, succeed};
-use crate::support::{AgentOptions, TestAgent};
+use crate::support::{AgentOptions, ApiResponse, TestAgent};
 
 /// Settings of one kind, and where the API returns them.
 struct Stored<'a> {
@@ -193,7 +197,7 @@ async fn host_settings_keep_what_an_edit_omits() {
         json!(400),
     )
     .await;
-    let body = json!({"thin": {"default": {"reserve_mib": 5}}});
+    let body = json!({"thin": {"default": {"ratio_percent": 400, "reserve_mib": 5}}});
     host.assert_request("PUT /v1/overcommit", body, "/thin/default/reserve_mib", json!(5))
         .await;
 
@@ -305,4 +309,122 @@ async fn pool_settings_keep_what_an_edit_omits() {
     body["update_existing"] = json!(true);
     user.assert_request("POST /v1/users", body, "/class", json!("7b"))
         .await;
+}
+
+/// Returns a stopped instance that has a setting of each kind.
+async fn configured_instance(agent: &TestAgent) -> Instance {
+    let id = agent.create_stopped("db").await;
+    succeed(agent, "instance edit db --memory 256 --note Ann --tag prod").await;
+    succeed(agent, "hardware set db clock=local guaranteed_memory_mib=128").await;
+
+    let generation = agent.instance(id).await.generation + 1;
+    let spec = json!({"description": "Orders", "placement": {"group": "shop"}, "autostart": {"priority": 2}});
+    let body = json!({"generation": generation, "spec": spec}).to_string();
+    let response = agent
+        .call(Method::PUT, &format!("/v1/instances/{id}"), body)
+        .await;
+    response.expect(StatusCode::OK)
+}
+
+async fn put_with_header(
+    agent: &TestAgent,
+    path: &str,
+    (name, value): (&str, &str),
+    body: &Value,
+) -> ApiResponse {
+    let request = Request::put(path).header("host", "agent").header(name, value);
+    let request = request
+        .body(Full::from(body.to_string()))
+        .expect("invalid request");
+    ApiResponse::read(agent.send(request).await).await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn instance_keeps_what_an_edit_omits_and_loses_what_it_empties() {
+    let agent = TestAgent::start(AgentOptions::with_tiny_image()).await;
+    let instance = configured_instance(&agent).await;
+    let path = format!("/v1/instances/{}", instance.id);
+    let spec = stored(&agent, &path, "/spec");
+
+    let body = json!({"hardware": {"clock": null}});
+    spec.assert_request(
+        &format!("PUT {path}/hardware"),
+        body,
+        "/hardware/clock",
+        Value::Null,
+    )
+    .await;
+
+    for (changes, member, value) in [
+        (json!({"memory_mib": 320}), "/memory_mib", json!(320)),
+        (json!({"note": null}), "/note", Value::Null),
+        (json!({"description": ""}), "/description", Value::Null),
+        (json!({"tags": []}), "/tags", Value::Null),
+        (json!({"autostart": {}}), "/autostart", Value::Null),
+        (json!({"hardware": null}), "/hardware", Value::Null),
+    ] {
+        let generation = agent.instance(instance.id).await.generation + 1;
+        let body = json!({"generation": generation, "spec": changes});
+
+        // No header turns an omission into a removal, and a retry changes nothing more.
+        let edit = async {
+            for _ in 0..2 {
+                let response = put_with_header(&agent, &path, ("Millpond-Revision", "6"), &body).await;
+                response.expect::<Instance>(StatusCode::OK);
+            }
+        };
+        Box::pin(spec.assert_changes(edit, member, member, value)).await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn client_removes_what_its_spec_lacks() {
+    let agent = TestAgent::start(AgentOptions::with_tiny_image()).await;
+    let instance = configured_instance(&agent).await;
+    let client = Client::new(Arc::new(LocalConnector {
+        socket: agent.socket(),
+    }));
+    let context = RequestContext::generate();
+
+    let mut config = instance.spec.hardware_config();
+    config.hardware.guaranteed_memory_mib = None;
+    let changed = client.set_hardware(&context, instance.id, &config).await.unwrap();
+    assert_eq!(changed.spec.hardware_config(), config);
+
+    let request = CreateInstance {
+        generation: changed.generation + 1,
+        spec: InstanceSpec {
+            disks: instance.spec.disks,
+            ..InstanceSpec::new("db", instance.spec.image, 1, Mib(256))
+        },
+        start: false,
+    };
+    let changed = client.create(&context, instance.id, &request).await.unwrap();
+    assert_eq!(changed.spec, request.spec);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn pool_api_checks_the_result_of_an_edit() {
+    let agent = TestAgent::start(AgentOptions::with_tiny_image()).await;
+    let instance = configured_instance(&agent).await;
+    let token = json!({"name": "ci", "rights": ["look", "change"], "groups": ["shop"]});
+    let response = agent.call(Method::POST, "/v1/tokens", token.to_string()).await;
+    let token: CreatedToken = response.expect(StatusCode::CREATED);
+
+    let path = format!("{POOL_API_PREFIX}/v1/instances/{}", instance.id);
+    let bearer = format!("Bearer {}", token.secret);
+    let edit = async |spec: Value| {
+        let body = json!({"generation": instance.generation + 1, "spec": spec});
+        put_with_header(&agent, &path, ("authorization", &bearer), &body).await
+    };
+
+    let outside_its_group = edit(json!({"placement": null})).await;
+    outside_its_group.expect_error(StatusCode::FORBIDDEN, ErrorCode::NotAllowed);
+
+    let changed: Instance = edit(json!({"description": null})).await.expect(StatusCode::OK);
+    let expected = InstanceSpec {
+        description: None,
+        ..instance.spec.clone()
+    };
+    assert_eq!(changed.spec, expected);
 }

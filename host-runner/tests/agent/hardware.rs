@@ -1,4 +1,4 @@
-//! Changing an instance's hardware: pending changes, MAC addresses, disk images and clients that predate the
+//! Changing an instance's hardware: pending changes, MAC addresses, disk images and edits that omit the
 //! hardware section.
 
 use std::time::Duration;

@@ -55,7 +55,6 @@ mod management_cli;
 mod metrics;
 mod millpondctl;
 mod notifications;
-mod older_clients;
 mod plan;
 #[cfg(feature = "optimal")]
 mod plan_solver;

@@ -11,7 +11,7 @@ use axum::{Json, Router};
 use millpond_backend::contract::Command;
 
 use crate::harness::setup;
-use crate::mock_agent::now;
+use crate::mock_agent::{Edit, now};
 use crate::users::join_pools;
 
 type Groups = Arc<Mutex<Vec<GroupFirewall>>>;
@@ -36,7 +36,7 @@ async fn merge(State(groups): State<Groups>, Json(group): Json<GroupFirewall>) -
 async fn set(
     groups: State<Groups>,
     Path(group): Path<String>,
-    Json(request): Json<SetFirewall>,
+    Edit(request): Edit<SetFirewall>,
 ) -> Json<SavedGroupFirewall> {
     let saved = GroupFirewall {
         group,
@@ -51,12 +51,10 @@ async fn set(
 }
 
 #[tokio::test]
-async fn group_rules_reach_the_hosts_of_the_pool_that_support_them() {
-    for (pool, supports_firewall, is_copied) in [(1, true, true), (1, false, false), (2, true, false)] {
+async fn group_rules_reach_the_hosts_of_the_pool() {
+    for (pool, is_copied) in [(1, true), (2, false)] {
         let fixture = setup().await;
         let boreas = fixture.add_boreas().await;
-        fixture.agent.state().host.supports_firewall = true;
-        boreas.state().host.supports_firewall = supports_firewall;
         join_pools(&fixture, [(&fixture.agent, 1), (&boreas, pool)]).await;
         let firewall = Firewall {
             inbound_policy: FirewallAction::Drop,

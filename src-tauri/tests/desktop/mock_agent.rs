@@ -14,7 +14,7 @@ use api::{
     SnapshotScheduleStatus, StopInstance, Task, Timestamp, UpdateHost,
 };
 use axum::body::Body;
-use axum::extract::{Path as UrlPath, Request, State};
+use axum::extract::{FromRequest, Path as UrlPath, Request, State};
 use axum::http::{HeaderMap, StatusCode};
 use axum::response::sse::Event as Line;
 use axum::response::{IntoResponse, Response, Sse};
@@ -542,7 +542,7 @@ async fn get_notifications(State(shared): State<Arc<SharedState>>) -> Json<Notif
 
 async fn set_notifications(
     State(shared): State<Arc<SharedState>>,
-    Json(target): Json<NotificationTarget>,
+    Edit(target): Edit<NotificationTarget>,
 ) -> Json<NotificationTarget> {
     let host = {
         let mut state = shared.state.lock().expect("lock agent state");
@@ -566,7 +566,7 @@ async fn get_backups(State(shared): State<Arc<SharedState>>) -> Json<BackupStatu
 
 async fn set_backups(
     State(shared): State<Arc<SharedState>>,
-    Json(config): Json<BackupConfig>,
+    Edit(config): Edit<BackupConfig>,
 ) -> Json<BackupStatus> {
     {
         let mut state = shared.state.lock().expect("lock agent state");
@@ -702,10 +702,23 @@ fn event_stream(
     .map(Ok)
 }
 
+/// The body of an edit that names every setting, in which `null` stands for a default as it does for the agent.
+pub struct Edit<T>(pub T);
+
+impl<S: Send + Sync, T: serde::de::DeserializeOwned> FromRequest<S> for Edit<T> {
+    type Rejection = Infallible;
+
+    async fn from_request(request: Request, _: &S) -> Result<Self, Infallible> {
+        let body = axum::body::to_bytes(request.into_body(), usize::MAX).await;
+        let settings = api::strict::from_slice(&body.expect("read the request"));
+        Ok(Self(settings.expect("the edit is valid")))
+    }
+}
+
 async fn create_instance(
     State(shared): State<Arc<SharedState>>,
     UrlPath(id): UrlPath<Uuid>,
-    Json(request): Json<CreateInstance>,
+    Edit(request): Edit<CreateInstance>,
 ) -> Response {
     let (instance, is_new, drop_response) = {
         let mut state = shared.state.lock().expect("lock agent state");
@@ -830,7 +843,7 @@ async fn get_instance(State(shared): State<Arc<SharedState>>, UrlPath(id): UrlPa
 async fn set_hardware(
     State(shared): State<Arc<SharedState>>,
     UrlPath(id): UrlPath<Uuid>,
-    Json(config): Json<HardwareConfig>,
+    Edit(config): Edit<HardwareConfig>,
 ) -> Response {
     shared.change_instance(id, |instance| instance.pending_hardware = Some(Box::new(config)))
 }
@@ -897,7 +910,7 @@ async fn stop_instance(
 async fn set_snapshot_schedule(
     State(shared): State<Arc<SharedState>>,
     UrlPath(id): UrlPath<Uuid>,
-    Json(policy): Json<SnapshotPolicy>,
+    Edit(policy): Edit<SnapshotPolicy>,
 ) -> Response {
     let status = SnapshotScheduleStatus {
         policy,

@@ -10,6 +10,7 @@ use axum::{Json, Router};
 use millpond_backend::contract::{Command, HostOutcome, MetricsListeners};
 
 use crate::harness::setup;
+use crate::mock_agent::Edit;
 
 type Address = Arc<Mutex<Option<SocketAddr>>>;
 
@@ -34,7 +35,7 @@ async fn status(State(address): State<Address>) -> Json<MetricsListenerStatus> {
 
 async fn enable(
     address: State<Address>,
-    Json(request): Json<EnableMetricsListener>,
+    Edit(request): Edit<EnableMetricsListener>,
 ) -> Json<MetricsListenerStatus> {
     *address.lock().expect("lock address") = Some(request.address);
     status(address).await

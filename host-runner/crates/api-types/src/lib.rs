@@ -4,6 +4,7 @@
 //!
 //! - [`types`]: wire types (JSON over HTTP/1.1 on a Unix socket).
 //! - [`error`]: the error body and its closed set of codes.
+//! - [`edit`]: how a request changes stored settings.
 //! - [`compatibility`]: what an older agent would drop.
 //! - [`planner_input`]: conversion of wire types to the planner's inventory.
 //! - [`admission`], [`failover_rules`], [`migration_rules`]: decisions that the agent makes and clients predict.
@@ -18,6 +19,7 @@ pub mod compatibility;
 pub mod container_init;
 #[doc(hidden)]
 pub mod cpu_compatibility;
+pub mod edit;
 pub mod error;
 pub mod failover_rules;
 pub mod guest_session;

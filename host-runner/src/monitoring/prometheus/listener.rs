@@ -109,7 +109,7 @@ pub fn scrape_target(address: SocketAddr, host: &HostInfo) -> String {
 struct AddressChange {
     address: Option<SocketAddr>,
     /// `None` keeps the setting.
-    public: Option<bool>,
+    public: bool,
     reply: oneshot::Sender<Result<(), ListenerError>>,
 }
 
@@ -156,11 +156,7 @@ impl MetricsListener {
     }
 
     /// Moves the listener to `address`, or disables it. After an error, the previous address stays in effect.
-    pub async fn set_address(
-        &self,
-        address: Option<SocketAddr>,
-        public: Option<bool>,
-    ) -> Result<(), ListenerError> {
+    pub async fn set_address(&self, address: Option<SocketAddr>, public: bool) -> Result<(), ListenerError> {
         let (reply, result) = oneshot::channel();
         let sent = self
             .changes
@@ -232,10 +228,9 @@ impl ListenerTask {
     async fn change_address(
         &mut self,
         requested: Option<SocketAddr>,
-        public: Option<bool>,
+        public: bool,
     ) -> Result<(), ListenerError> {
         let current = self.state.borrow().clone();
-        let public = requested.is_some() && public.unwrap_or(current.is_public);
         if (requested, public) == (current.address, current.is_public) && self.socket.is_some() {
             return Ok(());
         }

@@ -100,11 +100,7 @@ fn undoes_pending_access(current: &InstanceSpec, pending: &HardwareConfig, chang
         InstanceChange::DiscardHardware => current.hardware_config(),
         InstanceChange::SetHardware(config) => HardwareConfig::clone(config),
         InstanceChange::Put(spec) => {
-            let mut config = spec.hardware_config();
-            // A spec without a hardware section keeps the current one.
-            if spec.hardware.is_none() {
-                config.hardware.clone_from(current.hardware());
-            }
+            let config = spec.hardware_config();
             // An update of other settings leaves the pending changes alone.
             if config == current.hardware_config() {
                 return false;
@@ -113,11 +109,7 @@ fn undoes_pending_access(current: &InstanceSpec, pending: &HardwareConfig, chang
         }
         _ => return false,
     };
-    let spec_with = |config: HardwareConfig| {
-        let mut spec = current.with_hardware_config(config);
-        spec.hardware.get_or_insert_default();
-        spec
-    };
+    let spec_with = |config: HardwareConfig| current.with_hardware_config(config);
     let pending = spec_with(pending.clone());
     let differs_from_pending = |config| {
         let spec = spec_with(config);
@@ -245,10 +237,6 @@ fn is_lan_access_granted(spec: &InstanceSpec, granted: Option<&InstanceSpec>, in
     let Some(granted) = granted.filter(|granted| lan_of(granted) == lan_of(spec)) else {
         return false;
     };
-    // A spec without a hardware section keeps the current one.
-    if spec.hardware.is_none() {
-        return true;
-    }
     let (nic, granted) = (spec.hardware().nic(index), granted.hardware().nic(index));
     let is_granted_mac =
         |mac: &str| (granted.mac.as_deref()).is_some_and(|own| own.eq_ignore_ascii_case(mac));
@@ -493,5 +481,9 @@ mod tests {
             json!({"isolated_network": "lab"})
         )));
         assert!(!is_allowed(router(json!([{}, {"lan": {}}]), json!({}))));
+        assert!(
+            !is_allowed(spec("networks", &json!([{"lan": {}}]))),
+            "removing the hardware section would connect the link"
+        );
     }
 }

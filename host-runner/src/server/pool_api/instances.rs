@@ -26,7 +26,7 @@ use crate::cluster::wake_on_lan;
 use crate::compute::error::InstanceError;
 use crate::server::error::ErrorResponse;
 use crate::server::extract::parse_json;
-use crate::server::instance_change::InstanceChange;
+use crate::server::instance_change::{InstanceChange, complete_body};
 use crate::server::{name_claims, quotas};
 
 const PEER_TIMEOUT: Duration = Duration::from_secs(5);
@@ -264,9 +264,10 @@ impl PoolApi {
                 return Err(no_endpoint(&parts.uri));
             }
         }
-        let change = InstanceChange::parse(&parts.method, below, &body)?;
         let found = self.locate(principal, id).await?;
         let current = found.as_ref().map(|(_, instance)| instance);
+        let body = complete_body(&parts.method, below, body, current)?;
+        let change = InstanceChange::parse(&parts.method, below, &body, current)?;
         if principal.owner().is_some() && matches!(change, InstanceChange::Put(_)) {
             let requested = parse_json::<api::CreateInstance>(&body)?.generation;
             owner_limits::check_generation(requested, current.map(|instance| instance.generation))

@@ -59,11 +59,7 @@ const UPGRADE_ENDPOINTS: [(&str, &str); 3] = [
 ];
 /// How soon an open console or event stream notices that its caller's access has ended.
 const ACCESS_POLL_INTERVAL: Duration = Duration::from_secs(1);
-const FORWARDED_HEADERS: [header::HeaderName; 3] = [
-    header::IF_MATCH,
-    header::IF_NONE_MATCH,
-    header::HeaderName::from_static(api::REVISION_HEADER),
-];
+const FORWARDED_HEADERS: [header::HeaderName; 2] = [header::IF_MATCH, header::IF_NONE_MATCH];
 
 /// Middleware that takes the original caller from the on-behalf-of header. Use it only for callers that are
 /// trusted to set that header.

@@ -8,8 +8,8 @@ use std::collections::BTreeMap;
 use api::{DiskSpec, Instance, InstanceSpec, Mib, PortForwardSpec};
 use serde_json::{Value, json};
 
-use crate::compute::firewall_rules::complete_omitted_fields;
-use crate::compute::hardware_rules::complete_hardware;
+use crate::compute::firewall_rules::drop_empty_members;
+use crate::compute::hardware_rules::normalize_hardware;
 use crate::firewall_authors::has_administrators_part;
 use crate::server::instance_change::InstanceChange;
 
@@ -69,8 +69,8 @@ pub fn check(user_name: &str, change: &InstanceChange, current: Option<&Instance
     let Some(mut requested) = requested else {
         return Ok(());
     };
-    complete_hardware(&mut requested, spec);
-    complete_omitted_fields(&mut requested, spec);
+    normalize_hardware(&mut requested);
+    drop_empty_members(&mut requested);
     let keeps_pending = match change {
         InstanceChange::Put(_) => {
             spec.is_some_and(|spec| spec.hardware_config() == requested.hardware_config())

@@ -490,7 +490,7 @@ pub struct Notifications {
 /// The full target of a host's notifications. Body of `PUT /v1/notifications`.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize, ToSchema)]
 pub struct NotificationTarget {
-    /// An email address or a webhook URL (`https://…`, or `http://…` on the host's local network). Absent
+    /// An email address or a webhook URL (`https://…`, or `http://…` on the host's local network). `null`
     /// disables notifications.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub target: Option<String>,

@@ -169,7 +169,7 @@ pub struct HostInfo {
     /// draining.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub draining: Option<bool>,
-    /// The host's pool membership. Older agents omit it.
+    /// The host's pool membership.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[ts(optional)]
     pub pool: Option<PoolMembership>,
@@ -195,7 +195,7 @@ pub struct HostInfo {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[ts(optional)]
     pub pool_address: Option<VirtualIpStatus>,
-    /// Health of the host. Absent shortly after startup and from older agents.
+    /// Health of the host. Absent shortly after startup.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[ts(optional)]
     pub health: Option<Health>,
@@ -240,7 +240,7 @@ pub struct HostInfo {
     pub agent_version: String,
     /// API version; see [`API_VERSION`](super::API_VERSION).
     pub api_version: String,
-    /// Which members of an instance the agent knows. Absent up to release 0.3.0.
+    /// Which members of an instance the agent knows. Absent if the agent is no longer supported.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[ts(optional)]
     pub api_revision: Option<super::ApiRevision>,
@@ -290,7 +290,7 @@ pub struct UpdateHost {
 /// Body of `PUT /v1/memory-limit`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, ToSchema, TS)]
 pub struct SetMemoryLimit {
-    /// The most memory that the host allocates to instances. Absent for no limit.
+    /// The most memory that the host allocates to instances. `null` removes the limit.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[ts(optional)]
     pub limit_mib: Option<Mib>,
@@ -340,7 +340,7 @@ pub struct HostUsage {
     pub disk_promised_mib: Mib,
     /// Disk space that can still be allocated.
     pub disk_free_mib: Mib,
-    /// Actual free space on that file system, which snapshots and images also consume. Older agents omit it.
+    /// Actual free space on that file system, which snapshots and images also consume.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[ts(optional)]
     pub disk_available_mib: Option<Mib>,

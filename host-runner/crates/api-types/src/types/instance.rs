@@ -207,31 +207,27 @@ pub struct InstanceSpec {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[ts(optional)]
     pub note: Option<String>,
-    /// Virtual hardware. An update without it keeps the current hardware, so that a client that predates this
-    /// field cannot remove it; `{}` restores the defaults.
+    /// Virtual hardware.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[ts(optional)]
     pub hardware: Option<Box<Hardware>>,
-    /// UDP port forwards. Each guest port may appear only once. An update without this field keeps the current
-    /// ones; `[]` removes them.
+    /// UDP port forwards. Each guest port may appear only once.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[ts(optional)]
     pub udp_ports: Option<Vec<PortForwardSpec>>,
-    /// Firewall rules. An update without this field keeps the current ones; `{}` removes them.
+    /// Firewall rules.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[ts(optional)]
     pub firewall: Option<Box<Firewall>>,
-    /// Labels to filter by: at most 16, each 1 to 40 characters in any script, without spaces or commas. An update
-    /// without this field keeps the current ones; `[]` removes them.
+    /// Labels to filter by: at most 16, each 1 to 40 characters in any script, without spaces or commas.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[ts(optional)]
     pub tags: Option<Vec<String>>,
-    /// Plain text of at most 4,000 characters, on any number of lines. An update without this field keeps the
-    /// current text; `""` removes it.
+    /// Plain text of at most 4,000 characters, on any number of lines.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[ts(optional)]
     pub description: Option<String>,
-    /// Settings for a container image. An update without this field keeps the current ones; `{}` removes them.
+    /// Settings for a container image.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[ts(optional)]
     pub container: Option<Box<ContainerSettings>>,
@@ -446,7 +442,7 @@ impl InstanceSpec {
             .any(|own| own.to_lowercase() == tag.to_lowercase())
     }
 
-    /// Sets the tags of an update. If that changes nothing, the field stays absent, as older agents require.
+    /// Sets the tags of an update. No tags are an empty list, because an agent of release 0.4.0 keeps them otherwise.
     pub fn set_tags(&mut self, tags: Vec<String>) {
         if tags != self.tags() {
             self.tags = Some(tags);

@@ -245,7 +245,7 @@ pub use restore_test::{
     JobRestoreTests, RESTORE_TEST_BOOT_TIMEOUT_S_MAX, RestoreTest, RestoreTestOutcome, RestoreTestSchedule,
     RestoreTestScheduleSet, RestoreTestStatus, StartRestoreTest,
 };
-pub use revision::{ApiRevision, REVISION_HEADER};
+pub use revision::ApiRevision;
 pub use revocation::{RevocationReceipt, UNCONFIRMED_HOSTS_HEADER, UnconfirmedCause, UnconfirmedHost};
 pub use schedule::{SCHEDULE_INTERVAL_HOURS_MAX, Schedule, ScheduleError};
 pub use self_test::{

@@ -17,7 +17,7 @@ pub struct EnableMetricsListener {
     /// and keeps it.
     #[schema(value_type = String)]
     pub address: SocketAddr,
-    /// Whether to admit clients on the Internet, and not only the LAN. If absent, an enabled listener keeps its setting.
+    /// Whether to admit clients on the Internet, and not only the LAN.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub public: Option<bool>,
 }

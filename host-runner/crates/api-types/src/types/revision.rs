@@ -4,10 +4,10 @@ use serde::{Deserialize, Serialize};
 use ts_rs::TS;
 use utoipa::ToSchema;
 
-use super::HostInfo;
+use super::{HostInfo, RollBack};
+use crate::{ApiError, ErrorCode};
 
-/// Request header in which a client states its [`ApiRevision`].
-pub const REVISION_HEADER: &str = "millpond-revision";
+const OUTDATED_AGENT: &str = "outdated_agent";
 
 /// Tells which members of an instance a program knows. Every release that adds one raises the number.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize, ToSchema, TS)]
@@ -15,35 +15,77 @@ pub const REVISION_HEADER: &str = "millpond-revision";
 pub struct ApiRevision(pub u32);
 
 impl ApiRevision {
-    /// The first release.
-    pub const CONTRACT_1: Self = Self(1);
-    /// The first release with contract 2, and with a cluster network.
-    pub const CONTRACT_2: Self = Self(2);
-    /// Release 0.2.0.
-    pub const V0_2: Self = Self(3);
-    /// Release 0.3.0, the last that does not state its revision.
-    pub const V0_3: Self = Self(4);
     /// Release 0.4.0.
     pub const V0_4: Self = Self(5);
     /// Release 0.5.0.
     pub const V0_5: Self = Self(6);
     /// The revision of this build.
     pub const CURRENT: Self = Self::V0_5;
+    /// The oldest agent that this build works with: the previous release, which a rolling update meets.
+    pub const OLDEST_SUPPORTED: Self = Self::V0_4;
+    /// Stands for every agent that states no revision.
+    pub const UNSTATED: Self = Self(0);
 }
 
 impl HostInfo {
-    /// Returns the revision of the host's agent. One that does not state it is recognized by what it reports.
+    /// Returns the revision of the host's agent.
     pub fn revision(&self) -> ApiRevision {
-        if let Some(stated) = self.api_revision {
-            stated
-        } else if self.overcommit.is_some() {
-            ApiRevision::V0_3
-        } else if self.hardware.is_some() {
-            ApiRevision::V0_2
-        } else if self.pool.is_some() {
-            ApiRevision::CONTRACT_2
-        } else {
-            ApiRevision::CONTRACT_1
-        }
+        self.api_revision.unwrap_or(ApiRevision::UNSTATED)
     }
+
+    /// Returns whether the host's agent is recent enough for anything but its upgrade.
+    pub fn is_supported(&self) -> bool {
+        self.revision() >= ApiRevision::OLDEST_SUPPORTED
+    }
+
+    /// Returns whether the host keeps the Internet away from the open ports that are not public.
+    pub fn limits_ports_to_lan(&self) -> bool {
+        self.revision() >= ApiRevision::V0_5
+    }
+
+    /// Refuses an agent that is not [supported](Self::is_supported). `name` is how the user knows the host.
+    pub fn check_supported(&self, name: &str) -> Result<(), ApiError> {
+        if self.is_supported() {
+            return Ok(());
+        }
+
+        let version = self.agent_version.as_str();
+        let message = format!("agent {version} is no longer supported; upgrade the agent on {name}");
+        Err(version_mismatch(name, OUTDATED_AGENT, message).with("version", version))
+    }
+
+    /// Refuses a rollback that is to keep the present state, if the agent would ignore that and discard it.
+    pub fn check_rollback(&self, name: &str, options: &RollBack) -> Result<(), ApiError> {
+        if options.discard || self.revision() >= ApiRevision::V0_5 {
+            return Ok(());
+        }
+
+        let message = format!(
+            "cannot keep the present state during the rollback; upgrade the agent on {name}, or discard that state"
+        );
+        Err(version_mismatch(name, "rollback", message))
+    }
+
+    /// Refuses an upload or a replacement of an image, if the agent would overwrite one of that name unasked.
+    pub fn check_image_write(&self, name: &str) -> Result<(), ApiError> {
+        if self.revision() >= ApiRevision::V0_5 {
+            return Ok(());
+        }
+
+        let message = format!("cannot upload or replace an image; upgrade the agent on {name}");
+        Err(version_mismatch(name, "image", message))
+    }
+}
+
+impl ApiError {
+    /// Returns whether this is the refusal of [`HostInfo::check_supported`].
+    pub fn is_outdated_agent(&self) -> bool {
+        self.code == ErrorCode::VersionMismatch && self.details.get("why") == Some(&OUTDATED_AGENT.into())
+    }
+}
+
+fn version_mismatch(host: &str, why: &str, message: String) -> ApiError {
+    ApiError::new(ErrorCode::VersionMismatch, message)
+        .with("why", why)
+        .with("machine", host)
 }

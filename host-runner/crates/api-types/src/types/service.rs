@@ -38,8 +38,7 @@ pub struct ServiceSpec {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[ts(optional)]
     pub port: Option<u16>,
-    /// Whether `port` admits clients on the Internet, and not only the LAN. An update that omits it keeps the current
-    /// value.
+    /// Whether `port` admits clients on the Internet, and not only the LAN.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[ts(optional)]
     pub public: Option<bool>,
@@ -66,7 +65,7 @@ pub struct ServiceSpec {
     #[schema(required = false)]
     pub keeps_data: bool,
     /// Whether a stateless member's container volumes may be deleted with it. Without this, a stateless service
-    /// cannot have volumes. An update that omits it keeps the current value.
+    /// cannot have volumes.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[ts(optional)]
     pub disposable_volumes: Option<bool>,
@@ -107,33 +106,6 @@ pub struct ServiceSpec {
 }
 
 impl ServiceSpec {
-    /// Takes from `current` the settings that are changed apart from a service's definition, unless `document`, the
-    /// JSON from which this spec was parsed, names them. Returns the names of those that would have been lost.
-    pub fn keep_omitted(&mut self, document: &serde_json::Value, current: &Self) -> Vec<&'static str> {
-        fn keep<T: Clone + PartialEq>(value: &mut T, current: &T, is_omitted: bool) -> bool {
-            let would_be_lost = is_omitted && value != current;
-            if would_be_lost {
-                value.clone_from(current);
-            }
-            would_be_lost
-        }
-
-        let omits = |member: &str| document.get(member).is_none();
-        let kept = [
-            (
-                "certificate",
-                keep(&mut self.certificate, &current.certificate, omits("certificate")),
-            ),
-            ("hours", keep(&mut self.hours, &current.hours, omits("hours"))),
-            ("rent", keep(&mut self.rent, &current.rent, omits("rent"))),
-            ("sites", keep(&mut self.sites, &current.sites, omits("sites"))),
-            ("sticky", keep(&mut self.sticky, &current.sticky, omits("sticky"))),
-        ];
-        kept.into_iter()
-            .filter_map(|(member, is_kept)| is_kept.then_some(member))
-            .collect()
-    }
-
     /// Creates a minimal spec with TCP health checks and defaults for everything else.
     pub fn new(name: impl Into<String>, member: InstanceSpec, member_port: u16, scale: ServiceScale) -> Self {
         Self {

@@ -193,8 +193,9 @@ pub struct UserStatus {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema, TS)]
 pub struct SetUsers {
     /// The users to save, each with a different name.
+    #[serde(serialize_with = "crate::edit::serialize_each")]
     pub users: Vec<UserSpec>,
-    /// Whether to replace the settings of users whose names exist. By default, such a name is an error.
+    /// Whether to change the settings of users whose names exist. By default, such a name is an error.
     #[serde(default)]
     #[schema(required = false)]
     pub update_existing: bool,

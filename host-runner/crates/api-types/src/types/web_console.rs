@@ -21,8 +21,7 @@ pub struct WebConsoleSettings {
     pub hosts: Vec<Uuid>,
     /// TCP port.
     pub port: u16,
-    /// Whether the port admits clients on the Internet, and not only the LAN and the reverse proxy. A request that omits
-    /// it keeps the current value.
+    /// Whether the port admits clients on the Internet, and not only the LAN and the reverse proxy.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[ts(optional)]
     pub public: Option<bool>,

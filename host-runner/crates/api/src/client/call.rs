@@ -9,8 +9,8 @@ use hyper::header::{CONTENT_TYPE, HeaderName, HeaderValue};
 use serde::Serialize;
 
 use super::{ClientError, invalid_response};
+use crate::edit;
 use crate::operations::Operation;
-use crate::{ApiRevision, REVISION_HEADER};
 
 /// An API request with its timeout and response size limit.
 pub(super) struct ApiCall {
@@ -21,6 +21,8 @@ pub(super) struct ApiCall {
     /// JSON, unless `headers` sets another content type. Empty if there is no body.
     pub body: Bytes,
     pub headers: Vec<(HeaderName, HeaderValue)>,
+    /// See [`Operation::is_edit`].
+    pub is_edit: bool,
     /// Runs from waiting for a free connection to the last byte of the response (for streams, of the response
     /// head).
     pub timeout: Duration,
@@ -40,10 +42,8 @@ impl ApiCall {
             method: operation.method.clone(),
             path: segments.collect::<Vec<_>>().join("/"),
             body: Bytes::new(),
-            headers: vec![(
-                HeaderName::from_static(REVISION_HEADER),
-                ApiRevision::CURRENT.0.into(),
-            )],
+            headers: Vec::new(),
+            is_edit: operation.is_edit,
             timeout: operation.timeout,
             response_bytes_max: operation.response_bytes_max,
         }
@@ -59,8 +59,12 @@ impl ApiCall {
     }
 
     pub fn with_json<T: Serialize>(mut self, body: &T) -> Result<Self, ClientError> {
-        let json = serde_json::to_vec(body).map_err(|err| invalid_response(self.operation, &err))?;
-        self.body = json.into();
+        let json = if self.is_edit {
+            edit::to_request(body).and_then(|request| serde_json::to_vec(&request))
+        } else {
+            serde_json::to_vec(body)
+        };
+        self.body = json.map_err(|err| invalid_response(self.operation, &err))?.into();
         Ok(self)
     }
 

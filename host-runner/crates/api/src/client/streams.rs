@@ -32,6 +32,7 @@ impl ForwardedRequest {
     fn into_call(self, operation: &'static str, timeout: Duration) -> ApiCall {
         ApiCall {
             operation,
+            is_edit: false,
             method: self.method,
             path: self.path,
             body: self.body,
@@ -72,7 +73,7 @@ impl Client {
     /// Downloads the bytes with which a host measures its throughput from this peer.
     ///
     /// # Errors
-    /// Fails if the peer is unreachable or too old.
+    /// Fails if the peer is unreachable.
     #[doc(hidden)]
     pub async fn probe_payload(&self, context: &RequestContext) -> Result<Bytes, ClientError> {
         let call = ApiCall::new(&operations::GET_PROBE_PAYLOAD, "measure throughput", &[]);
@@ -82,7 +83,7 @@ impl Client {
     /// Reads the next chunk of an image's file, which is given by its position in the manifest.
     ///
     /// # Errors
-    /// Fails if the peer is unreachable, too old, or no longer has the version.
+    /// Fails if the peer is unreachable, or no longer has the version.
     #[doc(hidden)]
     pub async fn image_chunk(
         &self,

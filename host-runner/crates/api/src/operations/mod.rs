@@ -55,6 +55,8 @@ pub struct Operation {
     pub audit: Option<AuditAction>,
     /// Whether other hosts can call this operation of the agent's socket too.
     pub is_open_to_peers: bool,
+    /// Whether its body is an [edit](crate::edit), in which a client has to name the settings that it removes.
+    pub is_edit: bool,
     /// The roles that may use it through the pool API.
     pub roles: &'static [UserRole],
     /// The size limit of a JSON request.
@@ -85,6 +87,11 @@ impl Operation {
 
     const fn peers(mut self) -> Self {
         self.is_open_to_peers = true;
+        self
+    }
+
+    const fn edit(mut self) -> Self {
+        self.is_edit = true;
         self
     }
 
@@ -158,6 +165,7 @@ macro_rules! declare {
                 path: $path,
                 audit: None,
                 is_open_to_peers: false,
+                is_edit: false,
                 roles: &[],
                 body_bytes_max: BODY_BYTES_MAX,
                 response_bytes_max: response_bytes_max!($result),

@@ -52,14 +52,14 @@ macro_rules! tables { ($expand:ident) => {
         /// Replaces the host's settings for page sharing and thin provisioning.
         SET_OVERCOMMIT: PUT "/v1/overcommit" () body(&Overcommit) -> HostInfo {
             client: set_overcommit "change page sharing or thin provisioning" desktop;
-            with: audit(AuditAction::HostChange);
+            with: edit(), audit(AuditAction::HostChange);
             responses: 200, 409 "The host cannot share pages", 422 "A storage pool does not exist, or a ratio is out of range";
         }
 
         /// Limits the memory that the host allocates to instances, in place of the agent's option. Running instances stay.
         SET_MEMORY_LIMIT: PUT "/v1/memory-limit" () body(&SetMemoryLimit) -> HostInfo {
             client: set_memory_limit "set the memory limit" desktop;
-            with: audit(AuditAction::HostChange), timeout(SURVEY_TIMEOUT);
+            with: edit(), audit(AuditAction::HostChange), timeout(SURVEY_TIMEOUT);
             responses: 200;
         }
 
@@ -131,7 +131,7 @@ macro_rules! tables { ($expand:ident) => {
         /// Waits a few seconds for the hosts that are up to confirm it.
         SET_POWER_SCHEDULE: PUT "/v1/pool/power" () body(&PowerSchedule) -> PoolPowerStatus {
             client: set_power_schedule "set the power schedule" desktop;
-            with: audit(AuditAction::PowerScheduleSet), timeout(SURVEY_TIMEOUT);
+            with: edit(), audit(AuditAction::PowerScheduleSet), timeout(SURVEY_TIMEOUT);
             responses: 200, 400 "A time is invalid, or no host is listed", 404 "A host is not in the pool",
                 409 "A host has not reported that it can follow a schedule";
         }
@@ -169,7 +169,7 @@ macro_rules! tables { ($expand:ident) => {
         /// Monitors a UPS through a NUT server, and shuts the host down when its battery is low. Idempotent.
         SET_UPS: PUT "/v1/ups" () body(&SetUps) -> UpsStatus {
             client: set_ups "set the UPS" desktop;
-            with: audit(AuditAction::UpsSet);
+            with: edit(), audit(AuditAction::UpsSet);
             responses: 200, 409 "The UPS cannot be read, or would shut the host down at once",
                 422 "A setting is invalid";
         }
@@ -213,7 +213,7 @@ macro_rules! tables { ($expand:ident) => {
         /// The listener serves only `GET /metrics`, without TLS. It requires an API token that has only the `look`
         /// permission and is not restricted to groups.
         ENABLE_METRICS_LISTENER: PUT "/v1/metrics-listener" () body(&EnableMetricsListener) -> MetricsListenerStatus {
-            with: audit(AuditAction::MetricsListenerEnable);
+            with: edit(), audit(AuditAction::MetricsListenerEnable);
             responses: 200, 409 "The port is in use", 422 "The host cannot listen on the address";
         }
 
@@ -234,7 +234,7 @@ macro_rules! tables { ($expand:ident) => {
         /// Sets or clears the notification target. Idempotent.
         SET_NOTIFICATION_TARGET: PUT "/v1/notifications" () body(&NotificationTarget) -> NotificationTarget {
             client: set_notification_target "set the notification target";
-            with: audit(AuditAction::NotificationsSet), id("set_target");
+            with: edit(), audit(AuditAction::NotificationsSet), id("set_target");
             responses: 200, 409 "The host has a newer target", 422 "The address is not a valid notification target";
         }
 
@@ -248,7 +248,7 @@ macro_rules! tables { ($expand:ident) => {
         SET_POOL_NOTIFICATION_TARGET: PUT "/v1/notifications/targets/{id}"
             (id: Uuid = "Target ID, chosen by the client") body(&SetPoolNotificationTarget) -> () {
             client: set_pool_notification_target "set a notification target" desktop;
-            with: audit(AuditAction::NotificationsSet);
+            with: edit(), audit(AuditAction::NotificationsSet);
             responses: 204 "The target is stored", 422 "The address is invalid, or the pool has too many targets";
         }
 
@@ -262,7 +262,7 @@ macro_rules! tables { ($expand:ident) => {
         /// Sets the SMTP server through which all hosts send email.
         SET_MAIL_SERVER: PUT "/v1/notifications/mail-server" () body(&MailServer) -> () {
             client: set_mail_server "set the mail server" desktop;
-            with: audit(AuditAction::NotificationsSet);
+            with: edit(), audit(AuditAction::NotificationsSet);
             responses: 204 "The mail server is stored", 422 "A setting is invalid";
         }
 
@@ -354,7 +354,7 @@ macro_rules! tables { ($expand:ident) => {
         /// Creates an instance, or updates it to a newer generation. Idempotent.
         CREATE_INSTANCE: PUT "/v1/instances/{id}"
             (id: Uuid = "A UUID of any version, chosen by the client") body(&CreateInstance) -> Instance {
-            with: audit(AuditAction::InstanceSet), peers(), roles(MANAGE), timeout(CREATE_TIMEOUT),
+            with: edit(), audit(AuditAction::InstanceSet), peers(), roles(MANAGE), timeout(CREATE_TIMEOUT),
                 parameters::<Preconditions>();
             responses: 201 "The instance was created", 200 "The instance already existed and now matches the request",
                 400 "Malformed request",
@@ -503,7 +503,7 @@ macro_rules! tables { ($expand:ident) => {
         /// Idempotent.
         SET_HARDWARE: PUT "/v1/instances/{id}/hardware" (id: Uuid = "Instance ID") body(&HardwareConfig) -> Instance {
             client: set_hardware "change an instance's hardware";
-            with: audit(AuditAction::InstanceSet), peers(), roles(MANAGE);
+            with: edit(), audit(AuditAction::InstanceSet), peers(), roles(MANAGE);
             responses: 200, 400 "The settings contradict each other", 404 "The instance or an image does not exist",
                 409 "The host cannot provide the hardware, or the instance is being migrated or deleted",
                 422 "A value is out of range";
@@ -597,7 +597,7 @@ macro_rules! tables { ($expand:ident) => {
         SET_SNAPSHOT_SCHEDULE: PUT "/v1/instances/{id}/snapshot-schedule"
             (id: Uuid = "Instance ID") body(&SnapshotPolicy) -> Instance {
             client: set_snapshot_schedule "schedule snapshots" desktop;
-            with: audit(AuditAction::SnapshotScheduleSet), peers(), roles(SCHEDULE);
+            with: edit(), audit(AuditAction::SnapshotScheduleSet), peers(), roles(SCHEDULE);
             responses: 202, 400 "The schedule is invalid, or the instance has no disk", 404,
                 409 "The instance is being deleted or is completing a migration", 422 "`keep` is out of range";
         }
@@ -623,7 +623,7 @@ macro_rules! tables { ($expand:ident) => {
         SET_FIREWALL: PUT "/v1/instances/{id}/firewall"
             (id: Uuid = "Instance ID") body(&SetFirewall) -> FirewallStatus {
             client: set_firewall "change an instance's firewall" desktop;
-            with: audit(AuditAction::FirewallSet), peers(), roles(MANAGE);
+            with: edit(), audit(AuditAction::FirewallSet), peers(), roles(MANAGE);
             responses: 200, 400 "A rule is invalid", 404,
                 409 "The rules are not those in `replaces`, the instance has user-mode networking, or it is being migrated or deleted";
         }
@@ -643,7 +643,7 @@ macro_rules! tables { ($expand:ident) => {
         SET_GROUP_FIREWALL: PUT "/v1/firewall-groups/{group}"
             (group: &str = "Name of the group") body(&SetFirewall) -> SavedGroupFirewall {
             client: set_group_firewall "change a group's firewall";
-            with: audit(AuditAction::FirewallSet);
+            with: edit(), audit(AuditAction::FirewallSet);
             responses: 200, 400 "A rule is invalid, or too many groups have rules",
                 409 "The rules are not those in `replaces`";
         }
@@ -761,7 +761,7 @@ macro_rules! tables { ($expand:ident) => {
         /// its resources.
         DEPLOY_APP: PUT "/v1/instances/{id}/app/project" (id: Uuid = "Instance ID") body(&AppProject) -> Instance {
             client: deploy_app "deploy an app";
-            with: audit(AuditAction::AppDeploy), peers(), roles(ADMIN);
+            with: edit(), audit(AuditAction::AppDeploy), peers(), roles(ADMIN);
             responses: 202, 400 "Malformed request", 404,
                 409 "The project is too large, the instance has no second disk, or a deployment is in progress";
         }
@@ -777,7 +777,7 @@ macro_rules! tables { ($expand:ident) => {
         DEPLOY_APP_DEFINITION: PUT "/v1/instances/{id}/app/definition" (id: Uuid = "Instance ID")
             body(&AppDefinition) -> Instance {
             client: deploy_app_definition "deploy an app";
-            with: audit(AuditAction::AppDeploy), peers(), roles(ADMIN);
+            with: edit(), audit(AuditAction::AppDeploy), peers(), roles(ADMIN);
             responses: 202, 400 "Malformed request", 404,
                 409 "The project is too large, the instance has no second disk, or a deployment is in progress";
         }
@@ -794,7 +794,7 @@ macro_rules! tables { ($expand:ident) => {
         /// Sets an app's update schedule and health timeout.
         CONFIGURE_APP: PUT "/v1/instances/{id}/app/settings" (id: Uuid = "Instance ID") body(&AppSettings) -> Instance {
             client: configure_app "configure an app" desktop;
-            with: audit(AuditAction::AppConfigure), peers(), roles(SCHEDULE);
+            with: edit(), audit(AuditAction::AppConfigure), peers(), roles(SCHEDULE);
             responses: 200, 400 "Malformed request", 404, 409 "The instance is not an app", 422 "A number is invalid";
         }
 
@@ -824,7 +824,7 @@ macro_rules! tables { ($expand:ident) => {
         /// The name in the body is ignored. An unchanged user keeps the password if none is given.
         SET_REGISTRY: PUT "/v1/registries/{name}" (name: &str = "Host name and optional port") body(&Registry) -> () {
             client: set_registry "configure a registry" desktop;
-            with: audit(AuditAction::RegistryChange);
+            with: edit(), audit(AuditAction::RegistryChange);
             responses: 204 "The settings are stored", 400 "Malformed request";
         }
 
@@ -846,7 +846,7 @@ macro_rules! tables { ($expand:ident) => {
         /// An unchanged URL and user keep the password if none is given.
         SET_PROXY: PUT "/v1/proxy" () body(&ProxySettings) -> () {
             client: set_proxy "set the proxy" desktop;
-            with: audit(AuditAction::ProxyChange);
+            with: edit(), audit(AuditAction::ProxyChange);
             responses: 204 "The proxy is stored", 400 "Malformed request";
         }
 
@@ -867,7 +867,6 @@ macro_rules! tables { ($expand:ident) => {
 
         /// Deletes an image from all hosts, also from those that are down. Instance disks are not affected.
         ///
-        /// An older agent keeps its copy.
         REMOVE_POOL_IMAGE: DELETE "/v1/pool-images/{name}" (name: &str = "Image name") -> () {
             client: remove_pool_image "remove an image from the pool" desktop;
             with: audit(AuditAction::ImageRemove), timeout(SURVEY_TIMEOUT);
@@ -1327,7 +1326,7 @@ macro_rules! tables { ($expand:ident) => {
         /// The response has the order of the request. The secret of a new user appears only in this response.
         SET_USERS: POST "/v1/users" () body(&SetUsers) -> [SavedUser] {
             client: set_users "save users";
-            with: audit(AuditAction::UsersSet), peers(), roles(ADMIN);
+            with: edit(), audit(AuditAction::UsersSet), peers(), roles(ADMIN);
             responses: 200, 409 "A name is in use or appears twice",
                 422 "A field is invalid, or there are too many users";
         }
@@ -1459,7 +1458,7 @@ macro_rules! tables { ($expand:ident) => {
         /// Enables the web console for the pool, or replaces its settings. The hosts start it within seconds.
         ENABLE_WEB_CONSOLE: PUT "/v1/web-console" () body(&WebConsoleSettings) -> WebConsoleStatus {
             client: enable_web_console "enable the web console" desktop;
-            with: audit(AuditAction::WebConsoleSet);
+            with: edit(), audit(AuditAction::WebConsoleSet);
             responses: 200, 400 "A setting is invalid";
         }
 
@@ -1473,7 +1472,7 @@ macro_rules! tables { ($expand:ident) => {
         /// Declares the reverse proxy in front of the web console, which must have a domain.
         SET_WEB_CONSOLE_PROXY: PUT "/v1/web-console/proxy" () body(&WebConsoleProxy) -> () {
             client: set_web_console_proxy "set the web console's proxy" desktop;
-            with: audit(AuditAction::WebConsoleSet);
+            with: edit(), audit(AuditAction::WebConsoleSet);
             responses: 204 "The proxy is stored", 400 "A setting is invalid";
         }
 
@@ -1542,7 +1541,7 @@ macro_rules! tables { ($expand:ident) => {
         /// With a DNS provider, this accepts the terms of service of the ACME authority.
         SET_DOMAIN: PUT "/v1/domain" () body(&DomainSettings) -> DomainStatus {
             client: set_domain "set the pool's domain" desktop;
-            with: audit(AuditAction::DomainSet), timeout(EXTERNAL_CALL_TIMEOUT);
+            with: edit(), audit(AuditAction::DomainSet), timeout(EXTERNAL_CALL_TIMEOUT);
             responses: 200, 400 "A setting is invalid, or the DNS provider refuses it",
                 409 "The port is in use, or a host's agent is too old";
         }
@@ -1558,7 +1557,7 @@ macro_rules! tables { ($expand:ident) => {
         PUBLISH_NAME: PUT "/v1/domain/names/{name}" (name: &str = "The part before the domain")
             body(&PublishedName) -> DomainStatus {
             client: publish_name "publish a name" desktop;
-            with: audit(AuditAction::NamePublish);
+            with: edit(), audit(AuditAction::NamePublish);
             responses: 200, 400 "The name or the target cannot be used", 409 "The name leads to something else";
         }
 
@@ -1579,7 +1578,7 @@ macro_rules! tables { ($expand:ident) => {
         SET_CERTIFICATE: PUT "/v1/certificates/{id}" (id: Uuid = "Service ID, or the nil UUID for the web console")
             body(&SetCertificate) -> () {
             client: set_certificate "set a certificate" desktop;
-            with: audit(AuditAction::CertificateSet);
+            with: edit(), audit(AuditAction::CertificateSet);
             responses: 204 "The certificate or the order is stored", 400 "A setting is invalid";
         }
 
@@ -1587,6 +1586,7 @@ macro_rules! tables { ($expand:ident) => {
         PREVIEW_CERTIFICATE: POST "/v1/certificates/{id}/preview" (id: Uuid = "Service ID, or the nil UUID for the web console")
             body(&SetCertificate) -> [CertificateWarning] {
             client: preview_certificate "check a certificate" desktop;
+            with: edit();
             responses: 200, 400 "The certificate cannot be used";
         }
 
@@ -1692,7 +1692,7 @@ macro_rules! tables { ($expand:ident) => {
         ENABLE_REPLICATION: PUT "/v1/instances/{id}/copy"
             (id: Uuid = "Instance ID") body(&ReplicationRequest) -> Instance {
             client: enable_replication_with_options "enable replication";
-            with: audit(AuditAction::CopyKeep), peers(), roles(ADMIN);
+            with: edit(), audit(AuditAction::CopyKeep), peers(), roles(ADMIN);
             responses: 202, 404, 409 "The host is not a peer on the cluster network, or the instance is migrating",
                 422 "The replication interval is out of range";
         }
@@ -1821,7 +1821,7 @@ macro_rules! tables { ($expand:ident) => {
         SET_SERVICE: PUT "/v1/services/{id}"
             (id: Uuid = "A UUID of any version, chosen by the client") body(&SetService) -> Service {
             client: set_service "create or update a service";
-            with: audit(AuditAction::ServiceSet), peers(), roles(ADMIN), id("set");
+            with: edit(), audit(AuditAction::ServiceSet), peers(), roles(ADMIN), id("set");
             responses: 200, 409 "The port is in use, or the service was modified concurrently",
                 422 "A name or number is invalid";
         }
@@ -1829,7 +1829,7 @@ macro_rules! tables { ($expand:ident) => {
         /// Changes the number of members of a service.
         SCALE_SERVICE: PATCH "/v1/services/{id}" (id: Uuid = "Service ID") body(ServiceScale) -> Service {
             client: scale_service "scale a service";
-            with: audit(AuditAction::ServiceScale), peers(), roles(ADMIN), id("scale");
+            with: edit(), audit(AuditAction::ServiceScale), peers(), roles(ADMIN), id("scale");
             responses: 200, 404, 422 "A number is out of range";
         }
 
@@ -1894,7 +1894,7 @@ macro_rules! tables { ($expand:ident) => {
         /// Idempotent.
         ENABLE_BACKUPS: PUT "/v1/backups" () body(&BackupConfig) -> BackupStatus {
             client: enable_backups "enable backups";
-            with: audit(AuditAction::BackupsKeep), timeout(REPOSITORY_TIMEOUT);
+            with: edit(), audit(AuditAction::BackupsKeep), timeout(REPOSITORY_TIMEOUT);
             responses: 200, 409 "The backup target is unusable", 422 "A number or the directory is invalid";
         }
 
@@ -2042,7 +2042,7 @@ macro_rules! tables { ($expand:ident) => {
         SET_BACKUP_JOB: PUT "/v1/backup-jobs/{id}"
             (id: Uuid = "Job ID, chosen by the client") body(&SetBackupJob) -> BackupStatus {
             client: set_backup_job "save a backup job";
-            with: audit(AuditAction::BackupJobSet), timeout(REPOSITORY_TIMEOUT), large();
+            with: edit(), audit(AuditAction::BackupJobSet), timeout(REPOSITORY_TIMEOUT), large();
             responses: 200, 409 "This host cannot set up the target, or the job was deleted", 422 "A field is invalid";
         }
 
@@ -2086,7 +2086,7 @@ macro_rules! tables { ($expand:ident) => {
         SET_REMOTE_TARGET: PUT "/v1/backup-targets/{id}"
             (id: Uuid = "Target ID, chosen by the client") body(&SetRemoteTarget) -> BackupStatus {
             client: set_remote_target "save a backup target";
-            with: audit(AuditAction::BackupTargetSet), id("set_backup_target"), timeout(BACKUP_TARGET_TIMEOUT), large();
+            with: edit(), audit(AuditAction::BackupTargetSet), id("set_backup_target"), timeout(BACKUP_TARGET_TIMEOUT), large();
             responses: 200, 409 "The target was deleted, or is in use and would lose its backups",
                 422 "A field is invalid";
         }
@@ -2162,7 +2162,7 @@ macro_rules! tables { ($expand:ident) => {
         /// Each host copies the job's backups there, starting with the existing ones. Idempotent.
         SET_OFFSITE_COPY: PUT "/v1/backup-jobs/{id}/offsite-copy"
             (id: Uuid = "Job ID") body(&OffsiteCopy) -> BackupStatus {
-            with: audit(AuditAction::OffsiteCopySet), timeout(BACKUP_TARGET_TIMEOUT), large();
+            with: edit(), audit(AuditAction::OffsiteCopySet), timeout(BACKUP_TARGET_TIMEOUT), large();
             responses: 200, 409 "There is no such job or target, or it is the job's own target",
                 422 "A field is invalid";
         }
@@ -2216,7 +2216,7 @@ macro_rules! tables { ($expand:ident) => {
         /// next pruning may delete them.
         SET_BACKUP_EXPIRY: PUT "/v1/backups/expiry" () body(BackupExpiry) -> RestorePointList {
             client: set_backup_expiry "set the expiry rule";
-            with: audit(AuditAction::BackupExpirySet), large();
+            with: edit(), audit(AuditAction::BackupExpirySet), large();
             responses: 200, 422 "A number is out of range";
         }
 
@@ -2244,7 +2244,7 @@ macro_rules! tables { ($expand:ident) => {
         /// The schedule reaches the other hosts on the cluster network. Idempotent.
         SET_RESTORE_TEST_SCHEDULE: PUT "/v1/backup-jobs/{id}/restore-test"
             (id: Uuid = "Job ID") body(&Schedule) -> RestoreTestScheduleSet {
-            with: audit(AuditAction::RestoreTestSchedule), large();
+            with: edit(), audit(AuditAction::RestoreTestSchedule), large();
             responses: 200, 409 "There is no such job", 422 "A field is invalid";
         }
 

@@ -42,7 +42,7 @@ pub enum RequestError {
     #[error(transparent)]
     File(#[from] TextFileError),
     #[error("invalid service definition")]
-    InvalidService(#[source] Box<input::json::JsonError>),
+    InvalidService(#[source] Box<dyn std::error::Error + Send + Sync>),
     #[error("invalid hardware setting")]
     InvalidHardware(#[source] api::strict::Malformed),
     /// A transfer of files failed on the host or in the local folder.
@@ -82,7 +82,7 @@ struct EntryHost {
     client: Client,
     /// The SSH address; `None` for the local host.
     address: Option<SshAddress>,
-    /// The host's properties and its pool at the time of connecting. An agent of contract 1.0 has no pool.
+    /// The host's properties and its pool at the time of connecting.
     info: HostInfo,
     pool: Option<ClusterConfig>,
 }
@@ -177,6 +177,9 @@ impl AgentClient {
         let responses = Box::pin(async { tokio::join!(client.host(&context), client.pool(&context)) });
         let (info, pool) = responses.await;
         let info = info.map_err(|err| wrap_error(&entry_label(address.as_ref()), err))?;
+        info.check_supported(&info.hostname)
+            .map_err(RequestError::Failed)?;
+
         let id = info.id;
         let entry = EntryHost {
             client,

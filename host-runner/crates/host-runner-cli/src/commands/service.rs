@@ -4,6 +4,7 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use api::{ErrorCode, Service, ServiceSpec, ServiceState};
+use serde_json::{Value, json};
 use tokio::time::Instant;
 
 use super::client::{AgentClient, RequestError};
@@ -194,17 +195,42 @@ async fn apply(common: &CommonArgs, args: ServiceApplyArgs) -> Result<(), Comman
     let existing = services.iter().find(|existing| existing.spec.name == spec.name);
 
     if let Some(existing) = existing {
-        let document = input::json::from_str(&text);
-        let document = document.map_err(|error| RequestError::InvalidService(Box::new(error)))?;
-        for member in spec.keep_omitted(&document, &existing.spec) {
+        let edited = edit_with_file(&existing.spec, &text)?;
+        for member in kept_members(&json!(edited), &json!(spec)) {
             print_notice(&format!(
-                "{} keeps its `{member}`, which the file omits; `\"{member}\": null` removes it",
+                "{} keeps its `{member}`, which the file omits; `null` removes it",
                 spec.name
             ));
         }
+        spec = edited;
     }
     service_change::set(&agent, existing, spec, Waiter::if_requested(args.wait)).await?;
     Ok(())
+}
+
+/// Applies a definition to a stored service, as the agent applies an edit.
+fn edit_with_file(stored: &ServiceSpec, text: &str) -> Result<ServiceSpec, RequestError> {
+    let invalid = |error: input::json::JsonError| RequestError::InvalidService(Box::new(error));
+
+    let changes = input::json::from_str(text).map_err(invalid)?;
+    let merged = api::edit::merge(stored.clone(), changes);
+    let merged = merged.map_err(|error| RequestError::InvalidService(Box::new(error)))?;
+    input::json::from_str(&merged.to_string()).map_err(invalid)
+}
+
+/// Returns the paths of the members that `edited` has, and that differ in the definition `alone`.
+fn kept_members(edited: &Value, alone: &Value) -> Vec<String> {
+    let mut kept = Vec::new();
+    for (name, member) in edited.as_object().into_iter().flatten() {
+        let other = &alone[name];
+        if member.is_object() && other.is_object() {
+            let nested = kept_members(member, other).into_iter();
+            kept.extend(nested.map(|path| format!("{name}.{path}")));
+        } else if member != other {
+            kept.push(name.clone());
+        }
+    }
+    kept
 }
 
 async fn delete(common: &CommonArgs, args: &ServiceNameArgs) -> Result<(), CommandError> {

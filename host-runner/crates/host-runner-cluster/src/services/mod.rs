@@ -142,7 +142,7 @@ impl ServiceManager {
     /// # Errors
     /// Fails if the spec is invalid, the port is in use, the certificate is unusable, or the generation is
     /// stale.
-    pub async fn set(&self, id: Uuid, mut request: SetService) -> Result<Service, ServiceError> {
+    pub async fn set(&self, id: Uuid, request: SetService) -> Result<Service, ServiceError> {
         // A stored certificate that has become unusable must not block other changes.
         let stored = self.registry.get(id).and_then(|service| service.spec.certificate);
         if let Some(certificate) = &request.spec.certificate
@@ -153,12 +153,6 @@ impl ServiceManager {
 
         let current = self.registry.get(id).filter(|current| !current.ended);
         let current = current.as_ref().map(|current| &current.spec);
-        if request.spec.disposable_volumes.is_none() {
-            request.spec.disposable_volumes = current.and_then(|current| current.disposable_volumes);
-        }
-        if request.spec.public.is_none() {
-            request.spec.public = current.and_then(|current| current.public);
-        }
         volumes::check_volumes(&self.instances.admission.images, current, &request.spec).await?;
 
         let _guard = self.lock_updates();

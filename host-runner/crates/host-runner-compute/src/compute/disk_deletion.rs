@@ -6,7 +6,7 @@ use uuid::Uuid;
 use crate::compute::container_volumes::check_disk_deletion;
 use crate::compute::disk_move::check_disks_idle;
 use crate::compute::disk_move_error::DiskMoveError;
-use crate::compute::hardware_rules::{check_spec, complete_hardware};
+use crate::compute::hardware_rules::{check_spec, normalize_hardware};
 use crate::compute::manager::{InstanceError, InstanceManager, wrong_state};
 use crate::state::db::InstanceRecord;
 
@@ -85,7 +85,7 @@ fn without_disk(current: &InstanceRecord, disk: u32) -> Result<InstanceRecord, I
         };
         spec.disks[index] = DiskSpec::new(DiskSpec::PLACEHOLDER_SIZE);
     }
-    complete_hardware(spec, None);
+    normalize_hardware(spec);
     check_spec(spec)?;
     Ok(record)
 }

@@ -1,4 +1,4 @@
-//! How an update treats a spec's firewall rules and the other fields that it may omit. Performs no I/O.
+//! How an update treats a spec's firewall rules and its other optional members. Performs no I/O.
 
 use api::{InstanceSpec, NetworkMode};
 
@@ -6,16 +6,8 @@ use crate::compute::error::InstanceError;
 use crate::network::guest_tap_names;
 use crate::state::db::InstanceRecord;
 
-/// Fills in the firewall rules, UDP port forwards, texts and container settings of an update that lacks them, and drops
-/// empty ones. A client that predates them sends specs without them, which must not open an instance's firewall.
-pub fn complete_omitted_fields(spec: &mut InstanceSpec, current: Option<&InstanceSpec>) {
-    if let Some(current) = current {
-        spec.firewall = spec.firewall.take().or_else(|| current.firewall.clone());
-        spec.udp_ports = spec.udp_ports.take().or_else(|| current.udp_ports.clone());
-        spec.tags = spec.tags.take().or_else(|| current.tags.clone());
-        spec.description = spec.description.take().or_else(|| current.description.clone());
-        spec.container = spec.container.take().or_else(|| current.container.clone());
-    }
+/// Drops the optional members that are empty, so that equal settings have equal specs.
+pub fn drop_empty_members(spec: &mut InstanceSpec) {
     spec.firewall.take_if(|firewall| firewall.is_default());
     spec.udp_ports.take_if(|ports| ports.is_empty());
     spec.container
@@ -69,18 +61,14 @@ mod tests {
     }
 
     #[test]
-    fn absent_firewall_is_kept_and_an_empty_one_is_removed() {
+    fn empty_members_are_dropped() {
         let plain = record(128, 0).spec;
-        let mut current = filtered(&plain);
-        current.udp_ports = Some(vec![api::PortForwardSpec::default()]);
-        (current.tags, current.description) = (Some(vec!["prod".to_owned()]), Some("Shop".to_owned()));
-        let mut update = plain.clone();
-        complete_omitted_fields(&mut update, Some(&current));
-        assert_eq!(update, current);
+        let mut update = filtered(&plain);
+        (update.tags, update.description) = (Some(vec!["prod".to_owned()]), Some("Shop".to_owned()));
         (update.firewall, update.udp_ports) = (Some(Box::default()), Some(Vec::new()));
         update.set_tags(Vec::new());
         update.set_description(" ");
-        complete_omitted_fields(&mut update, Some(&current));
+        drop_empty_members(&mut update);
         assert_eq!(update, plain);
     }
 

@@ -38,16 +38,8 @@ pub fn replace_spec(record: &mut InstanceRecord, spec: InstanceSpec, new_mac: im
     record.replace_spec(spec, new_mac);
 }
 
-/// Fills in the hardware section of an update that has none, and normalizes it.
-///
-/// A client that predates the section sends specs without it, which must not take a guest's firmware or TPM
-/// away.
-pub fn complete_hardware(spec: &mut InstanceSpec, current: Option<&InstanceSpec>) {
-    if spec.hardware.is_none()
-        && let Some(current) = current
-    {
-        api::compatibility::inherit_hardware(spec, current);
-    }
+/// Normalizes the hardware section, and drops one that has only defaults.
+pub fn normalize_hardware(spec: &mut InstanceSpec) {
     if let Some(hardware) = &mut spec.hardware {
         hardware.normalize();
     }

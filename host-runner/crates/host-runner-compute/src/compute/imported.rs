@@ -5,7 +5,7 @@ use std::path::Path;
 use api::{CreateInstance, InstanceSpec};
 use uuid::Uuid;
 
-use crate::compute::hardware_rules::complete_hardware;
+use crate::compute::hardware_rules::normalize_hardware;
 use crate::compute::manager::{InstanceError, InstanceManager, check_id};
 use crate::compute::start_checks::AdmissionInputs;
 use crate::hypervisor::cloud_init;
@@ -88,7 +88,7 @@ impl InstanceManager {
         if let Some(settings) = &mut spec.first_boot {
             cloud_init::validate(settings, None)?;
         }
-        complete_hardware(&mut spec, None);
+        normalize_hardware(&mut spec);
         let body = CreateInstance {
             generation: 1,
             spec,

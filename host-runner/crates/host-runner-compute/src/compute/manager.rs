@@ -17,10 +17,10 @@ use uuid::Uuid;
 
 use crate::compute::container_volumes;
 use crate::compute::disk_move_error::DiskMoveError;
-use crate::compute::firewall_rules::{check_enforceable, complete_omitted_fields};
+use crate::compute::firewall_rules::{check_enforceable, drop_empty_members};
 use crate::compute::hardware_rules::{
     can_apply_online, check_disk_images_unchanged, check_macs_free, check_not_tied_to_host,
-    check_pending_hardware, complete_hardware, replace_spec,
+    check_pending_hardware, normalize_hardware, replace_spec,
 };
 use crate::compute::reconciler::{Reconciler, check_port_change};
 use crate::compute::recycle_bin::RecycleBin;
@@ -182,8 +182,8 @@ impl InstanceManager {
             cloud_init::validate(settings, previous)?;
         }
         let origin_spec = origin.as_ref().map(|origin| &origin.spec);
-        complete_hardware(&mut body.spec, origin_spec);
-        complete_omitted_fields(&mut body.spec, origin_spec);
+        normalize_hardware(&mut body.spec);
+        drop_empty_members(&mut body.spec);
         validation::check_create(&body)?;
         self.check_new_cds(&body.spec, origin_spec).await?;
         if let Some(current) = origin

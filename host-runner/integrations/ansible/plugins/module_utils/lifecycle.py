@@ -117,7 +117,7 @@ class Lifecycle:
 
     def _replace_spec(self, current: Json, spec: Json) -> None:
         # The generation makes the agent refuse this if someone else has changed the instance meanwhile.
-        body = {"generation": current["generation"] + 1, "spec": spec, "start": False}
+        body = {"generation": current["generation"] + 1, "spec": specs.as_edit(current["spec"], spec), "start": False}
         self._change("PUT", current, "", body, {"If-Match": "*"})
 
     def _replace_spec_while_stopped(self, current: Json, restore_power: bool) -> None:

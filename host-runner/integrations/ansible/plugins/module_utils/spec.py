@@ -38,6 +38,15 @@ def merge(current: Json | None, options: Json) -> Json:
     return spec
 
 
+def as_edit(current: Json, wanted: Json) -> Json:
+    """Returns `wanted` with null for the members that it has lost, because the agent keeps what an edit omits."""
+    edit = dict.fromkeys(current) | wanted
+    # The other objects that the options change, such as a disk, are in lists, which an edit replaces.
+    if "placement" in current and "placement" in wanted:
+        edit["placement"] = dict.fromkeys(current["placement"]) | wanted["placement"]
+    return edit
+
+
 def needs_stop(current: Json, wanted: Json) -> bool:
     """Returns whether the change requires a stopped instance."""
     return any(current.get(member) != wanted.get(member) for member in {*current, *wanted} - ONLINE_MEMBERS)
@@ -75,9 +84,7 @@ def _merge_ports(current: list[Json], given: list[Json]) -> list[Json]:
     ]
     if len(ports) == len(current) and all(port in ports for port in current):
         return current
-    # The agent keeps `public` for a client that never names it, and an older agent refuses the name.
-    has_public = any(port.get("public") for port in current)
-    return [{"public": False} | port for port in ports] if has_public else ports
+    return ports
 
 
 def _merge_cloud_init(current: Json, given: Json) -> Json:

@@ -92,6 +92,11 @@ class SpecTest(unittest.TestCase):
         given = options(disks=[{"size_mib": 64, "storage": None}], ports=[{"open": False} | port for port in ports[::-1]], group="")
         self.assertEqual(spec.merge(current, given), current)
 
+    def test_removal_is_sent_as_null(self) -> None:
+        current = {"image": "a", "note": "Ann's", "placement": {"group": "web", "pin": "b"}}
+        edit = spec.as_edit(current, spec.merge(current, options(note="", group="")))
+        self.assertEqual(edit, {"image": "a", "note": None, "placement": {"group": None, "pin": "b"}})
+
 
 class LifecycleTest(unittest.TestCase):
     def run_module(self, responses: list[Any], hosts: list[Json], **given: Any) -> Json:
