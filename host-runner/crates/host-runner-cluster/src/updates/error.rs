@@ -2,7 +2,7 @@
 
 use api::{ApiError, ErrorCode};
 
-/// An obstacle to an update. `host` is a host's name, and `instances` a list of names.
+/// An obstacle to an update. `host` is a host's name, and `hosts` and `instances` are lists of names.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum UpdateError {
     #[error("{host} does not respond; check its power and network connection")]
@@ -14,9 +14,9 @@ pub enum UpdateError {
     )]
     OffNetwork { host: String },
     #[error(
-        "the agent on {host} predates rolling updates; update it once in the desktop app or from its package, or update only the other hosts"
+        "a rolling update needs release 0.4.0 or later on every host; first upgrade the agent on {hosts}, in the desktop app or from its package"
     )]
-    OutdatedAgent { host: String },
+    OutdatedAgents { hosts: String },
     #[error("{host} cannot reach all other hosts on the cluster network")]
     Disconnected { host: String },
     #[error("HA is not ready on {host}, so a reboot could cost the pool its quorum")]
@@ -68,7 +68,7 @@ impl From<UpdateError> for ApiError {
             UpdateError::Unreachable { host } => ("unreachable", Some(host), None, None),
             UpdateError::Suspended { host } => ("suspended", Some(host), None, None),
             UpdateError::OffNetwork { host } => ("off_network", Some(host), None, None),
-            UpdateError::OutdatedAgent { host } => ("outdated_agent", Some(host), None, None),
+            UpdateError::OutdatedAgents { hosts } => ("outdated_agent", Some(hosts), None, None),
             UpdateError::Disconnected { host } => ("disconnected", Some(host), None, None),
             UpdateError::NoQuorum { host } => ("no_quorum", Some(host), None, None),
             UpdateError::Unhealthy { host } => ("unhealthy", Some(host), None, None),

@@ -296,6 +296,7 @@ pub(crate) mod tests {
                 "cpu_model": "one", "threads": 4, "memory_total_mib": 16384, "memory_offered_mib": 14000,
                 "hardware_virtualization": {"available": true, "reason": ""}, "engines": ["qemu"], "network": "pool", "privileged": true,
                 "capabilities": [], "agent_version": "0.1.0", "api_version": "1.0",
+                "api_revision": api::ApiRevision::CURRENT,
             },
             "usage": {
                 "sampled_at": "2026-01-01T00:00:00Z", "cpu_percent": cpu_percent, "memory_used_mib": 1000, "memory_promised_mib": 0,

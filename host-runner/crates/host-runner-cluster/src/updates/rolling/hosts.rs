@@ -90,7 +90,6 @@ impl PoolHosts {
         let availability = if has_responded {
             match self.status(member.machine).await {
                 Ok(status) => Availability::Available(status),
-                Err(error) if error.code == ErrorCode::NoSuchEndpoint => Availability::Outdated,
                 Err(_) => Availability::Unreachable,
             }
         } else if !is_peer {

@@ -7,7 +7,7 @@ use packages::{is_older, parse_version};
 use uuid::Uuid;
 
 use super::drain::{is_restart, plan_drain};
-use super::survey::{Availability, PoolSurvey, SurveyedHost, list_names};
+use super::survey::{PoolSurvey, SurveyedHost, list_names};
 use crate::scheduler::drain::Drain;
 use crate::updates::error::UpdateError;
 
@@ -25,6 +25,15 @@ pub fn preview(
         let message = format!("cannot update host {id}: it is not in the pool");
         return Err(ApiError::new(ErrorCode::MachineNotFound, message).with("id", id.to_string()));
     }
+
+    // What such an agent reports is no basis for a plan.
+    if let Err(obstacle) = survey.check_agents() {
+        return Ok(UpdatePreview {
+            hosts: Vec::new(),
+            obstacles: vec![obstacle.into()],
+        });
+    }
+
     let is_selected = |host: &&SurveyedHost| options.hosts.is_empty() || options.hosts.contains(&host.id);
     let mut selected: Vec<&SurveyedHost> = survey.hosts.iter().filter(is_selected).collect();
     selected.sort_by_key(|host| (host.id == coordinator, host.name.clone()));
@@ -84,7 +93,7 @@ fn preview_host(
     let drain = plan_drain(&survey.snapshots, host.id)?;
     let obstacle = check_downtime(&host.name, &drain, &survey.snapshots, options).err();
     for migration in drain.steps.into_iter().flat_map(|step| step.moves) {
-        if drain.not_live.contains(&migration.instance) || may_restart(&migration, survey) {
+        if drain.not_live.contains(&migration.instance) || is_restart(&migration, &survey.snapshots) {
             preview.interrupted.push(migration.name);
         } else {
             preview.live_migrated.push(migration.name);
@@ -92,14 +101,6 @@ fn preview_host(
     }
     preview.stranded = drain.stranded.into_iter().map(|(_, name)| name).collect();
     Ok((preview, obstacle))
-}
-
-/// Returns whether the preview warns that a migration restarts its guest.
-pub fn may_restart(migration: &api::PlannedMigration, survey: &PoolSurvey) -> bool {
-    // An older agent may not know the guest's machine type.
-    let is_to_older_agent =
-        (survey.host(migration.to)).is_some_and(|to| matches!(to.availability, Availability::Outdated));
-    is_to_older_agent || is_restart(migration, &survey.snapshots)
 }
 
 /// Refuses a drain that would shut down or restart instances without permission.

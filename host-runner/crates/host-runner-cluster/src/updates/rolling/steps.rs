@@ -8,7 +8,7 @@ use uuid::Uuid;
 
 use super::drain::{is_restart, plan_drain, plan_refill};
 use super::hosts::PoolHosts;
-use super::preview::{agent_source, check_downtime, may_restart};
+use super::preview::{agent_source, check_downtime};
 use super::record::{HostRecord, UpdateRecord};
 use super::store::UpdateStore;
 use super::survey::{PoolSurvey, is_active, list_names};
@@ -162,7 +162,8 @@ impl StepRunner<'_> {
     /// Permits the restarts that the preview shows, if the update allows downtime. No other migration may turn into one.
     fn with_restarts(&self, mut steps: Vec<PlanStep>, survey: &PoolSurvey) -> Vec<PlanStep> {
         for migration in steps.iter_mut().flat_map(|step| &mut step.moves) {
-            migration.allow_restart = self.update.options.allow_downtime && may_restart(migration, survey);
+            migration.allow_restart =
+                self.update.options.allow_downtime && is_restart(migration, &survey.snapshots);
         }
         steps
     }

@@ -15,8 +15,6 @@ const NAMES_MAX: usize = 10;
 #[derive(Debug, Clone)]
 pub enum Availability {
     Available(HostUpdateStatus),
-    /// The host responds, but its agent predates rolling updates.
-    Outdated,
     Unreachable,
     Suspended,
     /// The host or the coordinator is not on the cluster network.
@@ -36,7 +34,6 @@ impl SurveyedHost {
         let host = self.name.clone();
         match &self.availability {
             Availability::Available(status) => Ok(status),
-            Availability::Outdated => Err(UpdateError::OutdatedAgent { host }),
             Availability::Unreachable => Err(UpdateError::Unreachable { host }),
             Availability::Suspended => Err(UpdateError::Suspended { host }),
             Availability::OffNetwork => Err(UpdateError::OffNetwork { host }),
@@ -87,6 +84,8 @@ impl PoolSurvey {
     /// Checks that every host that should be up is a healthy part of the cluster. With all voting members in the
     /// cluster store, it keeps its quorum without any one of them.
     pub fn check_hosts(&self) -> Result<(), UpdateError> {
+        self.check_agents()?;
+
         let is_unreachable = |host: &&SurveyedHost| matches!(host.availability, Availability::Unreachable);
         if let Some(host) = self.hosts.iter().find(is_unreachable) {
             return Err(UpdateError::Unreachable {
@@ -116,6 +115,23 @@ impl PoolSurvey {
             }
         }
         Ok(())
+    }
+
+    /// Checks that no host has an unsupported agent. One that is not updated itself could still receive instances.
+    pub fn check_agents(&self) -> Result<(), UpdateError> {
+        let outdated = self
+            .snapshots
+            .iter()
+            .filter(|snapshot| !snapshot.host.is_supported());
+        let mut names: Vec<String> = outdated.map(|snapshot| self.name(snapshot.host.id)).collect();
+        if names.is_empty() {
+            return Ok(());
+        }
+
+        names.sort();
+        Err(UpdateError::OutdatedAgents {
+            hosts: names.join(", "),
+        })
     }
 
     /// Checks that one host responds and, if the pool has HA, reaches the cluster store.

@@ -135,20 +135,53 @@ fn agent_comes_only_from_a_trusted_newer_host_of_the_same_architecture() {
 }
 
 #[test]
-fn outdated_or_suspended_host_blocks_only_its_own_update() {
+fn unsupported_agents_stop_the_update_and_are_all_named() {
+    let mut survey = pool(&[&[running_instance(10, 5.0)], &[], &[], &[]]);
+    survey.snapshots[1].host.api_revision = Some(api::ApiRevision::OLDEST_SUPPORTED);
+    assert_eq!(reasons(&survey, &RollingUpdateOptions::default()), []);
+
+    // The oldest agents have no update status either.
+    survey.snapshots[2].host.api_revision = None;
+    survey.snapshots[3].host.api_revision = None;
+    survey.hosts[3].availability = Availability::Unreachable;
+
+    for hosts in [vec![], vec![id(1)]] {
+        let options = RollingUpdateOptions {
+            hosts,
+            ..RollingUpdateOptions::default()
+        };
+        let preview = preview(&survey, &options, id(1)).unwrap();
+
+        assert!(preview.hosts.is_empty());
+        let [obstacle] = preview.obstacles.as_slice() else {
+            panic!("{:?}", preview.obstacles);
+        };
+        assert!(
+            obstacle.message.contains("upgrade the agent on kvm-3, kvm-4,"),
+            "{obstacle}"
+        );
+    }
+
+    // Every step that takes a host out of service checks again, because a suspended host may have woken.
+    assert!(matches!(
+        survey.check_all(None),
+        Err(UpdateError::OutdatedAgents { .. })
+    ));
+}
+
+#[test]
+fn suspended_host_blocks_only_its_own_update() {
     let others = RollingUpdateOptions {
         hosts: vec![id(1), id(2)],
         ..RollingUpdateOptions::default()
     };
     let mut survey = pool(&[&[], &[], &[]]);
-    survey.hosts[2].availability = Availability::Outdated;
-    assert_eq!(
-        reasons(&survey, &RollingUpdateOptions::default()),
-        ["outdated_agent".into()]
-    );
-    assert_eq!(reasons(&survey, &others), []);
     survey.snapshots.pop();
     survey.hosts[2].availability = Availability::Suspended;
+    assert_eq!(
+        reasons(&survey, &RollingUpdateOptions::default()),
+        ["suspended".into()]
+    );
     assert_eq!(reasons(&survey, &others), []);
     survey.hosts[2].availability = Availability::Unreachable;
     assert_eq!(reasons(&survey, &others), ["unreachable".into()]);
