@@ -47,7 +47,6 @@ const ALLOWED_DEPENDENCIES: [(&str, &[&str]); 27] = [
         &[
             "api",
             "catalogue",
-            "compose",
             "host-runner-base",
             "host-runner-compute",
             "http-client",

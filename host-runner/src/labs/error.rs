@@ -35,7 +35,7 @@ pub enum LabError {
         "two instances are named {0}, as when hosts that were on at different times each made a copy; delete one, or reset the lab"
     )]
     DuplicateInstance(String),
-    #[error("no host can run labs, which need pool networking and an agent of release 0.4.0 or later")]
+    #[error("no host can run labs, which need pool networking")]
     NoFitHost,
     #[error(
         "image {0} cannot run a lab's scripts; it needs a boot loader, or must be Tiny Linux as built by release 0.4.0 or later"

@@ -2,9 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use api::{
-    ApiRevision, HostSnapshot, Image, Instance, NetworkMode, Presence, RegisteredInstance, RunState, User,
-};
+use api::{HostSnapshot, Image, Instance, NetworkMode, Presence, RegisteredInstance, RunState, User};
 use pool_ops::inventory::deduplicate_instances;
 use uuid::Uuid;
 
@@ -22,9 +20,9 @@ pub struct Survey {
 /// An instance and the ID of its host.
 pub type Located<'a> = (Uuid, &'a Instance);
 
-/// Returns whether a host keeps students apart, and can run their labs' scripts.
+/// Returns whether a host keeps students apart.
 pub fn can_run_labs(snapshot: &HostSnapshot) -> bool {
-    snapshot.host.network == NetworkMode::Pool && snapshot.host.revision() >= ApiRevision::V0_4
+    snapshot.host.network == NetworkMode::Pool
 }
 
 /// Returns the versions of an image that a host has, or would copy.

@@ -9,8 +9,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use api::{
-    ApiError, ApiRevision, DomainSettings, DomainStatus, ErrorCode, InstanceSpec, NameStatus, NameTarget,
-    POOL_DOMAIN_ID, PUBLISHED_NAMES_MAX, PoolRecord, Presence, PublishedName,
+    ApiError, DomainSettings, DomainStatus, ErrorCode, InstanceSpec, NameStatus, NameTarget, POOL_DOMAIN_ID,
+    PUBLISHED_NAMES_MAX, PoolRecord, Presence, PublishedName,
 };
 use serde_json::{Value, json};
 use tokio_util::sync::CancellationToken;
@@ -112,7 +112,6 @@ impl NameManager {
     pub async fn set_domain(&self, settings: DomainSettings) -> Result<DomainStatus, ApiError> {
         let current = self.domain();
         let settings = validation::normalize(settings, current.as_ref().map(|current| &current.settings))?;
-        self.check_agents().await?;
 
         if current
             .as_ref()
@@ -172,23 +171,6 @@ impl NameManager {
         .concat();
         changes.extend(console::detach(records));
         self.mesh.publish(changes).await
-    }
-
-    /// Any host may come to hold the virtual IP, or to run a published instance.
-    async fn check_agents(&self) -> Result<(), ApiError> {
-        let snapshots = self.view.snapshots().await;
-        let Some(old) = snapshots
-            .iter()
-            .find(|snapshot| snapshot.host.revision() < ApiRevision::V0_4)
-        else {
-            return Ok(());
-        };
-
-        let host = old.host.hostname.as_str();
-        let message = format!("cannot set the domain: the agent on {host} does not serve names; upgrade it");
-        Err(ApiError::new(ErrorCode::WrongState, message)
-            .with("why", "domain.old_agent")
-            .with("host", host))
     }
 
     fn check_port(&self, port: u16) -> Result<(), ApiError> {

@@ -32,7 +32,7 @@ use crate::updates::UpdateCoordinator;
 
 const SCHEDULE_KEY: &str = "power/schedule";
 const REQUEST_KEY: &str = "power/request";
-/// Followed by a host's ID. An agent that predates the schedule writes none.
+/// Followed by a host's ID.
 const HOSTS_PREFIX: &str = "power/hosts/";
 /// A little more than one pass of the other hosts' keepers.
 const CONFIRM_TIMEOUT: Duration = Duration::from_secs(7);

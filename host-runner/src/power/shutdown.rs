@@ -9,7 +9,6 @@ use api::client::RequestContext;
 use api::{ApiError, ErrorCode, HostShutdown, PowerAction, ShutDownHosts};
 use futures::future::join_all;
 use serde_json::json;
-use tokio::time::sleep;
 use uuid::Uuid;
 
 use super::rules::{self, PowerRequest};
@@ -83,15 +82,6 @@ impl PowerManager {
 
         match peer.client.shut_down_with_pool(&context, &request).await {
             Ok(()) => Ok(true),
-            Err(error) if error.to_api().code == ErrorCode::NoSuchEndpoint => {
-                // An older agent withdraws and powers off in one step, so as a voter it goes after the others.
-                if rules::voters(&self.pool()?).contains(&host) {
-                    sleep(VOTER_DELAY / 2).await;
-                }
-                let agent = self.mesh.admin_client(host)?;
-                let requested = pool_ops::host::set_power(&agent, &context, PowerAction::Off).await;
-                requested.map_err(|error| error.to_api())
-            }
             Err(error) if error.is_connection_error() => Ok(false),
             Err(error) => Err(error.to_api()),
         }

@@ -154,9 +154,7 @@ async fn check_link(recorder: &Recorder, from: &Agent, to: &Agent) {
         let finding = match mbit_per_s {
             Some(THROUGHPUT_MBIT_MIN..) => None,
             Some(rate) => Some(Finding::Warning(format!("it receives only {rate} Mbit/s"))),
-            None => Some(Finding::Warning(
-                "the other agent sends no data; it may be too old".to_owned(),
-            )),
+            None => Some(Finding::Warning("the other agent sends no data".to_owned())),
         };
         check(CheckKind::Throughput).finish(mbit_per_s, finding);
     }

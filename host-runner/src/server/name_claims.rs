@@ -67,7 +67,7 @@ pub async fn send(api: &ApiState, claim: &NameClaim) -> Result<(), ApiError> {
                 }
                 .to_api());
             }
-            // Such as an agent of an earlier release. The other hosts skip it too.
+            // Such as a host that has just failed. The other hosts skip it too.
             Err(error) => tracing::debug!(%error, "cannot claim a name"),
         }
     }

@@ -15,7 +15,7 @@ use planner::inventory::{
 };
 use uuid::Uuid;
 
-use crate::compatibility::{InstancePart, parts_of_instance, parts_of_spec};
+use crate::compatibility::parts_of_spec;
 use crate::migration_rules::guest_obstacle;
 use crate::storage_choice::is_local_disk_eligible;
 use crate::{
@@ -173,7 +173,6 @@ pub fn placed_instance(
 ) -> inventory::Instance {
     let mut needs = needs_of(&instance.spec, host_ids);
     require_architecture(&mut needs, instance.architecture);
-    require_revision(&mut needs.features, parts_of_instance(instance));
     for disk in &mut needs.disks {
         // The destination of a migration chooses among its own storage pools.
         disk.may_leave = true;
@@ -243,17 +242,13 @@ fn supports_live_migration(instance: &Instance) -> bool {
 
 fn provided_features(host: &HostInfo, usage: Option<&HostUsage>) -> Vec<HostFeature> {
     let mut features = (host.hardware.as_deref()).map_or_else(Vec::new, hardware::provided_features);
-    if host.supports_firewall {
-        features.extend([HostFeature::Firewall, HostFeature::UdpForwards]);
-    }
-    features.extend(host.overcommit.is_some().then_some(HostFeature::Elasticity));
     features.extend(host.supports_containers.then_some(HostFeature::Containers));
 
     let has_storages = usage.is_some_and(|usage| !usage.storages.is_empty());
-    features.extend((has_storages && host.chooses_storage()).then_some(HostFeature::StorageChoice));
+    features.extend(has_storages.then_some(HostFeature::StorageChoice));
 
     let newest = host.revision().min(ApiRevision::CURRENT);
-    let revisions = ApiRevision::V0_2.0..=newest.0;
+    let revisions = ApiRevision::OLDEST_SUPPORTED.0 + 1..=newest.0;
     features.extend(revisions.map(|revision| HostFeature::ApiRevision { revision }));
 
     let name = host.architecture();
@@ -263,36 +258,11 @@ fn provided_features(host: &HostInfo, usage: Option<&HostUsage>) -> Vec<HostFeat
 
 fn required_features(spec: &InstanceSpec) -> Vec<HostFeature> {
     let mut features = hardware::required_features(spec);
-    features.extend((!spec.firewall().is_default()).then_some(HostFeature::Firewall));
-    features.extend((!spec.udp_ports().is_empty()).then_some(HostFeature::UdpForwards));
-    features.extend(
-        spec.hardware()
-            .has_elastic_settings()
-            .then_some(HostFeature::Elasticity),
-    );
     features.extend(spec.is_container().then_some(HostFeature::Containers));
-    require_revision(&mut features, parts_of_spec(spec));
+
+    let needed = parts_of_spec(spec).into_iter().map(|part| part.since).max();
+    features.extend(needed.map(|ApiRevision(revision)| HostFeature::ApiRevision { revision }));
     features
-}
-
-/// Requires an agent that keeps all `parts`, unless a feature with a more telling name already does.
-fn require_revision(features: &mut Vec<HostFeature>, parts: impl IntoIterator<Item = InstancePart>) {
-    let implied_by = |feature: &HostFeature| match feature {
-        HostFeature::HardwareSettings | HostFeature::Firewall | HostFeature::UdpForwards => ApiRevision::V0_2,
-        HostFeature::Elasticity | HostFeature::Containers => ApiRevision::V0_3,
-        HostFeature::ApiRevision { revision } => ApiRevision(*revision),
-        _ => ApiRevision::CONTRACT_2,
-    };
-    let implied = features
-        .iter()
-        .map(implied_by)
-        .max()
-        .unwrap_or(ApiRevision::CONTRACT_2);
-
-    let needed = parts.into_iter().map(|part| part.since).max();
-    if let Some(ApiRevision(revision)) = needed.filter(|needed| *needed > implied) {
-        features.push(HostFeature::ApiRevision { revision });
-    }
 }
 
 /// Returns whether a connected NIC has firewall rules, or is on a LAN or an isolated network. User-mode
@@ -461,7 +431,7 @@ mod tests {
 
     #[test]
     fn hardware_section_requires_host_features() {
-        use planner::inventory::HostFeature::{HardwareSettings, SecureBoot, Tpm};
+        use planner::inventory::HostFeature::{SecureBoot, Tpm};
         let mut spec = spec_pinned_to(None);
         assert!(needs_of(&spec, &BTreeMap::new()).features.is_empty());
         spec.image.clear();
@@ -469,17 +439,17 @@ mod tests {
         spec.hardware_mut().tpm = true;
         spec.hardware_mut().cpu_model = Some("host".into());
         let needs = needs_of(&spec, &BTreeMap::new());
-        assert_eq!(needs.features, [HardwareSettings, SecureBoot, Tpm]);
+        assert_eq!(needs.features, [SecureBoot, Tpm]);
         assert_eq!(needs.image, None);
     }
 
     #[test]
-    fn lan_only_instance_requires_a_newer_agent() {
+    fn public_port_requires_a_newer_agent() {
         let mut spec = spec_pinned_to(None);
-        spec.networks = serde_json::from_str(r#"[{"lan": {}}]"#).unwrap();
+        spec.ports = serde_json::from_str(r#"[{"guest": 80, "open": true, "public": true}]"#).unwrap();
         assert_eq!(
             needs_of(&spec, &BTreeMap::new()).features,
-            [planner::inventory::HostFeature::HardwareSettings]
+            [HostFeature::ApiRevision { revision: 6 }]
         );
     }
 

@@ -2,15 +2,13 @@
 
 use api::client::{Client, ClientError, RequestContext};
 use api::{
-    ApiError, ApiRevision, AppDefinition, AppProject, AppResources, CreateInstance, ErrorCode,
-    HardwareConfig, Instance, RunState, StopInstance,
+    ApiError, AppDefinition, AppProject, AppResources, CreateInstance, ErrorCode, HardwareConfig, Instance,
+    RunState, StopInstance,
 };
 
 use crate::archive::ProjectArchive;
 use crate::folder_index::FolderIndex;
-use crate::guest_plan::GuestPlan;
 use crate::instance::{add_lan_interface, fit_hardware};
-use crate::invocation::ComposeInvocation;
 use crate::published_name::set_name_variables;
 use crate::review::review;
 
@@ -46,14 +44,7 @@ pub async fn stored_definition(
     if instance.app.is_none() {
         return Ok(None);
     }
-    if client.host(context).await?.revision() >= ApiRevision::V0_4 {
-        return client.app_definition(context, instance.id).await.map(Some);
-    }
-
-    Ok(Some(AppDefinition {
-        project: client.app_project(context, instance.id).await?,
-        resources: AppResources::default(),
-    }))
+    client.app_definition(context, instance.id).await.map(Some)
 }
 
 /// Returns whether the instance has to restart to get the devices, folders or LAN interface of a deployment.
@@ -82,12 +73,6 @@ impl DeploymentRequest<'_> {
         instance: &Instance,
         on_upload: impl FnMut(u8) + Send,
     ) -> Result<Instance, ClientError> {
-        let host = client.host(context).await?;
-        let is_old_agent = host.revision() < ApiRevision::V0_4;
-        if is_old_agent && self.needs_current_agent() {
-            return Err(old_agent(&host.hostname));
-        }
-
         // The agent would refuse the project, so the instance must not be changed or restarted for it.
         let reviewed = review(&self.definition.project).unwrap_or_default();
         reviewed.check_vcpus(instance.spec.vcpus).map_err(refused)?;
@@ -112,12 +97,6 @@ impl DeploymentRequest<'_> {
         self.fit_instance(client, context, &instance, &previous.resources)
             .await?;
 
-        if is_old_agent {
-            return client
-                .deploy_app(context, instance.id, &self.definition.project)
-                .await;
-        }
-
         let mut definition = self.definition.clone();
         set_name_variables(
             &mut definition.project,
@@ -127,16 +106,6 @@ impl DeploymentRequest<'_> {
         client
             .deploy_app_definition(context, instance.id, &definition)
             .await
-    }
-
-    /// Returns whether an agent up to release 0.3.0 would run something else than what was reviewed.
-    fn needs_current_agent(&self) -> bool {
-        let AppDefinition { project, resources } = self.definition;
-        let plan = GuestPlan::new(project, resources);
-
-        let has_other_files = ComposeInvocation::of(project).files != project.compose_files();
-        let has_archive = FolderIndex::of(project).archive.is_some();
-        has_other_files || has_archive || !resources.is_empty() || plan.is_essential
     }
 
     async fn upload(
@@ -215,16 +184,6 @@ impl DeploymentRequest<'_> {
         fit_hardware(&mut config.hardware, &self.definition.resources, previous);
         config
     }
-}
-
-fn old_agent(host: &str) -> ClientError {
-    let message =
-        format!("cannot deploy the project: the agent of {host} is too old for it; upgrade that agent");
-    refused(
-        ApiError::new(ErrorCode::AppFailed, message)
-            .with("why", "old_agent")
-            .with("host", host),
-    )
 }
 
 fn refused(error: ApiError) -> ClientError {

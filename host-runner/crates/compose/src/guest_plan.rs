@@ -35,8 +35,6 @@ pub struct GuestPlan {
     pub required_devices: BTreeMap<String, Option<String>>,
     /// The last Compose file, in YAML's flow style, where any entry can be left out. Empty if none is needed.
     pub overrides: Vec<(LineCondition, String)>,
-    /// Whether the project would fail, or keep data on the small system disk, in a guest that ignores the plan.
-    pub is_essential: bool,
 }
 
 impl GuestPlan {
@@ -60,16 +58,7 @@ impl GuestPlan {
         let links = (resources.devices.iter())
             .map(|(path, request)| (path.clone(), serial_link(path, request, resources)));
 
-        let has_externals = !analysis.external_networks.is_empty() || !analysis.external_volumes.is_empty();
-        let changes_service =
-            |service: &ServiceDetails| service.are_ports_changed || !service.gpu_resets.is_empty();
-        let is_essential = has_externals
-            || !data_paths.is_empty()
-            || !review.devices.is_empty()
-            || analysis.services.values().any(changes_service);
-
         let mut plan = Self {
-            is_essential,
             data_paths,
             docker_dir: mounts_docker_dir.then_some(USUAL_DOCKER_DIR),
             loopback_ports: private_ports.copied().collect(),

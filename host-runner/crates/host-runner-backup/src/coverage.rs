@@ -1,16 +1,10 @@
 //! The health problems of instances that backups should cover and do not, or that only backups can bring back.
 
-use std::time::Duration;
-
-use api::client::{Client, RequestContext};
-use api::{BackupDestination, ErrorCode, Presence, Problem};
-use futures::future::join_all;
+use api::{BackupDestination, PeerState, Presence, Problem};
 
 use super::{BackupManager, job_rules, lock};
 use crate::state::db::InstanceRecord;
 use crate::state::registry::InstanceRecords;
-
-const PEER_TIMEOUT: Duration = Duration::from_secs(2);
 
 impl BackupManager {
     pub async fn coverage_problems(&self) -> Vec<Problem> {
@@ -21,7 +15,7 @@ impl BackupManager {
             problems.push(Problem::InstancesNotBackedUp { instances });
         }
 
-        let instances = self.lost_instances_to_report().await;
+        let instances = self.lost_instances_to_report();
         if !instances.is_empty() {
             problems.push(Problem::InstancesLost { instances });
         }
@@ -67,30 +61,16 @@ impl BackupManager {
         self.instances.registry.read(list).await
     }
 
-    /// Of the reachable hosts with a register, only that with the lowest ID reports them, so that they are notified once.
-    async fn lost_instances_to_report(&self) -> Vec<String> {
+    /// Of the reachable hosts, only that with the lowest ID reports them, so that they are notified once.
+    fn lost_instances_to_report(&self) -> Vec<String> {
         let network = self.replication.cluster_network();
-        let mut lost = network.registered_instances();
-        lost.retain(|entry| entry.presence == Presence::Lost);
-        if lost.is_empty() {
+        let peers = network.peers_in_state(PeerState::Up);
+        if peers.iter().any(|peer| *peer < self.replication.host_id()) {
             return Vec::new();
         }
 
-        let digest = network.instance_register.digest();
-        let mut peers = network.reachable_peers();
-        peers.retain(|(peer, _)| *peer < self.replication.host_id());
-        let answers = join_all(peers.iter().map(|(_, client)| predates_register(client, &digest))).await;
-        if answers.contains(&false) {
-            return Vec::new();
-        }
-
-        lost.into_iter().map(|entry| entry.name).collect()
+        let entries = network.registered_instances().into_iter();
+        let lost = entries.filter(|entry| entry.presence == Presence::Lost);
+        lost.map(|entry| entry.name).collect()
     }
-}
-
-/// Returns false in doubt, as for a slow answer.
-pub(crate) async fn predates_register(peer: &Client, digest: &str) -> bool {
-    let context = RequestContext::generate();
-    let answer = tokio::time::timeout(PEER_TIMEOUT, peer.register_entries(&context, digest)).await;
-    matches!(answer, Ok(Err(error)) if error.to_api().code == ErrorCode::NoSuchEndpoint)
 }

@@ -100,8 +100,6 @@ pub enum BackupError {
     /// The target host or the remote target no longer has the repository.
     #[error("the backup repository no longer exists on {host_name}")]
     RemoteRepositoryMissing { host_name: String },
-    #[error("host-runner on the target host is too old to store backups; update it")]
-    TargetHostTooOld,
     #[error("the backup target is not responding")]
     TargetUnresponsive,
     /// An S3 or SFTP target rejected a request or is unreachable.

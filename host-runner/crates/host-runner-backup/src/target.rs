@@ -378,14 +378,8 @@ async fn discover_in_dir(dir: PathBuf) -> Result<Vec<DiscoveredRepository>, Back
     discovered.await?
 }
 
-/// Converts a client error. An agent that predates hosted repositories responds with `NoSuchEndpoint`.
 fn map_client_error(error: ClientError) -> BackupError {
-    match &error {
-        ClientError::Refused { error, .. } if error.code == api::ErrorCode::NoSuchEndpoint => {
-            BackupError::TargetHostTooOld
-        }
-        _ => ReplicationError::from(error).into(),
-    }
+    ReplicationError::from(error).into()
 }
 
 #[cfg(test)]

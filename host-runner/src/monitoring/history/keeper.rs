@@ -5,7 +5,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
 use api::client::{ClientError, RequestContext};
-use api::{ErrorCode, HistoryTransfer, InstanceHistory, InstanceTask, NamedHost, Task, TaskState, Timestamp};
+use api::{HistoryTransfer, InstanceHistory, InstanceTask, NamedHost, Task, TaskState, Timestamp};
 use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
 use uuid::Uuid;
@@ -272,7 +272,7 @@ impl HistoryKeeper {
                 .map_err(|error| {
                     tracing::debug!(instance = %id, %host, %error, "cannot send the instance's history");
                     match error {
-                        ClientError::Refused { error, .. } if error.code != ErrorCode::NoSuchEndpoint => id,
+                        ClientError::Refused { .. } => id,
                         _ => host,
                     }
                 })

@@ -81,7 +81,7 @@ impl PoolApi {
         tasks
     }
 
-    /// Returns a host's tasks, or none if it is unreachable or predates tasks.
+    /// Returns a host's tasks, or none if it is unreachable.
     async fn host_tasks(&self, machine: Uuid) -> Vec<PooledTask> {
         let tasks = if machine == self.api.replication.host_id() {
             self.api.history.tasks().await

@@ -15,16 +15,15 @@ pub(super) fn provided_features(support: &HardwareSupport) -> Vec<HostFeature> {
     let folders = (support.shared_folders.iter()).map(|folder| HostFeature::SharedFolder {
         name: folder.name.clone(),
     });
-    std::iter::once(HostFeature::HardwareSettings)
-        .chain(support.firmware.iter().copied().filter_map(firmware_feature))
+    let firmware = support.firmware.iter().copied().filter_map(firmware_feature);
+    firmware
         .chain(support.tpm.then_some(HostFeature::Tpm))
         .chain(cpu_models)
         .chain(folders)
         .collect()
 }
 
-/// Returns the features that a spec requires. Support for the hardware section comes first, so that it is the
-/// reason given for an older agent.
+/// Returns the features that a spec requires.
 pub(super) fn required_features(spec: &InstanceSpec) -> Vec<HostFeature> {
     let hardware = spec.hardware();
     if !spec.needs_hardware_support() {
@@ -36,8 +35,9 @@ pub(super) fn required_features(spec: &InstanceSpec) -> Vec<HostFeature> {
     let folders = (hardware.shared_folders.iter()).map(|folder| HostFeature::SharedFolder {
         name: folder.name.clone(),
     });
-    std::iter::once(HostFeature::HardwareSettings)
-        .chain(implied_architecture(hardware).map(|name| HostFeature::Architecture { name }))
+    let architecture = implied_architecture(hardware).map(|name| HostFeature::Architecture { name });
+    architecture
+        .into_iter()
         .chain(hardware.firmware.and_then(firmware_feature))
         .chain(hardware.tpm.then_some(HostFeature::Tpm))
         .chain(cpu_model)

@@ -138,7 +138,7 @@ pub struct AppStatus {
     pub is_deploying: bool,
     /// The last deployment that has ended.
     pub last_deployment: Option<DeploymentReport>,
-    /// What is wrong with the running app. Empty while it is being deployed, and from agents up to 0.3.0.
+    /// What is wrong with the running app. Empty while it is being deployed.
     #[serde(default)]
     #[schema(required = false)]
     pub faults: Vec<AppFault>,

@@ -99,7 +99,7 @@ pub struct InstanceBackup {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[ts(optional)]
     pub problem: Option<ApiError>,
-    /// The state of its restore tests. Absent if the agent predates them.
+    /// The state of its restore tests.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[ts(optional)]
     pub restore_test: Option<super::RestoreTestStatus>,
@@ -136,19 +136,19 @@ pub struct BackupStatus {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[ts(optional)]
     pub keep: Option<BackupConfig>,
-    /// The pool's backup jobs. Absent if the agent predates them.
+    /// The pool's backup jobs.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[ts(optional)]
     pub jobs: Option<Vec<BackupJobStatus>>,
-    /// The pool's remote targets. Absent if the agent predates them and off-site copies.
+    /// The pool's remote targets.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[ts(optional)]
     pub remote_targets: Option<Vec<crate::RemoteTarget>>,
-    /// The locks of the remote targets. Absent if the agent predates them.
+    /// The locks of the remote targets.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[ts(optional)]
     pub target_locks: Option<Vec<crate::TargetLockStatus>>,
-    /// Where the host writes its backups. Absent if it has no target, or if the agent predates jobs.
+    /// Where the host writes its backups. Absent if it has no target.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[ts(optional)]
     pub target: Option<BackupDestination>,

@@ -14,7 +14,7 @@ use crate::ApiError;
 pub const LOCK_DAYS_MAX: u16 = 365;
 /// Starts the key of the [pool record](crate::PoolRecord) that has a target's lock. The target's ID follows.
 pub const TARGET_LOCK_RECORDS: &str = "backup-locks/";
-/// Separates a target from a time in a `folder`. An older agent finds no such folder.
+/// Separates a target from a time in a `folder`.
 const AS_OF_SEPARATOR: char = '@';
 
 impl BackupLocation {

@@ -1,6 +1,6 @@
 //! Remote backup targets (S3-compatible storage and SFTP servers), and the off-site copies of jobs.
 //!
-//! Both are stored and exchanged apart from the jobs, so an agent that predates them cannot drop them from a job.
+//! Both are stored and exchanged apart from the jobs.
 
 use std::fmt;
 
@@ -15,7 +15,7 @@ use crate::ApiError;
 
 /// Maximum number of remote targets that can be created in a pool.
 pub const REMOTE_TARGETS_MAX: usize = 16;
-/// Starts a `folder` that names a remote target. An older agent rejects it, because it is not an absolute path.
+/// Starts a `folder` that names a remote target.
 const REMOTE_TARGET_PREFIX: &str = "target:";
 
 impl BackupDestination {

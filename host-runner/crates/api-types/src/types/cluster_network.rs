@@ -90,7 +90,7 @@ pub struct PeerAnnouncement {
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schema(value_type = Vec<String>, required = false)]
     pub storage_servers: Vec<std::net::IpAddr>,
-    /// The host's copy of the pool's address reservations. Absent from older agents.
+    /// The host's copy of the pool's address reservations.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub addresses: Option<Vec<AddressReservation>>,
     /// Opaque value that changes whenever any other field does.

@@ -6,7 +6,7 @@ use utoipa::{IntoParams, ToSchema};
 use uuid::Uuid;
 
 use super::Mib;
-use crate::{ApiError, ApiRevision};
+use crate::ApiError;
 
 /// An operating system image that a host downloads on demand.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema, TS)]
@@ -97,22 +97,6 @@ pub struct UploadChunk {
     /// The distributor's version string, if the file is a build of the catalogue image. All users may use such an image.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub build: Option<String>,
-}
-
-impl UploadChunk {
-    /// Returns the chunk without the parameters that an agent of this revision would reject.
-    #[must_use]
-    pub fn for_revision(self, revision: ApiRevision) -> Self {
-        if revision >= ApiRevision::V0_5 {
-            return self;
-        }
-        Self {
-            upload: None,
-            replace: false,
-            build: None,
-            ..self
-        }
-    }
 }
 
 /// Body of `PUT /v1/downloads/{image}`. An empty object downloads the newest build of the catalogue image

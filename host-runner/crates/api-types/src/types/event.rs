@@ -161,7 +161,7 @@ pub struct HostSnapshot {
     pub usage: HostUsage,
     /// Images on the host.
     pub images: Vec<Image>,
-    /// Images that the host can download on demand. Empty if the agent does not support downloads.
+    /// Images that the host can download on demand.
     #[serde(default)]
     pub catalogue: Vec<CatalogueImage>,
     /// Names of the images that the host can build on demand.

@@ -377,8 +377,8 @@ pub struct GroupFirewall {
 pub struct SavedGroupFirewall {
     /// The stored version.
     pub saved: GroupFirewall,
-    /// Names of the pool's hosts that have not confirmed it: they are unreachable, outside the cluster
-    /// network, or run an older agent.
+    /// Names of the pool's hosts that have not confirmed it: they are unreachable, or outside the cluster
+    /// network.
     pub unconfirmed_hosts: Vec<String>,
 }
 

@@ -145,7 +145,7 @@ pub struct LabCapacity {
     pub has_room_for_extras: bool,
     /// Why the first copy that does not fit is refused.
     pub refusal: Option<ApiError>,
-    /// Names of the hosts that are on but cannot run labs: they lack pool networking, or their agent is too old.
+    /// Names of the hosts that are on but cannot run labs: they lack pool networking.
     pub unfit_hosts: Vec<String>,
     /// Number of instances of an earlier lab, which would move to the recycle bin.
     pub replaced_instances: u32,

@@ -57,7 +57,7 @@ pub struct PoolArrival {
     pub error: Option<ApiError>,
     /// When the arrival was opened.
     pub opened_at: Timestamp,
-    /// Which members of an instance the destination's agent knows. Absent up to release 0.3.0.
+    /// Which members of an instance the destination's agent knows.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub api_revision: Option<super::ApiRevision>,
 }

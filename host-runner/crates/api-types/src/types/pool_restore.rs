@@ -210,7 +210,7 @@ pub enum PoolRestoreWarningKind {
     DeletionsUnknown,
     /// This host stays in its pool, so the instances get new addresses.
     NewAddresses,
-    /// These hosts get no instances, because they cannot read the backups or have an older agent.
+    /// These hosts get no instances, because they cannot read the backups.
     UnusableHosts,
     /// The backups of these instances could not be read in time, so their hosts may not suit them.
     NeedsUnknown,

@@ -309,7 +309,7 @@ pub struct StoredReplica {
     pub taken_at: Timestamp,
     /// Disk space that the replica uses on this host.
     pub occupied_mib: Mib,
-    /// The storage pool of each disk on this host; `default` is the local disk. Older agents omit it.
+    /// The storage pool of each disk on this host; `default` is the local disk.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[ts(as = "Option<Vec<String>>", optional)]
     #[schema(required = false)]
@@ -493,7 +493,7 @@ pub struct MigrationReadiness {
     /// Why live migration is not possible. Absent if the destination is ready.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub obstacle: Option<String>,
-    /// Whether the destination supports replicas that include guest memory. Older agents do not.
+    /// Whether the destination accepts a replica with guest memory. Release 0.4.0 migrates a microVM live only then.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub takes_memory: bool,
     /// Whether the hypervisor is still loading the guest's memory.

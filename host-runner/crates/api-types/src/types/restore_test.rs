@@ -17,7 +17,7 @@ const SCHEDULES_MAX: usize = 256;
 
 /// When the instances of a backup job are tested.
 ///
-/// Hosts exchange this apart from the job, so an agent that predates restore tests can neither drop nor reject it.
+/// Hosts exchange this apart from the job.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct RestoreTestSchedule {
     /// ID of the backup job.

@@ -181,6 +181,6 @@ pub struct LinkProbe {
     pub round_trip_us: Option<u32>,
     /// Size of the largest packet that returns, up to the cluster network's MTU.
     pub mtu: Option<u32>,
-    /// Rate of a download from the other host's agent; `null` if that fails or the agent is too old.
+    /// Rate of a download from the other host's agent; `null` if that fails.
     pub mbit_per_s: Option<u32>,
 }

@@ -6,8 +6,7 @@ use std::time::Duration;
 use uuid::Uuid;
 
 use super::ssh::{self, SshSession};
-use super::{Client, ClientError, RequestContext};
-use crate::compatibility::{AgentTooOld, parts_of_instance};
+use super::{Client, RequestContext};
 use crate::{ApiError, ErrorCode, Instance, OpenArrival, SshEndpoint, StartPoolMove, Task};
 
 const AUTHORIZE_TIMEOUT: Duration = Duration::from_secs(30);
@@ -30,18 +29,15 @@ impl Client {
     ) -> Result<Task, ApiError> {
         let (receiver, arrival) = (Client::new(Arc::new(destination.clone())), Uuid::now_v7());
 
-        // The two agents cannot tell: a released one does not describe itself to another pool.
+        // Only the client can read the destination's version before the move is opened.
         let host = receiver.host(context).await.map_err(|error| error.to_api())?;
-        let parts = parts_of_instance(instance);
-        AgentTooOld::check(&instance.spec.name, &parts, &host.hostname, host.revision())
-            .map_err(|refusal| refusal.to_api())?;
+        host.check_supported(&host.hostname)?;
 
         let request = OpenArrival {
             instance: instance.id,
             name: instance.spec.name.clone(),
         };
-        let opened = receiver.open_arrival(context, arrival, &request).await;
-        opened.map_err(|error| explain(&error, "the destination host"))?;
+        receiver.open_arrival(context, arrival, &request).await?;
         let start = async {
             let endpoint = destination.endpoint();
             let request = StartPoolMove {
@@ -53,7 +49,7 @@ impl Client {
                 },
             };
             let started = self.start_pool_move(context, instance.id, &request).await;
-            started.map_err(|error| explain(&error, "the instance's host"))
+            started.map_err(|error| error.to_api())
         };
         let result = start.await;
         // Should the cleanup fail too, the unused arrival expires.
@@ -90,13 +86,4 @@ async fn run_receive(destination: &SshSession, arguments: &str, input: String) -
     let cause = cause.unwrap_or("`host-runner receive` did not run");
     let message = format!("cannot authorize the move's key on the destination host: {cause}");
     Err(ApiError::new(ErrorCode::CopyFailed, message))
-}
-
-fn explain(error: &ClientError, host: &str) -> ApiError {
-    let mut error = error.to_api();
-    if error.code == ErrorCode::NoSuchEndpoint {
-        error.code = ErrorCode::CopyFailed;
-        error.message = format!("the agent of {host} cannot move instances between pools; upgrade it");
-    }
-    error
 }

@@ -866,7 +866,6 @@ macro_rules! tables { ($expand:ident) => {
         }
 
         /// Deletes an image from all hosts, also from those that are down. Instance disks are not affected.
-        ///
         REMOVE_POOL_IMAGE: DELETE "/v1/pool-images/{name}" (name: &str = "Image name") -> () {
             client: remove_pool_image "remove an image from the pool" desktop;
             with: audit(AuditAction::ImageRemove), timeout(SURVEY_TIMEOUT);

@@ -4,8 +4,8 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use api::client::{Client, ClientError, RequestContext};
-use api::{BackupInfo, BackupLocation, ClusterConfig, ErrorCode, PeerState, Timestamp};
+use api::client::RequestContext;
+use api::{ClusterConfig, PeerState, Timestamp};
 use futures::future::join_all;
 use futures::stream::{FuturesUnordered, StreamExt as _};
 use serde::{Deserialize, Serialize};
@@ -15,7 +15,6 @@ use uuid::Uuid;
 use super::tables::{Catalog, CatalogVersions, Listing, Mark};
 use crate::cluster::mesh::gossip::GossipRound;
 use crate::history::HostHistory;
-use crate::host::revision;
 use crate::restic::{RetentionOwner, StoredBackup};
 use crate::run_history::RunHistory;
 use crate::sys::clock::now;
@@ -146,11 +145,7 @@ impl BackupManager {
                 Ok(changes) => self.merge_catalog(peer, changes),
                 Err(error) => {
                     lock(&self.catalog.answering).remove(&peer);
-                    if error.to_api().code == ErrorCode::NoSuchEndpoint
-                        && let Err(error) = Box::pin(self.list_older_peer(peer, client.for_host(peer))).await
-                    {
-                        tracing::debug!(%peer, %error, "cannot list the backups of an older agent");
-                    }
+                    tracing::debug!(%peer, %error, "cannot fetch the backup catalog of a peer");
                 }
             }
         });
@@ -228,39 +223,5 @@ impl BackupManager {
                 });
             }
         }
-    }
-
-    /// Lists the backups of a peer that cannot share them, so that they stay listed if it fails.
-    async fn list_older_peer(&self, peer: Uuid, client: Client) -> Result<(), ClientError> {
-        let context = RequestContext::generate();
-        let status = client.backups(&context).await?;
-        let Some(destination) = status.destination() else {
-            return Ok(());
-        };
-        let times: Vec<_> = status
-            .instances
-            .iter()
-            .map(|instance| instance.taken_at)
-            .collect();
-        let digest = revision(&(&destination, times, &status.check));
-        // Each listing runs restic there, so one that fails waits for the next change too.
-        if lock(&self.catalog.older_peers).insert(peer, digest.clone()) == Some(digest) {
-            return Ok(());
-        }
-        let to_stored = |backup: BackupInfo| StoredBackup {
-            id: backup.backup,
-            original: None,
-            owner: RetentionOwner::Manual,
-            instance: backup.instance,
-            name: backup.name,
-            taken_at: backup.taken_at,
-            stamp: None,
-        };
-        let found = client.find_backups(&context, &BackupLocation::default()).await?;
-        let backups = found.into_iter().map(to_stored).collect();
-        let listing =
-            Listing::without_password(peer, &self.replication.host_name(peer), destination, backups);
-        (self.catalog.store).update_or_log(|catalog| catalog.shared.record(listing, true, now()));
-        Ok(())
     }
 }

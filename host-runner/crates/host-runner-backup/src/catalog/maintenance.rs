@@ -36,7 +36,6 @@ impl BackupManager {
     pub(crate) async fn maintain_repositories(&self) {
         self.update_listings().await;
         self.follow_moved_repositories().await;
-        self.pin_for_older_agents().await;
         if lock(&self.catalog.sweep_at).is_some_and(|at| at > Instant::now()) {
             return;
         }

@@ -6,7 +6,6 @@
 mod gossip;
 mod listings;
 mod maintenance;
-mod older_agents;
 mod policy;
 mod reach;
 mod rekeying;
@@ -48,8 +47,6 @@ pub struct BackupCatalog {
     store: CatalogStore,
     /// The peers that answered the last request for their catalog, and by how many milliseconds their clock is ahead.
     answering: Mutex<BTreeMap<Uuid, i64>>,
-    /// For each peer whose agent predates the catalog, a digest of the status at which it was last listed.
-    older_peers: Mutex<BTreeMap<Uuid, Option<String>>>,
     /// When to list a repository again. `None` once it has been listed.
     relist_at: Mutex<BTreeMap<String, Option<Instant>>>,
     /// The locks of each shared repository, and since when they have been the same.
@@ -66,7 +63,6 @@ impl BackupCatalog {
         Self {
             store: CatalogStore::open(state_dir),
             answering: Mutex::default(),
-            older_peers: Mutex::default(),
             relist_at: Mutex::default(),
             locks: Mutex::default(),
             sweep_at: Mutex::default(),

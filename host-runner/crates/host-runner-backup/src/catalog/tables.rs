@@ -93,7 +93,7 @@ pub struct Listing {
     pub owner: Uuid,
     pub owner_name: String,
     pub destination: BackupDestination,
-    /// `None` if the owner's agent predates the catalog.
+    /// `None` if its owner has never shared it.
     pub password: Option<Password>,
     /// The public key for which the password is stored next to the repository. Empty if unknown.
     pub recovery_key: String,

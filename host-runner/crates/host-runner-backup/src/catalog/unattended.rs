@@ -4,7 +4,6 @@ use api::BackupDestination;
 use uuid::Uuid;
 
 use crate::BackupManager;
-use crate::coverage::predates_register;
 use crate::restic::ResticRepository;
 use crate::target::BackupTarget;
 
@@ -43,26 +42,15 @@ impl BackupManager {
             .collect()
     }
 
-    /// Returns whether this host stands in: of the current agents with a repository there, it has the lowest ID.
+    /// Returns whether this host stands in: of the answering hosts with a repository there, it has the lowest ID.
     ///
     /// Hosts that cannot reach each other both do, which costs only a second upload.
-    pub(crate) async fn stands_in_at(&self, destination: &BackupDestination) -> bool {
+    pub(crate) fn stands_in_at(&self, destination: &BackupDestination) -> bool {
         let catalog = self.catalog.store.get();
         let listings = catalog.shared.repositories.values();
-        let preceding: Vec<Uuid> = listings
-            .filter(|listing| listing.destination == *destination)
-            .map(|listing| listing.owner)
-            .filter(|owner| *owner < self.replication.host_id() && self.is_answering(*owner))
-            .collect();
 
-        let digest = self.replication.cluster_network().instance_register.digest();
-        for owner in preceding {
-            if let Ok(peer) = self.replication.client(owner)
-                && !predates_register(&peer, &digest).await
-            {
-                return false;
-            }
-        }
-        true
+        !listings
+            .filter(|listing| listing.destination == *destination)
+            .any(|listing| listing.owner < self.replication.host_id() && self.is_answering(listing.owner))
     }
 }

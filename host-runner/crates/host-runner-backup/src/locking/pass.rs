@@ -75,7 +75,7 @@ impl BackupManager {
         owners
     }
 
-    /// Returns the hosts whose folders nobody locks, as when they or their stand-in have an older agent.
+    /// Returns the hosts whose folders nobody has locked in time.
     async fn neglected_folders(
         &self,
         bucket: &VersionedBucket,

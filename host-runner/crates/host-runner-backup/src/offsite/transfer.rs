@@ -106,7 +106,7 @@ impl BackupManager {
         own_copies: &[StoredBackup],
     ) -> Result<(), BackupError> {
         let unattended = self.unattended_repositories(&job.spec.target);
-        if unattended.is_empty() || !self.stands_in_at(&job.spec.target).await {
+        if unattended.is_empty() || !self.stands_in_at(&job.spec.target) {
             return Ok(());
         }
 

@@ -35,7 +35,7 @@ pub struct RestoreAssignment {
 /// The reachable hosts of this pool.
 pub struct HostSurvey {
     pub snapshots: Vec<HostSnapshot>,
-    /// Lacks the hosts with an older agent.
+    /// Lacks the hosts that have failed to report it.
     pub readiness: BTreeMap<Uuid, HostReadiness>,
 }
 

@@ -197,7 +197,7 @@ impl BackupManager {
         Ok(())
     }
 
-    /// Exchanges the targets with a peer if they differ. A peer that is unreachable or predates them is skipped.
+    /// Exchanges the targets with a peer if they differ. A peer that is unreachable is skipped.
     pub(crate) async fn gossip_targets(&self, client: &Client, context: &RequestContext) {
         let theirs = client.remote_targets(context).await;
         if theirs

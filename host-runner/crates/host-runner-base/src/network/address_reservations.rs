@@ -89,7 +89,7 @@ impl AddressReservations {
         self.modify(pool, |table| table.merge(pool, host, sender, received));
     }
 
-    /// Maintains the entries of a peer whose agent is too old to do so, from the instances that it announces.
+    /// Records the entries of a peer that has not sent its table, from the instances that it last announced.
     pub fn update_for_peer(&self, pool: &ClusterConfig, peer: Uuid, announced: &[RemoteInstance]) {
         let instances = announced.iter();
         let instances: Vec<_> = instances

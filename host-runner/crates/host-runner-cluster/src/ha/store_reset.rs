@@ -8,8 +8,7 @@
 //! 2. Each host that sees the request unregisters its instances. They keep running, without leases.
 //! 3. Once no instance is registered, it changes the pool's configuration. The hosts register them with the new store.
 //!
-//! A host honours a request only for a while, so protection returns whatever becomes of the requester. An older agent
-//! ignores the request. If it has HA-protected instances, the third step never comes.
+//! A host honours a request only for a while, so protection returns whatever becomes of the requester.
 
 use std::collections::BTreeSet;
 use std::sync::{MutexGuard, PoisonError};

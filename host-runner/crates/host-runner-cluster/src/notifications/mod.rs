@@ -2,7 +2,7 @@
 //!
 //! Each host's [`Notifier`] reports that host's problems to every target, and its [`PoolNotifier`] takes part in what
 //! the pool reports as a whole. The targets are pool records, except for the default target. Each host has its own copy
-//! of that, and it is the only one that older agents know.
+//! of that.
 
 mod alerts;
 mod deliver;

@@ -26,7 +26,7 @@ use crate::host::revision;
 use crate::sys::periodic::{BackgroundTask, Periodic};
 use crate::sys::steady_clock::trusted_now;
 
-/// Followed by a host's ID. True while its agent runs, and false after a clean stop. Older agents have none.
+/// Followed by a host's ID. True while its agent runs, and false after a clean stop.
 const REPORTERS_PREFIX: &str = "reporters/";
 /// Followed by the ID of a host whose failure has been reported.
 const OUTAGES_PREFIX: &str = "outages/";

@@ -95,12 +95,7 @@ impl ReplicationManager {
             .superseding(&version.claim)
             .unwrap_or(version.claim)
             .host;
-        let response = self.fetch_report(owner, &version.claim).await?;
-        let mut report = response.report;
-        if let Some(instance) = report.instance.as_mut().filter(|_| response.is_legacy) {
-            // An older agent has no lineage, so only its epoch is compared.
-            instance.lineage.clone_from(&version.lineage);
-        }
+        let report = self.fetch_report(owner, &version.claim).await?;
         let verdict = evaluate_replica(&version, self.host_id(), &report);
         // Recorded now, because the owner can no longer be asked when a failed host is replaced. An owner that knows
         // a later claim has handed the instance on.

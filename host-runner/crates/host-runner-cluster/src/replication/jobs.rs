@@ -293,8 +293,8 @@ impl ReplicationManager {
 
     async fn verify_replica(&self, record: &InstanceRecord, host: Uuid) -> Result<(), ReplicationError> {
         let response = self.fetch_report(host, &record.claim(self.host_id())).await?;
-        let replica = response.report.replica;
-        if replica.is_none() && !response.is_legacy {
+        let replica = response.replica;
+        if replica.is_none() {
             tracing::warn!(instance = %record.id, %host, "replica is missing; replicating again");
             self.update_job(record.id, host, |job| job.taken_at = None).await;
         }

@@ -7,9 +7,9 @@
 use std::os::unix::net::UnixStream as StdStream;
 use std::time::{Duration, Instant};
 
-use api::client::{Client, ClientError, GuestStream, RequestContext};
+use api::client::{Client, GuestStream, RequestContext};
 use api::migration_rules::guest_obstacle;
-use api::{ErrorCode, HypervisorKind, MigrationChannel, MigrationPhase, PrepareMigration};
+use api::{HypervisorKind, MigrationChannel, MigrationPhase, PrepareMigration};
 use tokio::io::copy_bidirectional_with_sizes;
 use tokio::net::UnixStream;
 use tokio_util::task::AbortOnDropHandle;
@@ -101,25 +101,9 @@ async fn check_can_lend(peer: &Client, record: &InstanceRecord) -> Result<(), Re
 
 impl ReplicationManager {
     /// Returns why the guest could not keep using its LAN address on `destination`, if it has one.
-    async fn lan_obstacle(
-        &self,
-        record: &InstanceRecord,
-        destination: Uuid,
-    ) -> Result<Option<&'static str>, ReplicationError> {
-        if !has_lan_nic(record) {
-            return Ok(None);
-        }
-        let peer = self
-            .client(destination)?
-            .snapshot(&RequestContext::generate())
-            .await?;
-        if peer.host.hardware.is_none() {
-            return Ok(Some(
-                "the destination's agent is too old to take over a LAN address",
-            ));
-        }
-        let is_same_lan = self.mesh.is_on_same_lan(destination).await;
-        Ok((!is_same_lan).then_some("the instance has a LAN address, and the destination is on another LAN"))
+    async fn lan_obstacle(&self, record: &InstanceRecord, destination: Uuid) -> Option<&'static str> {
+        let is_cut_off = has_lan_nic(record) && !self.mesh.is_on_same_lan(destination).await;
+        is_cut_off.then_some("the instance has a LAN address, and the destination is on another LAN")
     }
 
     /// Sends the running guest to the host that has a replica of its disks.
@@ -136,7 +120,7 @@ impl ReplicationManager {
         if let Some(obstacle) = guest_obstacle(&record.to_api()) {
             return unsupported(obstacle);
         }
-        if let Some(obstacle) = self.lan_obstacle(record, migration.destination).await? {
+        if let Some(obstacle) = self.lan_obstacle(record, migration.destination).await {
             return unsupported(obstacle);
         }
         let hypervisor = record.launch.as_ref().map(|launch| launch.hypervisor.kind);
@@ -168,9 +152,6 @@ impl ReplicationManager {
         // The destination gets the present manifest, which may be newer than its replica's.
         let destination = client.snapshot(&RequestContext::generate()).await?.host;
         self.check_host_keeps(&destination, record)?;
-        if record.has_tuned_hardware() && destination.hardware.is_none() {
-            return unsupported("the destination's agent is too old for the guest's virtual hardware");
-        }
         check_can_lend(&client, record).await?;
         let request = self.build_prepare_request(record, layers).await?;
         let context = RequestContext::generate();
@@ -182,16 +163,8 @@ impl ReplicationManager {
             }
             None => client.prepare_incoming_migration(&context, id, &request).await,
         };
-        match readiness {
-            Ok(readiness) => {
-                if let Some(obstacle) = readiness.obstacle {
-                    return Ok(MigrationOutcome::Unsupported(obstacle));
-                }
-            }
-            Err(ClientError::Refused { error, .. }) if error.code == ErrorCode::NoSuchEndpoint => {
-                return unsupported("the destination's agent is too old");
-            }
-            Err(error) => return Err(error.into()),
+        if let Some(obstacle) = readiness?.obstacle {
+            return Ok(MigrationOutcome::Unsupported(obstacle));
         }
         let reason = match self
             .transfer_guest(&client, record, (migration, mirror), &mut source)

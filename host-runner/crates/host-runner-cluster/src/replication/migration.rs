@@ -325,7 +325,7 @@ impl ReplicationManager {
                     let report = self
                         .fetch_report(destination, &record.claim(self.host_id()))
                         .await;
-                    keeps_ha = report.is_ok_and(|report| !report.is_legacy);
+                    keeps_ha = report.is_ok();
                     MigrationPhase::Carrying
                 }
             }

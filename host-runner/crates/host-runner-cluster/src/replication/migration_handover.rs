@@ -99,11 +99,11 @@ impl ReplicationManager {
     async fn retire(&self, record: &InstanceRecord, claim: OwnershipClaim) -> Result<(), ReplicationError> {
         let id = record.id;
         let owner = self.fetch_report(claim.host, &claim).await?;
-        let lineage = owner.report.instance.as_ref().map(|instance| &instance.lineage);
+        let lineage = owner.instance.as_ref().map(|instance| &instance.lineage);
         let has_all_writes =
             lineage.is_some_and(|lineage| includes_term(lineage, record.intent.lineage.term));
         self.save_claims().await;
-        if !has_all_writes && !owner.is_legacy {
+        if !has_all_writes {
             self.yield_ownership(id, claim.host).await;
             return Ok(());
         }

@@ -71,7 +71,7 @@ pub fn evaluate_offer(
     let Some(stored) = stored else {
         return OfferVerdict::Accept;
     };
-    // An agent that predates lineages sends none, so only its epoch is compared.
+    // Data that the first release stored has no lineage, so only its epoch is compared.
     let is_included = offered.lineage == Lineage::default() || includes(&offered.lineage, &stored.checkpoint);
     if is_included && stored.claim.created_at == offered.claim.created_at {
         OfferVerdict::Accept

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use api::client::{Client, ClientError, RequestContext, Retry};
-use api::{ErrorCode, InstanceReport, Lineage, OwnershipClaim, OwnershipReport, ReplicaReport};
+use api::{InstanceReport, OwnershipClaim, OwnershipReport, ReplicaReport};
 use futures::future::join_all;
 use tokio_util::sync::CancellationToken;
 use uuid::Uuid;
@@ -27,16 +27,6 @@ const WARMUP_POLL_INTERVAL: Duration = Duration::from_millis(250);
 /// Maximum claims per announcement, to stay within the request size limit.
 const ANNOUNCEMENT_CLAIMS_MAX: usize = 1000;
 
-/// One host's response to an ownership query.
-#[derive(Debug)]
-pub struct PeerReport {
-    /// The host's view of the instance.
-    pub report: OwnershipReport,
-    /// Whether the host's agent predates ownership reports. If so, the report has no lineage and no replica
-    /// information.
-    pub is_legacy: bool,
-}
-
 impl ReplicationManager {
     /// Returns the other hosts on the cluster network, each with whether it is suspended. Empty if this host
     /// has not joined.
@@ -55,23 +45,14 @@ impl ReplicationManager {
         &self,
         host: Uuid,
         subject: &OwnershipClaim,
-    ) -> Result<PeerReport, ReplicationError> {
+    ) -> Result<OwnershipReport, ReplicationError> {
         let (client, context) = (self.client(host)?, RequestContext::generate());
-        let request = async {
-            // A connection from before the host's reboot breaks at its first use, although the host is up.
-            let is_broken = |error: &ClientError| matches!(error, ClientError::Broken { .. });
-            let query = || client.ownership_report(&context, subject.instance);
-            let response = Retry::attempts(CONNECTION_ATTEMPTS, Duration::ZERO)
-                .run(query, is_broken)
-                .await;
-            let (report, is_legacy) = match response {
-                Err(ClientError::Refused { error, .. }) if error.code == ErrorCode::NoSuchEndpoint => {
-                    (fetch_legacy_report(&client, host, subject).await?, true)
-                }
-                report => (report?, false),
-            };
-            Ok::<_, ClientError>(PeerReport { report, is_legacy })
-        };
+
+        // A connection from before the host's reboot breaks at its first use, although the host is up.
+        let is_broken = |error: &ClientError| matches!(error, ClientError::Broken { .. });
+        let query = || client.ownership_report(&context, subject.instance);
+        let request = Retry::attempts(CONNECTION_ATTEMPTS, Duration::ZERO).run(query, is_broken);
+
         let response = match tokio::time::timeout(PEER_TIMEOUT, request).await {
             Ok(Ok(response)) => response,
             Ok(Err(error @ ClientError::Refused { .. })) => return Err(error.into()),
@@ -80,7 +61,7 @@ impl ReplicationManager {
                 return Err(ReplicationError::HostUnreachable { host });
             }
         };
-        self.claims.merge(response.report.latest);
+        self.claims.merge(response.latest);
         Ok(response)
     }
 
@@ -90,7 +71,7 @@ impl ReplicationManager {
         let mut survey = OwnershipSurvey::default();
         for (host, is_suspended, response) in join_all(self.peers().into_iter().map(query)).await {
             if let Ok(response) = response {
-                survey.reports.insert(host, response.report);
+                survey.reports.insert(host, response);
             } else if !is_suspended {
                 survey.unreachable.insert(host);
             }
@@ -231,45 +212,4 @@ fn report_instance(record: &InstanceRecord, host: Uuid) -> InstanceReport {
         replica_hosts,
         awaits_replica: job.is_some_and(|job| job.taken_at.is_none() || is_ha_replica_unknown),
     }
-}
-
-/// Builds a report from the routes of an agent that predates ownership reports.
-async fn fetch_legacy_report(
-    client: &Client,
-    host: Uuid,
-    subject: &OwnershipClaim,
-) -> Result<OwnershipReport, ClientError> {
-    let context = RequestContext::generate();
-    let Some(epoch) = client.instance_presence(&context, subject.instance).await?.moves else {
-        return Ok(OwnershipReport::default());
-    };
-    let claim = OwnershipClaim {
-        epoch,
-        host,
-        ..*subject
-    };
-    let instance = match client.instance(&context, subject.instance).await {
-        Ok(instance) => Some(InstanceReport {
-            claim,
-            lineage: Lineage::default(),
-            is_running: instance.started_at.is_some(),
-            is_retiring: instance.state == api::RunState::Deleting,
-            replica_hosts: instance
-                .copy
-                .iter()
-                .map(|replication| replication.machine)
-                .collect(),
-            awaits_replica: instance
-                .copy
-                .is_some_and(|replication| replication.taken_at.is_none()),
-        }),
-        // The instance is in the recycle bin.
-        Err(ClientError::Refused { error, .. }) if error.code == ErrorCode::InstanceNotFound => None,
-        Err(error) => return Err(error),
-    };
-    Ok(OwnershipReport {
-        latest: Some(claim),
-        instance,
-        ..OwnershipReport::default()
-    })
 }

@@ -1,13 +1,13 @@
 //! The background job that keeps the [instance register](crate::cluster::instance_register) true.
 //!
-//! Each host reports its own instances, and those of any peer whose agent predates the register.
+//! Each host reports its own instances, and learns of the others by gossip.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
-use api::client::{Client, ClientError, RequestContext};
-use api::{ErrorCode, OwnershipClaim, RegisteredInstance, RunState, Timestamp};
+use api::client::{Client, RequestContext};
+use api::{OwnershipClaim, RegisteredInstance, Timestamp};
 use tokio::sync::{mpsc, watch};
 use tokio_util::sync::CancellationToken;
 use uuid::Uuid;
@@ -33,8 +33,8 @@ const ABSENCE_GRACE: Duration = Duration::from_secs(120);
 /// Limit on the removals between two reports. Any further deletion is found in the recycle bin.
 const QUEUED_REMOVALS_MAX: usize = 1000;
 
-/// What one host has.
-#[derive(Debug, Default)]
+/// What this host has.
+#[derive(Debug)]
 struct HostInventory {
     host: Uuid,
     sightings: Vec<Sighting>,
@@ -42,20 +42,20 @@ struct HostInventory {
     accounted: BTreeSet<Uuid>,
 }
 
-/// For each host, since when it has lacked each instance that is registered there.
+/// Since when this host has lacked each instance that is registered here.
 #[derive(Debug, Default)]
-struct Absences(BTreeMap<Uuid, BTreeMap<Uuid, Instant>>);
+struct Absences(BTreeMap<Uuid, Instant>);
 
 impl Absences {
-    /// Notes which instances a host lacks, and returns those that it has lacked for [`ABSENCE_GRACE`].
-    fn track(&mut self, host: Uuid, absent: &[Uuid], now: Instant) -> BTreeSet<Uuid> {
+    /// Notes which instances this host lacks, and returns those that it has lacked for [`ABSENCE_GRACE`].
+    fn track(&mut self, absent: &[Uuid], now: Instant) -> BTreeSet<Uuid> {
         // An instance that is back gets the whole grace period next time.
-        let earlier = self.0.remove(&host).unwrap_or_default();
+        let earlier = std::mem::take(&mut self.0);
 
         let mut overdue = BTreeSet::new();
         for id in absent {
             let since = earlier.get(id).copied().unwrap_or(now);
-            self.0.entry(host).or_default().insert(*id, since);
+            self.0.insert(*id, since);
             if now.saturating_duration_since(since) >= ABSENCE_GRACE {
                 overdue.insert(*id);
             }
@@ -189,7 +189,7 @@ impl Registrar {
             .absences
             .lock()
             .unwrap_or_else(PoisonError::into_inner)
-            .track(inventory.host, &absent, now);
+            .track(&absent, now);
 
         for entry in absent.into_iter().filter_map(|id| register.get(id, &pool)) {
             // A takeover comes first: the recycle bin may have an earlier copy of an instance that has moved on.
@@ -212,15 +212,8 @@ impl Registrar {
     async fn run_gossip(&self, cancel: &CancellationToken) {
         let mesh = &self.replication.mesh;
         let fetch = |client: Client, context: RequestContext| async move {
-            match client
-                .register_entries(&context, &mesh.instance_register.digest())
-                .await
-            {
-                Err(error) if error.to_api().code == ErrorCode::NoSuchEndpoint => {
-                    Box::pin(self.changes_of_older_agent(&client, &context)).await
-                }
-                entries => entries,
-            }
+            let known = mesh.instance_register.digest();
+            client.register_entries(&context, &known).await
         };
 
         let mut gossip = mesh
@@ -231,41 +224,6 @@ impl Registrar {
                 tracing::warn!(%error, "cannot store the instance register");
             }
         }
-    }
-
-    async fn changes_of_older_agent(
-        &self,
-        client: &Client,
-        context: &RequestContext,
-    ) -> Result<Vec<RegisteredInstance>, ClientError> {
-        let snapshot = client.snapshot(context).await?;
-        let host = snapshot.host.id;
-
-        let mut inventory = HostInventory {
-            host,
-            ..HostInventory::default()
-        };
-        for instance in &snapshot.instances {
-            inventory.accounted.insert(instance.id);
-            if instance.state != RunState::Deleting {
-                let claim = OwnershipClaim {
-                    instance: instance.id,
-                    created_at: instance.created_at,
-                    epoch: instance.moves,
-                    host,
-                };
-                inventory.sightings.push(Sighting::new(claim, &instance.spec));
-            }
-        }
-
-        // The oldest agents do not show their recycle bin to peers. What they delete counts as lost.
-        let recycled = client
-            .for_host(host)
-            .deleted_instances(context)
-            .await
-            .unwrap_or_default();
-        let recycled_at = |id| Some(recycled.iter().find(|deleted| deleted.id == id)?.deleted_at);
-        Ok(self.changes(&inventory, recycled_at, Instant::now()))
     }
 }
 
@@ -288,16 +246,15 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_an_unbroken_absence_from_one_host_becomes_overdue() {
-        let [atlas, borea, db, web] = [1, 2, 3, 4].map(Uuid::from_u128);
+    fn only_an_unbroken_absence_becomes_overdue() {
+        let [db, web] = [1, 2].map(Uuid::from_u128);
         let start = Instant::now();
         let mut absences = Absences::default();
 
-        assert!(absences.track(atlas, &[db, web], start).is_empty());
-        assert!(absences.track(atlas, &[db], start + ABSENCE_GRACE / 2).is_empty());
+        assert!(absences.track(&[db, web], start).is_empty());
+        assert!(absences.track(&[db], start + ABSENCE_GRACE / 2).is_empty());
 
         let end = start + ABSENCE_GRACE;
-        assert!(absences.track(borea, &[db], end).is_empty());
-        assert_eq!(absences.track(atlas, &[db, web], end), BTreeSet::from([db]));
+        assert_eq!(absences.track(&[db, web], end), BTreeSet::from([db]));
     }
 }

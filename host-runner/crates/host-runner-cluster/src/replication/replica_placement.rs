@@ -238,10 +238,6 @@ fn find_obstacle(
     own: &[Storage],
     peer: &HostSnapshot,
 ) -> Option<String> {
-    if !peer.host.chooses_storage() {
-        return Some("its agent is too old; upgrade it, or leave the choice to the host".to_owned());
-    }
-
     let storages = &peer.usage.storages;
     for (index, name) in chosen.iter().enumerate() {
         let Some(name) = name else { continue };

@@ -5,7 +5,7 @@
 
 use std::time::{Duration, Instant};
 
-use api::client::{ClientError, RequestContext};
+use api::client::RequestContext;
 use api::{MigrationReadiness, PrepareMigration};
 use uuid::Uuid;
 
@@ -33,21 +33,10 @@ impl ReplicationManager {
             ..self.build_prepare_request(record, Vec::new()).await?
         };
         let unsupported = |reason: &str| Ok(MigrationOutcome::Unsupported(reason.to_owned()));
-        match client
-            .prepare_incoming_migration(&RequestContext::generate(), id, &probe)
-            .await
-        {
-            Ok(MigrationReadiness {
-                obstacle: Some(obstacle),
-                ..
-            }) => return Ok(MigrationOutcome::Unsupported(obstacle)),
-            Ok(MigrationReadiness {
-                takes_memory: true, ..
-            }) => {}
-            Ok(_) | Err(ClientError::Refused { .. }) => {
-                return unsupported("the destination's agent is too old");
-            }
-            Err(error) => return Err(error.into()),
+        let context = RequestContext::generate();
+        let readiness = client.prepare_incoming_migration(&context, id, &probe).await?;
+        if let Some(obstacle) = readiness.obstacle {
+            return Ok(MigrationOutcome::Unsupported(obstacle));
         }
         if let Some(stale_snapshot) = record.intent.suspended_to {
             // Release the snapshot of an attempt by a previous agent process.

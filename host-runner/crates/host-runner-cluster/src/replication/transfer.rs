@@ -21,7 +21,6 @@ use tokio::sync::mpsc;
 use uuid::Uuid;
 
 use super::ceph_disks::{find_ceph_disks, set_offered_ceph_disks};
-use super::compatibility::TPM_STATE;
 use super::images::CheckpointImages;
 use super::replica_metadata::MEMORY_SIDECAR;
 use super::replica_store::SIDECAR_FILES;
@@ -29,7 +28,7 @@ use super::shared_storage::{find_shared_disks, set_offered_shared_disks};
 use super::{ReplicationError, ReplicationManager, release_internal_snapshots};
 use crate::compute::error::InstanceError;
 use crate::host::hex;
-use crate::hypervisor::firmware_state::{FirmwareState, is_newer_sidecar};
+use crate::hypervisor::firmware_state::FirmwareState;
 use crate::hypervisor::instance_dir::{InstanceFiles, SIDECAR_PREFIX, replica_memory_file_name};
 use crate::state::db::{InstanceRecord, SnapshotRecord};
 use crate::state::manifest::InstanceManifest;
@@ -300,14 +299,14 @@ impl ReplicationManager {
         checkpoint: &PinnedCheckpoint,
     ) -> Result<(), ReplicationError> {
         let record = self.get_record(id).await?;
-        let offer = self.fit_offer(client, &record, checkpoint.offer.clone()).await?;
+        self.check_receiver_keeps(client, &record).await?;
         self.prepare_firewall(client, &record).await?;
 
         let context = RequestContext::generate();
         let started_at = Instant::now();
         let (mut offers, mut retries) = (0, 0);
         while offers < OFFERS_MAX {
-            let response = match client.offer_replica(&context, id, &offer).await {
+            let response = match client.offer_replica(&context, id, &checkpoint.offer).await {
                 // The receiver is still verifying the files; an image can be large.
                 Err(error) if error.is_timeout() && started_at.elapsed() < OFFER_PROCESSING_TIMEOUT => {
                     continue;
@@ -335,32 +334,6 @@ impl ReplicationManager {
         Err(ReplicationError::MalformedOffer {
             problem: "the other host still reports missing files after receiving all of them".to_owned(),
         })
-    }
-
-    /// Returns the offer in a form that the agent behind `client` accepts. Fails if that agent would drop part of the
-    /// instance. Every transfer checks this, because the instance may have been edited since the request.
-    async fn fit_offer(
-        &self,
-        client: &Client,
-        record: &InstanceRecord,
-        mut offer: ReplicaOffer,
-    ) -> Result<ReplicaOffer, ReplicationError> {
-        let mut parts = self.parts_at_risk(record);
-        let has_newer_sidecars = offer.beside.keys().any(|name| is_newer_sidecar(name));
-        if parts.is_empty() && !has_newer_sidecars {
-            return Ok(offer);
-        }
-
-        if has_newer_sidecars && record.active_migration().is_some() {
-            parts.push(TPM_STATE);
-        }
-        let receiver = self.identify_receiver(client, record).await?;
-        receiver.check(record, &parts)?;
-
-        if !receiver.keeps(TPM_STATE) {
-            omit_newer_sidecars(&mut offer.beside, &mut offer.files);
-        }
-        Ok(offer)
     }
 
     async fn upload_files(
@@ -525,24 +498,11 @@ fn read_sidecars(
         None => FirmwareState::read(dir)?,
     };
     add(&current, None);
-    // Older agents refuse the state of snapshots, and may receive any instance that they can run.
-    if record.spec.needs_hardware_support() || current.tpm.is_some() {
-        for snapshot in &record.snapshots {
-            add(
-                &FirmwareState::read_snapshot(dir, snapshot.info.id)?,
-                Some(snapshot.info.id),
-            );
-        }
+    for snapshot in &record.snapshots {
+        let id = snapshot.info.id;
+        add(&FirmwareState::read_snapshot(dir, id)?, Some(id));
     }
     Ok(sidecars)
-}
-
-/// Removes from an offer the sidecars that older agents refuse, and the files that only those use.
-fn omit_newer_sidecars(sidecars: &mut BTreeMap<String, String>, files: &mut Vec<OfferedFile>) {
-    sidecars.retain(|name, _| !is_newer_sidecar(name));
-    files.retain(|file| {
-        !file.name.starts_with(SIDECAR_PREFIX) || sidecars.values().any(|name| *name == file.name)
-    });
 }
 
 impl PinnedCheckpoint {
@@ -663,26 +623,6 @@ mod tests {
     use std::os::unix::fs::FileExt as _;
 
     use super::*;
-
-    #[test]
-    fn offer_for_an_older_agent_keeps_only_the_current_uefi_variables() {
-        let [variables, tpm] = ["a", "b"].map(|digest| format!("{SIDECAR_PREFIX}{digest}"));
-        let kept = ("uefi-variables.raw".to_owned(), variables.clone());
-        let mut sidecars = BTreeMap::from([
-            kept.clone(),
-            (format!("uefi-variables-{}", Uuid::nil()), variables.clone()),
-            ("tpm-state".to_owned(), tpm.clone()),
-        ]);
-        let offered = |name: &str| OfferedFile {
-            name: name.to_owned(),
-            size_mib: Mib(1),
-            stamp: String::new(),
-        };
-        let mut files = vec![offered("disk.raw"), offered(&variables), offered(&tpm)];
-        omit_newer_sidecars(&mut sidecars, &mut files);
-        assert_eq!(sidecars, BTreeMap::from([kept]));
-        assert_eq!(files, [offered("disk.raw"), offered(&variables)]);
-    }
 
     #[test]
     fn adjacent_data_is_coalesced_and_holes_are_skipped() {

@@ -6,7 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Instant;
 
-use api::client::{Client, ClientError, RequestContext};
+use api::client::{Client, RequestContext};
 use api::{ApiError, ErrorCode, HostCharges, Quota, QuotaCharge, User, UserStatus};
 use futures::future::join_all;
 use uuid::Uuid;
@@ -166,7 +166,8 @@ impl UserManager {
 /// Returns the reports of the peers that respond.
 async fn fetch_charges(peers: Vec<(Uuid, Client)>) -> BTreeMap<Uuid, HostCharges> {
     let requests = peers.into_iter().map(|(host, client)| async move {
-        let report = tokio::time::timeout(PEER_TIMEOUT, charges_of_peer(&client)).await;
+        let context = RequestContext::generate();
+        let report = tokio::time::timeout(PEER_TIMEOUT, client.quota_charges(&context)).await;
         Some((host, report.ok()?.ok()?))
     });
     join_all(requests).await.into_iter().flatten().collect()
@@ -175,21 +176,6 @@ async fn fetch_charges(peers: Vec<(Uuid, Client)>) -> BTreeMap<Uuid, HostCharges
 async fn fetch_instance_charges(peers: Vec<(Uuid, Client)>) -> ChargesByHost {
     let reports = fetch_charges(peers).await.into_iter();
     reports.map(|(host, report)| (host, report.instances)).collect()
-}
-
-async fn charges_of_peer(client: &Client) -> Result<HostCharges, ClientError> {
-    let context = RequestContext::generate();
-    match client.quota_charges(&context).await {
-        // An agent that predates users can still run their instances.
-        Err(ClientError::Refused { error, .. }) if error.code == ErrorCode::NoSuchEndpoint => {
-            let instances = client.snapshot(&context).await?.instances;
-            Ok(HostCharges {
-                instances: instances.iter().filter_map(quota::charge_for_instance).collect(),
-                reservations: Vec::new(),
-            })
-        }
-        result => result,
-    }
 }
 
 fn unknown_usage(user: &User, host: Uuid) -> ApiError {

@@ -160,11 +160,6 @@ pub fn is_sidecar(name: &str) -> bool {
     name == UEFI_VARIABLES_FILE || name == TPM_SIDECAR || snapshot_of(name).is_some()
 }
 
-/// Returns whether an agent that predates the hardware section refuses a replica with this sidecar.
-pub fn is_newer_sidecar(name: &str) -> bool {
-    is_sidecar(name) && name != UEFI_VARIABLES_FILE
-}
-
 /// Installs the file at `from`, which arrived as the sidecar `name`, in the instance directory `dir`.
 pub fn install_sidecar(dir: &Path, name: &str, from: &Path) -> Result<(), FileError> {
     let bytes = read_file(from)?.ok_or_else(|| file_error("read", from)(io::ErrorKind::NotFound.into()))?;

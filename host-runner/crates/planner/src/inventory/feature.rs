@@ -12,15 +12,15 @@ use super::Architecture;
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema, TS)]
 #[serde(tag = "kind", rename_all = "snake_case", deny_unknown_fields)]
 pub enum HostFeature {
-    /// An agent that supports the hardware section of an instance spec.
+    /// Support for the hardware section of an instance spec. Only saved inventories name it.
     HardwareSettings,
-    /// An agent that supports firewall rules.
+    /// Support for firewall rules. Only saved inventories name it.
     Firewall,
-    /// An agent that supports UDP port forwards.
+    /// Support for UDP port forwards. Only saved inventories name it.
     UdpForwards,
     /// An agent that can run container images.
     Containers,
-    /// An agent that supports hot-plug, memory guarantees and page sharing.
+    /// Support for hot-plug, memory guarantees and page sharing. Only saved inventories name it.
     Elasticity,
     /// UEFI firmware.
     Uefi,

@@ -952,13 +952,6 @@ impl InstanceRecord {
         (self.pinned_qemu_setting("cpu_model")).or_else(|| self.pinned_qemu_setting("cpu"))
     }
 
-    /// Returns whether QEMU pinned virtual hardware that agents of earlier releases would build differently.
-    pub fn has_tuned_hardware(&self) -> bool {
-        self.hardware
-            .get("qemu")
-            .is_some_and(|pinned| pinned["is_tuned"] == true)
-    }
-
     /// Returns what is wrong with the instance's app. A guest that is not running has no such faults.
     pub fn app_faults(&self) -> &[api::AppFault] {
         match self.status.state {

@@ -57,7 +57,6 @@ struct Follower {
     fetched: Option<String>,
     /// The last digest on the current connection.
     seen: AnnouncementDigest,
-    predates_digests: bool,
 }
 
 fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
@@ -133,7 +132,7 @@ impl ClusterNetwork {
         self.announcements.own_digest.send_if_modified(replace);
     }
 
-    /// Returns the digest that a peer has announced of its quota charges. An older agent announces none.
+    /// Returns the digest that a peer has announced of its quota charges.
     pub fn announced_charges(&self, host: Uuid) -> Option<String> {
         lock(&self.announcements.peers).get(&host)?.charges.clone()
     }
@@ -264,7 +263,7 @@ impl ClusterNetwork {
     ) -> Result<(), ClientError> {
         let context = RequestContext::generate();
 
-        if follower.fetched.is_some() && !follower.predates_digests {
+        if follower.fetched.is_some() {
             match client
                 .watch_announcement(&context, &to_path_segment(&follower.seen))
                 .await
@@ -277,9 +276,8 @@ impl ClusterNetwork {
                         return Ok(());
                     }
                 }
-                Err(error) if error.to_api().code == ErrorCode::NoSuchEndpoint => {
-                    follower.predates_digests = true;
-                }
+                // Only a refusal of the announcement itself may count as this host's removal.
+                Err(error) if error.to_api().code == ErrorCode::NoSuchEndpoint => {}
                 Err(error) => return Err(error),
             }
         }
@@ -351,9 +349,8 @@ impl ClusterNetwork {
                 && addresses.insert(instance.address)
         });
         let (host, reservations) = (self.host_info.current().id, self.network.addresses());
-        match announcement.addresses {
-            Some(received) => reservations.merge(&config, host, sender, received),
-            None => reservations.update_for_peer(&config, sender, &instances),
+        if let Some(received) = announcement.addresses {
+            reservations.merge(&config, host, sender, received);
         }
         self.peer_networks.set(sender, announcement.isolated_networks);
         self.network

@@ -63,8 +63,8 @@ enum Answer {
         clock: PeerClock,
         stores: StoreDigests,
     },
-    /// The peer's agent predates digests, so all its stores have to be fetched.
-    Unsupported,
+    /// The peer has removed this host from the pool, and may still serve it some stores.
+    Withheld,
     Missing,
 }
 
@@ -128,7 +128,7 @@ impl Gossip {
         let answers = self.answers.borrow();
         let clocks = answers.peers.iter().map(|(_, _, answer)| match answer {
             Answer::Digests { clock, .. } => Some(*clock),
-            Answer::Unsupported | Answer::Missing => None,
+            Answer::Withheld | Answer::Missing => None,
         });
         clocks.collect()
     }
@@ -225,7 +225,7 @@ impl GossipRound {
                 Answer::Digests { clock, stores } if stores.get(store).is_some_and(is_known) => {
                     round.agreeing.push((*peer, *clock));
                 }
-                Answer::Digests { .. } | Answer::Unsupported => round.differing.push((*peer, client.clone())),
+                Answer::Digests { .. } | Answer::Withheld => round.differing.push((*peer, client.clone())),
                 Answer::Missing => round.unanswered.push(*peer),
             }
         }
@@ -248,7 +248,7 @@ fn combine(digests: &StoreDigests) -> String {
     revision(digests).unwrap_or_default()
 }
 
-/// Returns the responses that arrive in time. A peer may be down, or predate the request.
+/// Returns the responses that arrive in time. A peer may be down.
 async fn ask<T, F: Future<Output = Result<T, ClientError>>>(
     peers: Vec<(Uuid, Client)>,
     limit: Duration,
@@ -272,7 +272,7 @@ async fn compare_digests(client: &Client, own: &StoreDigests) -> Answer {
             clock: PeerClock::compare(response.clock, sent_ms),
             stores: response.stores.unwrap_or_else(|| own.clone()),
         },
-        Ok(Err(error)) if error.to_api().code == ErrorCode::NoSuchEndpoint => Answer::Unsupported,
+        Ok(Err(error)) if error.to_api().code == ErrorCode::NoSuchEndpoint => Answer::Withheld,
         Ok(Err(_)) | Err(_) => Answer::Missing,
     }
 }
@@ -416,7 +416,7 @@ mod tests {
                 answer(&[("users", "current")]),
                 answer(&[("users", "other"), ("records", "r")]),
                 answer(&[("records", "r")]),
-                Answer::Unsupported,
+                Answer::Withheld,
                 Answer::Missing,
             ],
         );
@@ -473,7 +473,7 @@ mod tests {
         publish(vec![answer(&[]), answer(&[])]);
         assert_eq!(gossip.peer_clocks(), Some(vec![CLOCK, CLOCK]));
 
-        publish(vec![answer(&[]), Answer::Unsupported]);
+        publish(vec![answer(&[]), Answer::Withheld]);
         assert_eq!(gossip.peer_clocks(), None);
     }
 }

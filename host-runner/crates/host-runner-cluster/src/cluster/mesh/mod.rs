@@ -367,8 +367,7 @@ impl ClusterNetwork {
         all.map(|remote| remote.moves).max()
     }
 
-    /// Returns the ownership claims implied by the instances that peers announce. Older agents announce no
-    /// other claims.
+    /// Returns the ownership claims implied by the instances that peers announce.
     pub fn ownership_claims(&self) -> Vec<OwnershipClaim> {
         let announced = self.announced();
         let claims = announced.iter().flat_map(|(host, instances)| {

@@ -37,15 +37,6 @@ impl PeerAgent {
         );
         ApiError::new(ErrorCode::Unreachable, message).with("why", "silent")
     }
-
-    /// Returns the error for an agent that predates administrator forwarding.
-    pub fn too_old(&self) -> ApiError {
-        let message = format!(
-            "the agent of host {} is too old to be managed through another host; upgrade it, or connect to it directly",
-            self.name
-        );
-        ApiError::new(ErrorCode::VersionMismatch, message)
-    }
 }
 
 /// Returns whether a connection attempt gets no answer. Any other failure is immediate, so no request waits for it.
@@ -131,8 +122,7 @@ impl ClusterNetwork {
         }
     }
 
-    /// Returns a client for all of another host's administrator routes. An agent that predates forwarding answers
-    /// each call with [`NoSuchEndpoint`](ErrorCode::NoSuchEndpoint).
+    /// Returns a client for all of another host's administrator routes.
     ///
     /// # Errors
     /// Fails like [`peer`](Self::peer).

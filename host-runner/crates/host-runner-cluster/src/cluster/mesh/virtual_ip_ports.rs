@@ -18,8 +18,8 @@ use crate::state::registry::InstanceRecords;
 
 /// Number of alternatives to try when the preferred port is in use. The next pass tries others.
 const CANDIDATES_MAX: usize = 64;
-/// An agent up to release 0.3.0 ignores the announcement of an instance with more, and so cannot reach it.
-pub(super) const PORTS_PER_INSTANCE_MAX: usize = api::compatibility::RELEASED_PORTS_MAX;
+/// Peers ignore the announcement of an instance with more, and then cannot reach it.
+pub(super) const PORTS_PER_INSTANCE_MAX: usize = 16;
 
 /// The port forwards of each local instance, oldest instance first.
 type ForwardsByInstance = BTreeMap<(Timestamp, Uuid), Vec<PortForward>>;

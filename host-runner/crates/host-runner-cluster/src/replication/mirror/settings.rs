@@ -1,7 +1,7 @@
 //! Checks that an instance can be replicated synchronously to a host.
 
 use api::client::RequestContext;
-use api::{ClusterConfig, ErrorCode, HypervisorKind, HypervisorRequest, InstanceSpec};
+use api::{ClusterConfig, HypervisorKind, HypervisorRequest, InstanceSpec};
 use futures::future::join_all;
 use uuid::Uuid;
 
@@ -90,17 +90,7 @@ impl ReplicationManager {
 
     async fn check_mirror_agent(&self, id: Uuid, host: Uuid) -> Result<(), ReplicationError> {
         let (client, context) = (self.client(host)?, RequestContext::generate());
-        match client
-            .check_mirror_support(&context, id)
-            .await
-            .map_err(ReplicationError::from)
-        {
-            Err(ReplicationError::Refused(error)) if error.code == ErrorCode::NoSuchEndpoint => {
-                let reason = format!("the agent on {} is too old", self.host_name(host));
-                Err(unsupported(reason, "upgrade it"))
-            }
-            result => result,
-        }
+        Ok(client.check_mirror_support(&context, id).await?)
     }
 
     /// Asks `host` whether it could store a synchronous replica of the instance.

@@ -11,7 +11,7 @@ use uuid::Uuid;
 use super::link::Link;
 use crate::compute::error::InstanceError;
 use crate::compute::manager::{check_id, wrong_state};
-use crate::replication::compatibility::Receiver;
+use crate::replication::compatibility::check_arrival_keeps;
 use crate::replication::migration_handover::HandoverOutcome;
 use crate::replication::{ReplicationError, ReplicationManager, check_transferable};
 use crate::state::db::{InstanceRecord, MigrationState};
@@ -78,7 +78,7 @@ impl ReplicationManager {
         let arrival = client.own_arrival(&RequestContext::generate()).await;
         let arrival = arrival.map_err(|error| refusal(record, &explain_login_failure(&address, &error)))?;
         self.check_arrival(record, arrival_id, &arrival)?;
-        Receiver::of_arrival(&arrival).check(record, &self.parts_at_risk(record))?;
+        check_arrival_keeps(&arrival, record)?;
         let begun = self.instances.update_intent(id, |current, _| {
             check_transferable(current)?;
             if self.obstacle_to_leaving(current).is_some() {

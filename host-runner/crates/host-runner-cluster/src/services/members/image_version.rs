@@ -4,7 +4,7 @@
 //! after a crash, scaling to zero or a rollback.
 
 use api::client::RequestContext;
-use api::{ApiError, ApiRevision, Architecture, CreateInstance, ErrorCode, HostSnapshot, RunState, Service};
+use api::{ApiError, Architecture, CreateInstance, ErrorCode, HostSnapshot, RunState, Service};
 use uuid::Uuid;
 
 use crate::cluster::service_images::{self, PinnedImage};
@@ -12,18 +12,13 @@ use crate::images::ImageRef;
 use crate::services::ServiceManager;
 
 impl ServiceManager {
-    /// Returns the version for a new member on `host`, unless no host has the image yet or the agent is too old to be
-    /// told.
+    /// Returns the version for a new member on `host`, unless no host has the image yet.
     pub(super) fn image_version(
         &self,
         service: &Service,
         host: &HostSnapshot,
         snapshots: &[HostSnapshot],
     ) -> Option<String> {
-        if host.host.revision() < ApiRevision::V0_4 {
-            return None;
-        }
-
         let architecture = host.host.architecture();
         self.version_of_revision(service, architecture, snapshots)
             .or_else(|| self.current_version(service, architecture))
