@@ -20,7 +20,7 @@ pub enum NotificationsCommand {
         #[arg(long)]
         reveal: bool,
     },
-    /// Set the default target, which gets every notification, also from hosts with an older agent
+    /// Set the default target, which gets every notification
     Set {
         #[command(flatten)]
         target: TargetArgs,

@@ -70,7 +70,6 @@ impl DiskStorageArgs {
             storages[index] = Some(name.clone());
         }
 
-        // An older agent refuses the member even if it chooses nothing.
         if storages.iter().all(Option::is_none) {
             storages.clear();
         }

@@ -156,12 +156,11 @@ async fn with_newer_points(host: &AgentClient, mut points: Vec<RestorePoint>) ->
 /// Returns the pool's restore points as a host knows them, and whatever else its repository has.
 async fn points_on(host: &AgentClient, is_alone: bool) -> Result<Vec<RestorePoint>, ClientError> {
     let AgentClient { client, context, .. } = host;
-    let mut points = match client.restore_points(context).await {
-        Ok(list) if host.is_pinned() => Box::pin(with_newer_points(host, list.points)).await,
-        Ok(list) => list.points,
-        Err(error) if error.to_api().code == ErrorCode::NoSuchEndpoint => Vec::new(),
-        Err(error) => return Err(error),
-    };
+    let mut points = client.restore_points(context).await?.points;
+    if host.is_pinned() {
+        points = Box::pin(with_newer_points(host, points)).await;
+    }
+
     // In a pool, a host without instances has no repository, and that is no error.
     if is_alone || client.backups(context).await?.destination().is_some() {
         match client.find_backups(context, &BackupLocation::default()).await {
@@ -238,7 +237,7 @@ pub(super) async fn find(
     location: &BackupLocation,
     query: &str,
 ) -> Result<ReadableBackup, RequestError> {
-    let register = agent.instance_register().await?.unwrap_or_default();
+    let register = agent.instance_register().await?;
     Box::pin(find_with_register(agent, &register, location, query)).await
 }
 
@@ -294,7 +293,7 @@ async fn find_with_register(
 pub(super) async fn restore(common: &CommonArgs, args: BackupRestoreArgs) -> Result<(), CommandError> {
     let agent = AgentClient::connect(common, &args.backup.target).await?;
     let mut place = resolve_source(&agent, &args.source).await?;
-    let register = agent.instance_register().await?.unwrap_or_default();
+    let register = agent.instance_register().await?;
     let (reader, point) = Box::pin(find_with_register(&agent, &register, &place, &args.backup.name)).await?;
     let backup = point.info;
     if point.needs_key {
@@ -375,7 +374,6 @@ pub(super) async fn restore(common: &CommonArgs, args: BackupRestoreArgs) -> Res
 async fn choose_host(reader: AgentClient, request: &RestoreRequest) -> Result<AgentClient, RequestError> {
     match reader.client.choose_restore_host(&reader.context, request).await {
         Ok(chosen) => Ok(reader.for_host(chosen.id)),
-        Err(error) if error.to_api().code == ErrorCode::NoSuchEndpoint => Ok(reader),
         Err(error) => Err(reader.wrap_error(error)),
     }
 }

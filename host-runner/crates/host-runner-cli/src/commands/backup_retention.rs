@@ -62,11 +62,8 @@ pub(super) async fn delete(
 
 /// Returns whether the backup may be the last copy of an instance's data.
 async fn is_newest_of_lost_instance(agent: &AgentClient, backup: &BackupInfo) -> Result<bool, RequestError> {
-    let lost = match agent.client.lost_instances(&agent.context).await {
-        Ok(lost) => lost,
-        Err(error) if error.to_api().code == ErrorCode::NoSuchEndpoint => return Ok(false),
-        Err(error) => return Err(agent.wrap_error(error)),
-    };
+    let lost = agent.client.lost_instances(&agent.context).await;
+    let lost = lost.map_err(|err| agent.wrap_error(err))?;
 
     let mut newest = lost.iter().filter_map(|instance| instance.last_backup.as_ref());
     Ok(newest.any(|point| point.info.backup == backup.backup))

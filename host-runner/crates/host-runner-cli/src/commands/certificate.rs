@@ -98,7 +98,7 @@ async fn confirm_warnings(
     request: &SetCertificate,
     args: ConfirmArgs,
 ) -> Result<(), RequestError> {
-    // An older agent has no preview, and the upload itself reports any other error.
+    // The upload itself reports any error.
     let warnings = agent
         .client
         .preview_certificate(&agent.context, id, request)

@@ -4,7 +4,7 @@ use std::collections::HashSet;
 use std::path::Path;
 use std::process::ExitCode;
 
-use api::{CreateInstance, ErrorCode, HostSnapshot, Instance, InstanceSpec, User};
+use api::{CreateInstance, ErrorCode, HostSnapshot, InstanceSpec, User};
 use planner::placement::{Policy, PolicyName};
 use pool_ops::classes::{self, ClassSettings, Roster, RosterFile, RosterProblem, Student};
 use serde::Serialize;
@@ -125,27 +125,18 @@ async fn list_existing(
 ) -> Result<ExistingInstances, RequestError> {
     let mut existing = ExistingInstances::default();
 
-    let instances: Vec<Instance> = if let Some(mut registered) = agent.existing_instances().await? {
-        let is_listed = |id| hosts.iter().any(|(host, _)| host.host_id() == id);
-        registered.retain(|entry| !is_listed(entry.host) && !agent.has_left(entry.host));
-        for entry in registered {
-            existing.names.push(entry.name);
-            existing.groups.extend(entry.group);
-        }
+    let is_listed = |id| hosts.iter().any(|(host, _)| host.host_id() == id);
+    let mut registered = agent.existing_instances().await?;
+    registered.retain(|entry| !is_listed(entry.host) && !agent.has_left(entry.host));
+    for entry in registered {
+        existing.names.push(entry.name);
+        existing.groups.extend(entry.group);
+    }
 
-        let snapshots = hosts.iter().map(|(_, snapshot)| snapshot);
-        snapshots
-            .flat_map(|snapshot| snapshot.instances.clone())
-            .collect()
-    } else {
-        let found = Box::pin(agent.entry_host().all_instances_strict()).await?;
-        found.into_iter().map(|found| found.instance).collect()
-    };
-
-    for instance in instances {
-        existing.names.push(instance.spec.name);
+    for instance in hosts.iter().flat_map(|(_, snapshot)| &snapshot.instances) {
+        existing.names.push(instance.spec.name.clone());
         if instance.left_of.is_none() {
-            existing.groups.extend(instance.spec.placement.group);
+            existing.groups.extend(instance.spec.placement.group.clone());
         }
     }
     Ok(existing)

@@ -60,7 +60,7 @@ impl ContainerChange {
         })
     }
 
-    /// Leaves a spec without settings if it gets none, as older agents require.
+    /// Leaves a spec without settings if it gets none.
     pub(super) fn apply(&self, spec: &mut InstanceSpec) {
         let current = spec.container.as_deref().cloned().unwrap_or_default();
         let mut settings = self.settings.clone().over(current.clone());

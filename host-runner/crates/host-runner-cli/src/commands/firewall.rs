@@ -106,7 +106,7 @@ async fn edit_group(agent: &AgentClient, group: &str, edit: &FirewallEdit) -> Re
     print_notice(&format!("group {group} has {rules}"));
     for host in &response.unconfirmed_hosts {
         print_notice(&format!(
-            "warning: the change is not in effect on {host}, which is unreachable, is not on the cluster network, or needs a newer agent"
+            "warning: the change is not in effect on {host}, which is unreachable or not on the cluster network"
         ));
     }
     Ok(())

@@ -52,7 +52,7 @@ impl AgentClient {
         let entry = self.entry_host();
         let probe = async {
             tokio::time::sleep(PROBE_DELAY).await;
-            // An older agent cannot tell, and then each request runs into its own time limit.
+            // If the probe fails, each request runs into its own time limit.
             entry
                 .client
                 .unresponsive_hosts(&entry.context)

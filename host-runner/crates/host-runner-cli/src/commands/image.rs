@@ -7,8 +7,8 @@ use std::time::Duration;
 
 use api::generalize::IdentityStash;
 use api::{
-    ApiRevision, CatalogueImage, DownloadImage, DownloadStep, ErrorCode, Image, ImageDownload, PoolImage,
-    RunState, TakeSnapshot, Task, TaskKind, TaskState, UploadChunk,
+    CatalogueImage, DownloadImage, DownloadStep, ErrorCode, Image, ImageDownload, PoolImage, RunState,
+    TakeSnapshot, Task, TaskKind, TaskState, UploadChunk,
 };
 use tokio::io::AsyncReadExt as _;
 use uuid::Uuid;
@@ -134,8 +134,8 @@ async fn delete_from_host(
     let image = find(agent, name).await?;
     let what = format!("image {name} from {}", agent.host_name());
 
-    // An older agent does not know what the others have.
-    let versions = agent.client.pool_images(&agent.context).await.unwrap_or_default();
+    let versions = agent.client.pool_images(&agent.context).await;
+    let versions = versions.map_err(|err| agent.wrap_error(err))?;
     let is_last_copy = versions.iter().any(|version| {
         (&version.image.name, &version.image.digest) == (&image.name, &image.digest)
             && version.hosts.len() == 1
@@ -168,7 +168,7 @@ async fn delete_from_pool(
     let removed = agent.client.remove_pool_image(&agent.context, name).await;
     removed.map_err(|err| agent.wrap_error(err))?;
 
-    // This reaches older agents and damaged copies too, and frees the space at once.
+    // This reaches damaged copies too, and frees the space at once.
     let remove = async |host: &AgentClient| match host.client.remove_image(&host.context, name).await {
         Err(error) if error.to_api().code == ErrorCode::ImageNotFound => Ok(()),
         removed => removed,
@@ -193,8 +193,8 @@ async fn list(common: &CommonArgs, args: ImageListArgs) -> Result<ExitCode, Comm
         return Ok(ExitCode::SUCCESS);
     }
 
-    // An older agent does not know what the others have.
-    let versions = agent.client.pool_images(&agent.context).await.unwrap_or_default();
+    let versions = agent.client.pool_images(&agent.context).await;
+    let versions = versions.map_err(|err| agent.wrap_error(err))?;
     let mut table = Table::new(
         0,
         &[Align::Left, Align::Left, Align::Right, Align::Left, Align::Left],
@@ -347,7 +347,10 @@ async fn download(
     waiter: Option<Waiter>,
 ) -> Result<(), CommandError> {
     request.title.clone_from(&args.title);
-    request.replace = args.replace && revision_of(agent).await? >= ApiRevision::V0_5;
+    request.replace = args.replace;
+    if args.replace {
+        check_image_write(agent).await?;
+    }
     let kind = if request.instance.is_some() {
         TaskKind::ImageSave
     } else {
@@ -369,9 +372,10 @@ async fn download(
     finish(agent, args, kind, &before, state, waiter).await
 }
 
-async fn revision_of(agent: &AgentClient) -> Result<ApiRevision, RequestError> {
-    let host = agent.client.host(&agent.context).await;
-    Ok(host.map_err(|err| agent.wrap_error(err))?.revision())
+async fn check_image_write(agent: &AgentClient) -> Result<(), RequestError> {
+    let host = agent.fetch_info().await?;
+    host.check_image_write(agent.host_name())
+        .map_err(RequestError::Failed)
 }
 
 /// Has a host pull a container image, and waits for it.
@@ -405,7 +409,8 @@ async fn upload(
     let mut file = tokio::fs::File::open(path)
         .await
         .map_err(file_error("read", path))?;
-    let first = UploadChunk {
+    check_image_write(agent).await?;
+    let mut chunk = UploadChunk {
         total: metadata.len(),
         digest,
         title: args.title.clone(),
@@ -413,7 +418,6 @@ async fn upload(
         replace: args.replace,
         ..UploadChunk::default()
     };
-    let mut chunk = first.for_revision(revision_of(agent).await?);
     let (mut progress, label) = (Progress::new(), format!("uploading {}", path.display()));
     loop {
         let (length, mut bytes) = (CHUNK_BYTES.min(chunk.total - chunk.at), Vec::new());

@@ -67,11 +67,7 @@ impl AgentClient {
         };
 
         let is_namesake = |other: &RegisteredInstance| other.name == name && other.id != id;
-        if self
-            .existing_instances()
-            .await?
-            .is_some_and(|existing| !existing.iter().any(is_namesake))
-        {
+        if !self.existing_instances().await?.iter().any(is_namesake) {
             return Ok(found);
         }
 
@@ -82,22 +78,17 @@ impl AgentClient {
         Err(incomplete(&problem, failure))
     }
 
-    /// Returns the pool's instance register, or `None` if the connected agent predates it.
-    pub(super) async fn instance_register(&self) -> Result<Option<Vec<RegisteredInstance>>, RequestError> {
+    /// Returns the pool's instance register.
+    pub(super) async fn instance_register(&self) -> Result<Vec<RegisteredInstance>, RequestError> {
         let entry = self.entry_host();
-        match Box::pin(entry.client.registered_instances(&entry.context)).await {
-            Ok(registered) => Ok(Some(registered)),
-            Err(error) if error.to_api().code == ErrorCode::NoSuchEndpoint => Ok(None),
-            Err(error) => Err(entry.wrap_error(error)),
-        }
+        let registered = Box::pin(entry.client.registered_instances(&entry.context)).await;
+        registered.map_err(|err| entry.wrap_error(err))
     }
 
-    /// Returns the instances that the pool's register lists as existing, or `None` if the connected agent predates it.
-    pub(super) async fn existing_instances(&self) -> Result<Option<Vec<RegisteredInstance>>, RequestError> {
+    /// Returns the instances that the pool's register lists as existing.
+    pub(super) async fn existing_instances(&self) -> Result<Vec<RegisteredInstance>, RequestError> {
         let mut register = self.instance_register().await?;
-        if let Some(entries) = &mut register {
-            entries.retain(|instance| instance.presence == Presence::Existing);
-        }
+        register.retain(|instance| instance.presence == Presence::Existing);
         Ok(register)
     }
 

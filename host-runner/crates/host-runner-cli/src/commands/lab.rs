@@ -174,9 +174,7 @@ async fn assign(agent: &AgentClient, args: LabAssignArgs) -> Result<(), RequestE
 fn print_capacity(capacity: &LabCapacity) {
     if !capacity.unfit_hosts.is_empty() {
         let hosts = format_list(&capacity.unfit_hosts, NAMES_SHOWN_MAX);
-        print_notice(&format!(
-            "not using {hosts}: labs need pool networking and an agent of release 0.4.0"
-        ));
+        print_notice(&format!("not using {hosts}: labs need pool networking"));
     }
 
     for student in &capacity.skipped_students {

@@ -38,7 +38,7 @@ pub async fn run(common: &CommonArgs, command: LostInstanceCommand) -> Result<Ex
 
 /// Points out lost instances, which a list of the hosts' instances lacks.
 pub(super) async fn warn_if_any(agent: &AgentClient) {
-    // An older agent has no register.
+    // The list itself has succeeded, so a failure here only costs the hint.
     let registered = agent
         .client
         .registered_instances(&agent.context)

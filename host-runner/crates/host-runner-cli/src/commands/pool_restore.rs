@@ -3,8 +3,8 @@
 use std::collections::BTreeSet;
 
 use api::{
-    BackupLocation, ErrorCode, PlannedRestore, PoolBackupPart, PoolRestorePlan, PoolRestoreRequest,
-    PoolRestoreScope, PoolRestoreWarning, PoolRestoreWarningKind as Kind, RestoreStanding,
+    ErrorCode, PlannedRestore, PoolBackupPart, PoolRestorePlan, PoolRestoreRequest, PoolRestoreScope,
+    PoolRestoreWarning, PoolRestoreWarningKind as Kind, RestoreStanding,
 };
 use uuid::Uuid;
 
@@ -41,14 +41,8 @@ pub(super) async fn run(
     };
 
     let has_choices = !args.include.is_empty() || !args.exclude.is_empty();
-    let needs_plan = has_choices || args.scope.is_some() || args.dry_run;
-    let mut plan = match agent.client.preview_pool_restore(&agent.context, &request).await {
-        Err(error) if error.to_api().code == ErrorCode::NoSuchEndpoint && !needs_plan => {
-            Box::pin(restore_on_older_agent(agent, &request.place, confirmation, wait)).await?;
-            return report_success(args);
-        }
-        result => result.map_err(|error| agent.wrap_error(error))?,
-    };
+    let planned = agent.client.preview_pool_restore(&agent.context, &request).await;
+    let mut plan = planned.map_err(|error| agent.wrap_error(error))?;
     if has_choices {
         request.include = find_instances(&plan, &args.include)?;
         request.exclude = find_instances(&plan, &args.exclude)?;
@@ -132,26 +126,6 @@ async fn carry_out(
         }
         None => Ok(()),
     }
-}
-
-async fn restore_on_older_agent(
-    agent: &AgentClient,
-    location: &BackupLocation,
-    confirmation: ConfirmArgs,
-    wait: WaitArgs,
-) -> Result<(), CommandError> {
-    let host = agent.host_name();
-    print_notice(&format!(
-        "warning: the agent of {host} makes no plan, restores deleted instances too, and restores few settings; update it first"
-    ));
-    confirm(confirmation, &format!("restore all missing instances on {host}"))?;
-
-    let queued = agent.client.restore_all(&agent.context, location).await;
-    announce(&queued.map_err(|error| agent.wrap_error(error))?.instances);
-    if let Some(waiter) = Waiter::if_requested(wait) {
-        follow_queue(agent, &waiter).await?;
-    }
-    Ok(())
 }
 
 fn announce(names: &[String]) {

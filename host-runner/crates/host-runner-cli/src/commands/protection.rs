@@ -42,9 +42,6 @@ impl Announcement {
 }
 
 async fn preview(agent: &AgentClient, change: &PoolChange) -> Result<ProtectionPreview, RequestError> {
-    match Box::pin(agent.client.preview_protection(&agent.context, change)).await {
-        // An older agent cannot compare, which must not stand in the way of a drain for its own upgrade.
-        Err(error) if error.to_api().code == ErrorCode::NoSuchEndpoint => Ok(ProtectionPreview::default()),
-        preview => preview.map_err(|err| agent.wrap_error(err)),
-    }
+    let preview = Box::pin(agent.client.preview_protection(&agent.context, change)).await;
+    preview.map_err(|err| agent.wrap_error(err))
 }

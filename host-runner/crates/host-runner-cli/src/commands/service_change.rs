@@ -94,10 +94,8 @@ pub(super) async fn roll_out(
     existing: &Service,
     waiter: Option<Waiter>,
 ) -> Result<(), RequestError> {
-    let service = match agent.client.roll_out_service(&agent.context, existing.id).await {
-        Err(error) if error.to_api().code == api::ErrorCode::NoSuchEndpoint => existing.clone(),
-        started => started.map_err(|err| agent.wrap_error(err))?,
-    };
+    let started = agent.client.roll_out_service(&agent.context, existing.id).await;
+    let service = started.map_err(|err| agent.wrap_error(err))?;
 
     let name = &service.spec.name;
     if service.revision == existing.revision {

@@ -201,6 +201,9 @@ async fn roll_back(
         );
         return Err(refusal(ErrorCode::WrongState, message).into());
     }
+    let host = agent.fetch_info().await?;
+    host.check_rollback(agent.host_name(), options)
+        .map_err(RequestError::Failed)?;
     if let Some(save_as) = &options.save_as {
         check_name_is_free(&located, save_as)?;
     }
@@ -212,7 +215,8 @@ async fn roll_back(
         confirm(confirmation, &question)?;
     }
 
-    let requested = (agent.client).roll_back(&agent.context, located.instance.id, snapshot.id, options);
+    let requested =
+        (agent.client).revert_with_options(&agent.context, located.instance.id, snapshot.id, options);
     let requested = requested.await.map_err(|err| agent.wrap_error(err))?;
 
     // If the present state cannot be kept, the host calls the rollback off.

@@ -90,13 +90,7 @@ async fn fetch_preview(
     options: &RollingUpdateOptions,
 ) -> Result<UpdatePreview, RequestError> {
     let preview = agent.client.preview_rolling_update(&agent.context, options).await;
-    preview.map_err(|err| match err.to_api().code {
-        ErrorCode::NoSuchEndpoint => refusal(
-            ErrorCode::VersionMismatch,
-            "this agent predates rolling updates; update it once in the desktop app or from its package",
-        ),
-        _ => agent.wrap_error(err),
-    })
+    preview.map_err(|err| agent.wrap_error(err))
 }
 
 /// Prints the preview's warnings and obstacles, and fails with the last obstacle.

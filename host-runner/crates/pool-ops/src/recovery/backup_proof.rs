@@ -6,7 +6,7 @@ use uuid::Uuid;
 use super::ObservedHost;
 use super::report::{BackupGap, BackupProof, RecoveryOutcome};
 
-/// Assesses the backup of an instance on `host`. Returns `None` if the host's agent predates restore tests.
+/// Assesses the backup of an instance on `host`. Returns `None` if the host reports none.
 pub fn assess(host: &ObservedHost, instance: &Instance, outcome: RecoveryOutcome) -> Option<BackupProof> {
     let mut backups = host.backups.as_ref()?.instances.iter();
     let tests = backups

@@ -23,7 +23,7 @@ impl<'a> Survivor<'a> {
         Self {
             host,
             free_memory: host.usage.memory_free_mib,
-            storages: StorageChooser::of_host(&host.info, &host.usage),
+            storages: StorageChooser::of_host(&host.usage),
             devices,
         }
     }

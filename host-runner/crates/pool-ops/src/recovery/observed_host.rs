@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use api::client::{Client, RequestContext};
 use api::{
-    BackupStatus, DiskSpec, ErrorCode, HostInfo, HostSnapshot, HostUsage, Image, Instance, Storage,
-    StorageKind, StoredReplica, Timestamp,
+    BackupStatus, DiskSpec, HostInfo, HostSnapshot, HostUsage, Image, Instance, Storage, StorageKind,
+    StoredReplica, Timestamp,
 };
 use tokio::time::timeout;
 use uuid::Uuid;
@@ -59,14 +59,7 @@ impl ObservedHost {
             timeout(QUERY_TIMEOUT, client.backups(context)),
         );
         self.replicas = replicas.ok().and_then(Result::ok);
-        self.backups = match backups {
-            Ok(Ok(status)) => Some(status),
-            // An agent that predates backups has none.
-            Ok(Err(error)) if error.to_api().code == ErrorCode::NoSuchEndpoint => {
-                Some(BackupStatus::default())
-            }
-            Ok(Err(_)) | Err(_) => None,
-        };
+        self.backups = backups.ok().and_then(Result::ok);
     }
 
     /// Converts the observer's time to this host's clock, which dates its replicas and backups.

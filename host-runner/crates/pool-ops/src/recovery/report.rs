@@ -30,7 +30,7 @@ pub struct InstanceRecovery {
     pub gap: Option<RecoveryGap>,
     /// The smallest change that closes `gap`. Absent if the gap closes by itself, or no change would help.
     pub fix: Option<RecoveryFix>,
-    /// Absent if no backup would outlive the host, or if its agent predates restore tests.
+    /// Absent if no backup would outlive the host.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[ts(optional)]
     pub backup: Option<BackupProof>,

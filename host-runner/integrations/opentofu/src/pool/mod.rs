@@ -53,6 +53,9 @@ impl Pool {
     async fn members(&self) -> Result<Vec<Host>> {
         let entry = self.entry();
         let info = entry.check(entry.client.host(&entry.context).await)?;
+        let supported = info.check_supported(&info.hostname);
+        supported.map_err(|error| Error::agent(&entry.name, error))?;
+
         let config = entry.check(entry.client.pool(&entry.context).await)?;
         let peers = info.links.map(|network| network.machines).unwrap_or_default();
         let host = |member: PoolMember| {
@@ -60,7 +63,6 @@ impl Pool {
             let is_up = peers
                 .iter()
                 .any(|peer| peer.machine == id && peer.state == PeerState::Up);
-            // Older agents cannot forward requests, not even to themselves.
             let client = if id == info.id {
                 self.client.clone()
             } else {

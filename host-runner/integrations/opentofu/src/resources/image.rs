@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
 use api::{
-    ApiError, ApiRevision, DownloadImage, DownloadStep, ErrorCode, HostSnapshot, Image, ImageDownload,
+    ApiError, DownloadImage, DownloadStep, ErrorCode, HostSnapshot, Image, ImageDownload,
     ImageState, UploadChunk,
 };
 use async_trait::async_trait;
@@ -221,20 +221,22 @@ impl ImageResource {
     /// Stores the image on one host, and returns its digest there.
     async fn store(&self, pool: &Pool, host: &Host) -> Result<String> {
         let agent = &host.agent;
+        let checked = agent.snapshot().await?.host.check_image_write(host.name());
+        checked.map_err(|error| Error::agent(host.name(), error))?;
+
         if self.url.is_some() || self.file.is_some() {
             // The agent would continue an earlier download, whatever its source.
             self.cancel_download(pool, agent).await?;
         }
 
         // The name is this resource's: `create` refuses one that is taken, and the plan has shown any change.
-        let revision = agent.snapshot().await?.host.revision();
         if let Some(file) = &self.file {
-            self.upload(agent, file, revision).await?;
+            self.upload(agent, file).await?;
         } else {
             let request = DownloadImage {
                 address: self.url.clone(),
                 digest: self.checksum.clone(),
-                replace: revision >= ApiRevision::V0_5,
+                replace: true,
                 ..DownloadImage::default()
             };
             agent.check(
@@ -270,20 +272,19 @@ impl ImageResource {
         digest.ok_or_else(|| Error::agent(host.name(), cancelled()))
     }
 
-    async fn upload(&self, agent: &Agent, path: &Path, revision: ApiRevision) -> Result<()> {
+    async fn upload(&self, agent: &Agent, path: &Path) -> Result<()> {
         let read_error = |err| Error::ReadFile {
             path: path.to_owned(),
             err,
         };
         let mut file = tokio::fs::File::open(path).await.map_err(read_error)?;
-        let first = UploadChunk {
+        let mut chunk = UploadChunk {
             total: file.metadata().await.map_err(read_error)?.len(),
             digest: self.checksum.clone(),
             upload: Some(Uuid::now_v7()),
             replace: true,
             ..UploadChunk::default()
         };
-        let mut chunk = first.for_revision(revision);
         loop {
             let mut bytes = Vec::new();
             let mut part = (&mut file).take(UPLOAD_CHUNK_BYTES);

@@ -140,7 +140,7 @@ async fn show_names(
     Located { agent, instance }: &Located,
     containers: &[AppContainer],
 ) -> Result<(), CommandError> {
-    // An older agent has no names, and a viewer may not list them.
+    // A viewer may not list the names.
     let names = agent
         .client
         .domain(&agent.context)

@@ -107,7 +107,6 @@ pub(super) async fn wake(host: &AgentClient, macs: &[String], wait: WaitArgs) ->
     Ok(())
 }
 
-/// An agent before 0.4.0 knows the addresses only of the hosts that the pool has suspended.
 async fn has_known_mac(entry: &AgentClient, host: &AgentClient) -> bool {
     let Ok(status) = entry.client.pool_power(&entry.context).await else {
         return false;

@@ -1,7 +1,7 @@
 //! `host list` and `host show`, and the remedies for problems that they show.
 
 use api::storage_choice::StorageChooser;
-use api::{ApiError, ErrorCode, HostInfo, HostSnapshot, HostUsage, PoolMember};
+use api::{ApiError, HostInfo, HostSnapshot, HostUsage, PoolMember};
 use serde::Serialize;
 use uuid::Uuid;
 
@@ -22,7 +22,7 @@ enum HostState {
     Unreachable,
     /// It or the connected host is not on the cluster network.
     NotConnected,
-    /// Its agent predates forwarding.
+    /// Its agent is no longer supported.
     TooOld,
 }
 
@@ -45,7 +45,9 @@ impl HostReport {
             id: agent.host_id(),
             name: agent.host_name().to_owned(),
             site: snapshot.host.pool.as_ref().and_then(|pool| pool.site.clone()),
-            state: if snapshot.host.draining == Some(true) {
+            state: if !snapshot.host.is_supported() {
+                HostState::TooOld
+            } else if snapshot.host.draining == Some(true) {
                 HostState::Draining
             } else {
                 HostState::Up
@@ -60,8 +62,6 @@ impl HostReport {
     fn failing(member: &PoolMember, error: ApiError) -> Self {
         let state = if member.asleep.is_some() {
             HostState::Suspended
-        } else if error.code == ErrorCode::VersionMismatch {
-            HostState::TooOld
         } else if error.details.get("why") == Some(&"not_on_cluster_network".into()) {
             HostState::NotConnected
         } else {
@@ -90,7 +90,7 @@ impl HostReport {
                 instances.to_string(),
                 format_percent(usage.cpu_percent / 100.0),
                 usage.memory_free_mib.to_string(),
-                StorageChooser::of_host(host, usage).largest_fit().to_string(),
+                StorageChooser::of_host(usage).largest_fit().to_string(),
                 host.health
                     .as_ref()
                     .map_or(0, |health| health.problems.len())

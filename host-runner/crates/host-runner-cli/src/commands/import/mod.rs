@@ -203,19 +203,8 @@ fn select<'a>(vms: &'a [SourceVm], args: &ImportStartArgs) -> Result<Vec<&'a Sou
     }
 }
 
-fn with_storages(
-    mut spec: InstanceSpec,
-    args: &ImportStartArgs,
-    host: &api::HostInfo,
-) -> Result<InstanceSpec, CommandError> {
+fn with_storages(mut spec: InstanceSpec, args: &ImportStartArgs) -> Result<InstanceSpec, CommandError> {
     super::storage::assign(&mut spec.disks, args.storage.as_deref(), &args.disk_storages)?;
-
-    if !host.chooses_storage() {
-        for disk in &mut spec.disks {
-            disk.storage
-                .take_if(|name| name == api::planner_input::DEFAULT_STORAGE);
-        }
-    }
     Ok(spec)
 }
 
@@ -247,8 +236,6 @@ fn adjusted_spec(vm: &SourceVm, args: &ImportStartArgs) -> Option<InstanceSpec> 
 async fn start(common: &CommonArgs, args: &ImportStartArgs) -> Result<ExitCode, CommandError> {
     let (agent, source, vms) = scan(common, &args.source).await?;
     let selected = select(&vms, args)?;
-    let host = agent.client.host(&agent.context).await;
-    let host = host.map_err(|err| agent.wrap_error(err))?;
     let then = match (args.test_boot, args.start) {
         (true, _) => AfterImport::TestBoot,
         (_, true) => AfterImport::Start,
@@ -264,7 +251,7 @@ async fn start(common: &CommonArgs, args: &ImportStartArgs) -> Result<ExitCode, 
         let request = StartImport {
             source: source.clone(),
             vm: vm.id.clone(),
-            spec: (adjusted_spec(vm, args).map(|spec| with_storages(spec, args, &host))).transpose()?,
+            spec: (adjusted_spec(vm, args).map(|spec| with_storages(spec, args))).transpose()?,
             then,
         };
         match agent

@@ -1,11 +1,10 @@
 //! `instance migrate` and `instance cancel-migration`.
 
-use api::compatibility::{AgentTooOld, InstancePart, parts_of_instance};
 use api::{Instance, MigrationRequest, PoolChange, RunState, Task, TaskKind};
 use pool_ops::drain::backup_target_hosts;
 
 use crate::args::{CommonArgs, InstanceArgs, InstanceMigrateArgs};
-use crate::commands::client::{AgentClient, RequestError};
+use crate::commands::client::AgentClient;
 use crate::commands::instances::Located;
 use crate::commands::protection::Announcement;
 use crate::commands::wait::{KnownTasks, Waiter};
@@ -20,7 +19,6 @@ pub(super) async fn start(common: &CommonArgs, args: InstanceMigrateArgs) -> Res
         return Ok(());
     }
 
-    check_destination_keeps(&instance, &destination).await?;
     Box::pin(announce_lost_backups(&instance, &destination)).await;
 
     let before = KnownTasks::fetch(&agent).await?;
@@ -51,27 +49,6 @@ pub(super) async fn start(common: &CommonArgs, args: InstanceMigrateArgs) -> Res
     arrived.wait_until(&waiter, "start", is_settled).await?;
     print_notice(&format!("migrated {name} to {host}"));
     Ok(())
-}
-
-/// Makes the check that the instance's agent omits up to release 0.3.0.
-async fn check_destination_keeps(instance: &Instance, destination: &AgentClient) -> Result<(), RequestError> {
-    let mut parts = parts_of_instance(instance);
-    parts.retain(InstancePart::is_at_risk);
-    if parts.is_empty() {
-        return Ok(());
-    }
-
-    // The instance's agent reports a destination that cannot be reached.
-    let Ok(host) = destination.fetch_info().await else {
-        return Ok(());
-    };
-    AgentTooOld::check(
-        &instance.spec.name,
-        &parts,
-        destination.host_name(),
-        host.revision(),
-    )
-    .map_err(|refusal| RequestError::Failed(refusal.to_api()))
 }
 
 /// Warns of what an instance loses on a host that stores a job's backups, because the job leaves it out there.

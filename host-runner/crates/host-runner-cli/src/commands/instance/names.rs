@@ -1,6 +1,5 @@
 //! Keeps the names of instances unique in the pool. A host checks only its own.
 
-use api::client::ClientError;
 use api::{ErrorCode, HostSnapshot, Instance};
 
 use crate::commands::client::{AgentClient, RequestError};
@@ -18,7 +17,7 @@ pub(in crate::commands) async fn candidate_hosts(
 ) -> Result<Vec<(AgentClient, HostSnapshot)>, RequestError> {
     let fetch = async |host: &AgentClient| host.client.snapshot(&host.context).await;
     let candidates = if is_planned {
-        ask_hosts(agent, fetch).await?
+        Box::pin(agent.on_each_host(fetch)).await?
     } else {
         let snapshot = fetch(agent).await.map_err(|err| agent.wrap_error(err))?;
         vec![(agent.clone(), snapshot)]
@@ -40,26 +39,14 @@ pub(in crate::commands) async fn candidate_hosts(
     Ok(candidates)
 }
 
-/// Asks the hosts that respond. Without a register to speak for the others, all must.
-async fn ask_hosts<T>(
-    agent: &AgentClient,
-    call: impl AsyncFn(&AgentClient) -> Result<T, ClientError>,
-) -> Result<Vec<(AgentClient, T)>, RequestError> {
-    if agent.existing_instances().await?.is_some() {
-        return Box::pin(agent.on_each_host(call)).await;
-    }
-
-    let remedy = "it may have an instance of this name, so choose a host with --on";
-    agent.on_all_hosts(call, remedy).await
-}
-
 /// Refuses a new name for a clone, a restored copy or a renamed instance. With `--on`, only that host counts.
 pub(in crate::commands) async fn check_name_is_free(
     agent: &AgentClient,
     name: &str,
 ) -> Result<(), RequestError> {
     let names = [name.to_owned()];
-    let listed = ask_hosts(agent, async |host| host.client.instances(&host.context).await).await?;
+    let listed =
+        Box::pin(agent.on_each_host(async |host| host.client.instances(&host.context).await)).await?;
 
     check_listed(&listed, &names)?;
     if agent.is_pinned() {
@@ -73,7 +60,7 @@ pub(in crate::commands) async fn check_name_is_free_elsewhere(
     host: &AgentClient,
     name: &str,
 ) -> Result<(), RequestError> {
-    let registered = host.existing_instances().await?.unwrap_or_default();
+    let registered = host.existing_instances().await?;
 
     match registered
         .iter()
@@ -105,7 +92,7 @@ async fn check_registered(
         return Ok(());
     }
 
-    let registered = agent.existing_instances().await?.unwrap_or_default();
+    let registered = agent.existing_instances().await?;
     for taken in registered.iter().filter(|other| names.contains(&other.name)) {
         if let Some(host) = silent.iter().find(|host| host.host_id() == taken.host) {
             return Err(name_taken(

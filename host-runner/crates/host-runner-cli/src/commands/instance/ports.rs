@@ -4,6 +4,8 @@ use api::{ErrorCode, Instance, InstanceSpec};
 
 use super::settings::update;
 use crate::args::{CommonArgs, PortCommand};
+use crate::commands::client::RequestError;
+use crate::commands::instances::Located;
 use crate::commands::output::print_json;
 use crate::commands::table::{Align, Table};
 use crate::commands::{CommandError, print, print_notice, refusal};
@@ -11,7 +13,8 @@ use crate::commands::{CommandError, print, print_notice, refusal};
 pub(super) async fn run(common: &CommonArgs, command: PortCommand) -> Result<(), CommandError> {
     match command {
         PortCommand::List { instance, output } => {
-            let ports = port_rows(&super::locate(common, &instance).await?.instance);
+            let located = super::locate(common, &instance).await?;
+            let ports = port_rows(&located.instance, is_unfiltered(&located).await?);
             if output.json {
                 return print_json(&ports);
             }
@@ -38,12 +41,13 @@ pub(super) async fn run(common: &CommonArgs, command: PortCommand) -> Result<(),
                 }
                 Ok(())
             };
+            let is_unfiltered = is_unfiltered(&located).await?;
             let mut spec = Box::pin(update(&located, None, change)).await?.spec;
 
             // An existing forward keeps its access unless the arguments change it.
             let forwards = port.forwards_in(&mut spec);
             let forward = forwards.iter().find(|other| other.guest == port.guest);
-            let clients = match forward.map(|forward| (forward.open, forward.public)) {
+            let clients = match forward.map(|forward| (forward.open, forward.public || is_unfiltered)) {
                 Some((true, true)) => "the Internet",
                 Some((true, false)) => "the LAN",
                 Some((false, _)) | None => "its host only",
@@ -76,6 +80,29 @@ pub(super) async fn run(common: &CommonArgs, command: PortCommand) -> Result<(),
     Ok(())
 }
 
+/// Returns whether an agent admits the Internet to all open ports of the instance, and then warns of it. That is the
+/// agent of its own host, or of one that can hold the virtual IP.
+async fn is_unfiltered(Located { agent, instance }: &Located) -> Result<bool, RequestError> {
+    let own = agent.fetch_info().await?;
+    let mut unfiltered = (!own.limits_ports_to_lan()).then(|| agent.name_of(own.id));
+
+    if unfiltered.is_none() && own.pool_address.is_some() {
+        let entry = agent.entry_host();
+        let hosts = Box::pin(entry.try_each_host(async |host| host.client.host(&host.context).await)).await?;
+        let mut infos = hosts.into_iter().filter_map(|(_, info)| info.ok());
+        let holder = infos.find(|info| info.pool_address.is_some() && !info.limits_ports_to_lan());
+        unfiltered = holder.map(|info| agent.name_of(info.id));
+    }
+
+    if let Some(host) = &unfiltered {
+        print_notice(&format!(
+            "warning: {host} cannot limit the open ports of {} to the LAN; upgrade the agent on {host}",
+            instance.spec.name
+        ));
+    }
+    Ok(unfiltered.is_some())
+}
+
 /// A configured port forward, with the ports that it has while the instance runs.
 #[derive(Debug, serde::Serialize)]
 struct PortRow {
@@ -87,7 +114,7 @@ struct PortRow {
     pool: Option<u16>,
 }
 
-fn port_rows(instance: &Instance) -> Vec<PortRow> {
+fn port_rows(instance: &Instance, is_unfiltered: bool) -> Vec<PortRow> {
     let protocols = [
         ("tcp", instance.spec.ports.as_slice(), &instance.ports),
         ("udp", instance.spec.udp_ports(), &instance.udp_ports),
@@ -96,12 +123,13 @@ fn port_rows(instance: &Instance) -> Vec<PortRow> {
     for (protocol, configured, active) in protocols {
         for port in configured {
             let active = active.iter().find(|active| active.guest == port.guest);
+            let open = active.map_or(port.open, |active| active.open);
             rows.push(PortRow {
                 protocol,
                 guest: port.guest,
                 host: active.map(|active| active.host).or(port.host),
-                open: active.map_or(port.open, |active| active.open),
-                public: port.public,
+                open,
+                public: port.public || (open && is_unfiltered),
                 pool: active.and_then(|active| active.pool),
             });
         }

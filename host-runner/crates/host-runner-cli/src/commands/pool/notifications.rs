@@ -124,7 +124,6 @@ async fn set_default_target(agent: &AgentClient, target: Option<String>) -> Resu
 async fn disable(agent: &AgentClient) -> Result<(), RequestError> {
     set_default_target(agent, None).await?;
 
-    // An older agent cannot list other targets, and has none.
     let has_other_targets = fetch_settings(agent)
         .await
         .is_ok_and(|settings| !settings.targets.is_empty());

@@ -80,7 +80,6 @@ pub(super) async fn set(common: &CommonArgs, args: PoolSetArgs) -> Result<(), Co
     let pool = changed.map_err(|err| agent.wrap_error(err))?;
     print_notice(&format!("changed the settings of pool {}", pool.name));
 
-    // An older agent has no domain.
     if settings.address.is_some()
         && let Ok(status) = agent.client.domain(&agent.context).await
         && let Some(domain) = status.settings
