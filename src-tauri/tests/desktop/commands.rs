@@ -641,7 +641,7 @@ async fn drain_state_is_shared_between_desktops() {
 }
 
 #[tokio::test]
-async fn drain_is_deferred_until_old_agent_is_upgraded() {
+async fn drain_that_only_the_app_has_stored_reaches_the_upgraded_agent() {
     let mut fixture = setup().await;
     let old_agent_info = HostInfo {
         draining: None,
@@ -661,16 +661,9 @@ async fn drain_is_deferred_until_old_agent_is_upgraded() {
         .desktop
         .wait_until("the agent reports no drain support", supports_drain(false))
         .await;
-    fixture
-        .desktop
-        .call::<serde_json::Value>(drain_command(host, true))
-        .await
-        .expect("set drain state");
-    assert_eq!(
-        fixture.agent.state().host.draining,
-        Some(false),
-        "an agent without drain support must not receive the request"
-    );
+    let pool = fixture.desktop.app.pool();
+    assert!(pool.modify(|view| view.set_draining(host, true).is_some()));
+
     fixture.agent.stop().await;
     fixture.agent.restart();
     fixture

@@ -339,7 +339,6 @@ pub fn new_pool_host(id: Uuid, name: &str) -> PoolHost {
         plans: Vec::new(),
         relays: Vec::new(),
         draining: false,
-        has_recycle_bin: false,
         asleep: false,
         restarting: false,
         duplicates: Vec::new(),

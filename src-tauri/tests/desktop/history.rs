@@ -1,8 +1,6 @@
 //! Tests of the desktop app's database (retention, ordering, permissions and schema upgrades), and of the
 //! instance names derived from it.
 
-use std::time::Duration;
-
 use api::{Mib, Timestamp};
 use millpond_backend::contract::{ActivityKind, ThemeChoice};
 use millpond_backend::history::{
@@ -208,11 +206,6 @@ proptest! {
         let name = next_name("tiny", 0, taken.iter().map(String::as_str));
         prop_assert!(!taken.contains(&name));
     }
-}
-
-#[test]
-fn usage_retention_covers_charted_hour() {
-    assert!(USAGE_RETENTION >= Duration::from_secs(60 * 60));
 }
 
 #[tokio::test]

@@ -25,6 +25,7 @@ mod mock_agent;
 mod mock_imports;
 mod mock_pool_api;
 mod names;
+mod older_agents;
 mod plans;
 mod pool;
 mod pools;

@@ -1,10 +1,7 @@
 //! Tests of the command that renders the metrics history.
 
-use api::{
-    ErrorCode, Metric, MetricPoint, MetricSeries, MetricSummary, MetricsHistory, MetricsRange, Mib, Timestamp,
-};
+use api::{Metric, MetricPoint, MetricSeries, MetricSummary, MetricsHistory, MetricsRange, Mib};
 use millpond_backend::contract::{ChartKind, ChartStyle, Command, MetricsChart};
-use millpond_backend::history::UsageSample;
 use uuid::Uuid;
 
 use crate::harness::setup;
@@ -69,31 +66,4 @@ async fn instance_history_is_drawn_with_units_and_summaries() {
             .iter()
             .any(|(request, _)| request.contains(&path))
     );
-}
-
-#[tokio::test]
-async fn old_agent_has_only_the_hour_that_the_app_sampled() {
-    let fixture = setup().await;
-    let host = fixture.desktop.local_host().await.id;
-    let present = Timestamp(jiff::Timestamp::now());
-    let sample = UsageSample {
-        at: Timestamp::from_unix_ms(present.unix_ms() - 60_000).expect("valid timestamp"),
-        cpu_percent: 42.0,
-        memory_used: Mib(1_024),
-        memory_total: Mib(8_192),
-    };
-    let history = fixture.desktop.app.history();
-    history
-        .add_usage(&[(host, sample)], present)
-        .await
-        .expect("add a sample");
-    let command = charts_command(host, None, MetricsRange::Hour);
-    let charts: Vec<MetricsChart> = fixture.desktop.call(command).await.expect("render charts");
-    assert_eq!(kinds(&charts), [ChartKind::Cpu, ChartKind::Memory]);
-    for command in [
-        charts_command(host, None, MetricsRange::Day),
-        charts_command(host, Some(Uuid::from_u128(7)), MetricsRange::Hour),
-    ] {
-        assert_eq!(fixture.desktop.call_err(command).await, ErrorCode::NoSuchEndpoint);
-    }
 }

@@ -174,6 +174,34 @@ impl TestServer {
 }
 
 #[tokio::test]
+async fn rollback_is_refused_on_a_host_that_would_not_keep_the_present_state() {
+    let server = start_portal().await;
+    let agent = &server.fixture.agent;
+    let id = add_user(agent, "mei", UserRole::Owner);
+    agent.update_instance(id, |_| {});
+    let token = server.sign_in("mei", SessionScope::Portal).await;
+
+    let action = json!({"kind": "roll_back", "snapshot": Uuid::nil()});
+    for (revision, expected) in [
+        (api::ApiRevision::V0_4, "rollback"),
+        (api::ApiRevision::CURRENT, ""),
+    ] {
+        agent.state().host.api_revision = Some(revision);
+        enable_users(&server.fixture.desktop, agent).await;
+
+        let request = post(&format!("/api/portal/instances/{id}/actions"));
+        let response = read_json(server.send_as(&token, request, &action).await).await;
+
+        let (status, why) = reason(&response);
+        assert_eq!(
+            (status == 200, why),
+            (expected.is_empty(), expected),
+            "{response:?}"
+        );
+    }
+}
+
+#[tokio::test]
 async fn each_kind_of_session_reaches_only_its_own_routes() {
     let server = start_portal().await;
     let id = add_user(&server.fixture.agent, "mei", UserRole::Owner);

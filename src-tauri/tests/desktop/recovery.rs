@@ -573,7 +573,11 @@ fn restore_tests_give_the_time_of_a_restore_and_the_gaps_of_a_backup() {
         gap(protected(1, 1024), after("restore_failed", false)),
         Some(BackupGap::TestFailed)
     );
-    assert_eq!(backup_proof(running(1, 1024), json!(null)), None, "older agent");
+    assert_eq!(
+        backup_proof(running(1, 1024), json!(null)),
+        None,
+        "no tests are reported"
+    );
 }
 
 #[test]

@@ -31,10 +31,10 @@ pub fn running_task() -> Task {
 }
 
 #[tokio::test]
-async fn list_tolerates_an_agent_without_tasks_and_changes_are_pushed() {
+async fn list_covers_all_hosts_and_changes_are_pushed() {
     let fixture = setup().await;
     let (boreas, task) = (fixture.add_boreas().await, running_task());
-    boreas.state().tasks = Some(vec![task.clone()]);
+    boreas.state().tasks = vec![task.clone()];
     let host = fixture.desktop.connected_host("boreas").await.id;
     let list: TaskList = fixture
         .desktop
@@ -65,7 +65,7 @@ async fn list_tolerates_an_agent_without_tasks_and_changes_are_pushed() {
 #[tokio::test]
 async fn dismissing_never_cancels_a_task_that_is_running_again() {
     let (fixture, task) = (setup().await, running_task());
-    fixture.agent.state().tasks = Some(vec![task.clone()]);
+    fixture.agent.state().tasks = vec![task.clone()];
     let (host, task) = (fixture.desktop.local_host().await.id, task.id);
     for (action, is_deleted) in [(TaskAction::Dismiss, false), (TaskAction::Cancel, true)] {
         let command = Command::TaskControl { host, task, action };

@@ -93,7 +93,7 @@ async fn users_are_not_copied_between_pools() {
 }
 
 #[tokio::test]
-async fn old_agent_is_skipped_if_another_host_supports_users() {
+async fn host_that_cannot_list_its_users_is_skipped() {
     let fixture = setup().await;
     assert_eq!(
         fixture.desktop.call_err(Command::UsersList {}).await,

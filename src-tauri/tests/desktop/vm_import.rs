@@ -83,20 +83,6 @@ async fn upload(fixture: &Fixture, host: Uuid, name: &str) -> Result<ImportUploa
 }
 
 #[tokio::test]
-async fn outdated_agent_is_refused_and_gets_no_password() {
-    let fixture = setup().await;
-    let (host, source) = (fixture.desktop.local_host().await.id, proxmox(None));
-    let scan = fixture
-        .desktop
-        .call::<Vec<SourceVm>>(Command::ImportScan { host, source });
-    let error = scan.await.expect_err("the agent is too old").error;
-    assert_eq!(error.code, ErrorCode::NoSuchEndpoint);
-    assert!(error.message.contains("too old to import"), "{error}");
-    let requests = fixture.agent.state().requests.clone();
-    assert!(!requests.iter().any(|(line, _)| line.contains("/v1/imports")));
-}
-
-#[tokio::test]
 async fn scan_reports_the_host_key_until_it_is_confirmed() {
     let (fixture, host) = setup_importing().await;
     let scan = |fingerprint| {

@@ -295,6 +295,21 @@ impl App {
         }
     }
 
+    /// Applies one of [`HostInfo`](api::HostInfo)'s checks of the agent's revision to a host and its name.
+    #[doc(hidden)]
+    pub fn check_agent(
+        &self,
+        host: Uuid,
+        check: impl FnOnce(&api::HostInfo, &str) -> Result<(), api::ApiError>,
+    ) -> Result<(), AppError> {
+        let checked = self.pool().read(|view| {
+            let host = view.host(host)?;
+            Some(check(host.info.as_ref()?, &host.name))
+        });
+        let checked = checked.ok_or(AppError::UnknownHost { id: host })?;
+        checked.map_err(AppError::AgentTooOld)
+    }
+
     /// Sends requests to a host's agent. An error names the host.
     #[doc(hidden)]
     pub async fn call<T>(

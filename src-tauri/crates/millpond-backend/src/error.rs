@@ -83,8 +83,8 @@ pub enum AppError {
     /// The pool's hosts would have no address at which to reach an ingress gateway.
     #[error("the host has no known public address; add it by its public address")]
     NoPublicAddress,
-    #[error("the agent on {host} is too old to import VMs; upgrade it")]
-    ImportUnsupported { host: String },
+    #[error("{0}")]
+    AgentTooOld(ApiError),
     #[error("this pool is not in the app; it may have been forgotten")]
     UnknownPool,
     #[error("another pool is already named {name}")]
@@ -301,7 +301,9 @@ impl AppError {
                 .with_code(ErrorCode::WrongState)
                 .with("action", "remove")
                 .with("why", "has_images"),
-            Self::Compose(error) | Self::Export(error) | Self::PoolMove(error) => error.clone(),
+            Self::AgentTooOld(error) | Self::Compose(error) | Self::Export(error) | Self::PoolMove(error) => {
+                error.clone()
+            }
             Self::UnknownPool | Self::CannotForgetFirstPool | Self::PoolNameTaken { .. } => {
                 self.with_code(ErrorCode::WrongState).with("why", "pools")
             }
@@ -347,7 +349,6 @@ impl AppError {
             Self::KeyLoginFailed(_) => self
                 .with_code(ErrorCode::AuthenticationFailed)
                 .with("why", "key_not_enough"),
-            Self::ImportUnsupported { .. } => self.with_code(ErrorCode::NoSuchEndpoint),
             Self::PromptExpired => self.with_code(ErrorCode::TimedOut),
             Self::DuplicateHost { address, name } => self
                 .with_code(ErrorCode::MachineKnown)

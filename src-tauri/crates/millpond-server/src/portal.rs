@@ -161,6 +161,9 @@ async fn act(
     let context = &RequestContext::generate();
     let request = async {
         let client = user.pool.client_for(context, instance).await?;
+        if matches!(action, PortalAction::RollBack { .. }) {
+            user.pool.check_rollback(instance)?;
+        }
         perform(&client, context, instance, action).await
     };
     user.respond(context, Box::pin(request)).await

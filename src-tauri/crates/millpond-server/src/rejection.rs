@@ -36,7 +36,7 @@ impl From<UserError> for Rejection {
             UserError::Expired => Self::Expired,
             UserError::Unreachable => Self::PoolUnreachable,
             UserError::Refused(error) if error.code != ErrorCode::NotAllowed => Self::PoolUnreachable,
-            UserError::UnknownKey | UserError::Unsupported | UserError::Refused(_) => Self::UnknownKey,
+            UserError::UnknownKey | UserError::Refused(_) => Self::UnknownKey,
         }
     }
 }

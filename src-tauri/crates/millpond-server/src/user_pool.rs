@@ -7,7 +7,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use api::client::{Client, ClientError, GuestStream, RequestContext};
-use api::{ApiError, ApiRevision, ErrorCode, Mib, PeerState, PoolImage, QuotaUsage, StudentLab, User};
+use api::{ApiError, ErrorCode, Mib, PeerState, PoolImage, QuotaUsage, StudentLab, User};
 use futures::future::join_all;
 use millpond_backend::app::App;
 use millpond_backend::connected_memberships;
@@ -26,8 +26,6 @@ pub(super) enum UserError {
     /// The cause is only logged, because it names hosts and their addresses.
     #[error("the pool is unreachable; try again in a minute")]
     Unreachable,
-    #[error("the agents are too old to have users; upgrade them")]
-    Unsupported,
     #[error("{0}")]
     Refused(ApiError),
 }
@@ -44,9 +42,6 @@ impl From<ClientError> for UserError {
                     Self::UnknownKey
                 }
             }
-            ClientError::Refused { error, .. } if error.code == ErrorCode::NoSuchEndpoint => {
-                Self::Unsupported
-            }
             ClientError::Refused { error, .. } => Self::Refused(error),
             error => {
                 tracing::debug!(%error, "a user's request did not reach an agent");
@@ -62,7 +57,6 @@ impl UserError {
             Self::Refused(error) => return error,
             Self::UnknownKey | Self::Expired => ErrorCode::NotAllowed,
             Self::Unreachable => ErrorCode::Unreachable,
-            Self::Unsupported => ErrorCode::NoSuchEndpoint,
         };
         ApiError::new(code, self.to_string())
     }
@@ -183,6 +177,18 @@ impl UserPool {
         first_success(&self.ask(&HostGroup::all(&self.app), find).await).cloned()
     }
 
+    /// Refuses a rollback on a host that would not keep the instance's present state.
+    pub(super) fn check_rollback(&self, instance: Uuid) -> Result<(), UserError> {
+        let host = self.app.pool().read(|view| Some(view.instance(instance)?.host));
+        let host = host.ok_or(UserError::Unreachable)?;
+
+        let options = api::RollBack::default();
+        let checked = self
+            .app
+            .check_agent(host, |info, name| info.check_rollback(name, &options));
+        checked.map_err(|error| UserError::Refused(error.to_api()))
+    }
+
     /// Returns the user, and a client for the largest group of hosts that knows them.
     pub(super) async fn any_client(&self) -> Result<(Client, User), UserError> {
         let mut groups = HostGroup::all(&self.app);
@@ -202,16 +208,9 @@ impl UserPool {
         groups.sort_by_key(|group| std::cmp::Reverse(group.0.len()));
 
         // Only the largest group is asked, as by the teacher's console. Each host outside it would build its own copy.
-        let Some(mut group) = groups.into_iter().next() else {
+        let Some(group) = groups.into_iter().next() else {
             return Err(UserError::Unreachable);
         };
-        self.app.pool().read(|view| {
-            let revision = |host: &Uuid| Some(view.host(*host)?.info.as_ref()?.revision());
-            group.0.retain(|host| revision(host) >= Some(ApiRevision::V0_4));
-        });
-        if group.0.is_empty() {
-            return Ok(None);
-        }
 
         let read =
             |client: Client| async move { Ok(client.own_lab(context).await?.map(|lab| (client, lab))) };
@@ -264,14 +263,13 @@ impl UserPool {
 async fn first_answer<T>(
     attempts: Vec<impl Future<Output = Result<T, ClientError>>>,
 ) -> Result<T, UserError> {
-    let mut last_error = UserError::Unreachable;
     for attempt in attempts {
         match attempt.await.map_err(UserError::from) {
-            Err(error @ (UserError::Unreachable | UserError::Unsupported)) => last_error = error,
+            Err(UserError::Unreachable) => {}
             answer => return answer,
         }
     }
-    Err(last_error)
+    Err(UserError::Unreachable)
 }
 
 /// Returns the first successful answer, or else the most relevant error.

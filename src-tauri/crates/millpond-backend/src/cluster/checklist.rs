@@ -147,7 +147,7 @@ async fn has_notifications(app: &App, context: &RequestContext) -> bool {
         return false;
     };
 
-    // An older agent has only the default target, which it reports with its health.
+    // A host reports its default target with its health, which saves the request.
     let has_default = app.pool().read(|view| {
         let health = view.host(host)?.info.as_ref()?.health.as_ref()?;
         Some(health.notifications.target.is_some())

@@ -53,16 +53,11 @@ pub(crate) async fn sync_quietly(app: &App, context: &RequestContext, hosts: &[U
     }
 }
 
-/// Sends each of `hosts` the versions that it lacks. Skips older agents, and fails if all others fail.
+/// Sends each of `hosts` the versions that it lacks. Fails if all fail.
 async fn sync(
     app: &App,
     context: &RequestContext,
     hosts: &[Uuid],
 ) -> Result<Synced<Vec<GroupFirewall>>, AppError> {
-    let supporting: Vec<Uuid> = app.pool().read(|view| {
-        let hosts = view.hosts().filter(|host| hosts.contains(&host.id));
-        let hosts = hosts.filter(|host| host.info.as_ref().is_some_and(|info| info.supports_firewall));
-        hosts.map(|host| host.id).collect()
-    });
-    relay::sync(app, context, &supporting).await
+    relay::sync(app, context, hosts).await
 }

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use api::client::RequestContext;
-use api::{ErrorCode, Incident, InstanceHistory};
+use api::{Incident, InstanceHistory};
 use futures::stream::{FuturesUnordered, StreamExt as _};
 use uuid::Uuid;
 
@@ -31,11 +31,8 @@ pub(crate) async fn incidents(
     sources.sort_unstable();
     sources.truncate(SOURCES_MAX);
     let requests = sources.into_iter().map(|(_, host)| async move {
-        match app.hosts().client(host)?.incidents(context, only_open).await {
-            // The agent predates incidents.
-            Err(error) if error.to_api().code == ErrorCode::NoSuchEndpoint => Ok(Vec::new()),
-            result => result.map_err(|err| app.agent_error(host, err)),
-        }
+        let result = app.hosts().client(host)?.incidents(context, only_open).await;
+        result.map_err(|err| app.agent_error(host, err))
     });
     let mut responses: FuturesUnordered<_> = requests.collect();
     let mut first = Ok(Vec::new());
@@ -75,13 +72,7 @@ pub(crate) async fn instance_history(
     host: Uuid,
     instance: Uuid,
 ) -> Result<InstanceHistory, AppError> {
-    match app
-        .hosts()
-        .client(host)?
-        .instance_history(context, instance)
-        .await
-    {
-        Err(error) if error.to_api().code == ErrorCode::NoSuchEndpoint => Ok(InstanceHistory::default()),
-        result => result.map_err(|err| app.agent_error(host, err)),
-    }
+    let client = app.hosts().client(host)?;
+    let result = client.instance_history(context, instance).await;
+    result.map_err(|err| app.agent_error(host, err))
 }

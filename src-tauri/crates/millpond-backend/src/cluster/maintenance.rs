@@ -60,19 +60,13 @@ pub(crate) async fn set_draining(
     host: Uuid,
     draining: bool,
 ) -> Result<PoolHost, AppError> {
-    let not_found = AppError::UnknownHost { id: host };
-    let existing = app.pool().read(|view| view.host(host).cloned());
-    let Some(existing) = existing else {
-        return Err(not_found);
-    };
-    if existing.info.is_some_and(|info| info.draining.is_some()) {
-        let client = app.hosts().client(host)?;
-        let info = client.set_draining(context, draining).await;
-        let info = info.map_err(|err| app.agent_error(host, err))?;
-        app.pool().modify(|view| view.set_host_info(host, info));
-    }
+    let client = app.hosts().client(host)?;
+    let info = client.set_draining(context, draining).await;
+    let info = info.map_err(|err| app.agent_error(host, err))?;
+    app.pool().modify(|view| view.set_host_info(host, info));
+
     app.history().set_draining(host, draining).await?;
     app.pool()
         .modify(|view| view.set_draining(host, draining).cloned())
-        .ok_or(not_found)
+        .ok_or(AppError::UnknownHost { id: host })
 }

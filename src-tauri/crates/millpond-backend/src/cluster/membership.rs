@@ -244,7 +244,6 @@ pub(crate) async fn check_images_stay(app: &App, id: Uuid) -> Result<(), AppErro
         return Ok(());
     };
 
-    // An older agent has no preview, and could not take a copy either.
     let preview = app.call(member, async |agent| {
         agent.preview_protection(&context, &change).await
     });

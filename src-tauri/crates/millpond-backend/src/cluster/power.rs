@@ -27,8 +27,7 @@ pub(crate) async fn perform(
         app.pool()
             .modify(|view| view.record_power_request(host, pending_action));
     };
-    // Record the action first: the connection may drop before the response arrives, and older agents send no
-    // event for it.
+    // Record the action first: the connection may drop before the response arrives.
     record(Some((action, clock::now())));
     let requested = pool_ops::host::set_power(&client, context, action).await;
     requested.map(drop).map_err(|err| {

@@ -55,7 +55,7 @@ pub(crate) async fn sync<T: Relayed>(
     }
 }
 
-/// Like [`sync`], for the background. A host may be down, or predate this kind of state.
+/// Like [`sync`], for the background. A host may be down.
 pub(crate) async fn sync_quietly<T: Relayed>(app: &App, context: &RequestContext, hosts: &[Uuid]) {
     if let Err(error) = sync::<T>(app, context, hosts).await {
         tracing::debug!(%error, state = std::any::type_name::<T>(), "cannot synchronize the hosts");

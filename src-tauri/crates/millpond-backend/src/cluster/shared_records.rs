@@ -69,7 +69,7 @@ pub(crate) async fn run_sync_loop(app: Weak<App>) {
         let mut exchanges = Vec::new();
         for host in managed_hosts(&app) {
             let exchange = exchange(&app, host, copies.remove(&host).unwrap_or_default());
-            // The host may be down, or predate pool records.
+            // The host may be down.
             exchanges.push(async move { Some((host, exchange.await.ok()?)) });
         }
         copies = join_all(exchanges).await.into_iter().flatten().collect();

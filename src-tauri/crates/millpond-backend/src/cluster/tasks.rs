@@ -4,7 +4,7 @@
 use std::cmp::Reverse;
 
 use api::client::RequestContext;
-use api::{ErrorCode, Task, TaskState};
+use api::{Task, TaskState};
 use uuid::Uuid;
 
 use crate::app::App;
@@ -42,11 +42,8 @@ pub(crate) async fn list(app: &App, context: &RequestContext) -> TaskList {
 
 async fn host_tasks(app: &App, context: &RequestContext, host: Uuid) -> Result<Vec<Task>, AppError> {
     let client = app.hosts().client(host)?;
-    match client.tasks(context).await {
-        // The agent predates tasks.
-        Err(error) if error.to_api().code == ErrorCode::NoSuchEndpoint => Ok(Vec::new()),
-        result => result.map_err(|err| app.agent_error(host, err)),
-    }
+    let result = client.tasks(context).await;
+    result.map_err(|err| app.agent_error(host, err))
 }
 
 /// Cancels, retries or dismisses a task.

@@ -833,7 +833,6 @@ commands! { |app, context|
     } -> Vec<HostOutcome>, write() => prometheus::set_address(app, context, address, public).await;
 
     /// Returns charts of the recorded usage of an instance or a host. Whatever was not measured has no chart.
-    /// Fails with `no_such_endpoint` if the host's agent is too old to record metrics.
     MetricsCharts {
         #[serde(rename = "machine")]
         host: Uuid,

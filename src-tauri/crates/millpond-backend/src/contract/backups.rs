@@ -1,9 +1,9 @@
 //! Contract types for configuring backups and restoring from them.
 
 use api::{
-    ApiError, BackupExpiry, BackupJobSpec, BackupLocation, BackupRetention, BackupRun, BackupSelection,
-    BackupStatus, OffsiteCopy, PoolRestoreRequest, RemoteTargetKey, RemoteTargetTest, RestoreOptions,
-    RestorePointList, RestoreTest, Schedule, SetRemoteTarget,
+    ApiError, BackupExpiry, BackupJobSpec, BackupRetention, BackupRun, BackupSelection, BackupStatus,
+    OffsiteCopy, PoolRestoreRequest, RemoteTargetKey, RemoteTargetTest, RestoreOptions, RestorePointList,
+    RestoreTest, Schedule, SetRemoteTarget,
 };
 use serde::{Deserialize, Serialize};
 use ts_rs::TS;
@@ -126,11 +126,6 @@ pub enum BackupAction {
     RetryRestore,
     /// Restores a pool's settings and instances, as its preview has shown.
     RestorePool { request: PoolRestoreRequest },
-    /// Restores a pool onto this host without a plan, which older agents can do too.
-    RestoreAll {
-        #[serde(rename = "place")]
-        location: BackupLocation,
-    },
 }
 
 /// Summary of restoring a lost pool from its backups.

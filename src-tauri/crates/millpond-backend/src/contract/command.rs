@@ -366,9 +366,6 @@ pub struct InstanceUpdate {
     pub container: Option<Box<api::ContainerSettings>>,
     /// Name of the instance's group; an empty string clears it.
     pub group: Option<String>,
-    /// Restarts a running instance even if the change does not require it. Older agents apply port forwards
-    /// only on a restart.
-    pub restart: Option<bool>,
 }
 
 /// New configuration for a service's members. Their other settings are unchanged.

@@ -86,12 +86,8 @@ pub struct PoolHost {
     pub plans: Vec<PlanExecution>,
     /// Images that this computer is downloading or uploading on the host's behalf.
     pub relays: Vec<ImageDownload>,
-    /// Whether the host is closed to new instances; existing ones stay. With an older agent, only this
-    /// desktop enforces it.
+    /// Whether the host is closed to new instances; existing ones stay.
     pub draining: bool,
-    /// Whether the agent has a recycle bin. Older agents remove deleted instances immediately.
-    #[serde(rename = "keeps_deleted")]
-    pub has_recycle_bin: bool,
     /// Whether the host was deliberately powered off or suspended and has not responded since.
     pub asleep: bool,
     /// Whether the host is unreachable because of a requested restart that is not yet overdue.

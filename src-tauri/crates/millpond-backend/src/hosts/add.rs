@@ -124,7 +124,10 @@ async fn try_add(
         Err(error) => return prompt_or_error(error),
     };
     let access = connection.ssh_access.clone();
-    let established = match (fetch_first_snapshot(connection).await, access) {
+    let established = match (
+        fetch_first_snapshot(connection).await.and_then(require_supported),
+        access,
+    ) {
         (Ok(established), _) => established,
         (Err(error), Some(access)) if error.is_agent_missing() => {
             let (installation, _) = installation::install(app, access, source, sender).await?;
@@ -157,6 +160,13 @@ async fn try_add(
     Ok(AddHostOutcome::Added { host })
 }
 
+fn require_supported(established: EstablishedConnection) -> Result<EstablishedConnection, ConnectionError> {
+    let host = &established.snapshot.host;
+    host.check_supported(&host.hostname)
+        .map_err(ConnectionError::OutdatedAgent)?;
+    Ok(established)
+}
+
 /// Blames the login shell for a timeout if it cannot even run an empty command in time.
 async fn explain_timeout(ssh: &SshSession, timeout: ConnectionError) -> ConnectionError {
     match ssh
@@ -179,7 +189,7 @@ async fn connect_to_new_agent(
 ) -> Result<EstablishedConnection, ConnectionError> {
     Retry::until(Instant::now() + NEW_AGENT_TIMEOUT, NEW_AGENT_RETRY_INTERVAL)
         .run(
-            || establish(shared, address, credentials),
+            || async { require_supported(establish(shared, address, credentials).await?) },
             ConnectionError::is_agent_missing,
         )
         .await

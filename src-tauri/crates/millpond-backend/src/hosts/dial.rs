@@ -109,6 +109,9 @@ pub enum ConnectionError {
     SlowLoginShell { address: String },
     #[error("the desktop app reaches hosts by SSH, and the web console over the cluster network")]
     UnusableAddress,
+    /// The agent is older than any that this app works with. It can only be upgraded.
+    #[error("{0}")]
+    OutdatedAgent(ApiError),
     /// The SSH connection closed.
     #[error("{0}")]
     Closed(ApiError),
@@ -126,6 +129,7 @@ impl ConnectionError {
             Self::DuplicateHost(_)
             | Self::InOtherPool
             | Self::UnusableAddress
+            | Self::OutdatedAgent(_)
             | Self::AgentChanged { .. } => true,
             Self::Local(_)
             | Self::SlowLoginShell { .. }
@@ -134,12 +138,12 @@ impl ConnectionError {
         }
     }
 
-    /// Returns whether the host is reachable but has no agent that this login can use.
+    /// Returns whether the host is reachable but has no agent that this app and this login can use.
     pub(super) fn is_agent_missing(&self) -> bool {
         let error = match self {
             Self::Ssh(error) => error,
             Self::Client(ClientError::Ssh(error)) => error.as_ref(),
-            _ => return false,
+            _ => return matches!(self, Self::OutdatedAgent(_)),
         };
         matches!(error, SshError::AgentMissing { .. })
     }
@@ -163,7 +167,7 @@ impl ConnectionError {
                 .with("why", "login_shell")
                 .with("address", address.as_str()),
             Self::UnusableAddress => ApiError::new(ErrorCode::MalformedRequest, self.to_string()),
-            Self::Closed(error) => error.clone(),
+            Self::OutdatedAgent(error) | Self::Closed(error) => error.clone(),
             Self::EventsLostRepeatedly { .. } => ApiError::new(ErrorCode::EventsLost, self.to_string()),
         }
     }

@@ -126,7 +126,6 @@ impl HostSessions {
                 plans: Vec::new(),
                 relays: Vec::new(),
                 draining: host.draining,
-                has_recycle_bin: false,
                 asleep: false,
                 restarting: false,
                 duplicates: Vec::new(),
@@ -252,15 +251,20 @@ impl HostSessions {
     ) -> Result<Option<LoginChallenge>, AppError> {
         let (prompter, _, events) = prompts::login_channel();
         credentials.prompter = Some(prompter);
-        match self.lock().get(&id) {
-            // A full channel means that a reconnect is already pending.
-            Some(handle) => drop(handle.reconnects.try_send(credentials)),
-            None => return Err(AppError::UnknownHost { id }),
-        }
+        self.request_reconnect(id, credentials)?;
         match self.pending_prompts.next_outcome(events).await? {
             Some(AddHostOutcome::ChallengeReceived { challenge }) => Ok(Some(challenge)),
             _ => Ok(None),
         }
+    }
+
+    fn request_reconnect(&self, id: Uuid, credentials: DialCredentials) -> Result<(), AppError> {
+        let sessions = self.lock();
+        let handle = sessions.get(&id).ok_or(AppError::UnknownHost { id })?;
+
+        // A full channel means that a reconnect is already pending.
+        drop(handle.reconnects.try_send(credentials));
+        Ok(())
     }
 
     /// Waits up to `timeout` for the host to connect, then returns its entry in the pool view.

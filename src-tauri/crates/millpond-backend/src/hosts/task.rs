@@ -213,6 +213,8 @@ impl SessionTask {
             connection,
             mut snapshot,
         } = established;
+        let supported = snapshot.host.check_supported(&self.host.name);
+        supported.map_err(ConnectionError::OutdatedAgent)?;
         self.shared.boundaries.check(&self.shared.pool, &snapshot.host)?;
         let cursor = snapshot.cursor;
         self.sync_draining(&connection.client, &mut snapshot.host).await;
@@ -220,7 +222,6 @@ impl SessionTask {
         session.step(SessionInput::Up, now(), 0.0);
         let id = self.host.id;
         let (found, accepted) = (snapshot.host.id, self.credentials.accepted_agent);
-        let has_recycle_bin = connection.client.has_recycle_bin();
         let (observed, locations) = self.shared.pool.modify(|view| {
             match view.previous_agent_if_changed(id, found) {
                 Some(known) if accepted != Some(found) => {
@@ -230,7 +231,6 @@ impl SessionTask {
                 None => {}
             }
             let observed = view.apply_snapshot(id, snapshot, session.connection_state(), now())?;
-            view.set_has_recycle_bin(id, has_recycle_bin);
             // Publish under the view's lock, so that any caller that sees the host as connected can use it
             // immediately.
             self.active.send_replace(Some(ActiveConnection {

@@ -16,7 +16,7 @@ use super::provisioning::AgentSource;
 use super::task::fetch_first_snapshot;
 use super::{ConnectionError, DialCredentials, HostSessions, SshAccess, installation};
 use crate::app::App;
-use crate::contract::{AddHostOutcome, AddHostRequest, ConnectionState};
+use crate::contract::{AddHostOutcome, AddHostRequest, ConnectionState, HostAddress};
 use crate::error::{AppError, MembershipError};
 
 /// Installs the bundled agent over the SSH connection of the host's session.
@@ -74,10 +74,16 @@ async fn log_in_and_install(
     let access = connection.ssh_access.clone();
     let access = access.ok_or(ConnectionError::UnusableAddress)?;
 
+    // The app has no report of a host whose agent it has always refused.
+    let expected = match host.address {
+        HostAddress::Member { id } => Some(id),
+        HostAddress::Local | HostAddress::Ssh { .. } => host.info.map(|info| info.id),
+    };
+
     // An agent that is broken, or that this login may not use, cannot tell which host this is. The plan then does.
     let found = fetch_first_snapshot(connection).await.ok();
-    if let Some((found, expected)) = found.zip(host.info)
-        && found.snapshot.host.id != expected.id
+    if let Some((found, expected)) = found.zip(expected)
+        && found.snapshot.host.id != expected
     {
         return Err(MembershipError::OtherHostAtAddress {
             address: display_address(&login.address),
@@ -119,6 +125,11 @@ async fn wait_for_version(hosts: &HostSessions, id: Uuid, wanted: &str) -> Resul
                 host: host.name,
                 state: host.connection,
             });
+        }
+
+        // A session that has refused the previous agent does not retry by itself.
+        if matches!(&host.connection, ConnectionState::Refused { error } if error.is_outdated_agent()) {
+            hosts.request_reconnect(id, DialCredentials::default())?;
         }
         tokio::time::sleep(NEW_AGENT_RETRY_INTERVAL).await;
     }

@@ -241,8 +241,7 @@ fn check_pool_rules(
     }
 }
 
-/// Returns whether a refusal comes from a pool-level rule, which the host itself would not enforce. Features
-/// count, because an older agent ignores the hardware section.
+/// Returns whether a refusal comes from a pool-level rule, which the host itself would not enforce.
 fn is_pool_rule(refusal: &Refusal) -> bool {
     match refusal {
         Refusal::Draining
@@ -352,35 +351,13 @@ async fn reinstall(
     instance: Uuid,
 ) -> Result<Instance, AppError> {
     let client = app.hosts().client(host)?;
-    let agent_error = |err| app.agent_error(host, err);
     let id = Uuid::now_v7();
     app.recorder().track_request(id, context.request_id());
-    let replacement = if client.has_recycle_bin() {
-        client.reinstall(context, instance, id).await
-    } else {
-        // Older agents have no reinstall endpoint, and no instance addresses to preserve.
-        let placed = app.pool().read(|view| view.instance(instance).cloned());
-        let old = placed.ok_or(AppError::UnknownInstance { id: instance })?.instance;
-        client.delete(context, instance).await.map_err(agent_error)?;
-        recycle_bin::wait_for_deletion(app, instance).await;
-        client.create(context, id, &recreate_request(old)).await
-    };
-    let replacement = replacement.map_err(agent_error)?;
+
+    let replacement = client.reinstall(context, instance, id).await;
+    let replacement = replacement.map_err(|err| app.agent_error(host, err))?;
     app.add_created_instance(host, &replacement).await;
     Ok(replacement)
-}
-
-/// Builds a create request with the instance's spec and its current host ports.
-fn recreate_request(Instance { mut spec, ports, .. }: Instance) -> CreateInstance {
-    for port in spec.all_ports_mut() {
-        let forward = ports.iter().find(|forward| forward.guest == port.guest);
-        port.host = port.host.or(forward.map(|forward| forward.host));
-    }
-    CreateInstance {
-        generation: 1,
-        spec,
-        start: true,
-    }
 }
 
 /// Performs a lifecycle action and returns the updated instance, or `None` after a delete.

@@ -57,7 +57,7 @@ async fn hosts_with_name(
         return holders;
     }
 
-    // Without a register, as with an older agent, what those hosts last reported has to do.
+    // If the register cannot be read, what those hosts last reported has to do.
     let register = app.call(asked, async |agent| agent.registered_instances(context).await);
     let Ok(register) = register.await else {
         return holders;

@@ -100,7 +100,11 @@ pub(crate) async fn perform(
                 save_as: None,
                 discard,
             };
-            let requested = client.roll_back(context, instance, snapshot, &options).await;
+            app.check_agent(host, |info, name| info.check_rollback(name, &options))?;
+
+            let requested = client
+                .revert_with_options(context, instance, snapshot, &options)
+                .await;
             requested.map_err(agent_error)
         }
         SnapshotAction::Clone {

@@ -50,16 +50,14 @@ pub async fn send(
 ) -> Result<Instance, ClientError> {
     // Fetch the instance from the agent, because the pool view may be stale.
     let mut current = client.instance(context, instance).await?;
-    let is_restart_requested = change.restart.unwrap_or(false);
     let spec = updated_spec(&current.spec, change.clone());
     if spec == current.spec {
         return Ok(current);
     }
-    if let Some(config) = current.live_resize(&spec).filter(|_| !is_restart_requested) {
+    if let Some(config) = current.live_resize(&spec) {
         return client.set_hardware(context, instance, &config).await;
     }
-    let needs_restart = current.wanted_running
-        && (is_restart_requested || requires_restart(&current.spec, &spec, current.takes_disks));
+    let needs_restart = current.wanted_running && requires_restart(&current.spec, &spec, current.takes_disks);
     if needs_restart {
         if spec.image != current.spec.image && api::is_pullable_image(&spec.image) {
             Box::pin(pull(client, context, &spec.image)).await?;
@@ -147,7 +145,6 @@ fn updated_spec(current: &InstanceSpec, change: InstanceUpdate) -> InstanceSpec 
         group,
         image,
         container,
-        restart: _,
     } = change;
     spec.name = name.unwrap_or(spec.name);
     spec.vcpus = vcpus.unwrap_or(spec.vcpus);

@@ -379,14 +379,6 @@ impl LivePoolView {
         }
     }
 
-    /// See [`PoolHost::has_recycle_bin`].
-    pub fn set_has_recycle_bin(&mut self, id: Uuid, has_recycle_bin: bool) {
-        if let Some(entry) = self.entry_mut(id) {
-            entry.host.has_recycle_bin = has_recycle_bin;
-            self.pending.hosts.insert(id);
-        }
-    }
-
     /// Sets a host's drain flag and returns the host.
     pub fn set_draining(&mut self, id: Uuid, draining: bool) -> Option<&PoolHost> {
         let entry = self.hosts.iter_mut().find(|entry| entry.host.id == id)?;
@@ -704,8 +696,8 @@ impl LivePoolView {
         self.mark_suspended_hosts();
     }
 
-    /// Returns whether the drain flag is set only on this desktop: the previous agent did not support it, and
-    /// the current one does.
+    /// Returns whether the drain flag is set only on this desktop: an earlier release stored it for an agent
+    /// that could not, and that agent has been upgraded since.
     pub fn needs_draining_sync(&self, id: Uuid, reported: &HostInfo) -> bool {
         self.host(id).is_some_and(|host| {
             let was_supported = host.info.as_ref().is_some_and(|info| info.draining.is_some());

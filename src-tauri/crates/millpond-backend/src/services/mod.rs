@@ -122,11 +122,8 @@ pub(crate) async fn roll_out(
     if !is_unchanged {
         return Ok(());
     }
-    let start = async |agent: Client| match agent.roll_out_service(context, service).await {
-        Err(error) if error.to_api().code == api::ErrorCode::NoSuchEndpoint => Ok(()),
-        started => started.map(drop),
-    };
-    app.call(host, start).await
+    let start = async |agent: Client| agent.roll_out_service(context, service).await;
+    app.call(host, start).await.map(drop)
 }
 
 /// Reverts the members to their configuration before the last rollout. Leaves them unchanged if none is

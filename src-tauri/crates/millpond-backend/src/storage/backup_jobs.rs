@@ -29,12 +29,7 @@ pub(super) async fn push_to_all(
     is_relevant: impl Fn(&BackupJob) -> bool,
 ) -> Vec<HostOutcome> {
     let results = join_all(hosts.iter().map(|host| push(app, context, *host, jobs))).await;
-    let is_remote = |job: &BackupJob| is_relevant(job) && job.spec.target.remote_target().is_some();
-    let needs_remote_targets = jobs.jobs.iter().any(is_remote);
     let target_problem = |status: BackupStatus| -> Option<ApiError> {
-        if needs_remote_targets && status.remote_targets.is_none() {
-            return Some(backup_targets::agent_too_old());
-        }
         let mut relevant = status.jobs?.into_iter().filter(|status| is_relevant(&status.job));
         relevant.find_map(|status| status.problem)
     };

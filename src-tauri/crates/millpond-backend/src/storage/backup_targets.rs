@@ -4,7 +4,7 @@
 //! reach neither its files nor the UI.
 
 use api::client::{ClientError, RequestContext};
-use api::{ApiError, BackupStatus, ErrorCode, RemoteTargetSet, SetRemoteTarget, SetTargetLock};
+use api::{BackupStatus, RemoteTargetSet, SetRemoteTarget, SetTargetLock};
 use futures::future::join_all;
 use uuid::Uuid;
 
@@ -116,13 +116,4 @@ pub(super) async fn key(
         target_key: Some(key.map_err(|err| app.agent_error(host, err))?),
         ..BackupActionResult::default()
     })
-}
-
-/// Returns the outcome for a host that ignores a job, because it does not know the job's kind of target.
-pub(super) fn agent_too_old() -> ApiError {
-    ApiError::new(
-        ErrorCode::BackupFailed,
-        "cannot back up to an S3 or SFTP target: this host's agent is too old, and keeps to the job's previous \
-         target, if it had one; upgrade the agent",
-    )
 }

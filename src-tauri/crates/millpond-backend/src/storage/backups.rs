@@ -7,8 +7,7 @@ use std::collections::BTreeMap;
 
 use api::client::RequestContext;
 use api::{
-    BackupConfig, BackupJobSpec, BackupLocation, DesktopTemplates, ErrorCode, PoolRestoreRequest,
-    RestorePointList, SetBackupJob,
+    BackupConfig, BackupJobSpec, DesktopTemplates, PoolRestoreRequest, RestorePointList, SetBackupJob,
 };
 use serde_json::Value;
 use uuid::Uuid;
@@ -118,7 +117,6 @@ pub(crate) async fn perform(
         }
         BackupAction::RetryRestore => client.retry_restore(context).await,
         BackupAction::RestorePool { request } => return restore_pool(app, context, host, &request).await,
-        BackupAction::RestoreAll { location } => return restore_all(app, context, host, &location).await,
     };
     Ok(BackupActionResult {
         backups: Some(backups.map_err(agent_error)?),
@@ -151,11 +149,9 @@ async fn list_restore_points(
     context: &RequestContext,
     host: Uuid,
 ) -> Result<BackupActionResult, AppError> {
-    match app.hosts().client(host)?.restore_points(context).await {
-        Ok(list) => Ok(with_restore_points(list)),
-        Err(err) if err.to_api().code == ErrorCode::NoSuchEndpoint => Ok(BackupActionResult::default()),
-        Err(err) => Err(app.agent_error(host, err)),
-    }
+    let list = app.hosts().client(host)?.restore_points(context).await;
+    list.map(with_restore_points)
+        .map_err(|err| app.agent_error(host, err))
 }
 
 async fn restore_pool(
@@ -179,28 +175,6 @@ async fn restore_pool(
             instances: u32::try_from(queued.count()).unwrap_or(u32::MAX),
             templates: restore_templates(app, started.templates, &templates_before).await?,
             problems: started.problems,
-        }),
-        ..BackupActionResult::default()
-    })
-}
-
-async fn restore_all(
-    app: &App,
-    context: &RequestContext,
-    host: Uuid,
-    location: &BackupLocation,
-) -> Result<BackupActionResult, AppError> {
-    let client = app.hosts().client(host)?;
-    let agent_error = |err| app.agent_error(host, err);
-    let templates_before = app.history().templates().await?;
-    let restored = client.restore_all(context, location).await.map_err(agent_error)?;
-    Ok(BackupActionResult {
-        backups: Some(client.backups(context).await.map_err(agent_error)?),
-        restored: Some(RestoredPool {
-            templates: restore_templates(app, restored.templates, &templates_before).await?,
-            instances: u32::try_from(restored.instances.len()).unwrap_or(u32::MAX),
-            name: restored.pool,
-            problems: Vec::new(),
         }),
         ..BackupActionResult::default()
     })
@@ -501,7 +475,6 @@ fn connected_hosts(app: &App) -> Vec<Uuid> {
 async fn fetch_configs(app: &App, context: &RequestContext) -> Vec<(Uuid, BackupConfig)> {
     let requests = connected_hosts(app).into_iter().map(|host| async move {
         let client = app.hosts().client(host).ok()?;
-        // An agent too old to support backups counts as having them disabled.
         Some((host, client.backups(context).await.ok()?.keep?))
     });
     futures::future::join_all(requests)

@@ -167,6 +167,8 @@ pub(crate) async fn upload_local_file(
     replace: bool,
 ) -> Result<(), AppError> {
     app.hosts().client(host)?;
+    app.check_agent(host, api::HostInfo::check_image_write)?;
+
     let path = expand_tilde(path);
     let read_error = |err| AppError::file("read", &path, err);
     let metadata = tokio::fs::metadata(&path).await.map_err(read_error)?;
@@ -195,6 +197,9 @@ async fn relay_image(app: &App, key: &RelayKey, source: RelaySource) -> Result<(
             path
         }
         RelaySource::Catalogue => {
+            let checked = app.check_agent(key.0, api::HostInfo::check_image_write);
+            checked.map_err(|error| error.to_api())?;
+
             let progress = RelayProgress { app, key };
             let fetched = download_locally(app, &key.1, &progress).await;
             let (file, build) = fetched.map_err(|error| error.to_api())?;
@@ -204,12 +209,6 @@ async fn relay_image(app: &App, key: &RelayKey, source: RelaySource) -> Result<(
         }
     };
 
-    let revision = app
-        .pool()
-        .read(|view| Some(view.host(key.0)?.info.as_ref()?.revision()));
-    if let Some(revision) = revision {
-        chunk = chunk.for_revision(revision);
-    }
     let result = upload(app, key, &file, chunk).await;
     result.map_err(|error| error.to_api())
 }

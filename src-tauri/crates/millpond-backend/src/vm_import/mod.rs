@@ -5,7 +5,7 @@ pub(crate) mod local_files;
 pub(crate) mod placement;
 pub(crate) mod upload;
 
-use api::client::{Client, RequestContext};
+use api::client::RequestContext;
 use api::{ImportKey, ImportSource, SourceVm, StartImport, Task};
 use uuid::Uuid;
 
@@ -20,14 +20,14 @@ pub(crate) async fn scan(
     host: Uuid,
     source: &ImportSource,
 ) -> Result<Vec<SourceVm>, AppError> {
-    let client = importing_client(app, host)?;
+    let client = app.hosts().client(host)?;
     let result = client.scan_import_source(context, source).await;
     result.map_err(|err| app.agent_error(host, err))
 }
 
 /// Returns the key with which `host` logs in to sources.
 pub(crate) async fn key(app: &App, context: &RequestContext, host: Uuid) -> Result<ImportKey, AppError> {
-    let client = importing_client(app, host)?;
+    let client = app.hosts().client(host)?;
     let result = client.import_key(context).await;
     result.map_err(|err| app.agent_error(host, err))
 }
@@ -42,22 +42,9 @@ pub(crate) async fn start(
     request: &StartImport,
 ) -> Result<Task, AppError> {
     power::ensure_awake(app, host).await?;
-    let client = importing_client(app, host)?;
+    let client = app.hosts().client(host)?;
     app.history().save_import_request(id, request).await?;
     app.recorder().track_request(id, context.request_id());
     let result = client.start_import(context, id, request).await;
     result.map_err(|err| app.agent_error(host, err))
-}
-
-/// Returns the client of a host whose agent can import VMs.
-fn importing_client(app: &App, host: Uuid) -> Result<Client, AppError> {
-    let client = app.hosts().client(host)?;
-    let outdated = app.pool().read(|view| {
-        let host = view.host(host)?;
-        host.info.as_ref()?.hardware.is_none().then(|| host.name.clone())
-    });
-    match outdated {
-        Some(host) => Err(AppError::ImportUnsupported { host }),
-        None => Ok(client),
-    }
 }

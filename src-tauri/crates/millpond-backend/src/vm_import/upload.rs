@@ -57,7 +57,7 @@ pub(crate) async fn step(
     folder: &str,
     names: &[String],
 ) -> Result<ImportUpload, AppError> {
-    let mut client = super::importing_client(app, host)?;
+    let mut client = app.hosts().client(host)?;
     let files = inspect(&expand_tilde(folder), names).await?;
     let mut attempts = 0;
     loop {
@@ -79,7 +79,7 @@ pub(crate) async fn discard(
     host: Uuid,
     upload: Uuid,
 ) -> Result<(), AppError> {
-    let client = super::importing_client(app, host)?;
+    let client = app.hosts().client(host)?;
     let _turn = app.import_upload_turn().0.acquire().await;
     let result = client.delete_upload(context, upload).await;
     result.map_err(|err| app.agent_error(host, err))
