@@ -141,7 +141,11 @@ mod long {
             machine: None,
             key: Some(key),
         };
-        let restored = run_backup_action(&user, &host, BackupAction::RestoreAll { location }).await;
+        let request = api::PoolRestoreRequest {
+            place: location,
+            ..api::PoolRestoreRequest::default()
+        };
+        let restored = run_backup_action(&user, &host, BackupAction::RestorePool { request }).await;
         let restored = restored.restored.expect("restore summary is returned");
         assert_eq!((restored.instances, restored.templates), (2, 1));
         assert_eq!(restored.name.as_ref(), Some(&pool.name));

@@ -102,6 +102,11 @@ impl AgentProcess {
         Ok(())
     }
 
+    /// Makes the next [`restart`](Self::restart) run the current build.
+    pub fn use_current_binary(&mut self) {
+        self.options.binary = None;
+    }
+
     /// Returns the API socket's path in the agent's mount namespace.
     pub fn socket(&self) -> PathBuf {
         self.runtime_dir.join("api.sock")

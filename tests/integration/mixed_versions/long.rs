@@ -1,18 +1,14 @@
-//! No released agent or client drops a setting that it does not know.
+//! A pool with the previous release keeps working, and refuses whatever that release would lose.
 
 use std::path::PathBuf;
 use std::process::Command;
 
-use api::{
-    CreateInstance, DiskSpec, Instance, InstanceSpec, LabCheckOutcome, Mib, RetentionReason, RunState,
-};
+use api::{ChangedDefault, CreateInstance, DiskSpec, Instance, InstanceSpec, Mib, Problem, RunState};
 use support::{TestHost, wait_until_async};
 use uuid::Uuid;
 
-use super::{RELEASE_0_2, RELEASE_0_3, released_agent};
+use super::released_agent;
 use crate::agent_host::{AgentHost, SETTLE_TIMEOUT};
-use crate::chaos::faults::Fault;
-use crate::class_labs::room::{CLASS, Room};
 use crate::cluster_setup::{CLUSTER_TIMEOUT, connect_pool};
 use crate::updates::stand_ins::{
     cli_error, cli_ok, host_with_stand_ins, restart_agent, start_agent, take_request,
@@ -22,9 +18,9 @@ fn start_host(program: Option<PathBuf>) -> AgentHost {
     AgentHost::in_netns(TestHost::new().expect("host namespace is created"), program)
 }
 
-/// Returns a pool of the current agent and that of `release`, which is named `machine-2`, and their switch.
-async fn mixed_pool(release: &str) -> ([AgentHost; 2], TestHost) {
-    let hosts = [None, Some(released_agent(release))].map(start_host);
+/// Returns a pool of the current agent and the released one, which is named `machine-2`, and their switch.
+async fn mixed_pool() -> ([AgentHost; 2], TestHost) {
+    let hosts = [None, Some(released_agent())].map(start_host);
     let switch = connect_pool(&hosts).await;
     (hosts, switch)
 }
@@ -67,23 +63,27 @@ fn words(line: &str) -> Vec<&str> {
     line.split(' ').collect()
 }
 
-fn run_released_cli(release: &str, host: &AgentHost, line: &str) {
-    let mut command = Command::new(released_agent(release));
+fn run_released_cli(host: &AgentHost, line: &str) {
+    let mut command = Command::new(released_agent());
     command
         .arg("--socket")
         .arg(host.netns.run_path("host-runner/api.sock"));
 
     let output = command.args(words(line)).output().expect("command runs");
-    assert!(output.status.success(), "{release} {line}: {output:?}");
+    assert!(output.status.success(), "{line}: {output:?}");
+}
+
+async fn fetch_spec(host: &AgentHost, id: Uuid) -> InstanceSpec {
+    wait_for(host, id, "the instance exists", |_| true).await.spec
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn instance_reaches_release_0_2_only_without_newer_settings() {
-    let ([current, released], _switch) = mixed_pool(RELEASE_0_2).await;
+async fn instance_reaches_the_release_only_without_newer_settings() {
+    let ([current, released], _switch) = mixed_pool().await;
     let id = create(&current, "db").await;
-    let refusal = "too old for db, and would drop its detached disks; upgrade the agent on machine-2";
+    let refusal = "too old for db, and would drop its public ports; upgrade the agent on machine-2";
 
-    cli_ok(&current, &words("hardware set db disks.1.detached=true"));
+    cli_ok(&current, &words("instance port add db 80 --public"));
     for line in [
         "instance migrate db --to machine-2",
         "replication enable db --to machine-2",
@@ -91,23 +91,13 @@ async fn instance_reaches_release_0_2_only_without_newer_settings() {
         let error = cli_error(&current, &words(line));
         assert!(error.contains(refusal), "{line}: {error}");
     }
-
-    // The CLI has refused the migration by itself, and the agent does so too.
-    let request = api::MigrateInstance {
-        machine: released.info().await.id,
-    };
-    let refused = current
-        .client
-        .migrate_instance(&current.context, id, &request)
-        .await;
-    assert!(refused.is_err_and(|error| error.to_api().message.contains(refusal)));
     let replicas = released.client.replicas(&released.context).await;
     assert_eq!(replicas.expect("replicas are listed"), []);
 
     // A setting that is added later stops the replication, which says why.
-    cli_ok(&current, &words("hardware set db disks.1.detached="));
+    cli_ok(&current, &words("instance port add db 80 --open"));
     cli_ok(&current, &words("replication enable db --to machine-2 --wait"));
-    cli_ok(&current, &words("hardware set db disks.1.detached=true"));
+    cli_ok(&current, &words("instance port add db 80 --public"));
     let problem = |instance: &Instance| instance.copy.as_ref()?.problem.clone();
     let failing = wait_for(&current, id, "replication fails", |instance| {
         problem(instance).is_some()
@@ -118,11 +108,16 @@ async fn instance_reaches_release_0_2_only_without_newer_settings() {
         "{failing:?}"
     );
 
-    cli_ok(&current, &words("hardware set db disks.1.detached="));
+    cli_ok(&current, &words("instance port add db 80 --open"));
+    assert!(cli_ok(&current, &words("instance port list db")).contains("(LAN)"));
     cli_ok(&current, &words("instance migrate db --to machine-2 --wait"));
     wait_for(&released, id, "the instance has arrived", |_| true).await;
 
-    let error = cli_error(&current, &words("instance edit db --tag prod"));
+    // That agent admits the Internet to every open port.
+    let ports = cli_ok(&current, &words("instance port list db"));
+    assert!(ports.contains("Internet") && !ports.contains("LAN"), "{ports}");
+
+    let error = cli_error(&current, &words("instance port add db 80 --public"));
     assert!(
         error.contains("machine-2") && error.contains("upgrade it"),
         "{error}"
@@ -130,18 +125,29 @@ async fn instance_reaches_release_0_2_only_without_newer_settings() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn service_with_newer_settings_is_refused_while_the_pool_has_release_0_2() {
-    let ([current, _released], _switch) = mixed_pool(RELEASE_0_2).await;
-    create(&current, "model").await;
-    cli_ok(&current, &words("hardware set model guaranteed_memory_mib=128"));
+async fn service_with_newer_settings_is_refused_while_the_pool_has_the_release() {
+    let ([current, _released], _switch) = mixed_pool().await;
+    let id = create(&current, "model").await;
+    cli_ok(&current, &words("instance port add model 22 --public"));
 
-    let error = cli_error(
-        &current,
-        &words("service create web --like model --member-port 80 --members 1"),
-    );
+    let member = fetch_spec(&current, id).await;
+    let spec = serde_json::json!({
+        "name": "web", "member": member, "member_port": 80, "scale": {"members_min": 1, "members_max": 1},
+    });
+    let request = api::SetService {
+        generation: 1,
+        spec: serde_json::from_value(spec).expect("service is valid"),
+    };
+    let created = current
+        .client
+        .set_service(&current.context, Uuid::now_v7(), &request)
+        .await;
 
+    let error = created.expect_err("service is refused").to_api();
     assert!(
-        error.contains("drop its memory guarantee; upgrade the agent on machine-2"),
+        error
+            .message
+            .contains("drop its public ports; upgrade the agent on machine-2"),
         "{error}"
     );
     let services = current.client.services(&current.context).await;
@@ -149,19 +155,25 @@ async fn service_with_newer_settings_is_refused_while_the_pool_has_release_0_2()
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn instance_keeps_its_settings_on_the_way_to_release_0_3_and_back() {
-    let ([current, released], _switch) = mixed_pool(RELEASE_0_3).await;
-    let id = create(&current, "db").await;
-    cli_ok(&current, &words("instance edit db --tag prod"));
+async fn instance_migrates_and_replicates_to_the_release_and_back() {
+    let (hosts, _switch) = mixed_pool().await;
+    let [current, released] = &hosts;
+    let id = create(current, "db").await;
+    cli_ok(current, &words("instance edit db --tag prod"));
     cli_ok(
-        &current,
+        current,
         &words("hardware set db disks.1.detached=true guaranteed_memory_mib=128"),
     );
-    let before = wait_for(&current, id, "the instance exists", |_| true).await.spec;
+    let before = fetch_spec(current, id).await;
 
-    for host in [&released, &current] {
+    for host in [released, current] {
         let name = host.info().await.id.to_string();
-        cli_ok(&current, &["instance", "migrate", "db", "--to", &name, "--wait"]);
+        cli_ok(current, &["replication", "enable", "db", "--to", &name, "--wait"]);
+        let replicas = host.client.replicas(&host.context).await;
+        let replicas = replicas.expect("replicas are listed");
+        assert!(replicas.iter().any(|replica| replica.id == id), "on {name}");
+
+        cli_ok(current, &["instance", "migrate", "db", "--to", &name, "--wait"]);
         let arrived = wait_for(host, id, "the instance has arrived", |instance| {
             instance.moving.is_none()
         })
@@ -171,95 +183,71 @@ async fn instance_keeps_its_settings_on_the_way_to_release_0_3_and_back() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn released_cli_removes_only_the_settings_that_it_knows() {
+async fn released_cli_keeps_the_settings_that_it_does_not_know() {
     let host = AgentHost::new();
     let id = create(&host, "db").await;
-    cli_ok(&host, &words("instance edit db --tag prod"));
-    cli_ok(
-        &host,
-        &words("hardware set db disks.1.detached=true guaranteed_memory_mib=128"),
-    );
-    let spec = async || wait_for(&host, id, "the instance exists", |_| true).await.spec;
-    let mut expected = spec().await;
+    cli_ok(&host, &words("instance port add db 80 --public"));
+    cli_ok(&host, &words("hardware set db guaranteed_memory_mib=128"));
+    let mut expected = fetch_spec(&host, id).await;
 
-    run_released_cli(RELEASE_0_2, &host, "hardware set db clock=local");
-    run_released_cli(RELEASE_0_2, &host, "instance edit db --memory 320");
-    expected.hardware_mut().clock = Some(api::ClockBase::Local);
+    run_released_cli(&host, "instance edit db --memory 320");
+    run_released_cli(&host, "hardware set db clock=local");
+
     expected.memory_mib = Mib(320);
-    assert_eq!(spec().await, expected);
-
-    // The second request has no member left that shows its release.
-    run_released_cli(RELEASE_0_3, &host, "hardware set db guaranteed_memory_mib=");
-    run_released_cli(RELEASE_0_3, &host, "hardware set db disks.1.detached=");
-    expected.hardware_mut().guaranteed_memory_mib = None;
-    expected.hardware_mut().disks.clear();
-    assert_eq!(spec().await, expected);
+    expected.hardware_mut().clock = Some(api::ClockBase::Local);
+    assert_eq!(fetch_spec(&host, id).await, expected);
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn release_0_3_keeps_the_backups_of_a_lost_instance() {
-    lose_an_instance_beside_release_0_3(&[]).await;
+async fn release_neither_rolls_back_nor_overwrites_an_image_unasked() {
+    let ([current, released], _switch) = mixed_pool().await;
+    let id = create(&released, "db").await;
+    cli_ok(&current, &words("snapshot create db first"));
+
+    let error = cli_error(&current, &words("snapshot rollback db first"));
+    assert!(error.contains("upgrade the agent on machine-2"), "{error}");
+    let instance = wait_for(&released, id, "the instance exists", |_| true).await;
+    assert_eq!(instance.snapshots.len(), 1);
+
+    cli_ok(&current, &words("snapshot rollback db first --discard --yes"));
+
+    let file = tempfile::NamedTempFile::new().expect("temporary file is created");
+    file.as_file().set_len(1 << 20).expect("disk is written");
+    let path = file.path().display().to_string();
+    let error = cli_error(&current, &["image", "upload", "own", &path, "--on", "machine-2"]);
+    assert!(error.contains("upgrade the agent on machine-2"), "{error}");
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn release_0_3_gets_the_pins_after_a_cut_link_and_a_killed_agent() {
-    lose_an_instance_beside_release_0_3(&[Fault::Partitioned, Fault::AgentKilled]).await;
-}
+async fn upgraded_host_names_what_the_changed_defaults_affect() {
+    let mut host = start_host(Some(released_agent()));
+    let id = create(&host, "db").await;
+    run_released_cli(&host, "instance port add db 80 --open");
+    let before = fetch_spec(&host, id).await;
 
-/// Removes a failed host, and checks that the older agent keeps the backups of its instance. The `faults` hit the
-/// only current agent right after the removal, before it can be sure to have told the older one.
-async fn lose_an_instance_beside_release_0_3(faults: &[Fault]) {
-    let mut hosts = [None, Some(released_agent(RELEASE_0_3)), None].map(start_host);
-    let _switch = connect_pool(&hosts).await;
-    let [survivor, released, failing] = &mut hosts;
-    create(failing, "db").await;
+    host.agent.use_current_binary();
+    restart_agent(&mut host);
 
-    let folder = tempfile::tempdir().expect("temporary directory is created");
-    cli_ok(
-        failing,
-        &[
-            "backup",
-            "job",
-            "set",
-            "nightly",
-            "--to",
-            &folder.path().display().to_string(),
-        ],
-    );
-    for _ in 0..2 {
-        cli_ok(failing, &words("backup job run nightly --wait"));
-    }
-    let wait_for_points = async |host: &AgentHost, what: &str, condition: fn(RetentionReason) -> bool| {
-        let holds = async || {
-            let points = host.client.restore_points(&host.context).await.ok()?.points;
-            (points.len() >= 2 && points.iter().all(|point| condition(point.retention))).then_some(())
-        };
-        let waited = wait_until_async(what, CLUSTER_TIMEOUT, holds).await;
-        waited.unwrap_or_else(|err| panic!("{err}\n{}", host.agent.log()));
+    let read_notice = async || {
+        let health = host.client.host(&host.context).await.ok()?.health?;
+        health.problems.into_iter().find_map(|problem| match problem {
+            Problem::DefaultsChanged { changes } => Some(changes),
+            _ => None,
+        })
     };
-    wait_for_points(survivor, "the backups are listed", |reason| {
-        reason != RetentionReason::Pinned
-    })
-    .await;
+    let changes = wait_until_async("the host reports the notice", SETTLE_TIMEOUT, read_notice).await;
+    let changes = changes.unwrap_or_else(|err| panic!("{err}\n{}", host.agent.log()));
 
-    failing.netns.cut_power().expect("power is cut");
-    cli_ok(survivor, &words("host remove machine-3 --force --yes"));
-    for fault in faults {
-        fault.inject(survivor);
+    for default in [ChangedDefault::InstancePorts, ChangedDefault::Shutdown] {
+        let change = changes.iter().find(|change| change.default == default);
+        assert!(change.is_some_and(|change| change.names == ["db"]), "{changes:?}");
     }
-    for fault in faults.iter().rev() {
-        fault.clear(survivor, None);
-    }
-
-    wait_for_points(released, "the older agent has the pins", |reason| {
-        reason == RetentionReason::Pinned
-    })
-    .await;
+    assert_eq!(fetch_spec(&host, id).await, before);
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn gossip_repairs_missed_changes_to_and_from_release_0_3() {
-    let (mut hosts, _switch) = mixed_pool(RELEASE_0_3).await;
+async fn gossip_repairs_missed_changes_to_and_from_the_release() {
+    let (mut hosts, _switch) = mixed_pool().await;
 
     for (author, reader) in [(0, 1), (1, 0)] {
         hosts[reader].agent.kill();
@@ -282,17 +270,11 @@ async fn gossip_repairs_missed_changes_to_and_from_release_0_3() {
         let arrived = wait_until_async("the user arrives", CLUSTER_TIMEOUT, has_user).await;
         arrived.unwrap_or_else(|err| panic!("{err}\n{}", host.agent.log()));
     }
-
-    let refusal = cli_error(&hosts[0], &["pool", "power", "schedule", "--shutdown", "18:00"]);
-    assert!(
-        refusal.contains("machine-2 cannot follow a power schedule"),
-        "{refusal}"
-    );
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn release_0_3_shuts_down_with_the_pool() {
-    let programs = [None, Some(released_agent(RELEASE_0_3))];
+async fn release_shuts_down_with_the_pool() {
+    let programs = [None, Some(released_agent())];
     let hosts = programs.map(|program| start_agent(host_with_stand_ins(), program, false));
     let _switch = connect_pool(&hosts).await;
 
@@ -301,28 +283,4 @@ async fn release_0_3_shuts_down_with_the_pool() {
     for host in &hosts {
         assert_eq!(take_request(host).as_deref(), Some("poweroff"));
     }
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn lab_stays_off_a_host_with_release_0_3() {
-    let hosts = [None, Some(released_agent(RELEASE_0_3))].map(start_host);
-    let room = Room::on_hosts(hosts, &["ada", "mei"]).await;
-    room.save_lab(
-        "solo",
-        128,
-        "[[checks]]\nname = 'up'\ntitle = 'Up'\nfrom = 'box'\nscript = 'true'",
-    );
-
-    let report = room.notices(&["lab", "assign", "solo", "--class", CLASS, "--wait"]);
-    assert!(report.contains("machine-2"), "{report}");
-    for student in &room.students {
-        student.wait_until_running().await;
-        assert_eq!(student.check().await, [LabCheckOutcome::Passed]);
-    }
-
-    let released = &room.hosts[1];
-    let listed = released.client.instances(&released.context).await;
-    assert_eq!(listed.expect("instances are listed"), []);
-    let refusal = room.refusal(&words("instance migrate mei-box --to machine-2"));
-    assert!(refusal.contains("upgrade the agent on machine-2"), "{refusal}");
 }

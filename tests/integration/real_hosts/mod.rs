@@ -20,10 +20,6 @@ use crate::cli_guides::lan::{HOST_NAMES, VIRTUAL_IP};
 use crate::ledger::{assemble_console_guest, can_fail_over};
 use crate::updates::nut::NutServer;
 
-/// The released agent cannot start Debian 13's etcd. This gives it the variable that the current one sets.
-const RELEASED_ETCD_WORKAROUND: &str = r##"cd /usr/bin && mv setpriv setpriv.real &&
-printf "#!/bin/sh\nexec env PWD=/proc/self/cwd setpriv.real \"\$@\"\n" >setpriv && chmod +x setpriv"##;
-
 type Step = (&'static str, fn(&mut Pool));
 
 /// The steps after the setup. `STEPS`, a list separated by commas, selects some of them.
@@ -100,22 +96,21 @@ impl Pool {
         site.cli("host add root@borea --wait");
         site.cli("host add root@cygnus --wait");
         site.ssh("cygnus", "ip -o link show type wireguard | grep -q pond");
-        if first_package != package {
-            for host in HOST_NAMES {
-                site.ssh(host, RELEASED_ETCD_WORKAROUND);
-            }
-        }
         site.cli("ha enable --wait");
         site.cli(&format!("pool set --virtual-ip {VIRTUAL_IP}"));
         let disk = build_disk(&assemble_console_guest(BURST_RECORDS));
         fs::write(site.desktop.home().join("ledger.raw"), disk).expect("disk is written");
+        let replace = if first_package == package { "--replace" } else { "" };
         for (name, host, replication) in [
             ("db", "atlas", "--to borea --sync"),
             ("files", "cygnus", "--to borea --every-minutes 1"),
         ] {
-            site.cli(&format!(
-                "image upload ledger ledger.raw --on {host} --replace --wait"
-            ));
+            // Each host uses its own CLI, because the current one uploads nothing to the released agent.
+            site.shell(&format!("scp -q ledger.raw {host}:/tmp/"));
+            site.ssh(
+                host,
+                &format!("host-runner image upload ledger /tmp/ledger.raw --wait {replace}"),
+            );
             site.cli(&format!(
                 "instance create {name} --image ledger --on {host} --memory 256MiB --disk 64MiB"
             ));
@@ -270,9 +265,6 @@ impl Pool {
         }
         self.site.install_package("atlas", &self.package);
         self.verify();
-        for host in HOST_NAMES {
-            self.site.ssh(host, "mv /usr/bin/setpriv.real /usr/bin/setpriv");
-        }
         self.site.cli("update start --packages --yes --wait");
         for ((host, old), new) in HOST_NAMES.into_iter().zip(old_boot_ids).zip(boot_ids(&self.site)) {
             assert_ne!(old, new, "{host} has not rebooted");

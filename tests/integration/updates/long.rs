@@ -17,7 +17,7 @@ use crate::agent_host::{AgentHost, SETTLE_TIMEOUT, read_marker};
 use crate::cluster_setup::{CLUSTER_TIMEOUT, connect_pool};
 use crate::failover::{create_protected_instance, form_ha_pool};
 use crate::guest_console::run_in_guest;
-use crate::mixed_versions::{RELEASE_0_1, released_agent};
+use crate::mixed_versions::{RELEASE_VERSION, released_agent};
 
 const VERSION: &str = env!("CARGO_PKG_VERSION");
 
@@ -173,32 +173,61 @@ async fn newer_agent_is_installed_only_from_a_host_that_root_trusts() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn released_agent_is_not_updated_but_takes_instances_meanwhile() {
-    let mut hosts = [None, Some(released_agent(RELEASE_0_1))]
-        .map(|binary| start_agent(host_with_stand_ins(), binary, true));
+async fn released_agent_is_replaced_while_its_guest_keeps_running() {
+    // Until the next release raises it, this build has the released agent's version.
+    let newer = VERSION.replace(|c: char| c.is_ascii_digit(), "9");
+    let mut hosts = [newer.as_str(), RELEASE_VERSION].map(|version| {
+        let netns = host_with_stand_ins();
+        let agent = match version {
+            RELEASE_VERSION => released_agent(),
+            _ => agent_with_version(netns.dir(), version),
+        };
+        let binary = install_in_opt(&netns, &agent, version);
+        start_agent(netns, Some(binary), true)
+    });
     let _switch = connect_pool(&hosts).await;
-    let id = hosts[0].create_instance("web-1", None).await;
-    hosts[0].wait_until_ready(id).await;
-    let error = cli_error(&hosts[0], &["update", "start", "--yes"]);
-    assert!(
-        error.contains("the agent on machine-2 predates rolling updates"),
-        "{error}"
-    );
-    assert!(cli_error(&hosts[1], &["update", "preview"]).contains("predates rolling updates"));
+    let id = hosts[1].create_instance("web-1", None).await;
+    hosts[1].wait_until_ready(id).await;
+    let boot_id = guest_boot_id(&hosts[1], id).await;
 
-    let coordinator = hosts[0].info().await.id.to_string();
-    wait_for_preview(&hosts[0], &[coordinator.as_str()]).await;
-    cli_ok(&hosts[0], &["update", "start", coordinator.as_str(), "--yes"]);
-    let is_on_released_agent = async |hosts: &mut [AgentHost], _: usize| {
-        hosts[1].wait_until_ready(id).await;
-    };
-    let (update, requests) = serve_until_finished(&mut hosts, is_on_released_agent).await;
+    cli_ok(&hosts[1], &["update", "trust", "--yes"]);
+    wait_for_preview(&hosts[0], &["--no-reboot"]).await;
+    cli_ok(&hosts[0], &["update", "start", "--no-reboot", "--yes"]);
+    let (update, requests) = serve_until_finished(&mut hosts, async |_, _| {}).await;
+
     assert_eq!(
         update.state,
         TaskState::Succeeded,
         "{update:?}\n{}",
         hosts[0].agent.log()
     );
-    assert_eq!(requests, [(0, "reboot".to_owned())]);
-    hosts[0].wait_until_ready(id).await;
+    assert_eq!(requests, [(1, "restart".to_owned())]);
+    assert_eq!(hosts[1].info().await.revision(), api::ApiRevision::CURRENT);
+    assert_eq!(guest_boot_id(&hosts[1], id).await, boot_id);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn released_agent_is_drained_and_refilled_without_a_restart_of_its_guest() {
+    let mut hosts =
+        [None, Some(released_agent())].map(|binary| start_agent(host_with_stand_ins(), binary, true));
+    let _switch = connect_pool(&hosts).await;
+    let id = hosts[1].create_instance("web-1", None).await;
+    hosts[1].wait_until_ready(id).await;
+    let boot_id = guest_boot_id(&hosts[1], id).await;
+
+    wait_for_preview(&hosts[0], &["machine-2"]).await;
+    cli_ok(&hosts[0], &["update", "start", "machine-2", "--yes"]);
+    let is_on_current_agent = async |hosts: &mut [AgentHost], _: usize| {
+        hosts[0].wait_until_ready(id).await;
+    };
+    let (update, requests) = serve_until_finished(&mut hosts, is_on_current_agent).await;
+
+    assert_eq!(
+        update.state,
+        TaskState::Succeeded,
+        "{update:?}\n{}",
+        hosts[0].agent.log()
+    );
+    assert_eq!(requests, [(1, "reboot".to_owned())]);
+    assert_eq!(guest_boot_id(&hosts[1], id).await, boot_id);
 }
