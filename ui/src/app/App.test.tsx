@@ -291,20 +291,6 @@ describe('the app', () => {
     expect(await within(panel).findByText('Yes, before instances with a priority below 20')).toBeVisible();
   });
 
-  it('edits the memory with an older agent and warns that the change needs a restart', async () => {
-    const { user, platform } = setup('hardware');
-    await user.click(await screen.findByRole('button', { name: /^legacy, / }));
-    await user.click(await screen.findByRole('tab', { name: 'Hardware' }));
-    await user.click(screen.getByRole('button', { name: /^Edit.*Memory/ }));
-    const form = await screen.findByRole('dialog', { name: 'Edit the processor and memory of legacy' });
-    const memory = within(form).getByLabelText('Memory, MiB');
-    await user.clear(memory);
-    await user.type(memory, '4 GB');
-    expect(within(form).getByText('The instance is shut down and restarted to apply the changes. This can take minutes.')).toBeVisible();
-    await user.keyboard('{Enter}');
-    await waitFor(() => expect(platform.commands.find(({ name }) => name === 'instance_update')).toMatchObject({ args: { change: { memory_mib: 4096 } } }));
-  });
-
   it('allows LAN access from a dialog that asks for nothing else', async () => {
     const { user, platform } = setup('seven');
     await screen.findByRole('button', { name: /^files, / });

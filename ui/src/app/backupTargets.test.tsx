@@ -151,13 +151,6 @@ it('reports a failing copy with its cause', async () => {
   expect(within(screen.getByRole('table', { name: 'Jobs' })).queryByText('Up to date')).toBeNull();
 });
 
-it('reports a host whose agent ignores a copy', async () => {
-  const { platform } = await openPage(SAVE_VAULT, SAVE_JOB, COPY_TO_VAULT);
-  const [current] = session.pool.getState().pool.order;
-  await changeStatus(platform, (status, host) => (host === current ? status : { instances: status.instances, jobs: [] }));
-  expect(await screen.findAllByText(/cannot back up to S3 or SFTP, or make off-site copies$/)).not.toHaveLength(0);
-});
-
 it.each([
   ['warns if a slow save has undone another edit', 'eu-west', true],
   ['stays quiet if the other save changed nothing', '', false],

@@ -295,12 +295,12 @@ it.each([
   [/^bulk \(/, 'bulk'],
 ])('includes a storage in the restore request only if one was selected: %s', async (option, storage) => {
   const { user, platform } = await openRestore();
-  const select = await screen.findByLabelText('Target storage');
+  const select = await screen.findByLabelText(/^Target storage for disk 1/);
   if (option !== undefined) await user.selectOptions(select, within(select).getByRole('option', { name: option }));
   await user.click(screen.getByRole('button', { name: 'Restore instance' }));
   const restoreRequest = () => platform.commands.map(({ args }) => JSON.stringify(args)).find((args) => args.includes('"restore"'));
   await waitFor(() => expect(restoreRequest()).toBeDefined());
-  expect(/"storage":"(\w*)"/.exec(restoreRequest() ?? '')?.[1]).toBe(storage);
+  expect(/"storages":\["(\w*)"/.exec(restoreRequest() ?? '')?.[1]).toBe(storage);
 });
 
 it('shows restic’s error for a damaged repository and asks before removing damaged backups', async () => {
@@ -406,18 +406,6 @@ it('lists what a restore of the pool left out, even if its form was closed meanw
 
   finish({ restored } as never);
   expect(await screen.findByText('The restore has started, except for the following.')).toBeVisible();
-});
-
-it('warns before an older agent restores a pool without a plan', async () => {
-  const { user, platform } = await openPoolPlan({
-    refuse: ({ name }) => (name === 'preview_pool_restore' ? { code: 'no_such_endpoint', message: 'no such endpoint', details: {} } : undefined),
-  });
-  await screen.findByText(/makes no plan/);
-  await user.click(screen.getByRole('button', { name: 'Restore pool' }));
-  expect(await screen.findByText('Restoring 3 instances.')).toBeInTheDocument();
-  expect(platform.commands.map(({ args }) => args)).toContainEqual(
-    expect.objectContaining({ action: { kind: 'restore_all', place: { folder: '/mnt/nas', key: '' } } }),
-  );
 });
 
 it('shows an instance’s status and restore points in its Backups tab, and restores the chosen one', async () => {
@@ -610,15 +598,4 @@ it('warns about a second target on a host, and keeps the job form open if the ta
   await screen.findByText(/There is no folder \/nowhere/);
   expect(screen.getByText(/^\w+ refused the job$/)).toBeVisible();
   expect(screen.queryByText(/^AGE-SECRET-KEY-1/)).toBeNull();
-});
-
-it('tells how to make jobs run on a host with an older agent', async () => {
-  const { user, platform } = await openPage('backed_up');
-  await createJob(user);
-  const call = platform.call.bind(platform);
-  vi.spyOn(platform, 'call').mockImplementation(async (name, args) =>
-    'machine' in args && args.machine === fixtureId(3) && name === 'host_backups' ? ({ backups: { instances: [] } } as never) : call(name, args),
-  );
-  await act(() => session.backups.refresh([fixtureId(3)]));
-  expect(screen.getByRole('region', { name: 'Needs attention' })).toHaveTextContent(/Backup jobs do not run on borea.*Upgrade it/);
 });

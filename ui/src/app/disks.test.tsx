@@ -10,7 +10,7 @@ import '../features/disks/UseDiskDialog';
 import './pages/HostPage';
 import type { ApiError } from '../api/generated/contract';
 import { initI18n } from '../i18n';
-import { fixtureId, SCENES } from '../platform/testing/scenes';
+import { fixtureId } from '../platform/testing/scenes';
 import type { Script } from '../platform/testing/scripted';
 import { openScene } from '../testing/openScene';
 
@@ -103,9 +103,4 @@ it('leads from the alert to the plan of an evacuation, which starts only on requ
   await submit('Start evacuation');
   await dialogClosed();
   expect(sent('evacuate_storage')).toEqual([{ host: ATLAS, name: 'ssd' }]);
-});
-
-it('tells that an older agent must be upgraded', async () => {
-  openDisks(fixtureId(1), { pool: SCENES['storages']?.() ?? expect.fail() });
-  expect(await screen.findByText(/too old to manage disks. Upgrade it/)).toBeVisible();
 });

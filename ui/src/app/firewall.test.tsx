@@ -13,7 +13,7 @@ import type { PoolSnapshot } from '../api/generated/contract';
 import { NO_FIREWALL } from '../domain/firewall';
 import type { InstanceTab } from '../domain/route';
 import { initI18n } from '../i18n';
-import { firewallScene, SAMPLE_GROUP_FIREWALL } from '../platform/testing/firewall';
+import { firewallScene } from '../platform/testing/firewall';
 import { SCENES } from '../platform/testing/scenes';
 import type { Session } from '../session';
 import { openScene } from '../testing/openScene';
@@ -88,20 +88,6 @@ it('shows the policy that an instance inherits from its group', async () => {
   await user.click(form.getByRole('button', { name: 'Save policies' }));
   const card = await findCard('Rules of web');
   await waitFor(() => expect(rowTexts(card).at(-1)).toMatch(/Outbound.*Reject.*The group’s policy/));
-});
-
-it('says that the rules of a group do not protect its instances on an older agent', async () => {
-  const withOldAgents = (pool: PoolSnapshot) => ({
-    ...pool,
-    machines: pool.machines.map((machine) => ({ ...machine, host: machine.host && { ...machine.host, supports_firewall: false } })),
-  });
-  const { platform, id } = await setup('overview', buildPool(withOldAgents));
-  await platform.call('group_firewall_set', { group: 'shop', request: { firewall: SAMPLE_GROUP_FIREWALL } });
-  act(() => session.view.getState().navigate({ page: 'instance', id, tab: 'firewall' }));
-  await screen.findByText('The rules are not in effect');
-  expect((await findCard('Rules of web')).getByRole('button', { name: 'Add rule…' })).toHaveAttribute('aria-disabled', 'true');
-  act(() => session.view.getState().navigate({ page: 'network' }));
-  await screen.findByText(/These rules do not protect web\./);
 });
 
 it('adds and removes a UDP port forward beside a TCP one with the same number', async () => {

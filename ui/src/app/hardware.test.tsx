@@ -129,14 +129,6 @@ it('refuses firmware that the host lacks, and keeps the form open if the host re
   expect(dialog.getByLabelText('Firmware')).toHaveValue('bios');
 });
 
-it('disables the hardware settings on a host whose agent is too old', async () => {
-  const { user } = await openInstance('legacy');
-  expect(button('Edit… (Firmware)')).toHaveAccessibleDescription(/too old/);
-  expect(button('Disconnect (Network interface 1)')).toHaveAccessibleDescription(/too old/);
-  await user.click(button('Add device'));
-  expect(screen.getByRole('menuitem', { name: /^CD drive/ })).toHaveTextContent('too old');
-});
-
 it('does not let the LAN access form replace a pending NIC', async () => {
   const { user } = await openInstance('web');
   await user.click(button('Add device'));

@@ -18,8 +18,6 @@ let session: Session;
 beforeEach(() => initI18n('en'));
 afterEach(() => session.dispose());
 
-const NO_SUCH_ENDPOINT: ApiError = { code: 'no_such_endpoint', message: 'no endpoint', details: {} };
-
 async function openHosts(...scene: Parameters<typeof openScene>) {
   const app = openScene(...scene);
   session = app.session;
@@ -74,21 +72,6 @@ it('starts nothing while an instance would be shut down without permission, or n
   await user.click(host);
   await start();
   expect(sent('start_rolling_update')).toMatchObject([{ request: { allow_downtime: true } }]);
-});
-
-it('lets another host coordinate if the first one’s agent is too old', async () => {
-  let outdated: string | undefined;
-  const { start, sent } = await openDialog('office', {
-    refuse: (command) => (command.name === 'preview_rolling_update' && command.args.host === (outdated ??= command.args.host) ? NO_SUCH_ENDPOINT : undefined),
-  });
-  await start();
-  expect(sent('start_rolling_update')).toHaveLength(1);
-  expect(sent('start_rolling_update')).not.toMatchObject([{ host: outdated }]);
-});
-
-it('says what to do if every agent is too old', async () => {
-  const { dialog } = await openDialog('office', { refuse: ({ name }) => (name === 'preview_rolling_update' ? NO_SUCH_ENDPOINT : undefined) });
-  expect(await dialog.findAllByText(/agents predate rolling updates/)).not.toHaveLength(0);
 });
 
 it('sets a UPS after showing the host’s refusal, and disables it', async () => {

@@ -249,11 +249,12 @@ it('adds an image to all reachable hosts or to a single host', async () => {
   const source = await openAddForm(user);
   expect(screen.getByLabelText('Target host')).toHaveDisplayValue('All reachable hosts');
   await user.type(source, '/a.img{Enter}');
-  expect(uploadCount()).toBe(4);
+  // borea copies the image from atlas.
+  expect(uploadCount()).toBe(3);
   const nextSource = await openAddForm(user);
   await user.selectOptions(screen.getByLabelText('Target host'), 'atlas');
   await user.type(nextSource, '/b.img{Enter}');
-  expect(uploadCount()).toBe(5);
+  expect(uploadCount()).toBe(4);
 });
 
 it('lists the hosts that lack an image and how to add it there', async () => {

@@ -64,11 +64,6 @@ it('explains the empty history of a stopped instance', async () => {
   expect(await screen.findByText(/Start it, or choose a longer range/)).toBeVisible();
 });
 
-it('asks for an upgrade if the agent records no metrics', async () => {
-  openInstanceMetrics({}, { refuse: ({ name }) => (name === 'metrics_charts' ? { code: 'no_such_endpoint', message: 'no', details: {} } : undefined) });
-  expect(await screen.findByText('This host does not record metrics yet')).toBeVisible();
-});
-
 it('reports a failure and loads the charts on retry', async () => {
   let isFailing = true;
   const { user } = openInstanceMetrics(

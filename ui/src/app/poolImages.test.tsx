@@ -41,7 +41,12 @@ function withCygnus(change: (host: PoolHost) => PoolHost): PoolSnapshot {
   return { ...pool, machines: pool.machines.map((host) => (host.id === CYGNUS ? change(host) : host)) };
 }
 
-const withOlderAgent = () => withCygnus((host) => ({ ...host, host: host.host && { ...host.host, api_revision: 4 }, peer_images: [] }));
+const withCygnusApart = () =>
+  withCygnus((cygnus) => {
+    const host = cygnus.host && { ...cygnus.host };
+    delete host?.links;
+    return { ...cygnus, host, peer_images: [] };
+  });
 
 beforeEach(() => initI18n('en'));
 afterEach(() => app.session.dispose());
@@ -83,8 +88,7 @@ it('shares a private image with one control', async () => {
 });
 
 it('replaces an image only after the user has agreed for that name', async () => {
-  const pool = poolImagesScene();
-  await openImages({ pool: { ...pool, machines: pool.machines.map((host) => ({ ...host, host: host.host && { ...host.host, api_revision: 6 } })) } });
+  await openImages();
   fireEvent.click(await screen.findByText('Add image…'));
   await enter('URL or file', 'https://example.com/wiki.qcow2');
   fireEvent.click(await screen.findByLabelText(/^Replace the image wiki/));
@@ -98,8 +102,8 @@ it('replaces an image only after the user has agreed for that name', async () =>
   expect(sent('download_image')).toMatchObject([{ image: 'shop', request: { replace: true } }]);
 });
 
-it('downloads the latest build once for the hosts that share, and separately for an older agent', async () => {
-  await openImages({ pool: withOlderAgent() });
+it('downloads the latest build once for the hosts that share, and separately for one outside the cluster network', async () => {
+  await openImages({ pool: withCygnusApart() });
   await click('Download the latest Debian 12 for the pool');
   await click('Download the latest Debian 12 to cygnus');
   expect(sent('download_image')).toMatchObject([{ host: ATLAS }, { host: CYGNUS }]);
@@ -121,7 +125,7 @@ it.each([
 
 it.each([
   ['one host if all share', poolImagesScene, [ATLAS]],
-  ['each host that cannot copy it, too', withOlderAgent, [ATLAS, CYGNUS]],
+  ['each host that cannot copy it, too', withCygnusApart, [ATLAS, CYGNUS]],
 ])('adds an image to %s', async (_, buildPool, hosts) => {
   await openImages({ pool: buildPool() });
   act(() => app.session.view.getState().openDialog({ kind: 'add_image', source: '/a.img' }));
@@ -141,7 +145,6 @@ it('rolls out the same image if the pool has a newer version of it', async () =>
   const scene = SCENES['services']?.() ?? expect.fail();
   const pool = {
     ...scene,
-    machines: scene.machines.map((host) => ({ ...host, host: host.host && { ...host.host, api_revision: 5 } })),
     instances: scene.instances.map((placed) => ({ ...placed, instance: { ...placed.instance, image_digest: 'f'.repeat(64) } })),
   };
   app = openScene('services', { pool });
@@ -152,7 +155,7 @@ it('rolls out the same image if the pool has a newer version of it', async () =>
   expect(sent('service_roll_out')).toHaveLength(1);
 });
 
-it('sends a registry to every host, and keeps its password unless the user changes', async () => {
+it('sends a registry to one host, and keeps its password unless the user changes', async () => {
   await openImages();
   await screen.findByText(/^Public registries need no settings/);
   fireEvent.click(screen.getByText('Add registry…'));
@@ -163,7 +166,7 @@ it('sends a registry to every host, and keeps its password unless the user chang
   await enter('User', 'ada');
   await enter('Password or access token', 'token');
   await submit();
-  expect(sent('set_registry')).toMatchObject([ATLAS, BOREA, CYGNUS].map((host) => ({ host, name: 'ghcr.io', request: { user: 'ada', password: 'token' } })));
+  expect(sent('set_registry')).toMatchObject([{ host: ATLAS, name: 'ghcr.io', request: { user: 'ada', password: 'token' } }]);
 
   await click('Edit ghcr.io');
   await enter('User', 'lin');
@@ -173,11 +176,11 @@ it('sends a registry to every host, and keeps its password unless the user chang
   await enter('Mirrors', 'a.example, b.example:5000');
   await submit();
   const request = { name: 'ghcr.io', user: 'ada', ca_certificate: null, plain_http: false, mirrors: ['a.example', 'b.example:5000'] };
-  expect(sent('set_registry').at(-1)).toEqual({ host: CYGNUS, name: 'ghcr.io', request });
+  expect(sent('set_registry').at(-1)).toEqual({ host: ATLAS, name: 'ghcr.io', request });
 });
 
 it('sets and removes the proxy by way of one host', async () => {
-  await openImages({ pool: withOlderAgent() });
+  await openImages();
   await screen.findByText(/^None. Hosts download images directly/);
   fireEvent.click(screen.getByText('Set proxy…'));
   await enter('Proxy URL', 'http://proxy.example:3128');

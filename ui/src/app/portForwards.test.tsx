@@ -7,7 +7,6 @@ import { afterEach, beforeEach, expect, it, vi } from 'vitest';
 import './pages/InstancePage';
 import type { Instance } from '../api/generated/contract';
 import { initI18n } from '../i18n';
-import { CommandRefused } from '../platform';
 import { buildInstance, buildPool, fixtureId } from '../platform/testing/scenes';
 import type { Session } from '../session';
 import { nextFrame } from '../testing/nextFrame';
@@ -141,23 +140,6 @@ it('asks for the instance if the form is opened without one', async () => {
 it('warns that a port change breaks the connections of a microVM in user-mode networking', async () => {
   const { openAddDialog } = await openNetworkTab({ engine: { kind: 'microvm', accelerated: true, reason: '' } });
   expect((await openAddDialog()).getByText(/open connections break/)).toBeVisible();
-});
-
-it('offers a restart when an older agent rejects a port change', async () => {
-  const { user, openAddDialog } = await openNetworkTab();
-  const dialog = await openAddDialog();
-  await user.type(dialog.getByLabelText('Instance port'), '443');
-  const error = { code: 'wrong_state', message: '', details: { state: 'running', action: 'change' } } as const;
-  const call = vi.spyOn(session.platform, 'call');
-  call.mockImplementation((name, args) =>
-    name === 'instance_update' && !JSON.stringify(args).includes('restart')
-      ? Promise.reject(new CommandRefused({ error, machine: null, request_id: '' }))
-      : new Promise<never>(() => undefined),
-  );
-  await user.keyboard('{Enter}');
-  await user.click(await screen.findByRole('button', { name: 'Save and restart' }));
-  expect(call.mock.calls.findLast(([name]) => name === 'instance_update')?.[1]).toMatchObject({ change: { restart: true } });
-  expect(await screen.findByText('web is restarting to apply the changes.')).toBeInTheDocument();
 });
 
 it('keeps the input across the virtual IP dialog, and mentions the virtual IP only once it is set', async () => {

@@ -245,15 +245,3 @@ it('waits for the preview before a drain, but not for ever', async () => {
   await pass(2);
   expect(enter).toHaveAttribute('aria-disabled', 'false');
 });
-
-it('drains a host of an older pool after a warning, and raises no alert', async () => {
-  const { platform, press } = await openPool({
-    refuse: ({ name }) => (name === 'preview_protection' ? { ...TIMED_OUT, code: 'no_such_endpoint' } : undefined),
-  });
-  openDialog({ kind: 'enter_maintenance', host: ATLAS });
-  expect(await screen.findByText(/^The agent is too old to check/)).toBeVisible();
-  await press('Enter maintenance');
-  await pass();
-  expect(platform.commands.map(({ name }) => name)).toContain('maintenance_enter');
-  expect(session.protection.store.getState().checks).toEqual([]);
-});

@@ -44,8 +44,8 @@ afterEach(() => app.session.dispose());
 
 it.each([
   ['disks', DB, ['Automatic', 'Local disk', 'bulk', 'ssd']],
-  ['storages', fixtureId(100_002), ['Automatic', 'bulk', 'nas']],
-])('offers the local disk by name only to an agent that knows it: %s', async (scene, id, expected) => {
+  ['storages', fixtureId(100_002), ['Automatic', 'Local disk', 'bulk', 'nas']],
+])('offers the local disk by name: %s', async (scene, id, expected) => {
   await open(scene);
   openDialog({ kind: 'instance_disk', id });
   expect(await optionsOf('Storage')).toEqual(expected);

@@ -16,7 +16,7 @@ import { createScriptedAccount } from '../platform/testing/webConsole';
 import type { Session } from '../session';
 import { showAccessSlips } from '../session/accessSlips';
 import { openScene } from '../testing/openScene';
-import { enrollSampleClass, SAMPLE_CLASS, upgradeAgents } from '../testing/sampleClass';
+import { enrollSampleClass, SAMPLE_CLASS } from '../testing/sampleClass';
 
 const STUDENTS = ['Ada Lovelace', 'Alan Turing', '张伟'];
 const CLASS_PAGE: Route = { page: 'users', id: SAMPLE_CLASS };
@@ -304,8 +304,6 @@ it('creates a class without instances, for labs', async () => {
 
 it('assigns a lab only if the hosts have room, and keeps the results when it ends', async () => {
   const { platform, user, sent, press, choose } = await open({ ...CLASS_PAGE, tab: 'lab' }, STUDENTS);
-  await screen.findByText(/^Labs need a connected host/);
-  await act(() => upgradeAgents(platform));
 
   platform.labs.room = 2;
   await user.click(await screen.findByRole('button', { name: 'Assign…' }));

@@ -97,13 +97,13 @@ describe('choosing a source', () => {
     expect(await (await dialog('Import VMs')).findByRole('alert')).toHaveTextContent('The source refused the login.');
   });
 
-  it('shows the key of each host that can import, and then sends no password', async () => {
+  it('shows the key of each host, and then sends no password', async () => {
     await setup({ settings: { ...TEST_SETTINGS, import_servers: [{ kind: 'proxmox', ...SERVER }] } });
     await press('Import VMs…');
     await press('root@pve.example');
     await user.type(screen.getByLabelText('Password'), 'x');
     await user.click(screen.getByRole('radio', { name: 'Use the hosts’ keys' }));
-    expect((await screen.findByRole('group', { name: 'Import keys' })).textContent.match(/ssh-ed25519/g)).toHaveLength(3);
+    expect((await screen.findByRole('group', { name: 'Import keys' })).textContent.match(/ssh-ed25519/g)).toHaveLength(4);
     await press('List VMs');
     await row('nextcloud');
     expect(argsOf('import_scan')).toEqual([{ host: KVM_01, source: { kind: 'proxmox', server: SERVER } }]);
@@ -125,7 +125,7 @@ describe('the tray', () => {
     await setup();
     await openProxmox();
     const [nextcloud, blocked, large] = [await row('nextcloud'), await row('home-assistant'), await row('warehouse-db')];
-    await waitFor(() => expect(nextcloud).toHaveTextContent(/Fits on kvm-0\d and 2 other hosts/));
+    await waitFor(() => expect(nextcloud).toHaveTextContent(/Fits on kvm-0\d and 3 other hosts/));
     expect(nextcloud).toHaveTextContent('Left behind: Snapshots');
     expect(nextcloud).toHaveTextContent(/VLAN 20 .* bc:24:11:a3:64:00/);
     expect(large).toHaveTextContent('No host fitsneeds 96 GiB, kvm-01 has');
@@ -147,15 +147,6 @@ describe('the tray', () => {
     expect(argsOf('import_start')).toMatchObject([
       { host: KVM_03, request: { source: PROXMOX, vm: '100', then: 'test_boot', spec: { name: 'nextcloud', networks: [{ lan: { vlan: 205 } }] } } },
     ]);
-  });
-
-  it('refuses a host whose agent is too old', async () => {
-    await setup();
-    await openProxmox();
-    await dragToHost('wiki', 4);
-    await user.keyboard('{Enter}');
-    expect(await screen.findByRole('alert')).toHaveTextContent(/Not imported onto kvm-04.*too old to import VMs/);
-    expect(screen.queryByRole('dialog')).toBeNull();
   });
 
   it('imports several VMs, and keeps a refused one in the review', async () => {

@@ -1,5 +1,5 @@
 import type { Instance, PoolHost } from '../api/generated/contract';
-import { assignStorages, hasStorageChoice, isSharedDisk, listStorageRooms, LOCAL_DISK, poolsStorage, type StorageOverrides } from '../domain/storageChoice';
+import { assignStorages, hasStorageChoice, isSharedDisk, listStorageRooms, LOCAL_DISK, type StorageOverrides } from '../domain/storageChoice';
 import { useI18n } from '../i18n/useI18n';
 import { Select } from '../primitives/Field';
 
@@ -15,8 +15,7 @@ interface DiskStorageFieldsProps {
 /** Picks the storage on `target` for each disk that is copied there. Renders nothing if there is no choice. */
 export function DiskStorageFields({ instance, source, target, value, onValue }: DiskStorageFieldsProps) {
   const i18n = useI18n();
-  // The source passes the choice on, so its agent must know it too.
-  if (!poolsStorage(source) || !hasStorageChoice(target)) return null;
+  if (!hasStorageChoice(target)) return null;
 
   const { disks } = instance.spec;
   const storages = disks.map((_, index) => value[index] ?? null);

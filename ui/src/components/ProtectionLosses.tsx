@@ -43,7 +43,7 @@ export function ProtectionNotice({ preview: { state, losses } }: { preview: Prot
     <>
       <ProtectionLosses losses={losses} />
       {state === 'checking' && losses.length === 0 && <p>{i18n.t('protection.checking')}</p>}
-      {(state === 'failed' || state === 'outdated') && <Notice tone="warn">{i18n.t(`protection.preview.${state}`)}</Notice>}
+      {state === 'failed' && <Notice tone="warn">{i18n.t('protection.preview.failed')}</Notice>}
     </>
   );
 }

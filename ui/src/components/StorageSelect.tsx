@@ -1,6 +1,6 @@
 import type { PoolHost } from '../api/generated/contract';
-import { LOCAL_DISK, poolsStorage } from '../domain/storageChoice';
-import { canAddStorage, storagePoolNames } from '../domain/storagePools';
+import { LOCAL_DISK } from '../domain/storageChoice';
+import { storagePoolNames } from '../domain/storagePools';
 import { useI18n } from '../i18n/useI18n';
 import { Select } from '../primitives/Field';
 
@@ -20,11 +20,6 @@ export function StorageSelect({ hosts, value, onValue }: StorageSelectProps) {
   const names = [...new Set([...storagePoolNames(hosts), value])].filter((name) => name !== '' && name !== LOCAL_DISK);
   if (names.length === 0 && value === '') return null;
 
-  const hostChooses = hosts.some(poolsStorage);
-  // An older agent would refuse the name of its local disk, which is its automatic choice anyway.
-  const knowsLocalDisk = hostChooses && hosts.every((host) => poolsStorage(host) || !canAddStorage(host));
-  const offersLocalDisk = knowsLocalDisk || value === LOCAL_DISK;
-
   return (
     <Select
       label={i18n.t('start.storage')}
@@ -32,11 +27,10 @@ export function StorageSelect({ hosts, value, onValue }: StorageSelectProps) {
       onValue={onValue}
       options={[
         { value: '', label: i18n.t('storage.automatic') },
-        ...(offersLocalDisk ? [{ value: LOCAL_DISK, label: i18n.t('storage.local') }] : []),
+        { value: LOCAL_DISK, label: i18n.t('storage.local') },
         ...names.map((name) => ({ value: name, label: name })),
       ]}
-      hint={value === '' ? i18n.t(hostChooses ? 'storage.automatic.hint' : 'storage.automatic.hint.local') : undefined}
-      problem={value === LOCAL_DISK && !knowsLocalDisk ? i18n.t('storage.local.old_agent') : undefined}
+      hint={value === '' ? i18n.t('storage.automatic.hint') : undefined}
     />
   );
 }

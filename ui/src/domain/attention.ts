@@ -23,7 +23,7 @@ import { countFailedInstances, NO_INSTANCES, type Pool } from './pool';
 import { describeOutcome, type ProtectionCheck, type UnannouncedLoss } from './protectionCheck';
 import { degradedServices, describeServiceProblem } from './serviceMembers';
 import { listServices } from './services';
-import { LOCAL_DISK, poolsStorage } from './storageChoice';
+import { LOCAL_DISK } from './storageChoice';
 import { listStoragePools } from './storagePools';
 import { describeSyncState, failsOverAutomatically, syncStateOf } from './synchronousReplication';
 
@@ -418,7 +418,7 @@ const DISK_PROBLEMS: readonly ProblemKind[] = ['disk_failing', 'instance_io_erro
 
 /** Returns the actions for a problem of a physical disk, and none for any other problem. */
 export function diskRemedies({ kind, storagesToEvacuate: storages = [] }: HostProblem, host: PoolHost): readonly Remedy[] {
-  if (!DISK_PROBLEMS.includes(kind) || !poolsStorage(host)) return [];
+  if (!DISK_PROBLEMS.includes(kind)) return [];
   const openDisks: Remedy = { kind: 'open_disks', host: host.id };
 
   // The host cannot do without its system disk, so its instances have to leave instead.

@@ -123,11 +123,3 @@ export function findConflictingTarget(
 export function listJobHosts(pool: Pick<Pool, 'hosts'>, reports: BackupReports): readonly PoolHost[] {
   return listBackupHosts(pool.hosts.values()).filter(({ id }) => reports.get(id)?.status?.jobs);
 }
-
-/** The connected hosts whose agent predates jobs. */
-export function listOutdatedHosts(pool: Pick<Pool, 'hosts'>, reports: BackupReports): readonly PoolHost[] {
-  return listBackupHosts(pool.hosts.values()).filter(({ id }) => {
-    const status = reports.get(id)?.status;
-    return status !== undefined && status.jobs === undefined;
-  });
-}

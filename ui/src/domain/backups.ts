@@ -54,7 +54,7 @@ export function nextBackupDueMs({ keep: config, instances, jobs = [] }: BackupSt
   return dueTimes.length === 0 ? undefined : Math.min(...dueTimes);
 }
 
-/** Where a host writes its backups. An agent that predates jobs reports only its own settings. */
+/** Where a host writes its backups. */
 export function backupTargetOf(status: BackupStatus | undefined): BackupDestination | undefined {
   return status?.target ?? (status?.keep && { folder: status.keep.folder, ...(status.keep.machine !== undefined && { machine: status.keep.machine }) });
 }

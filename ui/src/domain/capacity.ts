@@ -1,21 +1,8 @@
-// A host's memory allocation and free disk space.
+// A host's memory allocation.
 
-import type { HostUsage, Instance, PoolHost } from '../api/generated/contract';
+import type { Instance, PoolHost } from '../api/generated/contract';
 import { reservedMib } from './elastic';
 import { holdsMemory, phaseOf } from './lifecycle';
-
-/** Upper limit of the low disk space threshold, which is otherwise 5% of the disk. */
-const LOW_DISK_CAP_MIB = 10_240;
-
-/**
- * Returns a host's free disk space if it is low, or undefined if it is sufficient or unknown. Instances are paused
- * when the disk is full.
- */
-export function lowDiskSpaceMib(usage: HostUsage | null | undefined): number | undefined {
-  const available = usage?.disk_available_mib;
-  if (!usage || available === undefined) return undefined;
-  return available < Math.min(LOW_DISK_CAP_MIB, usage.disk_total_mib / 20) ? available : undefined;
-}
 
 /**
  * Allocatable memory that is neither allocated nor free: the hypervisor overhead of the running instances and of the

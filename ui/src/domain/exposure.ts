@@ -1,6 +1,7 @@
 // Everything in the pool that accepts connections, and who can reach it.
 
 import type { IngressGateway, Instance, PoolHost, ServiceState } from '../api/generated/contract';
+import { areForwardsUnfiltered, lacksLanFilter } from './agentRevision';
 import { hostLanAddress } from './displayNames';
 import { forwardedEndpoint } from './endpoints';
 import { listGateways, publicEndpoint } from './ingress';
@@ -67,7 +68,7 @@ export function isServedBy(exposure: Exposure, { id, host }: PoolHost): boolean 
 
 function forwardExposures(pool: Pool, host: PoolHost, instance: Instance, transport: Transport): readonly Exposure[] {
   const [requests, ports] = [forwardsOf(instance.spec, transport), forwardsOf(instance, transport)];
-  // An older agent keeps a removed forward open until the instance restarts.
+  // A removed forward is listed until the host has closed it.
   const removed = ports.filter(({ guest }) => !requests.some((port) => port.guest === guest));
   return [...requests, ...removed].map((requested) => {
     const active = ports.find(({ guest }) => guest === requested.guest);
@@ -75,10 +76,11 @@ function forwardExposures(pool: Pool, host: PoolHost, instance: Instance, transp
     const { host: hostPort, open: isOpen = false } = active ?? requested;
     const forward = hostPort === null ? undefined : (active ?? { ...requested, host: hostPort });
     const listener = forward && (isOpen ? forwardedEndpoint(pool, forward, host) : { host: '127.0.0.1', port: forward.host });
+    const audience = audienceOfPort(requested, active);
     return {
       id: `forward/${instance.id}/${formatPort(requested.guest, transport)}`,
       kind: 'forward',
-      audience: audienceOfPort(requested, active),
+      audience: audience === 'lan' && areForwardsUnfiltered(pool.hosts, host) ? 'internet' : audience,
       endpoint: listener && `${listener.host}:${String(listener.port)}`,
       target: instanceTarget(instance),
       status: host.link.state !== 'connected' ? 'unknown' : active ? 'active' : 'inactive',
@@ -114,11 +116,12 @@ function loadBalancerExposures(pool: Pool): readonly Exposure[] {
     if (service.port === undefined) return [];
     const address = (host.host?.links ? virtualIp : undefined) ?? hostLanAddress(host) ?? host.name;
     const status = service.members.some(({ answers }) => answers) ? 'active' : isScaledToZero(service) ? 'idle' : 'no_response';
+    const isUnfiltered = [...pool.hosts.values()].some((other) => lacksLanFilter(other) && other.host?.services?.some(({ id }) => id === service.id) === true);
     return [
       {
         id: `service/${service.id}`,
         kind: 'load_balancer',
-        audience: service.public === true ? 'internet' : 'lan',
+        audience: service.public === true || isUnfiltered ? 'internet' : 'lan',
         endpoint: `${address}:${String(service.port)}`,
         target: serviceTarget(service),
         status,

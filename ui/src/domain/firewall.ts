@@ -32,7 +32,6 @@ export function withRuleMoved(firewall: Firewall, from: number, to: number): Fir
 /** Returns why a host cannot enforce rules, or undefined if it can or is not known. */
 export function enforcementObstacle({ host, name }: PoolHost): Message | undefined {
   if (!host) return undefined;
-  if (host.supports_firewall !== true) return { key: 'firewall.obstacle.old_agent', values: { host: name } };
   return host.network === 'pool' ? undefined : { key: 'firewall.obstacle.user_mode', values: { host: name } };
 }
 

@@ -113,12 +113,11 @@ export function osHintOf({ image, hardware }: InstanceSpec): string {
 }
 
 /** Returns why the hardware of a host's instances cannot be changed, or undefined if it can. */
-export function hardwareDisabledReason({ link, host }: PoolHost): Message | undefined {
-  if (link.state !== 'connected') return { key: 'blocked.link' };
-  return host?.hardware ? undefined : { key: 'hardware.old_agent' };
+export function hardwareDisabledReason({ link }: PoolHost): Message | undefined {
+  return link.state === 'connected' ? undefined : { key: 'blocked.link' };
 }
 
-/** Lists what the hardware needs that a host with a current agent has not installed, each with its remedy. */
+/** Lists what the hardware needs that a host has not installed, each with its remedy. */
 export function listMissingSupport({ firmware, tpm }: Hardware, { name, host }: PoolHost): readonly Message[] {
   const support = host?.hardware;
   if (!support) return [];

@@ -58,15 +58,6 @@ it('shows a skew that the agent reports once, as urgent', () => {
   expect(urgentProblems(problems)).toHaveLength(1);
 });
 
-it('derives low disk space from the usage of an older agent', () => {
-  const { host, usage, ...rest } = atlas([]);
-  if (!host || !usage) throw new Error('fixture host has no info or usage');
-  const withoutHealth = { ...host };
-  delete withoutHealth.health;
-  const full = { ...rest, host: withoutHealth, usage: { ...usage, disk_available_mib: 2048 } };
-  expect(listHostProblems(full, 'en')[0]?.title).toEqual({ key: 'problem.disk_almost_full', values: { free: 2 } });
-});
-
 it('treats a host powered off from the app as suspended, not failed', () => {
   const error = { code: 'unreachable', message: '', details: {} } as const;
   const link = { state: 'unreachable', since: '2026-01-31T08:00:00Z', retry_at: '2026-01-31T08:01:00Z', error } as const;

@@ -5,7 +5,6 @@ import type { I18n } from '../i18n/useI18n';
 import { formatDay, formatDuration, formatList } from './format';
 import type { ProblemKind } from './manual';
 import type { Message } from './message';
-import { lowDiskSpaceMib } from './capacity';
 import { describeFinding } from './physicalDisks';
 import { describeConnection } from './placement';
 import { LOCAL_DISK } from './storageChoice';
@@ -54,7 +53,7 @@ export function listHostProblems(host: PoolHost, locale: string): readonly HostP
   if (host.link.state !== 'connected') return [];
   const { health } = host.host ?? {};
   const own = health?.problems.filter((problem) => problem.kind !== 'instances_lost').filter((problem) => !isPartOfHostFailure(problem, host));
-  const reported = own ? own.map((problem) => reportedProblem(problem, locale)) : legacyAgentProblems(host);
+  const reported = own?.map((problem) => reportedProblem(problem, locale)) ?? [];
   // The agent's comparison with the other hosts says more than one with this computer.
   const hasReportedSkew = health?.problems.some(({ kind }) => kind === 'clock_skew');
   const clock = hasReportedSkew ? undefined : clockSkewProblem(host.clock_ahead_s, locale);
@@ -76,12 +75,6 @@ function isPartOfHostFailure(problem: Problem, { host }: PoolHost): boolean {
         ? problem.host
         : undefined;
   return (host?.links?.machines ?? []).some(({ machine, name }) => name === peer && host?.failover?.silent?.includes(machine) === true);
-}
-
-/** An older agent reports only its disk usage. */
-function legacyAgentProblems({ usage }: PoolHost): HostProblem[] {
-  const freeMib = lowDiskSpaceMib(usage);
-  return freeMib === undefined ? [] : [reportedProblem({ kind: 'disk_almost_full', folder: '/', free_gib: Math.floor(freeMib / 1024) }, '')];
 }
 
 /** The instance exists on two hosts, but the pool view lists it only on the other one. */
@@ -382,11 +375,11 @@ export function plannedDowntime({ asleep, restarts, link }: PoolHost): 'asleep' 
 }
 
 /**
- * Whether the app can control a host's power. Older agents do not support it, unprivileged agents are denied, and
+ * Whether the app can control a host's power. Unprivileged agents are denied, and
  * this computer has its own power controls.
  */
 export function canControlPower({ address, link, host }: PoolHost): boolean {
-  return address.kind !== 'local' && link.state === 'connected' && host?.health !== undefined && host.privileged;
+  return address.kind !== 'local' && link.state === 'connected' && host?.privileged === true;
 }
 
 /** Whether a host is unreachable without having been suspended or rebooted on request. */

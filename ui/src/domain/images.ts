@@ -2,7 +2,6 @@
 
 import type { Image, InstanceSpec, Mib, PoolHost, PoolImage } from '../api/generated/contract';
 import { usesImage } from './hardware';
-import { poolsStorage } from './storageChoice';
 
 /** Lists each image once. Where the host's version has been replaced, this is the one that it would copy. */
 export function listUsableImages({ images, peer_images: offers = [] }: PoolHost): readonly Image[] {
@@ -20,9 +19,9 @@ export function imageCopyMib({ peer_images: offers = [] }: PoolHost, spec: Insta
   return offers.reduce((sum, { image, copy_mib: copyMib }) => sum + (usesImage(spec, image.name) ? copyMib : 0), 0);
 }
 
-/** Whether a host exchanges images and their sources with the others, which takes a current agent and the cluster network. */
+/** Whether a host exchanges images and their sources with the others, which takes the cluster network. */
 export function sharesImages(host: PoolHost): boolean {
-  return poolsStorage(host) && host.host?.links !== undefined;
+  return host.host?.links !== undefined;
 }
 
 /** Reduces `hosts` to those that a change must be sent to in order to reach them all: one that shares, and each that does not. */
@@ -36,15 +35,7 @@ export function findCurrentDigest(versions: readonly PoolImage[], name: string, 
   return versions.find(({ image, architecture, is_current: isCurrent }) => isCurrent && image.name === name && architecture === host?.arch)?.image.digest;
 }
 
-/** The first API revision whose agents replace an image only on request. Older ones reject the request. */
-const EXPLICIT_REPLACEMENT_REVISION = 6;
-
 /** Whether a name stands for an image that a host has, or would download for a built-in template. */
 export function isImageNameTaken(hosts: Iterable<PoolHost>, name: string): boolean {
   return [...hosts].some((host) => findUsableImage(host, name) !== undefined || host.fetches.includes(name));
-}
-
-/** Returns the member of a request that has a host replace an image, if that is wanted. */
-export function replacementRequest({ host }: PoolHost, isReplacing: boolean): { replace?: true } {
-  return isReplacing && (host?.api_revision ?? 0) >= EXPLICIT_REPLACEMENT_REVISION ? { replace: true } : {};
 }

@@ -3,12 +3,12 @@
 import type { MailEncryption, MailServer, NotificationSeverity, PoolHost, PoolNotificationTarget } from '../api/generated/contract';
 import { isSameValue } from './equality';
 
-/** The target that each host stores itself. It gets every notification, and is the only one that older agents use. */
+/** The target that each host stores itself. It gets every notification. */
 export const DEFAULT_TARGET_ID = '00000000-0000-0000-0000-000000000000';
 
 export const SEVERITIES = ['info', 'warning', 'critical'] as const satisfies readonly NotificationSeverity[];
 
-/** Returns the pool's targets. The hosts' reports know the newest default target, even if their agents are old. */
+/** Returns the pool's targets. The hosts' reports know the newest default target. */
 export function listTargets(hosts: Iterable<PoolHost>, stored: readonly PoolNotificationTarget[] = []): PoolNotificationTarget[] {
   const reports = [...hosts].flatMap(({ host }) => host?.health?.notifications ?? []);
   const address = reports.toSorted((a, b) => b.generation - a.generation)[0]?.target;

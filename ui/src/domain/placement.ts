@@ -1,6 +1,7 @@
 // Describes placement results and host connections, and decides what dropping a template on the map does.
 
 import type { ErrorCode, ConnectionState, InstanceSpec, Mib, PoolHost, PlacementPreview, Refusal, PlacementResult } from '../api/generated/contract';
+import { isOutdatedAgentError } from './agentRevision';
 import type { MessageKey } from '../i18n/en';
 import type { I18n } from '../i18n/useI18n';
 import { joinStateOf } from './clusterNetwork';
@@ -115,7 +116,7 @@ export function isIsolatedHost(id: string, hosts: ReadonlyMap<string, PoolHost>)
 }
 
 /** Why a host is ruled out before placement: it shares no cluster network with the instance's host, or cannot import the VM. */
-export type HostExclusion = 'no_route' | 'agent_outdated' | 'files_elsewhere';
+export type HostExclusion = 'no_route' | 'files_elsewhere';
 
 /** Describes an exclusion in the style of a refusal. */
 export function describeExclusion(exclusion: HostExclusion): Message {
@@ -214,6 +215,7 @@ export function describeConnection(connection: ConnectionState, nowMs: number): 
     case 'connected':
       return { key: 'connection.connected' };
     case 'refused':
+      if (isOutdatedAgentError(connection.error)) return { key: 'connection.outdated_agent' };
       if (connection.error.details['why'] === 'questions') return { key: 'connection.questions' };
       return { key: REFUSED_CONNECTION_KEYS[connection.error.code] ?? 'connection.refused' };
     case 'unreachable': {

@@ -1,6 +1,7 @@
 // Describes each of an instance's port forwards: where it listens and who can reach it.
 
 import type { Instance, PoolHost } from '../api/generated/contract';
+import { areForwardsUnfiltered } from './agentRevision';
 import { forwardedEndpoint } from './endpoints';
 import type { Pool } from './pool';
 import { accessModeOf, formatEndpoint, forwardsOf, TRANSPORTS, type Transport } from './ports';
@@ -20,9 +21,11 @@ export interface PortRow {
 
 /** Lists the configured forwards, whether active or not. Those that the LAN can reach come first. */
 export function listPortRows(pool: Pick<Pool, 'hosts'>, host: PoolHost, instance: Instance): readonly PortRow[] {
+  const isUnfiltered = areForwardsUnfiltered(pool.hosts, host);
   const rows = TRANSPORTS.flatMap((transport) =>
     listRowsOf(pool, host, instance, transport).map((row): PortRow => {
-      const isPublic = row.via !== 'loopback' && forwardsOf(instance.spec, transport).some((port) => port.guest === row.guest && port.public === true);
+      const isRequested = forwardsOf(instance.spec, transport).some((port) => port.guest === row.guest && port.public === true);
+      const isPublic = row.via !== 'loopback' && (isRequested || (isUnfiltered && row.via !== 'lan_address'));
       return { ...row, transport, ...(isPublic && { isPublic }) };
     }),
   );

@@ -25,6 +25,6 @@ export function nameForOriginal(pool: Pool, lost: readonly Named[], { id, name }
 }
 
 /** Maps agent IDs to the host names that restore points record, which outlast a host's removal. */
-export function listRecordedHostNames(points: readonly RestorePoint[]): ReadonlyMap<string, string> {
+export function listRecordedHostNames(points: readonly Pick<RestorePoint, 'backup'>[]): ReadonlyMap<string, string> {
   return new Map(points.map(({ backup }) => [backup.machine, backup.machine_name]));
 }

@@ -7,8 +7,8 @@ export interface RestorePoint {
   /** The pool host on which to open it. */
   readonly hostId: string;
   readonly backup: BackupInfo;
-  /** Its retention, and the pool host that reported it. Absent if only an older agent lists the backup. */
-  readonly listed?: { readonly hostId: string; readonly point: ListedPoint };
+  /** Its retention, and the pool host that reported it. */
+  readonly listed: { readonly hostId: string; readonly point: ListedPoint };
 }
 
 /** Chooses a host for each point of a list: its instance's host if that shares the list, so that it can be restored in place. */
@@ -26,9 +26,8 @@ export function placeRestorePoints(pool: Pick<Pool, 'hosts' | 'instances'>, list
 
 /** Orders by ownership epoch and sequence number, which a wrong clock cannot change. */
 function isNewer(a: RestorePoint, b: RestorePoint): boolean {
-  const [epochA, epochB] = [a.listed?.point.epoch, b.listed?.point.epoch];
-  const sequence = ({ listed, backup }: RestorePoint) => listed?.point.sequence ?? Date.parse(backup.taken_at);
-  return epochA !== undefined && epochB !== undefined && epochA !== epochB ? epochA > epochB : sequence(a) > sequence(b);
+  const [epochA, epochB] = [a.listed.point.epoch, b.listed.point.epoch];
+  return epochA !== undefined && epochB !== undefined && epochA !== epochB ? epochA > epochB : a.listed.point.sequence > b.listed.point.sequence;
 }
 
 /** Maps each instance ID to its restore points, newest first. Each list is in that order, and several may have the same point. */

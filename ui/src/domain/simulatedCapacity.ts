@@ -5,7 +5,7 @@ import { reservedMib } from './elastic';
 import { holdsMemory, phaseOf } from './lifecycle';
 import { findInstance, NO_INSTANCES, type Pool } from './pool';
 import type { FeasibleMigration } from './simulation';
-import { assignStorages, isSharedDisk, listStorageRooms, LOCAL_DISK, poolsStorage, withFreeSpace, type StorageRoom } from './storageChoice';
+import { assignStorages, isSharedDisk, listStorageRooms, LOCAL_DISK, withFreeSpace, type StorageRoom } from './storageChoice';
 
 /** A host's free capacity and the instance names in use on it. */
 interface HostCapacity {
@@ -119,12 +119,9 @@ function usedMemoryMib(instance: Instance): number {
   return holdsMemory(phaseOf(instance)) ? reservedMib(instance) : 0;
 }
 
-/** The disks for which a host must find room. Of an older agent, only the local disk is tracked. */
+/** The disks for which a host must find room. */
 function arrivingDisks(pool: Pool, hostId: string, { id, spec }: Instance): readonly DiskSpec[] {
   const source = pool.hosts.get(pool.places.get(id) ?? '');
   const target = pool.hosts.get(hostId);
-  if (source && target && poolsStorage(target)) return spec.disks.filter((disk) => !isSharedDisk(disk, source, target));
-
-  const sizeMib = spec.disks.reduce((sum, disk) => sum + (disk.storage === undefined ? disk.size_mib : 0), 0);
-  return [{ size_mib: sizeMib }];
+  return spec.disks.filter((disk) => !source || !target || !isSharedDisk(disk, source, target));
 }

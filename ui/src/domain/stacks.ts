@@ -84,7 +84,6 @@ export function asStackError(error: ApiError): ApiError {
 /** A refusal short enough for the caption beneath a host. */
 export function describeRefusalBriefly({ code, details }: ApiError): Message {
   if (code === 'no_network') return { key: 'stacks.brief.no_network' };
-  if (code === 'no_such_endpoint') return { key: 'stacks.brief.too_old' };
   const { name } = details;
   const isCapacityError = code === 'insufficient_memory' || code === 'insufficient_disk';
   return isCapacityError && name !== undefined ? { key: 'stacks.brief.no_capacity', values: { name: String(name) } } : { key: 'stacks.brief.refused' };

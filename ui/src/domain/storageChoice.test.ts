@@ -12,9 +12,9 @@ function storage(name: string, freeMib: number, fields: Partial<Storage> = {}): 
 }
 
 /** A host with 100 MiB free on its local disk. */
-function hostWith(storages: Storage[], { number = 1, revision = 5 } = {}): PoolHost {
-  const { host, usage, ...rest } = buildHost({ number, name: `host-${String(number)}`, gib: 8 });
-  return { ...rest, images: [], host: host && { ...host, api_revision: revision }, usage: usage && { ...usage, disk_free_mib: 100, storages } };
+function hostWith(storages: Storage[], { number = 1 } = {}): PoolHost {
+  const { usage, ...rest } = buildHost({ number, name: `host-${String(number)}`, gib: 8 });
+  return { ...rest, images: [], usage: usage && { ...usage, disk_free_mib: 100, storages } };
 }
 
 const BULK = storage('bulk', 900);
@@ -34,7 +34,6 @@ describe('a disk goes', () => {
   it.each<[string, PoolHost, number]>([
     ['a file server that it does not name', hostWith([{ ...BULK, is_local: false }]), 500],
     ['the local disk in place of a missing default', hostWith([{ ...SSD, state: 'lost' }]), 50],
-    ['a storage of an older agent', hostWith([BULK], { revision: 4 }), 500],
   ])('never to %s', (_, host, sizeMib) => {
     expect(assignStorages(listStorageRooms(host), [{ size_mib: sizeMib }]).shortage).toBeDefined();
   });

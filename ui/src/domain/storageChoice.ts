@@ -8,17 +8,6 @@ import { listStoragePools } from './storagePools';
 /** The API's name for a host's local disk. A disk in a response has no `storage` instead. */
 export const LOCAL_DISK = 'default';
 
-/** Must match `ApiRevision::V0_4` in the `api-types` crate. */
-const POOLED_STORAGE_REVISION = 5;
-
-/**
- * Whether a host's agent chooses among its storages, manages its physical disks and shares images. An older one puts
- * whatever names no storage on its local disk, and does not know that disk by name.
- */
-export function poolsStorage({ host }: Pick<PoolHost, 'host'>): boolean {
-  return (host?.api_revision ?? 0) >= POOLED_STORAGE_REVISION;
-}
-
 /** Names each storage once, for use within a sentence: "ssd and the local disk". */
 export function formatStorages(names: readonly string[], i18n: Pick<I18n, 't' | 'locale'>): string {
   const labels = [...new Set(names)].map((name) => (name === LOCAL_DISK ? i18n.t('storage.local.within') : name));
@@ -27,7 +16,7 @@ export function formatStorages(names: readonly string[], i18n: Pick<I18n, 't' | 
 
 /** Whether a host has storages besides its local disk, and chooses among them. */
 export function hasStorageChoice(host: PoolHost): boolean {
-  return poolsStorage(host) && listStoragePools(host).some(({ kind }) => kind !== 'ceph');
+  return listStoragePools(host).some(({ kind }) => kind !== 'ceph');
 }
 
 /** Whether a host puts new data first on `storage`, or without one on its local disk. */
@@ -52,7 +41,7 @@ export interface StorageRoom {
 
 /** Lists the places that a host chooses from, its local disk first. `available` counts only the data that has been written. */
 export function listStorageRooms(host: PoolHost, measure: 'unallocated' | 'available' = 'unallocated'): readonly StorageRoom[] {
-  const open = poolsStorage(host) ? listStoragePools(host).filter((storage) => storage.kind !== 'ceph' && !storage.is_evacuated) : [];
+  const open = listStoragePools(host).filter((storage) => storage.kind !== 'ceph' && !storage.is_evacuated);
   const { disk_free_mib: unallocatedMib = 0, disk_available_mib: availableMib = unallocatedMib } = host.usage ?? {};
 
   const localDisk = {

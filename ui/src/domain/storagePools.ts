@@ -68,7 +68,6 @@ const FREE_SPACE_TOLERANCE_MIB = 1024;
 /** Whether a storage pool appears to be on the same disk as the host's own data, judging by size and free space. */
 export function isOnHostDisk({ kind = 'directory', state, total_mib: total, available_mib: available }: Storage, usage: HostUsage | null): boolean {
   if (kind !== 'directory') return false;
-  // An older agent does not report its free disk space.
   if (state !== 'ready' || usage?.disk_available_mib === undefined) return false;
   return total > 0 && total === usage.disk_total_mib && Math.abs(available - usage.disk_available_mib) <= FREE_SPACE_TOLERANCE_MIB;
 }

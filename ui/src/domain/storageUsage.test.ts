@@ -74,7 +74,8 @@ describe('storage locations', () => {
 it('attributes each disk to its storage, and replicates only the disks that are not shared', () => {
   const hosts = [host(1, 60_000, NAS), host(2, 60_000, NAS)];
   const disks: DiskSpec[] = [{ size_mib: 100 }, { size_mib: 700, storage: 'nas' }];
-  const built = buildInstance({ number: 1, host: 1, name: 'db', mib: 128, copy: { machine: fixtureId(900_002), every_minutes: 5 } });
+  const copy = { machine: fixtureId(900_002), every_minutes: 5, storages: ['default', 'default'] };
+  const built = buildInstance({ number: 1, host: 1, name: 'db', mib: 128, copy });
   const pool = poolFromSnapshot({
     version: 1,
     machines: hosts,

@@ -39,9 +39,8 @@ export function listImportingHosts(hosts: Pool['hosts']): readonly PoolHost[] {
 /** The hosts that cannot import from a source, with the reason. Any host can reach an SSH server, but files are local. */
 export function findExcludedHosts(hosts: Pool['hosts'], { source, host: reader }: Omit<SourceListing, 'vms'>): ReadonlyMap<string, HostExclusion> {
   const excluded = new Map<string, HostExclusion>();
-  for (const { id, host } of hosts.values()) {
-    if (host && host.hardware === undefined) excluded.set(id, 'agent_outdated');
-    else if (source.server === undefined && id !== reader) excluded.set(id, 'files_elsewhere');
+  for (const id of hosts.keys()) {
+    if (source.server === undefined && id !== reader) excluded.set(id, 'files_elsewhere');
   }
   return excluded;
 }

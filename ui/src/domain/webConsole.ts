@@ -1,15 +1,13 @@
 // Facts about the web console that several features need.
 
 import type { PoolHost } from '../api/generated/contract';
-import { isOlderVersion } from './version';
 
 /** ID of the web console's certificate. That of a service has the service's ID. */
 export const WEB_CONSOLE_CERTIFICATE = '00000000-0000-0000-0000-000000000000';
 
-/** Returns the host to ask for what all hosts share: preferably one with a current agent on the cluster network. */
+/** Returns the host to ask for what all hosts share: preferably one on the cluster network. */
 export function findRecordHost(hosts: ReadonlyMap<string, PoolHost>): PoolHost | undefined {
-  const rank = ({ host, address }: PoolHost) =>
-    (host?.links ? 0 : 4) + (isOlderVersion(host?.agent_version ?? '', '0.3.0') ? 2 : 0) + Number(address.kind === 'local');
+  const rank = ({ host, address }: PoolHost) => (host?.links ? 0 : 2) + Number(address.kind === 'local');
   const connected = [...hosts.values()].filter(({ link, host }) => link.state === 'connected' && !host?.door);
   return connected.toSorted((a, b) => rank(a) - rank(b))[0];
 }

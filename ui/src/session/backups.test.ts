@@ -51,7 +51,6 @@ it('does not call the restore of a pool complete if it left something out', asyn
 });
 
 it('does not report a failed restore as successful', () => {
-  expect(describeRestoreOutcome(restore, { instances: [], problem: failure('').problem }).key).toBe('backups.restore.failed');
   expect(describeRestoreOutcome(restore, { instances: [], failed: [failure('web')] }).key).toBe('backups.restore.failed.named');
 });
 

@@ -59,10 +59,8 @@ export interface RestoreTracker {
 
 /** Describes a finished restore from the host's backup status. A host clears earlier failures when a restore starts. */
 export function describeRestoreOutcome(restore: Restore, status: BackupStatus): Message {
-  const { failed, problem } = status;
-  // Older agents report only the last failure, in `problem`.
-  const failure = failed?.[0] ?? (problem && { name: '' });
-  if (failure) return failure.name === '' ? { key: 'backups.restore.failed' } : { key: 'backups.restore.failed.named', values: { name: failure.name } };
+  const failure = status.failed?.[0];
+  if (failure) return { key: 'backups.restore.failed.named', values: { name: failure.name } };
 
   const name = status.instances.find(({ instance }) => instance === restore.instance)?.name ?? restore.name;
   const isBackedUp = makesBackups(status) && !status.instances.some((entry) => entry.name === name && entry.is_left_out);

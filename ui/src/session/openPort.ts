@@ -37,7 +37,6 @@ export async function openApp(session: Session, id: string): Promise<void> {
   const found = findInstance(pool, id);
   if (!found) return;
 
-  // An older agent has no domain to report.
   const host = findRecordHost(pool.hosts)?.id ?? found.host.id;
   const domain = await session.platform.call('get_domain', { host }).catch(() => undefined);
   const [name] = namesOf(domain, id);

@@ -5,11 +5,9 @@ import { useQuery } from './useQuery';
 
 const RESULTS_INTERVAL_MS = 3_000;
 const LIBRARY_INTERVAL_MS = 15_000;
-/** The API revision of release 0.4.0, the first with labs. */
-const LABS_REVISION = 5;
 
 export interface Labs {
-  /** The host that is asked, and that takes changes. Undefined while none that knows labs is connected. */
+  /** The host that is asked, and that takes changes. Undefined while none is connected. */
   readonly host: string | undefined;
   readonly library: readonly Lab[] | undefined;
   readonly classLab: ClassLab | undefined;
@@ -18,10 +16,7 @@ export interface Labs {
 }
 
 function useLabHost(): string | undefined {
-  return useSession().pool(({ pool }) => {
-    const able = [...pool.hosts].filter(([, member]) => (member.host?.api_revision ?? 0) >= LABS_REVISION);
-    return findRecordHost(new Map(able))?.id;
-  });
+  return useSession().pool(({ pool }) => findRecordHost(pool.hosts)?.id);
 }
 
 /** Returns how many of these users have a result in any lab. */

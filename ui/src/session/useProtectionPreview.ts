@@ -17,8 +17,8 @@ export const PREVIEW_INTERVAL_MS = 5000;
 
 /** What a change would take from the instances, and the means to verify that afterwards. */
 export interface ProtectionPreview {
-  /** `idle` if there is no change, and `outdated` if the agents are too old to compare. */
-  readonly state: 'idle' | 'checking' | 'ready' | 'failed' | 'outdated';
+  /** `idle` if there is no change. */
+  readonly state: 'idle' | 'checking' | 'ready' | 'failed';
   readonly losses: readonly ProtectionLoss[];
   /** Set while the action should wait, so that the user sees the losses first. */
   readonly disabledReason: string | undefined;
@@ -49,7 +49,6 @@ export function useProtectionPreview(requested: PoolChange | undefined, { host: 
 
   const findState = (): ProtectionPreview['state'] => {
     if (!change) return 'idle';
-    if (after.error?.code === 'no_such_endpoint') return 'outdated';
     // A query keeps its last result after a failure, and that may no longer hold.
     if (after.error || host === undefined) return 'failed';
     return after.data && (before.data || before.error) ? 'ready' : 'checking';
@@ -59,8 +58,7 @@ export function useProtectionPreview(requested: PoolChange | undefined, { host: 
   // Listed before the change, which may dissolve the cluster network.
   const pool = session.pool((current) => current.pool);
   const verify: ProtectionPreview['verify'] = (checked, chosen = []) => {
-    // The preview has said that outdated agents cannot verify, and an alert would return at each drain for their update.
-    if (!change || state === 'outdated') return;
+    if (!change) return;
     const hosts = listVerifyingHosts(pool, host, change.removed_host);
     session.protection.verify({ change: checked, hosts, before: before.data?.instances, announced: [...losses, ...chosen] });
   };

@@ -44,7 +44,7 @@ export type InstanceEditSubject = 'name' | 'compute' | 'hypervisor' | 'group' | 
 /** Identifies a modal dialog and its arguments. */
 export type OpenDialog =
   /**
-   * Add a host. `again` is the address of a pool host that needs host-runner reinstalled; `upgrade` is a host to
+   * Add a host. `again` is the address of a pool host to log in to anew; `upgrade` is a host to
    * upgrade.
    */
   | { readonly kind: 'add_host'; readonly again?: HostAddress; readonly upgrade?: string }

@@ -1,9 +1,8 @@
 // A class for tests and screenshots.
 
-import type { PoolSnapshot, SavedUser } from '../api/generated/contract';
+import type { SavedUser } from '../api/generated/contract';
 import type { Platform } from '../platform';
 import { TINY } from '../platform/testing/scenes';
-import type { ScriptedPlatform } from '../platform/testing/scripted';
 
 export const SAMPLE_CLASS = 'Linux 101';
 
@@ -32,10 +31,4 @@ export async function enrollSampleClass(platform: Pick<Platform, 'call'>, names 
     (preview.outcome === 'read' ? preview.students : []).map((student) => platform.call('student_enroll', { class: settings, student })),
   );
   return enrollments.map(({ saved }) => saved);
-}
-
-/** Gives all hosts an agent that knows labs. */
-export async function upgradeAgents(platform: ScriptedPlatform): Promise<void> {
-  const { machines } = (await platform.call('pool_get', {})) as PoolSnapshot;
-  platform.updatePool({ hosts: machines.map((machine) => ({ ...machine, host: machine.host && { ...machine.host, api_revision: 5 } })) });
 }

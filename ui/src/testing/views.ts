@@ -20,7 +20,7 @@ import type { Session } from '../session';
 import { IDLE_DRAG } from '../session/dragStore';
 import { buildLabResult, SAMPLE_LAB } from '../platform/testing/labs';
 import { toggleMapOnly } from '../session/layout';
-import { enrollSampleClass, SAMPLE_CLASS, SAMPLE_STUDENTS, upgradeAgents } from './sampleClass';
+import { enrollSampleClass, SAMPLE_CLASS, SAMPLE_STUDENTS } from './sampleClass';
 
 /** A running session and the scripted platform behind it. */
 export interface Stage {
@@ -327,7 +327,6 @@ export const VIEWS: Readonly<Record<string, View>> = {
   },
   'host with additional storage': { scene: 'storages', open: ({ session }) => selectHost(session, 0, 'storage') },
   'host disks': { scene: 'disks', open: ({ session }) => showDisks(session) },
-  'host disks, older agent': { scene: 'storages', open: ({ session }) => selectHost(session, 0, 'disks') },
   'host with a failing disk': { scene: 'disks', open: ({ session }) => selectHost(session, 0) },
   'use a disk': { scene: 'disks', open: ({ session }) => openDiskDialog(session, 'disks.use.open', 'sdd') },
   'replace a disk of a mirror': { scene: 'disks', open: ({ session }) => openDiskDialog(session, 'disks.replace.open', 'sdb') },
@@ -1068,7 +1067,6 @@ async function showSampleLab(stage: Stage): Promise<void> {
   labs.students.set('gracehopper', { results: [buildLabResult('not_running', 'not_running')], state: 'host_off' });
   labs.handle({ name: 'assign_lab', args: { host: '', name: SAMPLE_LAB.name, request: { class: SAMPLE_CLASS, extra_instances: 1, extra_networks: 1 } } });
 
-  await upgradeAgents(stage.platform);
   await showSampleClass(stage, { page: 'users', id: SAMPLE_CLASS, tab: 'lab' }, 'main [role="tabpanel"] [data-outcome]');
 }
 

@@ -564,7 +564,7 @@ is_deploying: boolean,
  */
 last_deployment: DeploymentReport | null, 
 /**
- * What is wrong with the running app. Empty while it is being deployed, and from agents up to 0.3.0.
+ * What is wrong with the running app. Empty while it is being deployed.
  */
 faults: Array<AppFault>, };
 
@@ -734,7 +734,7 @@ only?: BackupSelection,
  * Applies the same settings to all other reachable hosts, so that an instance is backed up whichever
  * host runs it.
  */
-everywhere?: boolean, } | { "kind": "new_key" } | { "kind": "end" } | { "kind": "run" } | { "kind": "retry" } | { "kind": "save_job", id: string, spec: BackupJobSpec, } | { "kind": "delete_job", id: string, } | { "kind": "run_job", id: string, } | { "kind": "list_runs", id: string, } | { "kind": "save_target", id: string, target: SetRemoteTarget, } | { "kind": "delete_target", id: string, } | { "kind": "set_target_lock", id: string, days?: number, } | { "kind": "test_target", id: string, target: SetRemoteTarget, } | { "kind": "get_target_key", id: string, } | { "kind": "set_offsite_copy", job: string, copy?: OffsiteCopy, } | { "kind": "test_restore", instance: string, } | { "kind": "list_restore_tests", instance: string, } | { "kind": "schedule_restore_tests", job: string, schedule?: Schedule, } | { "kind": "list_restore_points" } | { "kind": "pin_restore_point", backup: string, is_pinned: boolean, } | { "kind": "delete_restore_point", backup: string, } | { "kind": "set_expiry", expiry: BackupExpiry, } | { "kind": "check" } | { "kind": "remove_damaged" } | { "kind": "restore", order: RestoreOptions, } | { "kind": "again" } | { "kind": "restore_pool", request: PoolRestoreRequest, } | { "kind": "restore_all", place: BackupLocation, };
+everywhere?: boolean, } | { "kind": "new_key" } | { "kind": "end" } | { "kind": "run" } | { "kind": "retry" } | { "kind": "save_job", id: string, spec: BackupJobSpec, } | { "kind": "delete_job", id: string, } | { "kind": "run_job", id: string, } | { "kind": "list_runs", id: string, } | { "kind": "save_target", id: string, target: SetRemoteTarget, } | { "kind": "delete_target", id: string, } | { "kind": "set_target_lock", id: string, days?: number, } | { "kind": "test_target", id: string, target: SetRemoteTarget, } | { "kind": "get_target_key", id: string, } | { "kind": "set_offsite_copy", job: string, copy?: OffsiteCopy, } | { "kind": "test_restore", instance: string, } | { "kind": "list_restore_tests", instance: string, } | { "kind": "schedule_restore_tests", job: string, schedule?: Schedule, } | { "kind": "list_restore_points" } | { "kind": "pin_restore_point", backup: string, is_pinned: boolean, } | { "kind": "delete_restore_point", backup: string, } | { "kind": "set_expiry", expiry: BackupExpiry, } | { "kind": "check" } | { "kind": "remove_damaged" } | { "kind": "restore", order: RestoreOptions, } | { "kind": "again" } | { "kind": "restore_pool", request: PoolRestoreRequest, };
 
 /**
  * Result of a [`BackupAction`]: the host's backup status, or the outcome of setting a new recovery key.
@@ -1227,19 +1227,19 @@ export type BackupStatus = {
  */
 keep?: BackupConfig, 
 /**
- * The pool's backup jobs. Absent if the agent predates them.
+ * The pool's backup jobs.
  */
 jobs?: Array<BackupJobStatus>, 
 /**
- * The pool's remote targets. Absent if the agent predates them and off-site copies.
+ * The pool's remote targets.
  */
 remote_targets?: Array<RemoteTarget>, 
 /**
- * The locks of the remote targets. Absent if the agent predates them.
+ * The locks of the remote targets.
  */
 target_locks?: Array<TargetLockStatus>, 
 /**
- * Where the host writes its backups. Absent if it has no target, or if the agent predates jobs.
+ * Where the host writes its backups. Absent if it has no target.
  */
 target?: BackupDestination, 
 /**
@@ -3415,7 +3415,7 @@ portable?: boolean,
  */
 draining?: boolean | null, 
 /**
- * The host's pool membership. Older agents omit it.
+ * The host's pool membership.
  */
 pool?: PoolMembership, 
 /**
@@ -3440,7 +3440,7 @@ door?: IngressStatus,
  */
 pool_address?: VirtualIpStatus, 
 /**
- * Health of the host. Absent shortly after startup and from older agents.
+ * Health of the host. Absent shortly after startup.
  */
 health?: Health, 
 /**
@@ -3486,7 +3486,7 @@ agent_version: string,
  */
 api_version: string, 
 /**
- * Which members of an instance the agent knows. Absent up to release 0.3.0.
+ * Which members of an instance the agent knows. Absent if the agent is no longer supported.
  */
 api_revision?: ApiRevision, };
 
@@ -3629,7 +3629,7 @@ usage: HostUsage,
  */
 images: Array<Image>, 
 /**
- * Images that the host can download on demand. Empty if the agent does not support downloads.
+ * Images that the host can download on demand.
  */
 catalogue: Array<CatalogueImage>, 
 /**
@@ -3792,7 +3792,7 @@ disk_promised_mib: Mib,
  */
 disk_free_mib: Mib, 
 /**
- * Actual free space on that file system, which snapshots and images also consume. Older agents omit it.
+ * Actual free space on that file system, which snapshots and images also consume.
  */
 disk_available_mib?: Mib, 
 /**
@@ -4643,7 +4643,7 @@ is_left_out: boolean,
  */
 problem?: ApiError, 
 /**
- * The state of its restore tests. Absent if the agent predates them.
+ * The state of its restore tests.
  */
 restore_test?: RestoreTestStatus, };
 
@@ -4968,31 +4968,27 @@ first_boot?: CloudInitSettings,
  */
 note?: string, 
 /**
- * Virtual hardware. An update without it keeps the current hardware, so that a client that predates this
- * field cannot remove it; `{}` restores the defaults.
+ * Virtual hardware.
  */
 hardware?: Hardware, 
 /**
- * UDP port forwards. Each guest port may appear only once. An update without this field keeps the current
- * ones; `[]` removes them.
+ * UDP port forwards. Each guest port may appear only once.
  */
 udp_ports?: Array<PortForwardSpec>, 
 /**
- * Firewall rules. An update without this field keeps the current ones; `{}` removes them.
+ * Firewall rules.
  */
 firewall?: Firewall, 
 /**
- * Labels to filter by: at most 16, each 1 to 40 characters in any script, without spaces or commas. An update
- * without this field keeps the current ones; `[]` removes them.
+ * Labels to filter by: at most 16, each 1 to 40 characters in any script, without spaces or commas.
  */
 tags?: Array<string>, 
 /**
- * Plain text of at most 4,000 characters, on any number of lines. An update without this field keeps the
- * current text; `""` removes it.
+ * Plain text of at most 4,000 characters, on any number of lines.
  */
 description?: string, 
 /**
- * Settings for a container image. An update without this field keeps the current ones; `{}` removes them.
+ * Settings for a container image.
  */
 container?: ContainerSettings, };
 
@@ -5060,12 +5056,7 @@ image?: string, container?: ContainerSettings,
 /**
  * Name of the instance's group; an empty string clears it.
  */
-group?: string, 
-/**
- * Restarts a running instance even if the change does not require it. Older agents apply port forwards
- * only on a restart.
- */
-restart?: boolean, };
+group?: string, };
 
 /**
  * Resource usage of a running instance, sampled every two seconds.
@@ -5226,7 +5217,7 @@ has_room_for_extras: boolean,
  */
 refusal: ApiError | null, 
 /**
- * Names of the hosts that are on but cannot run labs: they lack pool networking, or their agent is too old.
+ * Names of the hosts that are on but cannot run labs: they lack pool networking.
  */
 unfit_hosts: Array<string>, 
 /**
@@ -7167,14 +7158,9 @@ plans: Array<PlanExecution>,
  */
 relays: Array<ImageDownload>, 
 /**
- * Whether the host is closed to new instances; existing ones stay. With an older agent, only this
- * desktop enforces it.
+ * Whether the host is closed to new instances; existing ones stay.
  */
 draining: boolean, 
-/**
- * Whether the agent has a recycle bin. Older agents remove deleted instances immediately.
- */
-keeps_deleted: boolean, 
 /**
  * Whether the host was deliberately powered off or suspended and has not responded since.
  */
@@ -9253,8 +9239,8 @@ export type SavedGroupFirewall = {
  */
 saved: GroupFirewall, 
 /**
- * Names of the pool's hosts that have not confirmed it: they are unreachable, outside the cluster
- * network, or run an older agent.
+ * Names of the pool's hosts that have not confirmed it: they are unreachable, or outside the cluster
+ * network.
  */
 unconfirmed_hosts: Array<string>, };
 
@@ -9573,8 +9559,7 @@ name: string,
  */
 port?: number, 
 /**
- * Whether `port` admits clients on the Internet, and not only the LAN. An update that omits it keeps the current
- * value.
+ * Whether `port` admits clients on the Internet, and not only the LAN.
  */
 public?: boolean, 
 /**
@@ -9602,7 +9587,7 @@ primary_path?: string,
 keeps_data?: boolean, 
 /**
  * Whether a stateless member's container volumes may be deleted with it. Without this, a stateless service
- * cannot have volumes. An update that omits it keeps the current value.
+ * cannot have volumes.
  */
 disposable_volumes?: boolean, 
 /**
@@ -9795,7 +9780,7 @@ url: string, };
  */
 export type SetMemoryLimit = { 
 /**
- * The most memory that the host allocates to instances. Absent for no limit.
+ * The most memory that the host allocates to instances. `null` removes the limit.
  */
 limit_mib?: Mib, };
 
@@ -9868,7 +9853,7 @@ export type SetUsers = {
  */
 users: Array<UserSpec>, 
 /**
- * Whether to replace the settings of users whose names exist. By default, such a name is an error.
+ * Whether to change the settings of users whose names exist. By default, such a name is an error.
  */
 update_existing: boolean, };
 
@@ -11207,8 +11192,7 @@ hosts: Array<string>,
  */
 port: number, 
 /**
- * Whether the port admits clients on the Internet, and not only the LAN and the reverse proxy. A request that omits
- * it keeps the current value.
+ * Whether the port admits clients on the Internet, and not only the LAN and the reverse proxy.
  */
 public?: boolean, 
 /**

@@ -26,7 +26,6 @@ export function useRestorableInstances(hostIds: readonly string[]): RestorableIn
         if (!isActive) return;
         if (!result) continue;
 
-        // An older agent has no list, and so no backups beyond those of its status.
         const list = result.restore_points;
         const ids = new Set(list?.points.map(({ instance }) => instance));
         const sharing = [...pool.getState().pool.hosts.values()].filter(({ id, host }) => id === hostId || (host && list?.hosts.includes(host.id)));

@@ -60,7 +60,7 @@ function HostAuditLog({ host }: { host: PoolHost }) {
   const [query, setQuery] = useState('');
   // The entries of the pages that precede the one at `cursor`.
   const [{ newer, cursor }, setPosition] = useState<{ newer: readonly AuditEntry[]; cursor: string | null }>({ newer: [], cursor: null });
-  const blocker = host.link.state !== 'connected' ? 'blocked.link' : host.host?.pool ? undefined : 'host.blocked.old_agent';
+  const blocker = host.link.state === 'connected' ? undefined : 'blocked.link';
   const { data: page, error, reload } = useQuery('host_audit', blocker ? undefined : { machine: host.id, before: cursor });
   const entries = useMemo(() => [...newer, ...(page?.entries ?? [])], [newer, page]);
   const rows = useMemo(() => {

@@ -18,8 +18,8 @@ export function AsOfField({ hostId, targetId, minute, onMinute }: AsOfFieldProps
   const i18n = useI18n();
   const { data, error } = useQuery('list_lock_points', { host: hostId, id: targetId });
   const period = data && findLockedPeriod(data.points);
-  if (error && error.code !== 'no_such_endpoint') return <p>{i18n.join(i18n.t('backup_lock.as_of.failed'), formatError(error, i18n))}</p>;
-  if (!data && !error) return <p>{i18n.t('backup_lock.as_of.reading')}</p>;
+  if (error) return <p>{i18n.join(i18n.t('backup_lock.as_of.failed'), formatError(error, i18n))}</p>;
+  if (!data) return <p>{i18n.t('backup_lock.as_of.reading')}</p>;
   if (!period) return null;
 
   const format = (time: string) => formatDateTime(new Date(time), i18n.locale);

@@ -1,12 +1,10 @@
 import type { ReactNode } from 'react';
 
-import type { ApiError, BackupStatus, InstanceBackup, PoolHost, RemoteTarget } from '../../api/generated/contract';
-import { Link } from '../../components/Link';
+import type { ApiError, InstanceBackup, PoolHost, RemoteTarget } from '../../api/generated/contract';
 import { failureOf, type BackupReport, type BackupReports } from '../../domain/backupCoverage';
-import { listCoveredInstances, listOutdatedHosts, listPoolJobs } from '../../domain/backupJobs';
+import { listCoveredInstances, listPoolJobs } from '../../domain/backupJobs';
 import { summarizeLock } from '../../domain/backupLocks';
 import { listBackupHosts } from '../../domain/backups';
-import { isRemoteFolder, summarizeOffsiteCopy } from '../../domain/backupTargets';
 import { createHostNamer, formatNameList } from '../../domain/displayNames';
 import { describeError } from '../../domain/errors';
 import { useI18n } from '../../i18n/useI18n';
@@ -49,7 +47,7 @@ export function BackupProblems({ reports, restorePoints }: { reports: BackupRepo
           actions={<RunBackupButton hostId={hostId} label={i18n.t('backups.retry')} onlyFailed={status?.jobs !== undefined} />}
         />
       )),
-      ...listFailedRestores(status).map(({ name, problem }, index) => (
+      ...(status?.failed ?? []).map(({ name, problem }, index) => (
         <ErrorItem
           key={`${hostId} restore ${String(index)}`}
           title={name === '' ? i18n.t('backups.problem.restore', { host }) : i18n.t('backups.problem.restore.named', { name, host })}
@@ -69,41 +67,16 @@ export function BackupProblems({ reports, restorePoints }: { reports: BackupRepo
     ].filter(Boolean);
   };
 
-  const outdated = listOutdatedHosts(pool, reports);
   const jobs = listPoolJobs(reports);
   const listJobProblems = (host: PoolHost, { status }: BackupReport): readonly ReactNode[] => {
-    const hostName = namer.within(host);
     const affectedJobs = jobs.map(({ job }) => job).filter(({ spec }) => listCoveredInstances(spec, pool, host).length > 0);
-    const openHost = <Link to={{ page: 'host', id: host.id }}>{i18n.t('backup_jobs.open_host')}</Link>;
-    if (outdated.includes(host) && affectedJobs.length > 0) {
-      return [
-        <Item key={`${host.id} outdated`} icon="warning" tone="warn" title={i18n.t('backup_jobs.outdated', { host: hostName })} trailing={openHost}>
-          {i18n.t('backup_jobs.outdated.form', { hosts: hostName })}
-        </Item>,
-      ];
-    }
-    const unsupported =
-      status?.jobs && !status.remote_targets
-        ? affectedJobs.filter(({ id, spec }) => isRemoteFolder(spec.target.folder) || summarizeOffsiteCopy(reports, id))
-        : [];
-    const upgrade = unsupported.length > 0 && (
-      <Item key={`${host.id} outdated`} icon="warning" tone="warn" title={i18n.t('backup_targets.outdated', { host: namer.title(host) })} trailing={openHost}>
-        {i18n.t('backup_targets.outdated.line', {
-          jobs: formatNameList(
-            unsupported.map(({ spec }) => spec.name),
-            i18n,
-          ),
-        })}
-      </Item>
-    );
-    const targetProblems = affectedJobs.flatMap(({ id, spec: { name } }) => {
+    return affectedJobs.flatMap(({ id, spec: { name } }) => {
       const cause = status?.jobs?.find(({ job }) => job.id === id)?.problem;
       // Once a run has failed for this reason, the failed backups report it.
       if (!cause || status.instances.some(({ problem }) => problem?.message === cause.message)) return [];
       const retry = <RunBackupButton hostId={host.id} label={i18n.t('backups.restore.again')} onlyFailed />;
       return [<ErrorItem key={`${host.id} ${id}`} title={i18n.t('backup_jobs.problem', { host: namer.title(host), name })} error={cause} actions={retry} />];
     });
-    return upgrade ? [upgrade, ...targetProblems] : targetProblems;
   };
 
   const listOffsiteProblems = (hostId: string, host: string, { status }: BackupReport): readonly ReactNode[] =>
@@ -172,11 +145,6 @@ function groupByCause(records: readonly InstanceBackup[]) {
     if (problem) groups.set(problem.message, { cause: problem, names: [...(groups.get(problem.message)?.names ?? []), name] });
   }
   return [...groups.values()];
-}
-
-function listFailedRestores(status: BackupStatus | undefined) {
-  // An older agent reports only the last failure, without the backup that it belongs to.
-  return status?.failed ?? (status?.problem && !status.work ? [{ name: '', problem: status.problem }] : []);
 }
 
 function ErrorItem({ title, error, note, actions }: { title: string; error: ApiError; note?: string; actions?: ReactNode }) {

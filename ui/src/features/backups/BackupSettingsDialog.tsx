@@ -28,7 +28,7 @@ import { useBackupAction } from './useBackupAction';
 import { useFreshReports } from './useFreshReports';
 import { useInitialReport } from './useInitialReport';
 
-/** Edits a host's own backup settings, which apply in addition to the pool's jobs and also work with older agents. */
+/** Edits a host's own backup settings, which apply in addition to the pool's jobs. */
 export function BackupSettingsDialog({ hostId }: { hostId: string }) {
   const i18n = useI18n();
   const host = useSession().pool((state) => state.pool.hosts.get(hostId));

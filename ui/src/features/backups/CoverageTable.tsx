@@ -47,7 +47,7 @@ export function CoverageTable({ coverage, reports, restorePoints }: CoverageTabl
     optional: true,
     descendingFirst: true,
     sortKey: ({ record }) => record?.[id] ?? 0,
-    // An older agent does not report the total size.
+    // A backup that an earlier release made has no total size.
     cell: ({ record }) => (record?.taken_at === undefined || (id === 'size_mib' && !record.size_mib) ? '–' : formatMib(record[id], i18n.locale)),
   });
   const columns: readonly Column<BackupCoverage>[] = [

@@ -5,7 +5,7 @@ import { EditDialog } from '../../components/EditDialog';
 import { ProtectionNotice } from '../../components/ProtectionLosses';
 import { ScheduleField } from '../../components/ScheduleField';
 import type { BackupReports } from '../../domain/backupCoverage';
-import { findConflictingTarget, listCoveredInstances, listJobHosts, listOutdatedHosts, listPoolJobs } from '../../domain/backupJobs';
+import { findConflictingTarget, listCoveredInstances, listJobHosts, listPoolJobs } from '../../domain/backupJobs';
 import {
   backupTargetOf,
   describeIncompleteForm,
@@ -51,15 +51,10 @@ export function JobDialog({ job }: { job: BackupJob | undefined }) {
   const [available] = listJobHosts(pool, reports);
   if (!firstHost && available) setFirstHost(available);
   if (firstHost) return <JobForm job={job} fallbackHost={firstHost} reports={reports} />;
-  const outdated = listOutdatedHosts(pool, reports).map(createHostNamer(i18n).within);
   const isLoading = [...pool.hosts.values()].some(({ id, link }) => link.state === 'connected' && !reports.has(id));
   return (
     <Dialog sheet title={i18n.t('backup_jobs.new')} closeLabel={i18n.t('dialog.close')} onClose={close}>
-      <p>
-        {outdated.length > 0
-          ? i18n.t('backup_jobs.outdated.form', { hosts: formatNameList(outdated, i18n) })
-          : i18n.t(isLoading ? 'backups.reading' : 'backups.no_host')}
-      </p>
+      <p>{i18n.t(isLoading ? 'backups.reading' : 'backups.no_host')}</p>
     </Dialog>
   );
 }
@@ -87,7 +82,6 @@ function JobForm({ job, fallbackHost, reports }: { job: BackupJob | undefined; f
   const peers = new Map(hosts.flatMap((member) => listBackupPeers(member, job?.spec.target.machine)).map((peer) => [peer.host, peer]));
 
   const namesOf = (list: readonly PoolHost[]) => formatNameList(list.map(createHostNamer(i18n).within), i18n);
-  const outdated = listOutdatedHosts(pool, reports);
   const offline = hosts.filter(({ link }) => link.state !== 'connected');
   const movedJobs =
     job && !isSameTarget(job.spec.target, result.target) ? otherJobs.filter((other) => isSameTarget(other.job.spec.target, job.spec.target)) : [];
@@ -174,7 +168,6 @@ function JobForm({ job, fallbackHost, reports }: { job: BackupJob | undefined; f
       )}
       <ScheduleField value={spec.schedule} onChange={(schedule) => setSpec({ ...spec, schedule })} />
       <RetentionField value={spec.retention} onChange={(retention) => setSpec({ ...spec, retention })} />
-      {outdated.length > 0 && <Notice tone="warn">{i18n.t('backup_jobs.outdated.form', { hosts: namesOf(outdated) })}</Notice>}
       {offline.length > 0 && <p>{i18n.t('backup_jobs.offline', { hosts: namesOf(offline) })}</p>}
     </EditDialog>
   );

@@ -41,9 +41,8 @@ export function JobTable({ coverage, reports }: { coverage: readonly BackupCover
   const i18n = useI18n();
   const pool = useSession().pool((state) => state.pool);
   const hosts = listBackupHosts(pool.hosts.values());
-  // An older agent does not have the jobs whose target is remote.
   const targetHostId = chooseTargetHost(pool, reports)?.id;
-  const jobHostId = targetHostId ?? listJobHosts(pool, reports)[0]?.id ?? '';
+  const jobHostId = listJobHosts(pool, reports)[0]?.id ?? '';
 
   const poolJobRow = (poolJob: PoolJob): JobRow => {
     const { id, spec } = poolJob.job;
@@ -84,7 +83,7 @@ export function JobTable({ coverage, reports }: { coverage: readonly BackupCover
       target: config,
       retention: config,
       result: <SummaryResult summary={summarizeBackups(coverage.filter(({ instance }) => selectedIds.has(instance.id)))} />,
-      actions: <HostJobActions host={host} name={name} hasHistory={reports.get(host.id)?.status?.jobs !== undefined} />,
+      actions: <HostJobActions host={host} name={name} />,
     };
   };
   const hostJobRows = hosts.flatMap((host) => {
@@ -179,7 +178,7 @@ function PoolJobActions({
   );
 }
 
-function HostJobActions({ host, name, hasHistory }: { host: PoolHost; name: string; hasHistory: boolean }) {
+function HostJobActions({ host, name }: { host: PoolHost; name: string }) {
   const session = useSession();
   const i18n = useI18n();
   const { openDialog } = session.view.getState();
@@ -197,7 +196,6 @@ function HostJobActions({ host, name, hasHistory }: { host: PoolHost; name: stri
         actions={[
           {
             label: i18n.t('backup_jobs.history'),
-            disabledReason: hasHistory ? undefined : i18n.t('backups.check.unsupported'),
             run: () => openDialog({ kind: 'backup_runs', job: host.host?.id ?? '', name }),
           },
           { label: i18n.t('backup_jobs.edit'), run: () => openDialog({ kind: 'backup_settings', host: host.id }) },

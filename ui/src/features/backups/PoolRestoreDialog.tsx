@@ -27,7 +27,7 @@ import { ErrorNotice } from './ErrorNotice';
 import { useBackupAction } from './useBackupAction';
 
 const SCOPES: readonly PoolRestoreScope[] = ['everything', 'settings', 'instances'];
-/** The warnings that another attempt may resolve, if need be after the user has mounted a folder or updated an agent. */
+/** The warnings that another attempt may resolve, if need be after the user has mounted a folder. */
 const RETRYABLE_WARNINGS: readonly PoolRestoreWarningKind[] = ['needs_unknown', 'missing_repositories', 'unusable_hosts'];
 
 /** The host `hostId` reads the backups at `place`, and coordinates the restore. */
@@ -42,7 +42,6 @@ export function PoolRestoreDialog({ hostId, place }: { hostId: string; place: Ba
   const { data: plan, error, reload } = useQuery('preview_pool_restore', { host: hostId, request });
   const [previousPlan, setPreviousPlan] = useState<PoolRestorePlan | undefined>(undefined);
   const shown = plan ?? previousPlan;
-  const isOlderAgent = error?.code === 'no_such_endpoint';
   const placed = plan?.instances.filter(({ host }) => host !== null) ?? [];
 
   const response = error ?? plan;
@@ -65,11 +64,11 @@ export function PoolRestoreDialog({ hostId, place }: { hostId: string; place: Ba
   };
 
   const start = async () => {
-    const result = await run(plan ? { kind: 'restore_pool', request: { ...request, scope: plan.scope } } : { kind: 'restore_all', place });
+    const result = plan && (await run({ kind: 'restore_pool', request: { ...request, scope: plan.scope } }));
     if (!result) return;
 
     const hosts = [...session.pool.getState().pool.hosts.values()];
-    const restoring = hosts.filter(({ id, host }) => (plan ? placed.some((entry) => entry.host?.id === host?.id) : id === hostId));
+    const restoring = hosts.filter(({ host }) => placed.some((entry) => entry.host?.id === host?.id));
     const problems = result.restored?.problems ?? [];
     session.restores.trackPool(
       restoring.map(({ id }) => id),
@@ -83,15 +82,14 @@ export function PoolRestoreDialog({ hostId, place }: { hostId: string; place: Ba
 
   const findDisabledReason = () => {
     if (isBusy) return i18n.t('backups.busy');
-    if (isOlderAgent) return undefined;
     if (!plan || error || isPlanning) return i18n.t('pool_restore.no_plan');
     return placed.length + plan.settings.length === 0 ? i18n.t('pool_restore.nothing') : undefined;
   };
   const disabledReason = findDisabledReason();
 
-  const mayDuplicate = isOlderAgent || placed.length > 0;
+  const mayDuplicate = placed.length > 0;
   // Closing the dialog to try again would cost the user the recovery key that they have typed.
-  const offersReplanning = !isOlderAgent && (error !== undefined || plan?.warnings.some(({ kind }) => RETRYABLE_WARNINGS.includes(kind)) === true);
+  const offersReplanning = error !== undefined || plan?.warnings.some(({ kind }) => RETRYABLE_WARNINGS.includes(kind)) === true;
   return (
     <FormDialog
       title={i18n.t('pool_restore.title')}
@@ -110,7 +108,7 @@ export function PoolRestoreDialog({ hostId, place }: { hostId: string; place: Ba
           ) : (
             mayDuplicate && <Notice tone="warn">{i18n.t('backups.restore.all.twice')}</Notice>
           )}
-          <ErrorNotice error={startError ?? (isOlderAgent || isPlanning ? undefined : error)} />
+          <ErrorNotice error={startError ?? (isPlanning ? undefined : error)} />
           {offersReplanning && !isPlanning && !isBusy && (
             <Actions>
               <Button small icon="again" onClick={planAgain}>
@@ -125,7 +123,6 @@ export function PoolRestoreDialog({ hostId, place }: { hostId: string; place: Ba
         if (disabledReason === undefined) void start();
       }}
     >
-      {isOlderAgent && <Notice tone="warn">{i18n.t('pool_restore.older_agent')}</Notice>}
       {shown && (
         <>
           <Select

@@ -30,10 +30,7 @@ export function RemoteTargetTable({ reports }: { reports: BackupReports }) {
   };
   const open = (target?: RemoteTarget) => openDialog(host === undefined ? undefined : { kind: 'backup_target', host, ...(target && { target }) });
 
-  const findLockObstacle = ({ spec }: RemoteTarget) => {
-    if (!spec.s3) return i18n.t('backup_lock.only_s3');
-    return host === undefined || reports.get(host)?.status?.target_locks ? noHostReason : i18n.t('backup_lock.outdated');
-  };
+  const findLockObstacle = ({ spec }: RemoteTarget) => (spec.s3 ? noHostReason : i18n.t('backup_lock.only_s3'));
   const lockCell = (target: RemoteTarget) => {
     const lock = summarizeLock(reports, target);
     return lock ? (

@@ -125,8 +125,7 @@ function HostActions({ row: { host, report } }: { row: HostRow }) {
           { label: i18n.t('backups.restore'), disabledReason: suspendedReason, run: () => openDialog({ kind: 'restore', host: host.id }) },
           {
             label: i18n.t('backups.check.now'),
-            disabledReason:
-              manageReason ?? (!status?.check ? i18n.t('backups.check.unsupported') : status.check.is_running ? i18n.t('backups.check.running') : undefined),
+            disabledReason: manageReason ?? (status?.check?.is_running ? i18n.t('backups.check.running') : undefined),
             run: () => void run({ kind: 'check' }),
           },
         ]}

@@ -28,12 +28,11 @@ export function RestorePointTable({ label, points, hostNames, instanceName, empt
   const i18n = useI18n();
   const pool = useSession().pool((state) => state.pool);
   const agentName = createAgentNamer(pool, i18n);
-  const takenBy = ({ backup, listed }: RestorePoint) => {
-    const agentId = listed?.point.taken_by ?? backup.machine;
+  const takenBy = ({ listed }: RestorePoint) => {
+    const agentId = listed.point.taken_by;
     return agentName(agentId, hostNames.get(agentId) ?? i18n.t('restore_points.removed_host'));
   };
   const retention = ({ listed }: RestorePoint) => {
-    if (!listed) return '–';
     const { retention: reason, expires_at: expiresAt, needs_key: needsKey } = listed.point;
     const kept = i18n.t(needsKey && reason === 'unmanaged' ? 'restore_points.needs_key' : `restore_points.kept.${reason}`);
     const text = listed.point.needs_earlier_key ? `${kept} · ${i18n.t('restore_points.needs_earlier_key')}` : kept;
@@ -57,14 +56,13 @@ export function RestorePointTable({ label, points, hostNames, instanceName, empt
 function PointActions({ point: { hostId, backup, listed }, onChange }: { point: RestorePoint; onChange: () => void }) {
   const session = useSession();
   const i18n = useI18n();
-  const { run } = useBackupAction(listed?.hostId ?? hostId, 'toast');
+  const { run } = useBackupAction(listed.hostId, 'toast');
   const { openDialog } = session.view.getState();
-  const isPinned = listed?.point.retention === 'pinned';
-  const outdated = listed ? undefined : i18n.t('restore_points.outdated');
-  const needsKey = listed?.point.needs_key === true;
+  const isPinned = listed.point.retention === 'pinned';
+  const needsKey = listed.point.needs_key;
   const restore = () => {
     const isHostDown = findInstance(session.pool.getState().pool, backup.instance)?.host.link.state !== 'connected';
-    openDialog({ kind: 'restore', host: hostId, instance: backup.instance, point: backup.backup, ...(isHostDown && listed && { fromOtherHost: true }) });
+    openDialog({ kind: 'restore', host: hostId, instance: backup.instance, point: backup.backup, ...(isHostDown && { fromOtherHost: true }) });
   };
   return (
     <div className={styles.rowActions}>
@@ -79,13 +77,12 @@ function PointActions({ point: { hostId, backup, listed }, onChange }: { point: 
           { label: i18n.t('backup_files.open'), run: needsKey ? restore : () => openDialog({ kind: 'backup_files', host: hostId, backup, place: {} }) },
           {
             label: i18n.t(isPinned ? 'restore_points.unpin' : 'restore_points.pin'),
-            disabledReason: outdated,
             run: () => void run({ kind: 'pin_restore_point', backup: backup.backup, is_pinned: !isPinned }).then(onChange),
           },
           {
             label: i18n.t('restore_points.delete'),
-            disabledReason: outdated ?? (isPinned ? i18n.t('restore_points.delete.pinned') : needsKey ? i18n.t('restore_points.needs_key') : undefined),
-            run: () => openDialog(listed && { kind: 'delete_restore_point', host: listed.hostId, point: listed.point }),
+            disabledReason: isPinned ? i18n.t('restore_points.delete.pinned') : needsKey ? i18n.t('restore_points.needs_key') : undefined,
+            run: () => openDialog({ kind: 'delete_restore_point', host: listed.hostId, point: listed.point }),
           },
         ]}
       />

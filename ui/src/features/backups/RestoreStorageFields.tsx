@@ -1,5 +1,5 @@
 import type { DiskSpec, PoolHost, RestoreOptions } from '../../api/generated/contract';
-import { hasOverrides, LOCAL_DISK, poolsStorage } from '../../domain/storageChoice';
+import { hasOverrides, LOCAL_DISK } from '../../domain/storageChoice';
 import { listStoragePools } from '../../domain/storagePools';
 import { useI18n } from '../../i18n/useI18n';
 import { Select } from '../../primitives/Field';
@@ -30,7 +30,7 @@ export function RestoreStorageFields({ host, disks, value, onValue }: RestoreSto
   ];
   const hint = i18n.t('backups.restore.storage.hint');
 
-  if (disks.length < 2 || !poolsStorage(host)) {
+  if (disks.length < 2) {
     return (
       <Select
         label={i18n.t('storage.target')}

@@ -1,10 +1,9 @@
 import { useState } from 'react';
 
-import type { BackupJob, PoolHost, Schedule } from '../../api/generated/contract';
+import type { BackupJob, Schedule } from '../../api/generated/contract';
 import { EditDialog } from '../../components/EditDialog';
 import { ScheduleField } from '../../components/ScheduleField';
-import { listCoveredInstances, listJobHosts } from '../../domain/backupJobs';
-import { createHostNamer, formatNameList } from '../../domain/displayNames';
+import { listJobHosts } from '../../domain/backupJobs';
 import { defaultRestoreTestSchedule, findRestoreTestSchedule } from '../../domain/restoreTests';
 import { isValidSchedule } from '../../domain/schedule';
 import { useI18n } from '../../i18n/useI18n';
@@ -28,9 +27,7 @@ export function RestoreTestScheduleDialog({ job }: { job: BackupJob }) {
   const [isEnabled, setEnabled] = useState(true);
 
   const hosts = listJobHosts(pool, reports);
-  const reportsTests = ({ id }: PoolHost) => reports.get(id)?.status?.instances.some(({ restore_test: tests }) => tests) === true;
-  const outdated = hosts.filter((host) => !reportsTests(host) && listCoveredInstances(job.spec, pool, host).length > 0);
-  const host = hosts.find(reportsTests) ?? hosts[0];
+  const [host] = hosts;
   const { run, isBusy, error } = useBackupAction(host?.id ?? '', 'inline');
   const readReports = useFreshReports(host?.id ?? '');
   const disabledReason = !host ? i18n.t('backups.no_host') : isEnabled && !isValidSchedule(schedule) ? i18n.t('schedule.start.invalid') : undefined;
@@ -61,9 +58,6 @@ export function RestoreTestScheduleDialog({ job }: { job: BackupJob }) {
           <ScheduleField value={schedule} onChange={setSchedule} />
           <p>{i18n.t('restore_tests.cost')}</p>
           {job.spec.is_paused && <Notice tone="warn">{i18n.t('restore_tests.paused')}</Notice>}
-          {outdated.length > 0 && (
-            <Notice tone="warn">{i18n.t('restore_tests.outdated', { hosts: formatNameList(outdated.map(createHostNamer(i18n).within), i18n) })}</Notice>
-          )}
         </>
       )}
     </EditDialog>

@@ -57,7 +57,7 @@ export function RestoreTestsCard({ coverage: { host, instance }, record, reports
       <Button onClick={reload}>{i18n.t('backups.restore.again')}</Button>
     </>
   ) : (
-    i18n.t(!tests ? 'restore_tests.unsupported' : data ? 'restore_tests.none' : 'backups.state.loading')
+    i18n.t(data ? 'restore_tests.none' : 'backups.state.loading')
   );
   const actions = (
     <>

@@ -25,7 +25,7 @@ export function RetentionCards({
 
   const existing = new Set(coverage.map(({ instance }) => instance.id));
   const orphaned = [...byInstance].flatMap(([id, points]) => (existing.has(id) ? [] : points));
-  const unconfirmed = [...byInstance.values()].flat().filter(({ listed }) => listed?.point.retention === 'unconfirmed').length;
+  const unconfirmed = [...byInstance.values()].flat().filter(({ listed }) => listed.point.retention === 'unconfirmed').length;
   return (
     <>
       {expiry && (

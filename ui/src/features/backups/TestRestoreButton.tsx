@@ -11,9 +11,8 @@ export function TestRestoreButton({ hostId, record }: { hostId: string; record: 
   const { run, isBusy } = useBackupAction(hostId, 'toast');
   const { instance, name, taken_at: takenAt, restore_test: tests } = record;
   const findObstacle = () => {
-    if (!tests) return i18n.t('restore_tests.unsupported');
     if (takenAt === undefined) return i18n.t('restore_tests.no_backup');
-    if (tests.is_running) return i18n.t('restore_tests.is_running');
+    if (tests?.is_running) return i18n.t('restore_tests.is_running');
     return isBusy ? i18n.t('backups.busy') : undefined;
   };
   const start = async () => {

@@ -1,6 +1,6 @@
-import { useEffect, useMemo, useRef, useState } from 'react';
+import { useEffect, useMemo, useState } from 'react';
 
-import type { ApiError, BackupExpiry, BackupInfo, BackupStatus, RestorePointList } from '../../api/generated/contract';
+import type { ApiError, BackupExpiry, BackupStatus, RestorePointList } from '../../api/generated/contract';
 import type { BackupReports } from '../../domain/backupCoverage';
 import { backupTargetOf } from '../../domain/backups';
 import { listRecordedHostNames } from '../../domain/recoveryNames';
@@ -17,7 +17,7 @@ export interface RestorePoints {
   readonly byInstance: ReadonlyMap<string, readonly RestorePoint[]>;
   /** By agent ID, the names of the hosts that the points record. */
   readonly hostNames: ReadonlyMap<string, string>;
-  /** The expiry rule, and one host of each group of hosts that share a list. Absent if all agents predate it. */
+  /** The expiry rule, and one host of each group of hosts that share a list. Absent until a host has answered. */
   readonly expiry: { readonly rule: BackupExpiry; readonly hostIds: readonly string[] } | undefined;
   /** The hosts whose restore points have not been listed yet. */
   readonly loading: ReadonlySet<string>;
@@ -29,8 +29,6 @@ export interface RestorePoints {
 /** A host's answer. It is empty if another host's list covers it. */
 interface Listing {
   readonly list?: RestorePointList;
-  /** The repository of an older agent. */
-  readonly backups?: readonly BackupInfo[];
   readonly error?: ApiError;
 }
 
@@ -44,8 +42,6 @@ export function useRestorePoints(reports: BackupReports): RestorePoints {
   const pool = useSampledPool();
   const [listings, setListings] = useState<ReadonlyMap<string, Listing>>(new Map());
   const [reloads, setReloads] = useState(0);
-  // An older agent runs restic to list its repository, which is too slow to poll.
-  const olderAgents = useRef(new Map<string, { version: string; backups: Promise<readonly BackupInfo[]> }>());
   const hosts = JSON.stringify(
     [...reports].flatMap(([id, { status }]) => (status ? [[id, backupTargetOf(status) ? `${String(reloads)} ${repositoryVersion(status)}` : '']] : [])).sort(),
   );
@@ -54,23 +50,16 @@ export function useRestorePoints(reports: BackupReports): RestorePoints {
   useEffect(() => {
     let timer: ReturnType<typeof setTimeout> | undefined;
     let isActive = true;
-    const fetchListing = async (hostId: string, version: string): Promise<Listing> => {
+    const fetchListing = async (hostId: string): Promise<Listing> => {
       const { restore_points: list } = await session.platform.call('host_backups', { machine: hostId, action: { kind: 'list_restore_points' } });
-      if (list) return { list };
-      if (version === '') return {};
-      const cached = olderAgents.current.get(hostId);
-      const backups = cached?.version === version ? cached.backups : session.platform.call('backups_find', { machine: hostId, place: {} });
-      olderAgents.current.set(hostId, { version, backups });
-      return { backups: await backups };
+      return list ? { list } : {};
     };
     const poll = async () => {
       const next = new Map<string, Listing>();
       const covered = new Set<string | undefined>();
-      for (const [hostId, version] of JSON.parse(hosts) as [string, string][]) {
+      for (const [hostId] of JSON.parse(hosts) as [string, string][]) {
         const isCovered = covered.has(session.pool.getState().pool.hosts.get(hostId)?.host?.id);
-        const listing = isCovered
-          ? {}
-          : await fetchListing(hostId, version).catch((thrown: unknown): Listing => ({ error: toCommandRefused(thrown, '').error }));
+        const listing = isCovered ? {} : await fetchListing(hostId).catch((thrown: unknown): Listing => ({ error: toCommandRefused(thrown, '').error }));
         for (const agentId of listing.list?.hosts ?? []) covered.add(agentId);
         next.set(hostId, listing);
       }
@@ -87,8 +76,7 @@ export function useRestorePoints(reports: BackupReports): RestorePoints {
   return useMemo(() => {
     const current = [...listings].filter(([id]) => reports.has(id));
     const lists = current.flatMap(([hostId, { list }]) => (list ? [{ hostId, list }] : []));
-    const older = current.map(([hostId, { backups = [] }]) => backups.map((backup) => ({ hostId, backup })));
-    const points = [...lists.map(({ hostId, list }) => placeRestorePoints(pool, hostId, list)), ...older];
+    const points = lists.map(({ hostId, list }) => placeRestorePoints(pool, hostId, list));
     return {
       byInstance: indexRestorePoints(points),
       hostNames: listRecordedHostNames(points.flat()),

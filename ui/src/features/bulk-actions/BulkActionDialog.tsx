@@ -86,9 +86,7 @@ export function BulkActionDialog({ action, ids, warning }: { action: InstanceAct
     }
     close();
     const message = { key: `bulk.${action}.done`, values: { count: targets.length } } as const;
-    const hosts = session.pool.getState().pool.hosts;
-    const restorable = targets.filter(({ host }) => hosts.get(host)?.keeps_deleted);
-    if (action !== 'delete' || restorable.length === 0) {
+    if (action !== 'delete' || !session.supports('recycle_bin')) {
       session.toasts.getState().show({ kind: 'said', message });
       return;
     }
@@ -101,7 +99,7 @@ export function BulkActionDialog({ action, ids, warning }: { action: InstanceAct
           label: { key: 'recycle_bin.restore' },
           run: () => {
             dismiss(toast);
-            void restoreFromRecycleBin(session, restorable);
+            void restoreFromRecycleBin(session, targets);
           },
         },
       },
@@ -185,8 +183,7 @@ function ActionSummary({ action, eligible, excluded }: { action: InstanceAction;
     );
   const memory = eligible.reduce((total, { instance }) => total + reservedMib(instance), 0);
   const diskless = action === 'start' ? [] : eligible.filter(({ instance }) => totalDiskMib(instance.spec) === 0);
-  const unrecoverable = destroysInstance(action) ? eligible.filter(({ host }) => !pool.hosts.get(host)?.keeps_deleted) : [];
-  const lossKey = session.supports('recycle_bin') ? 'bulk.delete.lost' : 'practice.delete';
+  const unrecoverable = destroysInstance(action) && !session.supports('recycle_bin') ? eligible : [];
   const pending = findPendingMigrations(pool);
   const migrating = destroysInstance(action) ? eligible.filter(({ instance }) => pending.has(instance.id)) : [];
   const affectedPlans = new Set(migrating.map(({ instance }) => pending.get(instance.id)?.plan));
@@ -202,7 +199,7 @@ function ActionSummary({ action, eligible, excluded }: { action: InstanceAction;
         <p>{i18n.t(areOrphans ? 'bulk.delete.orphans' : `bulk.${action}.line`, { count: eligible.length, memory })}</p>
       )}
       {eligible.length > 1 && <p className={styles.names}>{listNames(eligible)}</p>}
-      {unrecoverable.length > 0 && <Notice tone="no">{i18n.t(lossKey, { count: unrecoverable.length, names: listNames(unrecoverable) })}</Notice>}
+      {unrecoverable.length > 0 && <Notice tone="no">{i18n.t('practice.delete', { count: unrecoverable.length, names: listNames(unrecoverable) })}</Notice>}
       {migrating.length > 0 && (
         <Notice tone="warn">
           {i18n.join(

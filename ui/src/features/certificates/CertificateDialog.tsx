@@ -33,7 +33,7 @@ export function CertificateDialog({ id, domain }: { id: string; domain: string |
   const [pem, setPem] = useState('');
   const { isBusy, close, submit } = useDialogSubmit();
   const source = chosenSource ?? ((stored ? stored.acme !== null : domain !== undefined) ? 'acme' : 'pem');
-  // An older agent has no preview, and saving reports any other error.
+  // Saving reports any error of the preview.
   const isPreviewed = host !== undefined && source === 'pem' && pem.includes('PRIVATE KEY');
   const warnings = useQuery('preview_certificate', isPreviewed ? { host, id, request: { pem } } : undefined).data ?? [];
   if (host === undefined) return null;

@@ -46,10 +46,10 @@ function MissingList({ isConnected, error, onRetry }: { isConnected: boolean; er
   const i18n = useI18n();
   if (isConnected && !error) return <EmptyState icon="disk" title={i18n.t('disks.loading')} />;
 
-  if (!error || error.code === 'no_such_endpoint') {
+  if (!error) {
     return (
       <EmptyState icon="disk" title={i18n.t('disks.unknown')}>
-        {i18n.t(error ? 'disks.old_agent' : 'blocked.link')}
+        {i18n.t('blocked.link')}
       </EmptyState>
     );
   }

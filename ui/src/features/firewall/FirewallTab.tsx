@@ -2,7 +2,7 @@
 
 import type { ApiError, FirewallStatus, Instance, PoolHost } from '../../api/generated/contract';
 import { formatError, toSentence } from '../../domain/errors';
-import { enforcementObstacle, isFirewallActive, NO_FIREWALL } from '../../domain/firewall';
+import { enforcementObstacle, NO_FIREWALL } from '../../domain/firewall';
 import { listNics } from '../../domain/hardware';
 import { useI18n } from '../../i18n/useI18n';
 import { Card, Status } from '../../primitives/Page';
@@ -20,26 +20,23 @@ export function FirewallTab({ host, instance }: { host: PoolHost; instance: Inst
   const { id, spec } = instance;
   const group = spec.placement?.group ?? undefined;
   const isConnected = host.link.state === 'connected';
-  const isSupported = host.host?.supports_firewall === true;
-  const canAskHost = isConnected && isSupported;
-  const own = useQuery('get_firewall', canAskHost ? { host: host.id, id } : undefined, REFRESH_INTERVAL_MS);
+  const own = useQuery('get_firewall', isConnected ? { host: host.id, id } : undefined, REFRESH_INTERVAL_MS);
   // The other hosts know the group's rules even if this one does not.
-  const groups = useQuery('group_firewalls_list', canAskHost || group === undefined ? undefined : {}, REFRESH_INTERVAL_MS);
-  const { reload } = canAskHost ? own : groups;
+  const groups = useQuery('group_firewalls_list', isConnected || group === undefined ? undefined : {}, REFRESH_INTERVAL_MS);
+  const { reload } = isConnected ? own : groups;
   useReloadAfterDialog(reload);
   const status = own.data;
   const firewall = status?.firewall ?? spec.firewall ?? NO_FIREWALL;
   const groupFirewall = (status ? status.group : groups.data?.find((candidate) => candidate.group === group))?.firewall ?? NO_FIREWALL;
   const obstacle = enforcementObstacle(host);
   const obstacleText = obstacle && i18n.format(obstacle);
-  const hostReason = !isConnected ? i18n.t('blocked.link') : isSupported ? undefined : obstacleText;
+  const hostReason = isConnected ? undefined : i18n.t('blocked.link');
   const disabledReason = hostReason ?? (spec.placement?.service === undefined ? undefined : i18n.t('firewall.member'));
   return (
     <>
       <Card title={i18n.t('firewall.tab')} padded>
         <div className={styles.summary}>
-          {canAskHost && <Enforcement status={status} error={own.error} />}
-          {!isSupported && isFirewallActive(groupFirewall) && <Status tone="no">{i18n.t('firewall.state.not_enforced')}</Status>}
+          {isConnected && <Enforcement status={status} error={own.error} />}
           {obstacleText !== undefined && <Notice tone="warn">{obstacleText}</Notice>}
           <p>{i18n.t('firewall.line')}</p>
           {listNics(spec).some(({ settings }) => settings.isolated_network !== undefined) && <Notice tone="warn">{i18n.t('firewall.isolated')}</Notice>}

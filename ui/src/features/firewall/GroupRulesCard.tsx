@@ -36,17 +36,9 @@ export function GroupRulesCard({ pool }: { pool: Pool }) {
     );
   }
   const firewall = rulesOf(name);
-  const isSupported = [...pool.hosts.values()].some(({ host }) => host?.supports_firewall === true);
   const options = names.map((value) => ({ value, label: i18n.t('firewall.groups.option', { name: value, count: rulesOf(value).rules.length }) }));
   return (
-    <RulesCard
-      title={title}
-      hint={i18n.t('firewall.rules.group.hint')}
-      subject={{ kind: 'group', name }}
-      firewall={firewall}
-      disabledReason={isSupported ? undefined : i18n.t('firewall.groups.old_agents')}
-      onSaved={reload}
-    >
+    <RulesCard title={title} hint={i18n.t('firewall.rules.group.hint')} subject={{ kind: 'group', name }} firewall={firewall} onSaved={reload}>
       <div className={styles.picker}>
         <Select label={i18n.t('firewall.group')} value={name} options={options} onValue={setSelected} />
       </div>

@@ -61,7 +61,7 @@ export function AddHostDialog({ retryAddress, upgradeHostId }: { retryAddress: H
   const i18n = useI18n();
   const hostToUpgrade = session.pool((state) => (upgradeHostId === undefined ? undefined : state.pool.hosts.get(upgradeHostId)));
   const isWebConsole = session.platform.account !== undefined;
-  const upgradesOverSession = upgradeHostId !== undefined && !isWebConsole;
+  const upgradesOverSession = upgradeHostId !== undefined && !isWebConsole && !retryAddress;
   const files = useLoginFiles();
   const [form, setForm] = useState(() => initialForm(retryAddress, hostToUpgrade));
   const [stage, setStage] = useState<AddHostStage>({ kind: 'address' });

@@ -1,6 +1,7 @@
 import { useState } from 'react';
 
 import type { AddHostOutcome, ApiError, LoginChallenge, PoolHost } from '../../api/generated/contract';
+import { needsAgentUpgrade } from '../../domain/agentRevision';
 import { Fingerprint, FingerprintInstructions } from '../../components/Fingerprint';
 import { describeError } from '../../domain/errors';
 import { describeHostConnection } from '../../domain/health';
@@ -47,7 +48,7 @@ export function ConnectionCard({ host }: { host: PoolHost }) {
   const [secret, setSecret] = useState('');
   const [shouldAuthorizeKey, setShouldAuthorizeKey] = useState(false);
   const [challenge, setChallenge] = useState<LoginChallenge | undefined>(undefined);
-  const { wake } = useHostActions(host);
+  const { wake, upgrade } = useHostActions(host);
   const { link: connection } = host;
   const now = useNow(1000, connection.state === 'unreachable');
   const awaitChallenge = async (pending: Promise<LoginChallenge | undefined>) => {
@@ -145,6 +146,13 @@ export function ConnectionCard({ host }: { host: PoolHost }) {
             <p>
               <Button kind="primary" onClick={() => session.view.getState().openDialog({ kind: 'add_host', again: host.address })}>
                 {i18n.t('install.again')}
+              </Button>
+            </p>
+          )}
+          {needsAgentUpgrade(host) && upgrade.disabledReason === undefined && (
+            <p>
+              <Button kind="primary" onClick={upgrade.run}>
+                {upgrade.label}
               </Button>
             </p>
           )}

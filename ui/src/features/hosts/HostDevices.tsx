@@ -20,7 +20,7 @@ export function HostDevices({ host }: { host: PoolHost }) {
     return (
       <Card title={i18n.t('devices.title')}>
         <EmptyState icon="card" title={i18n.t('devices.unknown')}>
-          {i18n.t(host.host ? 'hardware.old_agent' : 'blocked.link')}
+          {i18n.t('blocked.link')}
         </EmptyState>
       </Card>
     );

@@ -80,17 +80,12 @@ export function HostRemovalForm({ name, subtitle, change, endsFailover, blocker,
 }
 
 /** Warns that a host that is removed while unreachable must stay off, because it does not learn of its removal. */
-export function HostReturnWarning({ hasPeers, mayClaimAddress = false }: { hasPeers: boolean; mayClaimAddress?: boolean }) {
+export function HostReturnWarning({ hasPeers }: { hasPeers: boolean }) {
   const i18n = useI18n();
 
   return (
     <Notice tone="warn">
-      {i18n.join(
-        i18n.t('host.remove.returns'),
-        mayClaimAddress ? i18n.t('host.remove.returns.address') : undefined,
-        i18n.t('host.remove.returns.remedy'),
-        hasPeers ? i18n.t('host.remove.returns.cluster_network') : undefined,
-      )}
+      {i18n.join(i18n.t('host.remove.returns'), i18n.t('host.remove.returns.remedy'), hasPeers ? i18n.t('host.remove.returns.cluster_network') : undefined)}
     </Notice>
   );
 }

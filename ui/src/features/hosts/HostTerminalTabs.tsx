@@ -23,12 +23,11 @@ export function HostShellTab({ host, children }: { host: PoolHost; children: Rea
 export function HostLogsTab({ host }: { host: PoolHost }) {
   const i18n = useI18n();
   const connectedSince = host.link.state === 'connected' ? host.link.since : undefined;
-  // An agent that reports no health is too old to serve its log.
-  if (!host.host?.health) {
+  if (!host.host) {
     return (
       <Card>
         <EmptyState icon="list" title={i18n.t('host.logs.none')}>
-          {i18n.t(connectedSince === undefined ? 'blocked.link' : 'host.blocked.old_agent')}
+          {i18n.t('blocked.link')}
         </EmptyState>
       </Card>
     );

@@ -1,5 +1,4 @@
 import type { PoolHost } from '../../api/generated/contract';
-import { poolsStorage } from '../../domain/storageChoice';
 import { useI18n } from '../../i18n/useI18n';
 import { Button } from '../../primitives/Button';
 import { Card, Item, Items } from '../../primitives/Page';
@@ -19,11 +18,7 @@ export function OvercommitCard({ host }: { host: PoolHost }) {
     </Button>
   );
   const setLimit = (
-    <Button
-      small
-      disabledReason={poolsStorage(host) ? undefined : i18n.t('host.blocked.old_agent')}
-      onClick={() => session.view.getState().openDialog({ kind: 'memory_limit', host: host.id })}
-    >
+    <Button small onClick={() => session.view.getState().openDialog({ kind: 'memory_limit', host: host.id })}>
       {i18n.t('memory_limit.open')}
     </Button>
   );

@@ -22,8 +22,6 @@ export function RemoveHostDialog({ id }: { id: string }) {
   const hasPeers = listBackupPeers(host).length > 0;
   // To say that nothing on a failed host changes would reassure the user about instances that are about to be lost.
   const isUnreachable = host.link.state === 'unreachable';
-  // An agent that states its revision asks the other hosts before it claims the address.
-  const mayClaimAddress = Boolean(host.host?.pool_address) && host.host?.api_revision === undefined;
 
   const summary = instances.length > 0 && (
     <p>
@@ -39,7 +37,7 @@ export function RemoveHostDialog({ id }: { id: string }) {
   const warnings = isUnreachable && (
     <>
       {recoverableCount > 0 && <Notice tone="warn">{i18n.t('host.remove.replicated', { count: recoverableCount })}</Notice>}
-      <HostReturnWarning hasPeers={hasPeers} mayClaimAddress={mayClaimAddress} />
+      <HostReturnWarning hasPeers={hasPeers} />
     </>
   );
 

@@ -1,6 +1,7 @@
 // The actions on a host, shared by its page and its row in the table.
 
 import type { PoolHost, PowerAction } from '../../api/generated/contract';
+import { needsAgentUpgrade } from '../../domain/agentRevision';
 import { createHostNamer } from '../../domain/displayNames';
 import { plannedDowntime } from '../../domain/health';
 import { canBecomeGateway } from '../../domain/ingress';
@@ -22,8 +23,7 @@ function connectionBlocker({ link }: PoolHost): Blocker {
 
 function powerBlocker(host: PoolHost): Blocker {
   if (host.address.kind === 'local') return 'host.blocked.power.local';
-  if (host.link.state !== 'connected') return 'blocked.link';
-  if (!host.host?.health) return 'host.blocked.old_agent';
+  if (host.link.state !== 'connected' || !host.host) return 'blocked.link';
   return host.host.privileged ? undefined : 'host.blocked.power.unprivileged';
 }
 
@@ -41,7 +41,7 @@ function removalBlocker(host: PoolHost): Blocker {
 function upgradeBlocker(host: PoolHost, appVersion: string): Blocker {
   if (host.address.kind === 'local') return 'host.blocked.upgrade.local';
   // The web console has a login of its own, and takes a package of any version.
-  if (host.address.kind === 'member') return undefined;
+  if (host.address.kind === 'member' || needsAgentUpgrade(host)) return undefined;
   if (host.link.state !== 'connected' || !host.host) return 'blocked.link';
   return isOlderVersion(host.host.agent_version, appVersion) ? undefined : 'host.blocked.upgrade.current';
 }
@@ -74,7 +74,9 @@ export function useHostActions(host: PoolHost) {
     navigate({ page: 'host', id, tab: 'shell' }),
   );
   const wake = action('power.wake', wakeBlocker(host), () => void sendWakePacket());
-  const upgrade = action('host.upgrade', upgradeBlocker(host, session.version), () => openDialog({ kind: 'add_host', upgrade: id }));
+  // A host that was refused has no session to upgrade it over, so the dialog logs in again.
+  const login = needsAgentUpgrade(host) && host.address.kind === 'ssh' && { again: host.address };
+  const upgrade = action('host.upgrade', upgradeBlocker(host, session.version), () => openDialog({ kind: 'add_host', upgrade: id, ...login }));
   const power = [
     ...POWER_ACTIONS.map((kind) => action(`power.${kind}`, powerBlocker(host), () => openDialog({ kind: 'power', host: id, action: kind }))),
     wake,
@@ -89,9 +91,7 @@ export function useHostActions(host: PoolHost) {
   const agentActions: readonly MenuAction[] = [
     action('storages.add', gatewayBlocker ?? connectionBlocker(host), () => openDialog({ kind: 'add_storage', host: id })),
     action('host.backups.open', undefined, () => navigate({ page: 'backups' })),
-    action('audit.open', connectionBlocker(host) ?? (host.host?.pool ? undefined : 'host.blocked.old_agent'), () =>
-      navigate({ page: 'tasks', tab: 'audit', subject: id }),
-    ),
+    action('audit.open', connectionBlocker(host), () => navigate({ page: 'tasks', tab: 'audit', subject: id })),
     onDesktop(
       'gateway',
       action('ingress.enable', gatewayBlocker ?? (isGatewayCandidate ? undefined : 'ingress.requirements'), () =>

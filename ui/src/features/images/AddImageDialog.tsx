@@ -5,7 +5,7 @@ import { ReplaceImageField } from '../../components/ReplaceImageField';
 import { isContainerImage, parseImageReference } from '../../domain/containers';
 import { toInstanceName } from '../../domain/instanceNames';
 import { isInstanceName, createHostNamer, formatNameList } from '../../domain/displayNames';
-import { replacementRequest, sharesImages, withoutRedundantHosts } from '../../domain/images';
+import { sharesImages, withoutRedundantHosts } from '../../domain/images';
 import { useI18n, type I18n } from '../../i18n/useI18n';
 import { Select, Field } from '../../primitives/Field';
 import { FileField } from '../../primitives/FileField';
@@ -52,7 +52,7 @@ export function AddImageDialog({ source: initialSource }: { source: string }) {
     const request = { address: source.trim(), ...(digest === '' ? {} : { digest: digest.trim() }) };
     const addToHost = async (host: PoolHost) => {
       const { id } = host;
-      const replace = replacementRequest(host, replacement.isConfirmed);
+      const replace = replacement.isConfirmed && ({ replace: true } as const);
 
       if (file) session.imageUploads.start({ host: id, image: name, file, ...replace });
       else if (sourceType === 'file') await session.platform.call('image_upload', { machine: id, image: name, path: source.trim(), ...replace });

@@ -12,20 +12,19 @@ import { useQuery } from '../../session/useQuery';
 import { useReloadAfterDialog } from '../../session/useReloadAfterDialog';
 import styles from './Images.module.css';
 import { sendToHosts } from './requests';
-import { listProxyHosts, listRegistryHosts } from './sourceForms';
+import { listSourceHosts } from './sourceForms';
 
 /** The pool's settings for container registries, and its proxy. */
 export function ImageSourcesCard() {
   const i18n = useI18n();
   const hosts = useSession().pool((state) => state.pool.hosts);
-  const registryHosts = listRegistryHosts(hosts.values());
-  const noHostReason = i18n.t(registryHosts.length === 0 ? 'images.add.no_host' : 'sources.old_agent');
+  const sourceHosts = listSourceHosts(hosts.values());
 
   return (
     <Card title={i18n.t('sources.title')} hint={i18n.t('sources.hint')} actions={<TopicManualLink topic="image_sources" />}>
       <Items>
-        <ProxyItem hosts={listProxyHosts(hosts.values())} noHostReason={noHostReason} />
-        <RegistryItems hosts={registryHosts} noHostReason={noHostReason} />
+        <ProxyItem hosts={sourceHosts} />
+        <RegistryItems hosts={sourceHosts} />
       </Items>
     </Card>
   );
@@ -34,14 +33,13 @@ export function ImageSourcesCard() {
 interface SourceProps {
   /** The hosts that get a change. The setting is read from the first. */
   hosts: readonly PoolHost[];
-  noHostReason: string;
 }
 
 /** Explains why a setting has not been read. */
-function describeUnread({ hosts, noHostReason }: SourceProps, error: ApiError | undefined, i18n: I18n): string {
-  if (hosts.length === 0) return noHostReason;
+function describeUnread({ hosts }: SourceProps, error: ApiError | undefined, i18n: I18n): string {
+  if (hosts.length === 0) return i18n.t('images.add.no_host');
   if (!error) return i18n.t('sources.loading');
-  return error.code === 'no_such_endpoint' ? i18n.t('sources.old_agent') : formatError(error, i18n);
+  return formatError(error, i18n);
 }
 
 function ProxyItem(props: SourceProps) {

@@ -15,8 +15,7 @@ import {
   checkRegistry,
   keepsProxyPassword,
   keepsRegistryPassword,
-  listProxyHosts,
-  listRegistryHosts,
+  listSourceHosts,
   toProxy,
   toProxyForm,
   toRegistry,
@@ -28,7 +27,7 @@ import {
 export function RegistryDialog({ stored, takenNames }: { stored: Registry | undefined; takenNames: readonly string[] }) {
   const { platform, pool } = useSession();
   const i18n = useI18n();
-  const hosts = listRegistryHosts(pool((state) => state.pool.hosts).values());
+  const hosts = listSourceHosts(pool((state) => state.pool.hosts).values());
   const { isBusy, close, submit } = useDialogSubmit();
   const [form, setForm] = useState(() => toRegistryForm(stored));
   // The first host has the new settings even if another has refused them, which must not keep the user from trying again.
@@ -100,7 +99,7 @@ export function RegistryDialog({ stored, takenNames }: { stored: Registry | unde
 export function ProxyDialog({ stored }: { stored: ProxySettings | undefined }) {
   const { platform, pool } = useSession();
   const i18n = useI18n();
-  const hosts = listProxyHosts(pool((state) => state.pool.hosts).values());
+  const hosts = listSourceHosts(pool((state) => state.pool.hosts).values());
   const { isBusy, close, submit } = useDialogSubmit();
   const [form, setForm] = useState(() => toProxyForm(stored));
   // As for a registry, a second attempt does not compare.

@@ -3,18 +3,12 @@
 import type { PoolHost, ProxySettings, Registry } from '../../api/generated/contract';
 import { sharesImages, withoutRedundantHosts } from '../../domain/images';
 import type { Message } from '../../domain/message';
-import { poolsStorage } from '../../domain/storageChoice';
 import { hostsAcceptingImages } from './poolImages';
 
-/** The hosts that get a registry's settings: all, because an older agent keeps its own. The first is the one to read them from. */
-export function listRegistryHosts(hosts: Iterable<PoolHost>): readonly PoolHost[] {
-  const rank = (host: PoolHost) => Number(sharesImages(host)) + Number(poolsStorage(host));
-  return hostsAcceptingImages([...hosts]).toSorted((a, b) => rank(b) - rank(a));
-}
-
-/** The hosts that get the proxy, which an older agent does not support. The first is the one to read it from. */
-export function listProxyHosts(hosts: Iterable<PoolHost>): readonly PoolHost[] {
-  return withoutRedundantHosts(listRegistryHosts(hosts).filter(poolsStorage));
+/** The hosts that get a change of the registries or the proxy. The first is the one to read them from. */
+export function listSourceHosts(hosts: Iterable<PoolHost>): readonly PoolHost[] {
+  const ranked = hostsAcceptingImages([...hosts]).toSorted((a, b) => Number(sharesImages(b)) - Number(sharesImages(a)));
+  return withoutRedundantHosts(ranked);
 }
 
 export interface LoginForm {

@@ -3,7 +3,6 @@ import { useEffect, useRef } from 'react';
 import type { PoolImage } from '../../api/generated/contract';
 import { sharesImages } from '../../domain/images';
 import type { Pool } from '../../domain/pool';
-import { poolsStorage } from '../../domain/storageChoice';
 import { useSession } from '../../session';
 import { useQuery } from '../../session/useQuery';
 
@@ -22,7 +21,7 @@ export function usePoolImages(pool: Pool): PoolImages {
   const { platform } = useSession();
   const hosts = [...pool.hosts.values()];
   const connected = hosts.filter((host) => host.link.state === 'connected');
-  const asked = connected.find(sharesImages) ?? (hosts.length === 1 ? connected.find(poolsStorage) : undefined);
+  const asked = connected.find(sharesImages) ?? (hosts.length === 1 ? connected[0] : undefined);
   const { data = [], reload } = useQuery('list_pool_images', asked && { host: asked.id }, POLL_INTERVAL_MS);
 
   const fingerprint = hosts.map(({ images }) => images.map(({ name, digest }) => name + digest).join()).join('\n');

@@ -1,5 +1,6 @@
 import { useState } from 'react';
 
+import { areForwardsUnfiltered } from '../../domain/agentRevision';
 import { formatNameWithNote } from '../../domain/displayNames';
 import type { Pool } from '../../domain/pool';
 import {
@@ -47,6 +48,7 @@ export function PortForwardDialog({ id, guest, transport: initialTransport }: { 
   const canUseVirtualIp = found?.host.host?.links !== undefined && transport === 'tcp';
   const virtualIp = session.pool(({ pool }) => (canUseVirtualIp ? activeVirtualIp(pool) : undefined));
   const canOfferVirtualIp = session.pool(({ pool }) => canUseVirtualIp && needsVirtualIp(pool));
+  const isUnfiltered = session.pool(({ pool }) => found !== undefined && areForwardsUnfiltered(pool.hosts, found.host));
   if (!found) {
     return (
       <Dialog title={i18n.t('port_forward.add.submit')} closeLabel={i18n.t('dialog.close')} onClose={close}>
@@ -71,9 +73,10 @@ export function PortForwardDialog({ id, guest, transport: initialTransport }: { 
     const message = form[field] === '' ? undefined : validatePort(field, form, others);
     return { value: form[field], problem: message && i18n.format(message), onValue: (value: string) => setInput({ ...form, [field]: value }) };
   };
+  const lanHint = virtualIp === undefined ? i18n.t('port_forward.access.lan.hint') : i18n.t('port_forward.access.lan.hint.virtual_ip', { address: virtualIp });
   const accessHints = {
     private: i18n.t('start.audience.me.hint'),
-    lan: virtualIp === undefined ? i18n.t('port_forward.access.lan.hint') : i18n.t('port_forward.access.lan.hint.virtual_ip', { address: virtualIp }),
+    lan: isUnfiltered ? i18n.t('port_forward.access.lan.hint.unfiltered') : lanHint,
     internet: i18n.t('exposure.public.hint'),
   };
   return (

@@ -1,7 +1,6 @@
 import { useState } from 'react';
 
 import { ReplaceImageField } from '../../components/ReplaceImageField';
-import { replacementRequest } from '../../domain/images';
 import { toInstanceName } from '../../domain/instanceNames';
 import { canAppLogIn } from '../../domain/sshLogin';
 import { isInstanceName } from '../../domain/displayNames';
@@ -54,7 +53,7 @@ export function SaveImageDialog({ id, snapshot: snapshotId }: { id: string; snap
         snapshot ??
         (isRunning ? await takeSnapshot(session, target, i18n.t('save.snapshot', { image: name }), canRemoveIdentity && removeIdentity) : undefined);
       if (isRunning && !sourceSnapshot) return;
-      const request = { instance: id, title, ...(sourceSnapshot && { snapshot: sourceSnapshot.id }), ...replacementRequest(host, replacement.isConfirmed) };
+      const request = { instance: id, title, ...(sourceSnapshot && { snapshot: sourceSnapshot.id }), ...(replacement.isConfirmed && { replace: true }) };
       await session.platform.call('download_image', { host: host.id, image: name, request });
       // Show the progress on the Images page, unless the user has moved on meanwhile.
       const { dialog, route, navigate } = session.view.getState();

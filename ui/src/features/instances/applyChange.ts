@@ -1,18 +1,8 @@
 import type { Instance, InstanceUpdate } from '../../api/generated/contract';
 import { findInstance } from '../../domain/pool';
-import { CommandRefused } from '../../platform';
 import type { Session } from '../../session';
 import { showCommandError } from '../../session/instances';
 import { needsRestart } from './changeEffects';
-
-function isRefusedWhileRunning(thrown: unknown): boolean {
-  return (
-    thrown instanceof CommandRefused &&
-    thrown.error.code === 'wrong_state' &&
-    thrown.error.details['state'] === 'running' &&
-    thrown.error.details['action'] === 'change'
-  );
-}
 
 /** Sends an update to the instance's current host, and reports a restart or a failure in a toast. */
 export async function applyChange(session: Session, instance: Instance, change: InstanceUpdate): Promise<void> {
@@ -26,12 +16,6 @@ export async function applyChange(session: Session, instance: Instance, change: 
   try {
     await session.platform.call('instance_update', { machine: host.id, instance: instance.id, change });
   } catch (thrown) {
-    // An older agent rejects new port forwards for a running instance. No restart was announced, so let the user decide.
-    if (!willRestart && change.ports && isRefusedWhileRunning(thrown)) {
-      const restartAction = { label: { key: 'change.restart' }, run: () => void applyChange(session, instance, { ...change, restart: true }) } as const;
-      toasts.show({ kind: 'refused', title: { key: 'change.ports.old_agent', values }, reasons: [] }, { action: restartAction });
-    } else {
-      showCommandError(session.toasts, thrown);
-    }
+    showCommandError(session.toasts, thrown);
   }
 }

@@ -36,7 +36,6 @@ export function portFromForm(form: PortForm, others: readonly PortForwardSpec[])
 /** Returns why no port forward can be added, or undefined if one can. Without `transport`, either protocol will do. */
 export function addPortDisabledReason(host: PoolHost, instance: Instance, transport?: Transport): Message | undefined {
   if (transport === undefined) return addPortDisabledReason(host, instance, 'udp') && addPortDisabledReason(host, instance, 'tcp');
-  if (transport === 'udp' && host.host?.supports_firewall !== true) return { key: 'port_forward.udp.old_agent' };
   const { max } = SPEC_BOUNDS.ports;
   return (
     editPortsDisabledReason(host, instance) ?? (forwardsOf(instance.spec, transport).length >= max ? { key: 'port_forward.full', values: { max } } : undefined)

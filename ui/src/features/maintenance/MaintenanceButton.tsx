@@ -33,9 +33,8 @@ export function MaintenanceButton({ host }: { host: PoolHost }) {
       showCommandError(session.toasts, thrown);
     }
   };
-  // With an older agent, only this app knows of the mode, so it can end without a connection.
   return (
-    <Button icon="play" disabledReason={host.host?.draining == null ? undefined : blocker} onClick={() => void exit()}>
+    <Button icon="play" disabledReason={blocker} onClick={() => void exit()}>
       {i18n.t('maintenance.exit')}
     </Button>
   );

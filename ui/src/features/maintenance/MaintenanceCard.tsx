@@ -31,7 +31,7 @@ export function MaintenanceCard({ host }: { host: PoolHost }) {
     });
   return (
     <Card padded title={i18n.t('maintenance.title')}>
-      {host.draining && <p>{i18n.t(host.host?.draining == null ? 'maintenance.active.here' : 'maintenance.active')}</p>}
+      {host.draining && <p>{i18n.t('maintenance.active')}</p>}
       {isDraining && <Progress text={describePlanProgress(pool, execution.plan, i18n)} percent={planProgressPercent(pool, execution.plan)} />}
       {remaining.length > 0 && execution?.plan.progress === 'stopped' && <Notice tone="warn">{describePlanProgress(pool, execution.plan, i18n)}</Notice>}
       {remaining.length > 0 && <p>{describe('maintenance.remaining', remaining)}</p>}

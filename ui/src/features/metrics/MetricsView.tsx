@@ -4,12 +4,10 @@ import type { ApiError, ChartKind, MetricsChart, MetricsRange, PoolHost } from '
 import { createHostNamer } from '../../domain/displayNames';
 import { formatError } from '../../domain/errors';
 import { CHART_KINDS, METRICS_RANGES } from '../../domain/metrics';
-import { isOlderVersion } from '../../domain/version';
 import { useI18n } from '../../i18n/useI18n';
 import { Button } from '../../primitives/Button';
 import { SegmentedControl } from '../../primitives/Filters';
 import { Card, EmptyState, Toolbar } from '../../primitives/Page';
-import { useSession } from '../../session';
 import { useQuery } from '../../session/useQuery';
 import { ChartCard } from './ChartCard';
 import styles from './Metrics.module.css';
@@ -53,7 +51,7 @@ export function MetricsView({ host, instanceId, hints, missingReasons, emptyReas
       </EmptyState>
     );
   } else if (error) {
-    placeholder = <QueryFailure host={host} error={error} onRetry={reload} />;
+    placeholder = <QueryFailure error={error} onRetry={reload} />;
   } else if (charts === undefined) {
     placeholder = <EmptyState icon="running" title={i18n.t('metrics.loading')} />;
   } else if (charts.length === 0) {
@@ -90,25 +88,11 @@ export function MetricsView({ host, instanceId, hints, missingReasons, emptyReas
   );
 }
 
-function QueryFailure({ host, error, onRetry }: { host: PoolHost; error: ApiError; onRetry: () => void }) {
-  const session = useSession();
+function QueryFailure({ error, onRetry }: { error: ApiError; onRetry: () => void }) {
   const i18n = useI18n();
-  if (error.code !== 'no_such_endpoint') {
-    return (
-      <EmptyState icon="error" title={i18n.t('metrics.failed')} actions={<Button onClick={onRetry}>{i18n.t('metrics.retry')}</Button>}>
-        {formatError(error, i18n)}
-      </EmptyState>
-    );
-  }
-  const canUpgrade = host.address.kind === 'ssh' && host.host !== null && isOlderVersion(host.host.agent_version, session.version);
-  const upgrade = () => session.view.getState().openDialog({ kind: 'add_host', upgrade: host.id });
   return (
-    <EmptyState
-      icon="warning"
-      title={i18n.t('metrics.old_agent')}
-      actions={canUpgrade ? <Button onClick={upgrade}>{i18n.t('install.upgrade', { version: session.version })}</Button> : undefined}
-    >
-      {i18n.t('metrics.old_agent.line')}
+    <EmptyState icon="error" title={i18n.t('metrics.failed')} actions={<Button onClick={onRetry}>{i18n.t('metrics.retry')}</Button>}>
+      {formatError(error, i18n)}
     </EmptyState>
   );
 }

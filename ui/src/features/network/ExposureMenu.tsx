@@ -23,7 +23,7 @@ export function ExposureMenu({ exposure }: { exposure: Exposure }) {
   });
   const listActions = (): readonly MenuAction[] => {
     if (exposure.kind === 'load_balancer') {
-      const label = i18n.t(exposure.audience === 'internet' ? 'services.public.disable' : 'services.public.enable');
+      const label = i18n.t(exposure.service.public === true ? 'services.public.disable' : 'services.public.enable');
       return [{ label, run: () => toggleServiceAccess(session, exposure) }, expose(exposure.service.id, true)];
     }
     if (exposure.kind === 'ingress') {

@@ -31,7 +31,7 @@ export function TargetDialog({ host, settings, hasDefaultTarget, current, onSave
   const { isBusy, error, run } = useRequest();
 
   const needsMailServer = settings !== undefined && !settings.mail_server && /^[^/]+@[^/]+$/.test(address);
-  // Older agents use only the default target, so a target becomes that one if it can.
+  // The first target that is to get everything becomes the default one.
   const becomesDefault = !current && !hasDefaultTarget && severity === 'info';
 
   const setDefaultTarget = async () => {

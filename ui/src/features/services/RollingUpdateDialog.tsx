@@ -6,7 +6,6 @@ import { isContainerImage, parseImageReference } from '../../domain/containers';
 import { findCurrentDigest } from '../../domain/images';
 import { findInstance } from '../../domain/pool';
 import { listMemberImages, type ReportedService, listServices, parseBoundedInteger } from '../../domain/services';
-import { poolsStorage } from '../../domain/storageChoice';
 import { parseSizeMib } from '../../domain/userInput';
 import { useI18n } from '../../i18n/useI18n';
 import { Checkbox, Select, Field } from '../../primitives/Field';
@@ -34,7 +33,7 @@ interface RollingUpdateFormProps {
 
 /** Whether an update would move a member to another version of its image. Stateful members keep theirs. */
 function useHasNewerImage({ reported: { service, host }, members }: Omit<RollingUpdateFormProps, 'spec'>): boolean {
-  const canRollOut = poolsStorage(host) && service.keeps_data !== true;
+  const canRollOut = service.keeps_data !== true;
   const { data: versions = [] } = useQuery('list_pool_images', canRollOut ? { host: host.id } : undefined);
 
   return members.some(({ host: memberHost, instance: { spec, image_digest: digest } }) => {
@@ -65,7 +64,7 @@ function RollingUpdateForm({ reported, spec, members }: RollingUpdateFormProps) 
     memory: memoryMib === undefined || memoryMib < minMemoryMib ? i18n.t('services.roll.memory', { min: minMemoryMib }) : undefined,
   };
   const isUnchanged = image === spec.image && vcpuCount === spec.vcpus && memoryMib === spec.memory_mib && !discardsVolumes && !hasNewerImage;
-  const unchangedReason = i18n.t(poolsStorage(host) ? 'services.roll.same' : 'services.roll.same.old_agent');
+  const unchangedReason = i18n.t('services.roll.same');
   const newerHint = hasNewerImage ? i18n.t('services.roll.newer') : undefined;
   const handleSubmit = async (member: MemberUpdate) => {
     await submit(session.platform.call('service_roll_out', { machine: host.id, service: service.id, member }), {

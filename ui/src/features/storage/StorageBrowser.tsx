@@ -5,7 +5,7 @@ import { Link } from '../../components/Link';
 import { createHostNamer, formatNameList } from '../../domain/displayNames';
 import { formatMib, formatPercent } from '../../domain/format';
 import type { Pool } from '../../domain/pool';
-import { formatStorages, isDefaultStorage, LOCAL_DISK, poolsStorage } from '../../domain/storageChoice';
+import { formatStorages, isDefaultStorage, LOCAL_DISK } from '../../domain/storageChoice';
 import { listStoragePools } from '../../domain/storagePools';
 import { mostUrgentLocation, STORAGE_STATUS_ORDER, usedFraction, type StorageLocation, type StorageMount } from '../../domain/storageUsage';
 import { useI18n, type I18n } from '../../i18n/useI18n';
@@ -119,7 +119,7 @@ export function StorageBrowser({ pool, locations }: { pool: Pool; locations: rea
 
 /** Whether a host has a choice of default at all. */
 function hasAlternative({ host }: StorageMount): boolean {
-  return poolsStorage(host) && listStoragePools(host).length > 0;
+  return listStoragePools(host).length > 0;
 }
 
 /** Marks a location that takes new data first, or none at all. */

@@ -10,7 +10,7 @@ export function StorageTiles({ locations }: { locations: readonly StorageLocatio
   const i18n = useI18n();
   const urgent = mostUrgentLocation(locations);
   const isHealthy = urgent?.status === 'online' || urgent?.status === 'unknown';
-  // Older agents do not measure their disks, which leaves nothing to summarize.
+  // Without a measured disk, there is nothing to summarize.
   if (!urgent || (isHealthy && !sumStorageSpace(locations))) return null;
   const shared = locations.filter(({ kind }) => kind === 'shared');
   const local = locations.filter(({ kind }) => kind !== 'shared');

@@ -28,21 +28,19 @@ export function UpdateHostsDialog() {
   // Fixed when the dialog opens, so that a host that reconnects is not rebooted unnoticed.
   const [selectedIds, setSelectedIds] = useState(() => hosts.filter((host) => isUpdatedByDefault(host, hosts)).map((host) => host.id));
   const [work, setWork] = useState({ packages: false, reboot: true, allow_downtime: false });
-  const [outdatedIds, setOutdatedIds] = useState<readonly string[]>([]);
   const [isBusy, setBusy] = useState(false);
   const [refusal, setRefusal] = useState<string | undefined>(undefined);
 
   const selected = hosts.filter((host) => selectedIds.includes(host.id));
-  const coordinator = listCoordinators(hosts, selected).find((host) => !outdatedIds.includes(host.id));
+  const [coordinator] = listCoordinators(hosts, selected);
   const options: RollingUpdateOptions = { ...work, hosts: selected.flatMap(({ host }) => host?.id ?? []) };
   // Without hosts, the agent would update all of them.
   const request = coordinator && selected.length > 0 ? { host: coordinator.id, request: options } : undefined;
   const { data: preview, error } = useQuery('preview_rolling_update', request, PREVIEW_INTERVAL_MS);
-  if (coordinator && error?.code === 'no_such_endpoint') setOutdatedIds([...outdatedIds, coordinator.id]);
 
   const listObstacles = (): readonly string[] => {
     if (selected.length === 0) return [i18n.t('updates.blocked.no_host')];
-    if (!coordinator) return [i18n.t(outdatedIds.length > 0 ? 'updates.blocked.outdated' : 'blocked.link')];
+    if (!coordinator) return [i18n.t('blocked.link')];
     return (error ? [error] : (preview?.obstacles ?? [])).map((obstacle) => formatError(obstacle, i18n));
   };
   const obstacles = listObstacles();

@@ -23,7 +23,7 @@ export function UpsCard({ host }: { host: PoolHost }) {
   const describeMissingStatus = () => {
     if (!isConnected) return i18n.t('blocked.link');
     if (!error) return i18n.t('ups.loading');
-    return error.code === 'no_such_endpoint' ? i18n.t('ups.outdated') : formatError(error, i18n);
+    return formatError(error, i18n);
   };
   const disabledReason = status && !error ? undefined : describeMissingStatus();
   const disable = () => session.platform.call('disable_ups', { host: host.id }).then(reload, (thrown: unknown) => showCommandError(session.toasts, thrown));

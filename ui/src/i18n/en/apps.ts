@@ -154,7 +154,6 @@ export const apps = {
   'error.app_failed.not_an_app': 'This instance is not an app.',
   'error.app_failed.no_disk': 'An app needs a second disk for its data. Add an empty one.',
   'error.app_failed.too_few_vcpus': 'The project’s CPU limits need {{needed}} vCPUs, and the instance has {{vcpus}}. Resize it, or lower “cpus” and “cpuset”.',
-  'error.app_failed.old_agent': 'The agent of {{host}} is too old for this project. Upgrade it, and deploy again.',
   'error.app_failed.busy': 'The app is being deployed.',
   'error.app_failed.stopped': 'The deployment continues when the instance is running.',
   'error.app_failed.install':

@@ -49,7 +49,7 @@ export const containers = {
   'container.state.stopped': 'Stopped',
   'container.state.unknown': 'Unknown',
   'container.archive.hint': 'For the output of docker save, enter a name with a tag, such as localhost/shop:1.',
-  'refusal.feature.containers': 'has a container image, which {{host}} cannot run: it needs a current agent on Debian or Ubuntu',
+  'refusal.feature.containers': 'has a container image, which {{host}} cannot run: it needs Debian or Ubuntu',
   'audit.registry_change': 'changed the settings of the registry {{subject}}',
   'audit.proxy_change': 'changed the proxy for images',
   'error.conflicting_spec.volume_reassigned': 'The volume {{path}} already exists on another disk.',

@@ -5,7 +5,6 @@ export const disks = {
   'disks.loading': 'Loading the disks…',
   'disks.none': 'The host reports no physical disks.',
   'disks.unknown': 'The disks cannot be listed',
-  'disks.old_agent': 'host-runner on this host is too old to manage disks. Upgrade it on the System tab.',
   'disks.stale': 'This list may be out of date.',
   'disks.retry': 'Try again',
   'disks.disk': 'Disk',

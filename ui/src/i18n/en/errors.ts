@@ -127,6 +127,13 @@ export const errors = {
   'error.agent_missing.remedy': 'Install host-runner on the host and start it: host-runner serve',
   'error.version_mismatch': 'The host runs host-runner version {{host}}, but this app needs {{desktop}}.',
   'error.version_mismatch.remedy': 'Update the older of the two.',
+  'error.version_mismatch.outdated_agent': '{{machine}} runs agent {{version}}, which is no longer supported.',
+  'error.version_mismatch.outdated_agent.remedy': 'Upgrade the agent. Its instances keep running meanwhile.',
+  'error.version_mismatch.image': 'The agent on {{machine}} is too old to receive an image safely.',
+  'error.version_mismatch.image.remedy': 'Choose More > Upgrade agent… on that host’s page.',
+  'error.version_mismatch.rollback': 'The agent on {{machine}} cannot keep the present state during a rollback.',
+  'error.version_mismatch.rollback.remedy':
+    'An administrator must upgrade the agent on {{machine}}. Until then, only a rollback that discards the present state is possible.',
   'error.protocol_violation': 'The host sent an invalid response.',
   'error.protocol_violation.remedy': 'Check that the host runs host-runner, and upgrade it.',
   'error.machine_not_found': 'This host is no longer in the pool.',

@@ -10,7 +10,6 @@ export const firewall = {
   'firewall.state.enforced': 'The rules are in effect',
   'firewall.state.not_enforced': 'The rules are not in effect',
   'firewall.state.unknown': 'The state of the rules is unknown',
-  'firewall.obstacle.old_agent': 'The agent on {{host}} does not support firewall rules. Update it.',
   'firewall.obstacle.user_mode':
     '{{host}} uses user-mode networking, which has no firewall. Instances with rules cannot start there. Its System tab shows what pool networking needs.',
   'firewall.isolated': 'Rules do not apply to this instance’s interfaces on isolated networks.',
@@ -24,9 +23,8 @@ export const firewall = {
   'firewall.groups.none': 'No instance is in a group. Set one under Firewall group on an instance’s Network tab.',
   'firewall.groups.option_one': '{{name}} (1 rule)',
   'firewall.groups.option_other': '{{name}} ({{count}} rules)',
-  'firewall.groups.old_agents': 'No host’s agent supports firewall rules. Update the agents.',
   'firewall.groups.unfiltered': 'These rules do not protect {{names}}.',
-  'firewall.unconfirmed': 'The rules are saved, but not yet in effect on {{hosts}}. A host gets them once it is reachable and its agent is up to date.',
+  'firewall.unconfirmed': 'The rules are saved, but not yet in effect on {{hosts}}. A host gets them once it is reachable.',
   'firewall.rule': 'Rule',
   'firewall.default': 'Default',
   'firewall.any': 'Any',
@@ -107,6 +105,5 @@ export const firewall = {
   'error.no_network.public_address': 'A port cannot be opened to the LAN alone: the host has a public address, and user-mode networking cannot filter clients.',
   'error.no_network.public_address.remedy': 'Set the port’s access to Internet or Private, or enable pool networking on the host.',
   'port_forward.protocol.hint': 'UDP ports are not available on the virtual IP or through an ingress gateway.',
-  'port_forward.udp.old_agent': 'The host’s agent does not support UDP port forwards. Update it.',
   'port_forward.udp.no_ingress': 'An ingress gateway forwards only TCP.',
 } as const;

@@ -9,7 +9,6 @@ export const hardware = {
   'hardware.default': 'Default',
   'hardware.default.is': 'Default ({{value}})',
   'hardware.started_with': 'Last started with {{value}}',
-  'hardware.old_agent': 'host-runner on this host is too old for hardware settings. Upgrade it on the host’s page.',
   'hardware.only_qemu': 'QEMU is the only hypervisor on this host.',
   'hardware.line.pending': 'The change stays pending until the instance is restarted or shut down.',
   'hardware.saving': 'Saving…',

@@ -50,7 +50,6 @@ export const hostPages = {
   'host.blocked.shell.local': 'Use a terminal on this computer instead.',
   'host.blocked.power.local': 'Use this computer’s own power controls.',
   'host.blocked.power.unprivileged': 'Requires an agent that runs as root.',
-  'host.blocked.old_agent': 'Requires a newer agent on this host.',
   'host.blocked.rebooting': 'The host is rebooting.',
   'host.blocked.awake': 'The host is already powered on.',
   'host.blocked.gateway': 'This host is an ingress gateway.',

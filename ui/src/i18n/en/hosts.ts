@@ -43,7 +43,6 @@ export const hosts = {
   'host.remove.returns':
     'Keep the host off the network. If it is powered on, its instances may start without appearing here, and an instance restored on another host could run twice.',
   'host.remove.returns.cluster_network': 'The host would also reconnect to its former cluster peers.',
-  'host.remove.returns.address': 'It could also claim the virtual IP.',
   'host.remove.returns.remedy': 'If that happens, add the host again and stop the duplicate instances.',
   'host.remove.instances_one': '{{names}} remains on the host unchanged but is no longer shown. Add the host again to see it.',
   'host.remove.instances_other': '{{names}} remain on the host unchanged but are no longer shown. Add the host again to see them.',
@@ -138,6 +137,7 @@ export const hosts = {
   'connection.passphrase': 'key passphrase required',
   'connection.another_agent': 'different host-runner found',
   'connection.refused': 'needs attention',
+  'connection.outdated_agent': 'needs an agent upgrade',
 
   'add_host.title': 'Add host',
   'add_host.line': 'Only an SSH login is required. Adding a host opens no ports; joining the cluster network later opens one.',

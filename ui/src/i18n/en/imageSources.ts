@@ -3,7 +3,6 @@ export const imageSources = {
   'sources.title': 'Image sources',
   'sources.hint': 'Settings of the pool, which also reach hosts that join later.',
   'sources.loading': 'Loading…',
-  'sources.old_agent': 'Upgrade host-runner on the hosts to use this setting.',
   'sources.edit': 'Edit…',
   'sources.edit.label': 'Edit {{name}}',
   'sources.remove': 'Remove',

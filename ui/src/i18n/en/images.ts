@@ -5,7 +5,7 @@ export const images = {
   'images.none': 'No host has an image yet. Add one, or create an instance from a template.',
   'images.unused': 'Not in use',
   'images.lacking':
-    'Not on {{hosts}}. Copying it takes a host that has it and is up, and a current agent and the cluster network on both. Otherwise, add its file again with the name {{name}}.',
+    'Not on {{hosts}}. Copying it takes a host that has it and is up, and the cluster network on both. Otherwise, add its file again with the name {{name}}.',
   'images.lacking.fetched': 'Not on {{hosts}}.',
   'images.on_demand': 'Copied when needed: {{size, mib}}',
   'images.copy': 'Copy to host',
@@ -53,7 +53,7 @@ export const images = {
   'images.add.host': 'Target host',
   'images.add.all': 'All reachable hosts',
   'images.add.host.shared': 'The other hosts copy the image from this one when they need it.',
-  'images.add.host.apart': '{{hosts}} cannot copy images, which takes a current agent and the cluster network.',
+  'images.add.host.apart': '{{hosts}} cannot copy images, which takes the cluster network.',
   'images.add.host.architecture': '{{host}} ({{architecture}})',
   'images.add.not_yet': 'Enter a URL or file first.',
   'download.title': 'Downloading {{image}}',

@@ -108,6 +108,7 @@ export const instancePage = {
   'port_forward.access': 'Access',
   'port_forward.access.lan': 'LAN: only local networks',
   'port_forward.access.lan.hint': 'Clients connect to the host’s address, which changes after a migration.',
+  'port_forward.access.lan.hint.unfiltered': 'Until the hosts’ agents are upgraded, the Internet is admitted too.',
   'port_forward.access.lan.hint.virtual_ip': 'Clients connect to the host’s address or to the virtual IP {{address}}, which survives migration.',
   'port_forward.access.internet': 'Internet: anyone who can reach the host',
   'port_forward.via.host.public': 'Internet, through {{host}}',

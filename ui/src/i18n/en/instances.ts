@@ -231,7 +231,6 @@ export const instances = {
   'change.line': 'Changes apply at the next start.',
   'change.line.now': 'Changes apply immediately, without a restart.',
   'change.line.reconnect': 'Applies without a restart. The instance’s open connections break, and its network pauses for a few seconds.',
-  'change.ports.old_agent': 'host-runner on this host is too old to change the port forwards of {{name}} without a restart.',
   'change.line.restart': 'The instance is shut down and restarted to apply the changes. This can take minutes.',
   'change.keys.hint': 'Anyone with one of these keys can log in. Keys added inside the guest are kept.',
   'change.save': 'Save',

@@ -105,8 +105,6 @@ export const list = {
   'bulk.restart.title_named': 'Restart {{name}} on {{host}}?',
   'bulk.force_stop.title_named': 'Force stop {{name}} on {{host}}?',
   'bulk.delete.title_named': 'Delete {{name}} on {{host}}?',
-  'bulk.delete.lost_one': 'host-runner on that host is too old to have a recycle bin. All data in {{names}} is permanently deleted.',
-  'bulk.delete.lost_other': 'host-runner on those hosts is too old to have a recycle bin. All data in {{names}} is permanently deleted.',
   'bulk.migrating_one': '{{names}} has a pending migration, which will be cancelled.',
   'bulk.migrating_other': '{{names}} have pending migrations, which will be cancelled.',
   'bulk.migrating.plan': 'The plan stops at that step, and its later migrations do not run.',

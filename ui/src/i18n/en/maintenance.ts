@@ -24,7 +24,6 @@ export const maintenance = {
   'maintenance.entered': '{{host}} is in maintenance mode and accepts no new instances.',
   'maintenance.exited': '{{host}} accepts new instances again.',
   'maintenance.active': 'This host is in maintenance mode and accepts no new instances from any client.',
-  'maintenance.active.here': 'This host is in maintenance mode. Its agent is too old to enforce that, so only this app starts no new instances on it.',
   'maintenance.remaining_one': '{{names}} is still on this host.',
   'maintenance.remaining_other': '{{count}} instances are still on this host: {{names}}',
   'maintenance.migrated_one': '{{names}} was migrated to drain this host.',

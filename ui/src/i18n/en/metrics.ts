@@ -40,11 +40,9 @@ export const metrics = {
   'metrics.not_measured': 'Not measured',
   'metrics.not_measured.no_disk': 'This instance has no disk.',
   'metrics.not_measured.user_network': 'QEMU does not count traffic with user-mode networking.',
-  'metrics.not_measured.host': 'The host has no physical device of this kind, or its agent needs an upgrade.',
+  'metrics.not_measured.host': 'The host has no physical device of this kind.',
   'metrics.disconnected': '{{host}} is not connected',
   'metrics.disconnected.line': 'The history is stored on the host, and appears when the connection returns.',
-  'metrics.old_agent': 'This host does not record metrics yet',
-  'metrics.old_agent.line': 'Upgrade host-runner on the host. The history starts with the upgrade.',
   'metrics.failed': 'Cannot load the metrics',
   'metrics.retry': 'Reload metrics',
 } as const;

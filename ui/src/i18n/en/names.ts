@@ -83,8 +83,6 @@ export const names = {
   'audit.name_unpublish': 'withdrew a name',
   'error.name_taken.domain': 'The name {{name}} already leads to something else.',
   'error.name_taken.domain.remedy': 'Withdraw it first, or choose another.',
-  'error.wrong_state.domain.old_agent': 'The agent on {{host}} is too old to serve names.',
-  'error.wrong_state.domain.old_agent.remedy': 'Upgrade it on the Hosts page.',
   'error.wrong_state.domain.port_taken': 'Port {{port}} is already in use ({{owner}}).',
   'error.wrong_state.domain.port_taken.remedy': 'Free it, or choose another port under Advanced.',
   'error.malformed_request.domain.name': 'The domain needs at least two parts, such as home.example.com. Write other scripts in Punycode.',

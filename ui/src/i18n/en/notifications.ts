@@ -25,7 +25,7 @@ export const notifications = {
   'notify.test': 'Send test',
   'notify.busy': 'Waiting for the hosts…',
   'notify.arrived': 'Test sent',
-  'notify.unsupported': 'No connected host supports notifications. Upgrade host-runner on the hosts.',
+  'notify.unsupported': 'Connect a host first.',
   'notify.not_set': 'Not set',
   'notify.mail': 'Mail server',
   'notify.mail.edit': 'Mail server…',

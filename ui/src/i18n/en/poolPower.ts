@@ -45,6 +45,5 @@ export const poolPower = {
   'error.wrong_state.power.dependants': 'The HA-protected instances on {{hosts}} need its vote. Shut their hosts down too.',
   'error.wrong_state.power.updating': 'The host is busy with an update. Try again once that has ended.',
   'error.wrong_state.power.clock': 'Its clock was set back, or disagrees with the other hosts. Correct the clock.',
-  'error.wrong_state.power.unprepared':
-    '{{host}} cannot follow a power schedule yet. Start it, join it to the cluster network and update its agent, or leave it out.',
+  'error.wrong_state.power.unprepared': '{{host}} cannot follow a power schedule yet. Start it and join it to the cluster network, or leave it out.',
 } as const;

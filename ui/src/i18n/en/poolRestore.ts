@@ -9,7 +9,6 @@ export const poolRestore = {
   'pool_restore.incomplete': 'The restore has started, except for the following.',
   'pool_restore.done': 'The restore has finished. It included no instances.',
   'pool_restore.done.partial': 'The restore has finished, except for what it reported at its start.',
-  'pool_restore.older_agent': 'This host’s agent makes no plan, restores deleted instances too, and restores few settings. Update it first.',
   'pool_restore.scope': 'What to restore',
   'pool_restore.scope.everything': 'Settings and instances',
   'pool_restore.scope.settings': 'Only the settings',
@@ -52,7 +51,7 @@ export const poolRestore = {
   'pool_restore.warning.deletions_unknown': 'The backups do not say whether {{names}} had been deleted. Deselect any that you do not want back.',
   'pool_restore.warning.new_addresses':
     'This host stays in its pool, so the instances get new addresses. To keep them, restore only the settings on a host that is alone, and then add the others.',
-  'pool_restore.warning.unusable_hosts': 'No instances go to {{names}}. Mount the backups there, or update the agent.',
+  'pool_restore.warning.unusable_hosts': 'No instances go to {{names}}. Mount the backups there.',
   'pool_restore.warning.needs_unknown': 'The needs of {{names}} were not read, so the hosts may not suit. Recalculate the plan to read more.',
   'pool_restore.warning.target_moved': 'These backup jobs continue at this source instead of their former target: {{names}}.',
   'pool_restore.warning.target_missing': 'These backup jobs have lost their target, and need another: {{names}}.',

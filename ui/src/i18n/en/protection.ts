@@ -23,7 +23,6 @@ export const protection = {
   'lost.give_up.yes': 'Give up instance',
   'protection.checking': 'Checking the effect on backups and replicas…',
   'protection.preview.failed': 'The effect on backups and replicas could not be checked.',
-  'protection.preview.outdated': 'The agent is too old to check the effect on backups and replicas. Check them yourself afterwards.',
   'protection.losses': 'This change costs protection',
   'protection.losses.total': 'This change leaves instances without any backup',
   'protection.loss.host': '{{name}} will be lost with the host.',

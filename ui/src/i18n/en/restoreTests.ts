@@ -9,8 +9,6 @@ export const restoreTests = {
   'restore_tests.open': 'Show restore tests',
   'restore_tests.none': 'No test has run yet. A restore test boots the newest backup without a network, and does not affect the instance.',
   'restore_tests.unscheduled': 'Not scheduled',
-  'restore_tests.unsupported': 'Upgrade this host’s agent to test restores.',
-  'restore_tests.outdated': 'The instances on {{hosts}} are not tested until the agent there is upgraded.',
   'restore_tests.no_backup': 'This host has no backup of the instance yet.',
   'restore_tests.no_job': 'Add the instance to a backup job of the pool first.',
   'restore_tests.is_running': 'A test is queued or running. You can cancel it on the Tasks page.',

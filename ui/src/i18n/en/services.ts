@@ -79,7 +79,6 @@ export const services = {
   'services.roll.image.hint': 'To change the installed software, save an instance’s disk as an image and select it here.',
   'services.roll.memory': 'At least {{min}}',
   'services.roll.same': 'The members already have this configuration, and the current version of this image.',
-  'services.roll.same.old_agent': 'The members already have this configuration. To update an image, save the new one under a different name.',
   'services.roll.newer': 'The pool has a newer version of this image than the members run. The update rolls it out.',
   'services.roll.yes': 'Start update',
   'services.rolled': 'Rolling update of {{name}} started.',

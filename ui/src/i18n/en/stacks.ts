@@ -17,7 +17,6 @@ export const stacks = {
   'stacks.share': '{{host}} gets {{names}}.',
   'stacks.host.other': 'another host',
   'stacks.brief.no_network': 'no instance IP addresses here',
-  'stacks.brief.too_old': 'host-runner too old for stacks',
   'stacks.brief.no_capacity': 'no capacity for {{name}}',
   'stacks.brief.refused': 'cannot run this stack',
   'stacks.held': 'Placement of {{template}}',

@@ -65,8 +65,6 @@ export const storage = {
   'storage.automatic': 'Automatic',
   'storage.automatic.named': 'Automatic ({{storage}})',
   'storage.automatic.hint': 'The host’s default storage, or else its emptiest local one with room.',
-  'storage.automatic.hint.local': 'The host’s local disk.',
-  'storage.local.old_agent': 'An older agent refuses this choice. With Automatic, it uses its local disk.',
   'storage.option': '{{storage}} ({{free, mib}} free)',
   'storage.target': 'Target storage',
   'storage.target.disk': 'Target storage for disk {{number}} ({{size, mib}})',

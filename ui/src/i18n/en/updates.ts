@@ -22,7 +22,6 @@ export const updates = {
   'updates.order': 'Order: {{names}}',
   'updates.previewing': 'Checking the hosts…',
   'updates.blocked.no_host': 'Select at least one host.',
-  'updates.blocked.outdated': 'The hosts’ agents predate rolling updates. On each host’s page, choose More > Upgrade agent… once.',
   'updates.blocked.running': 'An update is already running.',
   'updates.start_one': 'Update {{count}} host',
   'updates.start_other': 'Update {{count}} hosts',
@@ -59,8 +58,7 @@ export const updates = {
   'error.update_failed.unreachable': '{{host}} does not respond. Check its power and network connection.',
   'error.update_failed.suspended': '{{host}} is suspended. Wake it, or update only the other hosts.',
   'error.update_failed.off_network': '{{host}} is not connected to the other hosts by the cluster network. Join it, or update it separately.',
-  'error.update_failed.outdated_agent':
-    'The agent on {{host}} predates rolling updates. Choose More > Upgrade agent… on its page once, or update only the other hosts.',
+  'error.update_failed.outdated_agent': 'A rolling update needs release 0.4.0 or later on every host. First choose More > Upgrade agent… for {{host}}.',
   'error.update_failed.disconnected': '{{host}} cannot reach all other hosts on the cluster network.',
   'error.update_failed.no_quorum': 'HA is not ready on {{host}}, so a reboot could cost the pool its quorum.',
   'error.update_failed.unhealthy': '{{host}} has a storage or power problem. Resolve its alerts first.',

@@ -3,7 +3,6 @@ export const ups = {
   'ups.title': 'UPS',
   'ups.none': 'This host monitors no UPS, so its instances lose power when the battery is empty.',
   'ups.loading': 'Reading the UPS…',
-  'ups.outdated': 'This host’s agent is too old to monitor a UPS. Upgrade it first.',
   'ups.add': 'Monitor UPS…',
   'ups.edit': 'Edit UPS…',
   'ups.disable': 'Stop monitoring',

@@ -157,7 +157,6 @@ export const apps: InWords<typeof english> = {
   'error.app_failed.not_an_app': '此实例不是应用。',
   'error.app_failed.no_disk': '应用需要第二块磁盘来存放数据。请添加一块空磁盘。',
   'error.app_failed.too_few_vcpus': '项目的 CPU 限制需要 {{needed}} 个 vCPU，而实例只有 {{vcpus}} 个。请调整实例规格，或降低“cpus”和“cpuset”。',
-  'error.app_failed.old_agent': '{{host}} 的代理版本过旧，无法部署此项目。请升级后重新部署。',
   'error.app_failed.busy': '应用正在部署。',
   'error.app_failed.stopped': '实例运行后将继续部署。',
   'error.app_failed.install': '无法安装 Docker 或应用的共享和设备所需的软件。请确认实例可以访问互联网，然后重新部署。',

@@ -51,7 +51,7 @@ export const containers: InWords<typeof english> = {
   'container.state.stopped': '已停止',
   'container.state.unknown': '未知',
   'container.archive.hint': '如果是 docker save 的输出，请输入带标签的名称，例如 localhost/shop:1。',
-  'refusal.feature.containers': '使用容器镜像，但 {{host}} 无法运行：需要 Debian 或 Ubuntu 上的最新代理',
+  'refusal.feature.containers': '使用容器镜像，而 {{host}} 无法运行：需要 Debian 或 Ubuntu',
   'audit.registry_change': '更改了镜像仓库 {{subject}} 的设置',
   'audit.proxy_change': '更改了镜像的网络代理',
   'error.conflicting_spec.volume_reassigned': '卷 {{path}} 已存在于另一块磁盘上。',

@@ -8,7 +8,6 @@ export const disks: InWords<typeof english> = {
   'disks.loading': '正在加载磁盘…',
   'disks.none': '主机未报告任何物理磁盘。',
   'disks.unknown': '无法列出磁盘',
-  'disks.old_agent': '此主机上的 host-runner 版本过旧，不支持磁盘管理。请在“系统”选项卡中升级。',
   'disks.stale': '此列表可能已过时。',
   'disks.retry': '重试',
   'disks.disk': '磁盘',

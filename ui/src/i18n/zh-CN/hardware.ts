@@ -12,7 +12,6 @@ export const hardware: InWords<typeof english> = {
   'hardware.default': '默认',
   'hardware.default.is': '默认（{{value}}）',
   'hardware.started_with': '上次启动时使用 {{value}}',
-  'hardware.old_agent': '此主机上的 host-runner 版本过旧，不支持硬件设置。请在主机页面中升级。',
   'hardware.only_qemu': '此主机上只有 QEMU 一种虚拟化引擎。',
   'hardware.line.pending': '更改将处于待生效状态，直到实例重启或关机。',
   'hardware.saving': '正在保存…',

@@ -53,7 +53,6 @@ export const hostPages: InWords<typeof english> = {
   'host.blocked.shell.local': '请直接使用本机的终端。',
   'host.blocked.power.local': '请使用本机自身的电源控制。',
   'host.blocked.power.unprivileged': '需要以 root 身份运行的代理。',
-  'host.blocked.old_agent': '需要升级此主机上的代理。',
   'host.blocked.rebooting': '主机正在重启。',
   'host.blocked.awake': '主机已开机。',
   'host.blocked.gateway': '此主机是入口网关。',

@@ -6,7 +6,6 @@ export const imageSources: InWords<typeof english> = {
   'sources.title': '镜像来源',
   'sources.hint': '资源池级设置，之后加入的主机同样适用。',
   'sources.loading': '正在加载…',
-  'sources.old_agent': '请升级主机上的 host-runner 以使用此设置。',
   'sources.edit': '编辑…',
   'sources.edit.label': '编辑 {{name}}',
   'sources.remove': '移除',

@@ -111,6 +111,7 @@ export const instancePage: InWords<typeof english> = {
   'port_forward.access': '访问范围',
   'port_forward.access.lan': '局域网：仅限本地网络',
   'port_forward.access.lan.hint': '客户端通过主机地址连接，迁移后该地址会改变。',
+  'port_forward.access.lan.hint.unfiltered': '在升级主机的代理之前，公网也可以连接。',
   'port_forward.access.lan.hint.virtual_ip': '客户端通过主机地址或虚拟 IP {{address}} 连接，虚拟 IP 在迁移后保持不变。',
   'port_forward.access.internet': '公网：所有能访问主机的用户',
   'port_forward.via.host.public': '公网，经由 {{host}}',

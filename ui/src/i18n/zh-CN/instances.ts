@@ -223,7 +223,6 @@ export const instances: InWords<typeof english> = {
   'change.line': '更改将在下次启动时生效。',
   'change.line.now': '更改立即生效，无需重启。',
   'change.line.reconnect': '无需重启即可生效。实例的现有连接将断开，网络将中断数秒。',
-  'change.ports.old_agent': '此主机上的 host-runner 版本过低，必须重启 {{name}} 才能更改其端口转发。',
   'change.line.restart': '实例将关机并重启以应用更改，可能需要数分钟。',
   'change.keys.hint': '持有其中任一密钥即可登录。在客户机内添加的密钥将保留。',
   'change.save': '保存',

@@ -105,8 +105,6 @@ export const list: InWords<typeof english> = {
   'bulk.restart.title_named': '重启 {{host}} 上的 {{name}}？',
   'bulk.force_stop.title_named': '强制停止 {{host}} 上的 {{name}}？',
   'bulk.delete.title_named': '删除 {{host}} 上的 {{name}}？',
-  'bulk.delete.lost_one': '所在主机的 host-runner 版本过低，不支持回收站。{{names}} 的全部数据将被永久删除。',
-  'bulk.delete.lost_other': '所在主机的 host-runner 版本过低，不支持回收站。{{names}} 的全部数据将被永久删除。',
   'bulk.migrating_one': '{{names}} 有未完成的迁移，迁移将被取消。',
   'bulk.migrating_other': '{{names}} 有未完成的迁移，迁移将被取消。',
   'bulk.migrating.plan': '计划将在该步骤停止，后续迁移不再执行。',

@@ -27,7 +27,6 @@ export const maintenance: InWords<typeof english> = {
   'maintenance.entered': '{{host}} 已进入维护模式，不再接收新实例。',
   'maintenance.exited': '{{host}} 已恢复接收新实例。',
   'maintenance.active': '此主机处于维护模式，不接收来自任何客户端的新实例。',
-  'maintenance.active.here': '此主机处于维护模式。其代理版本过旧，无法强制执行，因此仅本应用不会在其上启动新实例。',
   'maintenance.remaining_one': '仍有 {{count}} 个实例在此主机上：{{names}}',
   'maintenance.remaining_other': '仍有 {{count}} 个实例在此主机上：{{names}}',
   'maintenance.migrated_one': '为排空此主机，已迁移 {{count}} 个实例：{{names}}',

@@ -43,11 +43,9 @@ export const metrics: InWords<typeof english> = {
   'metrics.not_measured': '未采集',
   'metrics.not_measured.no_disk': '此实例没有磁盘。',
   'metrics.not_measured.user_network': 'QEMU 在用户模式网络下不统计流量。',
-  'metrics.not_measured.host': '主机没有此类物理设备，或其代理需要升级。',
+  'metrics.not_measured.host': '此主机没有这类物理设备。',
   'metrics.disconnected': '{{host}} 未连接',
   'metrics.disconnected.line': '历史数据保存在主机上，连接恢复后即可显示。',
-  'metrics.old_agent': '此主机尚不记录监控数据',
-  'metrics.old_agent.line': '请升级主机上的 host-runner，历史数据将从升级时开始记录。',
   'metrics.failed': '无法加载监控数据',
   'metrics.retry': '重新加载',
 };

@@ -86,8 +86,6 @@ export const names: InWords<typeof english> = {
   'audit.name_unpublish': '撤回了名称',
   'error.name_taken.domain': '名称 {{name}} 已指向其他目标。',
   'error.name_taken.domain.remedy': '请先撤回，或另选名称。',
-  'error.wrong_state.domain.old_agent': '{{host}} 上的代理版本过旧，无法提供名称。',
-  'error.wrong_state.domain.old_agent.remedy': '请在“主机”页面升级。',
   'error.wrong_state.domain.port_taken': '端口 {{port}} 已被占用（{{owner}}）。',
   'error.wrong_state.domain.port_taken.remedy': '请释放该端口，或在“高级”中选择其他端口。',
   'error.malformed_request.domain.name': '域名至少需要两段，例如 home.example.com。中文域名请写成 Punycode。',

@@ -28,7 +28,7 @@ export const notifications: InWords<typeof english> = {
   'notify.test': '发送测试通知',
   'notify.busy': '正在等待主机响应…',
   'notify.arrived': '测试通知已发送',
-  'notify.unsupported': '已连接的主机均不支持通知。请升级主机上的 host-runner。',
+  'notify.unsupported': '请先连接主机。',
   'notify.not_set': '未设置',
   'notify.mail': '邮件服务器',
   'notify.mail.edit': '邮件服务器…',

@@ -47,5 +47,5 @@ export const poolPower: InWords<typeof english> = {
   'error.wrong_state.power.dependants': '{{hosts}} 上受高可用保护的实例需要它投票。请将它们所在的主机一并关机。',
   'error.wrong_state.power.updating': '主机正在更新。请在更新结束后重试。',
   'error.wrong_state.power.clock': '它的时钟被调回过，或与其他主机不一致。请校正时钟。',
-  'error.wrong_state.power.unprepared': '{{host}} 还不能执行开关机计划。请启动它、将其加入集群网络并更新其代理，或不选择它。',
+  'error.wrong_state.power.unprepared': '{{host}} 还不能执行开关机计划。请启动它并将其加入集群网络，或不选择它。',
 };

@@ -26,7 +26,6 @@ export const protection: InWords<typeof english> = {
   'lost.give_up.yes': '放弃实例',
   'protection.checking': '正在检查对备份和副本的影响…',
   'protection.preview.failed': '无法检查对备份和副本的影响。',
-  'protection.preview.outdated': '代理版本过旧，无法检查对备份和副本的影响。请在完成后自行检查。',
   'protection.losses': '此更改会削弱保护',
   'protection.losses.total': '此更改将使部分实例没有任何备份',
   'protection.loss.host': '{{name}} 将随主机一起丢失。',

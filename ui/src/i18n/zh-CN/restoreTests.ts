@@ -12,8 +12,6 @@ export const restoreTests: InWords<typeof english> = {
   'restore_tests.open': '查看还原测试',
   'restore_tests.none': '尚未运行过测试。还原测试会在无网络的环境中引导最新备份，不影响实例。',
   'restore_tests.unscheduled': '未设置计划',
-  'restore_tests.unsupported': '升级此主机的代理后才能测试还原。',
-  'restore_tests.outdated': '升级代理之前，{{hosts}} 上的实例不会被测试。',
   'restore_tests.no_backup': '此主机还没有该实例的备份。',
   'restore_tests.no_job': '请先将实例添加到资源池的备份作业。',
   'restore_tests.is_running': '已有测试在排队或运行，可在“任务”页面取消。',

@@ -81,7 +81,6 @@ export const services: InWords<typeof english> = {
   'services.roll.image.hint': '如需更改已安装的软件，请将实例的磁盘保存为镜像，然后在此选择。',
   'services.roll.memory': '至少 {{min}}',
   'services.roll.same': '成员已使用此配置及该镜像的当前版本。',
-  'services.roll.same.old_agent': '成员已使用此配置。如需更新镜像，请以其他名称保存新镜像。',
   'services.roll.newer': '资源池中此镜像的版本比成员正在运行的更新。本次更新将部署该版本。',
   'services.roll.yes': '开始更新',
   'services.rolled': '已开始滚动更新 {{name}}。',

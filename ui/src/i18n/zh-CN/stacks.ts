@@ -19,7 +19,6 @@ export const stacks: InWords<typeof english> = {
   'stacks.share': '{{host}} 将运行 {{names}}。',
   'stacks.host.other': '其他主机',
   'stacks.brief.no_network': '此主机的实例没有 IP 地址',
-  'stacks.brief.too_old': 'host-runner 版本过低，不支持应用栈',
   'stacks.brief.no_capacity': '容量不足，无法运行 {{name}}',
   'stacks.brief.refused': '无法运行此应用栈',
   'stacks.held': '{{template}} 的调度方案',

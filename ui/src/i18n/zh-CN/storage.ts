@@ -67,8 +67,6 @@ export const storage: InWords<typeof english> = {
   'storage.automatic': '自动',
   'storage.automatic.named': '自动（{{storage}}）',
   'storage.automatic.hint': '使用主机的默认存储；空间不足时使用最空闲的本地存储。',
-  'storage.automatic.hint.local': '使用主机的本地磁盘。',
-  'storage.local.old_agent': '旧版代理会拒绝此选项。选择“自动”时，它将使用本地磁盘。',
   'storage.option': '{{storage}}（可用 {{free, mib}}）',
   'storage.target': '目标存储',
   'storage.target.disk': '磁盘 {{number}}（{{size, mib}}）的目标存储',

@@ -6,7 +6,6 @@ export const ups: InWords<typeof english> = {
   'ups.title': '不间断电源 (UPS)',
   'ups.none': '此主机未监控 UPS，电池耗尽时其实例将直接断电。',
   'ups.loading': '正在读取 UPS…',
-  'ups.outdated': '此主机的代理版本过旧，无法监控 UPS。请先升级。',
   'ups.add': '监控 UPS…',
   'ups.edit': '编辑 UPS…',
   'ups.disable': '停止监控',

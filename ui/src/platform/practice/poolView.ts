@@ -79,7 +79,6 @@ function toHost(host: HostStatus, snapshot: Snapshot, services: ServiceState[]):
     plans: [],
     relays: [],
     draining: host.draining,
-    keeps_deleted: false,
     asleep: host.power === 'suspended',
     restarts: false,
     doubles: [],
@@ -122,6 +121,7 @@ function toHostInfo(host: HostStatus, snapshot: Snapshot, services: ServiceState
     capabilities: [],
     agent_version: '',
     api_version: '',
+    api_revision: 6,
   };
 }
 

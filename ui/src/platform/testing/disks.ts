@@ -12,7 +12,6 @@ import type {
   Problem,
   Storage,
 } from '../../api/generated/contract';
-import { poolsStorage } from '../../domain/storageChoice';
 import type { CommandArgs } from '../platform';
 import { buildPool, buildStorage, fixtureId } from './scenes';
 
@@ -90,7 +89,7 @@ const DISKS_BY_INSTANCE: Readonly<Record<string, readonly DiskSpec[]>> = {
   shop: [{ size_mib: 40 * GIB, storage: 'ssd' }],
 };
 
-/** Three hosts with current agents. atlas has a failing disk, and cygnus has only its local disk. */
+/** Three hosts. atlas has a failing disk, and cygnus has only its local disk. */
 export function disksScene(): PoolSnapshot {
   const names = ['atlas', 'borea', 'cygnus'];
   const peers = names.map((name, index) => ({ machine: fixtureId(900_002 + index), name, state: 'up' as const }));
@@ -113,7 +112,7 @@ export function disksScene(): PoolSnapshot {
     ...pool,
     machines: pool.machines.map(({ host, usage, ...rest }) => ({
       ...rest,
-      host: host && { ...host, api_revision: 5, privileged: true, overcommit: { page_sharing: false, thin: {} } },
+      host: host && { ...host, privileged: true, overcommit: { page_sharing: false, thin: {} } },
       usage: usage && { ...usage, disk_available_mib: usage.disk_free_mib, storages: buildStoragesOf(rest.name) },
     })),
     instances: pool.instances.map(({ machine, instance }) => ({
@@ -169,9 +168,6 @@ export class ScriptedDisks {
   constructor(private readonly stage: DisksStage) {}
 
   handle({ name, args }: DiskCommand): unknown {
-    const isSupported = this.stage.pool().machines.some((host) => host.id === args.host && poolsStorage(host));
-    if (!isSupported) throw this.stage.toError({ code: 'no_such_endpoint', message: 'there is no such endpoint', details: {} });
-
     switch (name) {
       case 'list_physical_disks':
         return this.list(args.host);

@@ -42,7 +42,7 @@ export function firewallScene(base: PoolSnapshot): PoolSnapshot {
   const placement = { priority: 0, mobility: 'live', hint: null, pin: null, group: 'shop' } as const;
   return {
     ...base,
-    machines: base.machines.map((machine) => ({ ...machine, host: machine.host && { ...machine.host, network: 'pool', supports_firewall: true } })),
+    machines: base.machines.map((machine) => ({ ...machine, host: machine.host && { ...machine.host, network: 'pool' } })),
     instances: base.instances.map((placed, index) => {
       const { instance } = placed;
       if (index > 0) return placed;
@@ -92,7 +92,7 @@ export class ScriptedFirewalls {
     this.checkUnchanged(this.groups.get(group)?.firewall ?? NO_FIREWALL, request);
     const saved = { group, firewall: request.firewall, changed_at: '2026-01-31T08:05:00Z' };
     this.groups.set(group, saved);
-    const unconfirmed = pool.machines.filter(({ link, host }) => link.state !== 'connected' || host?.supports_firewall !== true);
+    const unconfirmed = pool.machines.filter(({ link }) => link.state !== 'connected');
     return { saved, unconfirmed_hosts: unconfirmed.map(({ name }) => name) };
   }
 

@@ -127,7 +127,7 @@ function listDevices(gpuUser: string | null): HostDevice[] {
 
 /**
  * Gives the instances `desktop` and `router` custom hardware, and the first host CDs, devices and a shared folder.
- * The second host lacks Secure Boot and a TPM, and the third has an agent that predates hardware settings.
+ * The second host lacks Secure Boot and a TPM.
  */
 export function withVariedHardware(pool: PoolSnapshot): PoolSnapshot {
   const desktop = pool.instances.find(({ instance }) => instance.spec.name === 'desktop')?.instance.id ?? null;
@@ -144,7 +144,6 @@ export function withVariedHardware(pool: PoolSnapshot): PoolSnapshot {
       { ...cd, name: 'virtio-win', title: 'VirtIO drivers for Windows', size_mib: 693, is_data_cd: true },
     ];
     const info = { ...host.host, network: 'pool' as const, ...(support[index] && { hardware: support[index] }) };
-    if (!support[index]) delete info.hardware;
     return { ...host, host: info, images: [...host.images, ...cds] };
   });
   return {

@@ -138,7 +138,6 @@ export interface HostOptions {
   readonly link?: ConnectionState;
   readonly neverConnected?: boolean;
   readonly draining?: boolean;
-  readonly hasRecycleBin?: boolean;
   readonly asleep?: boolean;
   readonly problems?: readonly Problem[];
   /** Cluster network peers. If set, even to an empty list, the host's instances have IP addresses. */
@@ -186,6 +185,7 @@ function buildHostInfo(options: HostOptions): HostInfo {
       ...(options.gateways && { doors: [...options.gateways] }),
     },
     api_version: '1.0',
+    api_revision: 6,
     supports_firewall: true,
   };
 }
@@ -217,7 +217,6 @@ export function buildHost(options: HostOptions): PoolHost {
     plans: [],
     relays: [],
     draining: options.draining ?? false,
-    keeps_deleted: options.hasRecycleBin ?? true,
     asleep: options.asleep ?? false,
     restarts: false,
     doubles: [],
@@ -763,16 +762,15 @@ export const SCENES: Readonly<Record<string, () => PoolSnapshot>> = {
   large: () => buildLargePool(200, 20),
 };
 
-/** The office, where the agent of the last host is too old to import VMs. */
+/** The office, with the firmware that imported VMs need. */
 function importingScene(): PoolSnapshot {
   const office = officeScene();
-  const machines = office.machines.map((machine, index) => {
+  const machines = office.machines.map((machine) => {
     if (!machine.host) return machine;
     const host: HostInfo = {
       ...machine.host,
       hardware: { firmware: ['bios', 'uefi', 'secure_boot'], tpm: true, cpu_models: [], devices: [], shared_folders: [] },
     };
-    if (index === office.machines.length - 1) delete host.hardware;
     return { ...machine, host };
   });
   return { ...office, machines };

@@ -838,7 +838,6 @@ export class ScriptedPlatform implements Platform {
     if (action.kind === 'keep' || action.kind === 'new_key') return { new_key: RECOVERY_KEY, others: otherOutcomes };
     if (action.kind === 'restore_pool')
       return { restored: { instances: previewPoolRestore(action.request).instances.filter((entry) => entry.host).length, templates: 0 } };
-    if (action.kind === 'restore_all') return { restored: { instances: 3, templates: 0 } };
     if (!this.backupHosts.has(host)) return { backups: this.backupJobs.extendStatus(this.pool, host, { instances: [] }) };
     if (action.kind === 'check') this.damagedRepositoryHosts.add(host);
     if (action.kind === 'remove_damaged') this.damagedRepositoryHosts.delete(host);

@@ -18,9 +18,6 @@ export function RowActions({ context, row: { target, name, next } }: { context: 
   const { part, index = 0 } = target;
   // A part whose removal is pending has nothing left to edit.
   if (next === undefined) return null;
-  // An older agent changes the processor and memory too, but only with an immediate restart.
-  if (!host.host?.hardware && (part === 'processor' || part === 'memory'))
-    return <EditButton host={host} subject={name} dialog={{ kind: 'edit_instance', id, subject: 'compute' }} />;
   const reason = hardwareDisabledReason(host);
   const isLastNic = part === 'nic' && config.networks.length <= SPEC_BOUNDS.networks.min;
   const hasCd = part === 'cd' && listCdDrives(config.hardware, image)[index]?.image !== undefined;

@@ -1,0 +1,27 @@
+// What the age of a host's agent means for the UI.
+
+import type { ApiError, PoolHost } from '../api/generated/contract';
+
+/** Must match `ApiRevision::V0_5` in the `api-types` crate. */
+const LAN_FILTER_REVISION = 6;
+
+/** Whether an error says that an agent is no longer supported. */
+export function isOutdatedAgentError({ code, details }: ApiError): boolean {
+  return code === 'version_mismatch' && details['why'] === 'outdated_agent';
+}
+
+/** Whether the app has refused a host because of its agent, which can then only be upgraded. */
+export function needsAgentUpgrade({ link }: PoolHost): boolean {
+  return link.state === 'refused' && isOutdatedAgentError(link.error);
+}
+
+/** Whether a host admits the Internet to all of its open ports, whatever they ask for. */
+export function lacksLanFilter({ host }: PoolHost): boolean {
+  return host !== null && (host.api_revision ?? 0) < LAN_FILTER_REVISION;
+}
+
+/** Whether the Internet is admitted to the open forwards on `host`: by itself, or by a host that can hold the virtual IP. */
+export function areForwardsUnfiltered(hosts: ReadonlyMap<string, PoolHost>, host: PoolHost): boolean {
+  const canHoldVirtualIp = (candidate: PoolHost) => candidate.host?.pool_address !== undefined;
+  return lacksLanFilter(host) || (canHoldVirtualIp(host) && [...hosts.values()].some((other) => canHoldVirtualIp(other) && lacksLanFilter(other)));
+}
