@@ -1,6 +1,7 @@
 //! Endpoint for the agent's own log.
 
 use api::{LogLine, LogQuery};
+use axum::Json;
 
 use super::extract::QueryParams;
 use crate::sys::log_buffer::lines_after;

@@ -39,7 +39,7 @@ pub trait Editable: Serialize + DeserializeOwned {
 
 /// Returns the complete body that results from applying `changes` to the `stored` settings.
 ///
-/// The result has every member of `changes`, so that its parser can refuse those that are unknown or mistyped.
+/// The result includes the members of `changes` that are unknown or mistyped, so that its parser can refuse them.
 ///
 /// # Errors
 /// Fails like [`Editable::prepare`].

@@ -63,7 +63,7 @@ impl Setting {
         }
     }
 
-    /// Returns the JSON of this setting after `change`. A removed member is `null`, which the parser takes for absent.
+    /// Returns the JSON of this setting after `change`. It is `null` if the change removes the setting.
     pub fn merge(self, change: Value) -> Value {
         let is_empty = change == "" || change.as_object().is_some_and(Map::is_empty);
 
@@ -123,10 +123,11 @@ impl Section {
         for (name, member) in self.members {
             let merged = match (changes.remove(name), member) {
                 (Some(change), member) => member.merge(change),
-                (None, Setting::Unset) => continue,
                 (None, member) => member.into_json(),
             };
-            changes.insert(name.to_owned(), merged);
+            if !merged.is_null() {
+                changes.insert(name.to_owned(), merged);
+            }
         }
         changes
     }

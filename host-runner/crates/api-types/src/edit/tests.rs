@@ -59,11 +59,10 @@ impl Sampler {
             ("integer", "index") => json!(0),
             ("integer" | "number", _) => json!(7),
             ("string", _) if schema["format"] == "uuid" => json!(uuid::Uuid::max()),
+            ("string", _) if schema["format"] == "date-time" => json!("2030-01-01T00:00:00Z"),
             ("string", "image") => json!("nginx:1.27"),
             ("string", "address") => json!("192.0.2.1:80"),
             ("string", "addresses") => json!("192.0.2.1"),
-            ("string", "cidr" | "lan_networks") => json!("192.0.2.0/24"),
-            ("string", "start" | "from" | "until") => json!("02:00"),
             _ => json!("7"),
         }
     }
