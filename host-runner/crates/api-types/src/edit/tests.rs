@@ -99,10 +99,8 @@ fn violations<T: Editable + ToSchema>() -> Vec<String> {
     let (full, members) = full_sample::<T>();
     let mut found = Vec::new();
 
-    for pointer in members
-        .iter()
-        .filter(|pointer| !T::NOT_MERGED.contains(&pointer.as_str()))
-    {
+    let is_setting = |pointer: &&String| !T::NOT_MERGED.iter().any(|other| pointer.starts_with(other));
+    for pointer in members.iter().filter(is_setting) {
         let mut check = |holds: bool, rule: &str| {
             found.extend((!holds).then(|| format!("{}{pointer}: {rule}", T::name())));
         };
