@@ -15,7 +15,9 @@ mod long {
 
     use crate::agent_host::{AgentHost, BOOT_TIMEOUT, read_marker, write_marker};
     use crate::backups::{daily_backup_config, find_instance_id, restore_and_wait, wait_for_backup};
+    use crate::cli_guides::lan::REGISTRY;
     use crate::cluster_setup::{form_cluster, wait_for_peers};
+    use crate::containers::pool_with_registry;
     use crate::failover::{
         predict_recovery, protect_instance, set_link_state, start_ha_pool, wait_for_instance, wall_clock,
     };
@@ -356,6 +358,42 @@ mod long {
         stop(&borea, id).await;
         boot_from_snapshot(&borea, id, recovered.snapshots[0].id).await;
         assert!(read_marker(&borea, id).await.contains("first"));
+    }
+
+    #[tokio::test(flavor = "multi_thread")]
+    async fn failover_keeps_the_files_of_a_container_that_was_recreated_since_its_replica() {
+        let (_registry, mut lan) = pool_with_registry();
+        let ceph = start_ceph(&lan.desktop.0);
+        for host in &lan.hosts[..2] {
+            attach(host, &ceph).await;
+        }
+
+        let options = "--on atlas --hypervisor qemu --memory 128MiB --disk 32MiB --storage vms --wait";
+        let create = format!(
+            "millpondctl instance create db --image {REGISTRY}/web:1 {options}
+             millpondctl exec db -- sh -c 'echo first >/file; sync'
+             millpondctl replication enable db --to borea --wait"
+        );
+        lan.expect(&create, "");
+
+        lan.hosts[1].agent.kill();
+        let recreate = "millpondctl container set db --env MODE=second --restart
+            millpondctl exec db -- sh -c 'echo second >/file; sync'";
+        lan.expect(recreate, "");
+
+        lan.hosts[0].netns.cut_power().expect("host powers off");
+        restart_agent(&mut lan.hosts[1]);
+        let borea = "MILLPOND_HOST=root@borea millpondctl";
+        lan.expect(&format!("{borea} replica promote db --force"), "");
+        lan.wait_for_output(&format!("{borea} exec db -- cat /file"), "second");
+
+        // The safety snapshot of the recreation is recovered with the layer that it has.
+        let borea_host = &lan.hosts[1];
+        let id = find_instance_id(borea_host, "db").await;
+        let recovered = borea_host.wait_until_ready(id).await;
+        let snapshot = &recovered.snapshots[0].name;
+        lan.expect(&format!("{borea} snapshot rollback db {snapshot}"), "");
+        lan.wait_for_output(&format!("{borea} exec db -- cat /file"), "first");
     }
 
     #[tokio::test(flavor = "multi_thread")]

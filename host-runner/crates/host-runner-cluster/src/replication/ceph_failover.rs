@@ -13,7 +13,7 @@ use super::replica_metadata::ReplicaMetadata;
 use super::shared_storage::CurrentDisks;
 use super::{ReplicationError, ReplicationManager, adoption};
 use crate::state::db::{InstanceRecord, SnapshotRecord};
-use crate::storage::rbd::{RbdVolume, is_snapshot_name};
+use crate::storage::rbd::{ContainerLabel, RbdVolume, is_snapshot_name};
 use crate::sys::blocking::spawn_blocking_thread;
 use crate::sys::clock::now;
 use crate::sys::fs::FileError;
@@ -25,6 +25,7 @@ struct FencedImage {
     size: Mib,
     /// Layer names. They sort by the time of the snapshot.
     snapshots: BTreeSet<String>,
+    container: Option<ContainerLabel>,
 }
 
 impl ReplicationManager {
@@ -56,7 +57,8 @@ impl ReplicationManager {
             linked.collect::<Result<Vec<_>, FileError>>()
         };
         let linked = spawn_blocking_thread(link).await??;
-        let known_epoch = record.intent.epoch.max(assigned_epoch.unwrap_or(0));
+        let replicated_epoch = record.intent.epoch;
+        let known_epoch = replicated_epoch.max(assigned_epoch.unwrap_or(0));
         let mut epoch = known_epoch.max(self.claims.highest_epoch(&record.claim(self.host_id())));
         for (_, epochs, _) in &linked {
             if assigned_epoch.is_some() && epochs.claimed > known_epoch {
@@ -76,6 +78,12 @@ impl ReplicationManager {
         current.is_complete = images.len() + current.dirs.len() == record.spec.disks.len();
         merge_sizes(record, &images);
         merge_snapshots(record, &images);
+
+        // A guest that has migrated live still has the label of its former host, and the replica knows better.
+        let label = images.iter().find_map(|image| image.container.as_ref());
+        if let Some(label) = label.filter(|label| label.is_current_in(replicated_epoch)) {
+            label.apply(record);
+        }
         Ok(())
     }
 }
@@ -88,6 +96,11 @@ fn fence(index: usize, volume: &RbdVolume, epoch: u32) -> Result<FencedImage, Fi
         index,
         size: Mib::floor_from_bytes(image.size()?),
         snapshots: snapshots.filter(|name| is_snapshot_name(name)).collect(),
+        container: if index == 0 {
+            volume.container_label()?
+        } else {
+            None
+        },
     })
 }
 
@@ -167,6 +180,7 @@ mod tests {
             index,
             size: Mib(size),
             snapshots: snapshots.iter().map(ToString::to_string).collect(),
+            container: None,
         }
     }
 

@@ -4,6 +4,7 @@
 //! an image that several refer to, and decision 39 for the reasons.
 
 mod base_images;
+mod container_label;
 mod fencing;
 mod reference;
 mod removal_queue;
@@ -20,6 +21,7 @@ use api::{ApiError, ErrorCode};
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
+pub use self::container_label::ContainerLabel;
 use self::reference::{ImageOwner, ImageReference};
 pub use self::removal_queue::RemovalQueue;
 pub use self::storage::RbdStorage;

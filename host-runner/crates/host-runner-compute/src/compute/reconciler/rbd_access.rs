@@ -13,6 +13,7 @@ use super::disk_steps::run_disk_io;
 use super::{ObservedGuest, ObservedState, ReconcileDecision, ReconcilerContext};
 use crate::hypervisor::{Guest, GuestStatus};
 use crate::state::db::InstanceRecord;
+use crate::storage::rbd::ContainerLabel;
 use crate::storage::volume::Volume as _;
 
 /// Everything that access to the images depends on.
@@ -25,6 +26,8 @@ struct AccessInputs {
     is_arriving: bool,
     disks: Vec<DiskSpec>,
     has_pending_disks: bool,
+    /// Only while there is no guest, because each launch may discard the layers of the one before.
+    container: Option<ContainerLabel>,
 }
 
 /// Remembers what access was last secured for, so that a pass contacts Ceph only after a change.
@@ -53,6 +56,7 @@ impl RbdAccess {
             is_arriving: guest.is_some() && record.intent.incoming_migration.is_some(),
             disks: record.spec.disks.clone(),
             has_pending_disks: record.intent.disks_before.is_some(),
+            container: ContainerLabel::of(record).filter(|_| guest.is_none()),
         };
         if self.secured.as_ref() == Some(&inputs) {
             return Ok(());
@@ -70,6 +74,7 @@ impl RbdAccess {
                 None => false,
             };
             let process = inputs.process.clone().filter(|_| is_open);
+            let container = inputs.container.clone().filter(|_| index == 0);
             steps.push(move || {
                 if let Some(process) = process {
                     volume.record_clients(host, &process)?;
@@ -79,7 +84,9 @@ impl RbdAccess {
                 if is_arriving {
                     return Ok(());
                 }
-                volume.secure(host, epoch, is_open)
+                volume.secure(host, epoch, is_open)?;
+
+                container.map_or(Ok(()), |label| volume.set_container_label(&label))
             });
         }
         // Await every step, so that none is still running during the next pass.
