@@ -13,17 +13,20 @@ use crate::support::{AgentOptions, DEFAULT_TIMEOUT, TestAgent, eventually, guest
 /// Starts an agent with the images `disk-0`, `disk-1`, … and `cd-0`, `cd-1`, …, each labelled with its name.
 async fn agent_with_images(disks: u8, cds: u8) -> TestAgent {
     let agent = TestAgent::start(AgentOptions::default()).await;
-    let import = |name: String, build: fn(&str) -> Vec<u8>| {
-        let file = tempfile::NamedTempFile::new().unwrap().into_temp_path();
-        std::fs::write(&file, build(&name)).unwrap();
-        let path = file.to_str().unwrap();
-        let mut command = agent.command(&["image", "import", "--name", &name, "--disk", path]);
-        let output = command.output().unwrap();
-        assert!(output.status.success(), "{output:?}");
-    };
-    (0..disks).for_each(|index| import(format!("disk-{index}"), disk_image));
-    (0..cds).for_each(|index| import(format!("cd-{index}"), cd_image));
+    let import_labelled = |name: String, build: fn(&str) -> Vec<u8>| import(&agent, &name, &build(&name));
+    (0..disks).for_each(|index| import_labelled(format!("disk-{index}"), disk_image));
+    (0..cds).for_each(|index| import_labelled(format!("cd-{index}"), cd_image));
     agent
+}
+
+fn import(agent: &TestAgent, name: &str, content: &[u8]) {
+    let file = tempfile::NamedTempFile::new().unwrap().into_temp_path();
+    std::fs::write(&file, content).unwrap();
+
+    let path = file.to_str().unwrap();
+    let mut command = agent.command(&["image", "import", "--name", name, "--disk", path, "--replace"]);
+    let output = command.output().unwrap();
+    assert!(output.status.success(), "{output:?}");
 }
 
 /// Starts an instance without an image, and returns its console and the label of the drive it booted from.
@@ -188,4 +191,38 @@ async fn cds_change_while_the_guest_runs_and_outlast_the_agent_and_a_rollback() 
     let mut console = Console::open(&agent, id).await;
     // The console replays earlier labels, but the guest has not printed this one yet.
     wait_for_cd(&mut console, 0, "cd-3").await;
+}
+
+#[tokio::test]
+async fn cd_keeps_its_version_until_it_is_inserted_again() {
+    let mut agent = agent_with_images(1, 1).await;
+    let cds = json!([{ "image": "cd-0" }]);
+    let hardware = json!({ "disks": [{ "image": "disk-0" }], "cd_drives": cds });
+    let (original, ..) = boot(&agent, hardware).await;
+
+    import(&agent, "cd-0", &cd_image("private"));
+    agent.sigkill();
+    agent.launch().await;
+
+    let snapshot = take_snapshot_with(&agent, original, json!({ "name": "then" })).await;
+    let clone = Uuid::now_v7();
+    let body = json!({ "id": clone, "name": "clone", "start": true }).to_string();
+    let response = call_snapshot_api(&agent, Method::POST, original, snapshot.id, "/clone", &body).await;
+    response.expect::<Instance>(StatusCode::CREATED);
+
+    let reinstalled = Uuid::now_v7();
+    let body = json!({ "id": reinstalled }).to_string();
+    let response = agent.post_action(original, "reset", &body).await;
+    response.expect::<Instance>(StatusCode::ACCEPTED);
+
+    for id in [clone, reinstalled] {
+        agent.wait_for_state(id, RunState::Running).await;
+        wait_for_cd(&mut Console::open(&agent, id).await, 0, "cd-0").await;
+    }
+
+    let mut console = Console::open(&agent, clone).await;
+    set_cds(&agent, clone, json!([{}])).await;
+    wait_for_cd(&mut console, 0, "?").await;
+    set_cds(&agent, clone, cds).await;
+    wait_for_cd(&mut console, 0, "private").await;
 }

@@ -10,7 +10,7 @@ use api::{Instance, InstanceSpec};
 use crate::server::instance_change::InstanceChange;
 
 /// Where a spec names an image. A grant holds for one place only: the instance is bound to one version of its own
-/// image, whereas a new disk or a CD drive would get whichever has the name now.
+/// image and of each CD, whereas a new disk or CD would get whichever has the name now.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Slot {
     System,

@@ -17,7 +17,7 @@ use super::manifest::{BlobRef, ImageManifest};
 use super::publish::sync_dir;
 use super::store::{StoredImage, file_names, read_manifest_file};
 use super::{ImageError, ImageStore};
-use crate::state::db::{InstanceRecord, SnapshotRecord};
+use crate::state::db::{InstanceRecord, SnapshotRecord, cd_bindings};
 use crate::state::manifest::InstanceManifest;
 
 const MANIFEST_FILE: &str = "manifest.json";
@@ -51,7 +51,7 @@ impl From<&InstanceManifest> for ImageRef {
 }
 
 impl ImageRef {
-    /// Key of an instance's binding to a version in [`InstanceRecord::hardware`]. The other keys are hypervisor names.
+    /// Key of an instance's binding to a version in [`InstanceRecord::hardware`].
     pub const HARDWARE_KEY: &str = crate::state::db::IMAGE_BINDING_KEY;
 
     /// Refers to the version with this digest, or to the current image if the digest is absent or invalid.
@@ -83,6 +83,18 @@ impl ImageRef {
             .iter()
             .filter_map(|snapshot| snapshot.container_image.as_ref());
         images.map(|(name, binding)| Self::new(name, binding["digest"].as_str()))
+    }
+
+    /// Returns every version that an instance with these parts of a record or a manifest keeps in the store.
+    pub fn kept_by(
+        spec: &InstanceSpec,
+        hardware: &BTreeMap<String, Value>,
+        snapshots: &[SnapshotRecord],
+    ) -> Vec<Self> {
+        let cds = cd_bindings(hardware).into_iter();
+        let cds = cds.map(|(name, digest)| Self::new(&name, Some(&digest)));
+        let own = binding(spec, hardware);
+        Self::of_snapshots(snapshots).chain(cds).chain([own]).collect()
     }
 
     pub fn name(&self) -> &str {

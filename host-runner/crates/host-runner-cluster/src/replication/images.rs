@@ -114,11 +114,7 @@ impl ReplicationManager {
             Ok::<Vec<ImageRef>, InstanceError>(
                 replicas
                     .chain(deleted)
-                    .flat_map(|entry| {
-                        ImageRef::of_snapshots(&entry.snapshots)
-                            .chain([(&entry).into()])
-                            .collect::<Vec<_>>()
-                    })
+                    .flat_map(|entry| ImageRef::kept_by(&entry.spec, &entry.hardware, &entry.snapshots))
                     .collect(),
             )
         });
@@ -133,9 +129,9 @@ impl ReplicationManager {
         registry
             .read(|records| {
                 in_use.extend(
-                    records
-                        .values()
-                        .flat_map(|record| ImageRef::of_snapshots(&record.snapshots).chain([record.into()])),
+                    records.values().flat_map(|record| {
+                        ImageRef::kept_by(&record.spec, &record.hardware, &record.snapshots)
+                    }),
                 );
             })
             .await;

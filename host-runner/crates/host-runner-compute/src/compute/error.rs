@@ -150,6 +150,8 @@ pub enum InstanceError {
     /// A CD drive names an image that is a disk or a kernel.
     #[error("image {image} is not a CD; choose an ISO image")]
     NotACd { image: String },
+    #[error("image {image} has been replaced since it was inserted, and this host lacks the earlier version")]
+    CdReplaced { image: String },
     /// The state of a host device or shared folder cannot be saved with the guest's memory.
     #[error(
         "cannot save the memory of {name}: it uses a device or shared folder of its host; take a snapshot without memory"
@@ -342,6 +344,9 @@ impl InstanceError {
             }
             Self::TiedToDevice { .. } => {
                 ApiError::new(ErrorCode::PlacementRule, message.clone()).with("rule", message)
+            }
+            Self::CdReplaced { image } => {
+                ApiError::new(ErrorCode::ImageNotFound, message).with("image", image.as_str())
             }
             Self::NotACd { .. } => {
                 ApiError::new(ErrorCode::MalformedRequest, message).with("field", "hardware.cd_drives.image")

@@ -233,6 +233,12 @@ impl InstanceManager {
                         }
                         record.set_container_image(origin.as_ref().and_then(InstanceRecord::container_image));
                         record.set_container_layer(origin.as_ref().and_then(InstanceRecord::container_layer));
+                        record.bind_cds(
+                            origin
+                                .as_ref()
+                                .map(InstanceRecord::cd_bindings)
+                                .unwrap_or_default(),
+                        );
                         let cloned_app = origin.as_ref().and_then(|origin| origin.intent.app.as_ref());
                         record.intent.app = cloned_app.map(|app| app.for_copy());
                         Ok(UpsertAction::Insert(record))

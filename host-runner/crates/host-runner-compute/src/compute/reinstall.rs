@@ -157,6 +157,7 @@ impl InstanceManager {
         record.intent.replication =
             (original.intent.replication.as_ref()).map(|job| ReplicationJob::new(job.settings));
         (record.intent.pending_hardware).clone_from(&original.intent.pending_hardware);
+        record.bind_cds(original.cd_bindings());
         record
             .intent
             .snapshot_job

@@ -4,6 +4,7 @@
 //! connection is enough, since the agent is the only writer and serves reads from memory.
 
 mod app;
+mod cds;
 mod container;
 mod corruption;
 mod disk_move;
@@ -25,6 +26,7 @@ use sqlx::{ConnectOptions as _, Connection as _};
 use uuid::Uuid;
 
 pub use app::{AppRecord, Deployment, DeploymentCause, DeploymentStep, ShareServer};
+pub use cds::{CdBindings, cd_bindings};
 pub use container::IMAGE_BINDING_KEY;
 pub use disk_move::{DiskMove, DiskMovePhase};
 pub use mirror::{Mirror, MirrorPhase};

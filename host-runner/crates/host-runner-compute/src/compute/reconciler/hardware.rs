@@ -11,7 +11,7 @@ use crate::compute::error::InstanceError;
 use crate::compute::hardware_rules::replace_spec;
 use crate::hypervisor::Guest;
 use crate::images::ImageRef;
-use crate::state::db::{InstanceDbError, InstanceRecord};
+use crate::state::db::{CdBindings, InstanceDbError, InstanceRecord};
 use crate::state::mac_assignment::generate_mac;
 use crate::state::registry::InstanceRecords;
 
@@ -44,11 +44,12 @@ impl CdMedia {
         for (index, drive) in drives.iter().enumerate() {
             let found = find_cd(context, record, drive).await;
             media.files.push(found.unwrap_or_else(|error| {
+                let remedy = match error {
+                    InstanceError::CdReplaced { .. } => "eject the CD, and insert it again",
+                    _ => "add the image to this host, or eject the CD",
+                };
                 let error = error.to_api();
-                let message = format!(
-                    "CD drive {index} is empty: {}; add the image to this host, or eject the CD",
-                    error.message
-                );
+                let message = format!("CD drive {index} is empty: {}; {remedy}", error.message);
                 media.problem = Some(ApiError { message, ..error });
                 None
             }));
@@ -65,14 +66,42 @@ async fn find_cd(
     let Some(name) = &drive.image else {
         return Ok(None);
     };
+    let inserted = record.cd_bindings().remove(name);
     let image = if *name == record.spec.image {
         ImageRef::from(record)
     } else {
-        ImageRef::from(name)
+        ImageRef::new(name, inserted.as_deref())
     };
-    let cd = context.images.describe(image).await?.cd;
-    cd.map(Some)
-        .ok_or_else(|| InstanceError::NotACd { image: name.clone() })
+
+    // For a version that it lacks, the store substitutes the current one.
+    let found = context.images.describe(image).await?;
+    if inserted.is_some_and(|digest| digest != found.digest) {
+        return Err(InstanceError::CdReplaced { image: name.clone() });
+    }
+
+    (found.cd.map(Some)).ok_or_else(|| InstanceError::NotACd { image: name.clone() })
+}
+
+/// Binds each new CD to the version that this host has now, and releases those of ejected CDs. Returns whether that
+/// has changed the record.
+pub async fn bind_cds(context: &ReconcilerContext, record: &InstanceRecord) -> Result<bool, InstanceDbError> {
+    let stored = record.cd_bindings();
+
+    let mut bindings = CdBindings::new();
+    for name in record.inserted_cds() {
+        let digest = match stored.get(name) {
+            Some(digest) => Some(digest.clone()),
+            None => context.images.describe(name).await.ok().map(|image| image.digest),
+        };
+        bindings.extend(digest.map(|digest| (name.to_owned(), digest)));
+    }
+    if bindings == stored {
+        return Ok(false);
+    }
+
+    let bind = |record: &mut InstanceRecord| record.bind_cds(bindings);
+    context.registry.update(record.id, bind).await?;
+    Ok(true)
 }
 
 /// The settings that one running guest has been given.

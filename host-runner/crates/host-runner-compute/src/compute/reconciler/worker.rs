@@ -341,6 +341,14 @@ impl InstanceWorker {
                 }
             });
         }
+
+        // A full disk must not keep the rest of the pass from running. The CD is then bound later.
+        match Box::pin(hardware::bind_cds(&self.context, record)).await {
+            Ok(true) => return Some(Duration::ZERO),
+            Ok(false) => {}
+            Err(error) => tracing::warn!(%error, "cannot record the versions of the CDs"),
+        }
+
         let guest = self
             .guest
             .as_mut()
