@@ -212,6 +212,15 @@ mod long {
             let (status, ..) = run(agent, &format!("{list}/old")).await;
             assert_ne!(status, 0, "the old key still opens {target}");
         }
+
+        // As a pool does to the repository of a host that has left it, when it replaces its own key.
+        let host = agent.get::<api::HostInfo>("/v1/host").await.id;
+        let password = dir.join(format!("later/millpond-backups/{host}/password.age"));
+        std::fs::write(password, "for another key").unwrap();
+
+        succeed(agent, "backup job run nightly --timeout 120").await;
+        let list = format!("backup list --from {root}/later --key-file {root}/new");
+        assert!(succeed(agent, &list).await.contains("web"));
     }
 
     #[tokio::test(flavor = "multi_thread")]

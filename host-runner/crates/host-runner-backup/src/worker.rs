@@ -125,6 +125,13 @@ impl BackupManager {
         let requests = self.run_requests.load(Ordering::Relaxed);
         // Probe the target once for all instances: on a hung share, each probe can block a thread.
         let availability = self.ensure_repository_exists(&setup.target).await;
+        if availability.is_ok()
+            && let Err(error) = Box::pin(self.refresh_recovery_files(setup)).await
+        {
+            // The backup itself reports a target that takes no writes.
+            tracing::warn!(%error, "cannot store the repository's password for the recovery key");
+        }
+
         for backup in due {
             if !self.is_current(setup) {
                 return;
@@ -139,6 +146,18 @@ impl BackupManager {
                 }
             }
         }
+    }
+
+    /// Makes sure that this host's recovery key opens what it is about to write. A pool that the host has left may have
+    /// stored the password for a new key of its own since.
+    async fn refresh_recovery_files(&self, setup: &BackupSetup) -> Result<(), BackupError> {
+        // The lock keeps this from undoing a replacement of the key on this host.
+        let _target_guard = self.target_lock.lock().await;
+        if !self.is_current(setup) {
+            return Ok(());
+        }
+        let files = self.recovery_files(&setup.target_config.recovery_key)?;
+        self.write_metadata_files(&setup.target, files).await
     }
 
     /// Drops the state of instances that were deleted or migrated away, and clears the errors of instances
