@@ -485,7 +485,10 @@ mod long {
         let id = Uuid::now_v7();
         let request = CreateInstance {
             generation: 1,
-            spec: InstanceSpec::new("web-1", "tiny-linux", 1, Mib(128)),
+            spec: InstanceSpec {
+                disks: vec![DiskSpec::new(Mib(16))],
+                ..InstanceSpec::new("web-1", "tiny-linux", 1, Mib(128))
+            },
             start: true,
         };
         let refused = host.client.create(&host.context, id, &request).await;
@@ -500,7 +503,43 @@ mod long {
             host.client.create(&host.context, id, &request).await.ok()
         });
         created.await.expect("repair is detected");
-        assert!(host.wait_until_ready(id).await.address.is_some());
+        let running = host.wait_until_ready(id).await;
+        assert!(running.address.is_some());
+
+        // Nothing powers off a guest that could not start again.
+        let (client, context, snapshot) = (&host.client, &host.context, Uuid::now_v7());
+        let request = TakeSnapshot {
+            name: "then".to_owned(),
+            without_identity: false,
+            memory: false,
+        };
+        let taken = client.take_snapshot(context, id, snapshot, &request).await;
+        taken.expect("snapshot starts");
+        let is_taken =
+            |instance: &Instance| instance.snapshots.iter().any(|taken| taken.consistency.is_some());
+        wait_for_instance(&host, id, "the snapshot is taken", is_taken).await;
+
+        host.exec("nft", &["flush chain ip filter FORWARD"]);
+        let is_blocked = async || host.info().await.network_blocker().map(drop);
+        let detected = wait_until_async("the agent detects the firewall", SETTLE_TIMEOUT * 2, is_blocked);
+        detected.await.expect("firewall is detected");
+
+        for result in [
+            client.restart(context, id, &StopInstance::force()).await,
+            client
+                .revert_with_options(context, id, snapshot, &api::RollBack::default())
+                .await,
+        ] {
+            assert_eq!(
+                result.expect_err("is refused").to_api().code,
+                ErrorCode::NoNetwork
+            );
+        }
+        let instance = client.instance(context, id).await.expect("instance exists");
+        assert_eq!(
+            (instance.state, instance.started_at),
+            (RunState::Running, running.started_at)
+        );
     }
 
     #[tokio::test(flavor = "multi_thread")]

@@ -13,6 +13,7 @@ use super::guest::{AppGuest, ImageSources, Job, JobFailure, JobState, JobStep, e
 use super::health::{self, HealthWatch, Verdict};
 use super::rules::{self, StepResult, app_error};
 use crate::compute::manager::InstanceManager;
+use crate::compute::start_checks::check_network_available;
 use crate::network::PoolNetwork;
 use crate::state::db::{AppRecord, Deployment, DeploymentCause, DeploymentStep, InstanceRecord};
 use crate::state::tasks::{TaskKey, TaskOutcome, TaskSpec};
@@ -79,6 +80,10 @@ impl DeploymentWorker {
             let cancel = log.start(TaskSpec::for_instance(key.kind, self.id, &record.spec.name));
             self.copy.take_if(|(owner, _)| *owner != deployment.id);
 
+            // A failed update ends in a rollback, which must not power off a guest that could not start again.
+            let facts = self.context.instances.admission.facts.current();
+            let network_blocker = check_network_available(&record.spec, &facts).err();
+
             let mut wait = None;
             let result = if cancel.is_cancelled() && deployment.can_cancel() {
                 self.stop_job().await;
@@ -86,7 +91,7 @@ impl DeploymentWorker {
                     ErrorCode::Cancelled,
                     "the deployment was cancelled",
                 )))
-            } else if rules::can_proceed(&record) {
+            } else if rules::can_proceed(&record) && network_blocker.is_none() {
                 let polled = self.poll(&record, app, deployment).await;
                 polled
                     .inspect(|_| self.last_response = Instant::now())
@@ -101,6 +106,7 @@ impl DeploymentWorker {
                 let stopped =
                     is_stopped.then(|| app_error("stopped", "waiting until the instance is running"));
                 wait = record.to_api().overdue_shutdown().or(stopped);
+                wait = network_blocker.map(|blocker| blocker.to_api()).or(wait);
                 None
             };
 

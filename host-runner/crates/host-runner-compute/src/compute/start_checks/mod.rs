@@ -461,7 +461,7 @@ pub fn check_can_start(
 /// Checks that the host can give the instance's NICs the networking that it is configured for. Pure.
 ///
 /// A disconnected NIC counts too, because it can be connected while the guest runs.
-pub(crate) fn check_network_available(spec: &InstanceSpec, facts: &HostInfo) -> Result<(), InstanceError> {
+pub fn check_network_available(spec: &InstanceSpec, facts: &HostInfo) -> Result<(), InstanceError> {
     match facts.network_blocker() {
         Some(blocker) if !spec.networks.is_empty() => Err(InstanceError::NetworkBlocked {
             name: spec.name.clone(),
