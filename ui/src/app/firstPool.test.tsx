@@ -30,7 +30,7 @@ it('offers an action only for the open steps of the checklist, and undoes its di
       { step: 'recovery_key', state: 'waiting', instances: 0 },
     ],
   });
-  expect(await screen.findByText('2 instances have no backup yet.')).toBeVisible();
+  expect(await screen.findByText('2 instances have no backup that would outlive their host.')).toBeVisible();
   expect(screen.getByRole('button', { name: 'Review backups' })).toBeVisible();
   expect(screen.queryByRole('button', { name: /^(Connect a host…|I have it)$/ })).toBeNull();
 
