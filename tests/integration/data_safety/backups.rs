@@ -62,7 +62,7 @@ impl BackupFolder {
         self.dir.path().join(path).exists()
     }
 
-    fn location(&self) -> BackupLocation {
+    pub fn location(&self) -> BackupLocation {
         BackupLocation {
             folder: Some(self.dir.path().display().to_string()),
             machine: None,

@@ -165,6 +165,27 @@ mod long {
     }
 
     #[tokio::test(flavor = "multi_thread")]
+    async fn host_is_not_replaced_at_the_cost_of_a_restart() {
+        let mut cluster = Cluster::start(false).await;
+        cluster.create(vec![api::DiskSpec::new(api::Mib(8))]).await;
+        let started_at = cluster.wait_until_running(0).await.started_at;
+
+        // QEMU cannot migrate a guest that has been given a disk while it runs.
+        cluster
+            .change_disks(0, |disks| disks.push(api::DiskSpec::new(api::Mib(8))))
+            .await;
+        let is_blocked = |instance: &Instance| instance.migration_blocker.is_some();
+        cluster
+            .wait_for(0, "the guest needs a restart to migrate", is_blocked)
+            .await;
+
+        let [old, new, _] = cluster.host_ids;
+        let replace = format!("host replace {old} --by {new} --yes");
+        cluster.hosts[1].fail(&replace, REFUSED, "only with a restart");
+        assert_eq!(cluster.wait_until_running(0).await.started_at, started_at);
+    }
+
+    #[tokio::test(flavor = "multi_thread")]
     async fn retiring_host_hands_over_everything_although_the_new_one_restarts() {
         let mut cluster = Cluster::with_replica(true).await;
         let (bystander, _) = cluster.create_bystander(1, "wiki").await;

@@ -146,6 +146,33 @@ async fn ha_without_a_cluster_store_raises_an_alert() {
 
 mod long {
     use super::*;
+    use crate::backups::restore_request;
+
+    #[tokio::test(flavor = "multi_thread")]
+    async fn restore_in_place_gives_up_on_a_guest_that_ignores_the_shutdown() {
+        let mut cluster = Cluster::with_replica(false).await;
+        let backup = cluster.back_up(0).await;
+        cluster.append(0).await;
+        let before = cluster.wait_until_running(0).await;
+
+        let AgentHost { client, context, .. } = &cluster.hosts[0];
+        let request = restore_request(&backup, &cluster.backup_folder().location(), None);
+        let queued = client.restore_backup(context, &request).await;
+        queued.expect("restore is queued");
+        let failure = async || client.backups(context).await.ok()?.failed?.pop();
+        let failure = cluster.wait("the restore fails", failure).await;
+        assert_eq!(failure.problem.code, ErrorCode::ShutdownTimedOut);
+
+        // The same guest is back on the network, and goes on with its own disks and its replica.
+        let after = cluster.wait_until_running(0).await;
+        assert_eq!(
+            (after.started_at, after.address),
+            (before.started_at, before.address)
+        );
+        cluster.append(0).await;
+        cluster.replicate(0, 1).await;
+        assert_eq!(cluster.replica_journal(1).as_deref(), Some("012"));
+    }
 
     #[tokio::test(flavor = "multi_thread")]
     async fn restore_orphans_the_removed_hosts_instance_and_its_newer_replica() {
