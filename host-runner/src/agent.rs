@@ -644,7 +644,7 @@ fn start_network(
     let network = Arc::new(
         PoolNetwork::new(&config.paths.runtime_dir, registry)
             .with_stored_addresses(&config.paths.state_dir)
-            .with_storage_pools(storage_pools)
+            .with_storage_pools(storage_pools, &config.paths.state_dir)
             .with_allowed_interfaces(&config.allowed_interfaces),
     );
     if config.manages_pool_network() {

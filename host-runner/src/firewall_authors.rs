@@ -76,7 +76,7 @@ impl Author {
 }
 
 /// Puts back the marks that a client has dropped because it does not know them. Otherwise any edit would make the
-/// owner's rules an administrator's, and some of them grants for a storage server.
+/// owner's rules an administrator's.
 ///
 /// It marks too much, which [`Author::attribute`] corrects.
 pub fn restore_marks(requested: &mut Firewall, current: &Firewall) {

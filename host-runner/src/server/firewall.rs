@@ -95,7 +95,7 @@ pub async fn merge_group(
 }
 
 /// Loads changed rules before the response is sent. A failure is retried, and shown on each affected instance.
-async fn apply_now(api: &ApiState) {
+pub(super) async fn apply_now(api: &ApiState) {
     if let Err(error) = Box::pin(api.cluster_network.network().apply_changes()).await {
         tracing::warn!(%error, "cannot apply the changed firewall rules");
     }

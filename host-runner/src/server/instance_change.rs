@@ -20,8 +20,6 @@ pub enum InstanceChange {
     Put(Box<InstanceSpec>),
     /// Replaces the hardware in the instance's spec.
     SetHardware(Box<HardwareConfig>),
-    /// Replaces the firewall rules.
-    SetFirewall(Box<Firewall>),
     /// Discards the pending hardware changes.
     DiscardHardware,
     /// Creates another instance from the instance's spec.
@@ -47,12 +45,6 @@ impl InstanceChange {
             (&Method::PUT, []) => Self::Put(Box::new(edit_spec(Changes::new(body.clone()), current)?.spec)),
             (&Method::PUT, ["hardware"]) => {
                 Self::SetHardware(Box::new(edit_hardware(Changes::new(body.clone()), current)?))
-            }
-            (&Method::PUT, ["firewall"]) => {
-                let rules = current.map(|instance| instance.spec.firewall());
-                Self::SetFirewall(Box::new(
-                    edit_firewall(Changes::new(body.clone()), rules)?.firewall,
-                ))
             }
             (&Method::DELETE, ["pending-hardware"]) => Self::DiscardHardware,
             (&Method::POST, ["snapshots", _, "clone"]) => Self::Clone(parse_json(body)?),
@@ -98,11 +90,7 @@ impl InstanceChange {
                 make_ports_private(&mut spec);
                 Some(spec)
             }
-            Self::SetFirewall(_)
-            | Self::DiscardHardware
-            | Self::Reinstall(_)
-            | Self::Snapshot(_)
-            | Self::Other => None,
+            Self::DiscardHardware | Self::Reinstall(_) | Self::Snapshot(_) | Self::Other => None,
         }
     }
 }

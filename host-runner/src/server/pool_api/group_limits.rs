@@ -1,5 +1,5 @@
 //! Keeps a caller that is restricted to groups from giving its instances pool-wide resources: LAN interfaces,
-//! host devices, shared folders, storage servers, and privileged or reserved ports. Performs no I/O.
+//! host devices, shared folders, and privileged or reserved ports. Performs no I/O.
 //!
 //! Resources that an administrator has already granted remain allowed, so the caller can still change the rest
 //! of the instance.
@@ -8,13 +8,13 @@ use std::collections::BTreeSet;
 use std::ops::RangeInclusive;
 
 use api::{
-    ApiError, DeviceRequest, FirewallRule, Hardware, HardwareConfig, HostSnapshot, Instance, InstanceSpec,
-    PortForwardSpec, SharedFolderMount,
+    ApiError, DeviceRequest, Hardware, HardwareConfig, HostSnapshot, Instance, InstanceSpec, PortForwardSpec,
+    SharedFolderMount,
 };
 use uuid::Uuid;
 
 use super::principal::Principal;
-use crate::network::{DNS_PORT, ETCD_PEER_PORT, is_storage_grant};
+use crate::network::{DNS_PORT, ETCD_PEER_PORT};
 use crate::server::instance_change::InstanceChange;
 use crate::state::port_forwards::Transport;
 
@@ -65,34 +65,6 @@ pub fn check_pending_kept(
         return Err(Denial::PendingChange.to_api(principal));
     }
     Ok(())
-}
-
-/// Checks that a token adds no firewall rule that admits the instance to a storage server. An owner's rules are marked,
-/// and admit to none.
-///
-/// # Errors
-/// Fails if the instance does not have such a rule already.
-pub fn check_storage_grants(
-    principal: &Principal,
-    instance: Option<&Instance>,
-    change: &InstanceChange,
-) -> Result<(), ApiError> {
-    let current = instance.map_or(&[][..], |instance| &instance.spec.firewall().rules);
-    if adds_storage_grant(current, change) {
-        return Err(Denial::StorageGrant.to_api(principal));
-    }
-    Ok(())
-}
-
-fn adds_storage_grant(current: &[FirewallRule], change: &InstanceChange) -> bool {
-    let requested = match change {
-        InstanceChange::Put(spec) => spec.firewall(),
-        InstanceChange::SetFirewall(firewall) => firewall,
-        _ => return false,
-    };
-    // The comparison includes the owner's mark, whose removal would turn a rule into a grant.
-    let mut added = requested.rules.iter().filter(|rule| !current.contains(rule));
-    added.any(is_storage_grant)
 }
 
 fn undoes_pending_access(current: &InstanceSpec, pending: &HardwareConfig, change: &InstanceChange) -> bool {
@@ -156,10 +128,6 @@ enum Denial {
         "add a device or shared folder of a host, or make a shared folder writable; ask an administrator"
     )]
     Passthrough,
-    #[error(
-        "accept outbound connections to the storage ports of a single address, because that server would take the instance for its host; name other ports, or ask an administrator"
-    )]
-    StorageGrant,
     #[error("turn on page sharing, which lets a guest probe the memory of others; ask an administrator")]
     PageSharing,
     #[error(
@@ -182,7 +150,6 @@ impl Denial {
     fn to_api(&self, principal: &Principal) -> ApiError {
         let error = principal.denial(self);
         match self {
-            Self::StorageGrant => error.with("field", "firewall"),
             Self::LanInterface => error.with("field", "networks"),
             Self::Passthrough | Self::PageSharing | Self::PendingChange => error.with("field", "hardware"),
             Self::PublicPort => error.with("field", "ports"),
@@ -293,40 +260,6 @@ mod tests {
 
     fn spec(field: &str, value: &Value) -> InstanceSpec {
         serde_json::from_value(json!({"name": "web", "image": "tiny-linux", field: value})).unwrap()
-    }
-
-    #[test]
-    fn token_keeps_but_cannot_add_a_grant_for_a_storage_server() {
-        let rule = |ports: &str, by_owner: bool| -> FirewallRule {
-            let rule = serde_json::json!({
-                "direction": "out", "action": "accept", "cidr": "192.0.2.5", "protocol": "tcp", "ports": ports,
-                "by_owner": by_owner,
-            });
-            serde_json::from_value(rule).unwrap()
-        };
-
-        for (current, requested, is_denied) in [
-            (vec![], rule("2049", false), true),
-            (vec![], rule("2049", true), true),
-            (vec![], rule("443", false), false),
-            (vec![rule("2049", false)], rule("2049", false), false),
-            (vec![rule("2049", true)], rule("2049", false), true),
-            (vec![rule("445", false)], rule("445,2049", false), true),
-        ] {
-            let firewall = Box::new(api::Firewall {
-                rules: vec![requested],
-                ..api::Firewall::default()
-            });
-            let mut spec = InstanceSpec::new("web", "tiny-linux", 1, api::Mib(128));
-            spec.firewall = Some(firewall.clone());
-
-            for change in [
-                InstanceChange::SetFirewall(firewall),
-                InstanceChange::Put(Box::new(spec)),
-            ] {
-                assert_eq!(adds_storage_grant(&current, &change), is_denied, "{change:?}");
-            }
-        }
     }
 
     #[test]

@@ -215,9 +215,6 @@ impl PoolApi {
             }
         }
         self.check_images(principal, change, instance).await?;
-        if principal.owner().is_none() {
-            group_limits::check_storage_grants(principal, instance, change)?;
-        }
         match (principal.owner(), instance) {
             (Some(owner), _) => owner_limits::check(&owner.spec.name, change, instance)
                 .map_err(|denial| principal.denial(&denial).with("field", denial.field()))?,

@@ -83,7 +83,6 @@ pub use self::interfaces::is_container_interface;
 pub use self::isolated_id::IsolatedNetworkId;
 pub use self::port_reservations::PortReservation;
 pub use self::remote_peers::{ClusterTopology, IngressRoute, IngressTarget, MeshInterface};
-pub use self::storage_access::is_storage_grant;
 pub use self::switch_port::{SwitchPort, SwitchedNetwork};
 pub use self::tap::{has_ipv6, is_wireless};
 
@@ -179,6 +178,17 @@ impl Nic {
         let launch = record.launch.as_ref()?;
         let is_fenced = is_owned_elsewhere(record);
         let is_up = launch.has_port && !launch.ended && !is_fenced;
+
+        // What the spec no longer allows is closed at once, before the reconciler has updated the launch.
+        let forwards = |transport: Transport| -> Vec<PortForward> {
+            let is_allowed = |port: &PortForward| {
+                let mut requests = transport.requests(&record.spec).iter();
+                requests.any(|request| request.guest == port.guest && (request.open || !port.open))
+            };
+            let assigned = launch.forwards(transport).iter().copied();
+            assigned.filter(|port| is_up && is_allowed(port)).collect()
+        };
+
         Some(Self {
             instance: record.id,
             created_at: record.created_at,
@@ -190,12 +200,8 @@ impl Nic {
             is_up,
             is_fenced: is_fenced && launch.has_port && !launch.ended,
             is_incoming: record.is_incoming(),
-            forwards: if is_up { launch.ports.clone() } else { Vec::new() },
-            udp_forwards: if is_up {
-                launch.udp_ports.clone()
-            } else {
-                Vec::new()
-            },
+            forwards: forwards(Transport::Tcp),
+            udp_forwards: forwards(Transport::Udp),
             public_ports: public_ports(record),
             virtual_ip_ports: if is_fenced {
                 Vec::new()
@@ -437,11 +443,11 @@ impl PoolNetwork {
         }
     }
 
-    /// Keeps guests from the servers of these storage pools.
+    /// Keeps guests from the servers of these storage pools, and remembers those of the other hosts in `state_dir`.
     #[must_use]
-    pub fn with_storage_pools(self, pools: &Arc<StoragePools>) -> Self {
+    pub fn with_storage_pools(self, pools: &Arc<StoragePools>, state_dir: &Path) -> Self {
         Self {
-            storage_servers: StorageServers::of(pools),
+            storage_servers: StorageServers::open(pools, state_dir),
             ..self
         }
     }

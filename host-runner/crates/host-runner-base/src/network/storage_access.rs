@@ -61,8 +61,14 @@ pub(super) struct StorageAccess {
 
 /// Returns what administrators have granted an instance: by firewall rules, and by giving its app a share.
 pub(super) fn grants(record: &InstanceRecord, group: &Firewall) -> Vec<Grant<String>> {
-    let own = record.spec.firewall().rules.iter();
-    let rules = group.rules.iter().chain(own.filter(|rule| !rule.by_owner));
+    // An owner or a token that is restricted to groups can set the rules of a group's instance, but not the group's.
+    // A finer grant would protect nothing, because the instances of a group reach each other.
+    let firewall = match record.spec.placement.group {
+        Some(_) => group,
+        None => record.spec.firewall(),
+    };
+    // An instance that has left its owner's group still has that owner's rules.
+    let rules = firewall.rules.iter().filter(|rule| !rule.by_owner);
     let mut grants: Vec<_> = rules.filter_map(|rule| grant_of_rule(record.id, rule)).collect();
 
     for share in record.intent.app.iter().flat_map(|app| app.share_servers()) {
@@ -79,11 +85,6 @@ pub(super) fn grants(record: &InstanceRecord, group: &Firewall) -> Vec<Grant<Str
         });
     }
     grants
-}
-
-/// Returns whether the rule gives access to a storage server if an administrator sets it.
-pub fn is_storage_grant(rule: &FirewallRule) -> bool {
-    grant_of_rule(Uuid::nil(), rule).is_some()
 }
 
 /// A rule is a grant only if it names the server by itself. One for the whole LAN was not written with the NAS in mind.

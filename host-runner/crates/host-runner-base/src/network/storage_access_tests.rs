@@ -132,6 +132,12 @@ fn instance() -> InstanceRecord {
     crate::state::testing::record(128, 16)
 }
 
+fn instance_in_group() -> InstanceRecord {
+    let mut record = instance();
+    record.spec.placement.group = Some("mei-1".to_owned());
+    record
+}
+
 fn share(kind: &str, server: &str) -> AppResources {
     let location = json!({"kind": kind, "server": server, "path": "media"});
     serde_json::from_value(json!({"paths": {"/mnt/media": location}})).unwrap()
@@ -190,7 +196,7 @@ fn guest_passes_for_its_host_only_where_that_was_granted() {
     );
 
     site.load(
-        instance(),
+        instance_in_group(),
         &accepting(&json!({"protocol": "tcp", "ports": "2049,2000-3000"})),
         1,
     );
@@ -202,7 +208,7 @@ fn guest_passes_for_its_host_only_where_that_was_granted() {
 
 #[test]
 fn only_an_outbound_exception_for_one_address_is_a_grant() {
-    let is_grant = |changes: &Value| !grants(&instance(), &accepting(changes)).is_empty();
+    let is_grant = |changes: &Value| !grants(&instance_in_group(), &accepting(changes)).is_empty();
 
     for changes in [
         json!({}),
@@ -227,10 +233,14 @@ fn only_an_outbound_exception_for_one_address_is_a_grant() {
 }
 
 #[test]
-fn owners_rule_is_no_grant() {
-    for by_owner in [false, true] {
-        let mut record = instance();
+fn rule_that_a_restricted_caller_could_have_set_is_no_grant() {
+    for (mut record, by_owner, is_grant) in [
+        (instance(), false, true),
+        (instance(), true, false),
+        // Release 0.4.0 marked no rule as an owner's.
+        (instance_in_group(), false, false),
+    ] {
         record.spec.firewall = Some(Box::new(accepting(&json!({"by_owner": by_owner}))));
-        assert_eq!(grants(&record, &Firewall::default()).is_empty(), by_owner);
+        assert_eq!(!grants(&record, &Firewall::default()).is_empty(), is_grant);
     }
 }

@@ -6,6 +6,7 @@ use std::net::IpAddr;
 use std::path::Path;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
+use serde::{Deserialize, Serialize};
 use tokio::sync::watch;
 use uuid::Uuid;
 
@@ -16,9 +17,17 @@ use crate::state::db::InstanceRecord;
 use crate::state::registry::InstanceRecords;
 use crate::storage::pools::StoragePools;
 use crate::sys::mounts;
+use crate::sys::state_file::{BackupClass, OnCorruption, StateFile};
 
 /// Bounds what one peer adds to this host's firewall.
 const SERVERS_PER_PEER_MAX: usize = 256;
+const PEERS_FILE_NAME: &str = "peer-storage-servers.json";
+
+/// The storage servers of the other hosts. An export usually admits all hosts, whichever of them mounts it.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+struct PeerServers {
+    hosts: BTreeMap<Uuid, BTreeSet<IpAddr>>,
+}
 
 #[derive(Debug, Default)]
 pub(super) struct StorageServers {
@@ -26,20 +35,47 @@ pub(super) struct StorageServers {
     names: ServerNames,
     /// The servers that this host uses.
     own: watch::Sender<BTreeSet<IpAddr>>,
-    /// Those of the other hosts. An export usually admits all hosts, whichever of them mounts it.
-    peers: Mutex<BTreeMap<Uuid, BTreeSet<IpAddr>>>,
+    peers: Mutex<PeerServers>,
+    /// Keeps the servers of a peer closed while that is off, and so cannot announce them to a restarted agent.
+    peers_file: Option<StateFile<PeerServers>>,
 }
 
 impl StorageServers {
-    pub(super) fn of(pools: &Arc<StoragePools>) -> Self {
+    pub(super) fn open(pools: &Arc<StoragePools>, state_dir: &Path) -> Self {
         Self {
             pools: Some(Arc::clone(pools)),
+            ..Self::with_stored_peers(state_dir)
+        }
+    }
+
+    fn with_stored_peers(state_dir: &Path) -> Self {
+        let path = state_dir.join(PEERS_FILE_NAME);
+        let file = StateFile::declare(path, 1, OnCorruption::Discard, BackupClass::Derived);
+        Self {
+            peers: Mutex::new(file.load_or_log().unwrap_or_default()),
+            peers_file: Some(file),
             ..Self::default()
         }
     }
 
-    fn peers(&self) -> MutexGuard<'_, BTreeMap<Uuid, BTreeSet<IpAddr>>> {
+    fn peers(&self) -> MutexGuard<'_, PeerServers> {
         self.peers.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Returns whether `change` has changed anything.
+    fn update_peers(&self, change: impl FnOnce(&mut BTreeMap<Uuid, BTreeSet<IpAddr>>)) -> bool {
+        let mut peers = self.peers();
+        let before = peers.clone();
+        change(&mut peers.hosts);
+        peers.hosts.retain(|_, servers| !servers.is_empty());
+        if *peers == before {
+            return false;
+        }
+
+        if let Some(Err(error)) = self.peers_file.as_ref().map(|file| file.save(&peers)) {
+            tracing::warn!(%error, "cannot save the storage servers of the other hosts");
+        }
+        true
     }
 }
 
@@ -52,15 +88,18 @@ impl PoolNetwork {
     /// Records the storage servers that another host has announced.
     pub fn set_peer_storage_servers(&self, host: Uuid, servers: Vec<IpAddr>) {
         let servers: BTreeSet<IpAddr> = servers.into_iter().take(SERVERS_PER_PEER_MAX).collect();
-        let previous = self.storage_servers.peers().insert(host, servers.clone());
-        if previous.unwrap_or_default() != servers {
+        if self
+            .storage_servers
+            .update_peers(|hosts| drop(hosts.insert(host, servers)))
+        {
             self.request_reconcile();
         }
     }
 
     /// Forgets the storage servers of the hosts that are no longer peers.
     pub fn retain_peer_storage_servers(&self, is_peer: impl Fn(Uuid) -> bool) {
-        self.storage_servers.peers().retain(|host, _| is_peer(*host));
+        self.storage_servers
+            .update_peers(|hosts| hosts.retain(|host, _| is_peer(*host)));
     }
 
     /// Returns whether an administrator has let the instance use any storage server.
@@ -94,7 +133,7 @@ impl PoolNetwork {
         if *state.own.borrow() != servers {
             state.own.send_replace(servers.clone());
         }
-        servers.extend(state.peers().values().flatten());
+        servers.extend(state.peers().hosts.values().flatten());
 
         let mut access = StorageAccess {
             servers,
@@ -130,6 +169,19 @@ fn block_device_servers(classes: &Path) -> BTreeSet<IpAddr> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn servers_of_a_silent_peer_outlast_the_agent() {
+        let state_dir = tempfile::tempdir().unwrap();
+        let restart = || StorageServers::with_stored_peers(state_dir.path());
+        let announced = BTreeMap::from([(Uuid::max(), BTreeSet::from([IpAddr::from([192, 0, 2, 5])]))]);
+
+        assert!(restart().update_peers(|hosts| hosts.clone_from(&announced)));
+        assert_eq!(restart().peers().hosts, announced);
+
+        assert!(restart().update_peers(BTreeMap::clear));
+        assert_eq!(*restart().peers(), PeerServers::default());
+    }
 
     #[test]
     fn targets_of_network_block_devices_are_found() {

@@ -14,6 +14,9 @@ use crate::state::port_forwards::Transport;
 const AUTO_PORT_RANGE: std::ops::RangeInclusive<u16> = 20_000..=29_999;
 /// Number of candidates to try before falling back to a kernel-assigned port.
 const CANDIDATES_MAX: usize = 64;
+/// Never chosen unasked. While it is free, the host's SSH server may only be restarting, and its users would then reach
+/// the guest instead.
+const SSH_PORT: u16 = 22;
 
 /// Returns random candidate ports. Two hosts then rarely pick the same port, so one desktop can forward both.
 pub fn candidate_ports() -> impl Iterator<Item = u16> {
@@ -37,7 +40,7 @@ pub struct PortReservations {
 /// used:
 ///
 /// 1. the port it had in `previous`;
-/// 2. the guest's port number, for a new forward on all addresses;
+/// 2. the guest's port number, for a new forward on all addresses, unless that is the port of SSH;
 /// 3. a port from `candidates`.
 ///
 /// The last two skip ports previously assigned to other instances. Another program can still bind a port
@@ -72,9 +75,9 @@ pub fn allocate_ports(
             .find(|port| port.guest == guest && port.open == open);
         // Users expect the guest's port number. A forward that already had another port must not switch to
         // it, because its owner might not have been allowed to request that port.
-        let same_as_guest = Some(guest).filter(|port| {
-            open && previous_forward.is_none() && !reservations.previously_assigned.contains(port)
-        });
+        let same_as_guest = Some(guest)
+            .filter(|_| open && previous_forward.is_none())
+            .filter(|port| *port != SSH_PORT && !reservations.previously_assigned.contains(port));
         let chosen = if requested == 0 {
             previous_forward
                 .and_then(|port| bind(port.host).ok())
@@ -119,6 +122,26 @@ mod tests {
             &PortReservations::default(),
             candidate_ports(),
         )
+    }
+
+    #[test]
+    fn guest_gets_the_port_of_ssh_only_on_request() {
+        // Counts as free, whatever this computer runs there.
+        let reservations = PortReservations {
+            releasing: [SSH_PORT].into(),
+            ..PortReservations::default()
+        };
+
+        for host in [None, Some(SSH_PORT)] {
+            let request = PortForwardSpec {
+                guest: SSH_PORT,
+                host,
+                open: true,
+                public: false,
+            };
+            let forwards = allocate_ports(&[request], &[], &reservations, candidate_ports()).unwrap();
+            assert_eq!(forwards[0].host == SSH_PORT, host.is_some());
+        }
     }
 
     #[test]

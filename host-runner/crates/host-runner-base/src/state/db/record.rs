@@ -476,10 +476,14 @@ impl LaunchRecord {
     /// Returns the instance's ports on the pool's virtual IP, which stay reserved while it is stopped.
     pub fn pool_ports(&self, spec: &InstanceSpec) -> Vec<VirtualIpPort> {
         let to_pool_port = |port: &PortForward| {
+            let request = spec
+                .ports
+                .iter()
+                .find(|request| request.guest == port.guest && request.open)?;
             Some(VirtualIpPort {
                 pool: port.pool?,
                 guest: port.guest,
-                public: (spec.ports.iter()).any(|request| request.guest == port.guest && request.public),
+                public: request.public,
             })
         };
         self.ports.iter().filter_map(to_pool_port).collect()
