@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use api::{
     ApiError, ConsoleLogin, CreateInstance, DeletedInstance, ErrorCode, HostInfo, HostSnapshot, HostUsage,
-    Image, Instance, ReinstallInstance, RestoreInstance, StopInstance, UpdateHost,
+    Image, Instance, ReinstallInstance, RestoreInstance, RunState, StopInstance, UpdateHost,
 };
 use axum::extract::State;
 use axum::http::StatusCode;
@@ -220,6 +220,9 @@ pub async fn create(
     // Should the instance change before the write, its generation refuses the request.
     let current = api.instances.get(id).await.ok();
     let mut body = edit_spec(changes, current.as_ref())?;
+    if current.is_none() {
+        (api.users.check_recycle_bin(body.spec.placement.group.as_deref())).await?;
+    }
     Author::of(&headers)
         .attribute_spec(&mut body.spec, current.map(|current| current.spec).as_ref())
         .map_err(|denial| denial.to_api())?;
@@ -229,6 +232,11 @@ pub async fn create(
         instances.create(id, body, precondition, login).await
     };
     let (outcome, instance) = Box::pin(run_write(&api, work)).await?;
+    if outcome == CreateOutcome::Existing && instance.state != RunState::Stopped {
+        // Whoever an edit of the ports, the rules or the group shuts out is shut out when the request returns.
+        super::firewall::apply_now(&api).await;
+    }
+
     let status = match outcome {
         CreateOutcome::Created => StatusCode::CREATED,
         CreateOutcome::Existing => StatusCode::OK,
@@ -247,6 +255,8 @@ pub async fn reinstall(
     PathId(id): PathId,
     JsonBody(request): JsonBody<ReinstallInstance>,
 ) -> InstanceResult {
+    super::quotas::check_recycle_bin_for(&api, id, request.id).await?;
+
     let (login, backups) = (caller.resolve_user().await, Arc::clone(&api.backups));
     let work = |instances: Arc<InstanceManager>| async move {
         let instance = Box::pin(instances.reinstall(id, request.id, login)).await?;

@@ -62,6 +62,25 @@ pub async fn admit(
     admit_charge(api, charge, spec).await
 }
 
+/// Checks that this host may create `new_id` as a clone or a reinstall of its instance `source`. Only the host of an
+/// instance sees its recycle bin, so this also applies to a forwarded request.
+pub async fn check_recycle_bin_for(api: &ApiState, source: Uuid, new_id: Uuid) -> Result<(), ApiError> {
+    let registry = &api.instances.registry;
+    // A repeated request must not fail on what its first attempt has deleted.
+    let source = registry
+        .get(source)
+        .await
+        .filter(|source| !source.intent.deleting);
+    match (source, registry.get(new_id).await) {
+        (Some(source), None) => {
+            api.users
+                .check_recycle_bin(source.spec.placement.group.as_deref())
+                .await
+        }
+        _ => Ok(()),
+    }
+}
+
 /// Keeps what a lab has added to a quota for the lab's instances, because any other would outlast the lab.
 async fn admit_charge(
     api: &ApiState,

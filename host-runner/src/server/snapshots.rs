@@ -48,6 +48,8 @@ pub async fn clone_instance(
     SnapshotPathIds(id, snapshot): SnapshotPathIds,
     JsonBody(body): JsonBody<CloneInstance>,
 ) -> InstanceResult {
+    super::quotas::check_recycle_bin_for(&api, id, body.id).await?;
+
     let login = caller.resolve_user().await;
     let work = |instances: Arc<InstanceManager>| async move {
         instances.clone_instance(id, snapshot, body, login).await

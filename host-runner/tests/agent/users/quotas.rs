@@ -10,6 +10,7 @@ use serde_json::json;
 use uuid::Uuid;
 
 use super::{Account, add_user, administrator, context, create_own, instance_of, refusal};
+use crate::snapshots::take_snapshot_with;
 use crate::support::{AgentOptions, TestAgent};
 
 async fn add_owner(agent: &TestAgent, quota: Quota) -> Account {
@@ -143,4 +144,56 @@ async fn concurrent_requests_do_not_overshoot() {
     let created = join_all(requests).await.into_iter().flatten().count();
     assert_eq!(created, 2);
     assert_eq!(mei.client.me(&context()).await.unwrap().usage.instances, 2);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn deleted_instances_beyond_the_disk_quota_hold_up_new_ones_and_are_kept() {
+    let agent = TestAgent::start(AgentOptions::with_tiny_image()).await;
+    let quota = Quota {
+        disk_mib: Some(Mib(40)),
+        ..Quota::default()
+    };
+    let (mei, context) = (add_owner(&agent, quota).await, &context());
+    let kept = create_own(&agent, &mei, "kept").await;
+    let snapshot = take_snapshot_with(&agent, kept, json!({ "name": "then" })).await;
+
+    let mut deleted = Vec::new();
+    for _ in 0..3 {
+        let id = create_own(&agent, &mei, "filled").await;
+        let disk = agent.state_dir().join(format!("instances/{id}/disk.raw"));
+        std::fs::write(disk, vec![7; 16 << 20]).unwrap();
+
+        mei.client.delete(context, id).await.unwrap();
+        agent.wait_until_deleted(id).await;
+        deleted.push(id);
+    }
+
+    let clone = CloneInstance {
+        id: Uuid::now_v7(),
+        name: "mei-twin".to_owned(),
+        start: false,
+    };
+    let another = instance_of(&mei.user, "another");
+    for result in [
+        mei.client.create(context, Uuid::now_v7(), &another).await,
+        mei.client
+            .clone_instance(context, kept, snapshot.id, &clone)
+            .await,
+        mei.client.reinstall(context, kept, Uuid::now_v7()).await,
+    ] {
+        assert_exceeds(result, "deleted_mib", [0, 48, 40]);
+    }
+
+    assert_eq!(
+        agent
+            .get::<Vec<api::DeletedInstance>>("/v1/deleted-instances")
+            .await
+            .len(),
+        3
+    );
+    administrator(&agent)
+        .remove_deleted(context, deleted[0])
+        .await
+        .unwrap();
+    create_own(&agent, &mei, "another").await;
 }

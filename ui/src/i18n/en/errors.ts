@@ -188,6 +188,8 @@ export const errors = {
   'error.quota_exceeded.vcpus': 'vCPU quota of {{user}} exceeded: {{needed}} more needed, {{used}} of {{limit}} in use.',
   'error.quota_exceeded.memory_mib': 'Memory quota of {{user}} exceeded: {{needed, mib}} more needed, {{used, mib}} of {{limit, mib}} in use.',
   'error.quota_exceeded.disk_mib': 'Disk quota of {{user}} exceeded: {{needed, mib}} more needed, {{used, mib}} of {{limit, mib}} in use.',
+  'error.quota_exceeded.deleted_mib': 'The deleted instances of {{user}} occupy {{used, mib}} on this host, more than the disk quota of {{limit, mib}}.',
+  'error.quota_exceeded.deleted_mib.remedy': 'Wait until they leave the recycle bin, or have an administrator purge them.',
   'error.quota_exceeded.snapshots': 'Snapshot quota of {{user}} exceeded: {{needed}} more needed, {{used}} of {{limit}} in use.',
   'error.may_run_elsewhere': 'The instance may be running on another host.',
   'error.storage': 'The app could not write to its local database.',

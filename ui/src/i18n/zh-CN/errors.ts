@@ -188,6 +188,8 @@ export const errors: InWords<typeof english> = {
   'error.quota_exceeded.vcpus': '超出 {{user}} 的 vCPU 配额：还需要 {{needed}}，已使用 {{used}}，上限为 {{limit}}。',
   'error.quota_exceeded.memory_mib': '超出 {{user}} 的内存配额：还需要 {{needed, mib}}，已使用 {{used, mib}}，上限为 {{limit, mib}}。',
   'error.quota_exceeded.disk_mib': '超出 {{user}} 的磁盘配额：还需要 {{needed, mib}}，已使用 {{used, mib}}，上限为 {{limit, mib}}。',
+  'error.quota_exceeded.deleted_mib': '{{user}} 已删除的实例在此主机上占用 {{used, mib}}，超过了 {{limit, mib}} 的磁盘配额。',
+  'error.quota_exceeded.deleted_mib.remedy': '请等待它们从回收站过期，或请管理员将其清除。',
   'error.quota_exceeded.snapshots': '超出 {{user}} 的快照配额：还需要 {{needed}}，已使用 {{used}}，上限为 {{limit}}。',
   'error.may_run_elsewhere': '该实例可能正在其他主机上运行。',
   'error.storage': '应用无法写入本地数据库。',

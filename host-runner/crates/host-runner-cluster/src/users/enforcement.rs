@@ -4,6 +4,7 @@
 //! and instances. Of two requests that race, at least one therefore sees the other.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 use std::time::Instant;
 
 use api::client::{Client, RequestContext};
@@ -14,6 +15,8 @@ use uuid::Uuid;
 use super::ledger::{ChargesByHost, Reservation, digest};
 use super::quota::Earmark;
 use super::{PEER_TIMEOUT, UserManager, quota};
+use crate::compute::error::InstanceError;
+use crate::sys::blocking::spawn_blocking_thread;
 
 /// The charges for the instances of the whole cluster network.
 struct PoolCharges {
@@ -99,6 +102,22 @@ impl UserManager {
         };
         self.ledger.release(reservation);
         Err(refusal)
+    }
+
+    /// Checks that this host may create another instance in `group`.
+    ///
+    /// A deleted instance frees its quota at once, but keeps its space for a week. Its user could otherwise fill the host
+    /// by creating and deleting, and nothing is purged for space.
+    pub async fn check_recycle_bin(&self, group: Option<&str>) -> Result<(), ApiError> {
+        let user = group.and_then(|group| self.limited_user(group));
+        let Some((limit, user)) = user.and_then(|user| Some((user.spec.quota.disk_mib?, user))) else {
+            return Ok(());
+        };
+
+        let (recycle_bin, group) = (Arc::clone(&self.instances.recycle_bin), user.group.clone());
+        let measured = spawn_blocking_thread(move || recycle_bin.occupied_by_group(&group)).await;
+        let occupied = measured.map_err(|error| InstanceError::from(error).to_api())?;
+        quota::check_deleted(&user, occupied.map_err(|error| error.to_api())?, limit)
     }
 
     /// Reserves a charge without a check, for a request that replaces an instance with an equal one.

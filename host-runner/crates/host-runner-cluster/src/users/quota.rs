@@ -122,6 +122,24 @@ pub fn check(
     Ok(is_growth)
 }
 
+/// Checks that the user's deleted instances, which occupy `occupied` on one host, are within the disk quota `limit`.
+pub fn check_deleted(user: &User, occupied: Mib, limit: Mib) -> Result<(), ApiError> {
+    if occupied <= limit {
+        return Ok(());
+    }
+
+    let name = user.spec.name.as_str();
+    let message = format!(
+        "the deleted instances of user {name} occupy {occupied} on this host, more than the disk quota of {limit}; wait until they leave the recycle bin, or ask an administrator to purge them"
+    );
+    Err(ApiError::new(ErrorCode::QuotaExceeded, message)
+        .with("user", name)
+        .with("resource", "deleted_mib")
+        .with("needed", 0_u32)
+        .with("used", occupied.0)
+        .with("limit", limit.0))
+}
+
 /// Sets a part of a user's quota aside for certain instances.
 #[derive(Debug, Clone)]
 pub struct Earmark {

@@ -245,6 +245,18 @@ impl RecycleBin {
         self.files.occupied_on_pools(&self.entry_dir(id))
     }
 
+    /// Returns the space that the entries of a placement group occupy, on all storages of this host. Blocks.
+    pub fn occupied_by_group(&self, group: &str) -> Result<Mib, FileError> {
+        let mut manifests = self.manifests()?;
+        manifests.retain(|manifest| manifest.spec.placement.group.as_deref() == Some(group));
+
+        let occupied = manifests.iter().flat_map(|manifest| {
+            let local = InstanceFiles::occupied_in(&self.entry_dir(manifest.id));
+            self.occupied_on_pools(manifest.id).into_values().chain([local])
+        });
+        Ok(occupied.sum())
+    }
+
     /// Permanently removes an entry. Succeeds if it does not exist.
     pub fn purge(&self, id: Uuid) -> Result<(), FileError> {
         let purging = self.root.join(format!("{id}{PURGING_SUFFIX}"));
