@@ -70,7 +70,6 @@ impl UserError {
     /// the least.
     fn relevance(&self) -> u8 {
         match self {
-            Self::Unsupported => 0,
             Self::UnknownKey => 1,
             Self::Refused(error) if error.code == ErrorCode::InstanceNotFound => 2,
             Self::Unreachable => 3,

@@ -15,12 +15,13 @@ pub async fn run(common: &CommonArgs, command: DeviceCommand) -> Result<ExitCode
     let agent = AgentClient::connect(common, &target).await?;
     let snapshot = agent.client.snapshot(&agent.context).await;
     let snapshot = snapshot.map_err(|err| agent.wrap_error(err))?;
-    let devices = snapshot.host.hardware.map(|support| support.devices);
-    let text = match devices {
-        devices if json => serde_json::to_string_pretty(&devices.unwrap_or_default())?,
-        None => "the host's agent does not support passthrough; upgrade it".to_owned(),
-        Some(devices) if devices.is_empty() => "the host has no USB or PCI devices".to_owned(),
-        Some(devices) => format_table(&devices, &snapshot.instances),
+    let devices = snapshot.host.hardware.unwrap_or_default().devices;
+    let text = if json {
+        serde_json::to_string_pretty(&devices)?
+    } else if devices.is_empty() {
+        "the host has no USB or PCI devices".to_owned()
+    } else {
+        format_table(&devices, &snapshot.instances)
     };
     super::print(&text)?;
     Ok(ExitCode::SUCCESS)

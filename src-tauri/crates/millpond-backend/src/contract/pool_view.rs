@@ -58,7 +58,6 @@ pub enum ConnectionState {
 
 /// A host as the UI displays it.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, TS)]
-#[expect(clippy::struct_excessive_bools, reason = "the flags are independent")]
 pub struct PoolHost {
     /// Id of the host in this desktop's pool. It differs from the agent's own id.
     pub id: Uuid,
