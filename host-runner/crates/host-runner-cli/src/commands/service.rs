@@ -255,14 +255,12 @@ impl AgentClient {
     pub(super) async fn current_service_states(&self) -> Result<Vec<ServiceState>, RequestError> {
         let deadline = Instant::now() + STATUS_LAG_MAX;
         loop {
-            // An agent of contract 1.0 has no services.
-            let services = self.services().await.ok();
+            let services = self.services().await?;
             let states = self.fetch_info().await?.services;
             let has_state = |service: &Service| {
                 (states.iter()).any(|state| state.id == service.id && state.scale == service.spec.scale)
             };
-            let is_current = services
-                .is_none_or(|services| services.len() == states.len() && services.iter().all(has_state));
+            let is_current = services.len() == states.len() && services.iter().all(has_state);
             if is_current || Instant::now() >= deadline {
                 return Ok(states);
             }
