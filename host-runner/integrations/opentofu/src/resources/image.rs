@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
 use api::{
-    ApiError, DownloadImage, DownloadStep, ErrorCode, HostSnapshot, Image, ImageDownload,
-    ImageState, UploadChunk,
+    ApiError, DownloadImage, DownloadStep, ErrorCode, HostSnapshot, Image, ImageDownload, ImageState,
+    UploadChunk,
 };
 use async_trait::async_trait;
 use futures::future::join_all;
