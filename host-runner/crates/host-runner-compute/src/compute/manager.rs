@@ -228,19 +228,10 @@ impl InstanceManager {
                             body.spec = inputs.with_storages(&body.spec, &[], records);
                         }
                         let mut record = self.admit_new(id, &body, caller, records, &inputs)?;
-                        if origin.is_none() {
-                            inputs.check_image_fits_disk(&body.spec)?;
+                        match &origin {
+                            Some(origin) => inherit_from_origin(&mut record, origin),
+                            None => inputs.check_image_fits_disk(&body.spec)?,
                         }
-                        record.set_container_image(origin.as_ref().and_then(InstanceRecord::container_image));
-                        record.set_container_layer(origin.as_ref().and_then(InstanceRecord::container_layer));
-                        record.bind_cds(
-                            origin
-                                .as_ref()
-                                .map(InstanceRecord::cd_bindings)
-                                .unwrap_or_default(),
-                        );
-                        let cloned_app = origin.as_ref().and_then(|origin| origin.intent.app.as_ref());
-                        record.intent.app = cloned_app.map(|app| app.for_copy());
                         Ok(UpsertAction::Insert(record))
                     }
                 },
@@ -937,6 +928,14 @@ pub fn check_not_moving_disk(record: &InstanceRecord) -> Result<(), InstanceErro
         return Err(DiskMoveError::InProgress.into());
     }
     Ok(())
+}
+
+/// Gives a clone what belongs to the contents of its disks and drives.
+fn inherit_from_origin(clone: &mut InstanceRecord, origin: &InstanceRecord) {
+    clone.set_container_image(origin.container_image());
+    clone.set_container_layer(origin.container_layer());
+    clone.bind_cds(origin.cd_bindings());
+    clone.intent.app = origin.intent.app.as_ref().map(|app| app.for_copy());
 }
 
 /// Returns a copy of the record that is marked for deletion.

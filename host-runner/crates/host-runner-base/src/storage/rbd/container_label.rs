@@ -145,7 +145,7 @@ mod tests {
             let (image, _) = snapshot.container_image.unwrap();
             format!("{image} {}", snapshot.container_layer.unwrap())
         });
-        assert_eq!(Vec::from_iter(versions), ["nginx:1 old", "nginx:2 new"]);
+        assert_eq!(versions.collect::<Vec<_>>(), ["nginx:1 old", "nginx:2 new"]);
     }
 
     #[test]
