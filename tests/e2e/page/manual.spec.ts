@@ -78,7 +78,7 @@ test('the search forgives a typing error, and says when nothing matches', async 
 for (const colorScheme of ['light', 'dark'] as const) {
   test(`a page is accessible and fits a phone in the ${colorScheme} theme`, async ({ page }) => {
     await page.emulateMedia({ colorScheme });
-    await page.goto(`${FILES_URL}/upgrading.html`);
+    await page.goto(`${FILES_URL}/CHANGELOG.html`);
     expect(await findViolations(page)).toEqual([]);
 
     await page.setViewportSize({ width: 360, height: 640 });

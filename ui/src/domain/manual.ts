@@ -174,7 +174,7 @@ export const MANUAL_BY_PROBLEM: AddressTable<ProblemKind> = {
   incident: 'incidents.html#follow-an-incident',
 
   // The agent is newer than the console.
-  unknown: 'upgrading.html',
+  unknown: 'CHANGELOG.html#upgrade-a-pool',
 };
 
 /** The sections that a card links to, because the link of its page leads elsewhere. */
