@@ -39,7 +39,8 @@ PROVIDER := --locked --manifest-path $(PROVIDER_DIR)/Cargo.toml --target-dir $(B
 
 # The scripts that ShellCheck checks. Add each new one.
 CHECKED_SCRIPTS := .ci/run tests/setup.sh tests/setup/apt-install tests/release-check tests/boot-guest tests/*-wrapper tests/build-released-*.sh \
-	host-runner/src/apps/guest/boot.sh host-runner/src/labs/interface.sh host-runner/crates/host-runner-base/src/images/tiny/root/lab*
+	host-runner/src/apps/guest/boot.sh host-runner/src/labs/interface.sh host-runner/crates/host-runner-base/src/images/tiny/root/lab* \
+	tests/write-release-fixture.sh
 # The parts of one script, which are checked together.
 APP_JOB_SCRIPT := $(addprefix host-runner/src/apps/guest/,base.sh setup.sh project.sh)
 
