@@ -64,6 +64,7 @@ mod privileges;
 mod prometheus;
 mod rbd_disks;
 mod recycle_bin;
+mod release_fixtures;
 mod share_storage;
 mod shared_folders;
 mod shutdown;

@@ -90,6 +90,8 @@ pub struct AgentOptions {
     pub environment: Vec<(String, OsString)>,
     /// Names and contents of files to create in the state directory.
     pub state_files: Vec<(&'static str, String)>,
+    /// A directory on the file system of `/tmp` that is moved to become the state directory.
+    pub initial_state: Option<PathBuf>,
 }
 
 impl AgentOptions {
@@ -122,6 +124,9 @@ impl TestAgent {
             options,
             child: None,
         };
+        if let Some(state) = &agent.options.initial_state {
+            std::fs::rename(state, agent.state_dir()).expect("cannot move the state directory");
+        }
         std::fs::create_dir_all(agent.state_dir()).expect("cannot create the state directory");
         if agent.options.tiny_image {
             copy_tiny_image(&agent.state_dir());
@@ -526,8 +531,12 @@ impl ApiResponse {
 
 /// Returns the contents of an instance's first disk as the guest sees them, with all layers merged.
 pub fn read_guest_disk(agent: &TestAgent, id: Uuid) -> Vec<u8> {
-    let instance_dir = agent.state_dir().join(format!("instances/{id}"));
-    let disk = Disk::in_dir(&instance_dir, 0);
+    read_disk(&agent.state_dir().join(format!("instances/{id}")), 0)
+}
+
+/// Like [`read_guest_disk`], for the disk with the zero-based `index` whose layers are in `dir`.
+pub fn read_disk(dir: &Path, index: usize) -> Vec<u8> {
+    let disk = Disk::in_dir(dir, index);
     let read = || {
         let flattened = tempfile::NamedTempFile::new().unwrap();
         Disk::flatten(&disk.chain()?, flattened.path(), &mut |_| {
