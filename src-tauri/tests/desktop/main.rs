@@ -32,6 +32,7 @@ mod pools;
 mod portal;
 mod prometheus;
 mod recovery;
+mod release_fixtures;
 mod retries;
 mod session;
 mod snapshot_schedule;
