@@ -1,5 +1,6 @@
 //! Compares the answers of today's agent with those that the release's agent gave for the same state.
 
+use futures::future::join_all;
 use serde_json::Value;
 
 use super::fixture::Fixture;
@@ -66,11 +67,10 @@ pub async fn assert_nothing_lost(
     agent: &TestAgent,
     is_selected: impl Fn(&str) -> bool,
 ) {
-    let mut differences = Vec::new();
-
-    for (route, volatile) in ROUTES.iter().filter(|(route, _)| is_selected(route)) {
+    let selected = ROUTES.iter().filter(|(route, _)| is_selected(route));
+    let comparisons = selected.map(|(route, volatile)| async move {
         let Some(mut then) = fixture.reported(host, route) else {
-            continue;
+            return Vec::new();
         };
         remove_transient_objects(&mut then);
         if *route == "instances" {
@@ -78,10 +78,12 @@ pub async fn assert_nothing_lost(
         }
 
         let now: Value = agent.get(&format!("/v1/{route}")).await;
-        let found = compare("", &then, &now, volatile);
-        differences.extend(found.iter().map(|difference| format!("{route}{difference}")));
-    }
+        let found = compare("", &then, &now, volatile).into_iter();
+        found.map(|difference| format!("{route}{difference}")).collect()
+    });
 
+    // Several routes wait for the other host, so they are asked together.
+    let differences: Vec<String> = join_all(comparisons).await.concat();
     assert!(differences.is_empty(), "{host}:\n{}", differences.join("\n"));
 }
 

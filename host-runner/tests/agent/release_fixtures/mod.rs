@@ -11,6 +11,7 @@ use std::collections::BTreeSet;
 use api::{
     BackupStatus, ChangedDefault, DefaultChange, HostInfo, Instance, Problem, RestorePointList, RunState,
 };
+use futures::future::join_all;
 use http_body_util::Full;
 use hyper::{Method, Request, StatusCode};
 use serde_json::{Value, json};
@@ -255,20 +256,18 @@ async fn assert_state_is_whole(fixture: &Fixture, host: &str, agent: &TestAgent)
 }
 
 async fn assert_secrets_are_accepted(fixture: &Fixture, agent: &TestAgent) {
-    for (kind, name) in [
-        ("user", "ada"),
-        ("user", "bob"),
-        ("token", "ci"),
-        ("token", "monitor"),
-    ] {
-        let secret = fixture.secret(&format!("{kind}-{name}.txt"));
+    let requests = ["user-ada", "user-bob", "token-ci", "token-monitor"].map(|holder| async move {
+        let secret = fixture.secret(&format!("{holder}.txt"));
         let request = Request::get("/pool-api/v1/instances")
             .header("host", "agent")
             .header("authorization", format!("Bearer {secret}"))
             .body(Full::default());
         let response = ApiResponse::read(agent.send(request.unwrap()).await).await;
-        assert_eq!(response.status, StatusCode::OK, "{name}: {response:?}");
-    }
+        assert_eq!(response.status, StatusCode::OK, "{holder}: {response:?}");
+    });
+
+    // Each request waits for the other host, so they run together.
+    join_all(requests).await;
 }
 
 /// Asserts that the certificates are those that were uploaded, with their keys.
