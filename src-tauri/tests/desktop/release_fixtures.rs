@@ -4,9 +4,9 @@ use std::path::Path;
 use std::sync::Arc;
 
 use api::Mib;
-use millpond::app::App;
-use millpond::contract::{ActivityKind, HostAddress, Settings, ThemeChoice, ViewMode};
-use millpond::history::{FILE_NAME, History};
+use millpond_backend::app::App;
+use millpond_backend::contract::{ActivityKind, HostAddress, Settings, ThemeChoice, ViewMode};
+use millpond_backend::history::{FILE_NAME, History};
 use planner::placement::PolicyName;
 
 use crate::harness::MockDialer;
