@@ -4845,7 +4845,7 @@ gap: RecoveryGap | null,
  */
 fix: RecoveryFix | null, 
 /**
- * Absent if no backup would outlive the host, or if its agent predates restore tests.
+ * Absent if no backup would outlive the host.
  */
 backup?: BackupProof, 
 /**
