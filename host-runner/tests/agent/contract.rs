@@ -309,7 +309,6 @@ async fn send_requests_about_disks(curl: &Curl<'_>, instance: &str) {
     let absent = format!("/v1/instances/{}", Uuid::now_v7());
     let snapshot = format!("{absent}/snapshots/{}", Uuid::now_v7());
     let clone = json!({"id": Uuid::now_v7(), "name": "web-copy", "start": true}).to_string();
-    let destination = json!({"machine": Uuid::now_v7()}).to_string();
     for (method, path, body) in [
         ("POST", format!("{snapshot}/revert"), ""),
         ("POST", format!("{snapshot}/clone"), clone.as_str()),
@@ -319,11 +318,15 @@ async fn send_requests_about_disks(curl: &Curl<'_>, instance: &str) {
             format!("{absent}/disk-move"),
             r#"{"disk": 0, "storage": "nas"}"#,
         ),
-        ("PUT", format!("{absent}/move"), destination.as_str()),
     ] {
         let error: ApiError = curl.send(method, &path, body).await.expect(StatusCode::NOT_FOUND);
         assert_ne!(error.code, ErrorCode::NoSuchEndpoint, "{method} {path}");
     }
+
+    // The destination is looked up before the instance.
+    let destination = json!({"machine": Uuid::now_v7()}).to_string();
+    let response = curl.send("PUT", &format!("{absent}/move"), &destination).await;
+    response.expect_error(StatusCode::CONFLICT, ErrorCode::CopyFailed);
 }
 
 /// Sending these would reboot the computer that runs the test, change its network, or reach another server.

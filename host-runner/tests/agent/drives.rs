@@ -197,7 +197,7 @@ async fn cds_change_while_the_guest_runs_and_outlast_the_agent_and_a_rollback() 
 async fn cd_keeps_its_version_until_it_is_inserted_again() {
     let mut agent = agent_with_images(1, 1).await;
     let cds = json!([{ "image": "cd-0" }]);
-    let hardware = json!({ "disks": [{ "image": "disk-0" }], "cd_drives": cds });
+    let hardware = json!({ "machine_type": "i440fx", "disks": [{ "image": "disk-0" }], "cd_drives": cds });
     let (original, ..) = boot(&agent, hardware).await;
 
     import(&agent, "cd-0", &cd_image("private"));
