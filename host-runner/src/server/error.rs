@@ -16,6 +16,10 @@ pub struct ErrorResponse {
 }
 
 impl ErrorResponse {
+    pub fn code(&self) -> ErrorCode {
+        self.error.code
+    }
+
     /// Creates a response with a status other than the default for the error's code.
     pub fn with_status(status: StatusCode, error: ApiError) -> Self {
         Self { status, error }

@@ -12,7 +12,7 @@ use super::ApiState;
 use super::changes::Changes;
 use super::error::ErrorResponse;
 use super::extract::{JsonBody, PathId, PathText};
-use super::handlers::run_write;
+use super::handlers::{apply_firewall, run_write};
 use super::instance_change::edit_firewall;
 use crate::compute::manager::{InstanceError, InstanceManager};
 use crate::firewall_authors::{Author, restore_marks};
@@ -77,7 +77,7 @@ pub async fn set_group(
     let request = edit_firewall(changes, stored.as_ref().map(|stored| &stored.firewall))?;
 
     let saved = cluster.group_firewalls.set(&group, request, trusted_now())?;
-    let (unconfirmed_hosts, ()) = tokio::join!(cluster.announce_group_firewall(&saved), apply_now(&api));
+    let (unconfirmed_hosts, ()) = tokio::join!(cluster.announce_group_firewall(&saved), apply_firewall(&api));
     Ok(Json(SavedGroupFirewall {
         saved,
         unconfirmed_hosts,
@@ -90,13 +90,6 @@ pub async fn merge_group(
 ) -> Result<StatusCode, ErrorResponse> {
     api.cluster_network.scope_group_firewalls().await?;
     api.cluster_network.group_firewalls.merge(vec![group])?;
-    apply_now(&api).await;
+    apply_firewall(&api).await;
     Ok(StatusCode::NO_CONTENT)
-}
-
-/// Loads changed rules before the response is sent. A failure is retried, and shown on each affected instance.
-pub(super) async fn apply_now(api: &ApiState) {
-    if let Err(error) = Box::pin(api.cluster_network.network().apply_changes()).await {
-        tracing::warn!(%error, "cannot apply the changed firewall rules");
-    }
 }

@@ -44,6 +44,13 @@ where
     spawn_with_permit(&api.tasks, &api.instances.write_permits, work).await?
 }
 
+/// Loads changed rules before the response is sent. A failure is retried, and shown on each affected instance.
+pub(super) async fn apply_firewall(api: &ApiState) {
+    if let Err(error) = Box::pin(api.cluster_network.network().apply_changes()).await {
+        tracing::warn!(%error, "cannot apply the changed firewall rules");
+    }
+}
+
 /// Waits for a permit, then runs `work` in a task that outlives the caller.
 async fn spawn_with_permit<Work>(
     tasks: &TaskTracker,
@@ -234,7 +241,7 @@ pub async fn create(
     let (outcome, instance) = Box::pin(run_write(&api, work)).await?;
     if outcome == CreateOutcome::Existing && instance.state != RunState::Stopped {
         // Whoever an edit of the ports, the rules or the group shuts out is shut out when the request returns.
-        super::firewall::apply_now(&api).await;
+        apply_firewall(&api).await;
     }
 
     let status = match outcome {

@@ -242,6 +242,32 @@ impl PoolApi {
         )?)
     }
 
+    /// Finds the instance of a request, and completes an edit with its settings.
+    async fn locate_and_parse(
+        &self,
+        principal: &Principal,
+        id: Uuid,
+        parts: &Parts,
+        below: &[&str],
+        body: Bytes,
+    ) -> Result<(Option<Located>, Bytes, InstanceChange), ErrorResponse> {
+        let parse = |current: Option<&Instance>| {
+            let body = complete_body(&parts.method, below, body, current)?;
+            let change = InstanceChange::parse(&parts.method, below, &body, current)?;
+            Ok::<_, ErrorResponse>((body, change))
+        };
+
+        match self.locate(principal, id).await {
+            Ok(found) => {
+                let (body, change) = parse(found.as_ref().map(|(_, instance)| instance))?;
+                Ok((found, body, change))
+            }
+            // Another user's instance must look missing, so a bad body is refused first here too.
+            Err(error) if error.code() == ErrorCode::InstanceNotFound => parse(None).and(Err(error)),
+            Err(error) => Err(error),
+        }
+    }
+
     /// Forwards a request to the instance's host. A new instance goes to the host that the planner chooses. `below`
     /// has the path segments after the ID.
     pub(super) async fn forward_instance_request(
@@ -261,10 +287,8 @@ impl PoolApi {
                 return Err(no_endpoint(&parts.uri));
             }
         }
-        let found = self.locate(principal, id).await?;
+        let (found, body, change) = self.locate_and_parse(principal, id, &parts, below, body).await?;
         let current = found.as_ref().map(|(_, instance)| instance);
-        let body = complete_body(&parts.method, below, body, current)?;
-        let change = InstanceChange::parse(&parts.method, below, &body, current)?;
         if principal.owner().is_some() && matches!(change, InstanceChange::Put(_)) {
             let requested = parse_json::<api::CreateInstance>(&body)?.generation;
             owner_limits::check_generation(requested, current.map(|instance| instance.generation))
