@@ -183,7 +183,7 @@ async fn instance_migrates_and_replicates_to_the_release_and_back() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn released_cli_keeps_the_settings_that_it_does_not_know() {
+async fn edit_of_the_released_cli_keeps_everything_but_public_access() {
     let host = AgentHost::new();
     let id = create(&host, "db").await;
     cli_ok(&host, &words("instance port add db 80 --public"));
@@ -195,6 +195,8 @@ async fn released_cli_keeps_the_settings_that_it_does_not_know() {
 
     expected.memory_mib = Mib(320);
     expected.hardware_mut().clock = Some(api::ClockBase::Local);
+    // It sends the whole list of ports, without the member that it does not know.
+    expected.ports[0].public = false;
     assert_eq!(fetch_spec(&host, id).await, expected);
 }
 

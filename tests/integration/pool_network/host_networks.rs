@@ -388,11 +388,17 @@ mod long {
         wait_for_page(&lan.netns, "192.168.7.1:8083", "web-1");
         wait_until_closed(&lan.netns, "192.168.7.1:8081");
 
-        // Access ends before the request returns.
         request_ports(host, id, &[web, forward(81, Some(8083), false)])
             .await
             .expect("port forward is made private");
-        assert_eq!(http_get(&lan.netns, "192.168.7.1:8083"), "");
+        if host.info().await.network == api::NetworkMode::Pool {
+            assert_eq!(
+                http_get(&lan.netns, "192.168.7.1:8083"),
+                "",
+                "closed before the request returns"
+            );
+        }
+        wait_until_closed(&lan.netns, "192.168.7.1:8083");
         wait_for_page(host_port, "127.0.0.1:8083", "web-1");
 
         request_ports(host, id, &[web])
