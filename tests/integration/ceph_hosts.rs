@@ -371,27 +371,28 @@ mod long {
         let options = "--on atlas --hypervisor qemu --memory 128MiB --disk 32MiB --storage vms --wait";
         let create = format!(
             "millpondctl instance create db --image {REGISTRY}/web:1 {options}
-             millpondctl exec db -- sh -c 'echo first >/file; sync'
+             millpondctl container set db --env MODE=first --restart
+             millpondctl exec db --user 0 -- sh -c 'echo first >/file && sync'
              millpondctl replication enable db --to borea --wait"
         );
         lan.expect(&create, "");
 
         lan.hosts[1].agent.kill();
         let recreate = "millpondctl container set db --env MODE=second --restart
-            millpondctl exec db -- sh -c 'echo second >/file; sync'";
+            millpondctl exec db --user 0 -- sh -c 'echo second >/file && sync'";
         lan.expect(recreate, "");
 
         lan.hosts[0].netns.cut_power().expect("host powers off");
         restart_agent(&mut lan.hosts[1]);
         let borea = "MILLPOND_HOST=root@borea millpondctl";
-        lan.expect(&format!("{borea} replica promote db --force"), "");
+        lan.expect(&format!("{borea} replica promote db --force --yes"), "");
         lan.wait_for_output(&format!("{borea} exec db -- cat /file"), "second");
 
         // The safety snapshot of the recreation is recovered with the layer that it has.
         let borea_host = &lan.hosts[1];
         let id = find_instance_id(borea_host, "db").await;
         let recovered = borea_host.wait_until_ready(id).await;
-        let snapshot = &recovered.snapshots[0].name;
+        let snapshot = &recovered.snapshots.last().expect("there are snapshots").name;
         lan.expect(&format!("{borea} snapshot rollback db {snapshot}"), "");
         lan.wait_for_output(&format!("{borea} exec db -- cat /file"), "first");
     }
