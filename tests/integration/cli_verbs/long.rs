@@ -119,7 +119,9 @@ async fn migration_is_cancelled_and_plans_are_paused_resumed_and_cancelled() {
     // A frozen destination keeps the migration from finishing.
     atlas.succeed("instance start web");
     assert!(borea.netns.signal_processes(AGENT, Signal::STOP) > 0);
-    atlas.succeed(&format!("instance migrate web --on {first} --to machine-2"));
+    atlas.succeed(&format!(
+        "instance migrate web --on {first} --to machine-2 --allow-restart"
+    ));
     succeed_with_notice(
         &atlas,
         &format!("instance cancel-migration web --on {first}"),
@@ -348,6 +350,8 @@ async fn failed_restore_is_retried_and_damaged_backups_are_removed() {
     assert_eq!(disk_sizes(), [8, 12]);
     assert_eq!(json(&host, "instance show web --json")["id"], web);
     succeed_with_notice(&host, "backup retry-restore", "no restore has failed");
+    // This guest ignores the power button, and a restore does not cut its power.
+    host.succeed("instance stop --force web");
     host.succeed("backup restore web --replace --timeout 120");
     assert_eq!(disk_sizes(), [8, 12, 8]);
 
