@@ -1,9 +1,9 @@
-//! Drains hosts, changes their power state, and sets where they send notifications.
+//! Drains hosts, and changes their power state.
 
 use std::fmt::Display;
 
 use api::client::{Client, ClientError, RequestContext};
-use api::{ErrorCode, MigrationReason, NotificationTarget, PlanExecution, PlanExecutionState, PowerAction};
+use api::{ErrorCode, MigrationReason, PlanExecution, PlanExecutionState, PowerAction};
 use uuid::Uuid;
 
 /// Closes a host to new instances, so that nothing is placed on it while it empties, and then runs `start_drain`.
@@ -50,13 +50,4 @@ pub async fn set_power(
         }
         Err(error) => Err(error),
     }
-}
-
-/// Returns the notification target to send to every host, such that it wins over the `generations` that they have.
-pub fn next_notification_target(
-    target: Option<String>,
-    generations: impl Iterator<Item = u32>,
-) -> NotificationTarget {
-    let generation = generations.max().unwrap_or(0).saturating_add(1);
-    NotificationTarget { target, generation }
 }

@@ -66,21 +66,4 @@ impl HostAdmission<'_> {
         let merged = self.joiner.join_pool(self.context, pool).await;
         merged.map_err(AdmissionError::Joiner)
     }
-
-    /// Gives the joiner the default notification target, which is not gossiped.
-    pub async fn copy_notification_target(&self) -> Result<(), AdmissionError> {
-        let info = self.member.host(self.context).await;
-        let health = info.map_err(AdmissionError::Member)?.health;
-        if health.is_some_and(|health| health.notifications.generation == 0) {
-            return Ok(());
-        }
-
-        let target = self.member.notification_target(self.context).await;
-        let target = target.map_err(AdmissionError::Member)?;
-        if target.generation > 0 {
-            let copied = self.joiner.set_notification_target(self.context, &target).await;
-            copied.map_err(AdmissionError::Joiner)?;
-        }
-        Ok(())
-    }
 }

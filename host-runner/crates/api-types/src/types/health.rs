@@ -474,12 +474,12 @@ pub struct Health {
 /// Status of a host's problem notifications, which the agent sends even if the UI is closed.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize, ToSchema, TS)]
 pub struct Notifications {
-    /// The target, abbreviated because anyone with a webhook's full URL can post to it. Absent if
-    /// notifications are disabled.
+    /// The pool's default target, abbreviated because anyone with a webhook's full URL can post to it. Absent if
+    /// it has none.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[ts(optional)]
     pub target: Option<String>,
-    /// Incremented on every change of the target. The highest generation among the pool's hosts wins.
+    /// Grows with every change of the default target.
     pub generation: u32,
     /// Why the last notification was not delivered. Absent if it was.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -487,11 +487,11 @@ pub struct Notifications {
     pub failure: Option<String>,
 }
 
-/// The full target of a host's notifications. Body of `PUT /v1/notifications`.
+/// The pool's default notification target, with its full address. Body of `PUT /v1/notifications`.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize, ToSchema)]
 pub struct NotificationTarget {
     /// An email address or a webhook URL (`https://…`, or `http://…` on the host's local network). `null`
-    /// disables notifications.
+    /// removes the target.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub target: Option<String>,
     /// See [`Notifications::generation`].

@@ -187,8 +187,9 @@ pub use metrics::{
     Metric, MetricPoint, MetricSeries, MetricSummary, MetricsHistory, MetricsQuery, MetricsRange,
 };
 pub use notification::{
-    MailEncryption, MailOauth2, MailServer, NOTIFICATION_TARGETS_MAX, NotificationSettings,
-    NotificationSeverity, PoolNotificationTarget, SetHeartbeatUrl, SetPoolNotificationTarget,
+    MailEncryption, MailOauth2, MailServer, NOTIFICATION_RECORDS, NOTIFICATION_TARGETS_MAX,
+    NotificationSettings, NotificationSeverity, PoolNotificationTarget, SetHeartbeatUrl,
+    SetPoolNotificationTarget,
 };
 pub use ownership::{
     Ancestor, Checkpoint, InstanceReport, Lineage, OwnershipClaim, OwnershipReport, ReplicaReport,

@@ -7,6 +7,8 @@ use uuid::Uuid;
 
 /// Maximum number of a pool's notification targets, besides the default one.
 pub const NOTIFICATION_TARGETS_MAX: usize = 8;
+/// Prefix of the pool records that hold the notification settings.
+pub const NOTIFICATION_RECORDS: &str = "notifications/";
 
 /// How urgent a notification is.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, ToSchema, TS)]

@@ -147,15 +147,6 @@ async fn has_notifications(app: &App, context: &RequestContext) -> bool {
         return false;
     };
 
-    // A host reports its default target with its health, which saves the request.
-    let has_default = app.pool().read(|view| {
-        let health = view.host(host)?.info.as_ref()?.health.as_ref()?;
-        Some(health.notifications.target.is_some())
-    });
-    if has_default == Some(true) {
-        return true;
-    }
-
     let settings = app.call(host, async |agent| agent.notification_settings(context).await);
     settings.await.is_ok_and(|settings| !settings.targets.is_empty())
 }

@@ -4,7 +4,7 @@
 //! The app stores no membership data itself, so any desktop app that reaches one host can discover the pool
 //! from it.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::sync::Weak;
 use std::time::Duration;
 
@@ -35,7 +35,6 @@ pub(crate) async fn run_sync_loop(app: Weak<App>, stop: CancellationToken) {
     // Memberships after the last synchronization. If they did not converge, a retry is only useful once they
     // change.
     let mut last_synced = Vec::new();
-    let mut rejected_notification_targets = BTreeSet::new();
     let mut pushed_templates = BTreeMap::new();
     let mut shared_state_schedule = SyncSchedule::default();
     let mut pushed_gateway_configs = ingress::PushedConfigs::new();
@@ -45,10 +44,6 @@ pub(crate) async fn run_sync_loop(app: Weak<App>, stop: CancellationToken) {
             () = tokio::time::sleep(SYNC_INTERVAL) => {}
         }
         let Some(app) = app.upgrade() else { return };
-        tokio::select! {
-            () = stop.cancelled() => return,
-            () = notifications::sync_target(&app, &mut rejected_notification_targets) => {}
-        }
         tokio::select! {
             () = stop.cancelled() => return,
             () = backups::sync_templates(&app, &mut pushed_templates) => {}
@@ -88,6 +83,7 @@ async fn sync_shared_state(app: &App, schedule: &mut SyncSchedule) {
         backup_jobs::sync(app, &context, &hosts).await;
         relay::sync_quietly::<api::UserSet>(app, &context, &hosts).await;
         firewall::sync_quietly(app, &context, &hosts).await;
+        notifications::sync(app, &context, &hosts).await;
     }
 }
 

@@ -4,9 +4,10 @@
 //! path to the other hosts. It stores none of it, and never copies it from one pool to another.
 
 use std::collections::BTreeMap;
+use std::marker::PhantomData;
 
 use api::client::{Client, ClientError, RequestContext};
-use api::{BackupJobSet, GroupFirewall, PoolRecord, RestoreTestScheduleSet, TARGET_LOCK_RECORDS, UserSet};
+use api::{BackupJobSet, GroupFirewall, PoolRecord, RestoreTestScheduleSet, UserSet};
 use futures::future::{BoxFuture, join_all};
 use uuid::Uuid;
 
@@ -165,11 +166,16 @@ impl Relayed for Vec<GroupFirewall> {
     }
 }
 
-/// The pool records that say which backup targets are locked, by key.
-#[derive(Clone, Default, PartialEq)]
-pub(crate) struct TargetLocks(BTreeMap<String, PoolRecord>);
+/// Selects the pool records of one subject.
+pub(crate) trait RecordPrefix: Clone + Default + PartialEq + Send + Sync {
+    const PREFIX: &str;
+}
 
-impl Relayed for TargetLocks {
+/// The pool records that `P` selects, by key.
+#[derive(Clone, Default, PartialEq)]
+pub(crate) struct Records<P>(BTreeMap<String, PoolRecord>, PhantomData<P>);
+
+impl<P: RecordPrefix> Relayed for Records<P> {
     fn merge(&mut self, other: Self) {
         for (key, record) in other.0 {
             if self.0.get(&key).is_none_or(|known| record.supersedes(known)) {
@@ -180,13 +186,9 @@ impl Relayed for TargetLocks {
 
     fn fetch<'a>(agent: &'a Client, context: &'a RequestContext) -> Response<'a, Self> {
         Box::pin(async move {
-            let records = agent.records(context, TARGET_LOCK_RECORDS, None).await?.records;
-            Ok(Self(
-                records
-                    .into_iter()
-                    .map(|record| (record.key.clone(), record))
-                    .collect(),
-            ))
+            let records = agent.records(context, P::PREFIX, None).await?.records;
+            let by_key = records.into_iter().map(|record| (record.key.clone(), record));
+            Ok(Self(by_key.collect(), PhantomData))
         })
     }
 

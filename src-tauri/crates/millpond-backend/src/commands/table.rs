@@ -558,13 +558,6 @@ commands! { |app, context|
         after: u32,
     } -> Vec<LogLine>, read().on(*host) => app.call(host, async |agent| agent.log(context, after).await).await?;
 
-    /// Sets where all hosts send alerts, which works without the app running. Returns the outcome for each
-    /// host.
-    NotificationsSet {
-        /// A webhook URL or an email address; absent disables notifications.
-        target: Option<String>,
-    } -> Vec<HostOutcome>, write() => notifications::set_target(app, context, target).await;
-
     /// Sends a test notification from each host.
     NotificationsTest {} -> Vec<HostOutcome>, write() => notifications::send_test(app, context).await;
 

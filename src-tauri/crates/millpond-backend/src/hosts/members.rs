@@ -84,9 +84,6 @@ pub(super) async fn add(
     };
     let new = admission.enter(&request).await.map_err(wrap_error)?;
     admission.admit(&new).await.map_err(wrap_error)?;
-    if let Err(error) = admission.copy_notification_target().await {
-        tracing::warn!(host = name, ?error, "cannot copy the notification target");
-    }
 
     // A member that was unreachable would otherwise wait for its next retry.
     let _not_listed_yet = app

@@ -4,20 +4,28 @@
 //! reach neither its files nor the UI.
 
 use api::client::{ClientError, RequestContext};
-use api::{BackupStatus, RemoteTargetSet, SetRemoteTarget, SetTargetLock};
+use api::{BackupStatus, RemoteTargetSet, SetRemoteTarget, SetTargetLock, TARGET_LOCK_RECORDS};
 use futures::future::join_all;
 use uuid::Uuid;
 
 use crate::app::App;
 use crate::cluster::pool_sync::pool_members;
-use crate::cluster::relay::{TargetLocks, sync_quietly};
+use crate::cluster::relay::{RecordPrefix, Records, sync_quietly};
 use crate::contract::BackupActionResult;
 use crate::error::AppError;
+
+/// The pool records that say which backup targets are locked.
+#[derive(Clone, Default, PartialEq)]
+struct TargetLocks;
+
+impl RecordPrefix for TargetLocks {
+    const PREFIX: &str = TARGET_LOCK_RECORDS;
+}
 
 /// Makes the hosts that respond agree on the targets and their locks.
 pub(super) async fn sync(app: &App, context: &RequestContext, hosts: &[Uuid]) {
     sync_targets(app, context, hosts).await;
-    Box::pin(sync_quietly::<TargetLocks>(app, context, hosts)).await;
+    Box::pin(sync_quietly::<Records<TargetLocks>>(app, context, hosts)).await;
 }
 
 /// Secrets are exchanged only if the targets differ.

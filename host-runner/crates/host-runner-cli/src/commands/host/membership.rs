@@ -1,6 +1,6 @@
 //! `host add`, `host remove` and `host set`.
 
-use api::{ApiError, EnterPool, ErrorCode, POOL_TEXT_CHARS_MAX, PoolChange};
+use api::{ApiError, EnterPool, ErrorCode, NOTIFICATION_RECORDS, POOL_TEXT_CHARS_MAX, PoolChange};
 use pool_ops::membership::{AdmissionError, HostAdmission};
 
 use crate::args::{CommonArgs, ConfirmArgs, HostAddArgs};
@@ -55,7 +55,7 @@ pub(super) async fn add(common: &CommonArgs, args: HostAddArgs) -> Result<(), Co
             "the host is only half added; repeat the command, or undo it with `millpondctl host remove {id} --force --host {address}`"
         ));
     })?;
-    if let Err(error) = admission.copy_notification_target().await.map_err(wrap_error) {
+    if !joins_network && let Err(error) = copy_notification_settings(&member, &joiner).await {
         print_notice(&format!(
             "warning: cannot set up notifications: {}",
             error_chain(&error)
@@ -74,6 +74,15 @@ pub(super) async fn add(common: &CommonArgs, args: HostAddArgs) -> Result<(), Co
         ));
     }
     Ok(())
+}
+
+/// Gossip does not reach a host outside the cluster network, which would otherwise alert nobody.
+async fn copy_notification_settings(member: &AgentClient, joiner: &AgentClient) -> Result<(), RequestError> {
+    let records = member.client.records(&member.context, NOTIFICATION_RECORDS, None);
+    let records = records.await.map_err(|err| member.wrap_error(err))?;
+
+    let merged = joiner.client.merge_records(&joiner.context, &records).await;
+    merged.map_err(|err| joiner.wrap_error(err))
 }
 
 pub(super) async fn remove(

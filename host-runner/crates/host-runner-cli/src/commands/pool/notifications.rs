@@ -1,12 +1,11 @@
-//! `pool notifications`. Each host stores its own copy of the default target. All other settings are pool records.
+//! `pool notifications`.
 
 use std::path::Path;
 
 use api::{
     ErrorCode, MailEncryption, MailOauth2, MailServer, NotificationSettings, NotificationSeverity,
-    Notifications, SetHeartbeatUrl, SetPoolNotificationTarget,
+    NotificationTarget, Notifications, SetHeartbeatUrl, SetPoolNotificationTarget,
 };
-use pool_ops::host::next_notification_target;
 use uuid::Uuid;
 
 use crate::args::{
@@ -14,7 +13,7 @@ use crate::args::{
 };
 use crate::commands::client::{AgentClient, RequestError};
 use crate::commands::formatting::wire_name;
-use crate::commands::hosts::{partition, require_all};
+use crate::commands::hosts::require_all;
 use crate::commands::lookup::find_by_name_or_id;
 use crate::commands::output::{OnHost, print_json};
 use crate::commands::table::{Align, Table};
@@ -112,13 +111,13 @@ async fn find_target(agent: &AgentClient, query: &str) -> Result<Uuid, RequestEr
 }
 
 async fn set_default_target(agent: &AgentClient, target: Option<String>) -> Result<(), RequestError> {
-    let current = agent.try_each_host(async |host| host.client.notification_target(&host.context).await);
-    let (current, _) = partition(current.await?);
+    let current = agent.client.notification_target(&agent.context).await;
+    let current = current.map_err(|err| agent.wrap_error(err))?;
 
-    let request = next_notification_target(target, current.iter().map(|(_, current)| current.generation));
-    let changed = agent
-        .change_each_host(async |host| host.client.set_notification_target(&host.context, &request).await);
-    require_all(changed.await?)
+    let generation = current.generation.saturating_add(1);
+    let request = NotificationTarget { target, generation };
+    let stored = agent.client.set_notification_target(&agent.context, &request);
+    stored.await.map(drop).map_err(|err| agent.wrap_error(err))
 }
 
 async fn disable(agent: &AgentClient) -> Result<(), RequestError> {
@@ -154,10 +153,6 @@ async fn set_target(
 
 async fn remove_target(agent: &AgentClient, query: &str) -> Result<(), CommandError> {
     let id = find_target(agent, query).await?;
-    if id.is_nil() {
-        return Ok(set_default_target(agent, None).await?);
-    }
-
     let removed = agent
         .client
         .remove_pool_notification_target(&agent.context, id)
