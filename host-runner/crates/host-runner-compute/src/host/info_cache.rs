@@ -4,7 +4,7 @@
 //! Other components add their status to the facts here. Every change is published as an event.
 
 use std::sync::{Arc, Mutex, PoisonError, RwLock};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use api::{
     ApiError, ClusterConfig, ClusterNetworkStatus, ErrorCode, EventBody, HaStatus, Health, HostInfo,
@@ -37,6 +37,15 @@ pub struct HostInfoCache {
     tombstones: Arc<Tombstones>,
     /// Serializes updates to the cluster configuration and the host's settings.
     config_lock: Mutex<()>,
+    /// When the stored inspection began. Held from reading the cheap facts until they are stored, so that no reading
+    /// replaces a later one. Taken after `config_lock`.
+    inspected_at: Mutex<Instant>,
+}
+
+/// The result of a full inspection, which takes too long to run under a lock.
+struct Inspection {
+    started_at: Instant,
+    facts: HostInfo,
 }
 
 /// Failure to apply a received cluster configuration.
@@ -57,6 +66,7 @@ impl HostInfoCache {
         images: Arc<ImageStore>,
         events: Arc<EventLog>,
     ) -> Result<Self, HostError> {
+        let started_at = Instant::now();
         let initial = probe.facts(&images).await?;
         if initial
             .overcommit
@@ -77,6 +87,7 @@ impl HostInfoCache {
             events,
             latest: RwLock::new(Arc::new(initial)),
             config_lock: Mutex::default(),
+            inspected_at: Mutex::new(started_at),
         })
     }
 
@@ -88,14 +99,14 @@ impl HostInfoCache {
     /// Persists whether the host refuses new instances, and returns the updated facts.
     pub fn set_draining(&self, draining: bool) -> Result<Arc<HostInfo>, HostError> {
         self.probe.set_draining(draining)?;
-        self.store_probed(self.probe.refresh(&self.current())?);
+        self.refresh()?;
         Ok(self.current())
     }
 
     /// Persists whether the host is a witness, and returns the updated facts.
     pub async fn set_witness(&self, is_witness: bool) -> Result<Arc<HostInfo>, HostError> {
         self.probe.set_witness(is_witness)?;
-        self.store_probed(self.probe.facts(&self.images).await?);
+        self.refresh_all().await?;
         Ok(self.current())
     }
 
@@ -115,8 +126,8 @@ impl HostInfoCache {
         // The cached facts may predate the firewall, and a host can have both.
         let mut changed = Vec::new();
         loop {
-            let probed = self.probe.facts(&self.images).await;
-            self.store_probed(probed.map_err(|error| failure(error.to_string()))?);
+            let refreshed = self.refresh_all().await;
+            refreshed.map_err(|error| failure(error.to_string()))?;
 
             let blocking = self.current().blocking_firewall;
             let Some(firewall) = blocking.filter(|firewall| !changed.contains(firewall)) else {
@@ -140,7 +151,7 @@ impl HostInfoCache {
         self.probe
             .memory_limit_file()
             .save(&api::SetMemoryLimit { limit_mib })?;
-        self.store_probed(self.probe.facts(&self.images).await?);
+        self.refresh_all().await?;
         Ok(self.current())
     }
 
@@ -226,7 +237,7 @@ impl HostInfoCache {
         };
         if merged != config {
             self.probe.save_cluster_config(&merged)?;
-            self.store_probed(self.probe.refresh(&facts)?);
+            self.refresh()?;
         }
         Ok(merged)
     }
@@ -263,7 +274,7 @@ impl HostInfoCache {
         let changed = cluster_config::settle(change(&config), &config, &self.tombstones)?;
         if changed != config {
             self.probe.save_cluster_config(&changed)?;
-            self.store_probed(self.probe.refresh(&facts)?);
+            self.refresh()?;
         }
         Ok(changed)
     }
@@ -323,7 +334,7 @@ impl HostInfoCache {
         if !self.probe.cluster_config(&facts)?.is_alone(facts.id) {
             self.probe
                 .save_cluster_config(&cluster_config::single_host_pool(facts.id, &facts.hostname))?;
-            self.store_probed(self.probe.refresh(&facts)?);
+            self.refresh()?;
         }
         Ok(())
     }
@@ -347,7 +358,39 @@ impl HostInfoCache {
         });
     }
 
-    /// Stores newly probed facts, preserving the fields that other components maintain.
+    /// Refreshes the facts that are cheap to read.
+    fn refresh(&self) -> Result<(), HostError> {
+        let _guard = self.inspected_at.lock().unwrap_or_else(PoisonError::into_inner);
+        self.store_probed(self.probe.refresh(&self.current())?);
+        Ok(())
+    }
+
+    /// Refreshes all facts. On return, the cache reflects every change that preceded the call.
+    async fn refresh_all(&self) -> Result<(), HostError> {
+        self.store_inspection(&self.inspect().await?)
+    }
+
+    async fn inspect(&self) -> Result<Inspection, HostError> {
+        let started_at = Instant::now();
+        let facts = self.probe.facts(&self.images).await?;
+        Ok(Inspection { started_at, facts })
+    }
+
+    fn store_inspection(&self, inspection: &Inspection) -> Result<(), HostError> {
+        let mut inspected_at = self.inspected_at.lock().unwrap_or_else(PoisonError::into_inner);
+
+        // Inspections overlap, and only the one that began last has seen every setting that was saved before it.
+        if inspection.started_at < *inspected_at {
+            return Ok(());
+        }
+
+        // The cheap facts change without an inspection, so the cache may have newer ones than this.
+        self.store_probed(self.probe.refresh(&inspection.facts)?);
+        *inspected_at = inspection.started_at;
+        Ok(())
+    }
+
+    /// Stores probed facts, preserving the fields that other components maintain. The caller holds `inspected_at`.
     fn store_probed(&self, probed: HostInfo) {
         self.update(|latest| HostInfo {
             health: latest.health.clone(),
@@ -382,14 +425,13 @@ impl HostInfoCache {
             // No guest starts while the network is blocked, so its repair must not wait for the next full inspection.
             let is_unblocked = self.current().network_blocker().is_some()
                 && NetworkStatus::probe(true).await == NetworkStatus::Pool;
-            let probed = if refreshes == 0 || is_unblocked {
-                self.probe.facts(&self.images).await
+            let refreshed = if refreshes == 0 || is_unblocked {
+                self.refresh_all().await
             } else {
-                self.probe.refresh(&self.current())
+                self.refresh()
             };
-            match probed {
-                Ok(probed) => {
-                    self.store_probed(probed);
+            match refreshed {
+                Ok(()) => {
                     if let Err(error) = self.advertise_addresses() {
                         tracing::warn!(
                             error = &error as &dyn std::error::Error,
@@ -403,5 +445,63 @@ impl HostInfoCache {
                 ),
             }
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use api::Mib;
+    use tempfile::TempDir;
+
+    use super::*;
+    use crate::host::HostProbeSettings;
+
+    async fn cache_in(state: &TempDir) -> HostInfoCache {
+        let probe = HostProbe::new(HostProbeSettings {
+            state_dir: state.path().to_owned(),
+            runtime_dir: state.path().join("run"),
+            wants_pool_network: false,
+            memory_cap: None,
+        });
+        let images = Arc::new(ImageStore::open(state.path()).unwrap());
+        HostInfoCache::init(probe, images, Arc::new(EventLog::new(1)))
+            .await
+            .unwrap()
+    }
+
+    #[tokio::test]
+    async fn slow_inspection_does_not_undo_later_changes() {
+        let state = TempDir::new().unwrap();
+        let cache = cache_in(&state).await;
+
+        cache.set_draining(true).unwrap();
+        let slow = cache.inspect().await.unwrap();
+        cache.set_draining(false).unwrap();
+        cache.store_inspection(&slow).unwrap();
+        assert_eq!(cache.current().draining, Some(false));
+
+        let slow = cache.inspect().await.unwrap();
+        cache.set_memory_limit(Some(Mib(64))).await.unwrap();
+        cache.store_inspection(&slow).unwrap();
+        assert_eq!(cache.current().memory_limit_mib, Some(Mib(64)));
+    }
+
+    #[tokio::test]
+    async fn concurrent_refresh_does_not_undo_a_change() {
+        let state = TempDir::new().unwrap();
+        let cache = cache_in(&state).await;
+
+        std::thread::scope(|scope| {
+            let toggling = scope.spawn(|| {
+                for draining in [true, false].repeat(100) {
+                    assert_eq!(cache.current().draining, Some(!draining));
+                    assert_eq!(cache.set_draining(draining).unwrap().draining, Some(draining));
+                }
+            });
+            while !toggling.is_finished() {
+                cache.refresh().unwrap();
+                std::thread::yield_now();
+            }
+        });
     }
 }
