@@ -10,7 +10,7 @@ mod long {
     };
     use millpond_backend::contract::DataLoss;
     use rustix::process::Signal;
-    use support::{CephCluster, CephOptions, ExecTarget, TestHost, wait_until_async};
+    use support::{CephCluster, CephOptions, ExecTarget, TestHost, wait_until, wait_until_async};
     use uuid::Uuid;
 
     use crate::agent_host::{AgentHost, BOOT_TIMEOUT, read_marker, write_marker};
@@ -395,6 +395,50 @@ mod long {
         let snapshot = &recovered.snapshots.last().expect("there are snapshots").name;
         lan.expect(&format!("{borea} snapshot rollback db {snapshot}"), "");
         lan.wait_for_output(&format!("{borea} exec db -- cat /file"), "first");
+    }
+
+    #[tokio::test(flavor = "multi_thread")]
+    async fn snapshot_of_a_stopped_container_is_deleted_from_a_full_pool() {
+        let (_registry, lan) = pool_with_registry();
+        let ceph = start_ceph(&lan.desktop.0);
+        attach(&lan.hosts[0], &ceph).await;
+
+        let options = "--on atlas --hypervisor qemu --memory 128MiB --disk 32MiB --storage vms --wait";
+        let create = format!(
+            "millpondctl instance create db --image {REGISTRY}/web:1 {options}
+             millpondctl snapshot create db old
+             millpondctl instance stop db"
+        );
+        lan.expect(&create, "");
+
+        let image = list_images(&ceph).remove(0);
+        let label = || {
+            let label = ceph.rbd(&["image-meta", "get", &image, "millpond.container"]);
+            label.expect("the disk has a label")
+        };
+        assert!(label().contains(".rbd"), "the label lists the snapshot");
+
+        let set_quota = |bytes| {
+            let set = ceph.ceph(&["osd", "pool", "set-quota", CephCluster::POOL, "max_bytes", bytes]);
+            set.expect("the quota is set");
+        };
+        set_quota("1");
+        wait_until("the pool is full", BOOT_TIMEOUT, || {
+            let pools = ceph.ceph(&["osd", "pool", "ls", "detail"]).ok()?;
+            pools.contains("full_quota").then_some(())
+        })
+        .expect("Ceph applies the quota");
+
+        lan.expect("millpondctl snapshot delete db old --yes", "");
+        wait_until("the snapshot is deleted", BOOT_TIMEOUT, || {
+            let snapshots = ceph.rbd(&["snap", "ls", &image]).ok()?;
+            snapshots.trim().is_empty().then_some(())
+        })
+        .expect("the deletion does not wait for the label");
+
+        set_quota("0");
+        lan.expect("millpondctl instance start db", "");
+        assert!(!label().contains(".rbd"), "the label precedes the launch");
     }
 
     #[tokio::test(flavor = "multi_thread")]

@@ -26,14 +26,14 @@ struct AccessInputs {
     is_arriving: bool,
     disks: Vec<DiskSpec>,
     has_pending_disks: bool,
-    /// Only while there is no guest, because each launch may discard the layers of the one before.
-    container: Option<ContainerLabel>,
 }
 
 /// Remembers what access was last secured for, so that a pass contacts Ceph only after a change.
 #[derive(Debug, Default)]
 pub struct RbdAccess {
     secured: Option<AccessInputs>,
+    /// The label that has been written since then.
+    label: Option<ContainerLabel>,
 }
 
 impl RbdAccess {
@@ -56,12 +56,11 @@ impl RbdAccess {
             is_arriving: guest.is_some() && record.intent.incoming_migration.is_some(),
             disks: record.spec.disks.clone(),
             has_pending_disks: record.intent.disks_before.is_some(),
-            container: ContainerLabel::of(record).filter(|_| guest.is_none()),
         };
         if self.secured.as_ref() == Some(&inputs) {
             return Ok(());
         }
-        self.secured = None;
+        *self = Self::default();
         let (host, epoch, is_arriving) = (
             context.start_checks.facts.current().id,
             inputs.epoch,
@@ -74,7 +73,6 @@ impl RbdAccess {
                 None => false,
             };
             let process = inputs.process.clone().filter(|_| is_open);
-            let container = inputs.container.clone().filter(|_| index == 0);
             steps.push(move || {
                 if let Some(process) = process {
                     volume.record_clients(host, &process)?;
@@ -84,15 +82,45 @@ impl RbdAccess {
                 if is_arriving {
                     return Ok(());
                 }
-                volume.secure(host, epoch, is_open)?;
-
-                container.map_or(Ok(()), |label| volume.set_container_label(&label))
+                volume.secure(host, epoch, is_open)
             });
         }
         // Await every step, so that none is still running during the next pass.
         let results = futures::future::join_all(steps.into_iter().map(run_disk_io)).await;
         results.into_iter().collect::<Result<(), ApiError>>()?;
         self.secured = Some(inputs);
+        Ok(())
+    }
+
+    /// Labels the first disk of a stopped container, which [`sync`](Self::sync) has secured. After a failure, it must
+    /// not be launched: a failover would start it with the former label's layer, and discard the new one.
+    pub async fn label_container(
+        &mut self,
+        context: &ReconcilerContext,
+        record: &InstanceRecord,
+        observed: &ObservedState,
+    ) -> Result<(), ApiError> {
+        // The record of a running container may describe its next launch already.
+        let is_stopped = observed.files_ready && observed.guest == ObservedGuest::Absent;
+        if !is_stopped || !needs_access(record, observed) {
+            return Ok(());
+        }
+
+        let mut volumes = context
+            .files
+            .rbd_volumes(record.id, &record.spec.disks)
+            .into_iter();
+        let (Some((0, volume)), Some(label)) = (volumes.next(), ContainerLabel::of(record)) else {
+            return Ok(());
+        };
+        if self.label.as_ref() == Some(&label) || !volume.exists() {
+            return Ok(());
+        }
+
+        // A write that times out may still take effect, so a failure leaves the label unknown.
+        self.label = None;
+        let write = move || volume.set_container_label(&label).map(|()| label);
+        self.label = Some(run_disk_io(write).await?);
         Ok(())
     }
 }

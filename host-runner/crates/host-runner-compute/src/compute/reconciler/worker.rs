@@ -207,11 +207,23 @@ impl InstanceWorker {
             Ok(()) => self.reconcile_disks(&record, &observed).await,
             Err(error) => DiskOutcome::Blocked(error),
         };
-        let obstacle = match disk_outcome {
+        let mut obstacle = match disk_outcome {
             DiskOutcome::Progressed => return PassOutcome::Requeue(Duration::ZERO),
             DiskOutcome::Blocked(error) => Some(error),
             DiskOutcome::Idle => None,
         };
+
+        // Only the launch waits for the label. A full Ceph pool takes none until a disk step has made room.
+        if access.is_ok()
+            && let Err(error) = self
+                .rbd_access
+                .label_container(&self.context, &record, &observed)
+                .await
+        {
+            tracing::warn!(%error, "cannot label the container's disk on Ceph");
+            obstacle.get_or_insert(error);
+        }
+
         if let Some(delay) = self.reconcile_settings(&record, observed.guest).await {
             return PassOutcome::Requeue(delay);
         }
