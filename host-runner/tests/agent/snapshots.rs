@@ -282,6 +282,36 @@ async fn snapshots_of_stopped_instance_survive_agent_crash() {
     assert_eq!(snapshots.iter().filter(|snapshot| snapshot.safety).count(), 2);
 }
 
+#[tokio::test]
+async fn start_waits_for_a_rollback_behind_a_failing_deletion() {
+    let agent = TestAgent::start(AgentOptions::with_tiny_image()).await;
+    let (id, mut console) = boot_with_disk(&agent, "notes").await;
+    console.run("echo kept >/data/note; sync").await;
+    let target = take_snapshot(&agent, id, "target").await;
+    console.run("echo discarded >/data/note; sync").await;
+    let stuck = take_snapshot(&agent, id, "stuck").await;
+
+    // A directory in place of its memory file keeps the snapshot from being deleted.
+    let instance_dir = agent.state_dir().join("instances").join(id.to_string());
+    let obstacle = instance_dir.join(format!("memory-{}", stuck.id));
+    std::fs::create_dir(&obstacle).unwrap();
+    let deleted = call_snapshot_api(&agent, Method::DELETE, id, stuck.id, "", "").await;
+    deleted.expect::<Instance>(StatusCode::ACCEPTED);
+
+    let discard = r#"{"discard": true}"#;
+    let reverted = call_snapshot_api(&agent, Method::POST, id, target.id, "/revert", discard).await;
+    reverted.expect::<Instance>(StatusCode::ACCEPTED);
+    eventually("the start waits for the deletion", DEFAULT_TIMEOUT, async || {
+        let failure = agent.instance(id).await.failure?;
+        failure.message.contains("will start as soon as").then_some(())
+    })
+    .await;
+
+    std::fs::remove_dir(&obstacle).unwrap();
+    agent.wait_until_ready(id).await;
+    assert!(read_note(&agent, id).await.contains("kept"));
+}
+
 mod long {
     use super::*;
 

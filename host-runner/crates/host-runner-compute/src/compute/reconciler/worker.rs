@@ -451,11 +451,11 @@ impl InstanceWorker {
                         return DiskOutcome::Idle;
                     }
                     DiskStep::TakeSnapshot(_) | DiskStep::DeleteSnapshot(_) => {
-                        // A start would overwrite what a pending safety snapshot is to keep.
-                        let mut snapshots = record.snapshots.iter();
-                        let must_wait =
-                            snapshots.any(|snapshot| snapshot.info.safety && snapshot.is_pending());
-                        return if must_wait {
+                        // A start would overwrite what a pending safety snapshot is to keep. A pending rollback
+                        // would follow at the next stop, and discard all that the guest has written until then.
+                        let awaits_safety_snapshot = (record.snapshots.iter())
+                            .any(|snapshot| snapshot.info.safety && snapshot.is_pending());
+                        return if awaits_safety_snapshot || record.intent.rollback_to.is_some() {
                             DiskOutcome::Blocked(error)
                         } else {
                             DiskOutcome::Idle
