@@ -41,23 +41,17 @@ fn merge(api: &ApiState, received: &ClusterConfig) -> Result<ClusterConfig, Erro
     if is_other_pool && previous.is_alone(host_info.current().id) {
         api.users.remove_setup_administrators()?;
     }
-    follow_pool(api, is_other_pool)?;
+    follow_pool(api);
     Ok(config)
 }
 
 /// Updates the state that is scoped to a pool, after the membership has changed.
-fn follow_pool(api: &ApiState, is_other_pool: bool) -> Result<(), ErrorResponse> {
+fn follow_pool(api: &ApiState) {
     api.backups.follow_pool();
     api.users.follow_pool();
     if let Err(error) = api.cluster_network.scope_register() {
         tracing::warn!(%error, "cannot record the pool of the instance register");
     }
-    if is_other_pool {
-        // The new pool's notification target must win, however high this host's own generation is.
-        api.notifier.reset_generation()?;
-        api.publish_notification_status();
-    }
-    Ok(())
 }
 
 pub async fn enter(
@@ -229,7 +223,8 @@ async fn leave(
             return Err(refusal(member, "unreachable", cause, remedy).into());
         }
         network.host_info().leave_pool()?;
-        return follow_pool(api, true);
+        follow_pool(api);
+        return Ok(());
     };
     facts.check(config, member, false)?;
     let (client, context) = (network.admin_client(other)?, RequestContext::generate());
@@ -240,5 +235,6 @@ async fn leave(
     }
     removed.map_err(|error| error.to_api())?;
     network.host_info().leave_pool()?;
-    follow_pool(api, true)
+    follow_pool(api);
+    Ok(())
 }

@@ -11,20 +11,18 @@ use super::error::ErrorResponse;
 use super::extract::{JsonBody, PathId};
 
 pub async fn target(State(api): State<ApiState>) -> Json<NotificationTarget> {
-    Json(api.notifier.target())
+    Json(api.pool_notifier.settings().default_target())
 }
 
 pub async fn set_target(
     State(api): State<ApiState>,
     changes: Changes<NotificationTarget>,
 ) -> Result<Json<NotificationTarget>, ErrorResponse> {
-    let request = changes.apply_to(Some(api.notifier.target()))?;
+    let request = changes.apply_to(Some(api.pool_notifier.settings().default_target()))?;
 
-    api.notifier
-        .set_target(&request)
-        .map_err(|error| ErrorResponse::from(error.to_api()))?;
+    api.pool_notifier.set_default_target(&request).await?;
     api.publish_notification_status();
-    Ok(Json(api.notifier.target()))
+    Ok(Json(api.pool_notifier.settings().default_target()))
 }
 
 pub async fn settings(State(api): State<ApiState>) -> Json<NotificationSettings> {
@@ -92,7 +90,7 @@ pub async fn test(State(api): State<ApiState>) -> Result<StatusCode, ErrorRespon
 
 impl ApiState {
     /// Publishes the current notification status in the host information.
-    pub(super) fn publish_notification_status(&self) {
+    fn publish_notification_status(&self) {
         let host_info = &self.instances.admission.facts;
         host_info.set_notifications(self.notifier.status());
     }

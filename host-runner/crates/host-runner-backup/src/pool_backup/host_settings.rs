@@ -5,7 +5,7 @@
 use std::path::PathBuf;
 
 use api::planner_input::DEFAULT_STORAGE;
-use api::{BackupConfig, NotificationTarget, Overcommit, Registry};
+use api::{BackupConfig, Overcommit, Registry};
 
 use crate::storage::pools::StorageDefinition;
 use crate::{
@@ -92,22 +92,6 @@ impl BackupManager {
                 store.set(&name, Some(registry))?;
             }
         }
-        Ok(())
-    }
-
-    pub(super) fn restore_notification_target(
-        &self,
-        mut saved: NotificationTarget,
-    ) -> Result<(), BackupError> {
-        let notifier = &self.pool.notifier;
-        let current = notifier.target();
-        if saved.target.is_none() || current != NotificationTarget::default() {
-            return Ok(());
-        }
-
-        saved.generation = saved.generation.max(1);
-        notifier.set_target(&saved).map_err(|error| error.to_api())?;
-        self.host_info.set_notifications(notifier.status());
         Ok(())
     }
 

@@ -7,6 +7,7 @@ use api::membership::JoiningHost;
 use api::{
     ApiError, BackupJobSet, ClusterConfig, DetailValue, ErrorCode, NetworkMode, PoolBackupPart as Part,
 };
+use host_runner_cluster::notifications::inherited_records;
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 use uuid::Uuid;
@@ -52,7 +53,7 @@ impl BackupManager {
             Part::Storages => json!(self.instances.files.storages().definitions()?),
             Part::Overcommit => json!(self.host_info.current().overcommit.clone().unwrap_or_default()),
             Part::Registries => json!(self.instances.admission.images.registries().list()?),
-            Part::Notifications => json!(self.pool.notifier.target()),
+            Part::Notifications => json!(self.pool.notifier.inherited_target()),
             Part::Services => json!(self.pool.services.list()),
             Part::BackupTargets => json!(self.targets.set()),
             Part::BackupCatalog => json!(self.save_catalog()),
@@ -123,7 +124,7 @@ impl BackupManager {
             Part::Storages => self.restore_storages(parse(copy)?).await?,
             Part::Overcommit => self.restore_overcommit(parse(copy)?)?,
             Part::Registries => self.restore_registries(parse(copy)?)?,
-            Part::Notifications => self.restore_notification_target(parse(copy)?)?,
+            Part::Notifications => _ = cluster.merge_records(inherited_records(&parse(copy)?))?,
             Part::Services => _ = self.pool.services.merge_gossip(parse(copy)?)?,
             Part::BackupTargets => _ = self.exchange_remote_targets(parse(copy)?)?,
             Part::BackupCatalog => self.restore_catalog(parse(copy)?)?,

@@ -6,7 +6,7 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
 use api::{
-    BackupConfig, BackupDestination, BackupJobSet, ClusterConfig, DeletedRemoteTarget, NotificationTarget,
+    BackupConfig, BackupDestination, BackupJobSet, ClusterConfig, DeletedRemoteTarget,
     PoolBackupPart as Part, PoolMember, PoolRecord, RemoteTargetSet, Service, Timestamp,
 };
 use serde::de::DeserializeOwned;
@@ -115,7 +115,6 @@ impl RecoveredPool {
                 settings.add(*part, value);
             }
         }
-        settings.keep_latest_notification_target();
         settings.unite_host_jobs();
 
         // A pool lists the repository of a host that was never its member only if it was restored from it.
@@ -229,12 +228,6 @@ impl RecoveredSettings {
     pub fn host_jobs(&self) -> Vec<BackupConfig> {
         let copies = self.copies::<Option<BackupConfig>>(Part::HostBackupJobs);
         copies.into_iter().flatten().collect()
-    }
-
-    fn keep_latest_notification_target(&mut self) {
-        let copies = self.copies::<NotificationTarget>(Part::Notifications).into_iter();
-        let latest = copies.max_by_key(|copy| (copy.generation, copy.target.is_some()));
-        self.replace(Part::Notifications, latest);
     }
 
     /// Any instance may go to any host, so each host needs a job that protects as much as all former ones.
@@ -409,10 +402,9 @@ mod tests {
 
         let (_, settings) = combine(vec![copy(1, 1, 10, &informed), copy(2, 1, 20, &stale)]);
         assert_eq!(json!(settings.jobs()), informed["backup_jobs"]);
-        assert_eq!(
-            json!(settings.copies::<Value>(Part::Notifications)),
-            json!([informed["notifications"]])
-        );
+
+        let targets = settings.copies::<Value>(Part::Notifications);
+        assert!(targets.contains(&informed["notifications"]) && targets.contains(&stale["notifications"]));
     }
 
     #[test]

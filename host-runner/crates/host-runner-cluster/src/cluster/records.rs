@@ -232,7 +232,7 @@ impl RecordStore {
     }
 
     /// Returns whether anything changed.
-    pub(super) fn merge(&self, records: Vec<PoolRecord>) -> Result<bool, FileError> {
+    pub(crate) fn merge(&self, records: Vec<PoolRecord>) -> Result<bool, FileError> {
         self.0.merge(records)
     }
 

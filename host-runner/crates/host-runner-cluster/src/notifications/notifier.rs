@@ -19,9 +19,8 @@ use super::outbox::{ChangeNotice, Content, OutboxEntry};
 use super::settings::DeliverySettings;
 use super::severity::severity_of;
 use super::state::StoredState;
-use super::target::{DeliveryTarget, ParseTargetError, redact};
+use super::target::redact;
 use crate::sys::clock::now;
-use crate::sys::fs::FileError;
 use crate::sys::state_file::{BackupClass, OnCorruption, StateFile};
 use crate::sys::steady_clock::trusted_now;
 
@@ -53,8 +52,7 @@ pub enum IncidentDelivery {
 #[derive(Debug, Default)]
 struct NotifierState {
     stored: StoredState,
-    /// The settings without the default target.
-    pool: DeliverySettings,
+    settings: DeliverySettings,
     /// The addresses whose last delivery has failed.
     failures: BTreeMap<String, FailedDelivery>,
     heartbeat_failure: Option<DeliveryError>,
@@ -69,11 +67,6 @@ struct FailedDelivery {
 }
 
 impl NotifierState {
-    fn settings(&self) -> DeliverySettings {
-        let default_target = self.stored.default_target.target.as_deref();
-        self.pool.clone().with_default_target(default_target)
-    }
-
     fn is_backing_off(&self, address: &str) -> bool {
         let failure = self.failures.get(address);
         failure.is_some_and(|failure| Instant::now() < failure.retry_at)
@@ -105,7 +98,7 @@ impl NotifierState {
 
     /// Says why the last deliveries to the current targets have failed, if any has.
     fn describe_failures(&self) -> Option<String> {
-        let recipients = self.settings().recipients();
+        let recipients = self.settings.recipients();
         let describe = |address: &str| {
             let error = &self.failures.get(address)?.error;
             Some(match recipients.len() {
@@ -122,42 +115,10 @@ impl NotifierState {
     }
 }
 
-/// Why a notification target was rejected.
-#[derive(Debug, thiserror::Error)]
-pub enum SetTargetError {
-    #[error("invalid notification target: {0}")]
-    Invalid(#[from] InvalidTarget),
-    #[error(
-        "the notification target was changed concurrently: this host has generation {current}, but the request has {requested}"
-    )]
-    Stale { current: u32, requested: u32 },
-    #[error(transparent)]
-    File(#[from] FileError),
-}
-
-/// A target that is neither a usable webhook URL nor an email address.
-#[derive(Debug, thiserror::Error)]
-#[error(transparent)]
-pub struct InvalidTarget(ParseTargetError);
-
 /// A test notification could not be delivered.
 #[derive(Debug, thiserror::Error)]
 #[error("{0}")]
 pub struct TestNotificationError(String);
-
-impl SetTargetError {
-    /// Converts the error to its API representation.
-    pub fn to_api(&self) -> ApiError {
-        let error = |code| ApiError::new(code, self.to_string());
-        match self {
-            Self::Invalid(_) => error(ErrorCode::OutOfRange).with("field", "target"),
-            Self::Stale { current, requested } => error(ErrorCode::StaleGeneration)
-                .with("held", *current)
-                .with("given", *requested),
-            Self::File(error) => error.to_api(),
-        }
-    }
-}
 
 impl TestNotificationError {
     /// Converts the error to its API representation.
@@ -178,6 +139,7 @@ impl Notifier {
         );
         let mut stored: StoredState = file.load_or_log().unwrap_or_default();
         stored.version = VERSION;
+        stored.upgrade();
 
         // Nothing was observed while the agent was down, so that time must not count towards resolving a
         // problem.
@@ -197,15 +159,22 @@ impl Notifier {
         }
     }
 
-    /// Returns the unredacted default target.
-    pub fn target(&self) -> NotificationTarget {
-        self.lock().stored.default_target.clone()
+    /// Returns the default target that an older release has stored on this host, unless it is in the pool's list.
+    pub fn inherited_target(&self) -> NotificationTarget {
+        self.lock().stored.inherited_target.clone()
+    }
+
+    pub(super) fn forget_inherited_target(&self) {
+        let mut state = self.lock();
+        if std::mem::take(&mut state.stored.inherited_target) != NotificationTarget::default() {
+            self.save(&state);
+        }
     }
 
     /// Returns the status with the target redacted, which is safe to show to any user.
     pub fn status(&self) -> Notifications {
         let state = self.lock();
-        let default_target = &state.stored.default_target;
+        let default_target = state.settings.default_target();
         let heartbeat_failure = state
             .heartbeat_failure
             .as_ref()
@@ -216,59 +185,6 @@ impl Notifier {
             generation: default_target.generation,
             failure: state.describe_failures().or(heartbeat_failure),
         }
-    }
-
-    /// Sets or clears the default target.
-    ///
-    /// # Errors
-    /// Fails if the target is invalid, its generation is not newer than the current one, or it cannot be
-    /// persisted.
-    pub fn set_target(&self, request: &NotificationTarget) -> Result<(), SetTargetError> {
-        let address = request
-            .target
-            .as_deref()
-            .map(str::trim)
-            .filter(|address| !address.is_empty());
-        if let Some(address) = address {
-            DeliveryTarget::parse(address).map_err(InvalidTarget)?;
-        }
-        let requested = NotificationTarget {
-            target: address.map(str::to_owned),
-            generation: request.generation,
-        };
-
-        let mut state = self.lock();
-        let current = &state.stored.default_target;
-        if *current == requested {
-            return Ok(());
-        }
-        if requested.generation <= current.generation {
-            return Err(SetTargetError::Stale {
-                current: current.generation,
-                requested: requested.generation,
-            });
-        }
-
-        let mut stored = state.stored.clone();
-        stored.set_default_target(requested);
-        self.file.save(&stored)?;
-
-        state.stored = stored;
-        state.failures.clear();
-        self.target_changed.notify_one();
-        Ok(())
-    }
-
-    /// Resets the generation after the host joins another pool, so that the target of that pool takes
-    /// precedence.
-    pub fn reset_generation(&self) -> Result<(), FileError> {
-        let mut state = self.lock();
-        let mut stored = state.stored.clone();
-        if std::mem::take(&mut stored.default_target.generation) > 0 {
-            self.file.save(&stored)?;
-            state.stored = stored;
-        }
-        Ok(())
     }
 
     /// Waits until the settings change.
@@ -305,13 +221,13 @@ impl Notifier {
     }
 
     pub(super) fn settings(&self) -> DeliverySettings {
-        self.lock().settings()
+        self.lock().settings.clone()
     }
 
     /// Takes over the pool's settings.
     pub(super) fn follow_pool(&self, pool: DeliverySettings) {
         let mut state = self.lock();
-        if state.pool == pool {
+        if state.settings == pool {
             return;
         }
 
@@ -319,13 +235,13 @@ impl Notifier {
         if state.stored.retain_targets(is_current) {
             self.save(&state);
         }
-        if state.pool.heartbeat_url != pool.heartbeat_url {
+        if state.settings.heartbeat_url != pool.heartbeat_url {
             state.heartbeat_failure = None;
         }
 
         // The change may have repaired a delivery, so none waits for its retry.
         state.failures.clear();
-        state.pool = pool;
+        state.settings = pool;
         self.target_changed.notify_one();
     }
 
@@ -490,7 +406,7 @@ impl Notifier {
         let scope = self.incident_scope.lock().unwrap_or_else(PoisonError::into_inner);
 
         let mut pending = Vec::new();
-        for (address, min_severity) in state.settings().recipients() {
+        for (address, min_severity) in state.settings.recipients() {
             // An alert that was sent under an earlier limit stays open, or it would count as resolved.
             let sent = state.stored.sent(&address);
             let is_sent = |problem: &Problem| sent.iter().any(|alert| alert.problem.is_same_as(problem));
@@ -563,63 +479,40 @@ mod tests {
     use super::super::settings::tests::with_targets;
     use super::*;
 
-    fn target_config(target: &str, generation: u32) -> NotificationTarget {
-        NotificationTarget {
-            target: Some(target.to_owned()).filter(|target| !target.is_empty()),
-            generation,
-        }
-    }
-
-    #[test]
-    fn newest_generation_wins_and_is_stored_privately() {
-        use std::os::unix::fs::PermissionsExt as _;
-        let state = tempfile::tempdir().unwrap();
-        let notifier = Notifier::open(state.path());
-        let first = target_config("https://example.org/services/secret-abcd-1234", 2);
-        notifier.set_target(&first).unwrap();
-        notifier.set_target(&first).unwrap();
-        let older = notifier
-            .set_target(&target_config("ada@example.org", 2))
-            .unwrap_err();
-        assert_eq!(older.to_api().code, ErrorCode::StaleGeneration);
-        let invalid = notifier.set_target(&target_config("nowhere", 3)).unwrap_err();
-        assert_eq!(invalid.to_api().code, ErrorCode::OutOfRange);
-        let reopened = Notifier::open(state.path());
-        assert_eq!(reopened.target(), first);
-        assert_eq!(
-            reopened.status().target.as_deref(),
-            Some("https://example.org/…1234")
-        );
-        let mode = std::fs::metadata(state.path().join(STATE_FILE))
-            .unwrap()
-            .permissions()
-            .mode();
-        assert_eq!(mode & 0o777, 0o600);
-        reopened.set_target(&target_config("", 3)).unwrap();
-        assert_eq!(reopened.status().target, None);
-    }
-
     #[test]
     fn corrupt_state_file_is_set_aside() {
         let state = tempfile::tempdir().unwrap();
         std::fs::write(state.path().join(STATE_FILE), "{\"version\": 1,}").unwrap();
         assert_eq!(
-            Notifier::open(state.path()).target(),
+            Notifier::open(state.path()).inherited_target(),
             NotificationTarget::default()
         );
         assert!(state.path().join("notifications.json.damaged").exists());
     }
 
     #[test]
-    fn unknown_alert_format_does_not_discard_target() {
+    fn inherited_target_gets_no_alert_again_although_one_has_an_unknown_format() {
+        use std::os::unix::fs::PermissionsExt as _;
+
         let state = tempfile::tempdir().unwrap();
+        let path = state.path().join(STATE_FILE);
         let text = r#"{"version": 1, "target": "ada@example.org", "generation": 3, "told": [
             {"problem": {"kind": "array_degraded", "array": "md0"}, "seen_at": "2026-12-20T08:00:00Z"},
             {"problem": {"kind": "restart_pending"}, "seen_at": "2026-12-20T08:00:00Z"}]}"#;
-        std::fs::write(state.path().join(STATE_FILE), text).unwrap();
+        std::fs::write(&path, text).unwrap();
+
         let notifier = Notifier::open(state.path());
-        assert_eq!(notifier.target().target.as_deref(), Some("ada@example.org"));
-        assert_eq!(notifier.lock().stored.sent("ada@example.org").len(), 1);
+        let inherited = notifier.inherited_target();
+        assert_eq!(inherited.target.as_deref(), Some("ada@example.org"));
+        notifier.forget_inherited_target();
+
+        let restarted = Notifier::open(state.path());
+        restarted.follow_pool(with_targets(&[("ada@example.org", Info)]));
+        assert_eq!(restarted.inherited_target(), NotificationTarget::default());
+        assert_eq!(restarted.pending_changes(&[Problem::RestartPending], now()), []);
+
+        let mode = std::fs::metadata(&path).unwrap().permissions().mode();
+        assert_eq!(mode & 0o777, 0o600);
     }
 
     fn noon() -> Timestamp {
@@ -654,7 +547,7 @@ mod tests {
     async fn failed_delivery_is_retried_after_a_delay() {
         let state = tempfile::tempdir().unwrap();
         let notifier = Notifier::open(state.path());
-        notifier.set_target(&target_config(&dead_webhook(), 1)).unwrap();
+        notifier.follow_pool(with_targets(&[(&dead_webhook(), Info)]));
 
         notifier.notify("atlas", &[Problem::RestartPending], noon()).await;
         assert!(notifier.status().failure.unwrap().contains("127.0.0.1"));
@@ -676,6 +569,7 @@ mod tests {
             (&pager_url, Critical),
             (&dead_webhook(), Info),
             (&default_url, Critical),
+            (&default_url, Info),
         ]);
         let lost = Problem::StorageLost {
             storage: "nas".to_owned(),
@@ -685,7 +579,6 @@ mod tests {
         for _ in 0..2 {
             let notifier = Notifier::open(state.path());
             notifier.follow_pool(pool.clone());
-            notifier.set_target(&target_config(&default_url, 1)).unwrap();
             notifier.notify("atlas", &[Problem::RestartPending], now()).await;
             notifier
                 .notify("atlas", &[Problem::RestartPending, lost.clone()], now())

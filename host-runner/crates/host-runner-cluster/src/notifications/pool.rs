@@ -8,23 +8,27 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use api::{
-    ApiError, ClusterPeer, ErrorCode, HostInfo, MailServer, PoolRecord, SetPoolNotificationTarget, Timestamp,
+    ApiError, ClusterPeer, ErrorCode, HostInfo, MailServer, NotificationTarget, PoolRecord,
+    SetPoolNotificationTarget, Timestamp,
 };
 use serde_json::{Value, json};
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 use uuid::Uuid;
 
+use super::default_target::inherited_records;
+use super::keys::{HEARTBEAT_KEY, MAIL_SERVER_KEY};
 use super::message::NotificationMessage;
 use super::names::sanitize;
 use super::outages::{OutageEvent, OutageTracker, is_lead_reporter};
 use super::outbox::ChangeNotice;
-use super::settings::{DeliverySettings, HEARTBEAT_KEY, MAIL_SERVER_KEY, TARGETS_PREFIX, parse_url};
+use super::settings::{DeliverySettings, RecordEdits, parse_url};
 use super::{IncidentDelivery, Notifier, http};
 use crate::cluster::mesh::ClusterNetwork;
 use crate::host::revision;
 use crate::sys::periodic::{BackgroundTask, Periodic};
 use crate::sys::steady_clock::trusted_now;
+use crate::sys::unsaved_state::has_unsaved_changes;
 
 /// Followed by a host's ID. True while its agent runs, and false after a clean stop.
 const REPORTERS_PREFIX: &str = "reporters/";
@@ -47,6 +51,7 @@ pub struct PoolNotifier {
 
 impl PoolNotifier {
     pub fn new(notifier: &Arc<Notifier>, mesh: &Arc<ClusterNetwork>) -> Arc<Self> {
+        migrate_inherited_target(notifier, mesh);
         notifier.follow_pool(DeliverySettings::load(&mesh.records));
         Arc::new(Self {
             notifier: Arc::clone(notifier),
@@ -54,23 +59,22 @@ impl PoolNotifier {
         })
     }
 
-    /// Returns the current settings, the default target included.
+    /// Returns the current settings.
     pub fn settings(&self) -> DeliverySettings {
         self.reload_settings();
         self.notifier.settings()
     }
 
     pub async fn set_target(&self, id: Uuid, request: SetPoolNotificationTarget) -> Result<(), ApiError> {
-        let target = self.settings().edit_target(id, request)?;
-        self.store(&format!("{TARGETS_PREFIX}{id}"), json!(target)).await
+        self.apply(self.settings().edit_target(id, request)?).await
     }
 
     pub async fn remove_target(&self, id: Uuid) -> Result<(), ApiError> {
-        if id.is_nil() {
-            let message = "each host has its own copy of the default target; run `millpondctl pool notifications disable`";
-            return Err(ApiError::new(ErrorCode::OutOfRange, message).with("field", "id"));
-        }
-        self.store(&format!("{TARGETS_PREFIX}{id}"), Value::Null).await
+        self.apply(self.settings().remove_target(id)).await
+    }
+
+    pub async fn set_default_target(&self, request: &NotificationTarget) -> Result<(), ApiError> {
+        self.apply(self.settings().edit_default_target(request)?).await
     }
 
     pub async fn set_mail_server(&self, server: Option<MailServer>) -> Result<(), ApiError> {
@@ -144,7 +148,7 @@ impl PoolNotifier {
 
         while schedule.next_pass().await {
             let host = self.mesh.host_info().current();
-            let is_in_use = self.settings() != DeliverySettings::default();
+            let is_in_use = self.settings().is_in_use();
             if is_in_use && host.links.is_some() && self.reporters().get(&host.id) != Some(&true) {
                 self.set_flag(REPORTERS_PREFIX, host.id, json!(true)).await;
             }
@@ -276,12 +280,27 @@ impl PoolNotifier {
 
     async fn store(&self, key: &str, value: Value) -> Result<(), ApiError> {
         if self.mesh.records.get::<Value>(key).unwrap_or_default() != value {
-            self.mesh
-                .publish(vec![self.mesh.records.edit(key, value)])
-                .await?;
+            return self.apply(vec![(key.to_owned(), value)]).await;
         }
+        Ok(())
+    }
+
+    async fn apply(&self, edits: RecordEdits) -> Result<(), ApiError> {
+        let edit = |(key, value): (String, Value)| self.mesh.records.edit(&key, value);
+        self.mesh.publish(edits.into_iter().map(edit).collect()).await?;
+
         self.reload_settings();
         Ok(())
+    }
+}
+
+/// Moves the default target that an older release has stored on this host into the pool's list.
+fn migrate_inherited_target(notifier: &Notifier, mesh: &ClusterNetwork) {
+    // The host's copy goes only once the records are on disk. Until then each start writes the same ones again.
+    match mesh.merge_records(inherited_records(&notifier.inherited_target())) {
+        Ok(_) if has_unsaved_changes() => {}
+        Ok(_) => notifier.forget_inherited_target(),
+        Err(error) => tracing::error!(%error, "cannot add this host's notification target to the pool's"),
     }
 }
 

@@ -1,32 +1,43 @@
 //! The pool's notification settings with their secrets, as they are stored in pool records, and their validation.
 
+use std::cmp::Reverse;
+
 use api::{
     ApiError, ErrorCode, MailEncryption, MailOauth2, MailServer, NOTIFICATION_TARGETS_MAX,
-    NotificationSettings, NotificationSeverity, PoolNotificationTarget, SetPoolNotificationTarget,
+    NotificationSettings, NotificationSeverity, NotificationTarget, PoolNotificationTarget, PoolRecord,
+    SetPoolNotificationTarget,
 };
+use serde_json::{Value, json};
 use url::{Host, Url};
 use uuid::Uuid;
 
+use super::default_target::{default_target, is_default};
+use super::keys::{GENERATION_KEY, HEARTBEAT_KEY, MAIL_SERVER_KEY, TARGETS_PREFIX, target_key};
 use super::target::{DeliveryTarget, redact};
 use crate::cluster::records::RecordStore;
 
-pub(super) const TARGETS_PREFIX: &str = "notifications/targets/";
-pub(super) const MAIL_SERVER_KEY: &str = "notifications/mail-server";
-pub(super) const HEARTBEAT_KEY: &str = "notifications/heartbeat";
+/// The new values of pool records, by key. A `null` deletes one.
+pub(super) type RecordEdits = Vec<(String, Value)>;
 
 /// Where and how notifications are sent. Has secrets.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct DeliverySettings {
+    /// The default targets come first, beginning with the newest.
     pub(super) targets: Vec<PoolNotificationTarget>,
+    pub(super) generation: u32,
     pub(super) mail_server: Option<MailServer>,
     pub(super) heartbeat_url: Option<String>,
 }
 
 impl DeliverySettings {
     pub(super) fn load(records: &RecordStore) -> Self {
-        let targets = records.list(TARGETS_PREFIX);
+        let parse = |record: &PoolRecord| Some((record.version, record.parse()?));
+        let mut targets: Vec<_> = records.list(TARGETS_PREFIX).iter().filter_map(parse).collect();
+        targets.sort_by_cached_key(|(version, target)| Reverse(is_default(target).then_some(*version)));
+
         Self {
-            targets: targets.iter().filter_map(api::PoolRecord::parse).collect(),
+            targets: targets.into_iter().map(|(_, target)| target).collect(),
+            generation: records.get(GENERATION_KEY).unwrap_or_default(),
             mail_server: records.get(MAIL_SERVER_KEY),
             heartbeat_url: records.get(HEARTBEAT_KEY),
         }
@@ -36,15 +47,29 @@ impl DeliverySettings {
         !self.targets.is_empty()
     }
 
-    /// Puts the default target first, if there is one. It gets every notification.
-    pub(super) fn with_default_target(mut self, address: Option<&str>) -> Self {
-        let default = address.map(|address| PoolNotificationTarget {
-            id: Uuid::nil(),
-            address: address.to_owned(),
-            min_severity: NotificationSeverity::Info,
-        });
-        self.targets.splice(..0, default);
-        self
+    pub(super) fn is_in_use(&self) -> bool {
+        self.has_targets() || self.mail_server.is_some() || self.heartbeat_url.is_some()
+    }
+
+    /// Returns the newest default target, with its full address.
+    pub fn default_target(&self) -> NotificationTarget {
+        NotificationTarget {
+            target: self.defaults().next().map(|target| target.address.clone()),
+            generation: self.generation,
+        }
+    }
+
+    fn defaults(&self) -> impl Iterator<Item = &PoolNotificationTarget> {
+        self.targets.iter().filter(|target| is_default(target))
+    }
+
+    /// Returns the target that a client names by `id`. The nil UUID stands for the default target only if there is just
+    /// one, because a repeated deletion would otherwise remove the next.
+    fn find(&self, id: Uuid) -> Option<&PoolNotificationTarget> {
+        if id.is_nil() {
+            return self.defaults().next().filter(|_| self.defaults().count() == 1);
+        }
+        self.targets.iter().find(|target| target.id == id)
     }
 
     /// Returns each address once, with the least severity that it gets.
@@ -69,7 +94,11 @@ impl DeliverySettings {
 
     /// Returns the settings without their secrets.
     pub fn redacted(mut self) -> NotificationSettings {
+        let default_id = self.find(Uuid::nil()).map(|target| target.id);
         for target in &mut self.targets {
+            if Some(target.id) == default_id {
+                target.id = Uuid::nil();
+            }
             target.address = redact(&target.address);
         }
 
@@ -128,18 +157,12 @@ impl DeliverySettings {
         changes
     }
 
-    /// Returns the target that `request` makes of the one with this ID.
+    /// Returns the edits that add a target, or change the one with this ID.
     pub(super) fn edit_target(
         &self,
         id: Uuid,
         request: SetPoolNotificationTarget,
-    ) -> Result<PoolNotificationTarget, ApiError> {
-        if id.is_nil() {
-            return Err(invalid(
-                "id",
-                "the default target gets every notification; add another target instead",
-            ));
-        }
+    ) -> Result<RecordEdits, ApiError> {
         if request.min_severity == NotificationSeverity::Unknown {
             return Err(invalid(
                 "min_severity",
@@ -147,35 +170,120 @@ impl DeliverySettings {
             ));
         }
 
-        let stored = self.targets.iter().find(|target| target.id == id);
-        let pool_targets = self.targets.iter().filter(|target| !target.id.is_nil());
-        if stored.is_none() && pool_targets.count() >= NOTIFICATION_TARGETS_MAX {
+        let stored = self.find(id);
+        if stored.is_none() {
+            self.check_new_target(id)?;
+        }
+        let address = match (request.address, stored) {
+            (None, Some(stored)) => stored.address.clone(),
+            (given, _) => self.parse_unused_address(&given.unwrap_or_default(), stored)?,
+        };
+
+        // A default target stays one, and its ID follows its address.
+        let id = match stored {
+            Some(stored) if is_default(stored) => default_target(&address).id,
+            _ => id,
+        };
+        let target = PoolNotificationTarget {
+            id,
+            address,
+            min_severity: request.min_severity,
+        };
+        Ok(self.replace(stored, Some(&target), self.generation.saturating_add(1)))
+    }
+
+    /// Returns the edits that remove the target with this ID, if there is one.
+    pub(super) fn remove_target(&self, id: Uuid) -> RecordEdits {
+        self.replace(self.find(id), None, self.generation.saturating_add(1))
+    }
+
+    /// Returns the edits that replace every default target by the requested one, or by none.
+    pub(super) fn edit_default_target(&self, request: &NotificationTarget) -> Result<RecordEdits, ApiError> {
+        let address = request.target.as_deref().map(str::trim);
+        let address = address.filter(|address| !address.is_empty());
+        if let Some(address) = address {
+            parse_address("target", address)?;
+        }
+
+        let current = self.default_target();
+        if (address, request.generation) == (current.target.as_deref(), current.generation) {
+            return Ok(Vec::new());
+        }
+        if request.generation <= current.generation {
+            let message = format!(
+                "the notification target was changed concurrently: the pool has generation {}, but the request has {}",
+                current.generation, request.generation
+            );
+            return Err(ApiError::new(ErrorCode::StaleGeneration, message)
+                .with("held", current.generation)
+                .with("given", request.generation));
+        }
+
+        // The generation is stored even if no target changes.
+        let mut edits = self.replace(
+            self.defaults(),
+            address.map(default_target).as_ref(),
+            request.generation,
+        );
+        if edits.is_empty() {
+            edits.push((GENERATION_KEY.to_owned(), json!(request.generation)));
+        }
+        Ok(edits)
+    }
+
+    /// Returns the edits that put `new` in the place of `old`, and that store `generation` if one is a default target.
+    fn replace<'a>(
+        &self,
+        old: impl IntoIterator<Item = &'a PoolNotificationTarget>,
+        new: Option<&PoolNotificationTarget>,
+        generation: u32,
+    ) -> RecordEdits {
+        let mut removed: Vec<_> = old.into_iter().collect();
+        removed.retain(|old| new.is_none_or(|new| new.id != old.id));
+        let written = new.filter(|new| !self.targets.contains(new));
+
+        let deletions = removed.iter().map(|old| (target_key(old.id), Value::Null));
+        let mut edits: RecordEdits = deletions.collect();
+        edits.extend(written.map(|new| (target_key(new.id), json!(new))));
+
+        if written.is_some_and(is_default) || removed.into_iter().any(is_default) {
+            edits.push((GENERATION_KEY.to_owned(), json!(generation)));
+        }
+        edits
+    }
+
+    fn check_new_target(&self, id: Uuid) -> Result<(), ApiError> {
+        if id.is_nil() {
+            return Err(invalid(
+                "id",
+                "the nil UUID stands for the default target; choose another ID",
+            ));
+        }
+        if self.targets.len() - self.defaults().count() >= NOTIFICATION_TARGETS_MAX {
             let message = format!(
                 "a pool has at most {NOTIFICATION_TARGETS_MAX} notification targets; remove one first"
             );
             return Err(invalid("targets", &message));
         }
+        Ok(())
+    }
 
-        let address = request.address.or_else(|| Some(stored?.address.clone()));
-        let address = DeliveryTarget::parse(&address.unwrap_or_default())
-            .map_err(|error| invalid("address", &format!("invalid notification target: {error}")))?
-            .into_address();
-        if self
-            .targets
-            .iter()
-            .any(|other| other.id != id && other.address == address)
-        {
+    /// Returns the canonical form of an address that no target has, except the `edited` one.
+    fn parse_unused_address(
+        &self,
+        text: &str,
+        edited: Option<&PoolNotificationTarget>,
+    ) -> Result<String, ApiError> {
+        let address = parse_address("address", text)?;
+
+        let mut others = self.targets.iter().filter(|other| Some(*other) != edited);
+        if others.any(|other| other.address == address) {
             return Err(invalid(
                 "address",
                 "the pool already sends notifications to this address",
             ));
         }
-
-        Ok(PoolNotificationTarget {
-            id,
-            address,
-            min_severity: request.min_severity,
-        })
+        Ok(address)
     }
 
     /// Validates a mail server, and fills in the secrets that the request has left empty.
@@ -195,6 +303,12 @@ impl DeliverySettings {
         check_authentication(&server)?;
         Ok(server)
     }
+}
+
+fn parse_address(field: &str, text: &str) -> Result<String, ApiError> {
+    DeliveryTarget::parse(text)
+        .map(DeliveryTarget::into_address)
+        .map_err(|error| invalid(field, &format!("invalid notification target: {error}")))
 }
 
 /// Parses a URL that the pool may send requests to.
@@ -320,9 +434,13 @@ fn invalid(field: &str, message: &str) -> ApiError {
 
 #[cfg(test)]
 pub(super) mod tests {
+    use std::sync::Arc;
+
     use NotificationSeverity::{Critical, Info, Warning};
 
+    use super::super::inherited_records;
     use super::*;
+    use crate::state::tombstones::Tombstones;
 
     pub fn with_targets(targets: &[(&str, NotificationSeverity)]) -> DeliverySettings {
         let targets = targets
@@ -433,7 +551,7 @@ pub(super) mod tests {
 
         let settings = with_targets(&[("ada@example.org", Info)]);
         assert_eq!(
-            settings.edit_target(known, request(None)).unwrap().address,
+            settings.edit_target(known, request(None)).unwrap()[0].1["address"],
             "ada@example.org"
         );
         assert_eq!(refused_field(settings.edit_target(new, request(None))), "address");
@@ -447,6 +565,122 @@ pub(super) mod tests {
             refused_field(full.edit_target(new, request(Some("bob@example.org")))),
             "targets"
         );
+    }
+
+    /// A pool's records, which all of its hosts have merged.
+    struct Pool {
+        records: RecordStore,
+        _dir: tempfile::TempDir,
+    }
+
+    impl Pool {
+        fn new() -> Self {
+            let dir = tempfile::tempdir().unwrap();
+            let records = RecordStore::open(dir.path(), &Arc::new(Tombstones::open(dir.path())));
+            Self { records, _dir: dir }
+        }
+
+        fn upgrade_host(&self, address: &str, generation: u32) {
+            let records = inherited_records(&own_target(address, generation));
+            self.records.merge(records).unwrap();
+        }
+
+        fn apply(&self, edits: RecordEdits) {
+            let edit = |(key, value): (String, Value)| self.records.edit(&key, value);
+            self.records.merge(edits.into_iter().map(edit).collect()).unwrap();
+        }
+
+        fn settings(&self) -> DeliverySettings {
+            DeliverySettings::load(&self.records)
+        }
+
+        fn addresses(&self) -> Vec<String> {
+            let targets = self.settings().targets.into_iter();
+            targets.map(|target| target.address).collect()
+        }
+    }
+
+    fn own_target(address: &str, generation: u32) -> NotificationTarget {
+        NotificationTarget {
+            target: Some(address.to_owned()),
+            generation,
+        }
+    }
+
+    #[test]
+    fn every_distinct_target_of_the_hosts_is_kept_in_any_order_and_beyond_the_limit() {
+        let address = |number: u32| format!("admin-{number}@example.org");
+        let hosts: Vec<u32> = (1..=12).chain([3, 12]).collect();
+
+        for order in [hosts.clone(), hosts.into_iter().rev().collect()] {
+            let pool = Pool::new();
+            for number in order {
+                pool.upgrade_host(&address(number), number);
+            }
+
+            assert_eq!(pool.addresses(), (1..=12).rev().map(address).collect::<Vec<_>>());
+            assert_eq!(pool.settings().default_target(), own_target(&address(12), 12));
+            assert_eq!(pool.settings().check_new_target(Uuid::max()), Ok(()));
+        }
+    }
+
+    #[test]
+    fn removed_target_does_not_return_with_a_host_that_is_upgraded_later() {
+        let pool = Pool::new();
+        pool.upgrade_host("ada@example.org", 1);
+        pool.apply(pool.settings().remove_target(Uuid::nil()));
+        assert_eq!(pool.settings().generation, 2);
+
+        pool.upgrade_host("mailto:ada@example.org", 7);
+        assert_eq!(pool.addresses(), [""; 0]);
+    }
+
+    #[test]
+    fn setting_the_default_target_replaces_all_default_ones_and_no_other() {
+        let pool = Pool::new();
+        pool.upgrade_host("ada@example.org", 1);
+        pool.upgrade_host("bob@example.org", 2);
+        let pager = SetPoolNotificationTarget {
+            address: Some("pager@example.org".to_owned()),
+            min_severity: Critical,
+        };
+        pool.apply(pool.settings().edit_target(Uuid::max(), pager).unwrap());
+        assert_eq!(pool.settings().remove_target(Uuid::nil()), []);
+
+        let set = |address, generation| {
+            pool.settings()
+                .edit_default_target(&own_target(address, generation))
+        };
+        assert_eq!(
+            set("cai@example.org", 2).unwrap_err().code,
+            ErrorCode::StaleGeneration
+        );
+        assert_eq!(refused_field(set("nowhere", 3)), "target");
+
+        pool.apply(set(" cai@example.org ", 3).unwrap());
+        assert_eq!(pool.addresses(), ["cai@example.org", "pager@example.org"]);
+        assert_eq!(pool.settings().redacted().targets[0].id, Uuid::nil());
+        assert_eq!(set("cai@example.org", 3), Ok(Vec::new()));
+
+        pool.apply(set("", 4).unwrap());
+        assert_eq!(pool.addresses(), ["pager@example.org"]);
+        assert_eq!(pool.settings().generation, 4);
+    }
+
+    #[test]
+    fn edited_default_target_stays_the_default_one() {
+        let pool = Pool::new();
+        pool.upgrade_host("ada@example.org", 1);
+
+        let request = SetPoolNotificationTarget {
+            address: Some("bob@example.org".to_owned()),
+            min_severity: Warning,
+        };
+        pool.apply(pool.settings().edit_target(Uuid::nil(), request).unwrap());
+
+        let settings = pool.settings();
+        assert_eq!(settings.recipients(), [("bob@example.org".to_owned(), Warning)]);
+        assert_eq!(settings.default_target(), own_target("bob@example.org", 2));
     }
 
     #[test]

@@ -11,17 +11,19 @@ use super::outbox::Outbox;
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 pub(super) struct StoredState {
     pub(super) version: u32,
+    /// The default target that a release up to 0.4.0 has stored here. Empty once it is in the pool's list.
     #[serde(flatten)]
-    pub(super) default_target: NotificationTarget,
-    /// The alerts that the default target has received.
-    #[serde(rename = "told", default, deserialize_with = "deserialize_known")]
-    sent: Vec<SentAlert>,
+    pub(super) inherited_target: NotificationTarget,
+    /// The alerts that such a release has sent to that target.
+    #[serde(default, skip_serializing, deserialize_with = "deserialize_known")]
+    told: Vec<SentAlert>,
     #[serde(
+        rename = "other_targets",
         default,
         skip_serializing_if = "Vec::is_empty",
         deserialize_with = "deserialize_known"
     )]
-    other_targets: Vec<TargetState>,
+    targets: Vec<TargetState>,
     #[serde(default, deserialize_with = "deserialize_outbox")]
     pub(super) outbox: Outbox,
 }
@@ -34,48 +36,40 @@ struct TargetState {
 }
 
 impl StoredState {
+    /// Files the alerts of the inherited target under its address, so that none is sent again.
+    pub(super) fn upgrade(&mut self) {
+        let told = std::mem::take(&mut self.told);
+        if let Some(address) = self.inherited_target.target.clone()
+            && !told.is_empty()
+        {
+            self.set_sent(&address, told);
+        }
+    }
+
     /// Returns the alerts that an address has received and that are not resolved yet.
     pub(super) fn sent(&self, address: &str) -> &[SentAlert] {
-        if self.is_default(address) {
-            return &self.sent;
-        }
-        let target = self.other_targets.iter().find(|target| target.address == address);
+        let target = self.targets.iter().find(|target| target.address == address);
         target.map_or(&[], |target| &target.sent)
     }
 
     pub(super) fn set_sent(&mut self, address: &str, sent: Vec<SentAlert>) {
-        self.other_targets.retain(|target| target.address != address);
+        self.targets.retain(|target| target.address != address);
 
-        if self.is_default(address) {
-            self.sent = sent;
-        } else if !sent.is_empty() {
+        if !sent.is_empty() {
             let address = address.to_owned();
-            self.other_targets.push(TargetState { address, sent });
+            self.targets.push(TargetState { address, sent });
         }
     }
 
     pub(super) fn all_sent_mut(&mut self) -> impl Iterator<Item = &mut SentAlert> {
-        let others = self.other_targets.iter_mut().flat_map(|target| &mut target.sent);
-        self.sent.iter_mut().chain(others)
-    }
-
-    pub(super) fn set_default_target(&mut self, target: NotificationTarget) {
-        // A new target has not received any alerts yet.
-        if self.default_target.target != target.target {
-            self.sent.clear();
-        }
-        self.default_target = target;
+        self.targets.iter_mut().flat_map(|target| &mut target.sent)
     }
 
     /// Forgets the alerts of the pool's former targets, and returns whether there were any.
     pub(super) fn retain_targets(&mut self, is_current: impl Fn(&str) -> bool) -> bool {
-        let count = self.other_targets.len();
-        self.other_targets.retain(|target| is_current(&target.address));
-        self.other_targets.len() < count
-    }
-
-    fn is_default(&self, address: &str) -> bool {
-        self.default_target.target.as_deref() == Some(address)
+        let count = self.targets.len();
+        self.targets.retain(|target| is_current(&target.address));
+        self.targets.len() < count
     }
 }
 
