@@ -43,16 +43,22 @@ pub fn run(args: &GuardArgs) -> ExitCode {
     let _session = rustix::process::setsid();
     // The guard must be scheduled ahead of its guest, even on a busy host. Best effort.
     let _priority = setpriority_process(None, HIGHEST_PRIORITY);
+
+    // A pidfd stays with its process, so the kill below cannot hit another that has inherited the PID.
     let Some(guest) = open_guest_pidfd(args) else {
         return ExitCode::SUCCESS;
     };
+
     let Some(mut expiry) = read_expiry(&args.until) else {
         // The lease has been removed.
         return ExitCode::SUCCESS;
     };
+
     loop {
         // If the file is unreadable, the last known expiry applies.
         expiry = read_expiry(&args.until).unwrap_or(expiry);
+
+        // Without a clock, the lease cannot be shown to last, so it counts as expired.
         let remaining = clock::now().map_or(Duration::ZERO, |now| expiry.saturating_sub(now));
         if remaining.is_zero() {
             // Write the marker first, so that the agent does not mistake the kill for a crash.
@@ -64,6 +70,7 @@ pub fn run(args: &GuardArgs) -> ExitCode {
                 ExitCode::FAILURE
             };
         }
+
         if wait_for_exit(&guest, remaining) {
             return ExitCode::SUCCESS;
         }

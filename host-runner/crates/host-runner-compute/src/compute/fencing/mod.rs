@@ -79,17 +79,23 @@ impl LeaseManager {
     pub fn extend(&self, id: Uuid, expiry: Duration) -> Result<(), FileError> {
         create_private_dir(&self.dir)?;
         let path = self.path(id, "until");
+
         // Hold the lock during the write: an older heartbeat may arrive last and must not shorten the lease.
         let mut expiries = self.expiries();
         if expiries.get(&id).is_some_and(|current| *current >= expiry) {
             return Ok(());
         }
+
+        // The rename keeps a guard from reading half a number. No sync is needed, because no guest survives a
+        // crash of the host.
         let write_file = || {
             let mut staged = tempfile::NamedTempFile::new_in(&self.dir)?;
             write!(staged, "{}", expiry.as_millis())?;
             staged.persist(&path).map_err(|error| error.error)
         };
         write_file().map_err(file_error("write", &path))?;
+
+        // Only after the write, so that the agent never counts on a longer lease than the guard enforces.
         expiries.insert(id, expiry);
         Ok(())
     }
@@ -137,7 +143,11 @@ impl LeaseManager {
             // No lease has been granted yet.
             return Ok(());
         }
+
+        // Before any of the returns below, so that each call also restarts a watchdog process that has
+        // exited.
         self.watchdog.ensure_running().await;
+
         let guest_arg = format!("--guest={guest_pid}");
         match guard.cmdline() {
             Some(cmdline) if cmdline.contains(&guest_arg) => return Ok(()),
@@ -145,6 +155,7 @@ impl LeaseManager {
             Some(_) => guard.stop().await,
             None => {}
         }
+
         if fs::read_to_string(self.path(id, "ended"))
             .is_ok_and(|fenced_pid| fenced_pid == guest_pid.to_string())
         {
@@ -152,7 +163,10 @@ impl LeaseManager {
             // crash.
             return Ok(());
         }
+
+        // Any marker that remains is about an earlier guest. It would hide this one from the watchdog.
         remove_file_if_exists(&self.path(id, "ended"))?;
+
         let option = |name: &str, path: PathBuf| format!("--{name}={}", path.display());
         let mut command = Command::new(SELF_EXE);
         command
@@ -198,6 +212,8 @@ impl LeaseManager {
     /// Stops an instance's guard and removes its lease.
     pub async fn remove(&self, id: Uuid) {
         self.expiries().remove(&id);
+
+        // The guard goes first: without its file, it would still enforce the expiry that it has last read.
         self.guard(id).stop().await;
         for extension in ["until", "lock", "ended"] {
             if let Err(error) = remove_file_if_exists(&self.path(id, extension)) {

@@ -272,24 +272,31 @@ pub async fn run(args: &WatchdogArgs, paths: &AgentPaths) -> Result<ExitCode, Fi
 
     // Lock memory, so that memory pressure cannot stall this process. Best effort.
     let _locked = mlockall(MlockAllFlags::CURRENT | MlockAllFlags::FUTURE);
+
     let mut ticks = tokio::time::interval(KEEPALIVE_INTERVAL);
     loop {
         tokio::select! {
             _ = sigterm.recv() => break,
             _ = ticks.tick() => {}
         }
+
+        // A guest that its guard has killed may take long to exit, which is no reason for a reboot.
         let guests = read_leases(&dir).into_iter();
         let guests = guests.filter(|(id, _)| {
             !dir.join(format!("{id}.ended")).exists() && is_guest_running(&files.lock_path(*id))
         });
+
         match check_leases(guests, clock::now().unwrap_or_default()) {
             WatchdogStatus::Idle => break,
             WatchdogStatus::Healthy => device.write_all(b"\0").map_err(device_error("write to"))?,
+            // The reboot comes from the missing keepalive.
             WatchdogStatus::Overdue(id) => {
                 tracing::error!(instance = %id, "guest has outlived its lease; the watchdog will reboot the host");
             }
         }
     }
+
+    // Only these orderly ends disarm the device. If this process fails or is killed, the host reboots.
     device.write_all(MAGIC_CLOSE).map_err(device_error("disarm"))?;
     Ok(ExitCode::SUCCESS)
 }

@@ -52,6 +52,8 @@ impl Compaction {
         if !offline && is_switch_incomplete(files, record.id) {
             return None;
         }
+
+        // The retained layers are fixed from here on, so the worker stops this task before any disk step.
         let cancel = CancellationToken::new();
         let (retained, task_cancel, id) = (retained_layers(record, None), cancel.clone(), record.id);
         let work = move || {
@@ -62,6 +64,7 @@ impl Compaction {
                     std::ops::ControlFlow::Continue(())
                 }
             };
+
             for disk in disks {
                 loop {
                     match disk.compact(&retained, offline, &mut on_progress) {

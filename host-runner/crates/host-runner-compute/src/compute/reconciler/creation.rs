@@ -74,6 +74,8 @@ impl CreationJob<'_> {
             resolved => resolved.as_ref().ok(),
         };
 
+        // The binding is stored before the copy, so that finished disks never lack the record of the image
+        // version they came from.
         if let Some(boot) = boot
             && self.record.container_digest().is_none()
             && ImageRef::from(self.record) != ImageRef::new(&spec.image, Some(&boot.digest))
@@ -89,10 +91,12 @@ impl CreationJob<'_> {
                 .await;
             bound.map_err(|error| error.to_api())?;
         }
+
         // A container that changes its image keeps its disks.
         if spec.is_container() && files.is_provisioned(id) {
             return Ok(());
         }
+
         let mut disks = NewDisks::from_image(&spec.disks, boot);
         if !files.is_staged(id) {
             tokio::select! {
@@ -102,6 +106,7 @@ impl CreationJob<'_> {
             let images = self.context.start_checks.disk_images(spec).await;
             disks = disks.with_images(&images.map_err(|error| error.to_api())?);
         }
+
         if !disks.are_instant() {
             self.start_task();
         }
@@ -118,6 +123,7 @@ impl CreationJob<'_> {
                 () = self.cancelled() => return Ok(()),
             }
         };
+
         let abort = self.cancel.child_token();
         match self.create_files(disks, &abort).await? {
             Err(_) if abort.is_cancelled() => return Ok(()),

@@ -180,15 +180,20 @@ impl ReconcileDecision {
 
 /// Decides the next step. The result depends only on the arguments.
 pub fn decide(intent: &InstanceIntent, observed: &ObservedState, now: Duration) -> ReconcileDecision {
+    // A deletion overrides all else, including a migration: the source of a finished one is removed this way.
     if intent.deleting {
         return decide_delete(observed, now);
     }
+
+    // Each start or restart raises `run`. A guest of an earlier run must stop, even though the instance
+    // should be running.
     let is_current = observed.launch.is_some_and(|launch| launch.run >= intent.run);
     let is_forced = intent.stop.mode == StopMode::Force && !(intent.wanted_running && is_current);
     // A forced stop does not wait for a migrating guest to resume.
     if !is_forced && let Some(decision) = decide_migration(intent, observed.guest) {
         return decision;
     }
+
     match observed.guest {
         // A restart that waits for an overdue guest leaves the instance in use.
         ObservedGuest::Alive(status)
@@ -199,6 +204,7 @@ pub fn decide(intent: &InstanceIntent, observed: &ObservedState, now: Duration) 
         ObservedGuest::Alive(status) => {
             decide_stop(intent.stop, observed.overdue_policy, status, observed.stop, now)
         }
+        // A failed creation is tried again only when the user starts the instance.
         ObservedGuest::Absent if !observed.files_ready && (intent.wanted_running || !observed.failed) => {
             ReconcileDecision::act(RunState::Creating, ReconcileStep::CreateFiles)
         }
@@ -269,6 +275,8 @@ fn decide_start(intent: &InstanceIntent, observed: &ObservedState, now: Duration
                 ResetAction::Fail => ReconcileDecision::act(RunState::Failed, ReconcileStep::RecordFailure),
             },
         },
+        // Either nothing was spawned for this run, or the host has rebooted since. Neither is a failure of
+        // the guest.
         Some(_) | None => ReconcileDecision::act(RunState::Starting, ReconcileStep::Launch),
     }
 }

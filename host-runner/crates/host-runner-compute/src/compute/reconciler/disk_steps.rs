@@ -41,13 +41,17 @@ pub fn next_step(record: &InstanceRecord, guest: ObservedGuest, can_resize: bool
     if record.intent.deleting || record.is_incoming() {
         return None;
     }
+
     if record.waits_for_mirror() {
         return None;
     }
+
     // A disk move lets earlier steps finish before it begins.
     if (record.active_disk_move()).is_some_and(|disk_move| disk_move.phase != DiskMovePhase::Waiting) {
         return None;
     }
+
+    // A hypervisor that is starting, migrating or unresponsive cannot switch or resize its disks.
     let is_stable = matches!(
         guest,
         ObservedGuest::Absent | ObservedGuest::Alive(GuestStatus::Running | GuestStatus::Paused)
@@ -55,6 +59,7 @@ pub fn next_step(record: &InstanceRecord, guest: ObservedGuest, can_resize: bool
     if record.intent.disks_before.is_some() && is_stable && can_resize {
         return Some(DiskStep::Resize);
     }
+
     let is_due = |snapshot: &SnapshotRecord| {
         snapshot.is_pending() && (guest == ObservedGuest::Absent || !precedes_rollback(record, snapshot))
     };
@@ -179,6 +184,8 @@ pub async fn perform(
     let registry = &context.registry;
     let recorded = match step {
         DiskStep::Resize => {
+            // Both operations can be repeated, and the record changes last, so the next agent redoes an
+            // interrupted step.
             delete_disk(context, record).await?;
             resize_disks(context, record, guest).await?;
             let disks = &record.spec.disks;
@@ -198,6 +205,7 @@ pub async fn perform(
                 file: context.files.memory_path(record.id, id),
                 stay_paused: record.intent.suspended_to == Some(id),
             });
+
             let result = match context.files.volumes(record.id, &record.spec.disks) {
                 Ok(disks) => {
                     take_snapshot(
@@ -211,10 +219,12 @@ pub async fn perform(
                 }
                 Err(error) => Err(error.to_api()),
             };
+
             let result = match result {
                 Ok(taken) => save_firmware_state(context, record, id).await.map(|()| taken),
                 failed => failed,
             };
+
             if let Err(error) = &result {
                 // A rollback can be called off, but the next start of a changed container deletes its files.
                 let is_safety = pending.is_some_and(|snapshot| snapshot.info.safety);
@@ -223,10 +233,13 @@ pub async fn perform(
                 }
                 tracing::warn!(%error, snapshot = %id, "cannot take the snapshot");
             }
+
             let record_result = |record: &mut InstanceRecord| record_snapshot_result(record, id, result);
             registry.update(record.id, record_result).await
         }
         DiskStep::DeleteSnapshot(id) => {
+            // The entry goes after the files, so an interrupted deletion is repeated. Layers that another
+            // snapshot shares stay.
             let retained = retained_layers(record, Some(id));
             let deleted = record.snapshots.iter().filter(|snapshot| snapshot.info.id == id);
             let frozen: Vec<String> = deleted.flat_map(|snapshot| snapshot.layers.clone()).collect();
@@ -241,6 +254,7 @@ pub async fn perform(
                 pairs.try_for_each(|(disk, frozen)| disk.delete_snapshot(frozen, &retained))
             })
             .await?;
+
             let remove_entry = |record: &mut InstanceRecord| {
                 record.snapshots.retain(|snapshot| snapshot.info.id != id);
                 record.intent.resume_from = record.intent.resume_from.filter(|saved| *saved != id);
@@ -249,8 +263,11 @@ pub async fn perform(
         }
         DiskStep::RollBack(id) => {
             let target = record.snapshots.iter().find(|snapshot| snapshot.info.id == id);
+            // The request stays in the record until every disk is rolled back. After a crash, the next pass
+            // repeats it before any launch.
             roll_back_disks(context, record, target).await?;
             tracing::info!(snapshot = %id, "rolled the disks back");
+
             let done = |record: &mut InstanceRecord| {
                 record.intent.rollback_to = None;
                 record
@@ -300,22 +317,27 @@ async fn roll_back_disks(
         .iter()
         .map(|disk| disk.size_mib.bytes())
         .collect();
+
     let (dir, snapshot) = (
         context.files.state_dir(record.id),
         target.map(|snapshot| snapshot.info.id),
     );
     let rolled_back = run_disk_io(move || {
+        // All that can be checked or recorded comes before the first disk changes, so that most failures
+        // leave the disks as they were.
         let firmware = snapshot.map(|snapshot| FirmwareState::read_snapshot(&dir, snapshot));
         let firmware = firmware.transpose()?.unwrap_or_default();
         let per_disk = disks.iter().zip(&frozen).zip(&sizes);
         let mut preparations = per_disk.clone();
         let prepared = preparations.try_for_each(|((disk, frozen), _)| disk.prepare_rollback(frozen));
+
         let mut is_any_done = false;
         let mut results = per_disk.clone().map(|((disk, frozen), size)| {
             disk.roll_back(frozen, &retained)?;
             is_any_done = true;
             disk.grow(*size)
         });
+        // The firmware state comes last, so that it is restored only together with all of the disks.
         let first_error = prepared
             .err()
             .or_else(|| results.find_map(Result::err))
@@ -328,6 +350,7 @@ async fn roll_back_disks(
             is_partial: is_any_rolled_back(),
         }))
     });
+
     if let Some(failure) = rolled_back.await? {
         return Err(failure);
     }
@@ -360,9 +383,12 @@ async fn take_snapshot(
             return Err(ApiError::new(ErrorCode::WrongState, message).with("action", "snapshot"));
         }
 
+        // The marker precedes the new top layers. If the agent exits before the guest has switched to them,
+        // it keeps compaction away from the layer that the guest still writes to.
         let written = std::fs::write(marker, "").map_err(file_error("write", marker));
         written.map_err(|error| error.to_api())?;
     }
+
     let disks_to_freeze = disks.clone();
     let freeze_all = move || {
         disks_to_freeze
@@ -378,6 +404,7 @@ async fn take_snapshot(
             .collect::<Result<Vec<_>, _>>()
     };
     let (layers, tops): (Vec<_>, Vec<_>) = run_disk_io(freeze_all).await?.into_iter().unzip();
+
     // Skip disks that were added after the launch and that the guest does not have open.
     let tops = tops.into_iter().enumerate();
     let tops: Vec<_> = tops.filter_map(|(index, top)| Some((index, top?))).collect();
@@ -385,6 +412,7 @@ async fn take_snapshot(
     let Some(guest) = guest.filter(|_| !tops.is_empty() || stay_paused) else {
         return Ok((layers, Consistency::AtRest, None));
     };
+
     let switched = match memory {
         Some(memory) => {
             guest
@@ -397,6 +425,9 @@ async fn take_snapshot(
             .map(|consistency| (consistency, None)),
     };
     let (consistency, memory) = switched.map_err(|error| error.to_api())?;
+
+    // Only a switch that has succeeded removes the marker. After any other, it is unknown which layer the
+    // guest writes to.
     if let Err(error) = remove_file_if_exists(marker) {
         tracing::warn!(%error, "cannot remove the layer switch marker; compaction is deferred until the guest stops");
     }
@@ -489,11 +520,13 @@ async fn resize_disks(
         Ok((in_use, unopened))
     })
     .await?;
+
     let Some(guest) = guest else { return Ok(()) };
     for (index, size) in in_use {
         let grown = guest.grow_disk(index, size).await;
         grown.map_err(|error| error.to_api())?;
     }
+
     unopened.retain(|(index, _)| !record.spec.hardware().disk(*index).detached);
     for (index, disk) in unopened {
         match guest.hotplug_disk(index, &disk).await {

@@ -67,6 +67,9 @@ impl GuestLauncher<'_> {
             files.check_disks(id, &disks)
         })
         .await?;
+
+        // An instance starts from the version of its image that it is bound to, not from the one that has the
+        // name now.
         let image = context.start_checks.ensure_bound(record).await;
         let boot = context
             .images
@@ -77,9 +80,11 @@ impl GuestLauncher<'_> {
         if record.spec.hypervisor_needed() == HypervisorRequest::Microvm && boot.may_have_kernel_on_disk() {
             boot.kernel = Some(extract_kernel(context, record).await?);
         }
+
         if record.is_incoming() || record.intent.resume_from.is_some() {
             return self.launch_for_resume(boot).await;
         }
+
         let started_by = boot.boot_method();
         let mut spec = record.spec.clone();
         if record.is_synchronous() && spec.hypervisor_needed() == HypervisorRequest::Auto {
@@ -88,6 +93,7 @@ impl GuestLauncher<'_> {
         }
         let chosen = context.hypervisors.select(&spec, started_by);
         let (mut hypervisor, mut choice) = chosen.map_err(|error| error.to_api())?;
+
         let mut failed = Vec::new();
         loop {
             let kind = choice.kind;
@@ -96,6 +102,7 @@ impl GuestLauncher<'_> {
                 Err(LaunchFailure::Setup(error)) => return Err(error),
                 Err(LaunchFailure::Hypervisor(error)) => error,
             };
+
             let api_error = error.to_api();
             let reason = api_error.message.clone();
             let fallback = (error.allows_fallback() && spec.engine.kind().is_none()).then(|| {
@@ -127,9 +134,11 @@ impl GuestLauncher<'_> {
                 LaunchFailure::Setup(error) => error,
                 LaunchFailure::Hypervisor(error) => error.to_api(),
             });
+
         let Some(snapshot) = record.intent.resume_from else {
             return launched;
         };
+
         let memory = context.files.memory_path(record.id, snapshot);
         let restored = match launched {
             Ok(Some(mut guest)) => match guest.restore_memory(&memory).await {
@@ -143,13 +152,16 @@ impl GuestLauncher<'_> {
             },
             launched => launched,
         };
+
         let Err(error) = restored else {
             return restored;
         };
+
         // Make the next start a cold boot.
         let clear_saved_memory = |record: &mut InstanceRecord| record.intent.resume_from = None;
         let cleared = context.registry.update(record.id, clear_saved_memory).await;
         cleared.map_err(|error| error.to_api())?;
+
         let remedy = "start it again to boot from the snapshot's disks";
         let message = format!("cannot resume from the snapshot's memory: {}", error.message);
         Err(ApiError { message, ..error }.with("remedy", remedy))
@@ -196,6 +208,8 @@ impl GuestLauncher<'_> {
                 .map(|snapshot| context.files.memory_path(record.id, snapshot)),
             membership: service_membership(context, record),
         };
+
+        // A saved state loads only into the virtual hardware that it was taken from.
         let hardware = hypervisor
             .resolve_hardware(&order)
             .await
@@ -208,9 +222,11 @@ impl GuestLauncher<'_> {
             tracing::warn!(change, "the virtual hardware has changed");
             choice.reason = format!("{}; {change}", choice.reason);
         }
+
         let mut refused = Vec::new();
         loop {
             order.cgroup = self.cgroup.recreate(&context.limits, record.id, budget);
+
             // Clear the previous launch's state, record the new launch, then spawn. In this order, the next
             // pass can tell how far a crashed agent got.
             hypervisor.prepare(record.id).map_err(LaunchFailure::Hypervisor)?;
@@ -221,10 +237,12 @@ impl GuestLauncher<'_> {
                 return Ok(None);
             };
             order.ports = ports;
+
             if network.has_taps() {
                 let attached = attach(context, hypervisor, &order).await;
                 attached.map_err(|error| LaunchFailure::Setup(guest_network::setup_error(record, &error)))?;
             }
+
             match hypervisor.launch(&order).await {
                 Ok(guest) => return Ok(Some(guest)),
                 Err(HypervisorError::PortTaken { port })
@@ -323,7 +341,10 @@ async fn record_launch(
             .and_then(|previous| previous.power_cut_after_ms),
         ended: false,
     };
+
     let mut chosen = None;
+    // The request is checked, and the ports are chosen, in the transaction that records the launch. No stop
+    // and no other launch can come in between.
     let write = |records: &InstanceRecords| {
         let is_still_requested = |record: &&InstanceRecord| {
             let intent = &record.intent;
@@ -332,6 +353,7 @@ async fn record_launch(
         let Some(mut current) = records.get(&record.id).filter(is_still_requested).cloned() else {
             return Ok(None);
         };
+
         let reserved_udp_ports = context.network.reserved_udp_ports();
         context.network.release_ports(record.id, records);
         let previous = ports::previous_ports(&current, Transport::Tcp, &context.released_ports);

@@ -14,20 +14,27 @@ pub fn decide_migration(intent: &InstanceIntent, guest: ObservedGuest) -> Option
         // The destination may already run the guest. Do nothing here until it has declined.
         return Some(ReconcileDecision::idle(RunState::Paused, ACTIVE_POLL_INTERVAL));
     }
+
     let ObservedGuest::Alive(status) = guest else {
         // The disks hold everything that the guest wrote, so it can boot from them.
         return None;
     };
+
     let resume = ReconcileDecision::act(RunState::Running, ReconcileStep::Resume);
     let is_transferring = step == Some(MigrationPhase::Carrying);
     match intent.incoming_migration {
         Some(arrival) if arrival.is_committed => return Some(resume),
+        // Until the commit, the source owns the instance, and may resume its own guest.
         Some(_) => return Some(ReconcileDecision::idle(RunState::Starting, ACTIVE_POLL_INTERVAL)),
         None => {}
     }
+
     if intent.resume_from.is_some() {
         return Some(resume);
     }
+
+    // A guest that is suspended for a migration must not run while its memory is sent, or that copy would be
+    // stale.
     if intent.suspended_to.is_some() {
         let stays_paused = is_transferring && intent.wanted_running;
         return Some(if stays_paused {
@@ -41,6 +48,7 @@ pub fn decide_migration(intent: &InstanceIntent, guest: ObservedGuest) -> Option
         GuestStatus::Migrating if is_transferring => {
             Some(ReconcileDecision::idle(RunState::Running, ACTIVE_POLL_INTERVAL))
         }
+        // The migration has been given up, and QEMU never resumes the guest by itself.
         GuestStatus::Migrating => Some(resume),
         _ => None,
     }

@@ -37,12 +37,15 @@ const MAX_NAME_STEM_CHARS: usize = 50;
 pub async fn orphan_instance(context: &ReconcilerContext, record: &InstanceRecord) -> Result<(), ApiError> {
     let host = context.start_checks.facts.current().id;
     context.network.addresses().hand_over(record, host).await;
+
+    // Images that another host uses are dropped first, so that no manifest of an orphan ever refers to them.
     let (files, original) = (context.files.clone(), record.clone());
     let Some(remainder) = run_disk_io(move || release_taken_images(&files, original)).await? else {
         tracing::info!(instance = %record.id, "no disk needs to be preserved; keeping no orphan");
         let removed = context.registry.remove(record.id).await;
         return removed.map_err(|error| error.to_api());
     };
+
     let record = &remainder;
     let successor = |records: &InstanceRecords| {
         reinstated_record(record, records).unwrap_or_else(|| {
@@ -58,13 +61,18 @@ pub async fn orphan_instance(context: &ReconcilerContext, record: &InstanceRecor
             orphan
         })
     };
+
     let successor = context.registry.read(successor).await;
     let (id, name) = (successor.id, successor.spec.name.clone());
+
+    // From this write on, the directory describes the successor. The old record goes before the directory
+    // moves, so that no worker takes it for an instance that has lost its files.
     let (files, old_id) = (context.files.clone(), record.id);
     let (manifest, dir) = (InstanceManifest::from_record(&successor), files.state_dir(old_id));
     run_disk_io(move || manifest.write(&dir)).await?;
     let removed = context.registry.remove(old_id).await;
     removed.map_err(|error| error.to_api())?;
+
     // With the record removed, nothing else would retry before the agent restarts.
     for _ in 0..MAX_ATTEMPTS {
         let (files, successor) = (files.clone(), successor.clone());
@@ -102,24 +110,31 @@ fn release_taken_images(
     if api::is_throwaway(record.id) {
         return files.remove_migrated(record.id).map(|()| None);
     }
+
     // A restore on this host displaces an instance, but takes none of its images.
     if record.intent.disk_disposition.is_some() {
         return Ok(Some(record));
     }
+
+    // A failover fences an image before it claims it, so a later failover epoch counts as taken too.
     let mut taken = Vec::new();
     for (index, volume) in files.rbd_volumes(record.id, &record.spec.disks) {
         if !volume.exists() || !volume.is_owner()? || volume.epochs()?.failover > record.intent.epoch {
             taken.push((index, volume));
         }
     }
+
     if taken.is_empty() {
         return Ok(Some(record));
     }
+
     if taken.len() == record.spec.disks.len() {
         return files.remove_migrated(record.id).map(|()| None);
     }
     for (index, volume) in taken {
         if volume.exists() {
+            // Without its token, the removal drops only the reference, and leaves the new owner's image
+            // alone.
             volume.disown()?;
             volume.remove(&BTreeSet::new())?;
         }
@@ -128,6 +143,7 @@ fn release_taken_images(
             files.grow_or_create_disk(record.id, index, disk)?;
         }
     }
+
     // They cannot be rolled back to without their parts on Ceph.
     for snapshot in &mut record.snapshots {
         snapshot.deleting = true;

@@ -36,6 +36,7 @@ pub(super) async fn import_marker(context: &ReconcilerContext, id: Uuid) {
         return;
     };
 
+    // The file goes last, so that a crash in between repeats the import.
     store(context, id, text.parse().ok()).await;
     if let Err(error) = tokio::fs::remove_file(&path).await {
         tracing::warn!(%error, "cannot remove the record of a power cut");

@@ -49,6 +49,7 @@ impl RbdAccess {
         if volumes.is_empty() || !observed.files_ready || !needs_access(record, observed) {
             return Ok(());
         }
+
         let process = |pid: u32| format!("{}/{}/{pid}", context.boot_id, record.intent.run);
         let inputs = AccessInputs {
             epoch: record.intent.epoch,
@@ -60,12 +61,15 @@ impl RbdAccess {
         if self.secured.as_ref() == Some(&inputs) {
             return Ok(());
         }
+
+        // A failure below leaves nothing remembered, so the next pass tries again.
         *self = Self::default();
         let (host, epoch, is_arriving) = (
             context.start_checks.facts.current().id,
             inputs.epoch,
             inputs.is_arriving,
         );
+
         let mut steps = Vec::new();
         for (index, volume) in volumes.into_iter().filter(|(_, volume)| volume.exists()) {
             let is_open = match &mut guest {
@@ -74,9 +78,12 @@ impl RbdAccess {
             };
             let process = inputs.process.clone().filter(|_| is_open);
             steps.push(move || {
+                // Clients are recorded before the ownership is checked, so that a new owner either blocklists
+                // them or is noticed.
                 if let Some(process) = process {
                     volume.record_clients(host, &process)?;
                 }
+
                 // The takeover waits until the guest runs again, so that it adds no downtime. Any other host can
                 // fence the guest from here on.
                 if is_arriving {

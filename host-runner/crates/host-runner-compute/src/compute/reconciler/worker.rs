@@ -167,6 +167,7 @@ impl InstanceWorker {
                 tokio::task::yield_now().await;
                 continue;
             }
+
             tokio::select! {
                 () = self.cancel.cancelled() => {}
                 () = self.wake_up.notified() => {}
@@ -181,6 +182,9 @@ impl InstanceWorker {
         let Some(record) = self.context.registry.get(self.id).await else {
             return PassOutcome::Removed;
         };
+
+        // The record is a copy, which a request can outdate during the pass. The launch and the status
+        // therefore check it again under the registry's lock.
         self.sync_manifest(&record).await;
         let (mut observed, record) = match self.observe(record).await {
             Ok(observed) => observed,
@@ -193,15 +197,21 @@ impl InstanceWorker {
                 return PassOutcome::Requeue(EXIT_RECHECK_DELAY);
             }
         };
+
+        // A disk move comes first, because it may hold the guest paused.
         if self.move_disk(&record, observed.guest).await == MoveProgress::Advanced {
             return PassOutcome::Requeue(Duration::ZERO);
         }
+
+        // The disks change hands only once no guest writes to them.
         if record.intent.superseded_by.is_some()
             && observed.guest == ObservedGuest::Absent
             && !record.intent.deleting
         {
             return self.orphan(&record).await;
         }
+
+        // No disk step may touch an image on Ceph that another host can still write to.
         let access = self.secure_rbd_access(&record, &observed).await;
         let disk_outcome = match access.clone() {
             Ok(()) => self.reconcile_disks(&record, &observed).await,
@@ -227,12 +237,18 @@ impl InstanceWorker {
         if let Some(delay) = self.reconcile_settings(&record, observed.guest).await {
             return PassOutcome::Requeue(delay);
         }
+
         // The disk steps above do not need the image.
         observed.files_ready &= !record.awaits_container_image();
+
+        // The state machine knows nothing of leases, ownership or Ceph. What follows only ever turns its step
+        // into a wait.
         let now = self.clock_origin.elapsed();
         let mut decision = decide_clean_exit(&self.context, &record, &observed, now)
             .unwrap_or_else(|| decide(&record.intent, &observed, now));
         self.start_blocker = None;
+        // A launched guest's vCPUs must not run before its Ceph clients are recorded, or no other host could
+        // fence it.
         if access.is_err() && matches!(decision.step, ReconcileStep::PowerOn | ReconcileStep::Resume) {
             self.start_blocker = obstacle;
             decision = ReconcileDecision::start_blocked();
@@ -242,19 +258,23 @@ impl InstanceWorker {
         } else if let Some(wait) = self.postpone_launch(&record, obstacle).await {
             decision = wait;
         }
+
         // Release first, so that a device is free by the time that its instance is reported as stopped.
         if observed.guest == ObservedGuest::Absent && decision.step != ReconcileStep::Launch {
             self.release_devices().await;
         }
+
         let is_overdue = stays_on(&record.intent, &observed, now);
         if is_overdue {
             // From here on the record says so, until a new request clears it and starts a new deadline.
             self.stop = StopProgress::default();
         }
         self.update_status(&record, &observed, decision, is_overdue).await;
+
         if decision.step == ReconcileStep::Idle {
             self.read_io_counters(observed.guest).await;
             self.start_compaction(&record, &observed);
+
             // A helper process can briefly outlive the guest (networking exits last), so removing the cgroup
             // may need a retry.
             let cgroup_remains =
@@ -267,8 +287,12 @@ impl InstanceWorker {
                 decision.requeue_after
             });
         }
+
         tracing::debug!(step = ?decision.step, state = ?decision.state, "performing step");
         power_cut::record_step(&self.context, &record, observed.guest, decision.step).await;
+
+        // A compaction of stopped disks relies on there being no guest, and any compaction needs its files to
+        // stay.
         if matches!(decision.step, ReconcileStep::Launch | ReconcileStep::Remove) {
             self.stop_compaction().await;
         }
@@ -414,6 +438,7 @@ impl InstanceWorker {
         else {
             return DiskOutcome::Idle;
         };
+
         if self.awaits_compaction(step, record, observed).await {
             let message = "waiting for the disks' layers to be merged, to make room for a snapshot";
             return DiskOutcome::Blocked(
@@ -421,6 +446,7 @@ impl InstanceWorker {
             );
         }
 
+        // A compaction has fixed the layers to retain at its start, and a step may change them.
         self.stop_compaction().await;
         let context = Arc::clone(&self.context);
         match disk_steps::perform(&context, record, step, self.guest.as_mut()).await {
@@ -428,12 +454,15 @@ impl InstanceWorker {
                 self.compaction_due = true;
                 DiskOutcome::Progressed
             }
+
             Err(DiskStepError { error, is_partial }) => {
                 tracing::warn!(?step, %error, is_partial, "disk step failed");
                 let is_stopped = observed.guest == ObservedGuest::Absent;
+
                 // An unavailable storage pool is expected to recover.
                 let should_retry = is_partial || error.code == ErrorCode::StorageLost;
                 match step {
+                    // Some disks may be rolled back already, so the request must stay until all are.
                     DiskStep::RollBack(_) if should_retry => return DiskOutcome::Blocked(error),
                     DiskStep::Resize if should_retry && is_stopped && record.intent.wanted_running => {
                         return DiskOutcome::Blocked(error);
@@ -444,6 +473,7 @@ impl InstanceWorker {
                         let cancel_rollback = |record: &mut InstanceRecord| record.intent.rollback_to = None;
                         context.registry.record_observed(self.id, cancel_rollback).await;
                     }
+                    // The guest must not start without the disks that its spec promises.
                     DiskStep::Resize if is_stopped && record.intent.wanted_running => {}
                     // Defer the resize until the guest is stopped.
                     DiskStep::Resize => {
@@ -523,10 +553,12 @@ impl InstanceWorker {
         if is_busy || !observed.files_ready || !(self.compaction_due || is_unpinned()) {
             return;
         }
+
         self.compaction_due = false;
         if record.spec.disks.is_empty() || record.is_incoming() {
             return;
         }
+
         let offline = observed.guest == ObservedGuest::Absent && !record.intent.wanted_running;
         let Ok(disks) = self.context.files.volumes(self.id, &record.spec.disks) else {
             return;
@@ -552,6 +584,7 @@ impl InstanceWorker {
         if !self.context.files.is_provisioned(self.id) {
             return;
         }
+
         let (dir, to_write) = (self.context.files.state_dir(self.id), manifest.clone());
         let written = tokio::task::spawn_blocking(move || to_write.write(&dir)).await;
         if let Ok(Err(error)) = written {
@@ -568,6 +601,7 @@ impl InstanceWorker {
         &mut self,
         record: InstanceRecord,
     ) -> Result<(ObservedState, InstanceRecord), HypervisorError> {
+        // A guest outlives its agent, so the lack of a handle does not mean that there is none.
         let status = match &mut self.guest {
             Some(guest) => guest.status().await,
             None => match self.hypervisor(&record).find(self.id).await? {
@@ -575,6 +609,7 @@ impl InstanceWorker {
                 None => None,
             },
         };
+
         let mut record = record;
         self.follow_container(status, &mut record).await;
         if let Some(status) = status {
@@ -591,11 +626,15 @@ impl InstanceWorker {
                 self.resets
                     .record(record.intent.run, uptime, self.clock_origin.elapsed());
             }
+
+            // The second condition covers a guest that has exited while no agent was running.
             if has_exited || record.may_be_running() {
                 self.context.registry.record_observed(self.id, mark_exited).await;
                 mark_exited(&mut record);
             }
         }
+
+        // The first pass after an agent's crash learns from this how far the last launch has come.
         let launch = record.launch.as_ref().map(|launch| LastLaunch {
             run: launch.run,
             same_boot: launch.boot_id == self.context.boot_id,
@@ -607,6 +646,7 @@ impl InstanceWorker {
             exited_unobserved: (!self.has_observed_guest && self.context.previous_exit_was_requested)
                 || self.context.permits.was_fenced(self.id),
         });
+
         let observed = ObservedState {
             files_ready: self.context.files.is_provisioned(self.id),
             guest: status.map_or(ObservedGuest::Absent, ObservedGuest::Alive),
@@ -944,6 +984,7 @@ impl InstanceWorker {
     }
 
     async fn launch(&mut self, record: &InstanceRecord) -> Result<(), ApiError> {
+        // An offline copy of a disk would lack what the new guest writes.
         self.disk_mover.invalidate();
         let context = Arc::clone(&self.context);
         let slot = context.launch_slots.acquire();
@@ -951,12 +992,14 @@ impl InstanceWorker {
         let Some(Ok(_slot)) = self.cancel.run_until_cancelled(slot).await else {
             return Ok(());
         };
+
         self.has_observed_guest = true;
         let launcher = GuestLauncher {
             context: &context,
             record,
             cgroup: &mut self.cgroup,
         };
+
         match launcher.run().await {
             Ok(Some(guest)) => {
                 self.context.boot_order.mark_started(self.id);
@@ -981,6 +1024,8 @@ impl InstanceWorker {
         let Some(guest) = self.guest.as_ref().filter(|_| record.intent.ha_protected) else {
             return Ok(());
         };
+
+        // The lease is checked again, because it may have expired since the launch.
         let permits = &self.context.permits;
         if let Some(obstacle) = permits.start_blocker(record) {
             return Err(obstacle);
@@ -990,6 +1035,7 @@ impl InstanceWorker {
     }
 
     async fn power_on(&mut self, record: &InstanceRecord) -> Result<(), ApiError> {
+        // The guard must be in place before the first instruction runs.
         self.arm_fencing(record).await?;
         let Some(guest) = &mut self.guest else {
             return Ok(());
@@ -998,6 +1044,7 @@ impl InstanceWorker {
         if let Err(error) = passthrough::sync_usb(&self.context, record, guest.as_mut()).await {
             tracing::info!(%error, "starting the guest without one of its USB devices");
         }
+
         // Record the time first: a crash in between then leaves a slightly early timestamp rather than none.
         let started_at = clock::now();
         self.context
@@ -1008,6 +1055,7 @@ impl InstanceWorker {
                 }
             })
             .await;
+
         let at = Instant::now();
         guest.power_on().await.map_err(|error| error.to_api())?;
         self.powered_on_at = Some(at);
@@ -1016,7 +1064,10 @@ impl InstanceWorker {
 
     /// Resumes a guest that was paused for a migration or restored from saved memory.
     async fn resume(&mut self, record: &InstanceRecord) -> Result<(), ApiError> {
+        // A guest that has been paused may have lost its lease meanwhile.
         self.arm_fencing(record).await?;
+
+        // The source has the instance's address until the handover, so the network is connected only now.
         let has_migrated = record.intent.incoming_migration.is_some();
         if has_migrated && let Err(error) = self.context.network.connect(self.id).await {
             tracing::warn!(
@@ -1030,6 +1081,9 @@ impl InstanceWorker {
             let cleared = self.context.registry.update(self.id, clear_suspended).await;
             cleared.map_err(|error| error.to_api())?;
         }
+
+        // The record changes after the guest has resumed. If the agent exits in between, the next pass
+        // resumes it again.
         if let Some(guest) = &mut self.guest {
             self.live_hardware.before_run(record, guest.as_mut()).await?;
             guest.resume().await.map_err(|error| error.to_api())?;
@@ -1046,6 +1100,7 @@ impl InstanceWorker {
             finished.map_err(|error| error.to_api())?;
             self.context.network.request_reconcile();
         }
+
         if let Some(memory) = record.intent.resume_from.filter(|_| has_migrated) {
             // The memory file arrived with the migration and belongs to no snapshot.
             let (files, id) = (self.context.files.clone(), self.id);
@@ -1101,6 +1156,7 @@ impl InstanceWorker {
             tracing::info!(%error, "the guest exited during agent shutdown; not recording a failure");
             return;
         }
+
         tracing::warn!(code = ?error.code, %error, "the instance failed");
         let log = match error.details.get("log") {
             Some(api::DetailValue::Text(log)) => log.clone(),
@@ -1112,6 +1168,7 @@ impl InstanceWorker {
             log,
             at: clock::now(),
         };
+
         let run = record.intent.run;
         self.context
             .registry
@@ -1129,6 +1186,7 @@ impl InstanceWorker {
 
     /// Orphans the local disks of a superseded instance whose guest has exited.
     async fn orphan(&mut self, record: &InstanceRecord) -> PassOutcome {
+        // A merge must not outlive the directory, which the orphan takes over.
         self.stop_compaction().await;
         if !self.release_devices().await || !self.cgroup.remove(&self.context.limits, self.id) {
             return PassOutcome::Requeue(EXIT_RECHECK_DELAY);
@@ -1143,19 +1201,25 @@ impl InstanceWorker {
     }
 
     async fn remove(&mut self, record: &InstanceRecord) -> Result<PassOutcome, ApiError> {
+        // Every step here can be repeated. The record goes last, so that a crash leaves a deletion to resume,
+        // and never files without an instance.
         if !self.release_devices().await {
             return Ok(PassOutcome::Requeue(RETRY_DELAY));
         }
+
         if let Some(launch) = &record.launch {
             self.context.released_ports.record(&record.spec, &launch.ports);
         }
+
         let (recycle_bin, manifest) = (
             Arc::clone(&self.context.recycle_bin),
             InstanceManifest::for_deleted(record),
         );
         let (files, id) = (self.context.files.clone(), self.id);
+
         // An instance that has left for another pool goes to the recycle bin, like a deleted one.
         let has_migrated = record.has_migrated();
+
         // Stateless service members skip the recycle bin, unless they have volumes: a tag can gain one after its
         // service was checked, and earlier releases checked nothing.
         let placement = &record.spec.placement;
@@ -1163,6 +1227,7 @@ impl InstanceWorker {
         let has_data = !is_stateless || container::has_volumes(&self.context.images, record).await;
         let should_recycle = has_data && !has_migrated;
         let replica_dir = record.is_incoming().then(|| files.replica_dir(id));
+
         // Deleting a large disk can take a while.
         let dispose = move || {
             if let Some(replica_dir) = replica_dir {
@@ -1180,9 +1245,11 @@ impl InstanceWorker {
             .await
             .map_err(|error| ApiError::new(ErrorCode::Internal, error.to_string()))?
             .map_err(|error| error.to_api())?;
+
         if !self.cgroup.remove(&self.context.limits, self.id) {
             return Ok(PassOutcome::Requeue(EXIT_RECHECK_DELAY));
         }
+
         let host = self.context.start_checks.facts.current().id;
         self.context.network.addresses().hand_over(record, host).await;
         self.context

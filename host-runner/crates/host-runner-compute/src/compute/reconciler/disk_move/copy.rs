@@ -166,6 +166,7 @@ impl DiskCopies {
                 copy.import_chain(&self.disk_on(from)?.chain()?, on_progress)?;
             }
         }
+
         if target.size()? == size {
             return Ok(());
         }
@@ -187,6 +188,7 @@ impl DiskCopies {
             others.push(index);
             snapshots.extend(layers.iter().cloned());
         }
+
         match storage {
             _ if self.is_ceph(storage) => self.volume_on(storage)?.remove(&BTreeSet::new()),
             Some(name) if others.is_empty() => self.files.remove_disk_dir(self.id, name),
@@ -254,6 +256,8 @@ impl BackgroundCopy {
         let result = receiver.await;
         self.result = None;
         match result {
+            // A copy that was cancelled does not count even if it has finished: a guest may have started
+            // since.
             _ if self.cancel.is_cancelled() => Ok(None),
             Ok(Ok(())) => Ok(Some(self.kind)),
             Ok(Err(error)) => Err(error.to_api()),

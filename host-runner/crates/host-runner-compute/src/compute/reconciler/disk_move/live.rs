@@ -44,6 +44,7 @@ impl MovePass<'_> {
             self.state.rounds += 1;
             return Ok(MoveProgress::Advanced);
         }
+
         if !self.state.owns_mirror {
             let running = RunningGuest {
                 pid: guest.pid(),
@@ -54,6 +55,7 @@ impl MovePass<'_> {
                 return Ok(self.copy_offline().await);
             }
         }
+
         if self.mirror().is_some() {
             self.copy_by_mirror().await
         } else if self.copies.keep_layers() {
@@ -69,13 +71,18 @@ impl MovePass<'_> {
             self.state.owns_mirror,
             self.state.copied == Some(CopyKind::Layers),
         );
+
         if !owns_mirror {
             // Whatever happens next, the target's top layer may no longer be empty.
             self.state.copied = None;
         }
+
         let Some(mirror) = self.mirror() else {
             return Ok(MoveProgress::Waiting);
         };
+
+        // A job that this agent has not started may have missed writes, so it is removed, and the target
+        // prepared anew.
         if !owns_mirror {
             if !mirror.release(index).await? {
                 return Ok(MoveProgress::Waiting);
@@ -88,6 +95,7 @@ impl MovePass<'_> {
             self.state.owns_mirror = true;
             return Ok(MoveProgress::Advanced);
         }
+
         match mirror.status(index).await? {
             Some(DiskMirrorStatus::Running {
                 is_converged: true, ..
@@ -107,6 +115,7 @@ impl MovePass<'_> {
         if self.state.copied != Some(CopyKind::Layers) {
             return Ok(self.start_copy(CopyKind::Layers));
         }
+
         let copies = self.copies.clone();
         let (length, top_bytes) = run_disk_io(move || copies.measure_source()).await?;
         // The switch adds a layer too.
@@ -118,6 +127,7 @@ impl MovePass<'_> {
         if is_small || spare_layers == 1 || self.state.rounds >= ROUNDS_MAX {
             return Ok(self.enter_switching().await);
         }
+
         if let Some(guest) = &mut self.guest {
             disk_steps::freeze_disks(self.context, self.record, guest).await?;
         }
@@ -126,6 +136,8 @@ impl MovePass<'_> {
     }
 
     async fn enter_switching(&mut self) -> MoveProgress {
+        // Not persisted, so that a restarted agent never continues a switch with a copy whose state it does
+        // not know.
         self.state.may_switch = true;
         self.enter(DiskMovePhase::Switching).await
     }
@@ -135,6 +147,8 @@ impl MovePass<'_> {
     pub(super) async fn switch(&mut self) -> StepResult {
         let has_mirror = self.mirror().is_some();
         match self.observed {
+            // The guest is paused before it can switch, so the source has every write, whatever became of the
+            // target.
             ObservedGuest::Absent => self.return_to_copying().await,
             ObservedGuest::Alive(GuestStatus::Running | GuestStatus::Paused) if has_mirror => {
                 self.switch_mirror().await
@@ -163,10 +177,12 @@ impl MovePass<'_> {
     /// Only a job that has ended tells which copy the guest uses, so nothing is decided before that.
     async fn switch_mirror(&mut self) -> StepResult {
         let index = self.disk_move.index;
+        // Completing a job twice can crash QEMU, so only the pass that pauses the guest does it.
         let is_first_attempt = std::mem::take(&mut self.state.may_switch);
         if is_first_attempt {
             self.pause_guest().await?;
         }
+
         let is_overdue = self.state.paused_at.map(|at| at.elapsed() > SWITCH_TIMEOUT);
         let Some(mirror) = self.mirror() else {
             return Ok(MoveProgress::Waiting);
@@ -184,6 +200,7 @@ impl MovePass<'_> {
             (Some(DiskMirrorStatus::Running { .. }), None | Some(true)) => mirror.cancel(index).await?,
             (Some(DiskMirrorStatus::Running { .. }), Some(false)) => {}
         }
+
         self.state.poll_interval = Some(SWITCH_POLL_INTERVAL);
         Ok(MoveProgress::Waiting)
     }
@@ -193,6 +210,7 @@ impl MovePass<'_> {
         if !std::mem::take(&mut self.state.may_switch) {
             return self.return_to_copying().await;
         }
+
         self.pause_guest().await?;
         Ok(match self.copy_last_layer().await {
             Ok(()) => self.commit(DiskMovePhase::Attaching).await,
@@ -204,6 +222,7 @@ impl MovePass<'_> {
         if let Some(guest) = &mut self.guest {
             disk_steps::freeze_disks(self.context, self.record, guest).await?;
         }
+
         self.start_copy(CopyKind::Layers);
         let result = match &mut self.state.copy {
             Some(copy) => copy.wait(SWITCH_TIMEOUT).await,

@@ -177,6 +177,7 @@ impl MovePass<'_> {
         if std::mem::replace(&mut self.state.reported_phase, phase) != phase {
             self.report(None, None);
         }
+
         let result = match self.disk_move.phase {
             DiskMovePhase::Waiting | DiskMovePhase::Copying if self.is_leaving() => {
                 Err(DiskMoveError::Cancelled.to_api().into())
@@ -188,6 +189,8 @@ impl MovePass<'_> {
             DiskMovePhase::Resuming | DiskMovePhase::Aborting => self.release().await,
             DiskMovePhase::CleaningUp => self.clean_up().await,
         };
+
+        // Past `Copying`, an error alone does not abort the move: the guest may be using the target already.
         let is_outage =
             matches!(&result, Err(StepError::Fatal(error)) if error.code == ErrorCode::StorageLost);
         let since = self.state.outage_since.unwrap_or_else(Instant::now);
@@ -209,12 +212,14 @@ impl MovePass<'_> {
 
     /// Waits for earlier operations on the disks, then clears the target.
     async fn begin(&mut self) -> StepResult {
+        // The mirror of synchronous replication ends by itself once a move is requested.
         let mut snapshots = self.record.snapshots.iter();
         if snapshots.any(|snapshot| snapshot.deleting || snapshot.is_pending())
             || self.record.intent.mirror.is_some()
         {
             return Ok(MoveProgress::Waiting);
         }
+
         let copies = self.copies.clone();
         if !run_disk_io(move || copies.prepare_target()).await? {
             return Ok(MoveProgress::Waiting);
@@ -226,6 +231,7 @@ impl MovePass<'_> {
         for storage in self.disk_move.storages() {
             self.copies.check_available(Some(storage))?;
         }
+
         if let Some(copy) = &mut self.state.copy {
             let Some(result) = copy.poll() else {
                 return Ok(MoveProgress::Waiting);
@@ -233,6 +239,7 @@ impl MovePass<'_> {
             self.state.copy = None;
             self.state.copied = result?;
         }
+
         match self.observed {
             ObservedGuest::Absent => Ok(self.copy_offline().await),
             ObservedGuest::Alive(GuestStatus::Running | GuestStatus::Paused) => self.copy_live().await,
@@ -242,6 +249,7 @@ impl MovePass<'_> {
 
     /// Copies a disk that no guest has open, and commits the move.
     async fn copy_offline(&mut self) -> MoveProgress {
+        // Each launch clears `copied`, so no guest has written since this copy began.
         if self.state.copied == Some(CopyKind::Everything) {
             return self.commit(DiskMovePhase::CleaningUp).await;
         }
@@ -260,6 +268,7 @@ impl MovePass<'_> {
     /// Resumes the guest on the copy that the spec names, and makes it close the other one.
     async fn release(&mut self) -> StepResult {
         self.state.invalidate();
+
         let is_ready = matches!(
             self.observed,
             ObservedGuest::Absent | ObservedGuest::Alive(GuestStatus::Running | GuestStatus::Paused)
@@ -267,6 +276,8 @@ impl MovePass<'_> {
         if !is_ready {
             return Ok(MoveProgress::Waiting);
         }
+
+        // The guest runs before its mirror is released, so that the release adds nothing to the pause.
         self.resume_guest().await?;
         let mirror = self.guest.as_mut().and_then(|guest| guest.disk_mirror());
         if let Some(mirror) = mirror
@@ -298,6 +309,7 @@ impl MovePass<'_> {
             self.state.poll_interval = Some(STALLED_POLL_INTERVAL);
             return Ok(MoveProgress::Waiting);
         }
+
         let copies = self.copies.clone();
         if let Err(error) = run_disk_io(move || copies.remove(leftover.as_deref())).await {
             self.state.cleanup_failures += 1;
@@ -306,6 +318,8 @@ impl MovePass<'_> {
             }
             tracing::warn!(%error, "cannot remove the leftover copy of a disk; it stays until the instance is deleted");
         }
+
+        // The move leaves the record last, so that the next agent repeats an interrupted cleanup.
         let progress = self.update(|record| record.intent.disk_move = None).await;
         if progress == MoveProgress::Advanced {
             self.finish_task();
@@ -326,6 +340,7 @@ impl MovePass<'_> {
             }
             record.generation = record.generation.saturating_add(1);
             for snapshot in &mut record.snapshots {
+                // Snapshots do not survive a move to or from Ceph, which has no layer files.
                 snapshot.deleting |= !keeps_snapshots;
             }
             if let Some(replication) = &mut record.intent.replication {
