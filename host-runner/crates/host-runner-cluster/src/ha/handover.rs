@@ -26,6 +26,7 @@ impl HaCoordinator for HaManager {
                 return Err(ReplicationError::NoQuorum { reason });
             }
         };
+
         let no_quorum = |error: StoreError| ReplicationError::NoQuorum {
             reason: error.to_api().message,
         };
@@ -35,10 +36,13 @@ impl HaCoordinator for HaManager {
             let Some(entry) = parse_cluster_state(&contents).instances.remove(&id) else {
                 return Ok(());
             };
+
             if entry.value.owner.host != source {
                 // A failover won the race.
                 break;
             }
+
+            // A failover rewrites the entry, so either it or this deletion succeeds, and never both.
             let unchanged = [TxnCondition::Unchanged(&key, entry.revision)];
             if gateway
                 .transact(&unchanged, &[TxnWrite::Delete(&key)])
@@ -49,6 +53,7 @@ impl HaCoordinator for HaManager {
                 return Ok(());
             }
         }
+
         Err(ReplicationError::HandoverWithdrawn)
     }
 
@@ -60,6 +65,7 @@ impl HaCoordinator for HaManager {
             let HeartbeatStatus::Acknowledged(ack) = heartbeats.borrow_and_update().clone() else {
                 return Ok(());
             };
+
             let this_host = ack.local.host;
             let entry = ack.state.instances.get(&id).map(|entry| &entry.value);
             let Some(entry) = entry.filter(|entry| entry.owner.host != this_host) else {
@@ -71,15 +77,21 @@ impl HaCoordinator for HaManager {
                 .heartbeats
                 .get(&owner)
                 .map(|revision| (owner, *revision));
+            // A heartbeat that differs from the first one seen means that the owner is up, or that the entry
+            // has changed hands.
             if *first_heartbeat.get_or_insert(heartbeat) != heartbeat {
                 let host = self.replication.host_name(owner);
                 return Err(ReplicationError::OwnerAlive { host });
             }
+
+            // The long delay covers the owner's lease with or without fast failover.
             if heartbeat.is_none() || ack.tracker.age(owner, ack.read_at) >= FAILOVER_DELAY {
                 let is_up = |host| {
                     ack.state.heartbeats.contains_key(&host)
                         && ack.tracker.age(host, ack.read_at) < FAILOVER_DELAY
                 };
+                // HA is about to start the replica on another host, and a takeover here would make a second
+                // guest.
                 let will_fail_over =
                     heartbeat.is_some() && !entry.is_replica_stale() && is_up(entry.replica_host);
                 if will_fail_over && entry.replica_host != this_host {
@@ -88,6 +100,7 @@ impl HaCoordinator for HaManager {
                 }
                 return Ok(());
             }
+
             if heartbeats.changed().await.is_err() {
                 return Ok(());
             }

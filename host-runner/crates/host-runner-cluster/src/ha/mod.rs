@@ -194,6 +194,8 @@ impl HaManager {
     /// Runs one HA pass for the latest heartbeat result.
     async fn handle_heartbeat(&self, status: &HeartbeatStatus, start_failures: &mut StartFailures) {
         let _lock = self.update_lock.lock().await;
+
+        // First, and whatever the status: a guest needs its guard most when this host has lost quorum.
         self.ensure_guards().await;
         let empty = HaAssessment::default();
         match status {
@@ -244,11 +246,13 @@ impl HaManager {
         start_failures: &mut StartFailures,
     ) -> Result<(), StoreError> {
         let pool = self.host_info.cluster_config()?;
+
         // A host that has left the cluster network would never learn of decisions about its instances.
         let peers: Vec<&PoolMember> = (pool.active_members())
             .filter(|member| member.link.is_some())
             .collect();
         let members: BTreeSet<Uuid> = peers.iter().map(|member| member.machine).collect();
+
         // A suspended host sends no heartbeats but has not failed. One that owns an HA instance must have
         // resumed since.
         let owns_instances = |host: Uuid| {
@@ -260,6 +264,9 @@ impl HaManager {
             .map(|member| (member.machine, member.asleep.is_some()));
         let awake = awake.filter(|(host, is_suspended)| !is_suspended || owns_instances(*host));
         let awake: BTreeSet<Uuid> = awake.map(|(host, _)| host).collect();
+
+        // All decisions rest on one read of the store, as of its time. Each write to an entry is conditional
+        // on that read, so a pass that has fallen behind cannot overwrite a later change.
         let assessment = assess(&ack.state, &ack.tracker, &awake, ack.local.host, ack.read_at);
         self.reconcile_local_instances(ack).await?;
         self.process_assigned_failovers(ack, &assessment, &members, start_failures)
@@ -267,9 +274,11 @@ impl HaManager {
         for decision in &assessment.decisions {
             apply_decision(ack, decision).await?;
         }
+
         if assessment.leader == Some(ack.local.host) {
             prune_former_members(ack, &members).await?;
         }
+
         self.publish_assessment(&pool, &assessment, start_failures);
         self.advance_store_reset(ack, &assessment, &members, &pool)
             .await?;
@@ -290,6 +299,9 @@ impl HaManager {
                 .iter()
                 .any(|record| record.id == *id && record.intent.ha_protected)
         };
+
+        // A lease that is left over, for example from a crash between the steps of `Protect`, could end a
+        // guest that HA does not protect.
         for id in self
             .leases
             .leased_instances()
@@ -298,6 +310,7 @@ impl HaManager {
         {
             self.leases.remove(id).await;
         }
+
         // The source still owns an incoming instance.
         for record in records.iter().filter(|record| !record.is_incoming()) {
             let entry = ack.state.instances.get(&record.id);
@@ -313,6 +326,7 @@ impl HaManager {
             let action = next_action(local, entry.map(|entry| &entry.value), ack.local);
             self.apply_action(ack, record, protection, entry, action).await?;
         }
+
         // Unregister instances that were deleted here, so that no host restarts them.
         let local = (ack.state.instances.iter()).filter(|(_, entry)| {
             entry.value.owner.host == ack.local.host && entry.value.failed_host.is_none()
@@ -353,14 +367,18 @@ impl HaManager {
             }
             HaAction::Register | HaAction::Renew | HaAction::Reclaim => {
                 if action == HaAction::Renew {
+                    // The heartbeat task renews only the leases that exist. After a reboot, this grants the
+                    // first.
                     warn_on_fencing_error(self.leases.extend(id, ack.lease_expiry));
                     self.sync_record_with_entry(record, entry).await;
                 }
+
                 let Some(desired) =
                     protection.map(|protection| build_entry(record, protection, ack.local, entry))
                 else {
                     return Ok(());
                 };
+
                 if entry.map(|entry| &entry.value) != Some(&desired) {
                     let is_written = ack
                         .put_entry(id, entry.map(|entry| entry.revision), &desired)
@@ -381,6 +399,8 @@ impl HaManager {
                 }
             }
             HaAction::Unregister => {
+                // The entry goes before the lease. In the other order, a failover could start a guest that
+                // nothing fences here.
                 if let Some(entry) = entry.filter(|entry| entry.value.failed_host.is_none())
                     && ack.delete_entry(id, entry.revision).await?
                 {
@@ -429,6 +449,9 @@ impl HaManager {
             if owner.host != ack.local.host {
                 continue;
             }
+
+            // This host was fenced after the assignment. It must own the entry in its present epoch before it
+            // acts on it.
             if owner != ack.local {
                 let reclaimed = HaInstance {
                     owner: ack.local,
@@ -437,6 +460,9 @@ impl HaManager {
                 ack.put_entry(*id, Some(entry.revision), &reclaimed).await?;
                 continue;
             }
+
+            // Once the promotion is done, clearing `failed_host` tells the failed host to yield. The instance
+            // needs its replication job first, or the next pass would unregister it.
             let is_local =
                 |record: &InstanceRecord| record.intent.superseded_by.is_none() && !record.is_incoming();
             if let Some(record) = self.instances.registry.get(*id).await.filter(is_local) {
@@ -470,7 +496,9 @@ impl HaManager {
         (id, entry, failed_host): (Uuid, &Versioned<HaInstance>, Uuid),
         start_failures: &mut StartFailures,
     ) -> Result<(), StoreError> {
+        // The promoted instance is HA-protected from the start, and cannot launch without a lease.
         warn_on_fencing_error(self.leases.extend(id, ack.lease_expiry));
+
         // The host failed before its next heartbeat was due.
         let down_for = ack
             .tracker
@@ -486,11 +514,13 @@ impl HaManager {
             is_synchronous: entry.value.is_synchronous(),
             in_sync: entry.value.in_sync,
         };
+
         tracing::warn!(instance = %id, name = entry.value.name, %failed_host, "host failed; starting the instance here from its replica");
         let Err(error) = self.replication.promote_for_failover(id, failover).await else {
             start_failures.remove(&id);
             return Ok(());
         };
+
         let error = error.to_api();
         tracing::warn!(instance = %id, %error, "cannot start the instance after failover");
         start_failures.insert(
@@ -500,6 +530,7 @@ impl HaManager {
                 entry.value.name, error.message
             ),
         );
+
         // If the failed host is back, return the instance to it: it has all the data.
         let is_back =
             ack.state.heartbeats.contains_key(&failed_host) && !assessment.unreachable.contains(&failed_host);
@@ -624,6 +655,7 @@ impl HaManager {
                 self.leases.remove(record.id).await;
             }
         }
+
         let protected = self.protected_records().await;
         let is_stale = |id: &Uuid| !protected.iter().any(|record| record.id == *id);
         for id in self.leases.leased_instances().into_iter().filter(is_stale) {
@@ -671,6 +703,7 @@ impl HaManager {
         let owned: Vec<(String, i64)> = owned
             .map(|(id, entry)| (instance_key(*id), entry.revision))
             .collect();
+
         // Delete the heartbeat key, so that this host is not considered failed.
         gateway
             .transact(&[], &[TxnWrite::Delete(&heartbeat_key(this_host))])
@@ -683,8 +716,12 @@ impl HaManager {
             let writes: Vec<_> = batch.iter().map(|(key, _)| TxnWrite::Delete(key)).collect();
             gateway.transact(&conditions, &writes).await?;
         }
+
+        // A batch fails as a whole if one of its entries has changed. Only what a new read shows to be gone
+        // loses its guard.
         let (_, contents) = gateway.transact(&[], &[]).await?;
         let state = parse_cluster_state(&contents);
+
         for record in self.protected_records().await {
             if !state.instances.contains_key(&record.id) && !state.unparsable.contains(&record.id) {
                 self.set_protected(record.id, false).await;
@@ -702,6 +739,8 @@ async fn apply_decision(
     match decision {
         FailoverDecision::Fence { host, epoch } => {
             tracing::warn!(%host, "host is unreachable; fencing it by incrementing its epoch");
+            // Conditional, so that two hosts that decide at once fence it only once. Nothing is reassigned
+            // until a later read shows the new epoch.
             let (key, epoch, next) = (epoch_key(*host), epoch.to_string(), epoch.saturating_add(1));
             let increment = TxnWrite::Put(&key, next.to_string());
             ack.gateway
@@ -719,6 +758,8 @@ async fn apply_decision(
                 epoch_key(new_owner.host),
                 new_owner.epoch.to_string(),
             );
+            // The entry is unchanged only if the owner has not reclaimed it, and the epoch only if the new
+            // owner has not been fenced itself.
             let conditions = [
                 TxnCondition::Unchanged(&key, *revision),
                 TxnCondition::Equals(&epoch_key, &epoch),

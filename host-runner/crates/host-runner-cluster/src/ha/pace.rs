@@ -30,6 +30,7 @@ impl Pace {
     /// Returns the lease expiry and the write for a heartbeat that is about to be sent.
     pub fn next(&mut self, is_fast: bool, now: Duration) -> (Duration, PaceWrite) {
         let (long, short) = (now + LEASE_DURATION, now + FAST_LEASE_DURATION);
+
         if !is_fast {
             self.long_lease_expiry = Some(long);
             return (
@@ -41,6 +42,8 @@ impl Pace {
                 },
             );
         }
+
+        // From here on an announcement may be under way, so the next long lease must retract again.
         self.has_retracted = false;
         let may_announce = *self.long_lease_expiry.get_or_insert(long) <= short;
         (

@@ -143,6 +143,7 @@ impl HaManager {
                     never = self.observe_between_heartbeats(&mut session.tracker) => match never {},
                 }
             }
+
             if self.is_fast() {
                 // A short lease may not outlast a restart of the agent.
                 let _in_time =
@@ -193,9 +194,11 @@ impl HaManager {
     /// Runs one heartbeat cycle and returns the delay until the next.
     async fn heartbeat_once(&self, session: &mut HeartbeatSession, is_fast: bool) -> Duration {
         if self.is_paused() || self.is_in_drill() {
+            // Time in which this host has not looked must not count against the others.
             session.tracker = HeartbeatTracker::default();
             return HEARTBEAT_INTERVAL;
         }
+
         let gateway = match self.store.current_status() {
             StoreStatus::Enabled(gateway) => gateway,
             StoreStatus::None => {
@@ -214,6 +217,7 @@ impl HaManager {
                 return delay;
             }
         };
+
         match self.send_heartbeat(&gateway, session, is_fast).await {
             Ok(Some(ack)) => {
                 // Measure from the send time, as the lease does, so that a slow response shortens the delay.
@@ -223,6 +227,9 @@ impl HaManager {
                     .next_read_delay(ack.read_at)
                     .min(self.heartbeat_interval())
                     .saturating_sub(round_trip);
+
+                // The leases are renewed here, so that they never wait for the manager's task, which a
+                // promotion can hold up.
                 self.leases.renew(ack.lease_expiry, |id| ack.covers(id));
                 (session.has_connected, session.has_lost_quorum) = (true, false);
                 self.heartbeat.send_replace(HeartbeatStatus::Acknowledged(ack));
@@ -232,6 +239,7 @@ impl HaManager {
             Ok(None) => STARTUP_DELAY,
             Err(error) => {
                 let message = error.to_api().message;
+                // Nothing is revoked: the leases just run out, and the guards act on them.
                 session.has_lost_quorum = session.has_connected;
                 self.heartbeat.send_replace(if session.has_connected {
                     HeartbeatStatus::NoQuorum(message)
@@ -259,6 +267,9 @@ impl HaManager {
             ""
         };
         let heartbeat = TxnWrite::Put(&key, value.to_owned());
+
+        // The lease counts from before the request, and the others' failover delay from after they have seen
+        // it. However slow the store is, the lease thus ends first.
         let sent_at = clock::now().ok_or(StoreError::NoClock)?;
         let (lease_expiry, pace_write) = session.pace.next(is_fast, sent_at);
         let (is_accepted, contents) = if let Some(epoch) = session.epoch.map(|epoch| epoch.to_string()) {
@@ -279,21 +290,27 @@ impl HaManager {
                 never = observe_after(HEARTBEAT_RETRY_DELAY, gateway, &mut session.tracker) => match never {},
             }
         } else {
+            // This only creates or reads the epoch. A lease takes a heartbeat that is conditional on it.
             let initial_epoch = TxnWrite::Put(&epoch_key, "1".to_owned());
             let joined = gateway
                 .transact(&[TxnCondition::Absent(&epoch_key)], &[initial_epoch, heartbeat])
                 .await?;
             (false, joined.1)
         };
+
+        // The response has the store's contents even if the write was refused, which tells a fenced host its
+        // new epoch.
         let read_at = clock::now().ok_or(StoreError::NoClock)?;
         let state = parse_cluster_state(&contents);
         session.tracker.observe(&state, read_at);
         let epoch = session.epoch.filter(|_| is_accepted);
+
         session.epoch = state.epochs.get(&host).copied();
         session.epoch_revision = contents.get(&epoch_key).map_or(0, |entry| entry.revision);
         if is_accepted {
             session.pace.acknowledge(pace_write);
         }
+
         Ok(epoch.map(|epoch| HeartbeatAck {
             gateway: Arc::clone(gateway),
             state: Arc::new(state),

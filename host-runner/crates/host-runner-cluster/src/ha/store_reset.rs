@@ -112,10 +112,13 @@ impl StoreReset {
             // This is still the old store. The request must last until its members have learned of the new one.
             return ResetStep::Wait;
         }
+
         if !observed.is_needed || store != observed.store || age(*requested_at) >= REQUEST_TIMEOUT {
             return ResetStep::DeleteRequest;
         }
 
+        // A heartbeat that is newer than the request has read it. An unparsable entry may be a protected
+        // instance too.
         let state = observed.state;
         let have_all_seen_it = state.heartbeats.values().all(|heartbeat| *heartbeat > revision);
         let have_all_withdrawn = state.instances.is_empty() && state.unparsable.is_empty();
@@ -172,6 +175,7 @@ impl HaManager {
                 tracing::warn!(
                     "this host's etcd is too old for the cluster store; suspending HA to start a new store"
                 );
+                // Noted before the write, which may take effect although it fails.
                 self.store_reset().requested = Some((store.clone(), ack.read_at));
                 let request = TxnWrite::Put(RESET_KEY, ack.local.host.to_string());
                 ack.gateway.transact(&[], &[request]).await?;

@@ -37,9 +37,13 @@ impl HaManager {
                 return Err(not_recorded("no quorum"));
             }
         };
+
         if (ack.state.instances.get(&id)).is_some_and(|entry| entry.value.in_sync == Some(mirror.id)) {
             return Ok(());
         }
+
+        // The entry must describe this mirror's replica, and a failover that is not settled yet must keep the
+        // mirror that it has used.
         let is_current = |entry: &Versioned<HaInstance>| {
             entry.value.is_synchronous()
                 && entry.value.replica_host == mirror.host
@@ -75,11 +79,15 @@ impl HaManager {
         if owner.host != self.replication.host_id() {
             return Err(not_recorded("HA has assigned the instance to another host"));
         }
+
+        // The epoch is the entry's, not the latest heartbeat's: a host that has been fenced since must fail
+        // here.
         let (key, epoch_key, epoch) = (instance_key(id), epoch_key(owner.host), owner.epoch.to_string());
         let conditions = [
             TxnCondition::Unchanged(&key, entry.revision),
             TxnCondition::Equals(&epoch_key, &epoch),
         ];
+
         let value = serde_json::to_string(&HaInstance {
             in_sync,
             ..entry.value

@@ -60,9 +60,11 @@ impl HaManager {
             .map(|reason| Problem::WatchdogUnavailable { reason });
         self.set_problems(failing.into_iter().chain(missing).chain(watchdog).collect());
 
+        // One host changes the membership, and not during what looks like a network failure.
         if !is_leader || assessment.is_failover_suspended {
             return Ok(());
         }
+
         let absence = |host| ack.tracker.absent_for(host, ack.read_at);
         if let Some((missing, replacement)) = choose_replacement(voters, &eligible, &reachable, absence) {
             tracing::warn!(%missing, %replacement, "replacing a missing voting member of the cluster store");

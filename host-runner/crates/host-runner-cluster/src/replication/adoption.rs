@@ -94,8 +94,12 @@ pub async fn adopt_replica(
             String::new()
         };
     }
+
     let space = DiskAdmission::for_adoption(metadata, &record);
     let inputs = admission_inputs(instances, replicas, metadata, &record, space).await?;
+
+    // The directory is prepared in the store and moves with one rename, before the record is written. After a
+    // crash, it is either still a replica, or an instance directory whose manifest the next agent finds.
     let (dir, files) = (replicas.dir(id), instances.files.clone());
     let adopt_files = |record: &InstanceRecord| {
         let (dir, files, metadata, record) = (dir.clone(), files.clone(), metadata.clone(), record.clone());
@@ -108,8 +112,11 @@ pub async fn adopt_replica(
             Ok::<_, InstanceError>(adopted.await??)
         }
     };
+
     let added = instances.registry.upsert(
         |records| {
+            // Admission and insertion share the registry's lock, so nothing else can take the name or the
+            // memory in between.
             if let Some(metadata) = records.get(&id) {
                 return Err(crate::compute::manager::wrong_state(metadata, "take over"));
             }
@@ -121,6 +128,7 @@ pub async fn adopt_replica(
             } else {
                 check_disk_space(id, &record.spec, records, &inputs)?;
             }
+
             for mac in &mut record.macs {
                 if records.values().any(|other| other.macs.contains(mac)) {
                     *mac = instances.new_mac(records);
@@ -139,6 +147,7 @@ pub async fn adopt_replica(
             }
         },
     );
+
     match added.await {
         Ok((record, _)) => {
             // An incoming instance may yet become a replica again.
@@ -286,6 +295,8 @@ pub fn record_from_replica(metadata: &ReplicaMetadata, start: bool) -> Option<In
     for (index, disk) in record.spec.disks.iter_mut().enumerate() {
         disk.storage = metadata.storages.get(index).cloned().flatten();
     }
+
+    // Only settings and history carry over. Requests that were under way belonged to the former owner.
     let mut intent = InstanceIntent {
         run: record.intent.run,
         epoch: record.intent.epoch,
@@ -303,7 +314,10 @@ pub fn record_from_replica(metadata: &ReplicaMetadata, start: bool) -> Option<In
         intent.power_on();
         intent.defers_hardware = intent.pending_hardware.is_some();
     }
+
     record.intent = intent;
+
+    // The former owner's checkpoints served its transfers, and would only keep layers from being merged.
     release_internal_snapshots(&mut record, |_| false);
     if let Some(launch) = &mut record.launch {
         launch.ended = true;
@@ -328,7 +342,10 @@ fn prepare_instance_dir(
     current: &CurrentDisks,
     record: &InstanceRecord,
 ) -> Result<(), FileError> {
+    // An interrupted commit or an earlier attempt may have left other top layers, so each attempt starts from
+    // the checkpoint.
     ReplicaLayout::create(files, record.id, &metadata.storages)?.reset_top_layers(metadata)?;
+
     let storages: Vec<_> = record
         .spec
         .disks
@@ -337,6 +354,7 @@ fn prepare_instance_dir(
         .collect();
     let layout = ReplicaLayout::create(files, record.id, &storages)?;
     let dir = &layout.dir;
+
     for disk in offered_ceph_disks(&metadata.offer) {
         disk.link(files, record.id)?;
     }
@@ -345,6 +363,7 @@ fn prepare_instance_dir(
         if current.uses_mirror && index < metadata.offer.sealed.len() {
             local_disk.switch_to_mirror()?;
         } else if let Some(owner_dir) = current.dirs.get(&index) {
+            // The top layer is copied, so that the former owner's guest could never write to the same file.
             let owner_disk = Disk::in_dir(owner_dir, index);
             local_disk.copy_from(&owner_disk)?;
             let snapshots = record
@@ -365,6 +384,7 @@ fn prepare_instance_dir(
             local_disk.grow(disk.size_mib.bytes())?;
         }
     }
+
     if let Some(memory) = record.intent.resume_from {
         // A hard link suffices and avoids copying.
         let (from, to) = (
@@ -377,6 +397,7 @@ fn prepare_instance_dir(
         // The guest boots from its disks, so the memory snapshot is not needed.
         remove_file_if_exists(&dir.join(replica_memory_file_name(memory)))?;
     }
+
     for (name, file) in metadata
         .offer
         .beside
@@ -394,13 +415,18 @@ fn prepare_instance_dir(
         let synced = std::fs::File::open(&to).and_then(|file| file.sync_all());
         synced.map_err(file_error("write", &to))?;
     }
+
     let snapshots: Vec<Uuid> = record.snapshots.iter().map(|snapshot| snapshot.info.id).collect();
     if let Some(owner_dir) = current.dirs.get(&0) {
         // The system disk is newer than the replica, and may depend on newer keys.
         firmware_state::install_published(dir, owner_dir, &snapshots)?;
     }
+
     // An aborted migration may have left the state of snapshots that were deleted since.
     firmware_state::remove_snapshots(dir, |snapshot| !snapshots.contains(&snapshot))?;
+
+    // Written before the rename, so that an instance directory is never without the manifest of its new
+    // owner.
     InstanceManifest::from_record(record).write(dir)
 }
 
@@ -424,6 +450,7 @@ pub fn inherit_from_replaced(
             record.spec.firewall.clone_from(&replaced.spec.firewall);
         }
     }
+
     let ancestors = &mut record.intent.lineage.ancestors;
     let inherited = replaced.intent.lineage.ancestors.iter().copied();
     let inherited = inherited.chain([replaced.complete_term(metadata.offer.taken_at)]);
@@ -431,6 +458,7 @@ pub fn inherit_from_replaced(
         .filter(|ancestor| !ancestors.contains(ancestor))
         .collect();
     ancestors.extend(new);
+
     metadata.offer.instance =
         serde_json::to_value(InstanceManifest::from_record(&record)).map_err(|_| invalid_manifest())?;
     Ok(metadata)

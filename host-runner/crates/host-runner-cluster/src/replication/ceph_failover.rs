@@ -46,8 +46,10 @@ impl ReplicationManager {
         if disks.is_empty() {
             return Ok(());
         }
+
         // Fencing ends a guest that may still be running, so it must not be in vain.
         adoption::check_can_adopt(&self.instances, &self.replicas, metadata, record.clone()).await?;
+
         let (files, id) = (self.instances.files.clone(), record.id);
         let link = move || {
             let linked = disks.iter().map(|disk| {
@@ -57,10 +59,12 @@ impl ReplicationManager {
             linked.collect::<Result<Vec<_>, FileError>>()
         };
         let linked = spawn_blocking_thread(link).await??;
+
         let replicated_epoch = record.intent.epoch;
         let known_epoch = replicated_epoch.max(assigned_epoch.unwrap_or(0));
         let mut epoch = known_epoch.max(self.claims.highest_epoch(&record.claim(self.host_id())));
         for (_, epochs, _) in &linked {
+            // A later claim on the image is a takeover that the cluster store has not heard of.
             if assigned_epoch.is_some() && epochs.claimed > known_epoch {
                 return Err(ReplicationError::CephTakenOver);
             }
@@ -68,13 +72,19 @@ impl ReplicationManager {
             epoch = epoch.max(epochs.claimed).max(epochs.failover);
         }
         record.intent.epoch = epoch;
+
+        // If one image cannot be fenced, the failover fails. The images keep their owner, which can start its
+        // guest again.
         let fences = linked.into_iter().map(|(index, _, volume)| {
             spawn_blocking_thread(move || fence(index, &volume, epoch.saturating_add(1)))
         });
+
         let mut images = Vec::new();
         for fenced in futures::future::join_all(fences).await {
             images.push(fenced?.map_err(ReplicationError::CephNotFenced)?);
         }
+
+        // The images were read after their fencing, so no guest can have changed them since.
         current.is_complete = images.len() + current.dirs.len() == record.spec.disks.len();
         merge_sizes(record, &images);
         merge_snapshots(record, &images);

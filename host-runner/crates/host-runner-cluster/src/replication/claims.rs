@@ -118,6 +118,7 @@ impl ClaimTable {
                 added.push(claim);
             }
         }
+
         if table.by_instance.len() > CLAIMS_MAX {
             let mut newest_first: Vec<_> = table.by_instance.values().copied().collect();
             newest_first.sort_by_cached_key(|claim| {
@@ -129,6 +130,7 @@ impl ClaimTable {
             }
             added.retain(|claim| table.by_instance.contains_key(&claim.instance));
         }
+
         if !added.is_empty() {
             table.is_dirty = true;
             table.digest = None;
@@ -147,6 +149,9 @@ impl ClaimTable {
     /// Fails if the file cannot be written. The table stays dirty, so the next call retries.
     pub fn save(&self) -> Result<(), FileError> {
         let file = self.file.lock().unwrap_or_else(PoisonError::into_inner);
+
+        // The flag is cleared before the table is read, so that a claim which arrives during the write sets
+        // it again.
         if !std::mem::take(&mut self.lock().is_dirty) {
             return Ok(());
         }

@@ -39,6 +39,7 @@ impl ReplicationManager {
         let Ok(replicas) = spawn_blocking_thread(move || store.list()).await else {
             return;
         };
+
         for replica in replicas
             .into_iter()
             .filter(|replica| !self.is_arriving(replica.id))
@@ -46,6 +47,8 @@ impl ReplicationManager {
             let (this, id) = (Arc::clone(self), replica.id);
             // Spawned, because turning a replica into an instance must not be cancelled.
             let collected = tokio::spawn(async move {
+                // Age alone never removes a replica: the whole pool must also confirm that the instance is
+                // gone.
                 let received_at = this.replicas.received_at(id);
                 let is_past_retention = received_at.is_some_and(|at| has_elapsed(at, RETENTION_PERIOD));
                 if is_past_retention && this.is_absent_from_pool(&replica).await {
@@ -77,24 +80,32 @@ impl ReplicationManager {
     pub async fn release_replica(&self, id: Uuid) -> Result<(), ReplicationError> {
         self.abort_incoming(id).await?;
         let lock = self.replicas.lock_replica(id).await;
+        // Without readable metadata, nothing here can be promoted. Usually these are the files of an
+        // unfinished transfer.
         if self.replicas.get(id).is_none() {
             return self.replicas.remove_locked(id, lock).await;
         }
+
+        // The notice is only a hint: it may come from a former owner, or be outdated by now.
         drop(lock);
         self.collect_replica(id).await
     }
 
     async fn collect_replica(&self, id: Uuid) -> Result<(), ReplicationError> {
+        // A backup that is being restored has no owner to ask.
         let metadata = self.replicas.get(id).filter(|metadata| !metadata.is_backup);
         let was_deleted = metadata.as_ref().is_some_and(|metadata| metadata.is_deleted);
         let Some(version) = metadata.and_then(|metadata| metadata.data_version()) else {
             return Ok(());
         };
+
         let owner = self
             .claims
             .superseding(&version.claim)
             .unwrap_or(version.claim)
             .host;
+
+        // The lock is not held during the query, so that a slow owner cannot hold up a failover.
         let report = self.fetch_report(owner, &version.claim).await?;
         let verdict = evaluate_replica(&version, self.host_id(), &report);
         // Recorded now, because the owner can no longer be asked when a failed host is replaced. An owner that knows
@@ -104,6 +115,7 @@ impl ReplicationManager {
         if verdict == ReplicaVerdict::Keep && is_deleted == was_deleted {
             return Ok(());
         }
+
         let lock = self.replicas.lock_replica(id).await;
         // A newer replica may have arrived during the query.
         match self
@@ -144,11 +156,14 @@ impl ReplicationManager {
         tracing::warn!(instance = %id, taken_at = %metadata.offer.taken_at, "a replica has writes that the instance lacks; keeping it as a stopped instance");
         // The reconciler assigns a superseded instance a new ID and name.
         (record.intent.superseded_by, record.intent.replication) = (Some(owner), None);
+
+        // The mirror has the newest writes, and must not change once it is the instance's disk.
         self.exports.stop(id).await?;
         let current = CurrentDisks {
             uses_mirror: metadata.complete_mirror().is_some(),
             ..CurrentDisks::default()
         };
+
         Box::pin(adopt_replica(
             &self.instances,
             &self.replicas,
@@ -184,6 +199,7 @@ impl ReplicationManager {
         {
             return false;
         }
+
         for peer in members().filter(|member| member.machine != self.host_id()) {
             let Some(client) = self.mesh.client(peer.machine) else {
                 return false;

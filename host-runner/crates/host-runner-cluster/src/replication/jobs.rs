@@ -79,6 +79,7 @@ impl ReplicationManager {
         if minutes > REPLICATION_MINUTES_MAX || (settings.is_synchronous() && !settings.failover) {
             return Err(ReplicationError::InvalidInterval { minutes });
         }
+
         self.check_destination(settings.machine)?;
         if let Some(record) = self.instances.registry.get(id).await {
             self.check_reaches_ceph(&record, settings.machine).await?;
@@ -87,9 +88,11 @@ impl ReplicationManager {
             self.check_chosen_storages(&record, settings.machine, chosen)
                 .await?;
         }
+
         if settings.is_synchronous() {
             self.check_can_mirror(id, settings.machine).await?;
         }
+
         self.set_replication(id, settings, request.storages).await
     }
 
@@ -153,6 +156,7 @@ impl ReplicationManager {
             record.intent.replication = Some(job);
             Ok(Some(record))
         });
+
         let instance = instance.await?;
         self.statuses().remove(&id);
         // A transfer that never completed leaves files behind.
@@ -209,6 +213,7 @@ impl ReplicationManager {
             // A checkpoint would interrupt a mirror that is catching up, and must follow one that is ending.
             return;
         }
+
         let status = self.statuses().get(&record.id).cloned().unwrap_or_default();
         let result = match &status.failure {
             Some(failure) if Instant::now() < failure.retry_at => return,
@@ -229,6 +234,7 @@ impl ReplicationManager {
             }
             None => self.verify_replica(record, job.settings.machine).await,
         };
+
         if let Err(error) = result {
             self.handle_replication_failure(record, job, &error).await;
         }
@@ -242,9 +248,14 @@ impl ReplicationManager {
             job.power = Some(PowerState::of(record));
         };
         self.update_job(id, host, start).await;
+
         let metadata = MetadataVersion::from_record(&self.instances.files, record);
         self.statuses().entry(id).or_default().sent_metadata = metadata;
+
+        // If the agent exits from here on, `is_unfinished` makes the next one replicate again.
         let taken_at = self.sync_replica(record, host).await?;
+
+        // The replica on a previous host is released only now that the new one is complete.
         let mut obsolete = None;
         let finish = |job: &mut ReplicationJob| {
             (job.taken_at, job.is_unfinished, job.problem) = (Some(taken_at), false, None);
@@ -252,6 +263,8 @@ impl ReplicationManager {
         };
         self.update_job(id, host, finish).await;
         self.release_replicas(obsolete, id);
+
+        // A mirror starts from the checkpoint that has just arrived.
         if can_start_mirror(record) {
             // A run of failures ends only when the mirror is in sync.
             self.request_mirror(id, host).await;
@@ -278,10 +291,12 @@ impl ReplicationManager {
                 }
             }
         };
+
         let result = tokio::select! {
             result = Box::pin(self.send_checkpoint(id, host)) => result,
             failed = watch_peer => failed,
         };
+
         let record_result = |record: &mut InstanceRecord| {
             record.runtime.sent_percent = None;
             // The other host would have refused the offer if it had taken the instance over.
@@ -327,8 +342,11 @@ impl ReplicationManager {
             // The settings changed during the attempt.
             return;
         }
+
         tracing::warn!(instance = %id, %error, "replication failed");
         let failing_for = self.record_failure(id, error).await;
+
+        // Only a host that is gone is replaced. One that responds and refuses needs the user's attention.
         if !self.is_configured_peer(host) || (error.is_unreachable() && failing_for >= REASSIGN_AFTER) {
             let mut survey = self.survey(&record.claim(self.host_id())).await;
             let reachable: Vec<Uuid> = survey.reports.keys().copied().collect();
@@ -352,6 +370,7 @@ impl ReplicationManager {
                 return;
             }
         }
+
         // Until the new host accepts a replica, the previous one is the only protection, so keep it current.
         if let Some(previous) = job.previous
             && is_due(record, job, Some(previous.taken_at), now())
@@ -371,6 +390,7 @@ impl ReplicationManager {
             }
         };
         self.instances.registry.record_observed(id, set_problem).await;
+
         let (mut statuses, now) = (self.statuses(), Instant::now());
         let failure = &mut statuses.entry(id).or_default().failure;
         let failure = failure.get_or_insert_with(|| FailureStreak {

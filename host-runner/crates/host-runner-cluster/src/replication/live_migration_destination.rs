@@ -58,7 +58,10 @@ impl ReplicationManager {
         if let Some(source_launch) = self.pending_memory_load(id, request.memory).await {
             return self.wait_for_memory_load(id, &source_launch).await;
         }
+
+        // A new request replaces whatever an earlier attempt has left.
         self.abort_incoming(id).await?;
+
         let incompatible = |obstacle: String| {
             Ok(MigrationReadiness {
                 obstacle: Some(obstacle),
@@ -73,16 +76,19 @@ impl ReplicationManager {
         if accelerated && let Some(obstacle) = self.cpu_obstacle(id, &request) {
             return incompatible(obstacle);
         }
+
         if request.is_question {
             return Ok(MigrationReadiness {
                 takes_memory: true,
                 ..MigrationReadiness::default()
             });
         }
+
         let source_launch = match Box::pin(self.register_incoming(id, &request, mirror)).await? {
             Ok(source_launch) => source_launch,
             Err(obstacle) => return incompatible(obstacle),
         };
+
         if request.memory.is_some() {
             return self.wait_for_memory_load(id, &source_launch).await;
         }
@@ -181,11 +187,14 @@ impl ReplicationManager {
         mirror: Option<Uuid>,
     ) -> Result<Result<LaunchRecord, String>, ReplicationError> {
         let lock = self.replicas.lock_replica(id).await;
+        // The source sends only what is above these layers, so any other checkpoint would give a corrupt
+        // disk.
         let metadata = self
             .replicas
             .get(id)
             .filter(|metadata| metadata.offer.sealed == request.sealed);
         let metadata = metadata.ok_or(ReplicationError::NoReplica { id })?;
+
         if mirror.is_some() && mirror != metadata.complete_mirror() {
             return Err(ReplicationError::MirrorReplaced);
         }
@@ -193,6 +202,7 @@ impl ReplicationManager {
             uses_mirror: mirror.is_some(),
             ..CurrentDisks::default()
         };
+
         let mut record = record_from_replica(&metadata, true).ok_or_else(invalid_manifest)?;
         let Some(source_launch) = record.launch.clone() else {
             return Ok(Err("the replica has no launch record".to_owned()));
@@ -203,13 +213,16 @@ impl ReplicationManager {
                 "the destination has a different version of the instance's image".to_owned(),
             ));
         }
+
         record.intent.resume_from = metadata.memory_snapshot();
+        // The record stays hidden and claims no epoch until the commit.
         record.intent.incoming_migration = Some(IncomingMigration {
             source: metadata.offer.from,
             is_committed: false,
         });
         inherit_replication(&mut record, &metadata, self.host_id(), metadata.offer.from);
         record.runtime.is_ownership_confirmed = true;
+
         let macs = record.macs.clone();
         let adopted = adopt_replica(
             &self.instances,
@@ -220,12 +233,15 @@ impl ReplicationManager {
         )
         .await?;
         drop(lock);
+
+        // The guest's memory has its MAC addresses, so it cannot continue with others.
         if adopted.macs != macs {
             self.abort_incoming(id).await?;
             return Ok(Err(
                 "another instance on the destination has the same MAC address".to_owned(),
             ));
         }
+
         self.instances.reconciler.wake(id);
         Ok(Ok(source_launch))
     }
@@ -281,9 +297,13 @@ impl ReplicationManager {
             let record = self.instances.registry.get(id).await;
             record.is_some_and(|record| record.is_incoming())
         };
+
         if !is_incoming().await {
             return Ok(());
         }
+
+        // Checked again under the registry's lock, so that an abort never deletes an instance that has just
+        // been committed.
         let mark_deleting = |record: &mut InstanceRecord| {
             if record.is_incoming() {
                 record.intent.deleting = true;
@@ -291,6 +311,8 @@ impl ReplicationManager {
             }
         };
         self.update_record(id, mark_deleting).await;
+
+        // The caller needs the replica, which is back in the store only once the record is gone.
         let removed = async {
             while is_incoming().await {
                 tokio::time::sleep(STATE_POLL_INTERVAL).await;
@@ -334,16 +356,23 @@ impl ReplicationManager {
         let incoming = record
             .as_ref()
             .and_then(|record| record.intent.incoming_migration);
+
         let has_memory =
             |record: &InstanceRecord| record.intent.resume_from.is_some() && record.runtime.pid.is_some();
         let has_memory = record.as_ref().is_some_and(has_memory);
+
         if let Some(instance) = self.owned_instance(id).await {
             // A retry of a request that already succeeded.
             return Ok(instance);
         }
+
+        // The source must still be waiting. Its HA entry is released before the guest can run here.
         if let Some(incoming) = incoming {
             self.accept_handover(id, incoming.source).await?;
         }
+
+        // The listener does not survive a restart of this agent. Without it, a QEMU guest counts as
+        // incomplete, and stays with the source.
         let destination = self.incoming_migrations().remove(&id);
         let is_complete = match destination {
             Some(mut destination) => destination.is_complete().await.unwrap_or(false),
@@ -354,6 +383,8 @@ impl ReplicationManager {
             self.abort_incoming(id).await?;
             return Err(ReplicationError::IncompleteGuestState);
         }
+
+        // This write is the commit: it claims the instance, and lets the reconciler resume the guest.
         let committed = self.instances.registry.transact(id, |records| {
             let is_incoming = |record: &&InstanceRecord| record.is_incoming() && !record.intent.deleting;
             let pending = records.get(&id).filter(is_incoming);
@@ -366,6 +397,7 @@ impl ReplicationManager {
             Ok::<_, ReplicationError>(Some(record))
         });
         let record = committed.await?.ok_or(ReplicationError::IncompleteGuestState)?;
+
         self.instances.reconciler.wake(id);
         remove_mirror_names(&self.instances.files, &record).await;
         self.wake.notify_one();
@@ -382,6 +414,7 @@ impl ReplicationManager {
             if !record.is_some_and(|record| record.is_incoming()) {
                 return;
             }
+
             let response = match self.mesh.client(incoming.source) {
                 Some(client) => client.instance(&RequestContext::generate(), id).await.map(Some),
                 None => Ok(None),
@@ -393,13 +426,17 @@ impl ReplicationManager {
                         MigrationPhase::Carrying | MigrationPhase::HandingOver
                     )
             };
+
             let is_active = match response {
                 Ok(Some(source_instance)) => source_instance.moving.as_deref().is_some_and(is_sending_here),
                 Err(ClientError::Refused { error, .. }) if error.code == ErrorCode::InstanceNotFound => false,
                 Ok(None) | Err(_) if last_response_at.elapsed() < SOURCE_UNREACHABLE_TIMEOUT => continue,
                 Ok(None) | Err(_) => false,
             };
+
             last_response_at = Instant::now();
+            // Aborting is safe even during a handover, because a guest that is not committed here can only
+            // continue on the source.
             if !is_active {
                 tracing::info!(instance = %id, "source has stopped sending the guest; aborting the incoming migration");
                 if let Err(error) = self.abort_incoming(id).await {

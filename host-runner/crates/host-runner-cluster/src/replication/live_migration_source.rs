@@ -123,10 +123,13 @@ impl ReplicationManager {
         if let Some(obstacle) = self.lan_obstacle(record, migration.destination).await {
             return unsupported(obstacle);
         }
+
         let hypervisor = record.launch.as_ref().map(|launch| launch.hypervisor.kind);
         if hypervisor == Some(HypervisorKind::Microvm) {
             return self.migrate_suspended(record, migration).await;
         }
+
+        // Only the top layers are sent live, so the destination must have exactly the layers below them.
         let mirror = record.mirror_to(migration.destination);
         let layers = match mirror {
             Some(_) => record
@@ -142,17 +145,21 @@ impl ReplicationManager {
         let Some(layers) = layers else {
             return Ok(MigrationOutcome::ReplicaStale);
         };
+
         let Some(mut source) = MigrationSource::prepare(&self.instances.files, id).await? else {
             return unsupported("an older agent started the guest");
         };
         if let Some(obstacle) = source.blocker().await? {
             return unsupported(obstacle.describe());
         }
+
         let client = self.client(migration.destination)?;
         // The destination gets the present manifest, which may be newer than its replica's.
         let destination = client.snapshot(&RequestContext::generate()).await?.host;
         self.check_host_keeps(&destination, record)?;
         check_can_lend(&client, record).await?;
+
+        // This request starts a hypervisor on the destination, which ends it by itself if this host gives up.
         let request = self.build_prepare_request(record, layers).await?;
         let context = RequestContext::generate();
         let readiness = match mirror {
@@ -166,6 +173,7 @@ impl ReplicationManager {
         if let Some(obstacle) = readiness?.obstacle {
             return Ok(MigrationOutcome::Unsupported(obstacle));
         }
+
         let reason = match self
             .transfer_guest(&client, record, (migration, mirror), &mut source)
             .await
@@ -173,10 +181,13 @@ impl ReplicationManager {
             Ok(proxies) => return Ok(MigrationOutcome::Transferred(proxies)),
             Err(reason) => reason,
         };
+
+        // The destination has not been asked to take over, so the guest can continue here.
         if let Err(error) = source.cancel().await {
             // The instance's reconciler resumes the guest once QMP responds again.
             tracing::warn!(instance = %id, %error, "cannot cancel the live migration; the guest may still be paused");
         }
+
         match reason {
             MigrationAbort::Cancelled => Ok(MigrationOutcome::Cancelled),
             MigrationAbort::MirrorBroken => Ok(MigrationOutcome::ReplicaStale),
@@ -247,6 +258,8 @@ impl ReplicationManager {
         } else {
             source.disks_to_mirror(&self.file_disk_indexes(record)).await?
         };
+
+        // The disks come first, because their mirrors keep up with the guest while its memory is sent.
         for index in mirrored.iter().copied() {
             let remote = client
                 .open_migration_stream(&context, id, MigrationChannel::Disk)
@@ -256,6 +269,7 @@ impl ReplicationManager {
             proxies.push(spawn_listener_proxy(listener, remote));
             source.start_disk_mirror(index, &name).await?;
         }
+
         let (disks, memory) = ProgressRange::for_disks_and_memory(!mirrored.is_empty());
         self.wait_for_convergence(id, migration, source, disks, async |source| {
             source.disk_progress().await
@@ -264,6 +278,7 @@ impl ReplicationManager {
         let remote = client
             .open_migration_stream(&context, id, MigrationChannel::Memory)
             .await?;
+
         let socket_pair = || {
             let (local, qemu_end) = StdStream::pair()?;
             local.set_nonblocking(true)?;
@@ -278,10 +293,15 @@ impl ReplicationManager {
             source.memory_progress().await
         })
         .await?;
-        // Downtime starts here: the guest is paused.
+
+        // Downtime starts here: the guest is paused. It writes no more, so a mirror that is intact now has
+        // every write.
         if mirror.is_some() && !self.mirrors.is_intact(id) {
             return Err(MigrationAbort::MirrorBroken);
         }
+
+        // The handover is persisted while the mirrors complete, to shorten the pause. That is safe, because
+        // the destination refuses to take over without the rest of the guest's state.
         let handover = self.record_handover(id, migration, None);
         let (mirrors_completed, is_handed_over) = tokio::join!(source.complete_disk_mirrors(), handover);
         let is_handed_over = is_handed_over?;
@@ -292,6 +312,8 @@ impl ReplicationManager {
         if !is_handed_over {
             return Err(MigrationAbort::Cancelled);
         }
+
+        // The rest is sent only now, so a destination that has all of it also has complete disks.
         source.finish().await?;
         Ok(proxies)
     }
@@ -336,16 +358,21 @@ impl ReplicationManager {
             if progress.is_converged {
                 return Ok(());
             }
+
             if progress.percent >= CONVERGENCE_PERCENT
                 && converging_since.get_or_insert_with(Instant::now).elapsed() > CONVERGENCE_TIMEOUT
             {
                 return Err(MigrationAbort::NotConverging);
             }
+
+            // Progress is measured in bytes, because the percentage stands still while a busy guest is being
+            // sent.
             if last_bytes.replace(progress.bytes) != Some(progress.bytes) {
                 last_progress_at = Instant::now();
             } else if last_progress_at.elapsed() > STALL_TIMEOUT {
                 return Err(ReplicationError::MigrationStalled.into());
             }
+
             let mut is_still_wanted = false;
             let report_progress = |record: &mut InstanceRecord| {
                 is_still_wanted =
@@ -356,6 +383,7 @@ impl ReplicationManager {
             if !is_still_wanted {
                 return Err(MigrationAbort::Cancelled);
             }
+
             tokio::select! {
                 () = source.next_event() => {}
                 () = tokio::time::sleep(PROGRESS_POLL_INTERVAL) => {}

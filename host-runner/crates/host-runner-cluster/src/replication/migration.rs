@@ -71,6 +71,7 @@ impl ReplicationManager {
             self.check_reaches_ceph(record, request.machine).await?;
             self.check_migration_storages(record, &request).await?;
         }
+
         let new = record.filter(|record| {
             record
                 .active_migration()
@@ -79,6 +80,7 @@ impl ReplicationManager {
         if let Some(record) = new {
             self.check_new_migration(&record, &request).await?;
         }
+
         let instance = self.instances.update_intent(id, |current, _| {
             if current
                 .active_migration()
@@ -97,6 +99,7 @@ impl ReplicationManager {
             });
             Ok(Some(record))
         });
+
         let instance = instance.await?;
         self.wake.notify_one();
         Ok(instance)
@@ -226,10 +229,12 @@ impl ReplicationManager {
                     record.intent.stop = StopInstance::force();
                 }
             }
+
             destination = Some(migration.destination);
             abandon_migration(&mut record, None);
             Ok(Some(record))
         });
+
         let cancelled = cancelled.await?;
         self.clean_up_destination(id, destination).await;
         Ok(cancelled)
@@ -238,6 +243,7 @@ impl ReplicationManager {
     /// Drives a migration from its persisted phase until it finishes or fails.
     pub(super) async fn run_migration(&self, id: Uuid) {
         loop {
+            // Each round rereads the record, so a cancellation takes effect between any two phases.
             let Some(record) = self.instances.registry.get(id).await else {
                 return;
             };
@@ -245,6 +251,7 @@ impl ReplicationManager {
             let Some(migration) = record.active_migration().filter(|_| may_migrate) else {
                 return;
             };
+
             let error = match self.advance_migration(&record, migration).await {
                 Ok(()) => continue,
                 Err(MigrationExit::Finished) => return,
@@ -255,7 +262,11 @@ impl ReplicationManager {
                 Err(MigrationExit::Unreachable(error)) => error.to_api(),
                 Err(MigrationExit::Failed(error)) => error,
             };
+
             tracing::warn!(instance = %id, %error, "migration failed; the instance stays on this host");
+
+            // The destination is told after the record has changed, because it asks this host before it
+            // removes anything.
             let mark_failed = |record: &mut InstanceRecord| {
                 if (record.active_migration()).is_some_and(|current| current.arrival == migration.arrival) {
                     abandon_migration(record, Some(error));
@@ -297,21 +308,25 @@ impl ReplicationManager {
             let error = ReplicationError::PeerNotDiscovered { host };
             return self.wait_and_retry(id, &error).await;
         }
+
         if record.intent.ha_protected && migration.step != MigrationPhase::Copying && !migration.keeps_ha {
             // An older destination agent does not release the source's HA entry, so wait until the source
             // has.
             return self.wait_and_retry(id, &ReplicationError::HaReleasePending).await;
         }
+
         if migration.problem.is_some() && migration.step != MigrationPhase::HandingOver {
             // The blocker is gone. Clear it now, because the phase may take minutes.
             self.update_record(id, clear_wait_reason).await;
             tokio::time::sleep(SHUTDOWN_POLL_INTERVAL).await;
             return Ok(());
         }
+
         let (mut keeps_ha, mut replicated_at) = (migration.keeps_ha, migration.replicated_at);
         let next = match migration.step {
             MigrationPhase::Copying => {
                 check_reachable(record)?;
+                // A user's snapshot must be complete to travel with the disks.
                 if has_pending_snapshot(record) {
                     tokio::time::sleep(SHUTDOWN_POLL_INTERVAL).await;
                     return Ok(());
@@ -319,6 +334,8 @@ impl ReplicationManager {
                 if record.may_be_running() {
                     replicated_at = Some(self.precopy(record, migration).await?);
                 }
+
+                // A move between pools is never live.
                 if migration.arrival.is_some() {
                     MigrationPhase::Stopping
                 } else {
@@ -334,6 +351,8 @@ impl ReplicationManager {
             }
             MigrationPhase::Carrying => match self.migrate_live(record, migration).await? {
                 MigrationOutcome::Transferred(proxies) => {
+                    // The proxies outlive the handover, because they may still hold the end of the guest's
+                    // state.
                     let handed_over = self.finish_migration(id, migration).await;
                     drop(proxies);
                     return handed_over;
@@ -350,6 +369,8 @@ impl ReplicationManager {
                 return Ok(());
             }
             MigrationPhase::Stopping => {
+                // The guest has exited, so this checkpoint has every write. It must have arrived before the
+                // handover is persisted.
                 let client = self.destination_client(migration).await?;
                 replicated_at = Some(self.send_checkpoint_through(&client, id).await?);
                 MigrationPhase::HandingOver
@@ -357,6 +378,9 @@ impl ReplicationManager {
             MigrationPhase::HandingOver => return self.finish_migration(id, migration).await,
             MigrationPhase::Failed | MigrationPhase::Unknown => return Err(MigrationExit::Finished),
         };
+
+        // The phase has taken time, so the next one is entered only if the migration is still the one that it
+        // began with.
         let (offered_snapshots, offered_generation) = (user_snapshots(record), record.generation);
         let enter_next_phase = |record: &mut InstanceRecord| {
             let is_offer_outdated = record.generation != offered_generation
@@ -366,6 +390,7 @@ impl ReplicationManager {
                 // The destination would not learn of the change, because it need not affect any layer file.
                 return;
             }
+
             let wanted_running = record.intent.wanted_running;
             let Some(current) = record
                 .intent
@@ -375,6 +400,7 @@ impl ReplicationManager {
             else {
                 return;
             };
+
             (current.step, current.problem) = (next, None);
             (current.keeps_ha, current.replicated_at) = (keeps_ha, replicated_at);
             current.is_live = next == MigrationPhase::Carrying;
@@ -534,9 +560,12 @@ fn abandon_migration(record: &mut InstanceRecord, problem: Option<ApiError>) {
         migration.step,
         MigrationPhase::Stopping | MigrationPhase::HandingOver
     );
+
+    // The guest runs again only if it was this migration that stopped it.
     if was_shut_down && migration.start && !record.intent.wanted_running {
         record.intent.power_on();
     }
+
     record.intent.migration = problem.map(|problem| MigrationState {
         step: MigrationPhase::Failed,
         problem: Some(problem),

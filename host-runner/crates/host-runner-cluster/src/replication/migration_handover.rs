@@ -28,6 +28,9 @@ impl ReplicationManager {
             return HandoverOutcome::Done;
         };
         let own = record.claim(self.host_id());
+
+        // Without an answer, the destination may or may not have taken over. If a later claim is known, there
+        // is nothing left to ask for.
         let mut refusal = None;
         if self.claims.superseding(&own).is_none() {
             match self.request_takeover(&own, migration).await {
@@ -36,11 +39,15 @@ impl ReplicationManager {
                 Err(error) => return HandoverOutcome::Unknown(error),
             }
         }
+
+        // The guest may run here again only on proof that the destination has not promoted its replica.
         let has_replica = match &refusal {
             // The refusal may be the response to a retry of a request that had already succeeded.
             Some(_) => self.has_unused_replica(migration.destination, &own).await,
             None => false,
         };
+
+        // A later claim overrides a refusal.
         match (self.claims.superseding(&own), refusal) {
             (Some(claim), _) => match self.retire(&record, claim).await {
                 Ok(()) => HandoverOutcome::Done,
@@ -70,6 +77,7 @@ impl ReplicationManager {
             error if error.is_timeout() => ReplicationError::NoResponse(error),
             error => ReplicationError::from(error),
         })?;
+
         self.claims.merge([OwnershipClaim {
             epoch: instance.moves,
             host: migration.destination,
@@ -98,19 +106,30 @@ impl ReplicationManager {
     /// preserved as a stopped instance.
     async fn retire(&self, record: &InstanceRecord, claim: OwnershipClaim) -> Result<(), ReplicationError> {
         let id = record.id;
+
+        // The new owner's lineage decides, not its response to the handover: a failover may have won the
+        // race.
         let owner = self.fetch_report(claim.host, &claim).await?;
         let lineage = owner.instance.as_ref().map(|instance| &instance.lineage);
         let has_all_writes =
             lineage.is_some_and(|lineage| includes_term(lineage, record.intent.lineage.term));
+
+        // The claim is saved before the instance goes, so that this host still knows its owner after a
+        // restart.
         self.save_claims().await;
         if !has_all_writes {
             self.yield_ownership(id, claim.host).await;
             return Ok(());
         }
+
+        // The replica is linked from the instance's files, so it comes before their deletion.
         if let Err(error) = self.demote_to_replica(record, claim.host).await {
             tracing::warn!(instance = %id, %error, "cannot keep the disks as a replica; they will be transferred again");
         }
         tracing::info!(instance = %id, host = %claim.host, "instance migrated");
+
+        // One write, so that the reconciler never takes this for a user's deletion. If it fails, the handover
+        // is repeated.
         let delete = |record: &mut InstanceRecord| {
             if let Some(migration) = &mut record.intent.migration {
                 migration.is_committed = true;
@@ -138,6 +157,7 @@ impl ReplicationManager {
         {
             return Ok(());
         }
+
         let mut snapshots = record
             .snapshots
             .iter()
@@ -146,6 +166,7 @@ impl ReplicationManager {
         let sent = snapshots
             .find(|snapshot| snapshot.is_replicated || record.intent.suspended_to == Some(snapshot.info.id));
         let sent = sent.ok_or(ReplicationError::NoReplica { id: record.id })?;
+
         let checkpoint = self.pin_checkpoint(record.clone(), Some(sent.info.id)).await?;
         let mut offer = checkpoint.offer.clone();
         (offer.from, offer.image) = (destination, None);

@@ -307,7 +307,9 @@ impl ReplicationManager {
         id: Uuid,
         mut offer: ReplicaOffer,
     ) -> Result<MissingFiles, ReplicationError> {
+        // An incoming live migration has the replica's directory, and must give it back first.
         self.abort_incoming(id).await?;
+
         let admission = &self.instances.admission;
         if let Some(image) = &offer.image
             && admission.images.has_version(&image.manifest)
@@ -328,9 +330,15 @@ impl ReplicationManager {
             .data_version()
             .filter(|version| version.claim.instance == id);
         let version = version.ok_or_else(invalid_manifest)?;
+
+        // An offer is news of its sender's claim. If this host has the instance under an earlier one, it now
+        // yields.
         self.accept_claims(vec![version.claim]).await;
+
         loop {
             self.wait_until_retired(id).await;
+
+            // The verdict holds only under the lock, which therefore lasts until the offer is stored.
             let lock = self.replicas.lock_replica(id).await;
             let stored = self.replicas.get(id).filter(ReplicaMetadata::holds_data);
             let stored_version = stored.as_ref().and_then(ReplicaMetadata::data_version);
@@ -339,10 +347,14 @@ impl ReplicationManager {
                 return Err(self.stale_owner_error(claim));
             }
 
+            // Checked before the stored replica is touched, so that an offer which is refused anyway
+            // displaces nothing.
             let offered = self.place_replica(id, offer.clone()).await?;
             adoption::check_can_run(&self.instances, &self.replicas, id, &offered).await?;
 
             match stored {
+                // The replica leaves the store as a stopped instance, and the next round finds its place
+                // empty.
                 Some(stored) if verdict == OfferVerdict::Diverged => {
                     self.keep_as_instance(&stored, offer.from, lock).await?;
                     continue;
@@ -361,6 +373,7 @@ impl ReplicationManager {
             let is_superseded = self.claims.superseding(&record.claim(self.host_id())).is_some();
             record.intent.deleting || record.intent.superseded_by.is_some() || is_superseded
         };
+
         // The instance directory is released last.
         let dir = self.instances.files.state_dir(id);
         let deadline = Instant::now() + RETIRE_TIMEOUT;
@@ -398,6 +411,7 @@ impl ReplicationManager {
                 self.sync_claims(&cancel),
                 Box::pin(self.run_pool_move_upkeep(&cancel))
             );
+
             self.mirrors.wait_until_ended().await;
         })
     }
@@ -412,12 +426,15 @@ impl ReplicationManager {
                 .filter(|record| !record.intent.deleting && record.intent.superseded_by.is_none())
         };
         let owned = active().filter(|record| !record.is_incoming());
+
         let announced = self.mesh.ownership_claims();
         let remote = announced.iter().map(|claim| claim.instance);
         (self.claims).set_existing(records.iter().map(|record| record.id).chain(remote).collect());
         self.publish_claims(owned.map(|record| record.claim(this_host)).collect());
         self.claims.merge(announced);
         self.save_claims().await;
+
+        // The claims are merged first, so that no work starts for an instance that is known to be superseded.
         for record in active() {
             // A handover determines its own outcome.
             let is_settled = !record.is_incoming() && !record.is_in_handover();
@@ -425,13 +442,16 @@ impl ReplicationManager {
                 self.yield_if_superseded(record.id).await;
                 continue;
             }
+
             let has_work = record.intent.replication.is_some()
                 || record.intent.migration.is_some()
                 || record.is_incoming()
                 || self.must_check_ownership(record);
+            // One task per instance, so that its replications and migrations never overlap.
             if !has_work || !self.busy_instances().insert(record.id) {
                 continue;
             }
+
             let (busy, cancel) = (BusyMarker(Arc::clone(self), record.id), cancel.clone());
             tokio::spawn(async move {
                 // The next agent resumes interrupted work.
@@ -458,6 +478,9 @@ impl ReplicationManager {
         let Some(record) = self.instances.registry.get(id).await else {
             return;
         };
+
+        // In order of precedence. Until its ownership is confirmed, an instance may be outdated, and must not
+        // be sent anywhere.
         if let Some(incoming) = record.intent.incoming_migration {
             if !incoming.is_committed {
                 self.monitor_incoming(id, incoming).await;
@@ -523,8 +546,12 @@ impl ReplicationManager {
         let Some(replaced) = self.instances.registry.get(id).await else {
             return Ok(());
         };
+
+        // The backup must be complete, and fit, before the instance is touched.
         let metadata = self.replicas.get(id).ok_or(ReplicationError::NoReplica { id })?;
         adoption::check_can_replace(&self.instances, &self.replicas, id, &metadata).await?;
+
+        // The inheritance is saved first, because the record that it comes from is about to go.
         let (store, metadata) = (
             self.replicas.clone(),
             adoption::inherit_from_replaced(metadata, &replaced)?,
@@ -532,12 +559,14 @@ impl ReplicationManager {
         let lock = self.replicas.lock_replica(id).await;
         spawn_blocking_thread(move || store.save(id, &metadata)).await??;
         drop(lock);
+
         let keep_as_orphan = |record: &mut InstanceRecord| {
             record.intent.disk_disposition = Some(Box::new(DiskDisposition::KeepAsOrphan(orphan_id)));
             record.clear_overdue_shutdown();
         };
         self.update_record(id, keep_as_orphan).await;
         self.yield_ownership(id, self.host_id()).await;
+
         // The instance directory is released last.
         let dir = self.instances.files.state_dir(id);
         let removed = async {
@@ -557,6 +586,7 @@ impl ReplicationManager {
                 tokio::time::sleep(RECONCILE_INTERVAL / 5).await;
             }
         };
+
         let removed = tokio::time::timeout(DISPLACEMENT_TIMEOUT, removed).await;
         removed.map_err(|_| ReplicationError::StopTimeout)?
     }
@@ -636,6 +666,8 @@ impl ReplicationManager {
     /// and shuts it down. Its disks are preserved.
     pub async fn yield_ownership(&self, id: Uuid, host: Uuid) {
         tracing::warn!(instance = %id, %host, "instance was taken over; stopping it on this host");
+        // One write, so that no crash leaves an instance that is superseded but should still run or
+        // replicate.
         let supersede = |record: &mut InstanceRecord| {
             record.intent.superseded_by = Some(host);
             record.intent.wanted_running = false;
@@ -651,13 +683,16 @@ impl ReplicationManager {
                 } else {
                     StopInstance::graceful()
                 };
+
             (record.intent.replication, record.intent.migration) = (None, None);
             record.intent.ha_protected = false;
             release_internal_snapshots(record, |_| false);
         };
+
         if let Err(error) = self.instances.registry.update(id, supersede).await {
             tracing::error!(instance = %id, %error, "cannot record the takeover; the instance now exists on two hosts");
         }
+
         self.network.request_reconcile();
         self.instances.reconciler.wake(id);
     }

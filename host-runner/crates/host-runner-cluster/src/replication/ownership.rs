@@ -64,15 +64,18 @@ pub fn evaluate_offer(
     stored: Option<&DataVersion>,
     latest: Option<OwnershipClaim>,
 ) -> OfferVerdict {
+    // A stale owner is refused whatever its data, so that it cannot displace a replica of its successor.
     let claims = latest.into_iter().chain(stored.map(|stored| stored.claim));
     if let Some(claim) = claims.filter(|claim| supersedes(claim, &offered.claim)).max() {
         return OfferVerdict::StaleOwner(claim);
     }
+
     let Some(stored) = stored else {
         return OfferVerdict::Accept;
     };
     // Data that the first release stored has no lineage, so only its epoch is compared.
     let is_included = offered.lineage == Lineage::default() || includes(&offered.lineage, &stored.checkpoint);
+    // Another creation time means another instance under the same ID, whose data this offer cannot include.
     if is_included && stored.claim.created_at == offered.claim.created_at {
         OfferVerdict::Accept
     } else {
@@ -119,10 +122,12 @@ pub struct StartContext {
 
 /// Decides whether this host may start an instance, given the other hosts' reports.
 pub fn evaluate_start(context: &StartContext, survey: &OwnershipSurvey) -> StartVerdict {
+    // A claim counts even if the host that reports it is not its holder, which may be down.
     let claims = survey.reports.values().filter_map(|report| report.latest);
     if let Some(claim) = claims.filter(|claim| supersedes(claim, &context.own)).max() {
         return StartVerdict::Superseded(claim.host);
     }
+
     for (host, report) in &survey.reports {
         let instance = report.instance.as_ref();
         if instance.is_some_and(|other| other.is_running && other.claim.created_at == context.own.created_at)
@@ -130,14 +135,19 @@ pub fn evaluate_start(context: &StartContext, survey: &OwnershipSurvey) -> Start
             return StartVerdict::StillRunning(*host);
         }
     }
+
     // A takeover is announced to every reachable host, so any majority includes a host that received it.
     let has_majority = survey.reports.len() + 1 > survey.unreachable.len();
     if context.has_quorum && has_majority {
         return StartVerdict::Start;
     }
+
     if context.is_discovering_peers && !survey.unreachable.is_empty() {
         return StartVerdict::AwaitPeers;
     }
+
+    // Without that majority, only the hosts that could have started the instance can rule it out. A suspended
+    // one must respond too.
     let mut replica_hosts = context.replica_hosts.iter();
     match replica_hosts.find(|host| !survey.reports.contains_key(host)) {
         Some(host) => StartVerdict::ReplicaHostUnreachable(*host),
@@ -183,9 +193,13 @@ pub enum ReplicaVerdict {
 
 /// Decides what to do with the replica on `replica_host`, given the owner's report.
 pub fn evaluate_replica(stored: &DataVersion, replica_host: Uuid, owner: &OwnershipReport) -> ReplicaVerdict {
+    // An owner without the instance proves nothing about its data.
     let Some(instance) = &owner.instance else {
         return ReplicaVerdict::Keep;
     };
+
+    // Only the current owner's word counts. One that is superseded or retiring may be about to lose its own
+    // copy.
     let is_authoritative = !instance.is_retiring
         && instance.claim.created_at == stored.claim.created_at
         && !supersedes(&stored.claim, &instance.claim)

@@ -61,6 +61,8 @@ impl ReplicationManager {
                 return Err(ReplicationError::HostUnreachable { host });
             }
         };
+
+        // Every query doubles as gossip. A handover relies on that to learn that it has succeeded.
         self.claims.merge(response.latest);
         Ok(response)
     }
@@ -100,6 +102,7 @@ impl ReplicationManager {
         let record = self.instances.registry.get(id).await;
         let instance = record.filter(|record| !record.is_incoming());
         let instance = instance.map(|record| report_instance(&record, self.host_id()));
+
         let mut replica = None;
         let store = self.replicas.clone();
         if let Some(metadata) = spawn_blocking_thread(move || store.get(id)).await?
@@ -113,6 +116,8 @@ impl ReplicationManager {
                 must_move: self.must_move_replica(id, &metadata).await,
             });
         }
+
+        // The table may lag behind the instance and the replica, or have been lost.
         let claims = [
             self.claims.latest(id),
             instance.as_ref().map(|instance| instance.claim),
@@ -196,12 +201,14 @@ fn report_instance(record: &InstanceRecord, host: Uuid) -> InstanceReport {
         .map(|migration| migration.destination)
         .into_iter()
         .collect();
+    // The replica's host keeps its data for as long as it is listed, so the list errs on the long side.
     if let Some(job) = job {
         replica_hosts.push(job.settings.machine);
         replica_hosts.extend(job.previous.map(|previous| previous.machine));
         // HA uses the replica named in the cluster store until that entry is updated.
         replica_hosts.extend(record.runtime.ha_replica_host);
     }
+
     let is_ha_replica_unknown = record.intent.ha_protected && record.runtime.ha_replica_host.is_none();
     InstanceReport {
         claim: record.claim(host),

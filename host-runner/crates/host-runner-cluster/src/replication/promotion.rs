@@ -95,13 +95,18 @@ impl ReplicationManager {
         id: Uuid,
         failover: AssignedFailover,
     ) -> Result<Instance, ReplicationError> {
+        // A live migration from the failed host may have the replica's directory.
         self.abort_incoming(id).await?;
+
+        // The cluster store does not learn of a manual takeover at once, so its assignment may be outdated.
         let is_third_party =
             |claim: &OwnershipClaim| ![failover.failed_host, self.host_id()].contains(&claim.host);
         let latest = self.claims.latest(id);
         if let Some(claim) = latest.filter(|claim| claim.epoch > failover.epoch && is_third_party(claim)) {
             return Err(self.stale_owner_error(claim));
         }
+
+        // The owner's lease has expired by now, so nothing writes to its disks on shared storage.
         Box::pin(self.promote(id, true, &Takeover::Automatic(failover), true)).await
     }
 
@@ -121,14 +126,21 @@ impl ReplicationManager {
             force,
         } = request.into();
         self.abort_incoming(id).await?;
+
+        // A repeated request succeeds, because its sender may have missed the first response.
         if let Some(instance) = self.owned_instance(id).await {
             return Ok(instance);
         }
+
         if let Some(source) = given_by {
             return Box::pin(self.promote(id, start, &Takeover::Migration { source }, false)).await;
         }
+
+        // From here on a user has asked, and neither the source nor the cluster store vouches that the owner
+        // has stopped.
         let metadata = self.replicas.get(id).ok_or(ReplicationError::NoReplica { id })?;
         let version = metadata.data_version().ok_or_else(invalid_manifest)?;
+
         let check = async {
             let survey = self.survey_for_takeover(&version.claim, force).await?;
             match find_newer_replica(&version, &survey).filter(|_| !force && !metadata.is_backup) {
@@ -141,6 +153,7 @@ impl ReplicationManager {
         let owner_stopped =
             async { Ok(has_owner_stopped_writing(&self.instances.files, &metadata.offer).await) };
         let (mut survey, owner_stopped) = tokio::try_join!(check, owner_stopped)?;
+
         let reachable: Vec<Uuid> = survey.reports.keys().copied().collect();
         // The survey's hosts are also the candidates for the next replica.
         for host in self.hosts_without_ceph(&metadata.offer, &reachable).await {
@@ -153,11 +166,16 @@ impl ReplicationManager {
                 }
             }
         }
+
         let instance =
             Box::pin(self.promote(id, start, &Takeover::Manual { survey, force }, owner_stopped)).await?;
+
+        // The hosts that are up hear of the claim before the response, so that the former owner can learn of
+        // it even if this host fails next.
         if let Some(record) = self.instances.registry.get(id).await {
             self.announce(reachable, &[record.claim(self.host_id())]).await;
         }
+
         self.wake.notify_one();
         Ok(instance)
     }
@@ -192,6 +210,9 @@ impl ReplicationManager {
     ) -> Result<OwnershipSurvey, ReplicationError> {
         let (survey, guest_host) =
             tokio::join!(self.survey_after_warmup(claim), self.probe_guest(claim.instance));
+
+        // `force` skips the checks but not the survey, whose claims keep the new epoch above all that are
+        // known.
         if !force {
             self.refuse_live_owner(find_live_owner(&survey).or(guest_host))?;
             if let Some(ha) = self.ha() {
@@ -240,6 +261,9 @@ impl ReplicationManager {
         {
             return Err(ReplicationError::HandoverWithdrawn);
         }
+
+        // Once the entry is gone, HA cannot fail the instance over. If it has done so already, the release
+        // fails.
         match self.ha().filter(|_| {
             source_instance
                 .copy
@@ -252,6 +276,7 @@ impl ReplicationManager {
 
     /// Assigns a new ownership epoch and lineage term to `record`, whose data continues from `base`.
     pub(super) fn claim_ownership(&self, record: &mut InstanceRecord, base: Ancestor) {
+        // The register may know an epoch that the claim table has lost or not received yet.
         let claimed = self.claims.highest_epoch(&record.claim(self.host_id()));
         let registered = self.mesh.instance_register.epoch(record.id);
         record.intent.epoch = claimed.max(registered).saturating_add(1);
@@ -269,16 +294,22 @@ impl ReplicationManager {
         takeover: &Takeover,
         owner_stopped: bool,
     ) -> Result<Instance, ReplicationError> {
+        // The lock keeps offers, compaction and garbage collection away until the directory is the
+        // instance's.
         let lock = self.replicas.lock_replica(id).await;
         if let Some(instance) = self.owned_instance(id).await {
             // A retry of a request that already succeeded.
             return Ok(instance);
         }
+
         // The disks of an arrival belong to another pool, where the instance may be running.
         let metadata = self.replicas.get(id).filter(|_| !self.is_arriving(id));
         let metadata = metadata.ok_or(ReplicationError::NoReplica { id })?;
         let version = metadata.data_version().ok_or_else(invalid_manifest)?;
         let mut record = record_from_replica(&metadata, start).ok_or_else(invalid_manifest)?;
+
+        // Disks on shared storage are newer than the replica, but can be copied only while nothing writes to
+        // them.
         let mut current = CurrentDisks::default();
         if owner_stopped {
             let (files, metadata) = (self.instances.files.clone(), metadata.clone());
@@ -286,24 +317,38 @@ impl ReplicationManager {
                 move || adopt_current_state(&files, &metadata, &mut record).map(|current| (record, current));
             (record, current) = spawn_blocking_thread(adopt).await??;
         }
+
+        // The mirror stops before it is used. With that, an owner that still runs can get no further write
+        // confirmed through it.
         self.choose_mirror(id, &metadata, takeover, &mut current).await?;
+
         let assigned_epoch = match takeover {
             Takeover::Automatic(failover) => Some(failover.epoch),
             Takeover::Manual { .. } | Takeover::Migration { .. } => None,
         };
+
         // The guest of an offline migration has exited, so there is nothing to fence.
         if !matches!(takeover, Takeover::Migration { .. }) {
             Box::pin(self.fence_ceph_disks(&mut record, (&metadata, &mut current), assigned_epoch)).await?;
         }
+
         self.apply_takeover(&mut record, &metadata, takeover, current.is_complete);
+
+        // The source is asked as late as possible, so that a handover which it has withdrawn meanwhile is not
+        // completed.
         if let Takeover::Migration { source } = takeover {
             self.accept_handover(id, *source).await?;
         }
+
+        // The lineage decides what becomes of the former owner's disks: a source deletes them only if its
+        // whole term is included.
         let base = Ancestor {
             checkpoint: version.checkpoint,
             is_complete: current.is_complete || matches!(takeover, Takeover::Migration { .. }),
         };
         self.claim_ownership(&mut record, base);
+
+        // This is the commit. A failure before it leaves the replica in the store.
         let record = Box::pin(adopt_replica(
             &self.instances,
             &self.replicas,
@@ -312,6 +357,7 @@ impl ReplicationManager {
             start,
         ))
         .await?;
+
         drop(lock);
         tracing::info!(instance = %id, name = record.spec.name, epoch = record.intent.epoch, taken_at = %metadata.offer.taken_at, "promoted a replica");
         self.instances.reconciler.wake(id);
@@ -332,6 +378,9 @@ impl ReplicationManager {
         let mirror = metadata.complete_mirror();
         // The last checkpoint of an offline migration has every write, whereas the mirror may have broken earlier.
         current.uses_mirror = mirror.is_some() && !matches!(takeover, Takeover::Migration { .. });
+
+        // The replica may have a complete mirror other than the one that the cluster store names, which lacks
+        // writes.
         if let Takeover::Automatic(failover) = takeover
             && failover.is_synchronous
         {

@@ -85,6 +85,7 @@ impl ReplicaLayout {
                     .get(name)
                     .is_some_and(|source| disks::try_hard_link(source, &path))
         };
+
         let mut missing = Vec::new();
         for (index, chain) in chains_by_disk(offer) {
             let (disk, dir) = (self.disk(index), self.disk_dir(index));
@@ -95,12 +96,15 @@ impl ReplicaLayout {
             let absent = incomplete.into_iter().rev().filter(|name| is_missing(name, dir));
             missing.extend(absent.map(|name| (name.as_str(), dir)));
         }
+
         let sidecars = offer.beside.values().filter(|name| is_missing(name, &self.dir));
         missing.extend(sidecars.map(|name| (name.as_str(), self.dir.as_path())));
+
         let image_dir = self.disk_dir(0);
         let image = offer.images().flat_map(|image| &image.files);
         let image = image.filter(|name| !local.contains_key(*name) && !image_dir.join(name).exists());
         missing.extend(image.map(|name| (name.as_str(), image_dir)));
+
         // A file needed in two directories is requested for the second one with the next offer.
         let mut requested = BTreeSet::new();
         missing.retain(|(name, _)| requested.insert(*name));
@@ -124,6 +128,8 @@ impl ReplicaLayout {
         metadata: &ReplicaMetadata,
         former_dirs: impl IntoIterator<Item = PathBuf>,
     ) -> Result<(), FileError> {
+        // Fails if a retained chain cannot be read, so nothing is removed on the strength of an incomplete
+        // list.
         let needed = self.needed_files(metadata)?;
         let current_dirs = self.disk_dirs.iter().chain([&self.dir]).cloned();
         for dir in current_dirs.chain(former_dirs).collect::<BTreeSet<_>>() {

@@ -234,6 +234,7 @@ impl ReplicaStore {
     ) -> Result<(), ReplicationError> {
         local_files.import_image(&metadata.offer, layout.disk_dir(0))?;
         metadata.offer.retain_images(|_| false);
+
         // A mirror is at least as new as any checkpoint that was taken while it ran.
         let current = self
             .get(id)
@@ -243,7 +244,12 @@ impl ReplicaStore {
         // The offer of its own base names no mirror, and may arrive again after a timeout.
         let is_base = |mirror: &StoredMirror| !metadata.is_backup && mirror.layers == metadata.offer.sealed;
         metadata.mirror = mirror.filter(|mirror| Some(mirror.id) == offered || is_base(mirror));
+
+        // Fails if a layer is missing, so no metadata ever describes an incomplete replica. If a crash leaves
+        // these top layers under the old metadata, a promotion resets them.
         layout.reset_top_layers(&metadata)?;
+
+        // This write is the commit. Only after it may the files of the previous replica go.
         self.save(id, &metadata)?;
         if metadata.mirror.is_none() {
             (0..metadata.offer.sealed.len()).try_for_each(|index| layout.disk(index).remove_mirror())?;
@@ -301,10 +307,12 @@ impl ReplicaStore {
     ) -> Result<MissingFiles, ReplicationError> {
         let this = self.clone();
         let task = spawn_blocking_thread(move || {
+            // The thread holds the lock, so that it lasts even if the request is cancelled.
             let _lock = lock;
             this.accept_offer_blocking(id, offered, &local_files)
         });
         let remaining = task.await??;
+
         if remaining.missing.is_empty() {
             self.spawn_compaction(id);
         }
@@ -318,6 +326,8 @@ impl ReplicaStore {
         local_files: &LocalFiles,
     ) -> Result<MissingFiles, ReplicationError> {
         let offer = &mut metadata.offer;
+
+        // The names come from another host, and become paths below.
         let names = offer.files.iter().map(|file| &file.name);
         check_names(names.chain(offer.chains.iter().flatten()).chain(&offer.sealed))?;
         check_names(offer.beside.values())?;
@@ -330,6 +340,7 @@ impl ReplicaStore {
         }
         // The previous lock holder may have imported the image.
         offer.retain_images(|image| !local_files.has_image(&image.manifest));
+
         let layout = ReplicaLayout::create(&self.files, id, &metadata.storages)?;
         let mut groups = offered_shared_disks(&metadata.offer);
         for group in &mut groups {
@@ -342,6 +353,8 @@ impl ReplicaStore {
             }
         }
         set_offered_shared_disks(&mut metadata.offer, &groups);
+
+        // The stored replica stays as it is until a later offer finds that nothing is missing.
         let missing = self.request_missing(id, &metadata.offer, &layout, local_files)?;
         if missing.is_empty() {
             self.commit(id, metadata, &layout, local_files)?;
@@ -374,12 +387,15 @@ impl ReplicaStore {
                 received_mib,
             });
         }
+
         for (dir, needed) in needed_in {
             let free = free_space(dir)?.saturating_sub(OFFER_SPACE_RESERVE);
             if needed > free {
                 return Err(ReplicationError::InsufficientSpace { needed, free });
             }
         }
+
+        // A chunk is accepted only for a file that the latest offer has asked for.
         *self.slots.get(id).destinations() = destinations;
         Ok(missing)
     }
@@ -412,9 +428,11 @@ impl ReplicaStore {
         if chunk.at.saturating_add(bytes.len() as u64) > chunk.total {
             return Err(malformed_offer("a chunk extends past the end of its file"));
         }
+
         let (this, name, lock) = (self.clone(), name.to_owned(), self.lock_replica(id).await);
         let written = spawn_blocking_thread(move || {
             let _lock = lock;
+
             // After an agent restart, the sender must repeat its offer.
             let dir = this.slots.get(id).destinations().get(&name).cloned();
             let path = dir.ok_or(ReplicationError::ChunkGap)?.join(&name);
@@ -440,6 +458,8 @@ impl ReplicaStore {
                     ControlFlow::Continue(())
                 }
             };
+
+            // The owner's next offer builds on the checkpoint's layers by name, so these must survive.
             let retained: BTreeSet<String> = metadata.retained_layers().into_iter().flatten().collect();
             for (index, _) in metadata.file_layers() {
                 let disk = layout.disk(index);
@@ -510,6 +530,7 @@ fn write_chunk_blocking(
         // A retry: the file is already complete.
         return Ok(());
     }
+
     let file = File::options()
         .write(true)
         .create(true)
@@ -517,6 +538,7 @@ fn write_chunk_blocking(
         .mode(0o600)
         .open(partial);
     let file = file.map_err(file_error("open", partial))?;
+
     let free = free_space(partial)?;
     if free < TRANSFER_SPACE_RESERVE {
         // Free the space for this host's own instances.
@@ -527,11 +549,13 @@ fn write_chunk_blocking(
             free: Mib::ZERO,
         });
     }
+
     let received = file.metadata().map_err(file_error("stat", partial))?.len();
     if received < chunk.before {
         // The host rebooted or the partial file was pruned since the last chunk.
         return Err(ReplicationError::ChunkGap);
     }
+
     let is_complete = bytes.is_empty() && chunk.at == chunk.total;
     let write_data = || -> io::Result<()> {
         file.write_all_at(bytes, chunk.at)?;
@@ -545,6 +569,9 @@ fn write_chunk_blocking(
         Ok(())
     };
     write_data().map_err(file_error("write", partial))?;
+
+    // The data is durable before it gets its name, because an offer takes any file with that name for
+    // complete.
     if is_complete {
         rename(partial, path)?;
         if let Some(dir) = path.parent() {

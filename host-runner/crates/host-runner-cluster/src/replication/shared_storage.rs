@@ -183,6 +183,7 @@ fn write_manifest(files: &InstanceFiles, record: &InstanceRecord) -> Result<(), 
         let snapshots: Vec<Uuid> = snapshots.map(|snapshot| snapshot.info.id).collect();
         firmware_state::publish(&files.state_dir(record.id), &dir, &snapshots)?;
     }
+
     let manifest = InstanceManifest::from_record(record);
     dirs.iter().try_for_each(|dir| manifest.write(dir))
 }
@@ -203,9 +204,12 @@ pub async fn has_owner_stopped_writing(files: &InstanceFiles, offer: &ReplicaOff
             .await
             .ok()?
     };
+
     if storages.is_empty() {
         return false;
     }
+
+    // A storage that cannot be read proves nothing. Only a heartbeat that stands still does.
     let before = heartbeats().await;
     tokio::time::sleep(STORAGE_HEARTBEAT_TIMEOUT).await;
     before.is_some() && heartbeats().await == before
@@ -255,12 +259,14 @@ fn merge_current_state(record: &mut InstanceRecord, locations: &[(PathBuf, Strin
         .iter()
         .filter_map(|(dir, _)| read_published(dir, record));
     let published = published.max_by_key(|published| published.generation);
+
     if let Some(published) = &published {
         record.generation = published.generation;
         record.spec.clone_from(&published.spec);
         record.macs.clone_from(&published.macs);
         record.hardware.clone_from(&published.hardware);
     }
+
     // The files are authoritative: the owner may have failed before publishing a change.
     let listed = record.spec.disks.len();
     let mut dirs = BTreeMap::new();
@@ -283,15 +289,19 @@ fn merge_current_state(record: &mut InstanceRecord, locations: &[(PathBuf, Strin
             disk.storage = replicated.get(index).and_then(|disk| disk.storage.clone());
         }
     }
+
     if !dirs.contains_key(&0) {
         // A container's files are on the replica's first disk, and its init discards them under another name.
         record.set_container_layer(replicated_layer);
     }
+
     if record.spec.disks.len() > replicated.len() {
         // A new disk that is not on shared storage is recreated empty.
         record.intent.disks_before = Some(replicated);
     }
+
     let is_complete = !dirs.is_empty() && dirs.len() == record.spec.disks.len();
+    // The published snapshots need their layers on every disk, and the replica's own disks may lack them.
     if let Some(published) = published.filter(|_| is_complete) {
         let is_present = |(index, layer): (usize, &String)| {
             (dirs.get(&index)).is_some_and(|dir| Disk::in_dir(dir, index).chain_of_layer(layer).is_ok())

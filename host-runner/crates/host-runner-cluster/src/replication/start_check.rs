@@ -20,6 +20,7 @@ impl ReplicationManager {
         let (id, own) = (record.id, record.claim(self.host_id()));
         let is_discovering_peers = self.started_at.elapsed() < PEER_DISCOVERY_PERIOD;
         let survey = self.survey(&own).await;
+
         let replica = record
             .intent
             .replication
@@ -35,6 +36,7 @@ impl ReplicationManager {
             has_quorum: self.has_quorum(),
             is_discovering_peers,
         };
+
         let blocked = |message: String| ApiError::new(ErrorCode::MayRunElsewhere, message);
         let blocker = match evaluate_start(&context, &survey) {
             StartVerdict::Superseded(host) => return self.yield_ownership(id, host).await,
@@ -46,6 +48,7 @@ impl ReplicationManager {
                     .to_owned(),
             )),
             StartVerdict::StillRunning(host) => {
+                // The former owner may not know yet that it is superseded.
                 self.announce([host], &[own]).await;
                 Some(blocked(format!(
                     "the instance is still shutting down on {}",
@@ -62,10 +65,13 @@ impl ReplicationManager {
                 Some(blocked(message).with("remedy", remedy))
             }
         };
+
         if blocker.is_none() {
             self.retry_now(id);
         }
         let record_result = |record: &mut InstanceRecord| {
+            // The confirmation is not persisted, so an instance that has not run in this boot is checked
+            // again by the next agent.
             record.runtime.is_ownership_confirmed = blocker.is_none();
             if let Some(migration) = record
                 .intent

@@ -28,6 +28,7 @@ impl ReplicationManager {
         migration: &MigrationState,
     ) -> Result<MigrationOutcome, ReplicationError> {
         let (id, client) = (record.id, self.client(migration.destination)?);
+        // Asked first, so that the guest is not paused for a destination that cannot take it.
         let probe = PrepareMigration {
             is_question: true,
             ..self.build_prepare_request(record, Vec::new()).await?
@@ -38,15 +39,19 @@ impl ReplicationManager {
         if let Some(obstacle) = readiness.obstacle {
             return Ok(MigrationOutcome::Unsupported(obstacle));
         }
+
         if let Some(stale_snapshot) = record.intent.suspended_to {
             // Release the snapshot of an attempt by a previous agent process.
             self.release_snapshot(id, stale_snapshot).await;
         }
+
+        // The guest stays paused from this snapshot on, so its memory and its disks are of the same instant.
         let snapshot_id = Uuid::now_v7();
         if let Err(error) = self.take_checkpoint(id, snapshot_id, true).await {
             tracing::warn!(instance = %id, %error, "cannot save the guest's memory to disk");
             return unsupported("cannot save the guest's memory");
         }
+
         let outcome = self.send_suspended_guest(id, migration, snapshot_id).await;
         if !matches!(outcome, Ok(MigrationOutcome::Transferred(_))) {
             // The guest resumes, whether or not the migration continues.
@@ -64,6 +69,7 @@ impl ReplicationManager {
     ) -> Result<MigrationOutcome, ReplicationError> {
         let (client, context) = (self.client(migration.destination)?, RequestContext::generate());
         let record = self.instances.registry.get(id).await;
+
         let record = record.ok_or(InstanceError::NotFound { id })?;
         let saved = record
             .snapshots
@@ -76,6 +82,7 @@ impl ReplicationManager {
         }
         let checkpoint = self.pin_checkpoint(record.clone(), Some(snapshot_id)).await?;
         self.upload_checkpoint(&client, id, &checkpoint).await?;
+
         let request = PrepareMigration {
             memory: Some(snapshot_id),
             ..self
@@ -83,6 +90,7 @@ impl ReplicationManager {
                 .await?
         };
         drop(checkpoint);
+
         let started_at = Instant::now();
         loop {
             match client.prepare_incoming_migration(&context, id, &request).await {
@@ -104,6 +112,9 @@ impl ReplicationManager {
                 Err(error) => return Err(error.into()),
             }
         }
+
+        // The destination has loaded the memory by now. The handover is refused if the guest has been resumed
+        // here meanwhile.
         if self.record_handover(id, migration, Some(snapshot_id)).await? {
             Ok(MigrationOutcome::Transferred(Vec::new()))
         } else {

@@ -100,11 +100,13 @@ impl ReplicationManager {
             self.upload_checkpoint(client, id, &checkpoint).await?;
             return Ok(checkpoint.offer.taken_at);
         }
+
         // Retry an unsent snapshot first: part of it may have arrived, and a host that keeps refusing must
         // not cost one new layer per attempt.
         if let Some(unsent) = self.unsent_snapshot(&record) {
             self.send_snapshot(client, id, unsent).await?;
         }
+
         let snapshot_id = Uuid::now_v7();
         self.take_checkpoint(id, snapshot_id, false).await?;
         self.send_snapshot(client, id, snapshot_id).await
@@ -134,10 +136,12 @@ impl ReplicationManager {
         id: Uuid,
         snapshot_id: Uuid,
     ) -> Result<Timestamp, ReplicationError> {
+        // The pin keeps compaction from changing the files during the upload.
         let checkpoint = self
             .pin_checkpoint(self.get_record(id).await?, Some(snapshot_id))
             .await?;
         self.upload_checkpoint(client, id, &checkpoint).await?;
+
         // Older layers may be merged now; the next transfer starts from this one.
         let mark_replicated = |record: &mut InstanceRecord| {
             release_internal_snapshots(record, |other| other == snapshot_id || self.is_pinned(other));
@@ -163,6 +167,8 @@ impl ReplicationManager {
         on_progress: impl FnMut(u8) -> ControlFlow<()> + Send + 'static,
     ) -> Result<PinnedCheckpoint, ReplicationError> {
         let snapshot_id = Arc::new(Uuid::now_v7());
+        // Registered before the snapshot exists, so that a replication which ends meanwhile cannot release
+        // it.
         self.pins().push(Arc::downgrade(&snapshot_id));
         self.take_checkpoint(id, *snapshot_id, false).await?;
         let checkpoint = self.pin_for_backup(id, *snapshot_id, on_progress).await;
@@ -238,11 +244,16 @@ impl ReplicationManager {
                 record.intent.suspended_to = Some(snapshot_id);
                 timeout += MEMORY_SAVE_TIME_PER_MIB * record.spec.memory_mib.0;
             }
+
+            // The sequence rises in the same write as the request, so no checkpoint is ever sent under an
+            // earlier one's number.
             record.intent.lineage.sequence = record.intent.lineage.sequence.saturating_add(1);
+
             // An agent that exited while it copied from Ceph has left its snapshot behind.
             for snapshot in &mut record.snapshots {
                 snapshot.deleting |= snapshot.is_for_backup && !self.is_pinned(snapshot.info.id);
             }
+
             record.snapshots.push(SnapshotRecord {
                 with_memory: suspend,
                 is_for_backup: self.is_pinned(snapshot_id),
@@ -250,6 +261,8 @@ impl ReplicationManager {
             });
         };
         self.update_record(id, request_snapshot).await;
+
+        // The reconciler takes the snapshot, because only it may change the disks.
         let result = async {
             loop {
                 let record = self.get_record(id).await?;
@@ -269,12 +282,15 @@ impl ReplicationManager {
                 }
             }
         };
+
         let result = tokio::time::timeout(timeout, result).await;
         let result = result.unwrap_or_else(|_| {
             Err(ReplicationError::CheckpointFailed {
                 reason: format!("timed out after {} s", timeout.as_secs()),
             })
         });
+
+        // A snapshot that has timed out may still be taken, and nothing else would release it.
         if result.is_err() {
             self.release_snapshot(id, snapshot_id).await;
         }
@@ -298,6 +314,7 @@ impl ReplicationManager {
         id: Uuid,
         checkpoint: &PinnedCheckpoint,
     ) -> Result<(), ReplicationError> {
+        // A receiver that would drop a setting must refuse before it gets any data.
         let record = self.get_record(id).await?;
         self.check_receiver_keeps(client, &record).await?;
         self.prepare_firewall(client, &record).await?;
@@ -318,10 +335,14 @@ impl ReplicationManager {
                 }
                 response => response?,
             };
+
             offers += 1;
+            // Uploads alone change nothing. The offer that finds no file missing is the one that replaces the
+            // replica.
             if response.missing.is_empty() {
                 return Ok(());
             }
+
             match self
                 .upload_files(client, &context, id, checkpoint, &response.missing)
                 .await
@@ -331,6 +352,7 @@ impl ReplicationManager {
                 result => result?,
             }
         }
+
         Err(ReplicationError::MalformedOffer {
             problem: "the other host still reports missing files after receiving all of them".to_owned(),
         })
@@ -407,6 +429,7 @@ async fn upload_file(
     let (sender, mut chunks) = mpsc::channel::<(u64, Bytes)>(READ_AHEAD_CHUNKS);
     let offset = file.received_mib.bytes().min(total);
     let reader = spawn_blocking_thread(move || read_chunks(&open, offset, total, &sender));
+
     let mut chunk = ReplicaChunk {
         at: offset,
         before: offset,
@@ -422,10 +445,14 @@ async fn upload_file(
         sent += length;
         progress.report(sent).await;
     }
+
     reader.await?.map_err(|error| match error {
         ReadError::Read(err) | ReadError::Write(err) => file_error("read", path)(err),
         ReadError::Cancelled => file_error("read", path)(std::io::ErrorKind::Interrupted.into()),
     })?;
+
+    // The empty chunk completes the file, so it is sent only once the reader is known to have reached the
+    // end.
     chunk.at = total;
     upload_chunk(client, context, progress.id, &file.name, &chunk, Bytes::new()).await
 }
@@ -530,6 +557,7 @@ impl PinnedCheckpoint {
             let changed = "the instance changed in the meantime; try again";
             file_error("replicate the disks in", &files.state_dir(record.id))(std::io::Error::other(changed))
         })?;
+
         let mut exported = record.clone();
         (exported.snapshots)
             .retain(|snapshot| snapshot.is_user_snapshot() && snapshot.layers.len() <= layers.len());
@@ -537,6 +565,7 @@ impl PinnedCheckpoint {
             // Saved memory stays on this host, because it may be unusable on another.
             snapshot.info.memory_mib = None;
         }
+
         let ceph_disks = find_ceph_disks(files, record)?;
         let (mut pinned_chains, mut paths, mut chains) = (Vec::new(), BTreeMap::new(), Vec::new());
         for (index, spec) in exported.spec.disks.iter().enumerate() {
@@ -555,12 +584,14 @@ impl PinnedCheckpoint {
                 pinned_chains.push(files);
             }
         }
+
         let dir = files.state_dir(record.id);
         // The prefix ensures that the directory is cleaned up if the agent exits in the meantime.
         let sidecar_dir = tempfile::Builder::new().prefix(PIN_DIR_PREFIX).tempdir_in(&dir);
         let sidecar_dir = sidecar_dir.map_err(file_error("create a directory in", &dir))?;
         let mut sidecars = BTreeMap::new();
         for (name, bytes) in read_sidecars(&dir, &exported, snapshot_id)? {
+            // Named by content, so that the receiver never takes an earlier version for this one.
             let digest = hex(Sha256::digest(&bytes).get(..16).unwrap_or_default());
             let file = format!("{SIDECAR_PREFIX}{digest}");
             let path = sidecar_dir.path().join(&file);
@@ -568,11 +599,13 @@ impl PinnedCheckpoint {
             paths.insert(file.clone(), path);
             sidecars.insert(name, file);
         }
+
         if let Some(memory) = memory {
             let name = replica_memory_file_name(memory);
             sidecars.insert(MEMORY_SIDECAR.to_owned(), name.clone());
             paths.insert(name, files.memory_path(record.id, memory));
         }
+
         for (name, stored) in &images.files {
             // Most image files are already in the disk's backing chain.
             if let Entry::Vacant(entry) = paths.entry(name.clone()) {
@@ -583,15 +616,19 @@ impl PinnedCheckpoint {
                 entry.insert(path);
             }
         }
+
         let mut offered = Vec::new();
         for (name, path) in &paths {
             let metadata = fs::metadata(path).map_err(file_error("stat", path))?;
             offered.push(OfferedFile {
                 name: name.clone(),
                 size_mib: Mib::ceil_from_bytes(metadata.blocks().saturating_mul(512)),
+                // A merge replaces a layer's file under the same name. The stamp keeps an upload from
+                // resuming across that.
                 stamp: format!("{:x}{:08x}", metadata.mtime(), metadata.mtime_nsec()),
             });
         }
+
         let exported = serde_json::to_value(InstanceManifest::from_record(&exported));
         let mut offer = ReplicaOffer {
             from,
@@ -601,6 +638,7 @@ impl PinnedCheckpoint {
             chains,
             files: offered,
             beside: sidecars,
+
             image: images.current,
             snapshot_images: images.of_snapshots,
             runs_there: record.active_migration().is_some_and(|migration| migration.start),

@@ -117,10 +117,12 @@ pub async fn run(
         Ok(Err(error)) => return control.report(error.into()),
         Err(_) => return control.report(GateFault::Stalled),
     }
+
     let traffic = Mutex::new(Traffic {
         requests: Requests::default(),
         waiting_since: Instant::now(),
     });
+
     let ((mut from_guest, mut to_guest), (from_replica, to_replica)) = (split(guest), split(replica));
     let mut unsent = BytesMut::new();
     let fault = tokio::select! {
@@ -133,7 +135,11 @@ pub async fn run(
     if let Some(fault) = fault {
         control.report(fault);
     }
+
+    // This wait is the hold. The guest's connection stays open, and its requests stay unanswered.
     control.release.cancelled().await;
+
+    // Each request that the replica has left unanswered is now confirmed without it.
     let requests = traffic
         .into_inner()
         .unwrap_or_else(PoisonError::into_inner)
@@ -236,6 +242,9 @@ async fn relay_requests(
                 return Err(GateFault::GuestClosed);
             }
         }
+
+        // Forwarded only after it is accounted for, so that a release can answer every request that the guest
+        // has sent.
         replica.write_all(&buffer).await?;
         replica.flush().await?;
     }
@@ -252,13 +261,16 @@ async fn relay_replies(
         let mut header = [0; nbd::REPLY_BYTES];
         replica.read_exact(&mut header).await?;
         let reply = Reply::parse(&header)?;
+        // An error is never relayed, because QEMU would report the write to the guest as done.
         match reply.error {
             0 => {}
             nbd::ENOSPC => return Err(GateFault::DiskFull),
             error => return Err(GateFault::WriteFailed(error)),
         }
+
         let mut payload = vec![0; lock(traffic).requests.payload_bytes(reply)?];
         replica.read_exact(&mut payload).await?;
+
         {
             let mut traffic = lock(traffic);
             traffic.requests.complete(reply);

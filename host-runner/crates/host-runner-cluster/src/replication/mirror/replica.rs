@@ -40,7 +40,9 @@ impl ActiveExports {
         for export in exports.disks.values_mut() {
             result = result.and(export.stop().await);
         }
+
         if result.is_err() {
+            // Kept, so that the next call fails too for as long as an export may be writing.
             self.lock().insert(id, exports);
         }
         Ok(result?)
@@ -84,11 +86,14 @@ impl ReplicationManager {
         };
         let metadata = self.replicas.get(id).filter(is_expected);
         let mut metadata = metadata.ok_or(ReplicationError::MirrorReplaced)?;
+
         let files = self.instances.files.clone();
         let mut shared = offered_shared_disks(&metadata.offer).into_iter();
         if shared.any(|group| files.shared_pool_name(group.files.storage).is_some()) {
             return Err(shared_disk_error());
         }
+
+        // An earlier mirror's exports must not have the files open that are replaced below.
         self.exports.stop(id).await?;
         let store = self.replicas.clone();
         let create = move || {
@@ -96,6 +101,9 @@ impl ReplicationManager {
             for (index, layer) in request.layers.iter().enumerate() {
                 layout.disk(index).mirror().reset_to_layer(layer)?;
             }
+
+            // The top layers exist before the metadata names them. The mirror cannot be started until it is
+            // complete.
             metadata.mirror = Some(StoredMirror {
                 id: mirror,
                 layers: request.layers,
@@ -104,6 +112,7 @@ impl ReplicationManager {
             store.save(id, &metadata)
         };
         spawn_blocking_thread(create).await??;
+
         let disks = BTreeMap::new();
         self.exports.lock().insert(id, MirrorExports { mirror, disks });
         Ok(())
@@ -128,11 +137,13 @@ impl ReplicationManager {
     ) -> Result<UnixStream, ReplicationError> {
         let _lock = self.replicas.lock_replica(id).await;
         let metadata = self.mirrored_replica(id, mirror)?;
+
         let is_exported =
             (self.exports.lock().get(&id)).is_some_and(|exports| exports.disks.contains_key(&index));
         if is_exported || index >= metadata.offer.sealed.len() {
             return Err(ReplicationError::MirrorReplaced);
         }
+
         let files = self.instances.files.clone();
         let read_chain = move || {
             ReplicaLayout::create(&files, id, &metadata.storages)?

@@ -135,6 +135,7 @@ impl MirrorSession<'_> {
         // The gates must outlive the jobs, because QEMU holds its writes once a connection is closed.
         let mut gates = Vec::new();
         let outcome = self.replicate(&mut gates, cancel).await;
+
         let mut is_expected = true;
         let deactivate = |record: &mut InstanceRecord| {
             // The destination of a migration closes the exports when it takes over.
@@ -142,8 +143,12 @@ impl MirrorSession<'_> {
             record.runtime.mirror_phase = MirrorPhase::Inactive;
         };
         self.update(deactivate).await;
+
+        // The order is the invariant: the gates confirm writes without the replica only once HA can no longer
+        // fail over to it.
         self.record_stale().await;
         self.control.release();
+
         match outcome {
             Err(ReplicationError::MirrorBroken(GateFault::GuestClosed)) => {}
             Err(error) if !is_expected => {
@@ -152,6 +157,9 @@ impl MirrorSession<'_> {
             }
             _ => tracing::info!("mirror ended"),
         }
+
+        // The mirror leaves the record last. Until then no guest is launched, and the next agent would end
+        // the mirror again.
         self.remove_jobs(gates).await;
         let finish = |record: &mut InstanceRecord| {
             record.intent.mirror = None;
@@ -173,10 +181,12 @@ impl MirrorSession<'_> {
         gates: &mut Vec<AbortOnDropHandle<()>>,
         cancel: &CancellationToken,
     ) -> Result<(), ReplicationError> {
+        // The phase is not persisted, so a mirror of an earlier agent ends here: it may have a gap.
         let record = self.record().await;
         let Some(record) = record.filter(|record| can_continue_mirror(record, self.mirror)) else {
             return Ok(());
         };
+
         let Some(layers) = self.manager.replicated_backing_layers(&record).await? else {
             // A snapshot was taken after the checkpoint.
             return Ok(());
@@ -194,6 +204,8 @@ impl MirrorSession<'_> {
                 }
             }
         }
+
+        // A fault takes precedence, so that a broken mirror is not recorded as in sync.
         tokio::select! {
             biased;
             fault = self.control.fault() => Err(fault.into()),
@@ -215,16 +227,20 @@ impl MirrorSession<'_> {
         client
             .start_mirror(&context, self.id, self.mirror.id, &request)
             .await?;
+
         let mut jobs = MirrorJobs::connect(&self.manager.instances.files, self.id).await?;
         for index in 0..disk_count {
             let Some(node) = jobs.prepare_disk(index).await? else {
                 continue;
             };
+
             let replica = client
                 .open_mirror_stream(&context, self.id, self.mirror.id, index)
                 .await?;
             let (listener, control) = (Arc::new(self.listen(index, jobs.pid)?), self.control.clone());
             let gate_listener = Arc::clone(&listener);
+
+            // The gate listens before the job starts, because QEMU connects as part of that command.
             gates.push(AbortOnDropHandle::new(tokio::spawn(async move {
                 if let Some(guest) = gate_listener.accept().await {
                     gate::run(guest, replica, control).await;
@@ -260,6 +276,9 @@ impl MirrorSession<'_> {
             sleep(POLL_INTERVAL).await;
         }
         self.update(|record| record.runtime.sent_percent = None).await;
+
+        // The replica is told first, so that the cluster store never names a mirror that the replica's host
+        // would refuse to start.
         self.complete_on_replica().await?;
         while let Err(error) = self.record_in_sync().await {
             tracing::debug!(%error, "cannot record the replica as in sync yet");
@@ -273,6 +292,7 @@ impl MirrorSession<'_> {
             }
         };
         self.update(activate).await;
+
         let mut verified_at = Instant::now();
         loop {
             sleep(CONFIRM_INTERVAL).await;
@@ -280,6 +300,7 @@ impl MirrorSession<'_> {
             if let Err(error) = self.record_in_sync().await {
                 tracing::debug!(%error, "cannot confirm that the replica is in sync");
             }
+
             if verified_at.elapsed() >= VERIFY_INTERVAL {
                 self.verify(job_count).await?;
                 verified_at = Instant::now();

@@ -61,16 +61,19 @@ impl ReplicationManager {
             .take(NAME_CHARS_MAX)
             .collect();
         let _lock = self.replicas.lock_replica(instance).await;
+
         match self.pool_moves.arrivals.get(id) {
             Some(arrival) if arrival.instance == instance => return Ok(arrival),
             Some(_) => return Err(refusal(&name, "the arrival's ID belongs to another instance")),
             None => {}
         }
+
         let host_name = self.own_name();
         if self.host_info.current().draining == Some(true) {
             return Err(ReplicationError::Draining { host: host_name });
         }
         self.check_absent_from_pool(instance, &name).await?;
+
         // This host's own instances are checked at admission.
         let is_on_peer =
             |entry: &RegisteredInstance| entry.presence == Presence::Existing && entry.host != self.host_id();
@@ -82,14 +85,17 @@ impl ReplicationManager {
         {
             return Err(InstanceError::NameTaken { name }.into());
         }
+
         if self.is_arriving(instance) {
             let reason = format!("{host_name} is already receiving it; cancel that task first");
             return Err(refusal(&name, &reason));
         }
+
         if self.replicas.get(instance).is_some() {
             let reason = format!("{host_name} has an older replica of it; delete that replica first");
             return Err(refusal(&name, &reason));
         }
+
         let arrival = PoolArrival {
             id,
             instance,
@@ -101,11 +107,15 @@ impl ReplicationManager {
             api_revision: Some(api::ApiRevision::CURRENT),
         };
         self.pool_moves.arrivals.insert(arrival.clone());
+
+        // Saved before any disk is accepted. After a restart, staged disks without an arrival would pass for
+        // an ordinary replica.
         if let Err(error) = self.pool_moves.arrivals.save().await {
             self.pool_moves.arrivals.close(id, ArrivalState::Aborted, None);
             self.pool_moves.arrivals.release(id);
             return Err(error);
         }
+
         self.report_arrival(&arrival);
         Ok(arrival)
     }
@@ -151,10 +161,13 @@ impl ReplicationManager {
         let record = without_ties_to_pool(manifest).filter(|record| record.id == instance);
         let record = record.ok_or_else(invalid_manifest)?;
         check_transferable(&record)?;
+
         offer.instance =
             serde_json::to_value(InstanceManifest::from_record(&record)).map_err(|_| invalid_manifest())?;
+
         // Even if both pools mount the same share, each must have its own files.
         set_offered_shared_disks(&mut offer, &[]);
+
         let admission = &self.instances.admission;
         offer.image = offer
             .image
@@ -197,6 +210,7 @@ impl ReplicationManager {
         request: CommitArrival,
     ) -> Result<PoolArrival, ReplicationError> {
         let (arrival, lock) = self.lock_arrival(id).await?;
+        // The outcome is decided under the lock and never changes, so a repeated request gets the same one.
         if arrival.state == ArrivalState::Open {
             match Box::pin(self.take_over(&arrival, request)).await {
                 Ok(()) => self.pool_moves.arrivals.close(id, ArrivalState::Committed, None),
@@ -209,20 +223,24 @@ impl ReplicationManager {
     async fn take_over(&self, arrival: &PoolArrival, request: CommitArrival) -> Result<(), ReplicationError> {
         let id = arrival.instance;
         self.check_absent_from_pool(id, &arrival.name).await?;
+
         // An earlier offer that was delayed in transit may have replaced the final one.
         let metadata = (self.replicas.get(id)).filter(|metadata| metadata.offer.taken_at == request.taken_at);
         let metadata = metadata.ok_or(ReplicationError::NoReplica { id })?;
         let version = metadata.data_version().ok_or_else(invalid_manifest)?;
         let mut record = record_from_replica(&metadata, request.start).ok_or_else(invalid_manifest)?;
         record.runtime.is_ownership_confirmed = true;
+
         let base = Ancestor {
             checkpoint: version.checkpoint,
             is_complete: true,
         };
         self.claim_ownership(&mut record, base);
+        // The term ties the instance to its arrival, in the same write that commits it.
         record.intent.lineage.term = arrival.id;
         let disks = (&metadata, CurrentDisks::default());
         adopt_replica(&self.instances, &self.replicas, disks, record, request.start).await?;
+
         tracing::info!(instance = %id, name = arrival.name, "took over an instance from another pool");
         self.instances.reconciler.wake(id);
         self.network.request_reconcile();
@@ -265,6 +283,7 @@ impl ReplicationManager {
             let reason = "the destination has its files but no record; restart the destination's agent";
             return Err(refusal(&arrival.name, reason));
         }
+
         self.replicas.remove_files(id).await?;
         self.pool_moves
             .arrivals

@@ -73,12 +73,19 @@ impl ReplicationManager {
         if endpoint.host_key.contains(char::is_control) {
             return Err(refusal(record, "the destination's host key must be one line"));
         }
+
+        // The link is stored before the record names it, so that a restarted agent can always reach the
+        // destination.
         spawn_blocking_thread(move || links.create(&request, now())).await??;
+
         let client = self.arrival_client(arrival_id).await?;
         let arrival = client.own_arrival(&RequestContext::generate()).await;
         let arrival = arrival.map_err(|error| refusal(record, &explain_login_failure(&address, &error)))?;
         self.check_arrival(record, arrival_id, &arrival)?;
         check_arrival_keeps(&arrival, record)?;
+
+        // The checks are repeated under the registry's lock, because the instance may have changed during the
+        // login.
         let begun = self.instances.update_intent(id, |current, _| {
             check_transferable(current)?;
             if self.obstacle_to_leaving(current).is_some() {
@@ -93,6 +100,7 @@ impl ReplicationManager {
             Ok(Some(record))
         });
         begun.await?;
+
         let start_task = |records: &InstanceRecords| {
             if records.get(&id).and_then(arrival_of) == Some(arrival_id) {
                 let spec = TaskSpec::for_instance(TaskKind::PoolMove, id, &record.spec.name);
@@ -198,10 +206,13 @@ impl ReplicationManager {
                     .await?,
             )
         };
+
+        // Even a refusal is no outcome: an earlier attempt may have committed.
         let answer = match commit.await {
             Ok(answer) => answer,
             Err(error) => return HandoverOutcome::Unknown(error),
         };
+
         match answer.state {
             ArrivalState::Committed => {
                 self.retire_to_recycle_bin(id, arrival).await;
@@ -300,6 +311,7 @@ impl ReplicationManager {
         let active = self.instances.registry.read(active).await;
         retry_at.retain(|_, at| *at > Instant::now());
         ended.retain(|id| !starting.contains(id) && !active.contains(id) && !retry_at.contains_key(id));
+
         for arrival in ended {
             if let Err(error) = self.release(arrival).await {
                 tracing::info!(%arrival, %error, "cannot tell the destination that a move has ended");
