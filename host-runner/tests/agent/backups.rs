@@ -3,6 +3,7 @@
 
 mod files;
 mod jobs;
+mod recovery_key;
 mod remote_targets;
 mod restore_points;
 mod restore_tests;

@@ -3,6 +3,7 @@
 //! ```text
 //! TARGET/millpond-backups/HOST/repository      restic repository
 //!                              password.age    its password, encrypted with the pool's recovery key
+//!                              password-*.age  the same, stored by another host for one key
 //!                              pool.age        the pool's settings, encrypted with that key
 //!                              machine.json    the host that owns it
 //!                              damaged/        files quarantined by a repair
@@ -47,6 +48,7 @@ mod pool_restore;
 mod proxy;
 mod quarantine;
 mod queue;
+mod recovery_files;
 mod recovery_key;
 mod remote;
 mod rest_protocol;
@@ -116,7 +118,7 @@ use self::restore_test::RestoreTests;
 use self::run_history::RunStore;
 use self::settings::{BackupSettings, InstanceBackupState, TargetConfig};
 use self::settings_file::SettingsFile;
-use self::target::{BackupTarget, OWNER_FILE, PASSWORD_FILE, RepositoryOwner, TargetState};
+use self::target::{BackupTarget, RepositoryOwner, TargetState};
 use self::templates::TemplateStore;
 use self::unpack::RestoreProgress;
 use crate::cluster::replicated::Replicated;
@@ -457,8 +459,8 @@ impl BackupManager {
         // An existing repository may have been created with another password by an earlier installation on
         // this host.
         repository.verify_password().await?;
-        let files = self.recovery_files(&config.recovery_key)?;
-        self.write_metadata_files(&target, files).await?;
+        self.write_own_recovery_files(&target, &config.recovery_key)
+            .await?;
         let is_on_own_disk = self.is_on_own_disk(&target).await;
         self.update_settings(|settings| {
             settings.is_on_own_disk = is_on_own_disk;
@@ -504,15 +506,6 @@ impl BackupManager {
             with_io_timeout(create).await??;
         }
         Ok(true)
-    }
-
-    /// Returns the metadata files with which the holder of a recovery key finds and opens this host's repository.
-    fn recovery_files(&self, public_key: &str) -> Result<Vec<(&'static str, Vec<u8>)>, BackupError> {
-        let password = lock(&self.settings).password.clone();
-        let encrypted = recovery_key::encrypt(password.as_bytes(), &recovery_key::parse_public(public_key)?)?;
-        let owner = serde_json::to_vec_pretty(&self.owner());
-        let owner = owner.map_err(|error| BackupError::RecoveryKey(error.to_string()))?;
-        Ok(vec![(PASSWORD_FILE, encrypted), (OWNER_FILE, owner)])
     }
 
     /// Removes the host's own backup settings. Their backups expire as those of a deleted job.

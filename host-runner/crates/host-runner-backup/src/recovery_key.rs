@@ -26,6 +26,11 @@ pub fn parse_public(text: &str) -> Result<Recipient, BackupError> {
         .map_err(|reason| BackupError::RecoveryKey(format!("invalid recovery key: {reason}")))
 }
 
+/// Returns the public key that belongs to a private one, or `None` if that is invalid.
+pub fn public_half(private_key: &str) -> Option<Recipient> {
+    Some(Identity::from_str(private_key.trim()).ok()?.to_public())
+}
+
 fn decryption_error(error: impl std::fmt::Display) -> BackupError {
     BackupError::RecoveryKey(format!(
         "cannot decrypt the backups with this recovery key: {error}"

@@ -98,7 +98,15 @@ impl BackupManager {
             let password = if opens_own_copy && discovered.owner.id == self.replication.host_id() {
                 Ok(lock(&self.settings).password.clone().into_bytes())
             } else {
-                recovery_key::decrypt(&discovered.encrypted_password, &private_key)
+                match recovery_key::decrypt(&discovered.encrypted_password, &private_key) {
+                    Ok(password) => Ok(password),
+                    Err(error) => {
+                        let stored = self
+                            .password_in_key_file(&discovered.target, &private_key)
+                            .await?;
+                        stored.ok_or(error)
+                    }
+                }
             };
             let password = match password {
                 Ok(password) => String::from_utf8_lossy(&password).into_owned(),

@@ -93,7 +93,7 @@ pub struct DiscoveredRepository {
     pub encrypted_password: Vec<u8>,
 }
 
-fn read_metadata_file(path: &Path) -> Option<Vec<u8>> {
+fn read_limited(path: &Path) -> Option<Vec<u8>> {
     let length = fs::metadata(path).ok()?.len();
     (length <= METADATA_BYTES_MAX)
         .then(|| fs::read(path).ok())
@@ -197,14 +197,18 @@ impl BackupManager {
     pub(super) async fn write_metadata_files(
         &self,
         target: &BackupTarget,
-        files: Vec<(&'static str, Vec<u8>)>,
+        files: Vec<(&str, Vec<u8>)>,
     ) -> Result<(), BackupError> {
         match target {
             BackupTarget::Directory(path) => {
-                let path = path.clone();
+                let files: Vec<_> = files
+                    .into_iter()
+                    .map(|(name, content)| (path.join(name), content))
+                    .collect();
                 let written = with_io_timeout(move || {
-                    let mut files = files.iter();
-                    files.try_for_each(|(name, content)| write_atomic(&path.join(name), content))
+                    files
+                        .iter()
+                        .try_for_each(|(path, content)| write_atomic(path, content))
                 });
                 Ok(written.await??)
             }
@@ -233,20 +237,30 @@ impl BackupManager {
         }
     }
 
+    /// Reads a file next to a repository in a folder or on a remote target. Returns `None` for any other target.
+    pub(super) async fn read_metadata_file(
+        &self,
+        target: &BackupTarget,
+        name: &str,
+    ) -> Result<Option<Vec<u8>>, BackupError> {
+        match target {
+            BackupTarget::Directory(dir) => {
+                let path = dir.join(name);
+                with_io_timeout(move || read_limited(&path)).await
+            }
+            BackupTarget::Remote { target, owner } => self.remote_folder(*target, *owner).read(name).await,
+            BackupTarget::Host { .. } | BackupTarget::Locked { .. } => Ok(None),
+        }
+    }
+
     /// Reads the encrypted cluster metadata stored next to a repository, if there is any.
     pub(super) async fn read_cluster_metadata(
         &self,
         target: &BackupTarget,
     ) -> Result<Option<Vec<u8>>, BackupError> {
         match target {
-            BackupTarget::Directory(dir) => {
-                let path = dir.join(CLUSTER_METADATA_FILE);
-                with_io_timeout(move || read_metadata_file(&path)).await
-            }
-            BackupTarget::Remote { target, owner } => {
-                self.remote_folder(*target, *owner)
-                    .read(CLUSTER_METADATA_FILE)
-                    .await
+            BackupTarget::Directory(_) | BackupTarget::Remote { .. } => {
+                self.read_metadata_file(target, CLUSTER_METADATA_FILE).await
             }
             BackupTarget::Locked {
                 target, unlocked_by, ..
@@ -368,8 +382,8 @@ async fn discover_in_dir(dir: PathBuf) -> Result<Vec<DiscoveredRepository>, Back
         let discover = |entry: fs::DirEntry| {
             let host_dir = entry.path();
             Some(DiscoveredRepository {
-                owner: serde_json::from_slice(&read_metadata_file(&host_dir.join(OWNER_FILE))?).ok()?,
-                encrypted_password: read_metadata_file(&host_dir.join(PASSWORD_FILE))?,
+                owner: serde_json::from_slice(&read_limited(&host_dir.join(OWNER_FILE))?).ok()?,
+                encrypted_password: read_limited(&host_dir.join(PASSWORD_FILE))?,
                 target: BackupTarget::Directory(host_dir),
             })
         };

@@ -149,15 +149,15 @@ impl BackupManager {
     }
 
     /// Makes sure that this host's recovery key opens what it is about to write. A pool that the host has left may have
-    /// stored the password for a new key of its own since.
+    /// stored the password for a new key since, which keeps its [key file](crate::recovery_files).
     async fn refresh_recovery_files(&self, setup: &BackupSetup) -> Result<(), BackupError> {
         // The lock keeps this from undoing a replacement of the key on this host.
         let _target_guard = self.target_lock.lock().await;
         if !self.is_current(setup) {
             return Ok(());
         }
-        let files = self.recovery_files(&setup.target_config.recovery_key)?;
-        self.write_metadata_files(&setup.target, files).await
+        self.write_own_recovery_files(&setup.target, &setup.target_config.recovery_key)
+            .await
     }
 
     /// Drops the state of instances that were deleted or migrated away, and clears the errors of instances

@@ -25,7 +25,7 @@ impl BackupHost {
         assert!(restic.output().await.unwrap().status.success());
     }
 
-    async fn back_up_again(&self) {
+    pub(super) async fn back_up_again(&self) {
         let before = last_backup_time(&self.agent.get("/v1/backups").await);
         self.post("run", json!({}))
             .await

@@ -11,6 +11,7 @@ use tokio_util::sync::CancellationToken;
 
 use super::store::StoredCatalog;
 use super::tables::Listing;
+use crate::recovery_files::key_file_name;
 use crate::settings::TargetConfig;
 use crate::sys::clock::now;
 use crate::sys::periodic::Periodic;
@@ -182,13 +183,7 @@ impl BackupManager {
         public_key: &str,
         kept_key: Option<&str>,
     ) -> Result<(), BackupError> {
-        let mut keys = vec![recovery_key::parse_public(public_key)?];
-        keys.extend(kept_key.map(recovery_key::parse_public).transpose()?);
-        let files = vec![(
-            PASSWORD_FILE,
-            recovery_key::encrypt_for_all(password.as_bytes(), &keys)?,
-        )];
-        self.write_metadata_files(&self.target_of(listing), files.clone())
+        self.store_password(listing, password, public_key, kept_key)
             .await?;
 
         if listing.owner == self.replication.host_id() {
@@ -204,17 +199,50 @@ impl BackupManager {
             let Some(offsite) = self.targets.offsite_copy(job.id) else {
                 continue;
             };
-            let (target, copy) = self.open_listing(&Listing {
+            let place = Listing {
                 destination: offsite.target,
                 ..listing.clone()
-            })?;
+            };
+            let (target, copy) = self.open_listing(&place)?;
             let is_writable = !matches!(target, BackupTarget::Host { .. })
                 && self.ensure_repository_exists(&target).await.is_ok();
             if is_writable && copy.verify_password().await.is_ok() {
-                self.write_metadata_files(&target, files.clone()).await?;
+                self.store_password(&place, password, public_key, kept_key)
+                    .await?;
             }
         }
         Ok(())
+    }
+
+    /// Stores the password beside one repository for `public_key` and `kept_key`, and for no replaced key.
+    async fn store_password(
+        &self,
+        listing: &Listing,
+        password: &str,
+        public_key: &str,
+        kept_key: Option<&str>,
+    ) -> Result<(), BackupError> {
+        let key = recovery_key::parse_public(public_key)?;
+        let mut keys = vec![key.clone()];
+        keys.extend(kept_key.map(recovery_key::parse_public).transpose()?);
+        let mut files = vec![(
+            PASSWORD_FILE,
+            recovery_key::encrypt_for_all(password.as_bytes(), &keys)?,
+        )];
+
+        // The owner may come back outside the pool and write the first file for its own key again. It then reaches
+        // every target but a host of the pool.
+        let key_file = key_file_name(&key);
+        if listing.owner != self.replication.host_id() && listing.destination.machine.is_none() {
+            files.push((
+                key_file.as_str(),
+                recovery_key::encrypt(password.as_bytes(), &key)?,
+            ));
+        }
+
+        let target = self.target_of(listing);
+        self.write_metadata_files(&target, files).await?;
+        self.remove_replaced_key_files(&target).await
     }
 
     /// Reports the repositories that the latest key does not open, once every host has had its chance to change that.

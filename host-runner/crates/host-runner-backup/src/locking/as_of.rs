@@ -144,7 +144,13 @@ impl BackupManager {
                 .filter(|other| other.has_settings)
                 .unwrap_or(opened),
             Err(error @ BackupError::RecoveryKey(_)) => {
-                self.search_key(target, others, private_key).await.ok_or(error)?
+                match self.search_key(target, others, private_key).await {
+                    Some(opened) => opened,
+                    None => self
+                        .try_key_file(target, &point, private_key)
+                        .await?
+                        .ok_or(error)?,
+                }
             }
             Err(error) => return Err(error),
         };
@@ -185,6 +191,24 @@ impl BackupManager {
             }
         }
         without_settings
+    }
+
+    /// Opens a lock point of a host that has left the pool. No lock point has the key file, so this reads today's.
+    async fn try_key_file(
+        &self,
+        target: Uuid,
+        point: &StoredLockPoint,
+        private_key: &str,
+    ) -> Result<Option<OpenedPoint>, BackupError> {
+        let owner = point.info.host;
+        let folder = BackupTarget::Remote { target, owner };
+        let password = self.password_in_key_file(&folder, private_key).await?;
+
+        Ok(password.map(|password| OpenedPoint {
+            point: point.clone(),
+            password: String::from_utf8_lossy(&password).into_owned(),
+            has_settings: false,
+        }))
     }
 
     async fn try_key(

@@ -86,7 +86,7 @@ impl TargetLocks {
     }
 
     /// Announces what this host is about to write beside its repository on a target.
-    pub fn note_content(&self, target: Uuid, name: &'static str, content: &[u8]) {
+    pub fn note_content(&self, target: Uuid, name: &str, content: &[u8]) {
         lock(&self.written_files).record(target, name, content);
     }
 

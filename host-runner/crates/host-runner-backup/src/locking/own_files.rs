@@ -20,17 +20,17 @@ const DIGESTS_MAX: usize = 256;
 
 /// The digests of what this host has lately written beside its repositories, by target and file name.
 #[derive(Debug, Default)]
-pub struct WrittenFiles(BTreeMap<(Uuid, &'static str), VecDeque<[u8; 32]>>);
+pub struct WrittenFiles(BTreeMap<(Uuid, String), VecDeque<[u8; 32]>>);
 
 impl WrittenFiles {
-    pub fn record(&mut self, target: Uuid, name: &'static str, content: &[u8]) {
-        let digests = self.0.entry((target, name)).or_default();
+    pub fn record(&mut self, target: Uuid, name: &str, content: &[u8]) {
+        let digests = self.0.entry((target, name.to_owned())).or_default();
         digests.push_front(Sha256::digest(content).into());
         digests.truncate(DIGESTS_MAX);
     }
 
-    fn origin(&self, target: Uuid, name: &'static str, content: Option<&[u8]>) -> Origin {
-        let Some(digests) = self.0.get(&(target, name)) else {
+    fn origin(&self, target: Uuid, name: &str, content: Option<&[u8]>) -> Origin {
+        let Some(digests) = self.0.get(&(target, name.to_owned())) else {
             return Origin::Unknown;
         };
         match content {
@@ -91,7 +91,7 @@ impl BackupManager {
             return Ok(false);
         };
         let folder = configured_target(&destination, self.replication.host_id());
-        self.write_metadata_files(&folder, self.recovery_files(&config.recovery_key)?)
+        self.write_own_recovery_files(&folder, &config.recovery_key)
             .await?;
         drop(target_guard);
 

@@ -89,7 +89,7 @@ impl BackupManager {
         if repository.id().await? == setup.repository.id().await? {
             return Err(BackupError::OffsiteIsPrimary);
         }
-        self.write_metadata_files(&target, self.recovery_files(&setup.target_config.recovery_key)?)
+        self.write_own_recovery_files(&target, &setup.target_config.recovery_key)
             .await?;
         Ok(repository)
     }
