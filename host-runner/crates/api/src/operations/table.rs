@@ -1887,20 +1887,19 @@ macro_rules! tables { ($expand:ident) => {
             responses: 200;
         }
 
-        /// Sets the host's own backup settings, which apply in addition to the pool's backup jobs.
+        /// Creates or changes the backup job that runs only on this host, and resumes it if it is paused.
         ///
-        /// Backs up all instances with disks to a directory, starting immediately. Requires restic on the host.
-        /// Idempotent.
+        /// A new job starts immediately. Requires restic on the host. Idempotent.
         ENABLE_BACKUPS: PUT "/v1/backups" () body(&BackupConfig) -> BackupStatus {
             client: enable_backups "enable backups";
             with: edit(), audit(AuditAction::BackupsKeep), timeout(REPOSITORY_TIMEOUT);
             responses: 200, 409 "The backup target is unusable", 422 "A number or the directory is invalid";
         }
 
-        /// Removes the host's own backup settings. Their backups expire as those of a deleted job.
+        /// Deletes the backup job that runs only on this host, if there is one.
         DISABLE_BACKUPS: DELETE "/v1/backups" () -> BackupStatus {
             client: disable_backups "disable backups";
-            with: audit(AuditAction::BackupsEnd);
+            with: audit(AuditAction::BackupsEnd), timeout(BACKUP_TARGET_TIMEOUT);
             responses: 200;
         }
 
@@ -2067,7 +2066,7 @@ macro_rules! tables { ($expand:ident) => {
         ///
         /// It includes the results that the host's instances had on hosts that no longer answer.
         LIST_BACKUP_RUNS: GET "/v1/backup-jobs/{id}/runs"
-            (id: Uuid = "Job ID, or this host's ID for the runs of its own backup settings") -> [BackupRun] {
+            (id: Uuid = "Job ID") -> [BackupRun] {
             client: backup_runs "list backup runs";
             responses: 200;
         }
