@@ -204,7 +204,7 @@ it('toggles scale to zero and lists scaling events with their reasons', async ()
 it('enables TLS only with both certificate and key, and disables it again', async () => {
   const { user, platform, shop, choose } = await setup();
   expect(shop.getByText('TLS is enabled (https://).')).toBeVisible();
-  const lastRequest = () => platform.commands.findLast(({ name }) => name === 'service_certificate_set');
+  const lastRequest = () => platform.commands.findLast(({ name }) => name === 'set_certificate' || name === 'remove_certificate');
   await choose('TLS certificate…');
   const pem = await screen.findByLabelText('Certificate and private key (PEM)');
   await user.click(pem);
@@ -215,12 +215,12 @@ it('enables TLS only with both certificate and key, and disables it again', asyn
   await user.click(screen.getByRole('button', { name: 'Save certificate' }));
   await waitFor(() =>
     expect(lastRequest()).toMatchObject({
-      args: { certificate: '-----BEGIN CERTIFICATE-----\n-----BEGIN PRIVATE KEY-----\n' },
+      args: { request: { pem: '-----BEGIN CERTIFICATE-----\n-----BEGIN PRIVATE KEY-----\n' } },
     }),
   );
   await choose('TLS certificate…');
   await user.click(await screen.findByRole('button', { name: 'Disable TLS' }));
-  await waitFor(() => expect(lastRequest()).toMatchObject({ args: { certificate: null } }));
+  await waitFor(() => expect(lastRequest()).toMatchObject({ name: 'remove_certificate' }));
 });
 
 it('asks before deleting a service, and warns that a deleted member is replaced', async () => {

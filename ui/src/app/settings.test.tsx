@@ -36,7 +36,7 @@ it('applies and saves each preference as it changes', async () => {
   await waitFor(() => expect(platform.commands.findLast(({ name }) => name === 'settings_set')).toMatchObject({ args: { settings } }));
 });
 
-it('makes the first notification target the default one, then tests it and shows each host’s result', async () => {
+it('adds a notification target, then tests it and shows each host’s result', async () => {
   const { user, platform } = await openSettings('host_problems');
   const card = within(screen.getByRole('region', { name: 'Notifications' }));
 
@@ -44,10 +44,8 @@ it('makes the first notification target the default one, then tests it and shows
   await user.type(screen.getByLabelText('Webhook URL or email address'), 'ops@example.org{Enter}');
 
   expect(await card.findAllByText('Test sent')).not.toHaveLength(0);
-  expect(platform.commands.filter(({ name }) => name.startsWith('notifications_'))).toEqual([
-    { name: 'notifications_set', args: { target: 'ops@example.org' } },
-    { name: 'notifications_test', args: {} },
-  ]);
+  expect(await card.findByRole('listitem')).toHaveTextContent(/ops@example.org.*All notifications/);
+  expect(platform.commands.filter(({ name }) => name === 'notifications_test')).toHaveLength(1);
 });
 
 it('adds a target for critical problems, changes its severity and removes it', async () => {

@@ -1,21 +1,9 @@
-// Notification targets, and the settings of mail servers as a form edits them.
+// Severities of notifications, and the settings of mail servers as a form edits them.
 
-import type { MailEncryption, MailServer, NotificationSeverity, PoolHost, PoolNotificationTarget } from '../api/generated/contract';
+import type { MailEncryption, MailServer, NotificationSeverity } from '../api/generated/contract';
 import { isSameValue } from './equality';
 
-/** The target that each host stores itself. It gets every notification. */
-export const DEFAULT_TARGET_ID = '00000000-0000-0000-0000-000000000000';
-
 export const SEVERITIES = ['info', 'warning', 'critical'] as const satisfies readonly NotificationSeverity[];
-
-/** Returns the pool's targets. The hosts' reports know the newest default target. */
-export function listTargets(hosts: Iterable<PoolHost>, stored: readonly PoolNotificationTarget[] = []): PoolNotificationTarget[] {
-  const reports = [...hosts].flatMap(({ host }) => host?.health?.notifications ?? []);
-  const address = reports.toSorted((a, b) => b.generation - a.generation)[0]?.target;
-
-  const others = stored.filter(({ id }) => id !== DEFAULT_TARGET_ID);
-  return address === undefined ? others : [{ id: DEFAULT_TARGET_ID, address, min_severity: 'info' }, ...others];
-}
 
 export const MAIL_PROVIDERS = ['microsoft365', 'gmail', 'other'] as const;
 export type MailProvider = (typeof MAIL_PROVIDERS)[number];

@@ -3,7 +3,6 @@ import { useState } from 'react';
 import type { HostOutcome, NotificationSettings, PoolNotificationTarget } from '../../api/generated/contract';
 import { createHostNamer } from '../../domain/displayNames';
 import { formatError } from '../../domain/errors';
-import { DEFAULT_TARGET_ID, listTargets } from '../../domain/notifications';
 import { findRecordHost } from '../../domain/webConsole';
 import { useI18n } from '../../i18n/useI18n';
 import { Button } from '../../primitives/Button';
@@ -33,8 +32,7 @@ export function NotificationsCard() {
   const { isBusy, error, run } = useRequest();
   if (host === undefined) return null;
 
-  const targets = listTargets(hosts.values(), settings?.targets);
-  const hasDefaultTarget = targets.some(({ id }) => id === DEFAULT_TARGET_ID);
+  const targets = settings?.targets ?? [];
   const busyReason = isBusy ? i18n.t('notify.busy') : undefined;
   const close = () => setDialog(undefined);
 
@@ -49,10 +47,7 @@ export function NotificationsCard() {
   const remove = (id: string) => {
     setOutcomes(undefined);
     run(async () => {
-      if (id === DEFAULT_TARGET_ID) {
-        const failures = (await platform.call('notifications_set', { target: null })).filter((outcome) => outcome.error !== null);
-        if (failures.length > 0) setOutcomes(failures);
-      } else await platform.call('remove_pool_notification_target', { host, id });
+      await platform.call('remove_pool_notification_target', { host, id });
       reload();
     });
   };
@@ -103,14 +98,7 @@ export function NotificationsCard() {
         </div>
       </Stack>
       {dialog?.kind === 'target' && (
-        <TargetDialog
-          host={host}
-          settings={settings}
-          hasDefaultTarget={hasDefaultTarget}
-          current={dialog.target}
-          onSaved={dialog.target ? reload : reloadAndTest}
-          onClose={close}
-        />
+        <TargetDialog host={host} settings={settings} current={dialog.target} onSaved={dialog.target ? reload : reloadAndTest} onClose={close} />
       )}
       {dialog?.kind === 'mail_server' && (
         <MailServerDialog host={host} current={settings?.mail_server} onSaved={targets.length > 0 ? reloadAndTest : reload} onClose={close} />
@@ -127,20 +115,17 @@ interface TargetItemProps {
   onRemove: () => void;
 }
 
-function TargetItem({ target: { id, address, min_severity: severity }, disabledReason, onEdit, onRemove }: TargetItemProps) {
+function TargetItem({ target: { address, min_severity: severity }, disabledReason, onEdit, onRemove }: TargetItemProps) {
   const i18n = useI18n();
-  const isDefault = id === DEFAULT_TARGET_ID;
   return (
     <Item
       icon="bolt"
       title={address}
       trailing={
         <Actions>
-          {!isDefault && (
-            <Button small aria-label={i18n.t('notify.edit.named', { address })} onClick={onEdit}>
-              {i18n.t('notify.edit')}
-            </Button>
-          )}
+          <Button small aria-label={i18n.t('notify.edit.named', { address })} onClick={onEdit}>
+            {i18n.t('notify.edit')}
+          </Button>
           <ConfirmButton
             label={i18n.t('notify.remove')}
             confirmLabel={i18n.t('notify.remove.sure')}
@@ -151,7 +136,7 @@ function TargetItem({ target: { id, address, min_severity: severity }, disabledR
         </Actions>
       }
     >
-      {i18n.t(isDefault ? 'notify.default' : `notify.severity.${severity}`)}
+      {i18n.t(`notify.severity.${severity}`)}
     </Item>
   );
 }

@@ -4,7 +4,6 @@ import type { NotificationSettings, NotificationSeverity, PoolNotificationTarget
 import { formatError } from '../../domain/errors';
 import { SEVERITIES } from '../../domain/notifications';
 import { useI18n } from '../../i18n/useI18n';
-import { CommandRefused } from '../../platform';
 import { Field, Select } from '../../primitives/Field';
 import { FormDialog } from '../../primitives/FormDialog';
 import { Notice } from '../../primitives/Panel';
@@ -13,16 +12,15 @@ import { useRequest } from '../../session/useRequest';
 
 interface TargetDialogProps {
   host: string;
-  /** Undefined if the agent knows only the default target. */
+  /** Undefined while they are loading. */
   settings: NotificationSettings | undefined;
-  hasDefaultTarget: boolean;
   current: PoolNotificationTarget | undefined;
   onSaved: () => void;
   onClose: () => void;
 }
 
 /** Form that adds a notification target, or changes which notifications one gets. */
-export function TargetDialog({ host, settings, hasDefaultTarget, current, onSaved, onClose }: TargetDialogProps) {
+export function TargetDialog({ host, settings, current, onSaved, onClose }: TargetDialogProps) {
   const { platform } = useSession();
   const i18n = useI18n();
   const [id] = useState(() => current?.id ?? crypto.randomUUID());
@@ -31,19 +29,10 @@ export function TargetDialog({ host, settings, hasDefaultTarget, current, onSave
   const { isBusy, error, run } = useRequest();
 
   const needsMailServer = settings !== undefined && !settings.mail_server && /^[^/]+@[^/]+$/.test(address);
-  // The first target that is to get everything becomes the default one.
-  const becomesDefault = !current && !hasDefaultTarget && severity === 'info';
 
-  const setDefaultTarget = async () => {
-    const outcomes = await platform.call('notifications_set', { target: address.trim() });
-    // The test that follows names any single host that has failed.
-    const [first] = outcomes;
-    if (first?.error && outcomes.every((outcome) => outcome.error)) throw new CommandRefused({ error: first.error, machine: first.machine, request_id: '' });
-  };
   const save = async () => {
     const request = { min_severity: severity, ...(!current && { address: address.trim() }) };
-    if (becomesDefault) await setDefaultTarget();
-    else await platform.call('set_pool_notification_target', { host, id, request });
+    await platform.call('set_pool_notification_target', { host, id, request });
     onSaved();
     onClose();
   };
@@ -71,15 +60,13 @@ export function TargetDialog({ host, settings, hasDefaultTarget, current, onSave
           onValue={setAddress}
         />
       )}
-      {settings && (
-        <Select
-          label={i18n.t('notify.severity')}
-          hint={i18n.t('notify.severity.hint')}
-          value={severity}
-          options={SEVERITIES.map((value) => ({ value, label: i18n.t(`notify.severity.${value}`) }))}
-          onValue={(value) => setSeverity(value as NotificationSeverity)}
-        />
-      )}
+      <Select
+        label={i18n.t('notify.severity')}
+        hint={i18n.t('notify.severity.hint')}
+        value={severity}
+        options={SEVERITIES.map((value) => ({ value, label: i18n.t(`notify.severity.${value}`) }))}
+        onValue={(value) => setSeverity(value as NotificationSeverity)}
+      />
     </FormDialog>
   );
 }

@@ -8,7 +8,6 @@ export const notifications = {
   'notify.target.hint': 'A Slack, Mattermost, Discord, Google Chat, Feishu, WeCom, DingTalk, Gotify or custom webhook, or name@example.org',
   'notify.target.missing': 'Enter a webhook URL or an email address.',
   'notify.target.no_mail_server': 'Set the mail server as well, unless every host has sendmail.',
-  'notify.default': 'All notifications (default target)',
   'notify.severity': 'Send',
   'notify.severity.hint': 'Every target is told when backups are deleted or these settings change.',
   'notify.severity.info': 'All notifications',

@@ -11,7 +11,6 @@ export const notifications: InWords<typeof english> = {
   'notify.target.hint': '飞书、企业微信、钉钉、Slack、Mattermost、Discord、Google Chat、Gotify 或自定义 Webhook，也可填写邮箱，如 name@example.org',
   'notify.target.missing': '请输入 Webhook URL 或邮箱地址。',
   'notify.target.no_mail_server': '除非每台主机都装有 sendmail，否则还需设置邮件服务器。',
-  'notify.default': '所有通知（默认目标）',
   'notify.severity': '发送内容',
   'notify.severity.hint': '删除备份或更改这些设置时，所有目标都会收到通知。',
   'notify.severity.info': '所有通知',

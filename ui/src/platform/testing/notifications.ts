@@ -1,4 +1,4 @@
-// Scripted notification settings, without the default target, which the hosts of a scene report.
+// Scripted notification settings.
 
 import type { MailServer, NotificationSettings, PoolNotificationTarget, SetPoolNotificationTarget } from '../../api/generated/contract';
 
