@@ -265,10 +265,11 @@ mod long {
             "already in pool",
         );
         desktop.add(cirrus, "cirrus");
-        assert_eq!(
-            desktop.column("pool notifications show --reveal", "/target"),
-            ["admin@example.org"; 3]
-        );
+        let spread = wait_until_async("all hosts have the target", CLUSTER_TIMEOUT, async || {
+            let targets = desktop.column("pool notifications show --reveal", "/target");
+            (targets == ["admin@example.org"; 3]).then_some(())
+        });
+        spread.await.expect("the target spreads");
         desktop.succeed("pool notifications disable");
         desktop.succeed("ha enable --timeout 120");
         desktop.succeed("ha enable");

@@ -11,18 +11,22 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use api::{
-    AcmeOrder, ApiError, CertificateStatus, CertificateWarning, ErrorCode, POOL_DOMAIN_ID, Problem,
-    SetCertificate, Timestamp, WEB_CONSOLE_CERTIFICATE,
+    AcmeOrder, ApiError, CertificateStatus, CertificateWarning, ErrorCode, POOL_DOMAIN_ID, PoolRecord,
+    Problem, SetCertificate, WEB_CONSOLE_CERTIFICATE,
 };
 use http_client::pem;
 use serde_json::{Value, json};
 use tokio_util::sync::CancellationToken;
 use uuid::Uuid;
-use x509_cert::der::Decode as _;
 
-use crate::cluster::certificates::{IssuedCertificate, OrderFailure, PoolCertificate, is_domain};
+pub(crate) use self::renewal::REPORTED_FAILURES;
+pub(crate) use self::upload::UNSERVABLE;
+use crate::cluster::certificates::{
+    DeclaredCertificate, IssuedCertificate, OrderFailure, PoolCertificate, is_domain, is_reserved_id,
+};
 use crate::cluster::mesh::ClusterNetwork;
 use crate::cluster::names::PoolDomain;
+use crate::cluster::pem_repair::repaired_records;
 use crate::cluster::records::WEB_CONSOLE_SETTINGS;
 use crate::cluster::service_registry::ServiceRegistry;
 use crate::sys::periodic::Periodic;
@@ -50,9 +54,7 @@ impl CertificateManager {
             id: certificate.id,
             name,
             is_pending: renewal::is_pending(&certificate),
-            problem: is_unusable(&certificate)
-                .then(|| upload::UNSERVABLE.to_owned())
-                .or(certificate.failure.map(|failure| failure.message)),
+            problem: certificate.failure.map(|failure| failure.message),
             acme: certificate.order,
             expires_at: certificate.issued.map(|issued| issued.not_after),
         };
@@ -62,9 +64,9 @@ impl CertificateManager {
     /// Returns the certificates that need an administrator, which only one host reports, and why this host does not
     /// serve the names.
     pub fn problems(&self) -> Vec<Problem> {
-        let failing = self.in_use().filter(|(_, certificate)| {
-            is_unusable(certificate) || renewal::needs_attention(certificate, trusted_now())
-        });
+        let failing = self
+            .in_use()
+            .filter(|(_, certificate)| renewal::needs_attention(certificate, trusted_now()));
         let reported = failing.filter(|_| self.rank().0 == 0);
         let mut problems: Vec<_> = reported
             .map(|(name, _)| Problem::CertificateNotRenewed { name })
@@ -106,7 +108,29 @@ impl CertificateManager {
             }
             _ => return Err(invalid("acme", "specify either `acme` or `pem`")),
         }
-        self.mesh.publish(changes).await
+        self.store(id, changes).await
+    }
+
+    /// Stores a user's change. It supersedes the certificate that a service's spec has declared.
+    async fn store(&self, id: Uuid, mut changes: Vec<PoolRecord>) -> Result<(), ApiError> {
+        let records = &self.mesh.records;
+        let is_declared = |service: &api::Service| {
+            service.spec.certificate.is_some() || DeclaredCertificate::read(records, id).is_some()
+        };
+        let Some(service) = self.live_service(id).filter(is_declared) else {
+            return self.mesh.publish(changes).await;
+        };
+
+        let superseded = DeclaredCertificate {
+            text: None,
+            generation: service.generation,
+        };
+        changes.push(records.edit(&PoolCertificate::key(id, "declared"), json!(superseded)));
+        self.mesh.publish(changes).await?;
+
+        // The next edit of the service would otherwise carry the text into a generation that is adopted again.
+        let removed = self.services.remove_certificate(service);
+        removed.map_err(|error| error.to_api())
     }
 
     /// Checks an upload without storing it.
@@ -131,9 +155,12 @@ impl CertificateManager {
     fn check_challenge_port(&self, owner: Uuid) -> Result<(), ApiError> {
         let is_in_the_way = |service: &api::Service| {
             let spec = &service.spec;
-            !service.ended
-                && spec.port == Some(80)
-                && (!spec.is_http() || spec.certificate.is_some() || service.id == owner)
+            let has_tls = || {
+                PoolCertificate::read(&self.mesh.records, service.id)
+                    .issued
+                    .is_some()
+            };
+            !service.ended && spec.port == Some(80) && (!spec.is_http() || has_tls() || service.id == owner)
         };
         if self.services.list().iter().any(is_in_the_way) {
             return Err(invalid(
@@ -153,22 +180,30 @@ impl CertificateManager {
                 .await;
         }
 
-        self.mesh
-            .publish(self.mesh.records.deletions(&PoolCertificate::key(id, "")))
-            .await
+        let deletions = ["order", "issued", "failure"]
+            .map(|field| self.mesh.records.deletions(&PoolCertificate::key(id, field)));
+        self.store(id, deletions.concat()).await
     }
 
     /// Renews certificates until `cancel` is triggered.
     pub async fn run(self: Arc<Self>, cancel: CancellationToken) {
         let mut unchanged_since: BTreeMap<Uuid, (PoolCertificate, Instant)> = BTreeMap::new();
         let mut schedule = Periodic::fixed_delay(CHECK_INTERVAL, &cancel);
+        let mut repaired_digest = String::new();
         while schedule.next_pass().await {
+            // Not only at the start: a 0.4.0 agent or an older backup can bring such records at any time.
+            let digest = self.mesh.records.digest();
+            if std::mem::replace(&mut repaired_digest, digest.clone()) != digest {
+                log_failure(self.mesh.publish(repaired_records(&self.mesh.records)).await);
+            }
+
             let mut earlier = std::mem::take(&mut unchanged_since);
             for PoolCertificate { id, .. } in PoolCertificate::list(&self.mesh.records) {
                 // Another host may have renewed it while this one was busy with the one before.
                 let certificate = PoolCertificate::read(&self.mesh.records, id);
-                if self.services.get(id).is_some_and(|service| service.ended) {
-                    log_failure(self.remove(id).await);
+                if self.is_orphan(id) {
+                    let deletions = self.mesh.records.deletions(&PoolCertificate::key(id, ""));
+                    log_failure(self.mesh.publish(deletions).await);
                 }
                 if self.owner_name(id).is_none() || !renewal::is_due(&certificate, trusted_now()) {
                     continue;
@@ -203,7 +238,12 @@ impl CertificateManager {
             POOL_DOMAIN_ID => wildcard::obtain(&self.mesh, &order).await,
             _ => acme::obtain(&self.mesh, &order, &acme::Challenge::Http).await,
         };
-        let issued = obtained.and_then(|text| parse(&text, Some(order.clone())));
+        let issued = obtained.and_then(|text| {
+            Ok(IssuedCertificate {
+                order: Some(order.clone()),
+                ..IssuedCertificate::parse(&text)?
+            })
+        });
         if PoolCertificate::read(&self.mesh.records, id).order.as_ref() != Some(&order) {
             return Ok(());
         }
@@ -225,9 +265,22 @@ impl CertificateManager {
         self.mesh.publish(changes).await
     }
 
+    /// Returns the certificates that users have given or ordered, with the names of their owners.
     fn in_use(&self) -> impl Iterator<Item = (String, PoolCertificate)> {
         let all = PoolCertificate::list(&self.mesh.records).into_iter();
-        all.filter_map(|certificate| Some((self.owner_name(certificate.id)?, certificate)))
+        all.filter_map(|mut certificate| {
+            // The console's status reports its self-signed certificate, which the console renews itself.
+            certificate.issued.take_if(|issued| issued.is_self_signed());
+
+            let PoolCertificate {
+                order,
+                issued,
+                failure,
+                ..
+            } = &certificate;
+            let exists = order.is_some() || issued.is_some() || failure.is_some();
+            Some((self.owner_name(certificate.id).filter(|_| exists)?, certificate))
+        })
     }
 
     fn owner_name(&self, id: Uuid) -> Option<String> {
@@ -238,10 +291,25 @@ impl CertificateManager {
             let settings: Option<api::WebConsoleSettings> = self.mesh.records.get(WEB_CONSOLE_SETTINGS);
             return settings.map(|_| "web-console".to_owned());
         }
-        self.services
-            .get(id)
-            .filter(|service| !service.ended)
-            .map(|service| service.spec.name)
+        self.live_service(id).map(|service| service.spec.name)
+    }
+
+    fn live_service(&self, id: Uuid) -> Option<api::Service> {
+        let service = self.services.get(id);
+        service.filter(|service| !service.ended && !is_reserved_id(id))
+    }
+
+    /// Returns whether the deletion of a certificate's service is on record. That a service is unknown proves nothing.
+    fn is_orphan(&self, id: Uuid) -> bool {
+        let deleted_at = match self.services.get(id) {
+            Some(service) => service.ended.then_some(service.generation),
+            None => self.services.dropped_generation(id),
+        };
+
+        // A later certificate belongs to a new service with the same ID, of which this host has yet to hear.
+        let declared_at =
+            DeclaredCertificate::read(&self.mesh.records, id).map(|declared| declared.generation);
+        deleted_at.is_some() && declared_at <= deleted_at && !is_reserved_id(id)
     }
 
     /// Returns this host's position among the hosts that are up, and their number.
@@ -252,12 +320,6 @@ impl CertificateManager {
             peers.len() + 1,
         )
     }
-}
-
-/// Older agents accept a certificate that the console's server cannot load.
-fn is_unusable(certificate: &PoolCertificate) -> bool {
-    let issued = certificate.issued.as_ref();
-    certificate.id == WEB_CONSOLE_CERTIFICATE && issued.is_some_and(|issued| !pem::is_servable(&issued.pem))
 }
 
 fn normalize(mut order: AcmeOrder) -> Result<AcmeOrder, ApiError> {
@@ -285,26 +347,6 @@ fn normalize(mut order: AcmeOrder) -> Result<AcmeOrder, ApiError> {
         return Err(invalid("directory_ca", &error.to_string()));
     }
     Ok(order)
-}
-
-fn parse(text: &str, order: Option<AcmeOrder>) -> Result<IssuedCertificate, String> {
-    let pem = pem::normalize(text).map_err(|error| error.to_string())?;
-    let chain = pem::certificates(&pem).map_err(|error| error.to_string())?;
-    let leaf = x509_cert::Certificate::from_der(chain.first().map_or(&[], Vec::as_slice))
-        .map_err(|error| error.to_string())?;
-    let validity = leaf.tbs_certificate().validity();
-    let [not_before, not_after] = [validity.not_before, validity.not_after].map(|time| {
-        let unix_ms = time.to_unix_duration().as_millis().try_into().ok();
-        unix_ms
-            .and_then(Timestamp::from_unix_ms)
-            .unwrap_or(Timestamp(jiff::Timestamp::MAX))
-    });
-    Ok(IssuedCertificate {
-        pem,
-        order,
-        not_before,
-        not_after,
-    })
 }
 
 fn invalid(field: &'static str, reason: &str) -> ApiError {

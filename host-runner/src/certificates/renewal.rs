@@ -12,15 +12,16 @@ use crate::cluster::certificates::PoolCertificate;
 const TURN: Duration = Duration::from_secs(5 * 60);
 /// Minutes to wait after each failure in a row. Let's Encrypt allows five failures per hour.
 const RETRY_MINUTES: [u64; 7] = [0, 1, 5, 15, 45, 120, 360];
-const REPORTED_FAILURES: u32 = 3;
+pub const REPORTED_FAILURES: u32 = 3;
 const WARNING_MS_MAX: i64 = 30 * 24 * 3_600_000;
 
 /// Returns whether the present order has yet to be fulfilled.
 pub fn is_pending(certificate: &PoolCertificate) -> bool {
-    certificate
+    let fulfilled = certificate
         .issued
         .as_ref()
-        .is_none_or(|issued| issued.order != certificate.order)
+        .and_then(|issued| issued.order.as_ref());
+    fulfilled != certificate.order.as_ref()
 }
 
 /// Returns the remaining and the total lifetime, in milliseconds.
@@ -71,6 +72,7 @@ mod tests {
             order: order.clone(),
             not_before: day(0),
             not_after: day(90),
+            origin: None,
         };
         PoolCertificate {
             id: uuid::Uuid::nil(),

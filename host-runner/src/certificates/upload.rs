@@ -4,16 +4,16 @@ use api::{ApiError, CertificateWarning, Timestamp, WEB_CONSOLE_CERTIFICATE};
 use http_client::pem;
 use uuid::Uuid;
 
-use super::{invalid, parse};
-use crate::cluster::certificates::IssuedCertificate;
+use super::invalid;
+use crate::cluster::certificates::{IssuedCertificate, is_reserved_id};
 
-pub(super) const UNSERVABLE: &str =
+pub const UNSERVABLE: &str =
     "the web console needs X.509 version 3; issue the certificate again, with a subject alternative name";
 
 /// Returns the certificate if the server of `owner` can load it. The load balancer accepts more than the console.
 pub(super) fn check(owner: Uuid, text: &str) -> Result<IssuedCertificate, ApiError> {
-    let issued = parse(text, None).map_err(|reason| invalid("pem", &reason))?;
-    if !pem::has_supported_key(&issued.pem) {
+    let issued = IssuedCertificate::parse(text).map_err(|reason| invalid("pem", &reason))?;
+    if is_reserved_id(owner) && !pem::has_supported_key(&issued.pem) {
         return Err(invalid(
             "pem",
             "the key must be RSA with 2048 to 4096 bits, P-256, P-384 or Ed25519",

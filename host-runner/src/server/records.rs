@@ -11,6 +11,7 @@ use super::ApiState;
 use super::changes::Changes;
 use super::error::ErrorResponse;
 use super::extract::{PathId, QueryParams, RawBody};
+use crate::cluster::certificates::is_reserved_id;
 use crate::cluster::mesh::PeerIdentity;
 
 pub async fn list(
@@ -78,6 +79,12 @@ pub async fn set_certificate(
 ) -> Result<StatusCode, ErrorResponse> {
     let request = changes.apply_to(stored_order(&api, id))?;
 
+    // The load balancer would close the port of a service whose certificate it rejects.
+    if let Some(text) = request.pem.as_ref().filter(|_| !is_reserved_id(id)) {
+        api.certificates.preview(id, &request)?;
+        let validated = api.services.validate_certificate(text).await;
+        validated.map_err(|error| error.to_api())?;
+    }
     api.certificates.set(id, request).await?;
     Ok(StatusCode::NO_CONTENT)
 }
@@ -97,5 +104,6 @@ pub async fn remove_certificate(
     PathId(id): PathId,
 ) -> Result<StatusCode, ErrorResponse> {
     api.certificates.remove(id).await?;
+    api.web_console.provide_certificate().await?;
     Ok(StatusCode::NO_CONTENT)
 }

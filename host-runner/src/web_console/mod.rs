@@ -1,5 +1,6 @@
 //! The web console's settings, and the supervision of its server, `millpond-web`, on this host.
 
+mod certificate;
 mod process;
 mod validation;
 
@@ -8,17 +9,16 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use api::{
-    ApiError, ErrorCode, PoolRecord, WEB_CONSOLE_CERTIFICATE, WebConsoleConfig, WebConsoleProxy,
-    WebConsoleSettings, WebConsoleStatus,
+    ApiError, ErrorCode, PoolRecord, WebConsoleConfig, WebConsoleProxy, WebConsoleSettings, WebConsoleStatus,
 };
 use http_client::{pem, self_signed};
-use serde::{Deserialize, Serialize};
 use serde_json::json;
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
+use self::certificate::Subject;
 use self::process::ServerProcess;
-use crate::cluster::certificates::PoolCertificate;
+use crate::cluster::certificates::IssuedCertificate;
 use crate::cluster::mesh::{ClusterNetwork, PoolStanding};
 use crate::cluster::names::{FIRST_USE_PREFIX, PoolDomain};
 use crate::cluster::records::{WEB_CONSOLE_PROXY, WEB_CONSOLE_SETTINGS};
@@ -32,15 +32,6 @@ const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 const STOP_TIMEOUT: Duration = Duration::from_secs(5);
 /// A server that has not listened for this long is started again.
 const START_TIMEOUT: Duration = Duration::from_secs(10);
-const SELF_SIGNED: &str = "web-console/self-signed";
-
-/// The certificate of a console that has no other. All hosts share it, so that a failover causes no new warning.
-#[derive(Serialize, Deserialize)]
-struct SelfSigned {
-    names: Vec<String>,
-    created_at_s: i64,
-    pem: String,
-}
 
 #[derive(Debug)]
 pub struct WebConsole {
@@ -53,11 +44,16 @@ pub struct WebConsole {
 
 impl WebConsole {
     pub fn new(mesh: &Arc<ClusterNetwork>) -> Arc<Self> {
-        Arc::new(Self {
+        let console = Self {
             mesh: Arc::clone(mesh),
             state: watch::Sender::new(Ok(false)),
             has_server: watch::Sender::new(false),
-        })
+        };
+
+        // Before the first request, because an older release has stored the certificate in another form.
+        let records = console.missing_certificate();
+        log_failure(records.and_then(|records| mesh.merge_records(records).map(drop)));
+        Arc::new(console)
     }
 
     fn settings(&self) -> Option<WebConsoleSettings> {
@@ -93,7 +89,7 @@ impl WebConsole {
         if let Some(provider) = &mut settings.oidc {
             provider.client_secret.clear();
         }
-        let self_signed = self.self_signed().filter(|_| self.issued_certificate().is_none());
+        let self_signed = certificate::current(&self.mesh.records).filter(IssuedCertificate::is_self_signed);
         let chain = self_signed.and_then(|certificate| pem::certificates(&certificate.pem).ok());
         let state = self.state.borrow().clone();
         let has_no_host = self.mesh.host_info().cluster_config().is_ok_and(|pool| {
@@ -122,9 +118,7 @@ impl WebConsole {
                 .into_iter()
                 .next()
                 .unwrap_or_else(|| settings.origin("localhost")),
-            certificate: self
-                .issued_certificate()
-                .or_else(|| Some(self.self_signed()?.pem))?,
+            certificate: certificate::current(&self.mesh.records)?.pem,
             lan: lan.networks().iter().map(ToString::to_string).collect(),
             proxy: self.proxy(),
             settings,
@@ -166,13 +160,13 @@ impl WebConsole {
             return Err(ApiError::new(ErrorCode::MalformedRequest, message).with("why", "domain.reused"));
         }
 
-        let mut changes = vec![self.mesh.records.edit(WEB_CONSOLE_SETTINGS, json!(settings))];
-        if self
-            .self_signed()
-            .is_none_or(|current| current.names != self.pool_names(&settings))
-        {
-            changes.push(self.new_self_signed(&settings)?);
-        }
+        // The certificate comes first, so that no host finds the settings without one and makes its own.
+        let (records, now) = (&self.mesh.records, trusted_now());
+        let provided = certificate::provide(records, || self.subject(&settings), now)?;
+        self.mesh.publish(provided).await?;
+
+        let mut changes = certificate::follow_names(records, self.subject(&settings), now)?;
+        changes.push(records.edit(WEB_CONSOLE_SETTINGS, json!(settings)));
         self.mesh.publish(changes).await
     }
 
@@ -207,6 +201,8 @@ impl WebConsole {
                 continue;
             };
 
+            log_failure(self.provide_certificate().await);
+
             let permission = self.may_serve(started.is_some()).await;
             if permission != Ok(true) {
                 if started.take().is_some() {
@@ -223,12 +219,7 @@ impl WebConsole {
                     .is_ok()
             {
                 started = Some((port, Instant::now()));
-                self.set_state(
-                    self.renew_self_signed(&settings)
-                        .await
-                        .map(|()| true)
-                        .map_err(|error| error.message),
-                );
+                self.set_state(Ok(true));
             } else if started.is_none_or(|(_, since)| since.elapsed() > START_TIMEOUT) {
                 let failure =
                     started.map(|_| format!("its server does not start; see {}", server.log_hint()));
@@ -310,52 +301,29 @@ impl WebConsole {
             .collect()
     }
 
-    /// Ignores one that the server cannot load, because it would not start on any host.
-    fn issued_certificate(&self) -> Option<String> {
-        let issued = PoolCertificate::read(&self.mesh.records, WEB_CONSOLE_CERTIFICATE).issued?;
-        pem::is_servable(&issued.pem).then_some(issued.pem)
+    /// Gives an enabled console a self-signed certificate if it has no other, and renews that.
+    pub async fn provide_certificate(&self) -> Result<(), ApiError> {
+        self.mesh.publish(self.missing_certificate()?).await
     }
 
-    fn self_signed(&self) -> Option<SelfSigned> {
-        self.mesh.records.get(SELF_SIGNED)
-    }
-
-    fn new_self_signed(&self, settings: &WebConsoleSettings) -> Result<PoolRecord, ApiError> {
-        let (names, created_at_s) = (self.pool_names(settings), trusted_now().0.as_second());
-        // A host that joins later causes no new certificate, which would cut off every open page.
-        let pem = self_signed::generate(
-            [
-                names.clone(),
-                self.host_addresses(settings),
-                vec!["localhost".to_owned()],
-            ]
-            .concat(),
-            created_at_s,
-        )
-        .map_err(|error| {
-            ApiError::new(
-                ErrorCode::Internal,
-                format!("cannot generate a certificate: {error}"),
-            )
-        })?;
-        Ok(self.mesh.records.edit(
-            SELF_SIGNED,
-            json!(SelfSigned {
-                names,
-                created_at_s,
-                pem
-            }),
-        ))
-    }
-
-    async fn renew_self_signed(&self, settings: &WebConsoleSettings) -> Result<(), ApiError> {
-        let is_recent = |current: SelfSigned| {
-            trusted_now().0.as_second() - current.created_at_s < self_signed::RENEWAL_AGE_S
+    fn missing_certificate(&self) -> Result<Vec<PoolRecord>, ApiError> {
+        let Some(settings) = self.settings() else {
+            return Ok(Vec::new());
         };
-        if self.self_signed().is_some_and(is_recent) {
-            return Ok(());
+        certificate::provide(&self.mesh.records, || self.subject(&settings), trusted_now())
+    }
+
+    fn subject(&self, settings: &WebConsoleSettings) -> Subject {
+        Subject {
+            pool_names: self.pool_names(settings),
+            host_addresses: self.host_addresses(settings),
         }
-        self.mesh.publish(vec![self.new_self_signed(settings)?]).await
+    }
+}
+
+fn log_failure(result: Result<(), ApiError>) {
+    if let Err(error) = result {
+        tracing::warn!(%error, "cannot give the web console a certificate");
     }
 }
 

@@ -10,8 +10,8 @@ use api::{
     ApiError, BackupConfig, BackupStatus, BootProgress, CONSOLE_PROTOCOL, ClusterConfig, CreateInstance,
     ErrorCode, EventBody, EventCursor, HardwareConfig, HardwareVirtualization, HostInfo, HostSnapshot,
     HostUsage, HypervisorKind, Image, ImageState, IngressConfig, IngressStatus, Instance, InstanceUsage,
-    JoinPool, Mib, NetworkMode, NotificationTarget, REQUEST_ID_HEADER, RecoveryKey, RunState, SnapshotPolicy,
-    SnapshotScheduleStatus, StopInstance, Task, Timestamp, UpdateHost,
+    JoinPool, Mib, NetworkMode, PoolRecord, REQUEST_ID_HEADER, RecordSet, RecoveryKey, RunState,
+    SnapshotPolicy, SnapshotScheduleStatus, StopInstance, Task, Timestamp, UpdateHost,
 };
 use axum::body::Body;
 use axum::extract::{FromRequest, Path as UrlPath, Request, State};
@@ -61,7 +61,7 @@ pub struct AgentState {
     pub instance_limit: Option<(usize, ApiError)>,
     /// Number of upcoming create requests that succeed but get a truncated response.
     pub responses_to_drop: u32,
-    pub notifications: NotificationTarget,
+    pub notification_records: Vec<PoolRecord>,
     pub backup_config: Option<BackupConfig>,
     /// The history of the host and of every instance. `None` makes the request fail.
     pub metrics: Option<api::MetricsHistory>,
@@ -201,7 +201,7 @@ impl MockAgent {
             create_errors: VecDeque::new(),
             instance_limit: None,
             responses_to_drop: 0,
-            notifications: NotificationTarget::default(),
+            notification_records: Vec::new(),
             backup_config: None,
             metrics: None,
             pool: None,
@@ -372,7 +372,7 @@ fn router(shared: Arc<SharedState>, imports: &MockImports) -> Router {
         .route("/v1/snapshot", get(get_snapshot))
         .route("/v1/host", patch(update_host))
         .route("/v1/host/power", post(async || StatusCode::ACCEPTED))
-        .route("/v1/notifications", get(get_notifications).put(set_notifications))
+        .route("/v1/records", get(get_records).patch(merge_records))
         .route("/v1/notifications/test", post(async || StatusCode::NO_CONTENT))
         .route("/v1/backups", get(get_backups).put(set_backups))
         .route("/v1/backups/key", post(generate_recovery_key))
@@ -535,25 +535,34 @@ async fn get_metrics(State(shared): State<Arc<SharedState>>) -> Response {
     Json(history).into_response()
 }
 
-async fn get_notifications(State(shared): State<Arc<SharedState>>) -> Json<NotificationTarget> {
+/// Of the pool records, this agent knows only those of the notification settings.
+async fn get_records(State(shared): State<Arc<SharedState>>, uri: axum::http::Uri) -> Response {
+    if !uri.query().is_some_and(|query| query.contains("notifications")) {
+        return no_such_records();
+    }
     let state = shared.state.lock().expect("lock agent state");
-    Json(state.notifications.clone())
+    Json(RecordSet::from(state.notification_records.clone())).into_response()
 }
 
-async fn set_notifications(
-    State(shared): State<Arc<SharedState>>,
-    Edit(target): Edit<NotificationTarget>,
-) -> Json<NotificationTarget> {
-    let host = {
-        let mut state = shared.state.lock().expect("lock agent state");
-        state.notifications = target.clone();
-        let health = state.host.health.get_or_insert_default();
-        health.notifications.target.clone_from(&target.target);
-        health.notifications.generation = target.generation;
-        state.host.clone()
-    };
-    shared.emit(EventBody::HostChanged { host });
-    Json(target)
+async fn merge_records(State(shared): State<Arc<SharedState>>, Json(set): Json<RecordSet>) -> Response {
+    if !set
+        .records
+        .iter()
+        .all(|record| record.key.starts_with(api::NOTIFICATION_RECORDS))
+    {
+        return no_such_records();
+    }
+    shared
+        .state
+        .lock()
+        .expect("lock agent state")
+        .notification_records = set.records;
+    StatusCode::NO_CONTENT.into_response()
+}
+
+fn no_such_records() -> Response {
+    let error = ApiError::new(ErrorCode::NoSuchEndpoint, "no such endpoint");
+    (StatusCode::NOT_FOUND, Json(error)).into_response()
 }
 
 async fn get_backups(State(shared): State<Arc<SharedState>>) -> Json<BackupStatus> {

@@ -4,6 +4,7 @@
 mod exchange;
 mod failure;
 pub mod pem;
+pub mod pem_repair;
 #[doc(hidden)]
 pub mod private_authority;
 mod proxy;

@@ -1,16 +1,10 @@
-//! Normalizes a pasted TLS certificate chain and key into the strict PEM that TLS libraries read. Performs no I/O.
-//!
-//! PEM parsers work line by line, but mail, chat, YAML and JSON rewrap, indent, quote and escape lines. This
-//! parser relies only on the markers and the Base64 between them.
+//! Reads a TLS certificate chain and its key, and writes them in the order and form that servers need. Performs no I/O.
 
-use base64::Engine as _;
-use base64::engine::general_purpose::{STANDARD, STANDARD_NO_PAD};
+use ::pem::{EncodeConfig, LineEnding, Pem};
 use rustls::pki_types::pem::PemObject as _;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName};
 use rustls::server::ParsedCertificate;
 use rustls::sign::CertifiedKey;
-
-const LINE_BYTES: usize = 48;
 
 /// Why a certificate cannot be used.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -27,9 +21,14 @@ pub enum PemError {
         "the certificates are in PKCS #7 format; convert them with `openssl pkcs7 -print_certs -in FILE`"
     )]
     Pkcs7,
-    /// A block is truncated, or is not Base64.
-    #[error("the {label} block is incomplete or damaged; copy it again, including its BEGIN and END lines")]
-    Damaged { label: &'static str },
+    #[error(
+        "a block is incomplete; copy it again, including its BEGIN and END lines with their five hyphens"
+    )]
+    Incomplete,
+    #[error(
+        "a block has more or less than Base64 between its BEGIN and END lines; copy it again from its file, without additions such as \\n, > or #"
+    )]
+    NotBase64,
     /// No certificate contains the key's public key.
     #[error(
         "the private key belongs to none of the certificates; provide the key that the certificate was issued for"
@@ -38,14 +37,14 @@ pub enum PemError {
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum BlockKind {
+pub(crate) enum BlockKind {
     Certificate,
     Key,
     DhParameters,
 }
 
 /// The blocks that a TLS server uses. Others, such as signing requests, are dropped.
-const LABELS: [(&str, BlockKind); 7] = [
+pub(crate) const LABELS: [(&str, BlockKind); 7] = [
     ("CERTIFICATE", BlockKind::Certificate),
     ("X509 CERTIFICATE", BlockKind::Certificate),
     ("TRUSTED CERTIFICATE", BlockKind::Certificate),
@@ -67,8 +66,7 @@ struct Block {
 /// # Errors
 /// Fails if a part is missing or damaged, or the key matches no certificate.
 pub fn normalize(text: &str) -> Result<String, PemError> {
-    let text = compact(text);
-    let blocks = parse(&text)?;
+    let blocks = parse(text)?;
     let of_kind = |kind| {
         blocks
             .iter()
@@ -76,11 +74,11 @@ pub fn normalize(text: &str) -> Result<String, PemError> {
             .collect::<Vec<_>>()
     };
     let (mut chain, keys) = (of_kind(BlockKind::Certificate), of_kind(BlockKind::Key));
-    if chain.is_empty() && text.contains("-BEGINPKCS7-") {
+    if chain.is_empty() && text.contains("BEGIN PKCS7") {
         return Err(PemError::Pkcs7);
     } else if chain.is_empty() {
         return Err(PemError::NoCertificate);
-    } else if keys.is_empty() && text.contains("-BEGINENCRYPTEDPRIVATEKEY-") {
+    } else if keys.is_empty() && text.contains("BEGIN ENCRYPTED PRIVATE KEY") {
         return Err(PemError::EncryptedKey);
     } else if keys.is_empty() {
         return Err(PemError::NoKey);
@@ -100,7 +98,7 @@ pub fn normalize(text: &str) -> Result<String, PemError> {
 /// # Errors
 /// Fails if there is none, or one is damaged.
 pub fn certificates(text: &str) -> Result<Vec<Vec<u8>>, PemError> {
-    let blocks = parse(&compact(text))?
+    let blocks = parse(text)?
         .into_iter()
         .filter(|block| block.kind == BlockKind::Certificate);
     Some(blocks.map(|block| block.der).collect::<Vec<_>>())
@@ -108,50 +106,34 @@ pub fn certificates(text: &str) -> Result<Vec<Vec<u8>>, PemError> {
         .ok_or(PemError::NoCertificate)
 }
 
-/// Removes comment lines and everything that is only layout: whitespace, invisible characters, escapes and the quote marks of mail.
-fn compact(text: &str) -> String {
-    let is_comment = |line: &str| {
-        let is_flattened_file = line.contains("BEGIN") && line.contains("END");
-        line.trim_start().starts_with(['#', ';']) && !is_flattened_file
-    };
-    let text = ["\\r", "\\n", "\\t"]
-        .iter()
-        .fold(text.to_owned(), |text, escape| text.replace(escape, "\n"));
-    let lines = text.split(['\r', '\n']).filter(|line| !is_comment(line));
-    lines
-        .flat_map(str::chars)
-        // Word processors turn runs of hyphens into dashes.
-        .map(|c| {
-            if matches!(c, '\u{2010}'..='\u{2015}' | '\u{2212}') {
-                '-'
-            } else {
-                c
-            }
-        })
-        .filter(|c| c.is_ascii_graphic() && !matches!(c, '>' | '\\' | '"'))
-        .collect()
-}
-
-/// Reads the distinct blocks of compacted text, in which only hyphens separate markers and content.
+/// Reads the distinct blocks that a TLS server uses.
 fn parse(text: &str) -> Result<Vec<Block>, PemError> {
-    let mut parts = text.split('-').filter(|part| !part.is_empty());
+    // On one line, because the library takes what precedes a blank line for headers.
+    let text = text.split_whitespace().collect::<Vec<_>>().join(" ");
+    if text.contains("Proc-Type: 4,ENCRYPTED") {
+        return Err(PemError::EncryptedKey);
+    }
+
+    let found = ::pem::parse_many(&text).map_err(|error| match error {
+        ::pem::PemError::InvalidData(_) => PemError::NotBase64,
+        _ => PemError::Incomplete,
+    })?;
+
+    // The library skips a block with a broken marker, which would silently shorten the chain.
+    if text.matches("BEGIN ").count() > found.len() {
+        return Err(PemError::Incomplete);
+    }
+
     let mut blocks = Vec::new();
-    while let Some(part) = parts.next() {
-        let Some(marker) = part.strip_prefix("BEGIN") else {
+    for found in found {
+        let Some(&(label, kind)) = LABELS.iter().find(|(label, _)| *label == found.tag()) else {
             continue;
         };
-        let Some(&(label, kind)) = LABELS.iter().find(|(label, _)| label.replace(' ', "") == marker) else {
-            continue;
-        };
-        let content = parts.next().unwrap_or_default();
-        // The header `Proc-Type: 4,ENCRYPTED` of OpenSSL's traditional format.
-        if content == "Proc" {
-            return Err(PemError::EncryptedKey);
+        let der = found.into_contents();
+        if !is_complete_der(&der) {
+            return Err(PemError::Incomplete);
         }
-        let is_closed = parts.next().and_then(|end| end.strip_prefix("END")) == Some(marker);
-        let der = STANDARD_NO_PAD.decode(content.trim_end_matches('=')).ok();
-        let der = der.filter(|der| is_closed && is_complete_der(der));
-        let der = der.ok_or(PemError::Damaged { label })?;
+
         let block = Block { label, kind, der };
         if !blocks.contains(&block) {
             blocks.push(block);
@@ -222,29 +204,55 @@ pub fn covers(text: &str, domain: &str) -> bool {
 }
 
 fn encode(Block { label, der, .. }: &Block) -> String {
-    let lines: Vec<String> = der.chunks(LINE_BYTES).map(|line| STANDARD.encode(line)).collect();
-    format!(
-        "-----BEGIN {label}-----\n{}\n-----END {label}-----\n",
-        lines.join("\n")
-    )
+    let config = EncodeConfig::new().set_line_ending(LineEnding::LF);
+    ::pem::encode_config(&Pem::new(label, der.as_slice()), config)
 }
 
 #[cfg(test)]
-mod tests {
+pub(crate) mod tests {
     use super::*;
 
     /// Generates a self-signed certificate and its key.
-    fn self_signed_pair() -> (String, String) {
+    pub fn self_signed_pair() -> (String, String) {
         let pair = rcgen::generate_simple_self_signed(["shop.example".to_owned()]).unwrap();
         (pair.cert.pem(), pair.signing_key.serialize_pem())
     }
 
+    /// Returns `clean` as mail, JSON and editors alter it beyond its whitespace.
+    pub fn altered_forms(clean: &str) -> [(&'static str, String); 5] {
+        let (old, old_key) = self_signed_pair();
+        let commented_out = format!("# {}\n", format!("{old}{old_key}").replace('\n', "\n# "));
+        let json = serde_json::to_string(clean).unwrap().replace('/', "\\/");
+        [
+            ("JSON string", json),
+            ("quoted mail", clean.replace('\n', "\n> ")),
+            (
+                "web page",
+                clean.replace(' ', "\u{a0}").replace('\n', "\u{200b}\n"),
+            ),
+            ("commented-out predecessor", format!("{commented_out}{clean}")),
+            ("word processor", clean.replace("-----", "\u{2014}\u{2013}")),
+        ]
+    }
+
+    #[test]
+    fn altered_forms_are_rejected_with_their_cause() {
+        let (leaf, key) = self_signed_pair();
+
+        for (form, text) in altered_forms(&format!("{leaf}{key}")) {
+            let cause = match form {
+                "word processor" => PemError::Incomplete,
+                _ => PemError::NotBase64,
+            };
+            assert_eq!(normalize(&text), Err(cause), "{form}");
+        }
+    }
+
     #[test]
     fn pasted_forms_normalize_to_the_same_pem() {
-        let ((leaf, key), (issuer, other_key), (old, old_key)) =
+        let ((leaf, key), (issuer, other_key), (_, old_key)) =
             (self_signed_pair(), self_signed_pair(), self_signed_pair());
         let clean = format!("{leaf}{issuer}{key}");
-        let commented_out = format!("# {}\n", format!("{old}{old_key}").replace('\n', "\n# "));
         let request = other_key.replace("PRIVATE KEY", "CERTIFICATE REQUEST");
         for (form, text) in [
             ("clean", clean.clone()),
@@ -257,23 +265,12 @@ mod tests {
             ("indented", clean.replace('\n', " \n\t  ")),
             ("one line", clean.replace('\n', " ")),
             ("no line breaks", clean.replace('\n', "")),
-            (
-                "JSON string",
-                serde_json::to_string(&clean).unwrap().replace('/', "\\/"),
-            ),
-            ("quoted mail", clean.replace('\n', "\n> ")),
-            (
-                "web page",
-                clean.replace(' ', "\u{a0}").replace('\n', "\u{200b}\n"),
-            ),
-            ("word processor", clean.replace("-----", "\u{2014}\u{2013}")),
-            ("no padding", clean.replace('=', "")),
+            ("no-break spaces", clean.replace(' ', "\u{a0}")),
             ("key first", format!("{key}{leaf}{issuer}")),
             ("issuer first", format!("{issuer}{leaf}{key}")),
             ("certificate and full chain", format!("{leaf}{clean}")),
             ("stray key", format!("{old_key}{clean}")),
             ("signing request", format!("{request}{clean}")),
-            ("commented-out predecessor", format!("{commented_out}{clean}")),
             (
                 "PKCS #12 export",
                 clean.replace("-----BEGIN", "Bag Attributes\n  name: my-shop\n-----BEGIN"),
@@ -293,7 +290,6 @@ mod tests {
         };
         let traditional =
             "-----BEGIN RSA PRIVATE KEY-----\nProc-Type: 4,ENCRYPTED\nDEK-Info: AES-128-CBC,00\n\nAAAA\n";
-        let damaged = PemError::Damaged { label: "CERTIFICATE" };
         for (text, error) in [
             (String::new(), PemError::NoCertificate),
             (key.clone(), PemError::NoCertificate),
@@ -305,8 +301,9 @@ mod tests {
             ),
             (leaf.clone() + traditional, PemError::EncryptedKey),
             (leaf.clone() + &other_key, PemError::KeyMismatch),
-            (without_line(3), damaged.clone()),
-            (without_line(leaf.lines().count() - 1), damaged),
+            (without_line(3), PemError::Incomplete),
+            (without_line(leaf.lines().count() - 1), PemError::Incomplete),
+            (format!("{leaf}{key}{}", &leaf[..100]), PemError::Incomplete),
         ] {
             assert_eq!(normalize(&text), Err(error), "{text}");
         }

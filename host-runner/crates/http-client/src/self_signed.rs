@@ -12,6 +12,8 @@ const LIFETIME_S: i64 = 820 * DAY_S;
 const BACKDATING_S: i64 = 2 * DAY_S;
 /// Age at which a certificate is replaced.
 pub const RENEWAL_AGE_S: i64 = 790 * DAY_S;
+/// How long a certificate is still valid at that age.
+pub const RENEWAL_MARGIN_S: i64 = LIFETIME_S - RENEWAL_AGE_S;
 
 /// Returns a certificate for these DNS names and IP addresses, followed by its key, in PEM format.
 pub fn generate(names: Vec<String>, now_unix_s: i64) -> Result<String, rcgen::Error> {

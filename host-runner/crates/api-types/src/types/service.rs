@@ -80,7 +80,8 @@ pub struct ServiceSpec {
     #[schema(required = false)]
     pub sticky: bool,
     /// Certificate, certificate chain and private key in PEM format. If set, the load balancer terminates
-    /// TLS. Traffic to the members never uses TLS.
+    /// TLS. Traffic to the members never uses TLS. It becomes the service's certificate under `/v1/certificates`; one
+    /// that was uploaded or ordered there is not shown here.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[ts(optional)]
     pub certificate: Option<String>,

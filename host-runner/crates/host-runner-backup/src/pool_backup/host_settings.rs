@@ -86,7 +86,12 @@ impl BackupManager {
     pub(super) fn restore_registries(&self, saved: Vec<Registry>) -> Result<(), BackupError> {
         let store = self.instances.admission.images.registries();
         let known = store.list()?;
-        for registry in saved {
+        for mut registry in saved {
+            // Releases up to 0.4.0 have saved it as it was pasted.
+            if let Some(text) = &mut registry.ca_certificate {
+                http_client::pem_repair::repair_authority(text);
+            }
+
             let name = registry.name.clone();
             if known.iter().all(|known| known.name != name) {
                 store.set(&name, Some(registry))?;

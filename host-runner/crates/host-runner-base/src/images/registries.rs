@@ -6,6 +6,7 @@ use std::sync::{Mutex, PoisonError};
 use api::{ApiError, ErrorCode, ProxySettings, Registry};
 use container_image::RegistryAccess;
 use http_client::FallbackProxy;
+use http_client::pem_repair::repair_authority;
 use serde::{Deserialize, Serialize};
 
 use crate::sys::state_file::{BackupClass, OnCorruption, StateFile};
@@ -27,7 +28,7 @@ pub struct RegistryStore {
 
 impl RegistryStore {
     pub(super) fn new(state_dir: &Path) -> Self {
-        Self {
+        let store = Self {
             file: StateFile::declare(
                 state_dir.join("registries.json"),
                 1,
@@ -36,7 +37,21 @@ impl RegistryStore {
             ),
             writer: Mutex::default(),
             proxy: Mutex::default(),
+        };
+        if let Err(error) = store.repair_authorities() {
+            tracing::warn!(%error, "cannot repair the certificates of the container registries");
         }
+        store
+    }
+
+    /// Releases up to 0.4.0 have stored the certificates as they were pasted.
+    fn repair_authorities(&self) -> Result<(), ApiError> {
+        for mut registry in self.list()? {
+            if registry.ca_certificate.as_mut().is_some_and(repair_authority) {
+                self.set(&registry.name.clone(), Some(registry))?;
+            }
+        }
+        Ok(())
     }
 
     /// Returns the pool's proxy, with its password.

@@ -85,11 +85,7 @@ pub async fn run(common: &CommonArgs, command: ServiceCommand) -> Result<ExitCod
         } => {
             let certificate = certificate.map(|path| text_file::read(&path, FILE_BYTES_MAX));
             let (agent, service) = locate(common, &service).await?;
-            let spec = ServiceSpec {
-                certificate: certificate.transpose()?,
-                ..service.spec.clone()
-            };
-            Box::pin(service_change::set(&agent, Some(&service), spec, None)).await?;
+            Box::pin(set_tls(&agent, &service, certificate.transpose()?)).await?;
         }
         ServiceCommand::Wait { service, limit } => {
             let (agent, service) = locate(common, &service).await?;
@@ -99,6 +95,29 @@ pub async fn run(common: &CommonArgs, command: ServiceCommand) -> Result<ExitCod
         ServiceCommand::Delete(args) => Box::pin(delete(common, &args)).await?,
     }
     Ok(ExitCode::SUCCESS)
+}
+
+async fn set_tls(
+    agent: &AgentClient,
+    service: &Service,
+    certificate: Option<String>,
+) -> Result<(), RequestError> {
+    let is_disabling = certificate.is_none();
+    if !is_disabling || service.spec.certificate.is_some() {
+        let spec = ServiceSpec {
+            certificate,
+            ..service.spec.clone()
+        };
+        service_change::set(agent, Some(service), spec, None).await?;
+    }
+
+    // The spec does not show a certificate that was uploaded or ordered.
+    if is_disabling {
+        let removed = agent.client.remove_certificate(&agent.context, service.id).await;
+        removed.map_err(|err| agent.wrap_error(err))?;
+        print_notice(&format!("service {} has no certificate", service.spec.name));
+    }
+    Ok(())
 }
 
 async fn locate(common: &CommonArgs, args: &ServiceNameArgs) -> Result<(AgentClient, Service), CommandError> {

@@ -1,13 +1,16 @@
 //! The pool records of certificates. One host obtains a certificate, and all hosts serve it.
 
-use api::{AcmeOrder, Timestamp};
+use api::{AcmeOrder, POOL_DOMAIN_ID, Service, Timestamp, WEB_CONSOLE_CERTIFICATE};
+use http_client::pem;
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
+use x509_cert::der::Decode as _;
 
 use super::records::RecordStore;
 
 pub const ACME_ACCOUNT: &str = "acme-account";
 const PREFIX: &str = "certificates/";
+const NEVER: Timestamp = Timestamp(jiff::Timestamp::MAX);
 
 /// The pool's account key, which it uses with every authority.
 #[derive(Serialize, Deserialize)]
@@ -22,10 +25,79 @@ pub struct AcmeAccount {
 pub struct IssuedCertificate {
     /// With its chain and its key.
     pub pem: String,
-    /// The order that it fulfils; `None` if it was uploaded.
+    /// The order that it fulfils; `None` if it was not ordered.
     pub order: Option<AcmeOrder>,
     pub not_before: Timestamp,
     pub not_after: Timestamp,
+    /// `None` if it was uploaded or ordered.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub origin: Option<CertificateOrigin>,
+}
+
+#[derive(Clone, PartialEq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum CertificateOrigin {
+    /// It is the service's [`DeclaredCertificate`].
+    ServiceSpec,
+    /// The pool has made it for the web console, under these names besides the hosts' addresses.
+    SelfSigned { names: Vec<String> },
+}
+
+impl IssuedCertificate {
+    /// Reads a certificate, its chain and its key, or says why they cannot be used.
+    pub fn parse(text: &str) -> Result<Self, String> {
+        let pem = pem::normalize(text).map_err(|error| error.to_string())?;
+        let chain = pem::certificates(&pem).map_err(|error| error.to_string())?;
+        let leaf = x509_cert::Certificate::from_der(chain.first().map_or(&[], Vec::as_slice))
+            .map_err(|error| error.to_string())?;
+
+        let validity = leaf.tbs_certificate().validity();
+        let [not_before, not_after] = [validity.not_before, validity.not_after].map(|time| {
+            let unix_ms = time.to_unix_duration().as_millis().try_into().ok();
+            unix_ms.and_then(Timestamp::from_unix_ms).unwrap_or(NEVER)
+        });
+        Ok(Self {
+            not_before,
+            not_after,
+            ..Self::undated(pem)
+        })
+    }
+
+    pub fn undated(pem: String) -> Self {
+        Self {
+            pem,
+            order: None,
+            not_before: Timestamp::default(),
+            not_after: NEVER,
+            origin: None,
+        }
+    }
+
+    pub fn is_self_signed(&self) -> bool {
+        matches!(self.origin, Some(CertificateOrigin::SelfSigned { .. }))
+    }
+}
+
+/// The `certificate` of a service's spec, as a client gave it and reads it back.
+#[derive(Serialize, Deserialize)]
+pub struct DeclaredCertificate {
+    /// `None` once it has been removed, or replaced in another way.
+    pub text: Option<String>,
+    /// A text in the service's definitions up to this generation has been dealt with, and is not adopted again.
+    pub generation: u32,
+}
+
+impl DeclaredCertificate {
+    pub fn of(service: &Service) -> Self {
+        Self {
+            text: service.spec.certificate.clone(),
+            generation: service.generation,
+        }
+    }
+
+    pub fn read(records: &RecordStore, id: Uuid) -> Option<Self> {
+        records.get(&PoolCertificate::key(id, "declared"))
+    }
 }
 
 /// The attempts that have failed since the last success or change.
@@ -70,6 +142,11 @@ impl PoolCertificate {
         ids.dedup();
         ids.into_iter().map(|id| Self::read(records, id)).collect()
     }
+}
+
+/// Returns whether the certificate with this ID is the pool's own, and so cannot be a service's.
+pub fn is_reserved_id(id: Uuid) -> bool {
+    [WEB_CONSOLE_CERTIFICATE, POOL_DOMAIN_ID].contains(&id)
 }
 
 /// Returns whether `name` is a DNS name in lower case, without a wildcard. An IP address is not.

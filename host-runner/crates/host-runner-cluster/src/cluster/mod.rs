@@ -8,6 +8,7 @@ pub mod images;
 pub mod instance_register;
 pub mod mesh;
 pub mod names;
+pub mod pem_repair;
 pub mod pool_scope;
 pub mod records;
 pub mod removal;

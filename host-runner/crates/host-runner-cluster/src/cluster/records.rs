@@ -3,7 +3,7 @@
 //! | Key | Content |
 //! |---|---|
 //! | `shared/…` | Templates and settings, which the desktop apps and the web console read and write |
-//! | `web-console/…` | The console's settings, its reverse proxy and its self-signed certificate |
+//! | `web-console/…` | The console's settings and its reverse proxy |
 //! | `accounts/USER/…`, `sessions/USER/…` | A user's credentials and sessions |
 //! | `identities/DIGEST`, `refused-identities/DIGEST` | The user of an identity of single sign-on, and its last refusal |
 //! | `certificates/ID/…`, `acme-account` | The certificates of the console and of services |
@@ -180,24 +180,33 @@ impl RecordStore {
 
     /// Returns the record that would replace the stored one. A `null` deletes it.
     pub fn edit(&self, key: &str, value: Value) -> PoolRecord {
-        let state = self.0.state();
-        let previous = state.get(key);
-        let deleted_at = || {
-            self.0
-                .tombstones()
-                .version(key_for_name(state.scope.pool(), key))?
-                .try_into()
-                .ok()
-        };
+        let expires_at = self.0.state().get(key).and_then(|record| record.expires_at);
         PoolRecord {
-            expires_at: previous.and_then(|record| record.expires_at),
-            ..PoolRecord::edited(
-                key,
-                value,
-                previous.map(|record| record.version).or_else(deleted_at),
-                trusted_now(),
-            )
+            expires_at,
+            ..PoolRecord::edited(key, value, self.version(key), trusted_now())
         }
+    }
+
+    /// Returns a record that an agent writes by itself. It replaces the version that this host knows, but no
+    /// [edit](Self::edit) that it has yet to hear of. Of two hosts' successors to one version, the higher `rank` wins.
+    pub fn successor(&self, key: &str, value: Value, rank: u32) -> PoolRecord {
+        let known = self.version(key).unwrap_or(INHERITED_VERSION);
+        PoolRecord {
+            key: key.to_owned(),
+            version: known.saturating_add(1 + i64::from(rank)),
+            value,
+            expires_at: None,
+        }
+    }
+
+    /// Returns the version of a record, or of its deletion.
+    fn version(&self, key: &str) -> Option<i64> {
+        let state = self.0.state();
+        let deleted_at = || {
+            let tombstone = key_for_name(state.scope.pool(), key);
+            self.0.tombstones().version(tombstone)?.try_into().ok()
+        };
+        state.get(key).map(|record| record.version).or_else(deleted_at)
     }
 
     /// Returns the records that would delete all whose key starts with `prefix`.

@@ -11,6 +11,7 @@ mod autoscaling_forecast;
 mod autoscaling_schedule;
 pub mod awaited_members;
 mod backend;
+mod certificates;
 mod haproxy;
 mod health_check;
 mod load_balancer;
@@ -43,16 +44,16 @@ use uuid::Uuid;
 
 use self::activator::Activator;
 use self::backend::{Backend, MemberEndpoint, local_member};
+use self::certificates::{with_declared_certificate, with_served_certificate};
 use self::load_balancer::{BackendErrors, LoadBalancer, MemberStats};
 use self::member_health::MemberHealth;
 use self::name_routes::NameRoutes;
-use self::pool_backends::{
-    ACME_PORT, acme_responder, add_acme_responder, web_console_backend, with_pool_certificate,
-};
+use self::pool_backends::{ACME_PORT, acme_responder, add_acme_responder, web_console_backend};
 use self::request_metrics::RequestMetrics;
 use self::stacks::roles::pending_dependencies;
 use self::status::service_status;
 use self::virtual_ip::{VirtualIp, interface_addresses, vrrp_config};
+use crate::cluster::certificates::is_reserved_id;
 use crate::cluster::mesh::{ClusterNetwork, PoolStanding};
 use crate::cluster::names::PoolDomain;
 use crate::cluster::records::WEB_CONSOLE_SETTINGS;
@@ -134,7 +135,22 @@ impl ServiceManager {
             .list()
             .into_iter()
             .filter(|service| !service.ended)
+            .map(|service| self.for_client(service))
             .collect()
+    }
+
+    /// Returns a service, even if it is deleted.
+    fn get(&self, id: Uuid) -> Option<Service> {
+        self.registry.get(id).map(|service| self.for_client(service))
+    }
+
+    fn for_client(&self, service: Service) -> Service {
+        with_declared_certificate(service, &self.mesh.records)
+    }
+
+    /// Checks that the load balancer can serve a certificate.
+    pub async fn validate_certificate(&self, text: &str) -> Result<(), ServiceError> {
+        self.load_balancer.validate_certificate(text).await
     }
 
     /// Creates or updates a service. The change reaches the other hosts by gossip.
@@ -144,11 +160,11 @@ impl ServiceManager {
     /// stale.
     pub async fn set(&self, id: Uuid, request: SetService) -> Result<Service, ServiceError> {
         // A stored certificate that has become unusable must not block other changes.
-        let stored = self.registry.get(id).and_then(|service| service.spec.certificate);
+        let stored = self.get(id).and_then(|service| service.spec.certificate);
         if let Some(certificate) = &request.spec.certificate
             && stored.as_ref() != Some(certificate)
         {
-            self.load_balancer.validate_certificate(certificate).await?;
+            self.validate_certificate(certificate).await?;
         }
 
         let current = self.registry.get(id).filter(|current| !current.ended);
@@ -156,7 +172,12 @@ impl ServiceManager {
         volumes::check_volumes(&self.instances.admission.images, current, &request.spec).await?;
 
         let _guard = self.lock_updates();
-        self.store(id, request)
+        let previous = self.get(id).and_then(|service| service.spec.certificate);
+        let service = self.store(id, request)?;
+        if service.spec.certificate != previous {
+            self.declare_certificate(&service)?;
+        }
+        Ok(service)
     }
 
     /// Validates and stores a request. The caller holds the update lock.
@@ -168,7 +189,7 @@ impl ServiceManager {
 
     /// Validates a request against the existing services and returns the definition to store.
     fn prepare(&self, id: Uuid, request: SetService, services: &[Service]) -> Result<Service, ServiceError> {
-        let (SetService { generation, mut spec }, current) = (request, self.registry.get(id));
+        let (SetService { generation, mut spec }, current) = (request, self.get(id));
         // Before the comparison below: validation also normalizes, and a repeated request must match what was stored.
         if let Some(settings) = &mut spec.member.first_boot {
             let previous = current
@@ -199,6 +220,12 @@ impl ServiceManager {
             Some(current) => with_new_spec(current, generation, spec),
             None => Service::new(id, generation, spec),
         };
+        if current.is_none() && is_reserved_id(id) {
+            return Err(ServiceError::InvalidSpec {
+                field: "id",
+                rule: "this ID stands for one of the pool's own certificates; choose a random UUID",
+            });
+        }
         if current.is_none() && services.len() >= SERVICES_MAX {
             return Err(ServiceError::TooManyServices);
         }
@@ -266,7 +293,7 @@ impl ServiceManager {
         let mut spec = current.spec;
         spec.scale = scale;
         let generation = current.generation.saturating_add(1);
-        self.store(id, SetService { generation, spec })
+        Ok(self.for_client(self.store(id, SetService { generation, spec })?))
     }
 
     /// Starts a new revision with the same spec. Its members get the current version of the image. Does nothing if they
@@ -278,7 +305,7 @@ impl ServiceManager {
         let current = self.registry.get(id).filter(|current| !current.ended);
         let current = current.ok_or(ServiceError::NotFound)?;
         if !self.has_newer_image(&current, &snapshots) {
-            return Ok(current);
+            return Ok(self.for_client(current));
         }
 
         let generation = current.generation.saturating_add(1);
@@ -292,7 +319,7 @@ impl ServiceManager {
             ..Service::new(id, generation, current.spec)
         };
         self.registry.merge(vec![service.clone()])?;
-        Ok(service)
+        Ok(self.for_client(service))
     }
 
     /// Deletes a service; its members are then removed. Succeeds if the service does not exist.
@@ -311,6 +338,7 @@ impl ServiceManager {
             tokio::join!(
                 self.run_load_balancer(&cancel),
                 self.run_member_reconciler(&cancel),
+                cancel.run_until_cancelled(self.run_certificate_handover(&cancel)),
                 cancel.run_until_cancelled(self.run_activator_probes())
             );
         })
@@ -343,9 +371,10 @@ impl ServiceManager {
         metrics: &mut RequestMetrics,
         started: Instant,
     ) {
+        self.adopt_certificates();
         let records = &self.mesh.records;
         let services: Vec<Service> = (self.list().into_iter())
-            .map(|service| with_pool_certificate(service, records))
+            .map(|service| with_served_certificate(service, records))
             .collect();
         let (acme, web_console) = (acme_responder(records), self.web_console_backend());
         let ingress_backends: Vec<Backend> = self

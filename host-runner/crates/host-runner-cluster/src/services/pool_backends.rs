@@ -2,7 +2,7 @@
 
 use std::net::{IpAddr, SocketAddr};
 
-use api::{ClusterConfig, Lan, Service, WebConsoleSettings};
+use api::{ClusterConfig, Lan, WebConsoleSettings};
 use uuid::Uuid;
 
 use super::backend::{AcmeResponder, Backend, BackendServer};
@@ -13,14 +13,6 @@ pub const ACME_PORT: u16 = 80;
 /// Above the IDs that are derived from ingress ports.
 const ACME_BACKEND: Uuid = Uuid::from_u128(1 << 16);
 const WEB_CONSOLE_BACKEND: Uuid = Uuid::from_u128(2 << 16);
-
-/// Gives a service the certificate that the pool keeps for it, in place of that in its spec.
-pub fn with_pool_certificate(mut service: Service, records: &RecordStore) -> Service {
-    if let Some(issued) = PoolCertificate::read(records, service.id).issued {
-        service.spec.certificate = Some(issued.pem);
-    }
-    service
-}
 
 /// Returns how to answer challenges, if the pool has a certificate that is renewed by ACME.
 pub fn acme_responder(records: &RecordStore) -> Option<AcmeResponder> {

@@ -342,15 +342,6 @@ commands! { |app, context|
     ServiceScale { #[serde(rename = "machine")] host: Uuid, service: Uuid, scale: ServiceScale } -> (), write()
         => drop(app.call(host, async |agent| agent.scale_service(context, service, scale).await).await?);
 
-    /// Enables or disables TLS on a service's port.
-    ServiceCertificateSet {
-        #[serde(rename = "machine")]
-        host: Uuid,
-        service: Uuid,
-        /// Certificate chain and private key in PEM format; `null` disables TLS.
-        certificate: Option<String>,
-    } -> (), write() => services::set_certificate(app, context, host, service, certificate).await?;
-
     /// Configures scheduled scaling for a service.
     ServiceScheduleSet {
         #[serde(rename = "machine")]

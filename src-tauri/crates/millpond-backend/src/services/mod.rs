@@ -79,21 +79,6 @@ pub(crate) async fn set_budget(
     .await
 }
 
-/// Enables TLS with a certificate, or disables it.
-pub(crate) async fn set_certificate(
-    app: &App,
-    context: &RequestContext,
-    host: Uuid,
-    service: Uuid,
-    certificate: Option<String>,
-) -> Result<(), AppError> {
-    update(app, context, host, service, |current| ServiceSpec {
-        certificate,
-        ..current.spec
-    })
-    .await
-}
-
 /// Rolls out a new image or size to the service's members, or else the current version of the same image.
 pub(crate) async fn roll_out(
     app: &App,

@@ -1,14 +1,16 @@
 //! Spreads the [pool records](crate::cluster::records).
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
 use api::client::Client;
-use api::{ApiError, ClusterConfig, PoolRecord, RecordSet};
+use api::{ApiError, ClusterConfig, PeerState, PoolRecord, RecordSet};
 use tokio_util::sync::CancellationToken;
 
 use super::{ClusterNetwork, PoolStanding};
 use crate::sys::periodic::BackgroundTask;
+use crate::sys::unsaved_state::has_unsaved_changes;
 
 const ANNOUNCE_TIMEOUT: Duration = Duration::from_secs(2);
 
@@ -61,6 +63,29 @@ impl ClusterNetwork {
             return Ok(false);
         }
         self.records.merge(records).map_err(|error| error.to_api())
+    }
+
+    /// Sends stored records to the peers, and returns whether every host on the cluster network now has them.
+    pub async fn confirm_records(&self, records: Vec<PoolRecord>) -> bool {
+        let Ok(pool) = self.host_info.cluster_config() else {
+            return false;
+        };
+        let linked = pool.active_members().filter(|member| member.link.is_some());
+        let mut peers: BTreeSet<_> = linked.map(|member| member.machine).collect();
+        if !peers.remove(&self.host_info.current().id) {
+            // This host is outside the cluster network.
+            peers.clear();
+        }
+
+        // Nothing is sent while the answer is known, since a host may be down for long.
+        let up = self.peers_in_state(PeerState::Up);
+        if has_unsaved_changes() || !peers.iter().all(|peer| up.contains(peer)) {
+            return false;
+        }
+
+        let set = &RecordSet::from(records);
+        let send = |client: Client, context| async move { client.merge_records(&context, set).await };
+        peers.is_subset(&Box::pin(self.announce(ANNOUNCE_TIMEOUT, send)).await)
     }
 
     /// Stores records, and sends them to the peers that are up. The others fetch them later.

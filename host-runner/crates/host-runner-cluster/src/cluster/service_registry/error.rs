@@ -51,6 +51,9 @@ pub enum ServiceError {
     /// No host can take a member of a stack.
     #[error("{}", .0.message)]
     Unschedulable(Box<ApiError>),
+    /// The pool's records did not take a change of the certificate.
+    #[error("{}", .0.message)]
+    CertificateNotStored(Box<ApiError>),
     #[error(
         "invalid scaling schedule: from and until must be different times such as 08:00, days must be 1 to 7, and at most {SCALING_SCHEDULES_MAX} schedules are allowed"
     )]
@@ -165,7 +168,7 @@ impl ServiceError {
                 "remedy",
                 "choose a host whose agent runs as a system service, or install the millpond-agent package on this host",
             ),
-            Self::Unschedulable(refusal) => ApiError::clone(refusal),
+            Self::Unschedulable(cause) | Self::CertificateNotStored(cause) => ApiError::clone(cause),
             Self::TooManyServices | Self::ImmutableField => error(ErrorCode::WrongState),
             Self::StaleGeneration { current, given } => error(ErrorCode::StaleGeneration)
                 .with("held", *current)

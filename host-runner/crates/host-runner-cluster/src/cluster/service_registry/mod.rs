@@ -112,6 +112,15 @@ impl ServiceRegistry {
         self.store.merge(incoming)
     }
 
+    /// Stores this version of a service without its certificate, which the pool's records have taken over.
+    ///
+    /// The generation stays, so that this cannot undo an edit on another host. The shorter version still wins, also on
+    /// a 0.4.0 agent, because of its [`merge_rank`].
+    pub fn remove_certificate(&self, mut service: Service) -> Result<(), FileError> {
+        service.spec.certificate = None;
+        self.merge(vec![service]).map(drop)
+    }
+
     /// Merges the services gossiped by a peer, ignoring invalid ones. Returns whether the registry changed.
     pub fn merge_gossip(&self, mut incoming: Vec<Service>) -> Result<bool, FileError> {
         incoming.truncate(GOSSIPED_SERVICES_MAX);
@@ -217,6 +226,29 @@ mod tests {
             .merge(vec![declared.clone(), service(1, 80, false)])
             .unwrap();
         assert_eq!(registry.list(), [declared]);
+    }
+
+    #[test]
+    fn removed_certificate_stays_removed_and_undoes_no_edit() {
+        let with_rent = |mut service: Service| {
+            service.spec.rent = Some(serde_json::from_str(r#"{"prices": {}, "cost_max": 1}"#).unwrap());
+            service
+        };
+        for plain in [service(1, 443, false), with_rent(service(1, 443, false))] {
+            let dir = tempfile::tempdir().unwrap();
+            let registry = open(dir.path());
+            let mut inline = plain.clone();
+            inline.spec.certificate = Some("text".to_owned());
+
+            registry.merge(vec![inline.clone()]).unwrap();
+            registry.remove_certificate(inline.clone()).unwrap();
+            registry.merge(vec![inline.clone()]).unwrap();
+            assert_eq!(registry.list(), [plain]);
+
+            registry.merge(vec![service(2, 444, false)]).unwrap();
+            registry.remove_certificate(inline).unwrap();
+            assert_eq!(registry.list(), [service(2, 444, false)]);
+        }
     }
 
     #[test]
