@@ -47,6 +47,9 @@ test('rolls an instance back to a snapshot and forward again, and saves it as an
   await rollBackTo('before-rollback-1');
   await runInGuest(app, page, 'echo the $(cat /data/note) note', 'the new note');
 
+  const snapshots = app.row('Snapshots', 'Roll back…');
+  await expect(snapshots.first()).toBeVisible();
+  const snapshotCount = await snapshots.count();
   await app.chooseFromMore(/^Save as image/);
   await page.getByRole('dialog', { name: 'Save traveller as an image' }).getByRole('button', { name: 'Save' }).click();
   await page.getByRole('button', { name: 'traveller-image', exact: true }).click();
@@ -56,6 +59,7 @@ test('rolls an instance back to a snapshot and forward again, and saves it as an
   await remove.click();
   await expect(remove).toHaveCount(0);
   await page.goBack();
-  await expect(app.row('Snapshots', 'For image traveller-image')).toBeVisible();
+  // The temporary snapshot is gone.
+  await expect(snapshots).toHaveCount(snapshotCount);
   await app.deleteOpenInstance();
 });

@@ -251,7 +251,7 @@ test('an administrator works in eight tabs, keeps their own access, and admits a
   await page.bringToFront();
   for (const command of [
     { name: 'user_secret_issue', args: { id: mei?.id } },
-    { name: 'user_remove', args: { id: mei?.id, delete_instances: false } },
+    { name: 'users_remove', args: { batch: crypto.randomUUID(), users: [mei?.id], delete_instances: false } },
     { name: 'users_save', args: { request: { users: [{ ...mei?.spec, role: 'viewer' }], update_existing: true } } },
   ]) {
     const headers = { authorization: `Bearer ${token}`, 'content-type': 'application/json' };

@@ -174,8 +174,8 @@ it('saves a stopped instance’s disk as an image and opens the Images page', as
   const id = stopped[0]?.instance.id;
   const host = stopped[0]?.machine;
   expect(platform.commands).toContainEqual({
-    name: 'download_image',
-    args: { host, image: 'web-server', request: { instance: id, title: 'Web Server' } },
+    name: 'image_save',
+    args: { host, instance: id, image: 'web-server', title: 'Web Server', replace: false, snapshot: null, without_identity: false },
   });
   expect(await screen.findByRole('heading', { name: 'Images' })).toBeVisible();
 });

@@ -6,6 +6,7 @@ import { afterEach, beforeEach, describe, expect, it, vi } from 'vitest';
 import type { Command } from '../api/generated/contract';
 import { initI18n } from '../i18n';
 import type { Session } from '../session';
+import { holdBatch } from '../testing/holdBatch';
 import { openScene } from '../testing/openScene';
 
 let session: Session;
@@ -21,7 +22,7 @@ beforeEach(() => initI18n('en'));
 afterEach(() => session.dispose());
 
 const findRow = (name: string) => screen.findByRole('row', { name: new RegExp(`\\b${name}\\b`) });
-const instanceActions = (commands: readonly Command[]) => commands.filter(({ name }) => name === 'instance_act');
+const instanceActions = (commands: readonly Command[]) => commands.filter(({ name }) => name === 'instance_act' || name === 'instances_act');
 
 describe('the instance list', () => {
   it('finds an instance by its IP address and opens its page', async () => {
@@ -112,7 +113,51 @@ describe('the instance list', () => {
     expect(within(failureDialog).getByRole('alert')).toHaveTextContent(/on this computer.*The operation timed out/);
     await user.click(within(failureDialog).getByRole('button', { name: 'Retry' }));
     await waitFor(() => expect(screen.queryByRole('dialog')).toBeNull());
-    expect(instanceActions(platform.commands)).toHaveLength(4);
+    expect(instanceActions(platform.commands)).toMatchObject([{ name: 'instances_act', args: { instances: { length: 3 } } }, { name: 'instance_act' }]);
+  });
+
+  describe('a running batch', () => {
+    const SUCCEEDED = { state: 'succeeded', error: null } as const;
+    const PENDING = { state: 'pending', error: null } as const;
+    const CANCELLED = { state: 'cancelled', error: null } as const;
+
+    async function confirmStopOfThree(script: Parameters<typeof openScene>[1] = {}) {
+      const { user, platform } = setup('one_running', script);
+      const end = holdBatch(platform, 'instances_act', [SUCCEEDED, PENDING, PENDING]);
+      await findRow('tiny-1');
+      await user.click(screen.getByRole('checkbox', { name: 'Select all' }));
+      await user.click(within(screen.getByRole('toolbar', { name: 'Actions' })).getByRole('button', { name: 'Stop' }));
+      await user.dblClick(await screen.findByRole('button', { name: 'Stop 3' }));
+      const sent = (name: Command['name']) => platform.commands.filter((command) => command.name === name).map(({ args }) => args);
+      return { user, end, sent };
+    }
+
+    it('starts once after a double click, shows its progress and skips the rest on request', async () => {
+      const { user, end, sent } = await confirmStopOfThree();
+      expect(await screen.findByText('1 of 3 done')).toBeVisible();
+      await user.click(screen.getByRole('button', { name: 'Skip remaining' }));
+      expect(sent('instances_act')).toMatchObject([sent('batch_cancel')[0]]);
+
+      await end([SUCCEEDED, CANCELLED, CANCELLED]);
+      expect(await screen.findByText('2 instances were skipped and are unchanged.')).toBeVisible();
+      expect(screen.queryByRole('dialog')).toBeNull();
+    });
+
+    it('continues when its dialog is closed, and then reports a failure in a toast', async () => {
+      const { user, end, sent } = await confirmStopOfThree();
+      await user.click(screen.getByText('Close', { selector: 'dialog button, dialog button *' }));
+      expect(screen.queryByRole('dialog')).toBeNull();
+
+      await end([SUCCEEDED, SUCCEEDED, { state: 'failed', error: { code: 'timed_out', message: 'too long', details: {} } }]);
+      expect(await screen.findByRole('alert')).toHaveTextContent(/^Failed for \S+/);
+      expect(sent('batch_cancel')).toEqual([]);
+    });
+
+    it('blames no instance if the command fails as a whole', async () => {
+      await confirmStopOfThree({ refuse: ({ name }) => (name === 'instances_act' ? { code: 'timed_out', message: 'too long', details: {} } : undefined) });
+      expect((await screen.findAllByRole('alert'))[0]).toHaveTextContent('The operation timed out');
+      expect(screen.getByRole('dialog', { name: 'Stop 3 instances?' })).toBeVisible();
+    });
   });
 
   it('deletes with the Delete key and warns about data loss', async () => {

@@ -66,7 +66,7 @@ it('also reports the migrations that were cancelled because the first reinstall 
   }));
   const call = platform.call.bind(platform);
   vi.spyOn(platform, 'call').mockImplementation(async (name, args) => {
-    if (name === 'instance_act') {
+    if (name === 'instances_act') {
       platform.updatePool({ hosts: hostsWithStoppedPlan });
       await vi.waitFor(() => expect(findPendingMigrations(session.pool.getState().pool).size).toBe(0));
     }

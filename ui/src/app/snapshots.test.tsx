@@ -246,27 +246,25 @@ describe('saving as an image', () => {
     await user.click(within(dialog).getByRole('button', { name: 'Save' }));
     const first = basePool().instances[0]?.instance;
     const order = { instance: first?.id, title: 'web-image', snapshot: first?.snapshots?.[0]?.id };
-    expect(argsOf('instance_snapshot', 'download_image')).toMatchObject([{ image: 'web-image', request: order }]);
+    expect(argsOf('instance_snapshot', 'image_save')).toMatchObject([{ image: 'web-image', ...order }]);
   });
 
-  it('takes and keeps a snapshot of a running instance first', async () => {
+  it('leaves the snapshot of a running instance to the agent', async () => {
     const { user, choose, argsOf } = await setup('web');
     await choose('Save as image…');
     const dialog = await screen.findByRole('dialog', { name: 'Save web as an image' });
-    expect(dialog).toHaveTextContent('The instance keeps running: a snapshot is taken and kept until you delete it.');
+    expect(dialog).toHaveTextContent('The instance keeps running.');
     await user.click(within(dialog).getByRole('button', { name: 'Save' }));
     expect(await screen.findByRole('heading', { name: 'Images', level: 1 })).toBeVisible();
-    expect(argsOf('instance_snapshot', 'download_image')).toMatchObject([
-      { action: { kind: 'take', name: 'For image web-image' } },
-      { request: { snapshot: latestSnapshot()?.id } },
-    ]);
+    expect(argsOf('instance_snapshot', 'image_save')).toMatchObject([{ image: 'web-image', snapshot: null }]);
   });
 
-  it('fails if there is no disk space for the snapshot', async () => {
-    const { user, choose, argsOf } = await setup('web', { pool: poolWithFullDisk() });
+  it('shows a refusal, and stays on the instance’s page', async () => {
+    const error = { code: 'insufficient_disk', message: 'no room', details: { needed_mib: 1024, free_mib: 0 } } as const;
+    const { user, choose } = await setup('web', { refuse: ({ name }) => (name === 'image_save' ? error : undefined) });
     await choose('Save as image…');
     await user.click(within(await screen.findByRole('dialog')).getByRole('button', { name: 'Save' }));
-    expect(await screen.findByRole('alert')).toHaveTextContent('See the instance’s snapshot list for the cause.');
-    expect(argsOf('download_image')).toEqual([]);
+    expect(await screen.findByRole('alert')).toHaveTextContent('Not enough disk space');
+    expect(session.view.getState().route.page).toBe('instance');
   });
 });

@@ -136,3 +136,26 @@ it('limits the Tasks tabs to their host or instance', async () => {
   act(() => session.view.getState().navigate({ page: 'instance', id, tab: 'tasks' }));
   await waitFor(async () => expect(await titles()).toEqual(['Migrate mail to kvm-03']));
 });
+
+describe('titles', () => {
+  const batch = (number: number, name: string, subjects: readonly string[]) =>
+    buildTask(
+      number,
+      { kind: 'batch', target: { name, instance: null, destination: null }, steps: subjects.map((subject) => ({ kind: 'change', subject, state: 'pending' })) },
+      number,
+    );
+
+  it('name a batch after its action, and after its subject if it has only one', async () => {
+    const tasks = [batch(1, 'stop', ['erp', 'git']), batch(2, 'reinstall', ['erp']), batch(3, 'from_a_later_release', ['erp'])];
+    await setup({ page: 'tasks' }, { tasks: tasks.map((task) => ({ machine: KVM_01, task })) });
+    expect(await titles()).toEqual(['Stop instances', 'Reinstall erp', 'Apply changes']);
+  });
+
+  it('do not claim that an edit copies changes', async () => {
+    const steps = (['shut_down', 'apply_edit'] as const).map((kind) => ({ kind, subject: null, state: 'pending' as const }));
+    const task = buildTask(1, { kind: 'instance_edit', target: { name: 'erp', instance: null, destination: null }, steps });
+    await setup({ page: 'tasks' }, { tasks: [{ machine: KVM_01, task }] });
+    const details = within(await screen.findByRole('region', { name: 'Edit and restart erp' }));
+    expect(details.getByRole('list', { name: 'Steps' })).toHaveTextContent('Shut downPendingApply the changesPending');
+  });
+});

@@ -9,12 +9,14 @@ import type { Command } from '../api/generated/contract';
 import type { Route } from '../domain/route';
 import { listAccounts } from '../domain/users';
 import { initI18n } from '../i18n';
+import { toCommandRefused } from '../platform/platform';
 import { buildLabResult } from '../platform/testing/labs';
 import { TEMPLATES, TINY } from '../platform/testing/scenes';
 import type { Script } from '../platform/testing/scripted';
 import { createScriptedAccount } from '../platform/testing/webConsole';
 import type { Session } from '../session';
 import { showAccessSlips } from '../session/accessSlips';
+import { holdBatch } from '../testing/holdBatch';
 import { openScene } from '../testing/openScene';
 import { enrollSampleClass, SAMPLE_CLASS } from '../testing/sampleClass';
 
@@ -69,14 +71,14 @@ it('creates a class, retries only the student who failed, and prints every slip'
   await fill('Roster', STUDENTS.join('\n'));
   await fill('End date', '2999-06-30');
   expect(await screen.findByText(/^The pool has room: 3 on atlas/)).toBeVisible();
-  expect(sent('student_enroll')).toEqual([]);
+  expect(sent('class_enroll')).toEqual([]);
 
   await press('Create 3 instances');
   expect(await screen.findByRole('alert')).toHaveTextContent(/^Failed for Alan TuringNot enough memory/);
   platform.users.failingStudents.clear();
   await press('Retry');
   await screen.findByRole('dialog', { name: '3 access slips' });
-  expect(sent('student_enroll')).toHaveLength(4);
+  expect(sent('class_enroll')).toMatchObject([{ students: { length: 3 } }, { students: [{ display_name: 'Alan Turing' }] }]);
   expect(sent('user_secret_issue')).toEqual([]);
 
   const print = vi.fn();
@@ -94,6 +96,43 @@ it('creates a class, retries only the student who failed, and prints every slip'
   expect(document.body).not.toHaveTextContent(key);
 });
 
+it('creates a class although its dialog is closed, and then offers the slips', async () => {
+  const { user, platform, sent, press } = await open({ page: 'users' });
+  const end = holdBatch(platform, 'class_enroll');
+  await press('New class…');
+  await fill('Class name', SAMPLE_CLASS);
+  await fill('Roster', STUDENTS.join('\n'));
+  await screen.findByRole('button', { name: 'Create 3 instances' });
+  await press('Create 3 instances');
+  await user.click(screen.getByText('Close', { selector: 'dialog button, dialog button *' }));
+
+  await end();
+  expect(await screen.findByText('The access slips for Linux 101 are ready.')).toBeVisible();
+  expect(screen.queryByRole('dialog')).toBeNull();
+  await press('Show slips');
+  expect(await screen.findByRole('dialog', { name: '3 access slips' })).toBeVisible();
+  expect(sent('batch_cancel')).toEqual([]);
+});
+
+it('issues new links on a retry if the response with the first ones was lost', async () => {
+  const { platform, sent, press } = await open({ page: 'users' });
+  const call = platform.call.bind(platform);
+  vi.spyOn(platform, 'call').mockImplementation(async (name, args) => {
+    const response: unknown = await call(name, args);
+    if (name === 'class_enroll' && sent(name).length === 1) throw toCommandRefused('connection lost', '');
+    return response as never;
+  });
+  await press('New class…');
+  await fill('Class name', SAMPLE_CLASS);
+  await fill('Roster', STUDENTS.join('\n'));
+  await screen.findByRole('button', { name: 'Create 3 instances' });
+  await press('Create 3 instances');
+
+  await press('Retry');
+  expect(await screen.findByRole('dialog', { name: '3 access slips' })).toBeVisible();
+  expect(sent('user_secret_issue')).toHaveLength(3);
+});
+
 it('creates nothing if the pool has no room, and offers user data only as an opt-in', async () => {
   const spec = { ...TINY.spec, memory_mib: 40 * 1024, first_boot: { user: '', ssh_keys: [], user_data: 'password: x' } };
   const { user, sent, press } = await open({ page: 'users' }, [], { templates: [{ ...TINY, spec }] });
@@ -102,7 +141,7 @@ it('creates nothing if the pool has no room, and offers user data only as an opt
   await fill('Roster', STUDENTS.join('\n'));
   expect(await screen.findByText(/Choose a smaller template/)).toBeVisible();
   await user.click(screen.getByRole('button', { name: 'Create 3 instances' }));
-  expect(sent('student_enroll')).toEqual([]);
+  expect(sent('class_enroll')).toEqual([]);
   expect(screen.getByRole('checkbox', { name: /^Include the template’s user data/ })).not.toBeChecked();
 });
 
@@ -115,8 +154,8 @@ it('adds only the late student of a roster file, and refuses a workbook', async 
   expect(await screen.findByText('Already in the class')).toBeVisible();
   await press('Create 1 instance');
   await screen.findByRole('dialog', { name: 'Access slip' });
-  expect(sent('student_enroll')).toMatchObject([
-    { class: { name: SAMPLE_CLASS, ends_at: expect.any(String) as string }, student: { display_name: 'Grace Hopper' } },
+  expect(sent('class_enroll')).toMatchObject([
+    { class: { name: SAMPLE_CLASS, ends_at: expect.any(String) as string }, students: [{ display_name: 'Grace Hopper' }] },
   ]);
 });
 
@@ -137,7 +176,7 @@ it('resets, extends and ends a class', async () => {
   expect(await screen.findByText(/^Students lose all their files/)).toBeVisible();
   await press('Reinstall 3');
   await waitFor(() => expect(screen.queryByRole('dialog')).toBeNull());
-  expect(sent('instance_act')).toMatchObject(STUDENTS.map(() => ({ action: 'reset' })));
+  expect(sent('instances_act')).toMatchObject([{ action: 'reset', instances: { length: 3 } }]);
 
   await choose('More', /^Change end date/);
   await fill('End date', '2999-06-30');
@@ -147,7 +186,7 @@ it('resets, extends and ends a class', async () => {
   await choose('More', /^End class/);
   await press('End class');
   expect(await screen.findByText('No users yet')).toBeVisible();
-  expect(sent('user_remove')).toMatchObject(STUDENTS.map(() => ({ delete_instances: true })));
+  expect(sent('users_remove')).toMatchObject([{ users: { length: 3 }, delete_instances: true }]);
 });
 
 it('adds a user with a quota, and keeps the instances of a removed user by default', async () => {
@@ -166,7 +205,7 @@ it('adds a user with a quota, and keeps the instances of a removed user by defau
   await choose('Actions for Ada Lovelace', /^Remove user/);
   expect(await screen.findByText(/^The instance stays as it is/)).toBeVisible();
   await press('Remove user');
-  await waitFor(() => expect(sent('user_remove')).toMatchObject([{ delete_instances: false }]));
+  await waitFor(() => expect(sent('users_remove')).toMatchObject([{ delete_instances: false }]));
 });
 
 it('shows an instance’s owner and gives it to another user', async () => {
@@ -237,7 +276,7 @@ it('does not recreate a user who was removed while the form was open', async () 
   await choose('Actions for Ada Lovelace', /^Edit user/);
   await fill('Name', 'Ada King');
 
-  await platform.call('user_remove', { id: saved[0]?.user.id ?? '', delete_instances: false });
+  await platform.call('users_remove', { batch: '', users: [saved[0]?.user.id ?? ''], delete_instances: false });
   await press('Save user');
 
   expect(await screen.findByText(/Nothing was saved/)).toBeVisible();
@@ -299,7 +338,7 @@ it('creates a class without instances, for labs', async () => {
   await screen.findByRole('button', { name: 'Add 3 students' });
   await press('Add 3 students');
   await screen.findByRole('dialog', { name: /slips/ });
-  expect(sent('student_enroll')).toMatchObject(STUDENTS.map(() => ({ student: { instance: null } })));
+  expect(sent('class_enroll')).toMatchObject([{ students: STUDENTS.map(() => ({ instance: null })) }]);
 });
 
 it('assigns a lab only if the hosts have room, and keeps the results when it ends', async () => {

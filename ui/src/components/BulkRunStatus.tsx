@@ -3,10 +3,11 @@ import { formatList } from '../domain/format';
 import { useI18n } from '../i18n/useI18n';
 import { Notice } from '../primitives/Panel';
 import { Progress } from '../primitives/Progress';
+import type { Batch } from '../session/useBatch';
 import type { BulkRun } from '../session/useBulkRun';
 
-/** The progress of a bulk run, and afterwards every target that failed, grouped by error. */
-export function BulkRunStatus<Target>({ run: { progress, failures }, nameOf }: { run: BulkRun<Target>; nameOf: (target: Target) => string }) {
+/** The progress of a bulk run or a batch, and afterwards every target that failed, grouped by error. */
+export function BulkRunStatus<Target>({ run: { progress, failures }, nameOf }: { run: BulkRun<Target> | Batch<Target>; nameOf: (target: Target) => string }) {
   const i18n = useI18n();
   if (progress) {
     return (
@@ -16,8 +17,8 @@ export function BulkRunStatus<Target>({ run: { progress, failures }, nameOf }: {
     );
   }
   const namesByError = new Map<string, string[]>();
-  for (const { placed, refused } of failures) {
-    const text = formatError(refused.error, i18n);
+  for (const { placed, error } of failures) {
+    const text = formatError(error, i18n);
     namesByError.set(text, [...(namesByError.get(text) ?? []), nameOf(placed)]);
   }
   return [...namesByError].map(([text, names]) => (

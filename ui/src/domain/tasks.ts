@@ -1,6 +1,6 @@
 // Merges, orders and describes the tasks of all hosts.
 
-import type { PlacedTask, Task, TaskList } from '../api/generated/contract';
+import type { PlacedTask, Task, TaskList, TaskStep } from '../api/generated/contract';
 import type { Message } from './message';
 import type { Pool } from './pool';
 
@@ -16,6 +16,21 @@ export interface TaskScope {
 const HISTORY_MAX = 5000;
 
 const PLAN_PURPOSES = ['drain', 'balance', 'consolidate', 'undo', 'refill'] as const;
+
+/** A batch is named after the action of its first step. */
+const BATCH_ACTIONS = [
+  'create',
+  'start',
+  'stop',
+  'force_stop',
+  'restart',
+  'delete',
+  'reinstall',
+  'remove_user',
+  'enter_maintenance',
+  'exit_maintenance',
+  'save_image',
+] as const;
 
 export function isRunning({ state }: Task): boolean {
   return state === 'running';
@@ -70,7 +85,23 @@ export function listTasks(tasks: TasksById, hosts: Pool['hosts'], { instanceId, 
 }
 
 /** Returns a task's title. `destination` is the name of the host that receives its data. */
-export function describeTask({ kind, target: { name } }: Task, destination: string): Message {
+export function describeTask({ kind, target: { name }, steps }: Task, destination: string): Message {
+  if (kind === 'batch') return describeBatch(name, steps);
   if (kind !== 'plan') return { key: `task.kind.${kind}`, values: { name, destination } };
   return { key: `task.plan.${PLAN_PURPOSES.find((purpose) => purpose === name) ?? 'other'}` };
+}
+
+/** A batch whose steps all have the same subject has that in its title. */
+function describeBatch(name: string, steps: readonly TaskStep[]): Message {
+  const action = BATCH_ACTIONS.find((candidate) => candidate === name);
+  if (!action) return { key: 'task.batch.other' };
+
+  const [subject, ...others] = new Set(steps.map((step) => step.subject));
+  return subject && others.length === 0 ? { key: `task.batch.${action}.named`, values: { name: subject } } : { key: `task.batch.${action}` };
+}
+
+export function describeTaskStep(task: Task, { kind, subject }: TaskStep): Message {
+  // Elsewhere this step also copies the last changes, which an edit does not.
+  if (task.kind === 'instance_edit' && kind === 'shut_down') return { key: 'task.step.shut_down.edit' };
+  return { key: `task.step.${kind}`, values: { name: subject ?? '' } };
 }

@@ -122,8 +122,8 @@ const REQUIRED_KEYS: Readonly<Record<string, ((value: string) => readonly string
   // An unknown state is shown as stale.
   SyncState: (state) => (state === 'unknown' ? [] : [`sync.state.${state}`, `sync.status.${state}`]),
   TaskAction: (action) => [`task.${action}`, `task.${action}.named`],
-  // A plan is named after its purpose.
-  TaskKind: (kind) => [kind === 'plan' ? 'task.plan.other' : `task.kind.${kind}`],
+  // A plan is named after its purpose, and a batch after its action.
+  TaskKind: (kind) => [kind === 'plan' || kind === 'batch' ? `task.${kind}.other` : `task.kind.${kind}`],
   TaskState: (state) => [`task.state.${state}`],
   TaskStepKind: (step) => [`task.step.${step}`],
   TermName: (term) => [`placement.term.${term}`, `placement.term.${term}.detail`, `placement.reason.${term}`],

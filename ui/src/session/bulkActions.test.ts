@@ -50,5 +50,5 @@ it('continues with the other instances when one fails', async () => {
     await nextTick();
     answers[index]?.(index === 2 ? refused : undefined);
   }
-  expect(await result).toEqual([{ placed: tenInstances[2], refused }]);
+  expect(await result).toEqual([{ placed: tenInstances[2], error: refused.error }]);
 });

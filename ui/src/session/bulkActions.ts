@@ -1,6 +1,7 @@
-// Runs an action on many instances or other targets, with limited concurrency and cancellation.
+// Runs an action on many targets from this page, with limited concurrency and cancellation. Unlike a batch, it ends
+// when the page closes.
 
-import type { Instance } from '../api/generated/contract';
+import type { ApiError, Instance } from '../api/generated/contract';
 import { formatNameWithNote, formatNameList } from '../domain/displayNames';
 import type { I18n } from '../i18n/useI18n';
 import { CommandRefused } from '../platform';
@@ -15,7 +16,7 @@ export interface BulkTarget {
 /** A target for which the action failed, and the error. */
 export interface BulkFailure<Target = BulkTarget> {
   readonly placed: Target;
-  readonly refused: CommandRefused;
+  readonly error: ApiError;
 }
 
 /** The work left undone when a bulk action is aborted. */
@@ -50,7 +51,7 @@ export async function runBulkAction<Target>(
         await action(target);
       } catch (thrown) {
         if (!(thrown instanceof CommandRefused)) throw thrown;
-        failures.push({ placed: target, refused: thrown });
+        failures.push({ placed: target, error: thrown.error });
       }
       completed += 1;
       onProgress(completed);
@@ -67,13 +68,19 @@ export async function runBulkAction<Target>(
  */
 export function createAbortReporter(toasts: ToastStore, i18n: I18n): (summary: AbortSummary) => void {
   return ({ skipped, failures }) => {
-    const { show } = toasts.getState();
-    if (skipped > 0) show({ kind: 'said', message: { key: 'bulk.skipped', values: { count: skipped } } });
-    if (failures.length === 0) return;
-    const names = formatNameList(
-      failures.map(({ placed }) => formatNameWithNote(placed.instance.spec)),
-      i18n,
-    );
-    show({ kind: 'refused', title: { key: 'bulk.failed_for', values: { names } }, reasons: [] });
+    if (skipped > 0) toasts.getState().show({ kind: 'said', message: { key: 'bulk.skipped', values: { count: skipped } } });
+    showFailedNames(toasts, failures, formatTargetName, i18n);
   };
+}
+
+/** Names the failed targets, if there are any, in a toast. */
+export function showFailedNames<Target>(toasts: ToastStore, failures: readonly BulkFailure<Target>[], nameOf: (target: Target) => string, i18n: I18n): void {
+  if (failures.length === 0) return;
+
+  const names = failures.map(({ placed }) => nameOf(placed));
+  toasts.getState().show({ kind: 'refused', title: { key: 'bulk.failed_for', values: { names: formatNameList(names, i18n) } }, reasons: [] });
+}
+
+export function formatTargetName({ instance }: BulkTarget): string {
+  return formatNameWithNote(instance.spec);
 }

@@ -18,12 +18,9 @@ interface SnapshotTarget {
 /** How long the toast offers to undo a rollback. Afterwards, the saved state is still in the snapshot list. */
 const UNDO_TOAST_DURATION_MS = 15_000;
 
-/**
- * Takes a snapshot to use as a source and waits for it. `withoutIdentity` omits the data that is unique to this
- * instance. Returns undefined if no snapshot results; a failed snapshot is shown as a toast.
- */
-export async function takeSnapshot(session: Dependencies, target: SnapshotTarget, name: string, withoutIdentity: boolean): Promise<DiskSnapshot | undefined> {
-  return runAndAwaitSnapshot(session, target, { kind: 'take', name, ...(withoutIdentity && { without_identity: true }) });
+/** Takes a snapshot to use as a source and waits for it. Returns undefined if no snapshot results; a failed snapshot is shown as a toast. */
+export async function takeSnapshot(session: Dependencies, target: SnapshotTarget, name: string): Promise<DiskSnapshot | undefined> {
+  return runAndAwaitSnapshot(session, target, { kind: 'take', name });
 }
 
 /** Takes a snapshot that the user asked for, and reports its outcome in a toast. */

@@ -1,6 +1,7 @@
 // A class for tests and screenshots.
 
 import type { SavedUser } from '../api/generated/contract';
+import { uuidV7 } from '../domain/uuid';
 import type { Platform } from '../platform';
 import { TINY } from '../platform/testing/scenes';
 
@@ -27,8 +28,7 @@ export const SAMPLE_STUDENTS: readonly string[] = [
 export async function enrollSampleClass(platform: Pick<Platform, 'call'>, names = SAMPLE_STUDENTS): Promise<SavedUser[]> {
   const settings = { name: SAMPLE_CLASS, template: TINY.spec, keep_user_data: false, ends_at: new Date(Date.now() + 30 * 86_400_000).toISOString() };
   const preview = await platform.call('class_preview', { class: settings, roster: names.join('\n') });
-  const enrollments = await Promise.all(
-    (preview.outcome === 'read' ? preview.students : []).map((student) => platform.call('student_enroll', { class: settings, student })),
-  );
+  const students = preview.outcome === 'read' ? preview.students : [];
+  const enrollments = await platform.call('class_enroll', { batch: uuidV7(), class: settings, students });
   return enrollments.map(({ saved }) => saved);
 }

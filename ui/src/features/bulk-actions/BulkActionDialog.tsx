@@ -1,22 +1,27 @@
 // Dialog that applies one lifecycle action, such as stop or delete, to one or more instances.
 
-import { useRef, useState } from 'react';
+import { useState } from 'react';
 
-import type { Instance, InstanceAction } from '../../api/generated/contract';
+import type { BatchStepStatus, Instance, InstanceAction } from '../../api/generated/contract';
+import { BatchControls } from '../../components/BatchControls';
 import { actionDisabledReason } from '../../domain/actions';
 import { reservedMib } from '../../domain/elastic';
-import { findPendingMigrations } from '../../domain/planExecution';
+import { findPendingMigrations, listPlanExecutions, planMigrations } from '../../domain/planExecution';
 import { totalDiskMib } from '../../domain/limits';
 import type { Message } from '../../domain/message';
 import { createHostNamer, formatNameWithNote } from '../../domain/displayNames';
 import { findInstance, type Pool } from '../../domain/pool';
 import { useI18n, type I18n } from '../../i18n/useI18n';
+import { CommandRefused } from '../../platform';
 import { Button } from '../../primitives/Button';
 import { Dialog } from '../../primitives/Dialog';
 import { Notice } from '../../primitives/Panel';
-import { useSession } from '../../session';
+import { useSession, type Session } from '../../session';
 import { restoreFromRecycleBin } from '../../session/recycleBin';
-import { runBulkAction, createAbortReporter, type BulkFailure, type BulkTarget } from '../../session/bulkActions';
+import { formatTargetName, type BulkTarget } from '../../session/bulkActions';
+import { offerAction } from '../../session/toasts';
+import { useBatch } from '../../session/useBatch';
+import { useCloseDialog } from '../../session/useCloseDialog';
 import styles from './BulkActionDialog.module.css';
 import { FailureList, groupExclusions, ExclusionList, formatBulkNames, BulkProgress, type ExclusionGroup } from './BulkActionParts';
 
@@ -31,106 +36,67 @@ function destroysInstance(action: InstanceAction): boolean {
   return action === 'delete' || action === 'reset';
 }
 
-type Stage =
-  | { readonly kind: 'asking' }
-  | { readonly kind: 'working'; readonly done: number }
-  | { readonly kind: 'ended'; readonly failures: readonly BulkFailure[] };
-
 /** Asks for one confirmation that states the consequences, then shows progress and any per-instance failures. */
 export function BulkActionDialog({ action, ids, warning }: { action: InstanceAction; ids: readonly string[]; warning?: Message | undefined }) {
   const session = useSession();
   const i18n = useI18n();
   // Captured when the dialog opens, so that the list cannot change before the user confirms.
   const [{ eligible, excluded }] = useState(() => partitionByEligibility(session.pool.getState().pool, ids, action));
-  const [stage, setStage] = useState<Stage>({ kind: 'asking' });
   const [attempted, setAttempted] = useState<readonly BulkTarget[]>(eligible);
-  const abortRef = useRef(new AbortController());
-  const close = () => {
-    abortRef.current.abort();
-    session.view.getState().openDialog(undefined);
-  };
+  const batch = useBatch(formatTargetName);
+  const close = useCloseDialog();
+
   const run = async (targets: readonly BulkTarget[]) => {
-    abortRef.current = new AbortController();
-    const { signal } = abortRef.current;
     setAttempted(targets);
-    setStage({ kind: 'working', done: 0 });
-    const cancelledMigrations: string[] = [];
-    // Capture the pending migrations now: cancelling the first one stops its plan, and the rest are then no longer
-    // pending.
-    const initiallyPending = findPendingMigrations(session.pool.getState().pool);
-    const applyAction = async ({ host: originalHostId, instance }: BulkTarget) => {
-      // The instance may have migrated while it was queued.
-      const { pool } = session.pool.getState();
-      const hostId = pool.places.get(instance.id) ?? originalHostId;
-      const updated = await session.platform.call('instance_act', { machine: hostId, instance: instance.id, action });
-      const migration = findPendingMigrations(pool).get(instance.id) ?? initiallyPending.get(instance.id);
-      if (destroysInstance(action) && migration && migration.to !== pool.hosts.get(hostId)?.host?.id)
-        cancelledMigrations.push(formatNameWithNote(instance.spec));
-      const { route, navigate } = session.view.getState();
-      // A reinstalled instance has a new ID.
-      if (updated && route.page === 'instance' && route.id === instance.id) navigate({ ...route, id: updated.id }, { replace: true });
-    };
-    const failures = await runBulkAction(targets, applyAction, {
-      signal,
-      onAborted: createAbortReporter(session.toasts, i18n),
-      onProgress: (done) => setStage((current) => (current.kind === 'working' ? { kind: 'working', done } : current)),
-    });
-    if (cancelledMigrations.length > 0) {
-      const values = { count: cancelledMigrations.length, names: formatBulkNames(cancelledMigrations, i18n) };
-      session.toasts.getState().show({ kind: 'said', message: { key: 'bulk.migration_cancelled', values } }, { durationMs: CANCELLED_MIGRATION_TOAST_MS });
+    // Deleting or reinstalling an instance stops its plan, so afterwards its migration is no longer pending.
+    const poolBefore = session.pool.getState().pool;
+
+    const result = await batch.run(targets, (id) => sendAction(session, id, action, targets));
+    if (!result) return;
+
+    const { succeeded, failures, skipped } = result;
+    const { show } = session.toasts.getState();
+    const unmigrated = destroysInstance(action) ? findUnmigrated(succeeded, poolBefore, session.pool.getState().pool) : [];
+    if (unmigrated.length > 0) {
+      const values = { count: unmigrated.length, names: formatBulkNames(unmigrated.map(formatTargetName), i18n) };
+      show({ kind: 'said', message: { key: 'bulk.migration_cancelled', values } }, { durationMs: CANCELLED_MIGRATION_TOAST_MS });
     }
-    if (signal.aborted) return;
-    if (failures.length > 0) {
-      setStage({ kind: 'ended', failures });
-      return;
-    }
+    if (skipped.length > 0) show({ kind: 'said', message: { key: 'bulk.skipped', values: { count: skipped.length } } });
+    if (failures.length > 0) return;
+
     close();
-    const message = { key: `bulk.${action}.done`, values: { count: targets.length } } as const;
-    if (action !== 'delete' || !session.supports('recycle_bin')) {
-      session.toasts.getState().show({ kind: 'said', message });
-      return;
-    }
-    const { show, dismiss } = session.toasts.getState();
-    const toast = show(
-      { kind: 'said', message },
-      {
-        durationMs: UNDO_TOAST_MS,
-        action: {
-          label: { key: 'recycle_bin.restore' },
-          run: () => {
-            dismiss(toast);
-            void restoreFromRecycleBin(session, targets);
-          },
-        },
-      },
-    );
+    if (succeeded.length > 0) reportSuccess(session, action, succeeded);
   };
-  const title =
-    stage.kind === 'ended'
-      ? i18n.t('bulk.failed', { count: stage.failures.length, total: attempted.length })
-      : formatTitle(action, attempted, session.pool.getState().pool, i18n);
+
+  const { progress, failures } = batch;
+  const hasFailed = failures.length > 0;
+  const isAsking = !progress && !hasFailed;
+  const title = hasFailed
+    ? i18n.t('bulk.failed', { count: failures.length, total: attempted.length })
+    : formatTitle(action, attempted, session.pool.getState().pool, i18n);
   return (
-    <Dialog title={title} closeLabel={i18n.t('dialog.close')} onClose={close} ignoreBackdropClick={stage.kind === 'working'}>
+    <Dialog title={title} closeLabel={i18n.t('dialog.close')} onClose={close} ignoreBackdropClick={progress !== undefined}>
       <div className={styles.body}>
-        {stage.kind === 'asking' && warning && <Notice tone="no">{i18n.format(warning)}</Notice>}
-        {stage.kind === 'asking' && <ActionSummary action={action} eligible={eligible} excluded={excluded} />}
-        {stage.kind === 'working' && <BulkProgress done={stage.done} count={attempted.length} />}
-        {stage.kind === 'ended' && <FailureList failures={stage.failures} />}
+        {isAsking && warning && <Notice tone="no">{i18n.format(warning)}</Notice>}
+        {isAsking && <ActionSummary action={action} eligible={attempted} excluded={excluded} />}
+        {progress && <BulkProgress {...progress} />}
+        <BatchControls batch={batch} />
+        {hasFailed && <FailureList failures={failures} />}
         <div className={styles.end}>
           <Button kind="quiet" onClick={close}>
-            {i18n.t(stage.kind === 'asking' ? 'dialog.cancel' : stage.kind === 'working' ? 'bulk.rest' : 'dialog.close')}
+            {i18n.t(isAsking ? 'dialog.cancel' : 'dialog.close')}
           </Button>
-          {stage.kind === 'asking' && (
+          {isAsking && (
             <Button
               kind={action === 'delete' ? 'danger' : 'primary'}
-              disabledReason={eligible.length === 0 ? i18n.t('bulk.none') : undefined}
-              onClick={() => void run(eligible)}
+              disabledReason={attempted.length === 0 ? i18n.t('bulk.none') : undefined}
+              onClick={() => void run(attempted)}
             >
-              {i18n.t(`bulk.${action}.yes`, { count: eligible.length })}
+              {i18n.t(`bulk.${action}.yes`, { count: attempted.length })}
             </Button>
           )}
-          {stage.kind === 'ended' && (
-            <Button kind="primary" icon="again" onClick={() => void run(stage.failures.map(({ placed }) => placed))}>
+          {hasFailed && (
+            <Button kind="primary" icon="again" onClick={() => void run(failures.map(({ placed }) => placed))}>
               {i18n.t('add_host.failed.retry')}
             </Button>
           )}
@@ -138,6 +104,48 @@ export function BulkActionDialog({ action, ids, warning }: { action: InstanceAct
       </div>
     </Dialog>
   );
+}
+
+/** Sends the action as one command. That for a single instance returns its replacement after a reinstall. */
+async function sendAction(session: Session, batch: string, action: InstanceAction, targets: readonly BulkTarget[]): Promise<readonly BatchStepStatus[]> {
+  const [only] = targets;
+  if (!only || targets.length > 1) return session.platform.call('instances_act', { batch, action, instances: targets.map(({ instance }) => instance.id) });
+
+  const { id } = only.instance;
+  try {
+    // The instance may have migrated since the dialog opened.
+    const host = session.pool.getState().pool.places.get(id) ?? only.host;
+    const updated = await session.platform.call('instance_act', { machine: host, instance: id, action });
+
+    // A reinstalled instance has a new ID.
+    const { route, navigate } = session.view.getState();
+    if (updated && route.page === 'instance' && route.id === id) navigate({ ...route, id: updated.id }, { replace: true });
+    return [{ state: 'succeeded', error: null }];
+  } catch (thrown) {
+    if (!(thrown instanceof CommandRefused)) throw thrown;
+    return [{ state: 'failed', error: thrown.error }];
+  }
+}
+
+/** Returns the destroyed instances whose migration was pending `before`, and did not complete until their turn came. */
+function findUnmigrated(destroyed: readonly BulkTarget[], before: Pool, after: Pool): readonly BulkTarget[] {
+  const pending = findPendingMigrations(before);
+  const plans = listPlanExecutions(after).map(({ plan }) => plan);
+  return destroyed.filter(({ instance: { id } }) => {
+    const migration = pending.get(id);
+    if (!migration || migration.to === findInstance(before, id)?.host.host?.id) return false;
+
+    const plan = plans.find((candidate) => candidate.id === migration.plan?.id);
+    return !plan || !planMigrations(plan).migrations.some(({ instance, state }) => instance === id && state === 'done');
+  });
+}
+
+/** Shows the result in a toast, which offers to undo a deletion. */
+function reportSuccess(session: Session, action: InstanceAction, targets: readonly BulkTarget[]): void {
+  const body = { kind: 'said', message: { key: `bulk.${action}.done`, values: { count: targets.length } } } as const;
+  if (action === 'delete' && session.supports('recycle_bin'))
+    offerAction(session.toasts, body, { label: { key: 'recycle_bin.restore' }, run: () => void restoreFromRecycleBin(session, targets) }, UNDO_TOAST_MS);
+  else session.toasts.getState().show(body);
 }
 
 /** Names a single instance together with its host, because another host may have an instance of the same name. */

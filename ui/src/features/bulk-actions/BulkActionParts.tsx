@@ -67,9 +67,9 @@ export function FailureList({ failures }: { failures: readonly BulkFailure[] }) 
   const { hosts } = session.pool.getState().pool;
   return (
     <ul className={styles.failures} role="alert">
-      {failures.map(({ placed, refused }) => {
+      {failures.map(({ placed, error }) => {
         const host = hosts.get(placed.host);
-        const { cause, remedy, details } = describeError(refused.error, i18n);
+        const { cause, remedy, details } = describeError(error, i18n);
         return (
           <li key={placed.instance.id}>
             <Notice tone="no">

@@ -1,6 +1,17 @@
 import { useRef, useState } from 'react';
 
-import type { ClassPlan, ClassSettings, InstanceSpec, RosterProblem, SavedUser, Student } from '../../api/generated/contract';
+import type {
+  ApiError,
+  BatchStepStatus,
+  ClassPlan,
+  ClassSettings,
+  Enrollment,
+  InstanceSpec,
+  RosterProblem,
+  SavedUser,
+  Student,
+} from '../../api/generated/contract';
+import { BatchControls } from '../../components/BatchControls';
 import { BulkRunStatus } from '../../components/BulkRunStatus';
 import { EndDateField } from '../../components/EndDate';
 import { templateDisplayTitle } from '../../domain/displayNames';
@@ -10,14 +21,16 @@ import { isLabInstance } from '../../domain/labs';
 import { totalDiskMib } from '../../domain/limits';
 import { classEnd, endOfDay, isUnusableEndDay, toDayInput, userLabel, type SchoolClass } from '../../domain/users';
 import { useI18n, type I18n } from '../../i18n/useI18n';
-import { CommandRefused } from '../../platform';
+import { toCommandRefused } from '../../platform/platform';
 import { Checkbox, Field, Select } from '../../primitives/Field';
 import { FormDialog } from '../../primitives/FormDialog';
 import { Disclosure, Log, Notice } from '../../primitives/Panel';
 import { useNow } from '../../primitives/useNow';
 import { useSession } from '../../session';
 import { showAccessSlips } from '../../session/accessSlips';
-import { useBulkRun } from '../../session/useBulkRun';
+import { offerAction } from '../../session/toasts';
+import { useBatch } from '../../session/useBatch';
+import { useCloseDialog } from '../../session/useCloseDialog';
 import { useUsers } from '../../session/useUsers';
 import styles from './Classes.module.css';
 import { CapacityVerdict, StudentList } from './PlanReview';
@@ -49,7 +62,8 @@ export function EnrollDialog({ existing }: { existing: SchoolClass | undefined }
   const canSharePages = session.pool(({ pool }) => [...pool.hosts.values()].some(({ host }) => host?.overcommit?.page_sharing));
   const [endDay, setEndDay] = useState(() => toDayInput(existing && classEnd(existing)));
   const [isSubmitted, setSubmitted] = useState(false);
-  const bulk = useBulkRun<Student>();
+  const batch = useBatch(studentName);
+  const close = useCloseDialog();
   const saved = useRef<SavedUser[]>([]);
 
   const template = templates.find(({ value }) => value === templateId) ?? templates[0];
@@ -64,7 +78,7 @@ export function EnrollDialog({ existing }: { existing: SchoolClass | undefined }
   const fullPlan = preview?.outcome === 'read' ? preview : undefined;
   const plan = fullPlan && isForLabs ? withoutInstances(fullPlan) : fullPlan;
   const rosterProblem = preview?.outcome === 'unreadable' ? describeRosterProblem(preview.problem, i18n) : undefined;
-  const pending = bulk.remaining ?? plan?.students.filter(({ instance, is_member }) => instance !== null || !is_member) ?? [];
+  const pending = batch.remaining ?? plan?.students.filter(({ instance, is_member }) => instance !== null || !is_member) ?? [];
   const isEndInvalid = isUnusableEndDay(endDay, now);
 
   const findObstacle = () => {
@@ -81,17 +95,34 @@ export function EnrollDialog({ existing }: { existing: SchoolClass | undefined }
     if (saved.current.length > 0) session.view.getState().navigate({ page: 'users', id: name.trim(), ...(isForLabs && { tab: 'lab' }) });
     showAccessSlips(session.view, saved.current);
   };
+  const keepSlip = async ({ saved: enrolled, error: instanceError }: Enrollment, student: Student | undefined): Promise<BatchStepStatus> => {
+    const { user, secret } = enrolled;
+    // If the response that had a new user's secret was lost, the student would get no slip.
+    const lacksSecret = student?.is_member === false && secret === undefined && !saved.current.some((earlier) => earlier.user.id === user.id);
+    try {
+      saved.current.push(lacksSecret ? await session.platform.call('user_secret_issue', { id: user.id }) : enrolled);
+      return toStepStatus(instanceError);
+    } catch (thrown) {
+      return toStepStatus(toCommandRefused(thrown, '').error);
+    }
+  };
   const enroll = async (classSettings: ClassSettings) => {
     setSubmitted(true);
-    const enrollOne = async (student: Student) => {
-      const enrollment = await session.platform.call('student_enroll', { class: classSettings, student });
-      const { user, secret } = enrollment.saved;
-      // If the response that had a new user's secret was lost, the student would get no slip.
-      const lacksSecret = !student.is_member && secret === undefined && !saved.current.some((earlier) => earlier.user.id === user.id);
-      saved.current.push(lacksSecret ? await session.platform.call('user_secret_issue', { id: user.id }) : enrollment.saved);
-      if (enrollment.error) throw new CommandRefused({ error: enrollment.error, machine: null, request_id: '' });
-    };
-    if (await bulk.run(pending, enrollOne)) finish();
+    const students = [...pending];
+    const result = await batch.run(students, async (id) => {
+      const steps: BatchStepStatus[] = [];
+      const enrollments = await session.platform.call('class_enroll', { batch: id, class: classSettings, students });
+      for (const [index, enrollment] of enrollments.entries()) steps.push(await keepSlip(enrollment, students[index]));
+      return steps;
+    });
+
+    if (batch.isDialogOpen()) {
+      if (result?.succeeded.length === students.length) finish();
+    } else if (saved.current.some(({ secret }) => secret !== undefined)) {
+      // Only this page has the secrets, so the offer stays. Opening the slips unasked could replace another form.
+      const message = { key: 'slips.ready', values: { name: classSettings.name } } as const;
+      offerAction(session.toasts, { kind: 'said', message }, { label: { key: 'slips.show' }, run: finish }, Infinity);
+    }
   };
 
   const count = pending.length;
@@ -102,12 +133,12 @@ export function EnrollDialog({ existing }: { existing: SchoolClass | undefined }
       title={existing ? i18n.t('classes.add.title', { name }) : i18n.t('classes.new.title')}
       subtitle={i18n.t('classes.new.line')}
       closeLabel={i18n.t('dialog.close')}
-      cancelLabel={i18n.t(bulk.progress ? 'bulk.rest' : isSubmitted ? 'slips.continue' : 'dialog.cancel')}
+      cancelLabel={i18n.t(batch.progress ? 'dialog.close' : isSubmitted ? 'slips.continue' : 'dialog.cancel')}
       submit={{
         label: isSubmitted ? i18n.t('add_host.failed.retry') : count > 0 ? i18n.t(submitKey, { count }) : i18n.t(`${submitKey}.empty`),
         disabledReason,
       }}
-      busyLabel={bulk.progress && i18n.t('classes.creating')}
+      busyLabel={batch.progress && i18n.t('classes.creating')}
       note={
         !isSubmitted &&
         (error ?? plan) && (
@@ -116,15 +147,17 @@ export function EnrollDialog({ existing }: { existing: SchoolClass | undefined }
           </div>
         )
       }
-      onClose={bulk.progress ? bulk.stop : finish}
+      onClose={batch.progress ? close : finish}
       onSubmit={() => {
-        if (settings && disabledReason === undefined && !bulk.progress) void enroll(settings);
+        if (settings && disabledReason === undefined) void enroll(settings);
       }}
     >
       {isSubmitted ? (
         <>
-          {bulk.remaining && <p>{i18n.t('classes.incomplete', { count })}</p>}
-          <BulkRunStatus run={bulk} nameOf={(student) => student.display_name} />
+          {batch.remaining && <p>{i18n.t('classes.incomplete', { count })}</p>}
+          <BulkRunStatus run={batch} nameOf={studentName} />
+          <BatchControls batch={batch} />
+          {batch.progress && <p>{i18n.t('slips.later')}</p>}
         </>
       ) : (
         <>
@@ -170,6 +203,15 @@ export function EnrollDialog({ existing }: { existing: SchoolClass | undefined }
       )}
     </FormDialog>
   );
+}
+
+function studentName({ display_name: name }: Student): string {
+  return name;
+}
+
+function toStepStatus(error: ApiError | null): BatchStepStatus {
+  if (!error) return { state: 'succeeded', error };
+  return { state: error.code === 'cancelled' ? 'cancelled' : 'failed', error };
 }
 
 /** The templates, preceded by a classmate's instance, so that late students get what the others have. */

@@ -34,7 +34,7 @@ export function CloneInstanceDialog({ id, snapshot: snapshotId }: { id: string; 
   const clone = async () => {
     close();
     try {
-      const source = snapshot ?? (await takeSnapshot(session, { host: hostId, instance }, i18n.t('clone.snapshot', { name }), false));
+      const source = snapshot ?? (await takeSnapshot(session, { host: hostId, instance }, i18n.t('clone.snapshot', { name })));
       if (!source) return;
       const action = { kind: 'clone', snapshot: source.id, name, start } as const;
       const created = await session.platform.call('instance_snapshot', { machine: hostId, instance: id, action });

@@ -12,7 +12,6 @@ import { FormDialog } from '../../primitives/FormDialog';
 import { Log } from '../../primitives/Panel';
 import { useSession } from '../../session';
 import { showCommandError } from '../../session/instances';
-import { takeSnapshot } from '../../session/snapshots';
 import { useCloseDialog } from '../../session/useCloseDialog';
 import { useImageReplacement } from '../../session/useImageReplacement';
 
@@ -20,8 +19,8 @@ import { useImageReplacement } from '../../session/useImageReplacement';
 const REMOVE_IDENTITY_COMMANDS = 'sudo cloud-init clean --logs --machine-id\nsudo rm -f /etc/ssh/ssh_host_* ~/.ssh/authorized_keys';
 
 /**
- * Dialog that saves an instance's first disk, or a snapshot of it, as an image. For a running instance it first takes
- * a snapshot, which is not deleted afterwards.
+ * Dialog that saves an instance's first disk, or a snapshot of it, as an image. The agent reads a running
+ * instance's disk from a temporary snapshot.
  */
 export function SaveImageDialog({ id, snapshot: snapshotId }: { id: string; snapshot: string | undefined }) {
   const session = useSession();
@@ -48,13 +47,16 @@ export function SaveImageDialog({ id, snapshot: snapshotId }: { id: string; snap
     close();
     const startRoute = session.view.getState().route;
     try {
-      const target = { host: host.id, instance };
-      const sourceSnapshot =
-        snapshot ??
-        (isRunning ? await takeSnapshot(session, target, i18n.t('save.snapshot', { image: name }), canRemoveIdentity && removeIdentity) : undefined);
-      if (isRunning && !sourceSnapshot) return;
-      const request = { instance: id, title, ...(sourceSnapshot && { snapshot: sourceSnapshot.id }), ...(replacement.isConfirmed && { replace: true }) };
-      await session.platform.call('download_image', { host: host.id, image: name, request });
+      await session.platform.call('image_save', {
+        host: host.id,
+        instance: id,
+        image: name,
+        title,
+        replace: replacement.isConfirmed,
+        snapshot: snapshot?.id ?? null,
+        without_identity: canRemoveIdentity && removeIdentity,
+      });
+
       // Show the progress on the Images page, unless the user has moved on meanwhile.
       const { dialog, route, navigate } = session.view.getState();
       if (!dialog && route === startRoute) navigate({ page: 'images' });

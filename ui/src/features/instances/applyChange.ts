@@ -12,10 +12,12 @@ export async function applyChange(session: Session, instance: Instance, change: 
   const values = { name: change.name ?? instance.spec.name };
   const willRestart = instance.wanted_running && needsRestart(change, instance);
   // The call returns only after the instance has stopped, and its page shows no change until then.
-  if (willRestart) toasts.show({ kind: 'said', message: { key: 'change.restarts', values } });
+  const restartToast = willRestart ? toasts.show({ kind: 'said', message: { key: 'change.restarts', values } }) : undefined;
   try {
     await session.platform.call('instance_update', { machine: host.id, instance: instance.id, change });
   } catch (thrown) {
+    // The host refuses an edit before it shuts the instance down.
+    if (restartToast !== undefined) toasts.dismiss(restartToast);
     showCommandError(session.toasts, thrown);
   }
 }

@@ -1,7 +1,7 @@
 import { Link } from '../../components/Link';
 import { describeError } from '../../domain/errors';
 import { formatDateTime } from '../../domain/format';
-import { isRunning } from '../../domain/tasks';
+import { describeTaskStep, isRunning } from '../../domain/tasks';
 import { useI18n } from '../../i18n/useI18n';
 import { Card, Status } from '../../primitives/Page';
 import { Disclosure, Fact, Facts, Notice } from '../../primitives/Panel';
@@ -49,10 +49,10 @@ export function TaskDetails({ row }: { row: TaskRow }) {
         </Facts>
         {task.steps.length > 0 && (
           <ol className={styles.steps} aria-label={i18n.t('task.steps')}>
-            {task.steps.map(({ kind, subject, state }, index) => (
+            {task.steps.map((step, index) => (
               <li key={index}>
-                <Status tone={STATE_TONES[state]}>{i18n.t(`task.step.${kind}`, { name: subject ?? '' })}</Status>
-                <small>{i18n.t(`task.state.${state}`)}</small>
+                <Status tone={STATE_TONES[step.state]}>{i18n.format(describeTaskStep(task, step))}</Status>
+                <small>{i18n.t(`task.state.${step.state}`)}</small>
               </li>
             ))}
           </ol>

@@ -47,6 +47,7 @@ export const audit = {
   'audit.backup_browse': 'opened a backup to browse its files',
   'audit.backup_download': 'downloaded files from a backup',
   'audit.backups_restore': 'restored an instance from a backup',
+  'audit.batch_start': 'started a batch of changes',
   'audit.plan_begin': 'executed a plan',
   'audit.plan_steer': 'paused or resumed a plan',
   'audit.plan_end': 'cancelled a plan',

@@ -81,6 +81,8 @@ export const list = {
   'bulk.more': 'and {{count}} more',
   'bulk.none': 'This action is not available for any selected instance.',
   'bulk.progress': '{{done}} of {{count}} done',
+  'bulk.continues': 'This continues if you close the dialog or the window.',
+  'bulk.stopping': 'Waiting for the steps that have already started.',
   'bulk.rest': 'Skip remaining',
   'bulk.skipped_one': '1 instance was skipped and is unchanged.',
   'bulk.skipped_other': '{{count}} instances were skipped and are unchanged.',

@@ -50,6 +50,7 @@ export const audit: InWords<typeof english> = {
   'audit.backup_browse': '打开了备份以浏览文件',
   'audit.backup_download': '从备份下载了文件',
   'audit.backups_restore': '从备份还原了实例',
+  'audit.batch_start': '发起了批量操作',
   'audit.plan_begin': '执行了计划',
   'audit.plan_steer': '暂停或继续执行了计划',
   'audit.plan_end': '取消了计划',

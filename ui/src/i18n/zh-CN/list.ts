@@ -82,6 +82,8 @@ export const list: InWords<typeof english> = {
   'bulk.more': '另有 {{count}} 个',
   'bulk.none': '所选实例均不支持此操作。',
   'bulk.progress': '已完成 {{done}} / {{count}}',
+  'bulk.continues': '关闭对话框或窗口后，操作仍会继续。',
+  'bulk.stopping': '正在等待已开始的步骤完成。',
   'bulk.rest': '跳过剩余项',
   'bulk.skipped_one': '已跳过 {{count}} 个实例，未做更改。',
   'bulk.skipped_other': '已跳过 {{count}} 个实例，未做更改。',

@@ -1,12 +1,12 @@
 // Translates the app's commands into the simulator's requests. Commands name objects by ID, and actions by name.
 
-import type { CommandResults, GeneratedPlan, InstanceRequest, PolicyName } from '../../api/generated/contract';
+import type { BatchStepStatus, CommandResults, GeneratedPlan, InstanceRequest, PolicyName } from '../../api/generated/contract';
 import type { Action, Automation } from '../../api/generated/practice';
 import { SIMULATED_ACTIONS } from '../../domain/practiceRestrictions';
 import { currentI18n } from '../../i18n/useI18n';
 import type { CommandArgs, CommandName } from '../platform';
 import type { PracticeController } from './controller';
-import { refusal } from './errors';
+import { refusal, toRefusal } from './errors';
 import type { PlanSteps, PlanTracker } from './planTracker';
 import { toPoolView } from './poolView';
 
@@ -80,6 +80,20 @@ export function createCommandHandlers(practice: PracticeController, plans: PlanT
     instance_act: ({ instance, action }) => {
       const kind = SIMULATED_ACTIONS[action];
       return kind && apply({ kind, instance: instanceOf(instance).name });
+    },
+    // The batch ends at once, so nothing asks for its progress or cancels it.
+    instances_act: ({ instances, action }) => {
+      const kind = SIMULATED_ACTIONS[action];
+      if (!kind) return undefined;
+
+      return instances.map((id): BatchStepStatus => {
+        try {
+          apply({ kind, instance: instanceOf(id).name });
+          return { state: 'succeeded', error: null };
+        } catch (thrown) {
+          return { state: 'failed', error: toRefusal(thrown, state().restrictions).error };
+        }
+      });
     },
     instance_migrate: ({ instance: id, action }) => {
       const instance = instanceOf(id).name;

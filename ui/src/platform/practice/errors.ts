@@ -10,6 +10,11 @@ export function refusal(message: string): CommandRefused {
   return new CommandRefused({ error: { code: 'wrong_state', message, details: { why: 'simulated' } }, machine: null, request_id: '' });
 }
 
+/** Converts what a command handler threw to a command error. Rethrows anything that is not a refusal. */
+export function toRefusal(thrown: unknown, restrictions: Restrictions): CommandRefused {
+  return thrown instanceof CommandRefused ? thrown : refusal(explainRefusal(thrown, restrictions));
+}
+
 /** Says why the controller refused a request, in the UI's language. Rethrows anything that is not a refusal. */
 export function explainRefusal(thrown: unknown, restrictions: Restrictions): string {
   const i18n = currentI18n();

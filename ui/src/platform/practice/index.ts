@@ -7,7 +7,7 @@ import { CommandRefused, type CommandArgs, type CommandName, type Platform, type
 import { createCommandHandlers, type CommandHandlers } from './commands';
 import { createPracticeController, type PracticeController } from './controller';
 import type { Engine } from './engine';
-import { explainRefusal, refusal } from './errors';
+import { toRefusal } from './errors';
 import { createPlanTracker } from './planTracker';
 import { diffPools } from './poolDelta';
 import { toPoolView, toTemplate } from './poolView';
@@ -76,7 +76,7 @@ export function createPracticePlatform(engine: Engine, options: PracticeOptions 
     try {
       result = handlers[name]?.(args);
     } catch (thrown) {
-      throw thrown instanceof CommandRefused ? thrown : refusal(explainRefusal(thrown, store.getState().restrictions));
+      throw toRefusal(thrown, store.getState().restrictions);
     }
     if (result === undefined) throw notModelled(name);
     if (PLAN_COMMANDS.includes(name)) publishPool(false);

@@ -80,6 +80,13 @@ describe('commands', () => {
     await platform.call('instance_act', { ...target, action: 'stop' });
     expect(instance('db')?.state).toBe('stopped');
   });
+
+  it('carries on with a batch after a step has failed', async () => {
+    const { platform, instance } = await openPool();
+    const steps = await platform.call('instances_act', { batch: '', action: 'stop', instances: ['gone', instance('db')?.id ?? ''] });
+    expect(steps.map(({ state }) => state)).toEqual(['failed', 'succeeded']);
+    expect(instance('db')?.state).toBe('stopped');
+  });
 });
 
 describe('the pool feed', () => {

@@ -10,11 +10,13 @@ import type {
   ApiError,
   InstanceBatch,
   BatchOutcome,
+  BatchStepStatus,
   ChecklistItem,
   Command,
   CreatedToken,
   HostInfo,
   Instance,
+  InstanceAction,
   InitialState,
   InstanceRequest,
   RecycleBinItem,
@@ -368,6 +370,12 @@ export class ScriptedPlatform implements Platform {
         return this.createBatch(command.args.batch);
       case 'instance_act':
         return this.handleInstanceAction(command.args);
+      case 'instances_act':
+        return command.args.instances.map((id) => this.runBatchStep(id, command.args.action));
+      case 'batch_progress':
+      case 'batch_cancel':
+      case 'image_save':
+        return null;
       case 'instance_snapshot':
         return this.handleSnapshotAction(command.args);
       case 'set_snapshot_schedule':
@@ -882,6 +890,16 @@ export class ScriptedPlatform implements Platform {
     const instance = { ...applyPendingHardware(current.instance), state, progress: null, usage: null } satisfies Instance;
     this.updatePool({ instances: [{ machine: host, instance }] });
     return instance;
+  }
+
+  /** A step fails if the script refuses the same action on that instance alone. */
+  private runBatchStep(instance: string, action: InstanceAction): BatchStepStatus {
+    const args = { machine: this.pool.instances.find((placed) => placed.instance.id === instance)?.machine ?? '', instance, action };
+    const error = this.script.refuse?.({ name: 'instance_act', args });
+    if (error) return { state: 'failed', error };
+
+    this.handleInstanceAction(args);
+    return { state: 'succeeded', error: null };
   }
 
   private handleSnapshotAction({ machine: host, instance: id, action }: CommandArgs<'instance_snapshot'>): Instance {

@@ -1,6 +1,7 @@
 // The user and class commands of the scripted platform.
 
 import type {
+  BatchStepStatus,
   ClassPreview,
   ClassSettings,
   Command,
@@ -16,16 +17,7 @@ import type {
 import { previewBatch } from './batch';
 import { buildInstance, fixtureId } from './scenes';
 
-const USER_COMMANDS = [
-  'users_list',
-  'users_save',
-  'user_secret_issue',
-  'user_remove',
-  'roster_decode',
-  'class_preview',
-  'student_enroll',
-  'qr_encode',
-] as const;
+const USER_COMMANDS = ['users_list', 'users_save', 'user_secret_issue', 'users_remove', 'roster_decode', 'class_preview', 'class_enroll', 'qr_encode'] as const;
 
 type UserCommand = Extract<Command, { name: (typeof USER_COMMANDS)[number] }>;
 
@@ -59,11 +51,11 @@ export class ScriptedUsers {
         return command.args.request.users.map((spec) => this.save(spec));
       case 'user_secret_issue':
         return { user: this.users.find(({ id }) => id === command.args.id), secret: this.newSecret() };
-      case 'user_remove': {
-        const removed = this.users.filter(({ id }) => id === command.args.id);
+      case 'users_remove': {
+        const removed = this.users.filter(({ id }) => command.args.users.includes(id));
         if (command.args.delete_instances) this.host.update({ removed: removed.flatMap((user) => this.instancesOf(user)) });
         this.users = this.users.filter((user) => !removed.includes(user));
-        return null;
+        return command.args.users.map((): BatchStepStatus => ({ state: 'succeeded', error: null }));
       }
       case 'roster_decode': {
         const text = atob(command.args.base64);
@@ -71,8 +63,8 @@ export class ScriptedUsers {
       }
       case 'class_preview':
         return this.preview(command.args.class, command.args.roster);
-      case 'student_enroll':
-        return this.enroll(command.args.class, command.args.student);
+      case 'class_enroll':
+        return command.args.students.map((student) => this.enroll(command.args.class, student));
       case 'qr_encode':
         return command.args.texts.map(checkerboard);
     }

@@ -1,0 +1,55 @@
+// Follows a batch: a command of many steps that an agent carries out, whether or not this page stays open.
+
+import type { BatchStepStatus } from '../api/generated/contract';
+import { uuidV7 } from '../domain/uuid';
+import type { Platform } from '../platform';
+
+export const PROGRESS_POLL_INTERVAL_MS = 500;
+
+export interface BatchProgress {
+  readonly done: number;
+  readonly count: number;
+}
+
+interface BatchObserver {
+  readonly onProgress: (progress: BatchProgress) => void;
+  /** Aborting it skips the steps that have not started. The command still returns as usual. */
+  readonly signal: AbortSignal;
+}
+
+/** Calls `start` with the ID of a new batch, and reports the batch's progress until that call has ended. */
+export async function runBatch<Result>(
+  platform: Pick<Platform, 'call'>,
+  start: (batch: string) => Promise<Result>,
+  { onProgress, signal }: BatchObserver,
+): Promise<Result> {
+  const batch = uuidV7();
+  let hasEnded = false;
+
+  // The errors of both requests are ignored: the next poll repeats them, and `start` alone tells the outcome.
+  const cancel = () => void platform.call('batch_cancel', { batch }).catch(() => undefined);
+  const poll = async () => {
+    // A cancellation that arrived before the agent had the batch found nothing to cancel.
+    if (signal.aborted) cancel();
+
+    const steps = await platform.call('batch_progress', { batch }).catch(() => null);
+    if (hasEnded) return;
+
+    if (steps && steps.length > 0) onProgress({ done: steps.filter(hasStepEnded).length, count: steps.length });
+    timer = setTimeout(() => void poll(), PROGRESS_POLL_INTERVAL_MS);
+  };
+
+  let timer = setTimeout(() => void poll(), PROGRESS_POLL_INTERVAL_MS);
+  signal.addEventListener('abort', cancel);
+  try {
+    return await start(batch);
+  } finally {
+    hasEnded = true;
+    clearTimeout(timer);
+    signal.removeEventListener('abort', cancel);
+  }
+}
+
+function hasStepEnded({ state }: BatchStepStatus): boolean {
+  return state !== 'pending' && state !== 'running';
+}
