@@ -20,6 +20,7 @@ pub fn daily_job(dir: &Path) -> BackupJobSpec {
     BackupJobSpec {
         name: "Nightly".to_owned(),
         schedule: Schedule::every_hours(24),
+        host: None,
         selection: None,
         retention: BackupRetention {
             daily: 7,

@@ -7,13 +7,14 @@ use std::path::{Path, PathBuf};
 use api::client::{Client, ClientError, LocalConnector, RequestContext};
 use api::{BackupConfig, BackupLocation, ClusterConfig, DiskSpec, ErrorCode, InstanceSpec, Mib};
 use millpond_backend::contract::{
-    BackupAction, BackupActionResult, BackupRetention, Command, InstanceRequest, PoolHost, Template,
+    BackupAction, BackupActionResult, Command, InstanceRequest, PoolHost, Template,
 };
 use rustix::process::Signal;
 use support::{AgentOptions, AgentProcess, ExecTarget, wait_until_async};
 use uuid::Uuid;
 
 use crate::agent_host::{AgentHost, BOOT_TIMEOUT, read_marker, write_marker};
+use crate::backup_jobs::daily_job;
 use crate::backups::{daily_backup_config, find_instance_id, restore_and_wait, wait_for_backup};
 use crate::cluster_setup::{form_cluster, wait_for_peers};
 use crate::desktop_user::DesktopUser;
@@ -109,22 +110,16 @@ mod long {
             let created: Result<api::Instance, _> = user.invoke("create", command).await;
             created.expect("instance is created");
         }
-        let enable = BackupAction::Enable {
-            directory: store.path().display().to_string(),
-            target_host: None,
-            every_hours: 24,
-            retention: BackupRetention {
-                daily: 7,
-                weekly: 0,
-                monthly: 0,
-            },
-            selection: None,
-            all_hosts: false,
+        let job = Uuid::now_v7();
+        let save = BackupAction::SaveJob {
+            id: job,
+            spec: daily_job(store.path()),
         };
-        let key = run_backup_action(&user, &host, enable)
+        let key = run_backup_action(&user, &host, save)
             .await
             .new_key
             .expect("new recovery key is returned");
+        run_backup_action(&user, &host, BackupAction::RunJob { id: job }).await;
         wait_for_backup_status(&user, &host, "both instances are backed up", |status| {
             let backed_up = status.instances.iter().filter(|entry| entry.taken_at.is_some());
             backed_up.count() == 2

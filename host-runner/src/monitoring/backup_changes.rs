@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 
 use api::{
-    BackupConfig, BackupExpiry, BackupJob, BackupRetention, BackupSelection, OffsiteCopy, RemoteTarget,
-    Schedule, is_throwaway,
+    BackupExpiry, BackupJob, BackupRetention, BackupSelection, OffsiteCopy, RemoteTarget, Schedule,
+    is_throwaway,
 };
 use uuid::Uuid;
 
@@ -17,14 +17,12 @@ pub struct BackupSettings {
     /// By job.
     pub offsite_copies: BTreeMap<Uuid, OffsiteCopy>,
     pub targets: Vec<RemoteTarget>,
-    /// The job of this host alone.
-    pub host_job: Option<BackupConfig>,
     pub expiry: BackupExpiry,
 }
 
 impl BackupSettings {
     /// Describes how `after` is weaker, in phrases whose subject is the user who has made the change.
-    pub fn describe_weakening(&self, after: &Self, host_name: &str) -> Vec<String> {
+    pub fn describe_weakening(&self, after: &Self) -> Vec<String> {
         let mut changes = Vec::new();
 
         // The self-test deletes its own jobs.
@@ -59,15 +57,6 @@ impl BackupSettings {
             }
         }
 
-        if let Some(job) = &self.host_job {
-            let actions = weakening_of_host_job(job, after.host_job.as_ref());
-            changes.extend(
-                actions
-                    .iter()
-                    .map(|action| format!("{action} the backups of host {}", sanitize(host_name))),
-            );
-        }
-
         if after.expiry.manual_days < self.expiry.manual_days
             || after.expiry.deleted_days < self.expiry.deleted_days
         {
@@ -96,24 +85,25 @@ pub fn describe_weakened_locks(
     targets.iter().filter_map(describe).collect()
 }
 
-const SHORTENED: &str = "shortened the retention of";
-const SLOWED: &str = "made fewer runs of";
-const REDIRECTED: &str = "changed the target of";
-/// Whoever has the new key can read the backups, and the owner of the old one no longer can.
-const REKEYED: &str = "replaced the recovery key of";
-
 fn weakening_of_job(before: &BackupJob, after: &BackupJob) -> Vec<&'static str> {
     let (old, new) = (&before.spec, &after.spec);
     select([
         ("paused", new.is_paused && !old.is_paused),
-        (SHORTENED, is_shorter(new.retention, old.retention)),
-        (SLOWED, is_rarer(&new.schedule, &old.schedule)),
+        (
+            "shortened the retention of",
+            is_shorter(new.retention, old.retention),
+        ),
+        ("made fewer runs of", is_rarer(&new.schedule, &old.schedule)),
         (
             "removed instances from",
             is_narrower(new.selection.as_ref(), old.selection.as_ref()),
         ),
-        (REDIRECTED, new.target != old.target),
-        (REKEYED, after.recovery_key != before.recovery_key),
+        ("changed the target of", new.target != old.target),
+        // Whoever has the new key can read the backups, and the owner of the old one no longer can.
+        (
+            "replaced the recovery key of",
+            after.recovery_key != before.recovery_key,
+        ),
     ])
 }
 
@@ -129,28 +119,6 @@ fn weakening_of_offsite_copy(old: &OffsiteCopy, new: Option<&OffsiteCopy>) -> Ve
         ),
         ("changed the off-site target of", new.target != old.target),
         ("slowed the off-site copy of", limit(new) < limit(old)),
-    ])
-}
-
-fn weakening_of_host_job(old: &BackupConfig, new: Option<&BackupConfig>) -> Vec<&'static str> {
-    let Some(new) = new else {
-        return vec!["disabled"];
-    };
-    select([
-        (
-            SHORTENED,
-            new.daily < old.daily || new.weekly < old.weekly || new.monthly < old.monthly,
-        ),
-        (SLOWED, new.every_hours > old.every_hours),
-        (
-            "removed instances from",
-            is_narrower(new.only.as_ref(), old.only.as_ref()),
-        ),
-        (
-            REDIRECTED,
-            (&new.folder, new.machine) != (&old.folder, old.machine),
-        ),
-        (REKEYED, new.recovery_key != old.recovery_key),
     ])
 }
 
@@ -247,16 +215,12 @@ mod tests {
             let mut after = settings();
             edit(&mut after);
 
-            let changes = settings().describe_weakening(&after, "atlas");
+            let changes = settings().describe_weakening(&after);
             assert!(
                 matches!(&changes[..], [change] if change.contains(expected)),
                 "{expected}: {changes:?}"
             );
-            assert_eq!(
-                after.describe_weakening(&settings(), "atlas"),
-                [""; 0],
-                "{expected}"
-            );
+            assert_eq!(after.describe_weakening(&settings()), [""; 0], "{expected}");
         }
     }
 
@@ -287,7 +251,7 @@ mod tests {
         after.jobs[0].recovery_key = "age1b".to_owned();
 
         assert_eq!(
-            settings().describe_weakening(&after, "atlas"),
+            settings().describe_weakening(&after),
             [
                 "changed the target of the backup job nightly",
                 "replaced the recovery key of the backup job nightly"
@@ -299,9 +263,9 @@ mod tests {
     fn deleting_the_job_of_a_self_test_is_no_weakening() {
         let mut before = settings();
         let after = BackupSettings::default();
-        assert_eq!(before.describe_weakening(&after, "atlas").len(), 1);
+        assert_eq!(before.describe_weakening(&after).len(), 1);
 
         before.jobs[0].id = api::throwaway_id(Uuid::nil());
-        assert_eq!(before.describe_weakening(&after, "atlas"), [""; 0]);
+        assert_eq!(before.describe_weakening(&after), [""; 0]);
     }
 }

@@ -82,10 +82,11 @@ async fn observe(
         jobs: jobs
             .into_iter()
             .map(|status| (status.job.id, job_plan(status, &statuses)))
-            .collect(),
-        host_settings: statuses
-            .into_iter()
-            .filter_map(|(host, status)| Some((host, host_plan(status)?)))
+            .chain(
+                statuses
+                    .iter()
+                    .filter_map(|(host, status)| Some((*host, older_agent_plan(*host, status)?))),
+            )
             .collect(),
         restore_points,
         copied_only_to_removed_host: BTreeSet::new(),
@@ -154,6 +155,7 @@ fn job_plan(status: BackupJobStatus, hosts: &[(Uuid, BackupStatus)]) -> BackupPl
 
     let spec = status.job.spec;
     BackupPlan {
+        host: spec.host,
         selection: spec.selection,
         target: spec.target,
         offsite: status.offsite.map(|offsite| offsite.copy.target),
@@ -162,11 +164,13 @@ fn job_plan(status: BackupJobStatus, hosts: &[(Uuid, BackupStatus)]) -> BackupPl
     }
 }
 
-fn host_plan(status: BackupStatus) -> Option<BackupPlan> {
-    let config = status.keep?;
+/// Returns the job that the own settings of a 0.4.0 agent will become.
+fn older_agent_plan(host: Uuid, status: &BackupStatus) -> Option<BackupPlan> {
+    let config = status.settings_outside_jobs()?;
     Some(BackupPlan {
+        host: Some(host),
         target: config.destination(),
-        selection: config.only,
+        selection: config.only.clone(),
         offsite: None,
         is_paused: false,
         failing_hosts: BTreeSet::new(),

@@ -19,9 +19,11 @@ pub struct ModelInstance {
     pub replica_host: Option<Uuid>,
 }
 
-/// A backup job, or a host's own settings.
+/// A backup job.
 #[derive(Debug)]
 pub struct BackupPlan {
+    /// The only host that runs it.
+    pub host: Option<Uuid>,
     pub selection: Option<BackupSelection>,
     pub target: BackupDestination,
     pub offsite: Option<BackupDestination>,
@@ -36,7 +38,6 @@ pub struct PoolModel {
     pub responding: Vec<Uuid>,
     pub instances: BTreeMap<Uuid, ModelInstance>,
     pub jobs: BTreeMap<Uuid, BackupPlan>,
-    pub host_settings: BTreeMap<Uuid, BackupPlan>,
     /// Newest first.
     pub restore_points: Vec<(BackupInfo, RepositoryReach)>,
     /// The instances whose off-site copies so far are on a disk of the host that the change removes.
@@ -144,9 +145,10 @@ impl PoolModel {
     }
 
     fn change_target(&mut self, job: Uuid, target: &BackupDestination) {
-        let previous = self.jobs.get(&job).map(|plan| plan.target.clone());
+        // The pool's jobs that share a target move together, and that of a single host alone.
+        let previous = self.jobs.get(&job).map(|plan| (plan.host, plan.target.clone()));
         for plan in self.jobs.values_mut() {
-            if previous.as_ref() == Some(&plan.target) {
+            if previous == Some((plan.host, plan.target.clone())) {
                 // Whether the new target works shows only once the hosts have tried it.
                 plan.target.clone_from(target);
                 plan.failing_hosts.clear();
@@ -163,7 +165,7 @@ impl PoolModel {
             }
         }
 
-        for plan in self.jobs.values_mut().chain(self.host_settings.values_mut()) {
+        for plan in self.jobs.values_mut() {
             for target in plan.offsite.iter_mut().chain([&mut plan.target]) {
                 if target.machine == Some(old) {
                     target.machine = Some(successor);
@@ -222,14 +224,13 @@ impl PoolModel {
             return Vec::new();
         }
 
-        // A host has one repository, so its own settings rule out the jobs that have another target.
-        let own = self.host_settings.get(&instance.host);
-        let jobs = self
+        // A host has one repository, so its own job rules out those that have another target.
+        let own = self.jobs.values().find(|plan| plan.host == Some(instance.host));
+        let plans: Vec<&BackupPlan> = self
             .jobs
             .values()
-            .filter(|job| own.is_none_or(|own| own.target == job.target));
-        let plans: Vec<&BackupPlan> = jobs
-            .chain(own)
+            .filter(|plan| plan.host.is_none_or(|host| host == instance.host))
+            .filter(|plan| own.is_none_or(|own| own.target == plan.target))
             .filter(|plan| !plan.is_paused && self.serves(&plan.target, instance.host))
             .filter(|plan| !plan.failing_hosts.contains(&instance.host))
             .filter(|plan| {
@@ -305,6 +306,7 @@ mod tests {
             replica_host: Some(STANDBY),
         };
         let job = BackupPlan {
+            host: None,
             selection: None,
             target: on_host(VAULT),
             offsite: None,
@@ -325,7 +327,6 @@ mod tests {
             responding: vec![OWNER, STANDBY, VAULT, SPARE],
             instances: [(DB, db)].into(),
             jobs: [(JOB, job)].into(),
-            host_settings: BTreeMap::new(),
             restore_points: vec![(backup, RepositoryReach::Hosted(VAULT))],
             copied_only_to_removed_host: BTreeSet::new(),
         }

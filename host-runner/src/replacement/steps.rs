@@ -368,7 +368,8 @@ impl Step<'_> {
                 copy.target.machine = new;
                 client.set_offsite_copy(&context, job.id, Some(&copy)).await?;
             }
-            if job.spec.target.machine == Some(old) {
+            // This host cannot be the target of its own job.
+            if job.spec.target.machine == Some(old) && job.spec.host != new {
                 job.spec.target.machine = new;
                 let is_paused = job.spec.is_paused;
                 let request = SetBackupJob {
@@ -383,21 +384,16 @@ impl Step<'_> {
         }
         for host in other_hosts(&survey, old) {
             let client = self.coordinator.client(host)?;
-            if let Some(config) = client
-                .backups(&context)
-                .await?
-                .keep
+            let status = client.backups(&context).await?;
+            if let Some(config) = status
+                .settings_outside_jobs()
                 .filter(|config| config.machine == Some(old))
             {
-                client
-                    .enable_backups(
-                        &context,
-                        &BackupConfig {
-                            machine: new,
-                            ..config
-                        },
-                    )
-                    .await?;
+                let config = BackupConfig {
+                    machine: new,
+                    ..config.clone()
+                };
+                client.enable_backups(&context, &config).await?;
             }
         }
         Ok(Some(()))

@@ -272,7 +272,7 @@ async fn back_up(host: &Agent) -> Result<Guest<'_>, Finding> {
     // A host gets its target with the first instance that a job selects.
     let model = jobs.find(|job| match &status.target {
         Some(target) => job.spec.target == *target,
-        None => job.spec.target.machine != Some(host.id),
+        None => job.spec.covers_host(host.id) && job.spec.target.machine != Some(host.id),
     });
     let model = model.ok_or(Finding::Skipped(SkipReason::NoBackupJob))?;
     let guest = host
@@ -282,6 +282,7 @@ async fn back_up(host: &Agent) -> Result<Guest<'_>, Finding> {
     let request = SetBackupJob {
         spec: BackupJobSpec {
             name: guest.instance.spec.name.clone(),
+            host: None,
             selection: Some(BackupSelection {
                 instances: vec![id],
                 groups: Vec::new(),

@@ -29,8 +29,7 @@ pub async fn enable(
     State(api): State<ApiState>,
     changes: Changes<BackupConfig>,
 ) -> Result<Json<BackupStatus>, ErrorResponse> {
-    let stored = api.backups.status().await.keep;
-    let config = changes.apply_to(stored)?;
+    let config = changes.apply_to(api.backups.host_job())?;
 
     let backups = Arc::clone(&api.backups);
     let result = api.tasks.spawn(async move { backups.enable(config).await }).await;
@@ -40,10 +39,13 @@ pub async fn enable(
 }
 
 pub async fn disable(State(api): State<ApiState>) -> Result<Json<BackupStatus>, ErrorResponse> {
-    api.backups
-        .disable()
-        .await
-        .map_err(|error| error_response(&error))?;
+    let backups = Arc::clone(&api.backups);
+    let result = api
+        .tasks
+        .spawn(Box::pin(async move { backups.disable().await }))
+        .await;
+    let result = result.map_err(|error| ApiError::new(ErrorCode::Internal, error.to_string()))?;
+    result.map_err(|error| error_response(&error))?;
     Ok(Json(api.backups.status().await))
 }
 

@@ -108,8 +108,7 @@ async fn watch_backup_settings(api: &ApiState, request: Request, next: Next) -> 
     let before = read_backup_settings(api).await;
     let response = next.run(request).await;
 
-    let host = api.instances.admission.facts.current();
-    let changes = before.describe_weakening(&read_backup_settings(api).await, &host.hostname);
+    let changes = before.describe_weakening(&read_backup_settings(api).await);
     (response, changes)
 }
 
@@ -123,7 +122,6 @@ async fn read_backup_settings(api: &ApiState) -> BackupSettings {
             .filter_map(|job| Some((job.job.id, job.offsite?.copy)))
             .collect(),
         targets: api.backups.remote_targets().targets,
-        host_job: api.backups.host_job(),
         expiry: api.backups.restore_points().await.expiry,
     }
 }

@@ -2,6 +2,7 @@
 //! pool.
 
 mod files;
+mod host_job;
 mod jobs;
 mod recovery_key;
 mod remote_targets;
@@ -196,6 +197,10 @@ impl BackupHost {
 
     fn settings(&self) -> Value {
         serde_json::from_slice(&fs::read(self.settings_path()).unwrap()).unwrap()
+    }
+
+    fn public_key(&self) -> Value {
+        self.settings()["job_target"]["recovery_key"].clone()
     }
 
     async fn restart_with_settings(&mut self, text: &str) {

@@ -1,9 +1,8 @@
-//! Tests of host maintenance: alert notifications, backup configuration and power management.
+//! Tests of host maintenance: alert notifications and power management.
 
 use api::{Health, Instance, PoolMembership, PowerAction};
 use millpond_backend::contract::{
-    ActivityKind, AddHostOutcome, BackupAction, BackupActionResult, BackupRetention, Command,
-    ConnectionState, HostOutcome, PoolSnapshot,
+    ActivityKind, AddHostOutcome, Command, ConnectionState, HostOutcome, PoolSnapshot,
 };
 use uuid::Uuid;
 
@@ -77,85 +76,6 @@ async fn notification_target_reaches_hosts_that_were_offline() {
             castor.state().notifications.target == target
         })
         .await;
-}
-
-fn nas_backup_command(host: Uuid, all_hosts: bool, target_host: Option<Uuid>) -> Command {
-    Command::HostBackups {
-        host,
-        action: BackupAction::Enable {
-            directory: "/mnt/nas".to_owned(),
-            target_host,
-            every_hours: 24,
-            retention: BackupRetention {
-                daily: 7,
-                weekly: 0,
-                monthly: 0,
-            },
-            selection: None,
-            all_hosts,
-        },
-    }
-}
-
-#[tokio::test]
-async fn pool_wide_backups_share_one_recovery_key() {
-    let fixture = setup().await;
-    let mut agents = Vec::new();
-    for (number, name) in [(2, "boreas"), (3, "castor")] {
-        let agent = MockAgent::start(fixture.dir.path(), name, number);
-        fixture.dialer.register(name, &agent);
-        let added = fixture
-            .desktop
-            .call::<AddHostOutcome>(add_host_command(name, None))
-            .await;
-        assert!(matches!(added, Ok(AddHostOutcome::Added { .. })), "{added:?}");
-        agents.push(agent);
-    }
-    let boreas = fixture.desktop.connected_host("boreas").await.id;
-    let backup = |all_hosts, target_host| nas_backup_command(boreas, all_hosts, target_host);
-    let recovery_key = |agent: &MockAgent| {
-        let state = agent.state();
-        state
-            .backup_config
-            .as_ref()
-            .map(|backup| backup.recovery_key.clone())
-    };
-
-    let single_host: BackupActionResult = fixture
-        .desktop
-        .call(backup(false, None))
-        .await
-        .expect("enable backups");
-    assert!(single_host.new_key.is_some());
-    assert_eq!(
-        (single_host.other_hosts, recovery_key(&agents[1])),
-        (vec![], None)
-    );
-
-    // The host that stores the other hosts' backups cannot be its own backup target.
-    let target_host = agents[1].state().host.id;
-    let with_target_host: BackupActionResult = fixture
-        .desktop
-        .call(backup(true, Some(target_host)))
-        .await
-        .expect("enable backups");
-    let configured: Vec<Uuid> = with_target_host
-        .other_hosts
-        .iter()
-        .map(|other| other.host)
-        .collect();
-    assert_eq!(configured, [fixture.desktop.local_host().await.id]);
-
-    let pool_wide: BackupActionResult = fixture
-        .desktop
-        .call(backup(true, None))
-        .await
-        .expect("enable backups");
-    assert_eq!(pool_wide.new_key, None);
-    assert_eq!(pool_wide.other_hosts.len(), 2);
-    assert!(pool_wide.other_hosts.iter().all(|other| other.error.is_none()));
-    assert!(recovery_key(&agents[0]).is_some());
-    assert_eq!(recovery_key(&agents[0]), recovery_key(&agents[1]));
 }
 
 #[tokio::test]
@@ -258,39 +178,4 @@ async fn create_on_sleeping_host_attempts_wake_first() {
     let failure = fixture.desktop.call::<Instance>(create_command(Some(host))).await;
     let failure = failure.expect_err("host cannot be woken").error;
     assert_eq!(failure.details.get("why"), Some(&"wake".into()), "{failure:?}");
-}
-
-#[tokio::test]
-async fn pool_wide_root_backups_skip_empty_unprivileged_agent() {
-    let fixture = setup().await;
-    let agent = MockAgent::start(fixture.dir.path(), "boreas", 2);
-    agent.state().host.privileged = true;
-    fixture.dialer.register("boreas", &agent);
-    let added = fixture
-        .desktop
-        .call::<AddHostOutcome>(add_host_command("boreas", None))
-        .await;
-    added.expect("add host");
-    let host = fixture.desktop.connected_host("boreas").await.id;
-    let local_id = fixture.desktop.local_host().await.id;
-    let other_hosts = async |target_host| {
-        let enable = fixture
-            .desktop
-            .call::<BackupActionResult>(nas_backup_command(host, true, target_host));
-        let other_hosts = enable.await.expect("enable backups").other_hosts;
-        other_hosts.iter().map(|other| other.host).collect::<Vec<Uuid>>()
-    };
-    for target_host in [None, Some(Uuid::max())] {
-        assert_eq!(other_hosts(target_host).await, Vec::<Uuid>::new());
-    }
-    fixture
-        .desktop
-        .call::<Instance>(create_command(Some(local_id)))
-        .await
-        .expect("create instance");
-    assert_eq!(
-        other_hosts(None).await,
-        [local_id],
-        "the local host now has an instance to back up"
-    );
 }

@@ -64,6 +64,7 @@ fn job_with_target(agent: Uuid) -> api::BackupJobSet {
         spec: api::BackupJobSpec {
             name: "Nightly".to_owned(),
             schedule: api::Schedule::every_hours(24),
+            host: None,
             selection: None,
             retention: api::BackupRetention {
                 daily: 7,

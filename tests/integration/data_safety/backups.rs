@@ -99,11 +99,9 @@ impl Cluster {
             .enable_backups(context, &config)
             .await
             .expect("backups are enabled");
+        // The new job runs at once, and takes far longer than the response.
         let entry = status.instances.iter().find(|entry| entry.instance == id);
         let before = entry.and_then(|entry| entry.taken_at);
-        if before.is_some() {
-            client.run_backups(context).await.expect("a backup is requested");
-        }
         wait_for_backup(agent_host, id, before).await;
         client
             .disable_backups(context)

@@ -24,13 +24,11 @@ impl BackupManager {
 
     /// Returns the names of this host's instances that only such jobs select as cannot run here.
     async fn selected_but_not_backed_up(&self) -> Vec<String> {
-        let mut jobs = self.jobs().jobs;
+        let mut jobs = self.jobs_for_this_host();
         jobs.retain(|job| !job.spec.is_paused);
 
         // A host has one repository, so it runs only the jobs that have its target.
-        let target = lock(&self.settings)
-            .target_config()
-            .map(|target| target.destination);
+        let target = self.target_config().map(|target| target.destination);
         let has_setup_failed = lock(&self.target_failure).is_some();
         let is_usable = |wanted: &BackupDestination| {
             target

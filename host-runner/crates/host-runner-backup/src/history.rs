@@ -31,10 +31,11 @@ pub struct RecordedTest {
     pub destination: Option<BackupDestination>,
 }
 
-/// What a host has done, and the retention of its own settings.
+/// What a host has done.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct HostHistory {
+    /// The retention of the job of this host alone. A 0.4.0 agent learns and tells of it only here.
     pub own_retention: Option<BackupRetention>,
     pub own_interval_hours: u32,
     /// Finished results only.

@@ -4,8 +4,8 @@ use api::{BackupDestination, BackupJob, InstanceBackup, Mib, Timestamp};
 
 use super::job_rules::{self, Schedules};
 use super::restic::StoredBackup;
-use super::settings::{self, BackupSettings, InstanceBackupState};
-use super::{BackupManager, lock, migration_conflict};
+use super::settings::{BackupSettings, InstanceBackupState};
+use super::{BackupManager, migration_conflict};
 use crate::state::db::InstanceRecord;
 use crate::sys::clock::now;
 
@@ -19,8 +19,7 @@ struct LastBackup {
 impl BackupManager {
     /// Returns the host's target, or those that it is about to choose from.
     pub(super) fn current_targets(&self) -> Vec<BackupDestination> {
-        let own = lock(&self.settings).target_config();
-        own.map_or_else(
+        self.target_config().map_or_else(
             || self.local_jobs().into_iter().map(|job| job.spec.target).collect(),
             |own| vec![own.destination],
         )
@@ -63,11 +62,7 @@ impl BackupManager {
         let (is_excluded, last) = (!schedules.covers(record), self.last_backup(record, &state));
         let taken_at = last.as_ref().map(|last| last.taken_at);
         let credible = job_rules::unless_in_future(taken_at, now());
-        let is_host_job_late = schedules.config.as_ref().is_some_and(|config| {
-            let last = credible.unwrap_or(settings.enabled_at.max(record.created_at));
-            schedules.host_job_selects(record) && settings::is_overdue(last, config.every_hours)
-        });
-        let is_job_late = deadlines.iter().any(|&(job, deadline)| {
+        let is_late = deadlines.iter().any(|&(job, deadline)| {
             job_rules::selects(job, record) && credible.unwrap_or(record.created_at) < deadline
         });
         let postponed = migration_conflict(record).filter(|_| state.is_due || taken_at.is_none());
@@ -79,7 +74,7 @@ impl BackupManager {
             taken_at,
             added_mib: last.as_ref().map(|last| last.added).unwrap_or_default(),
             size_mib: last.map(|last| last.size).unwrap_or_default(),
-            is_late: is_host_job_late || is_job_late,
+            is_late,
             is_left_out: is_excluded,
             problem: problem.filter(|_| !is_excluded),
             restore_test: Some(self.restore_test_status(record)),

@@ -1,6 +1,8 @@
 //! This host's persistent copy of the pool's backup jobs.
 
-use api::{BACKUP_JOBS_MAX, BackupJobSet};
+use std::collections::BTreeSet;
+
+use api::{BACKUP_JOBS_MAX, BackupJob, BackupJobSet};
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
@@ -23,6 +25,27 @@ pub struct StoredJobs {
     set: BackupJobSet,
 }
 
+/// Keeps one job of each single host, and the first [`STORED_JOBS_MAX`] of the others.
+fn apply_limits(jobs: &mut Vec<BackupJob>) {
+    let mut hosts = BTreeSet::new();
+    let mut pool_jobs = 0;
+
+    jobs.retain(|job| {
+        if let Some(host) = job.spec.host {
+            return hosts.insert(host);
+        }
+        pool_jobs += 1;
+        pool_jobs <= STORED_JOBS_MAX
+    });
+}
+
+impl StoredJobs {
+    /// Drops jobs without recording a deletion, so that they can come back.
+    pub fn retain(&mut self, keep: impl FnMut(&BackupJob) -> bool) {
+        self.set.jobs.retain(keep);
+    }
+}
+
 impl ReplicatedState for StoredJobs {
     type Shared = BackupJobSet;
 
@@ -34,7 +57,7 @@ impl ReplicatedState for StoredJobs {
     }
 
     fn merge(&mut self, mut incoming: BackupJobSet, tombstones: &Tombstones) -> Result<(), FileError> {
-        incoming.jobs.truncate(STORED_JOBS_MAX);
+        apply_limits(&mut incoming.jobs);
         incoming.jobs.retain(|job| {
             let result = job_rules::validate(&job.spec, &job.recovery_key);
             result
@@ -54,15 +77,17 @@ impl ReplicatedState for StoredJobs {
 
     fn settle(&mut self, _: &Self, tombstones: &Tombstones) -> Result<(), FileError> {
         self.set.jobs.retain(|job| !tombstones.contains(job.id));
-        self.set.jobs.truncate(STORED_JOBS_MAX);
+        apply_limits(&mut self.set.jobs);
         Ok(())
     }
 
     /// A host that has left a pool keeps its jobs while it is alone, so that its instances are still backed up.
+    /// The job of a single host belongs to that host, in whichever pool it is.
     fn follow_pool(&mut self, pool: Uuid, is_alone: bool) {
         if self.scope.follow(pool, is_alone) {
             tracing::warn!("discarding the backup jobs of the pool that this host has left");
-            self.set = BackupJobSet::default();
+            self.retain(|job| job.spec.host.is_some());
+            self.set = std::mem::take(&mut self.set.jobs).into();
         }
     }
 }
@@ -105,6 +130,25 @@ mod tests {
         assert!(survives(&[shared(1), alone(2), shared(1)]), "added again");
         assert!(!survives(&[shared(1), alone(2), shared(3)]));
         assert!(!survives(&[shared(1), alone(2), shared(2)]));
+    }
+
+    #[test]
+    fn job_of_a_single_host_outlasts_the_limit_and_a_change_of_pools() {
+        let dir = tempfile::tempdir().unwrap();
+        let store = Replicated::<StoredJobs>::open(dir.path(), &Arc::new(Tombstones::open(dir.path())));
+        let ids = || -> Vec<u128> { store.shared().jobs.iter().map(|job| job.id.as_u128()).collect() };
+
+        let pool_jobs = (0..200).map(|id| job_rules::tests::job(id, "/a"));
+        let mut jobs: Vec<BackupJob> = pool_jobs.chain([job_rules::tests::host_job(999, "/a")]).collect();
+        let key = recovery_key::generate().public;
+        for job in &mut jobs {
+            job.recovery_key.clone_from(&key);
+        }
+        store.merge(jobs.into()).unwrap();
+        assert_eq!((ids().len(), ids().pop()), (STORED_JOBS_MAX + 1, Some(999)));
+
+        StoredJobs::change_pools(&store);
+        assert_eq!(ids(), [999]);
     }
 
     impl Sample for StoredJobs {

@@ -1,13 +1,13 @@
 //! Pure rules of backup jobs: validation, edits, which target a host uses, and which runs are open.
 
 use api::{
-    BACKUP_JOB_NAME_CHARS_MAX, BACKUP_JOBS_MAX, BackupConfig, BackupJob, BackupJobSet, BackupJobSpec,
-    SetBackupJob, Timestamp,
+    BACKUP_JOB_NAME_CHARS_MAX, BACKUP_JOBS_MAX, BackupJob, BackupJobSet, BackupJobSpec, SetBackupJob,
+    Timestamp,
 };
 use uuid::Uuid;
 
 use super::run_history::RunKey;
-use super::settings::{self, TargetConfig};
+use super::settings::TargetConfig;
 use super::{BackupError, recovery_key, validation};
 use crate::state::db::InstanceRecord;
 
@@ -16,22 +16,13 @@ const MANUAL_RUN_LIFETIME_MS: i64 = 24 * 3_600_000;
 /// How far the clock of the host that saved a job may be ahead of this one.
 pub const CLOCK_SKEW_MAX_MS: i64 = 3_600_000;
 
-/// The schedules that apply to this host.
+/// The jobs that apply to this host.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Schedules {
-    /// The host's own settings.
-    pub config: Option<BackupConfig>,
     pub jobs: Vec<BackupJob>,
 }
 
 impl Schedules {
-    /// Returns whether the host's own settings select an instance.
-    pub fn host_job_selects(&self, record: &InstanceRecord) -> bool {
-        self.config
-            .as_ref()
-            .is_some_and(|config| settings::is_selected(config.only.as_ref(), record))
-    }
-
     /// Returns the jobs that select an instance and are not paused.
     pub fn active_jobs<'a>(&'a self, record: &'a InstanceRecord) -> impl Iterator<Item = &'a BackupJob> {
         self.jobs
@@ -39,9 +30,9 @@ impl Schedules {
             .filter(move |job| !job.spec.is_paused && selects(job, record))
     }
 
-    /// Returns whether any schedule backs up an instance.
+    /// Returns whether any job backs up an instance.
     pub fn covers(&self, record: &InstanceRecord) -> bool {
-        self.host_job_selects(record) || self.active_jobs(record).next().is_some()
+        self.active_jobs(record).next().is_some()
     }
 
     /// Returns the runs whose instances are being backed up or retried.
@@ -75,11 +66,43 @@ pub fn validate(spec: &BackupJobSpec, public_key: &str) -> Result<(), BackupErro
     validation::validate_retention(spec.retention)?;
     validation::validate_selection("selection", spec.selection.as_ref())?;
     validation::validate_destination(&spec.target)?;
+    if spec.host.is_some() && spec.host == spec.target.machine {
+        return Err(BackupError::InvalidField {
+            field: "machine",
+            rule: "must be another host than the one whose instances the job backs up".to_owned(),
+        });
+    }
     recovery_key::parse_public(public_key).map(drop)
 }
 
-/// Returns the jobs that a request creates or changes. A host has one repository, so the jobs that shared a
-/// target move to the new one together.
+/// Checks the host of a job that is saved on `this_host`.
+///
+/// A job keeps its host, so a 0.4.0 agent, which gets no job of a single host, never runs an outdated version of one.
+/// And only that host creates the job, so it never has two.
+pub fn check_host(
+    current: &BackupJobSet,
+    id: Uuid,
+    spec: &BackupJobSpec,
+    this_host: Uuid,
+) -> Result<(), BackupError> {
+    let stored = current.jobs.iter().find(|job| job.id == id);
+    let rule = match (stored, spec.host) {
+        (Some(stored), host) if stored.spec.host != host => "cannot be changed; create another job",
+        (None, Some(host)) if host != this_host => "must be the host that receives the request",
+        (None, Some(host)) if current.job_of_host(host).is_some() => {
+            "must be a host that has no job of its own yet; change that job instead"
+        }
+        _ => return Ok(()),
+    };
+
+    Err(BackupError::InvalidField {
+        field: "host",
+        rule: rule.to_owned(),
+    })
+}
+
+/// Returns the jobs that a request creates or changes. A host has one repository, so the pool's jobs that shared a
+/// target move to the new one together. The job of a single host neither moves them nor moves with them.
 pub fn edit(
     current: &BackupJobSet,
     id: Uuid,
@@ -98,7 +121,9 @@ pub fn edit(
         requested_at: None,
     };
     let Some(old) = current.jobs.iter().find(|old| old.id == id) else {
-        if current.jobs.len() >= BACKUP_JOBS_MAX {
+        // A host can always have its job, so that the limit loses no settings of an earlier release.
+        let pool_jobs = current.jobs.iter().filter(|other| other.spec.host.is_none());
+        if job.spec.host.is_none() && pool_jobs.count() >= BACKUP_JOBS_MAX {
             return Err(BackupError::TooManyJobs);
         }
         return Ok(vec![job]);
@@ -108,11 +133,12 @@ pub fn edit(
         job.scheduled_since = old.scheduled_since;
     }
     let mut changed = Vec::new();
-    if old.spec.target != job.spec.target {
+    if old.spec.target != job.spec.target && job.spec.host.is_none() {
         for other in current
             .jobs
             .iter()
             .filter(|other| other.id != id && other.spec.target == old.spec.target)
+            .filter(|other| other.spec.host.is_none())
         {
             let mut moved = other.clone();
             moved.spec.target.clone_from(&job.spec.target);
@@ -126,32 +152,42 @@ pub fn edit(
     Ok(changed)
 }
 
-/// Returns whether a job selects an instance.
+/// Returns whether a job selects an instance on a host that it applies to.
 pub fn selects(job: &BackupJob, record: &InstanceRecord) -> bool {
-    settings::is_selected(job.spec.selection.as_ref(), record) && !record.spec.disks.is_empty()
+    // "All instances" means those of the user.
+    let is_selected = job
+        .spec
+        .selection
+        .as_ref()
+        .map_or(!api::is_throwaway(record.id), |only| {
+            only.includes(record.id, record.spec.placement.group.as_ref())
+        });
+    is_selected && !record.spec.disks.is_empty()
 }
 
 /// Returns whether a job applies to a host. Backups that a host stored for itself would not survive its failure.
 pub fn applies_to(job: &BackupJob, host: Uuid) -> bool {
-    job.spec.target.machine != Some(host)
+    job.spec.covers_host(host) && job.spec.target.machine != Some(host)
 }
 
-/// Chooses the target of a host from the jobs that apply to it. The host keeps its target and its recovery key
-/// while any job names them, so that a new job cannot redirect the backups of the others.
+/// Chooses the target of a host from the jobs that apply to it. Its own job decides. Without one, the host keeps
+/// its target and its recovery key while any job names them, so that a new job cannot redirect the backups of the others.
 pub fn choose_target(
     jobs: &[BackupJob],
     current: Option<&TargetConfig>,
     has_instances: impl Fn(&BackupJob) -> bool,
 ) -> Option<TargetConfig> {
-    let unchanged = jobs
-        .iter()
-        .find(|job| current == Some(&TargetConfig::from_job(job)));
+    let own = jobs.iter().find(|job| job.spec.host.is_some());
+    let unchanged = || {
+        jobs.iter()
+            .find(|job| current == Some(&TargetConfig::from_job(job)))
+    };
     let rekeyed = || {
         jobs.iter()
             .find(|job| current.is_some_and(|current| current.destination == job.spec.target))
     };
     let first_needed = || jobs.iter().find(|job| has_instances(job));
-    unchanged
+    own.or_else(unchanged)
         .or_else(rekeyed)
         .or_else(first_needed)
         .map(TargetConfig::from_job)
@@ -202,6 +238,7 @@ pub(super) mod tests {
     use api::{BackupDestination, BackupRetention, DeletedBackupJob, Schedule};
 
     use super::*;
+    use crate::state::testing::record;
 
     fn hour(hours: i64) -> Timestamp {
         Timestamp::from_unix_ms(hours * 3_600_000).unwrap()
@@ -212,6 +249,7 @@ pub(super) mod tests {
         let spec = BackupJobSpec {
             name: "Nightly".to_owned(),
             schedule: Schedule::every_hours(24),
+            host: None,
             selection: None,
             retention: BackupRetention {
                 daily: 7,
@@ -232,6 +270,13 @@ pub(super) mod tests {
             scheduled_since: hour(1),
             requested_at: None,
         }
+    }
+
+    /// Like [`job`], but only for the host with the same number.
+    pub fn host_job(id: u128, folder: &str) -> BackupJob {
+        let mut job = job(id, folder);
+        job.spec.host = Some(job.id);
+        job
     }
 
     fn edit_first(jobs: Vec<BackupJob>, now: Timestamp, change: fn(&mut BackupJobSpec)) -> Vec<BackupJob> {
@@ -299,6 +344,61 @@ pub(super) mod tests {
                 .iter()
                 .all(|job| job.spec.target.folder == "/b" && job.changed_at > hour(1))
         );
+    }
+
+    #[test]
+    fn job_of_a_single_host_changes_its_target_alone() {
+        let moved = |jobs: [BackupJob; 3]| -> Vec<u128> {
+            let changed = edit_first(jobs.into(), hour(2), |spec| spec.target.folder = "/b".to_owned());
+            changed.iter().map(|job| job.id.as_u128()).collect()
+        };
+
+        assert_eq!(moved([host_job(1, "/a"), host_job(2, "/a"), job(3, "/a")]), [1]);
+        assert_eq!(moved([job(1, "/a"), host_job(2, "/a"), job(3, "/a")]), [3, 1]);
+    }
+
+    #[test]
+    fn job_of_a_single_host_applies_only_there_and_decides_its_target() {
+        let jobs = [job(1, "/a"), host_job(2, "/b")];
+        let [shared, own] = jobs.each_ref().map(TargetConfig::from_job);
+
+        assert_eq!(
+            [2, 3].map(|host| applies_to(&jobs[1], Uuid::from_u128(host))),
+            [true, false]
+        );
+        assert_eq!(choose_target(&jobs, Some(&shared), |_| false), Some(own));
+    }
+
+    #[test]
+    fn only_a_host_creates_its_one_job_and_no_edit_changes_the_host() {
+        let current = BackupJobSet::from(vec![job(1, "/a"), host_job(2, "/a")]);
+        let is_accepted = |id, host: Option<u128>, this_host| {
+            let spec = BackupJobSpec {
+                host: host.map(Uuid::from_u128),
+                ..job(id, "/a").spec
+            };
+            check_host(&current, Uuid::from_u128(id), &spec, Uuid::from_u128(this_host)).is_ok()
+        };
+
+        assert!(is_accepted(9, Some(3), 3) && is_accepted(2, Some(2), 3));
+        assert!(!is_accepted(9, Some(3), 2), "created elsewhere");
+        assert!(!is_accepted(9, Some(2), 2), "a second job");
+        assert!(!is_accepted(1, Some(3), 3) && !is_accepted(2, None, 2), "changed");
+    }
+
+    #[test]
+    fn instances_are_selected_by_id_or_group() {
+        let [mut web, shop, other] = [1, 2, 3].map(|_| record(512, 16));
+        web.spec.placement.group = Some("web".to_owned());
+        let mut job = job(1, "/a");
+        let selected = |job: &BackupJob| [&web, &shop, &other].map(|record| selects(job, record));
+        assert_eq!(selected(&job), [true; 3]);
+
+        job.spec.selection = Some(api::BackupSelection {
+            instances: vec![shop.id],
+            groups: vec!["web".to_owned()],
+        });
+        assert_eq!(selected(&job), [true, true, false]);
     }
 
     #[test]

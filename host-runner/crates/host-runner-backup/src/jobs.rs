@@ -15,25 +15,21 @@ use uuid::Uuid;
 use super::settings::TargetConfig;
 use super::{BackupError, BackupManager, RETRY_DELAY, TargetFailure, ensure_is_mounted, job_rules, lock};
 use crate::cluster::mesh::gossip::Gossip;
+use crate::cluster::replicated::ReplicatedState as _;
 use crate::state::registry::InstanceRecords;
 use crate::sys::clock::now;
 
-fn with_jobs(jobs: Vec<BackupJob>) -> BackupJobSet {
-    BackupJobSet {
-        jobs,
-        ..BackupJobSet::default()
-    }
+/// Returns whether a pool has a job. That of a single host leaves with the host, and returns with it.
+fn is_in_pool(job: &BackupJob, pool: &ClusterConfig, this_host: Uuid) -> bool {
+    job.spec
+        .host
+        .is_none_or(|host| host == this_host || pool.member(host).is_some())
 }
 
 impl BackupManager {
     /// Returns this host's copy of the jobs.
     pub fn jobs(&self) -> BackupJobSet {
         self.job_registry.shared()
-    }
-
-    /// Returns the job of this host alone, if it has one.
-    pub fn host_job(&self) -> Option<api::BackupConfig> {
-        crate::lock(&self.settings).config.clone()
     }
 
     /// Returns this host's part of a job's runs, newest first.
@@ -47,29 +43,19 @@ impl BackupManager {
     /// Fails if the job is invalid or was deleted, or if it names a new target that this host cannot set up.
     pub async fn set_job(&self, id: Uuid, request: SetBackupJob) -> Result<(), BackupError> {
         job_rules::validate(&request.spec, &request.recovery_key)?;
-        if id == self.replication.host_id() {
-            let rule = "must differ from the host's ID, which identifies the host's own backup settings";
-            return Err(BackupError::InvalidField {
-                field: "id",
-                rule: rule.to_owned(),
-            });
-        }
         if self.job_registry.tombstones().contains(id) {
             return Err(BackupError::NoSuchJob { id });
         }
         self.ensure_target_is_known(&request.spec.target)?;
         let target_guard = self.target_lock.lock().await;
         let mut jobs = self.jobs();
+        job_rules::check_host(&jobs, id, &request.spec, self.replication.host_id())?;
         let is_known_target = jobs.jobs.iter().any(|job| job.spec.target == request.spec.target);
-        let changed = with_jobs(job_rules::edit(&jobs, id, request, now())?);
-        // The job's retention would prune the copies, which may be kept for much longer.
-        let is_own_copy = |job: &&BackupJob| {
-            (self.targets.offsite_copy(job.id)).is_some_and(|copy| copy.target == job.spec.target)
-        };
-        if let Some(job) = changed.jobs.iter().find(is_own_copy) {
-            let job = job.spec.name.clone();
-            return Err(BackupError::PrimaryIsOffsite { job });
+        let changed = BackupJobSet::from(job_rules::edit(&jobs, id, request, now())?);
+        for job in &changed.jobs {
+            self.ensure_target_is_not_copy(job)?;
         }
+
         // An outage of a known target must not prevent pausing or editing its jobs.
         if !is_known_target {
             jobs.merge(changed.clone());
@@ -78,6 +64,16 @@ impl BackupManager {
         self.store_jobs(changed).await?;
         drop(target_guard);
         self.reconcile_job_target().await;
+        Ok(())
+    }
+
+    /// Fails if a job's target is its off-site copy. Its retention would prune the copies, which may be kept for longer.
+    pub(super) fn ensure_target_is_not_copy(&self, job: &BackupJob) -> Result<(), BackupError> {
+        let copy = self.targets.offsite_copy(job.id);
+        if copy.is_some_and(|copy| copy.target == job.spec.target) {
+            let job = job.spec.name.clone();
+            return Err(BackupError::PrimaryIsOffsite { job });
+        }
         Ok(())
     }
 
@@ -96,7 +92,7 @@ impl BackupManager {
         let job = self.jobs().jobs.into_iter().find(|job| job.id == id);
         let mut job = job.ok_or(BackupError::NoSuchJob { id })?;
         job.requested_at = Some(job.requested_at.map_or_else(now, |last| last.next().max(now())));
-        self.store_jobs(with_jobs(vec![job])).await
+        self.store_jobs(vec![job].into()).await
     }
 
     /// Merges another copy of the jobs, and sets up their target. The status reports if that fails.
@@ -107,7 +103,12 @@ impl BackupManager {
         Ok(())
     }
 
-    async fn store_jobs(&self, jobs: BackupJobSet) -> Result<(), BackupError> {
+    pub(super) async fn store_jobs(&self, mut jobs: BackupJobSet) -> Result<(), BackupError> {
+        if let Ok(pool) = self.host_info.cluster_config() {
+            jobs.jobs
+                .retain(|job| is_in_pool(job, &pool, self.replication.host_id()));
+        }
+
         if self.job_registry.merge(jobs)? {
             // The worker may be busy for hours, so a request is queued here, with the instances of this moment.
             self.enqueue_manual_runs().await;
@@ -127,7 +128,13 @@ impl BackupManager {
         if let Err(error) = targets.and(self.restore_tests.schedules.follow_pool(pool.id, is_alone)) {
             tracing::warn!(%error, "cannot record the pool of the backup targets and test schedules");
         }
-        match self.job_registry.follow_pool(pool.id, is_alone) {
+
+        let followed = self.job_registry.update(|stored| {
+            stored.follow_pool(pool.id, is_alone);
+            stored.retain(|job| is_in_pool(job, &pool, self.replication.host_id()));
+            Ok(())
+        });
+        match followed {
             Ok(true) => self.wake_backups.notify_one(),
             Ok(false) => {}
             Err(error) => tracing::warn!(
@@ -138,7 +145,7 @@ impl BackupManager {
     }
 
     /// Replaces instance `old_id` with `new_id` in the selections of all jobs.
-    pub(super) fn replace_in_job_selections(&self, old_id: Uuid, new_id: Uuid) {
+    pub fn replace_in_selection(&self, old_id: Uuid, new_id: Uuid) {
         let mut jobs = self.jobs().jobs;
         for job in &mut jobs {
             let mut selected = job
@@ -151,12 +158,19 @@ impl BackupManager {
                 job.mark_changed(now());
             }
         }
-        if let Err(error) = self.job_registry.merge(with_jobs(jobs)) {
+        if let Err(error) = self.job_registry.merge(jobs.into()) {
             tracing::warn!(
                 error = &error as &dyn std::error::Error,
                 "cannot update the selections of the backup jobs"
             );
         }
+    }
+
+    /// Returns the jobs that select instances on this host, including those that cannot run because it is their target.
+    pub(super) fn jobs_for_this_host(&self) -> Vec<BackupJob> {
+        let mut jobs = self.jobs().jobs;
+        jobs.retain(|job| job.spec.covers_host(self.replication.host_id()));
+        jobs
     }
 
     /// Returns the jobs that apply to this host.
@@ -190,7 +204,7 @@ impl BackupManager {
         if let Some(failure) = lock(&self.target_failure).as_ref() {
             return Some(failure.error.clone());
         }
-        let in_use = lock(&self.settings).target_config()?.destination;
+        let in_use = self.target_config()?.destination;
         (in_use != job.spec.target).then(|| {
             let (job, in_use) = (job.spec.name.clone(), self.target_name(&in_use));
             BackupError::TargetConflict { job, in_use }.to_api()
@@ -221,13 +235,7 @@ impl BackupManager {
 
     /// Sets up the target that `jobs` call for, if it differs from the current one. The caller holds `target_lock`.
     async fn switch_job_target(&self, mut jobs: Vec<BackupJob>) -> Result<(), BackupError> {
-        let current = {
-            let settings = lock(&self.settings);
-            if settings.config.is_some() {
-                return Ok(());
-            }
-            settings.job_target.clone()
-        };
+        let current = self.target_config();
         let host = self.replication.host_id();
         jobs.retain(|job| job_rules::applies_to(job, host));
         let choose = |records: &InstanceRecords| {
@@ -240,12 +248,11 @@ impl BackupManager {
             return Ok(());
         }
         let Some(wanted) = wanted else {
-            return self.update_settings(|settings| settings.job_target = None);
+            return self.update_settings(|settings| settings.target = None);
         };
         // Nobody watches this setup.
         ensure_is_mounted(&wanted.destination).await?;
-        self.set_up_target(&wanted, |settings| settings.job_target = Some(wanted.clone()))
-            .await
+        self.set_up_target(&wanted).await
     }
 
     pub(super) fn gossip(&self) -> &Gossip {

@@ -9,8 +9,8 @@
 //!                              damaged/        files quarantined by a repair
 //!                         lock-points/         on a locked target, the object versions of each host's folder
 //!                         lock-probes/         on a locked target, the objects that each host tries to delete
-//! STATE/backups.json                           configuration, password and per-instance state
-//!       backups-spare.json                     spare copy of the password and the configuration
+//! STATE/backups.json                           target, password and per-instance state
+//!       backups-spare.json                     spare copy of the password and the target
 //!       backups-catalog.json                   the restore points and passwords of the pool's repositories
 //!       backups-jobs.json                      the pool's backup jobs
 //!       backups-runs.json                      this host's part of their runs
@@ -32,6 +32,7 @@ mod diagnostics;
 mod error;
 mod group_firewall;
 mod history;
+mod host_job;
 mod hosted;
 mod hosted_copy;
 mod instance_status;
@@ -83,8 +84,8 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
 use api::{
-    ApiError, BackupConfig, BackupDestination, BackupInfo, BackupJob, BackupLocation, BackupProgress,
-    BackupStatus, Problem, RecoveryKey, Timestamp,
+    ApiError, BackupDestination, BackupInfo, BackupJob, BackupLocation, BackupProgress, BackupStatus,
+    Problem, RecoveryKey, Timestamp,
 };
 use host_runner_base::{images, state, storage, sys};
 use host_runner_cluster::{cluster, replication, users};
@@ -271,7 +272,13 @@ impl BackupManager {
 
     /// Loads the settings. Runs at startup, and again on every pass while they are unreadable.
     fn load_settings(&self) {
-        let mut settings = match self.settings_file.load() {
+        // Until the own settings of an earlier release are a job, their backups would expire as those of a deleted one.
+        // So a failure to convert them suspends all backups and pruning too.
+        let loaded = self.settings_file.load().and_then(|mut settings| {
+            self.convert_own_settings(&mut settings)?;
+            Ok(settings)
+        });
+        let mut settings = match loaded {
             Ok(settings) => settings,
             Err(error) => {
                 let mut last_error = lock(&self.settings_error);
@@ -283,7 +290,7 @@ impl BackupManager {
             }
         };
         restore_queue::record_interruption(&mut settings.restore_queue);
-        let is_in_use = settings.target_config().is_some() || !settings.restore_queue.is_empty();
+        let is_in_use = settings.target.is_some() || !settings.restore_queue.is_empty();
         *lock(&self.settings) = settings;
         *lock(&self.settings_error) = None;
         self.cancel_target_retry_delay();
@@ -305,9 +312,9 @@ impl BackupManager {
     pub async fn status(&self) -> BackupStatus {
         let has_disks = |record: &InstanceRecord| !record.spec.disks.is_empty() && !record.intent.deleting;
         let settings = lock(&self.settings).clone();
-        let (schedules, target) = (self.schedules(), settings.target_config());
+        let (schedules, target) = (self.schedules(), settings.target.clone());
         // A job that targets this host counts too, so that the instances here are reported as left out.
-        let has_schedules = schedules.config.is_some() || !self.jobs().jobs.is_empty();
+        let has_schedules = !self.jobs_for_this_host().is_empty();
         let deadlines = job_deadlines(&schedules);
         let instance_status = |record| self.instance_status(record, &settings, &schedules, &deadlines);
         let list = |records: &InstanceRecords| -> Vec<InstanceRecord> {
@@ -334,7 +341,7 @@ impl BackupManager {
                 .ensure_settings_are_readable()
                 .err()
                 .map(|error| error.to_api()),
-            keep: settings.config,
+            keep: self.host_job(),
             jobs,
             remote_targets: Some(self.targets.list().targets),
             target_locks: Some(self.lock_statuses()),
@@ -362,7 +369,7 @@ impl BackupManager {
                 .is_some_and(|failure| failure.attempts > 1);
         let settings = lock(&self.settings).clone();
         let schedules = self.schedules();
-        let destination = settings.target_config().map(|target| target.destination);
+        let destination = settings.target.clone().map(|target| target.destination);
         let Some(destination) = destination.or_else(|| Some(schedules.jobs.first()?.spec.target.clone()))
         else {
             return [
@@ -375,15 +382,10 @@ impl BackupManager {
         let deadlines = job_deadlines(&schedules);
         let is_late = |(id, state): &(&Uuid, &InstanceBackupState)| {
             let taken_at = job_rules::unless_in_future(state.last_taken_at(), now());
-            let is_host_job_late = schedules.config.as_ref().is_some_and(|config| {
-                settings::is_overdue(taken_at.unwrap_or(settings.enabled_at), config.every_hours)
-            });
-            let is_job_late = || {
-                deadlines
+            state.last_error.is_some()
+                && deadlines
                     .iter()
                     .any(|&(job, deadline)| taken_at < Some(deadline) && self.is_failing(job, **id))
-            };
-            state.last_error.is_some() && (is_host_job_late || is_job_late())
         };
         let late = settings.instances.iter().filter(is_late).count();
         let target_name = self.target_name(&destination);
@@ -419,27 +421,13 @@ impl BackupManager {
         })
     }
 
-    /// Sets the host's own backup settings, and initializes the repository if needed.
-    ///
-    /// # Errors
-    /// Fails if the configuration is invalid, restic is not installed, or the target is unavailable or not
-    /// writable.
-    pub async fn enable(&self, config: BackupConfig) -> Result<(), BackupError> {
-        settings::validate(&config)?;
-        let _target_guard = self.target_lock.lock().await;
-        let target = TargetConfig::from_host_config(&config);
-        self.set_up_target(&target, |settings| {
-            (settings.config, settings.job_target) = (Some(config), None);
-        })
-        .await
+    /// Returns this host's target, or `None` if it makes no backups.
+    fn target_config(&self) -> Option<TargetConfig> {
+        lock(&self.settings).target.clone()
     }
 
-    /// Initializes the repository at a target if needed, then records the target with `commit`.
-    async fn set_up_target(
-        &self,
-        config: &TargetConfig,
-        commit: impl FnOnce(&mut BackupSettings),
-    ) -> Result<(), BackupError> {
+    /// Initializes the repository at a target if needed, then makes it this host's. The caller holds `target_lock`.
+    async fn set_up_target(&self, config: &TargetConfig) -> Result<(), BackupError> {
         recovery_key::parse_public(&config.recovery_key)?;
         // Persist the password first: a repository is useless without it.
         self.update_settings(|_| {})?;
@@ -448,7 +436,8 @@ impl BackupManager {
         let (password, is_same_target) = {
             let settings = lock(&self.settings);
             let previous = settings
-                .target_config()
+                .target
+                .as_ref()
                 .map(|previous| configured_target(&previous.destination, owner.id));
             (settings.password.clone(), previous.as_ref() == Some(&target))
         };
@@ -469,7 +458,7 @@ impl BackupManager {
                 settings.enabled_at = now();
                 settings.integrity = IntegrityState::default();
             }
-            commit(settings);
+            settings.target = Some(config.clone());
         })?;
         *lock(&self.last_check) = None;
         *lock(&self.target_failure) = None;
@@ -506,21 +495,6 @@ impl BackupManager {
             with_io_timeout(create).await??;
         }
         Ok(true)
-    }
-
-    /// Removes the host's own backup settings. Their backups expire as those of a deleted job.
-    pub async fn disable(&self) -> Result<(), BackupError> {
-        let _target_guard = self.target_lock.lock().await;
-        let jobs = self.local_jobs();
-        self.update_settings(|settings| {
-            // Jobs with the same target continue in the repository, with its state.
-            let is_used =
-                |target: &TargetConfig| jobs.iter().any(|job| job.spec.target == target.destination);
-            settings.job_target = settings.target_config().filter(is_used);
-            settings.config = None;
-        })?;
-        self.wake_backups.notify_one();
-        Ok(())
     }
 
     /// Makes the worker retry now whatever is waiting after a failure.
@@ -568,21 +542,6 @@ impl BackupManager {
         })?;
         self.cancel_retry_delays();
         Ok(())
-    }
-
-    /// Replaces instance `old_id` with `new_id` in every backup selection that lists it.
-    pub fn replace_in_selection(&self, old_id: Uuid, new_id: Uuid) {
-        self.replace_in_job_selections(old_id, new_id);
-        if lock(&self.settings).config.is_none() {
-            return;
-        }
-        self.update_settings_or_log(|settings| {
-            let selection = settings.config.as_mut().and_then(|config| config.only.as_mut());
-            let selected = selection
-                .into_iter()
-                .flat_map(|selection| &mut selection.instances);
-            selected.filter(|id| **id == old_id).for_each(|id| *id = new_id);
-        });
     }
 
     /// Generates a recovery key pair without storing it.
@@ -656,13 +615,10 @@ impl BackupManager {
     fn current_setup(&self) -> Option<BackupSetup> {
         let jobs = self.local_jobs();
         let settings = lock(&self.settings);
-        let target_config = settings.target_config()?;
+        let target_config = settings.target.clone()?;
         let target = configured_target(&target_config.destination, self.host_info.current().id);
         Some(BackupSetup {
-            schedules: Schedules {
-                config: settings.config.clone(),
-                jobs,
-            },
+            schedules: Schedules { jobs },
             repository: self.repository(&target, settings.password.clone()),
             target,
             target_config,

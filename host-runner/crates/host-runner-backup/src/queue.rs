@@ -1,4 +1,4 @@
-//! Decides which backups are due: under the host's own settings, in the open runs of jobs, and on request.
+//! Decides which backups are due: in the open runs of jobs, and on request.
 
 use std::collections::BTreeSet;
 
@@ -8,7 +8,7 @@ use uuid::Uuid;
 use super::job_rules::{self, Schedules};
 use super::restic::RetentionOwner;
 use super::run_history::RunKey;
-use super::settings::{InstanceBackupState, has_elapsed};
+use super::settings::InstanceBackupState;
 use super::tasks::backup_task;
 use super::{BackupError, BackupManager, BackupSetup, RETRY_DELAY, STARTUP_GRACE_PERIOD, lock};
 use crate::state::db::InstanceRecord;
@@ -22,8 +22,6 @@ pub struct DueBackup {
     pub owner: RetentionOwner,
     /// The run that records the result.
     pub run: Option<RunKey>,
-    /// Whether this backup answers a request to back up the instance. The host's own settings have the first claim.
-    pub answers_request: bool,
 }
 
 /// Returns the instances of this host that a job selects.
@@ -35,9 +33,7 @@ fn members<'a>(records: &'a InstanceRecords, job: &'a BackupJob) -> impl Iterato
 
 impl BackupManager {
     pub(super) fn schedules(&self) -> Schedules {
-        let config = lock(&self.settings).config.clone();
         Schedules {
-            config,
             jobs: self.local_jobs(),
         }
     }
@@ -83,7 +79,9 @@ impl BackupManager {
                         history.requeue(key, &unsaved);
                     }
                 }
-                let is_known_job = |id: Uuid| id == host || schedules.jobs.iter().any(|job| job.id == id);
+                // While the settings are unreadable, they may hold a job that has yet to be converted.
+                let is_suspended = self.ensure_settings_are_readable().is_err();
+                let is_known_job = |id: Uuid| is_suspended || schedules.jobs.iter().any(|job| job.id == id);
                 let is_wanted = |key: RunKey, id: Uuid| {
                     let record = records.get(&id).filter(|record| record.is_resident());
                     record.is_some_and(|record| {
@@ -154,8 +152,7 @@ impl BackupManager {
             records.values().filter(is_ready).cloned().collect()
         };
         let ready = self.instances.registry.read(list_ready).await;
-        let mut due = self.due_under_host_settings(&setup.schedules, &ready);
-        due.extend(self.due_in_runs(setup, &ready));
+        let mut due = self.due_in_runs(setup, &ready);
         let busy: BTreeSet<Uuid> = due.iter().map(|backup| backup.record.id).collect();
         let settings = lock(&self.settings);
         let requested = ready
@@ -166,11 +163,10 @@ impl BackupManager {
                 let job = setup
                     .schedules
                     .active_jobs(&record)
-                    .find(|job| setup.is_target_of(job))?
-                    .id;
+                    .find(|job| setup.is_target_of(job))?;
                 // The backup after a repair replaces a scheduled one; any other was requested by a user.
                 let owner = if state.needs_full_read {
-                    RetentionOwner::Job(job)
+                    RetentionOwner::of(job)
                 } else {
                     RetentionOwner::Manual
                 };
@@ -178,43 +174,10 @@ impl BackupManager {
                     record,
                     owner,
                     run: None,
-                    answers_request: true,
                 })
             });
         due.extend(requested);
         due
-    }
-
-    fn due_under_host_settings(&self, schedules: &Schedules, ready: &[InstanceRecord]) -> Vec<DueBackup> {
-        let Some(config) = &schedules.config else {
-            return Vec::new();
-        };
-        let interval_ms = i64::from(config.every_hours) * 3_600_000;
-        let states = lock(&self.settings).instances.clone();
-        let is_due = |state: &InstanceBackupState| {
-            state.is_due
-                || state
-                    .taken_at
-                    .is_none_or(|taken_at| has_elapsed(taken_at, interval_ms))
-        };
-        let due = ready
-            .iter()
-            .filter(|record| schedules.host_job_selects(record) && states.get(&record.id).is_none_or(is_due));
-        let due: Vec<InstanceRecord> = due.cloned().collect();
-        if due.is_empty() {
-            return Vec::new();
-        }
-        let host = self.replication.host_id();
-        let run = self
-            .run_store
-            .update(|history| history.enqueue_host_job(host, &due, interval_ms, now()));
-        let to_backup = |record| DueBackup {
-            record,
-            owner: RetentionOwner::HostJob,
-            run: Some(run),
-            answers_request: true,
-        };
-        due.into_iter().map(to_backup).collect()
     }
 
     fn due_in_runs(&self, setup: &BackupSetup, ready: &[InstanceRecord]) -> Vec<DueBackup> {
@@ -234,10 +197,9 @@ impl BackupManager {
                 owner: if key.is_manual {
                     RetentionOwner::Manual
                 } else {
-                    RetentionOwner::Job(job.id)
+                    RetentionOwner::of(job)
                 },
                 run: Some(key),
-                answers_request: !setup.schedules.host_job_selects(record),
             }));
         }
         due

@@ -4,7 +4,7 @@
 
 use std::path::PathBuf;
 
-use api::{BackupInfo, Mib, Timestamp};
+use api::{BackupInfo, BackupJob, Mib, Timestamp};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use tokio::process::Command;
@@ -26,8 +26,7 @@ const FROM_REPOSITORY_SINCE: (u32, u32) = (0, 14);
 /// Prefixes of the tags that record a backup's instance ID and name.
 const INSTANCE_TAG_PREFIX: &str = "instance:";
 const NAME_TAG_PREFIX: &str = "name:";
-/// Replaces [`INSTANCE_TAG_PREFIX`] in the backups of jobs and in manual ones. restic cannot select by the absence
-/// of a tag, so this is what hides them from the retention of the host's own settings, also in older agents.
+/// Replaces [`INSTANCE_TAG_PREFIX`] in all backups but the scheduled ones of a single host's job.
 const VM_TAG_PREFIX: &str = "vm:";
 const JOB_TAG_PREFIX: &str = "job:";
 const MANUAL_TAG: &str = "manual";
@@ -43,15 +42,26 @@ const FORGET_BATCH: usize = 500;
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum RetentionOwner {
-    /// The host's own settings.
+    /// The job of the host that made the backup, whatever its ID.
+    ///
+    /// Earlier releases gave these tags to the backups under a host's own settings. The job thus continues their
+    /// series, and a 0.4.0 agent, which does not know the job, does not take it for a deleted one.
     HostJob,
-    /// A job of the pool.
+    /// A job that follows its instances to every host.
     Job(Uuid),
     /// Only the expiry rule applies.
     Manual,
 }
 
 impl RetentionOwner {
+    /// Returns the owner of a job's scheduled backups.
+    pub fn of(job: &BackupJob) -> Self {
+        match job.spec.host {
+            Some(_) => Self::HostJob,
+            None => Self::Job(job.id),
+        }
+    }
+
     /// Returns the tags that exactly this owner's backups of an instance have, as restic's comma-separated list.
     fn tags(self, instance: Uuid) -> String {
         match self {
@@ -187,6 +197,12 @@ impl StoredBackup {
 
     pub fn branch(&self) -> Option<Uuid> {
         self.stamp?.branch
+    }
+
+    /// Returns whether this is a scheduled backup of a job. One that names no host may be from any.
+    pub fn is_of(&self, job: &BackupJob) -> bool {
+        self.owner == RetentionOwner::of(job)
+            && self.stamp.is_none_or(|stamp| job.spec.covers_host(stamp.host))
     }
 
     /// Returns the key for [`api::sort_backups`].

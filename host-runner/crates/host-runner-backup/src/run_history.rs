@@ -181,32 +181,6 @@ impl RunHistory {
                 .retain(|result| result.finished_at.is_some() || is_wanted(key, result.instance));
         }
     }
-
-    /// Queues backups under a host's own settings, which have an interval for each instance but no start time.
-    /// They join the latest run of this interval, unless that has already backed up one of the instances.
-    pub fn enqueue_host_job(
-        &mut self,
-        host: Uuid,
-        instances: &[InstanceRecord],
-        interval_ms: i64,
-        now: Timestamp,
-    ) -> RunKey {
-        let is_repeated = |result: &BackupRunResult| {
-            result.has_succeeded() && instances.iter().any(|record| record.id == result.instance)
-        };
-        let latest = self.runs().rfind(|run| run.job == host);
-        let joined = latest.filter(|run| {
-            (0..interval_ms).contains(&(now.unix_ms() - run.scheduled_at.unix_ms()))
-                && !run.results.iter().any(is_repeated)
-        });
-        let key = RunKey {
-            job: host,
-            scheduled_at: joined.map_or(now, |run| run.scheduled_at),
-            is_manual: false,
-        };
-        self.enqueue(key, instances);
-        key
-    }
 }
 
 /// The persistent [`RunHistory`].
@@ -281,28 +255,6 @@ mod tests {
         }
         assert_eq!(history.of_job(Uuid::nil()).len(), RUNS_MAX + 1);
         assert!(history.get(key(0, false)).is_some() && history.get(key(100, true)).is_some());
-    }
-
-    #[test]
-    fn retry_under_host_settings_joins_the_run_that_failed() {
-        let (mut history, instances) = (RunHistory::default(), [record(512, 0)]);
-        let first = history.enqueue_host_job(Uuid::nil(), &instances, 100, at(0));
-        history.finish(
-            first,
-            instances[0].id,
-            Err(ApiError::new(ErrorCode::BackupFailed, "full")),
-            at(1),
-        );
-        assert_eq!(
-            history.enqueue_host_job(Uuid::nil(), &instances, 100, at(2)),
-            first
-        );
-        history.finish(first, instances[0].id, Ok(Mib(1)), at(3));
-        assert_eq!(history.unfinished(first).count(), 0);
-        assert_ne!(
-            history.enqueue_host_job(Uuid::nil(), &instances, 100, at(4)),
-            first
-        );
     }
 
     #[test]

@@ -1,36 +1,29 @@
-//! Persistent backup configuration and per-instance state, and validation of the configuration.
+//! What a host stores about its own repository: the target, the password and the state of each instance.
 
 use std::collections::BTreeMap;
 
-use api::{
-    ApiError, BACKUP_INTERVAL_HOURS_MAX, BackupConfig, BackupDestination, BackupJob, BackupSelection, Mib,
-    Timestamp,
-};
+use api::{ApiError, BackupConfig, BackupDestination, BackupJob, Mib, Timestamp};
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
-use super::BackupError;
 use super::integrity_state::IntegrityState;
 use super::restore_queue::PendingRestore;
-use super::validation::{validate_destination, validate_retention, validate_selection};
 use crate::state::db::InstanceRecord;
 use crate::sys::clock::now;
 
 /// The format version of the settings file.
 pub const VERSION: u32 = 1;
-/// Number of backup intervals after which a backup is overdue.
-const OVERDUE_INTERVALS: i64 = 2;
 
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 pub struct InstanceBackupState {
-    /// Point in time of the last successful backup under the host's own settings, from which their interval counts.
+    /// Written only up to 0.4.0: the last successful backup under the host's own settings.
     pub taken_at: Option<Timestamp>,
-    /// Point in time of the last other successful backup.
+    /// Written only up to 0.4.0: the last other successful backup.
     #[serde(default)]
     pub job_taken_at: Option<Timestamp>,
-    /// Whichever of the two was set last.
+    /// Point in time of the last successful backup.
     #[serde(default)]
     pub newest_at: Option<Timestamp>,
     /// Sequence number of that backup.
@@ -75,13 +68,6 @@ pub struct TargetConfig {
 }
 
 impl TargetConfig {
-    pub fn from_host_config(config: &BackupConfig) -> Self {
-        Self {
-            destination: config.destination(),
-            recovery_key: config.recovery_key.clone(),
-        }
-    }
-
     pub fn from_job(job: &BackupJob) -> Self {
         Self {
             destination: job.spec.target.clone(),
@@ -101,12 +87,12 @@ pub struct PoolBackupTargets {
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct BackupSettings {
     version: u32,
-    /// The host's own settings, which apply in addition to the pool's jobs.
+    /// The own settings that a release up to 0.4.0 has stored. They [become the host's job](crate::host_job).
     #[serde(rename = "keep")]
-    pub config: Option<BackupConfig>,
-    /// The target that was set up for the pool's jobs. Only used without `config`.
-    #[serde(default)]
-    pub job_target: Option<TargetConfig>,
+    pub unconverted: Option<BackupConfig>,
+    /// The target that was set up for the jobs. `None` if the host makes no backups.
+    #[serde(default, rename = "job_target")]
+    pub target: Option<TargetConfig>,
     /// The repository password. It is retained while backups are disabled, so that they can be enabled again.
     pub password: String,
     /// Whether the target shared a file system with the state directory at the last write.
@@ -140,8 +126,8 @@ impl BackupSettings {
     pub fn placeholder() -> Self {
         Self {
             version: VERSION,
-            config: None,
-            job_target: None,
+            unconverted: None,
+            target: None,
             password: String::new(),
             is_on_own_disk: false,
             enabled_at: now(),
@@ -153,19 +139,11 @@ impl BackupSettings {
         }
     }
 
-    /// Returns the host's target, or `None` if it makes no backups.
-    pub fn target_config(&self) -> Option<TargetConfig> {
-        self.config
-            .as_ref()
-            .map(TargetConfig::from_host_config)
-            .or_else(|| self.job_target.clone())
-    }
-
     /// Returns the part that cannot be recreated, without history or work in progress.
     pub fn configuration(&self) -> Self {
         Self {
-            config: self.config.clone(),
-            job_target: self.job_target.clone(),
+            unconverted: self.unconverted.clone(),
+            target: self.target.clone(),
             password: self.password.clone(),
             enabled_at: self.enabled_at,
             // Makes a check due as soon as this copy is used.
@@ -175,92 +153,9 @@ impl BackupSettings {
     }
 }
 
-/// Returns whether a selection includes an instance. `None` selects all instances.
-pub fn is_selected(selection: Option<&BackupSelection>, record: &InstanceRecord) -> bool {
-    // "All instances" means those of the user.
-    selection.map_or(!api::is_throwaway(record.id), |only| {
-        only.includes(record.id, record.spec.placement.group.as_ref())
-    })
-}
-
 /// Returns whether `interval_ms` has passed since `last`. Also true if `last` is in the future, which means
 /// that the clock was set back.
 pub fn has_elapsed(last: Timestamp, interval_ms: i64) -> bool {
     let elapsed_ms = now().unix_ms() - last.unix_ms();
     elapsed_ms >= interval_ms || elapsed_ms < 0
-}
-
-/// Returns whether the next backup is overdue, given the time of the last one and the interval.
-pub fn is_overdue(last: Timestamp, every_hours: u32) -> bool {
-    now().unix_ms() - last.unix_ms() > OVERDUE_INTERVALS * i64::from(every_hours) * 3_600_000
-}
-
-/// Validates a backup configuration.
-pub fn validate(config: &BackupConfig) -> Result<(), BackupError> {
-    if !(1..=BACKUP_INTERVAL_HOURS_MAX).contains(&config.every_hours) {
-        return Err(BackupError::invalid_interval());
-    }
-    validate_retention(config.retention())?;
-    validate_selection("only", config.only.as_ref())?;
-    validate_destination(&config.destination())
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::state::testing::record;
-
-    #[test]
-    fn invalid_configuration_is_rejected() {
-        let valid = BackupConfig {
-            folder: "/mnt/nas".to_owned(),
-            machine: None,
-            every_hours: 24,
-            daily: 7,
-            weekly: 0,
-            monthly: 0,
-            recovery_key: String::new(),
-            only: None,
-        };
-        assert!(validate(&valid).is_ok());
-        let is_rejected = |change: fn(&mut BackupConfig)| {
-            let mut config = valid.clone();
-            change(&mut config);
-            validate(&config).is_err()
-        };
-        assert!(is_rejected(|config| config.every_hours = 0));
-        assert!(is_rejected(|config| config.daily = 0));
-        assert!(is_rejected(|config| config.folder = "nas".to_owned()));
-        assert!(is_rejected(
-            |config| config.only = Some(BackupSelection::default())
-        ));
-        assert!(is_rejected(|config| config.machine = Some(Uuid::nil())));
-    }
-
-    #[test]
-    fn instances_are_selected_by_id_or_group() {
-        let [mut web, shop, other] = [1, 2, 3].map(|_| record(512, 0));
-        web.spec.placement.group = Some("web".to_owned());
-        let config = |only| BackupConfig {
-            folder: "/mnt/nas".to_owned(),
-            machine: None,
-            every_hours: 24,
-            daily: 7,
-            weekly: 0,
-            monthly: 0,
-            recovery_key: String::new(),
-            only,
-        };
-        let chosen = config(Some(BackupSelection {
-            instances: vec![shop.id],
-            groups: vec!["web".to_owned()],
-        }));
-        let selected = |config: &BackupConfig| {
-            [&web, &shop, &other].map(|record| is_selected(config.only.as_ref(), record))
-        };
-        assert_eq!(
-            (selected(&chosen), selected(&config(None))),
-            ([true, true, false], [true; 3])
-        );
-    }
 }

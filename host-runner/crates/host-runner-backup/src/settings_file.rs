@@ -7,7 +7,7 @@ use super::settings::{BackupSettings, VERSION};
 use crate::sys::fs::FileError;
 use crate::sys::state_file::{BackupClass, OnCorruption, StateFile};
 
-const FILE: &str = "backups.json";
+pub const FILE: &str = "backups.json";
 const SPARE_FILE: &str = "backups-spare.json";
 
 const REMEDY: &str = "rename or remove the file, and the agent continues from backups-spare.json. If that is missing too, enable backups with a new target; \

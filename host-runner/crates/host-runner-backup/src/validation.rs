@@ -1,4 +1,4 @@
-//! Validates the parts that jobs, off-site copies and a host's own settings have in common.
+//! Validates the parts that jobs and off-site copies have in common.
 
 use std::path::Path;
 

@@ -16,7 +16,7 @@ use uuid::Uuid;
 use super::diagnostics::indicates_damage;
 use super::job_rules::Schedules;
 use super::queue::DueBackup;
-use super::restic::{BackupRequest, BackupStamp, RetentionOwner};
+use super::restic::{BackupRequest, BackupStamp};
 use super::sequence;
 use super::settings::{InstanceBackupState, has_elapsed};
 use super::tasks::backup_task;
@@ -76,6 +76,12 @@ impl BackupManager {
         if self.ensure_settings_are_readable().is_err() {
             self.load_settings();
         }
+        if lock(&self.settings).unconverted.is_some() {
+            // They have been a job since they were loaded. They stayed in the file in case this agent did not start,
+            // and the previous one was put back.
+            self.update_settings_or_log(|settings| settings.unconverted = None);
+        }
+
         self.observe_clock();
         self.reconcile_job_target().await;
         let schedules = self.schedules();
@@ -265,11 +271,6 @@ impl BackupManager {
                 }) => {
                     // The backup may have stored data that older backups were missing.
                     settings.integrity.needs_assessment |= state.needs_full_read;
-                    if backup.owner == RetentionOwner::HostJob {
-                        state.taken_at = Some(taken_at);
-                    } else {
-                        state.job_taken_at = Some(taken_at);
-                    }
                     (state.newest_at, state.sequence) = (Some(taken_at), sequence);
                     (state.added, state.size, state.needs_full_read) = (added, size, false);
                     state.last_error = settings.integrity.unrepaired_damage().map(|error| error.to_api());
@@ -278,8 +279,7 @@ impl BackupManager {
             }
             let is_requested_again = self.run_requests.load(Ordering::Relaxed) != requests;
             // The backup after a repair stays due until it succeeds.
-            state.is_due =
-                is_requested_again || state.needs_full_read || (state.is_due && !backup.answers_request);
+            state.is_due = is_requested_again || state.needs_full_read;
         });
     }
 

@@ -10,7 +10,7 @@ impl BackupHost {
     /// Returns a daily job that keeps one backup and has missed all its runs for years.
     fn overdue_job(&self, id: Uuid, start: &str) -> Value {
         json!({
-            "id": id, "recovery_key": self.settings()["keep"]["recovery_key"], "changed_at": jiff::Timestamp::now(), "scheduled_since": LONG_AGO,
+            "id": id, "recovery_key": self.public_key(), "changed_at": jiff::Timestamp::now(), "scheduled_since": LONG_AGO,
             "spec": {
                 "name": "Nightly", "schedule": {"start": start, "time_zone": "UTC", "every_hours": 24},
                 "retention": {"daily": 1, "weekly": 0, "monthly": 0}, "target": {"folder": self.target.path()},
@@ -44,7 +44,7 @@ fn start_time(hours: i64) -> String {
 }
 
 #[tokio::test]
-async fn job_with_another_target_fails_until_the_host_settings_are_removed() {
+async fn job_with_another_target_fails_until_the_job_of_the_host_is_deleted() {
     let host = BackupHost::start().await;
     let info: HostInfo = host.agent.get("/v1/host").await;
     assert!(host.wait_for_runs(info.id, 1).await[0].results[0].has_succeeded());

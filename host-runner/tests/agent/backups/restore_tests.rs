@@ -154,7 +154,7 @@ async fn scheduled_test_boots_the_backup_without_a_nic() {
         json!({"start": "00:00", "time_zone": "UTC", "every_hours": 24}),
     );
     let jobs = json!({"deleted": [], "jobs": [{
-        "id": job, "recovery_key": host.settings()["keep"]["recovery_key"],
+        "id": job, "recovery_key": host.public_key(),
         "changed_at": jiff::Timestamp::now(), "scheduled_since": jiff::Timestamp::now(),
         "spec": {
             "name": "Nightly", "schedule": daily, "target": {"folder": host.target.path()},

@@ -35,6 +35,7 @@ macro_rules! test_releases {
             test_releases!(
                 $version,
                 state_and_disks_are_intact,
+                own_backup_settings_become_jobs,
                 replica_can_be_promoted,
                 hosts_reconnect_and_snapshot_starts,
                 backup_restores_every_byte,
@@ -80,6 +81,42 @@ async fn state_and_disks_are_intact(fixture: &Fixture) {
         &read_guest_disk(agent, instance_id(agent, "db").await),
         &db_disk(),
     );
+}
+
+/// The settings of atlas have the target of the pool's job, and those of boreas another.
+async fn own_backup_settings_become_jobs(fixture: &Fixture) {
+    for (name, instance) in [("atlas", "web"), ("boreas", "mail")] {
+        let reported = fixture.reported(name, "backups").unwrap();
+        let settings: api::BackupConfig = serde_json::from_value(reported["keep"].clone()).unwrap();
+
+        let host = fixture.upgrade(name).await;
+        let agent = &host.agent;
+        let host_id = agent.get::<HostInfo>("/v1/host").await.id;
+
+        let jobs: api::BackupJobSet = agent.get("/v1/backup-jobs").await;
+        let job = jobs.job_of_host(host_id).expect("the host has a job");
+        assert_eq!(job.spec.schedule.every_hours, settings.every_hours);
+        assert_eq!(job.spec.retention, settings.retention());
+        assert_eq!(job.spec.selection, settings.only);
+        assert_eq!(job.recovery_key, settings.recovery_key);
+
+        let status: BackupStatus = agent.get("/v1/backups").await;
+        assert_eq!(status.target, Some(settings.destination()));
+
+        // The overdue job makes a second backup. Under any other owner, the first would be that of a deleted job.
+        let reasons = eventually("the job has run", BOOT_TIMEOUT, async || {
+            let mut points = agent.get::<RestorePointList>("/v1/restore-points").await.points;
+            points.retain(|point| point.info.name == instance);
+            let reasons: Vec<_> = points.iter().map(|point| point.retention).collect();
+            (reasons.len() > 1).then_some(reasons)
+        })
+        .await;
+        assert_eq!(
+            reasons,
+            [api::RetentionReason::Newest, api::RetentionReason::Retained],
+            "{name}"
+        );
+    }
 }
 
 async fn replica_can_be_promoted(fixture: &Fixture) {

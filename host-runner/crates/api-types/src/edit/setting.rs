@@ -7,7 +7,8 @@ use serde_json::{Map, Value};
 
 /// Members that an agent of the previous release refuses even as `null`, each with its struct. A request omits them
 /// while they are unset, so a client turns one off with an explicit value, such as `false`.
-pub(super) const NEW_MEMBERS: [(&str, &str); 4] = [
+pub(super) const NEW_MEMBERS: [(&str, &str); 5] = [
+    ("BackupJobSpec", "host"),
     ("EnableMetricsListener", "public"),
     ("Firewall", "owner_policies"),
     ("ServiceSpec", "public"),

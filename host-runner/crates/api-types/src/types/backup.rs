@@ -15,7 +15,7 @@ pub const BACKUP_INTERVAL_HOURS_MAX: u32 = 7 * 24;
 /// Maximum number of daily, weekly or monthly backups to retain.
 pub const BACKUP_RETENTION_MAX: u32 = 1_000;
 
-/// Backup target, schedule and retention of a host. Body of `PUT /v1/backups`.
+/// The main settings of a single host's backup job. Body of `PUT /v1/backups`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema, TS)]
 #[schema(as = KeepBackups)]
 pub struct BackupConfig {
@@ -132,7 +132,7 @@ pub struct FailedRestore {
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema, TS)]
 #[schema(as = Backups)]
 pub struct BackupStatus {
-    /// The host's own backup settings, which apply in addition to the pool's jobs. Absent if it has none.
+    /// The main settings of the job that runs only on this host, which `jobs` lists too. Absent if it has none.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[ts(optional)]
     pub keep: Option<BackupConfig>,
@@ -191,6 +191,13 @@ impl BackupStatus {
         self.target
             .clone()
             .or_else(|| self.keep.as_ref().map(BackupConfig::destination))
+    }
+
+    /// Returns the own backup settings of a 0.4.0 agent. They are no job yet, so no change of the jobs reaches them.
+    pub fn settings_outside_jobs(&self) -> Option<&BackupConfig> {
+        let mut jobs = self.jobs.iter().flatten();
+        let lists_host_jobs = jobs.any(|status| status.job.spec.host.is_some());
+        self.keep.as_ref().filter(|_| !lists_host_jobs)
     }
 }
 

@@ -4,13 +4,14 @@ use std::cmp::Reverse;
 
 use serde::{Deserialize, Serialize};
 use ts_rs::TS;
-use utoipa::ToSchema;
+use utoipa::openapi::{RefOr, Schema};
+use utoipa::{PartialSchema, ToSchema};
 use uuid::Uuid;
 
 use super::{Mib, Timestamp};
 use crate::{ApiError, Schedule};
 
-/// Maximum number of backup jobs that can be created in a pool.
+/// Maximum number of backup jobs that can be created in a pool, besides the job of each single host.
 pub const BACKUP_JOBS_MAX: usize = 32;
 /// Maximum length of a backup job's name.
 pub const BACKUP_JOB_NAME_CHARS_MAX: usize = 64;
@@ -75,18 +76,32 @@ pub struct BackupJobSpec {
     pub name: String,
     /// When the job runs.
     pub schedule: Schedule,
-    /// Instances to back up, on whichever host they are. Absent means all current and future instances.
+    /// ID of the only host that runs the job. Absent means that the job follows its instances to every host.
+    ///
+    /// A host has at most one such job, and uses its target in preference to those of other jobs. The job is created on
+    /// that host, and this member cannot be changed.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[ts(optional)]
+    pub host: Option<Uuid>,
+    /// Instances to back up. Absent means all current and future instances.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[ts(optional)]
     pub selection: Option<BackupSelection>,
     /// How long the backups of scheduled runs are retained.
     pub retention: BackupRetention,
-    /// Where the backups are written. Changing it also changes the other jobs that had the same target.
+    /// Where the backups are written. Jobs without a `host` that have the same target change it together.
     pub target: BackupDestination,
     /// A paused job runs only on request, and prunes nothing.
     #[serde(default)]
     #[schema(required = false)]
     pub is_paused: bool,
+}
+
+impl BackupJobSpec {
+    /// Returns whether the job selects instances on a host.
+    pub fn covers_host(&self, host: Uuid) -> bool {
+        self.host.is_none_or(|only| only == host)
+    }
 }
 
 /// Body of `PUT /v1/backup-jobs/{id}`.
@@ -124,9 +139,11 @@ impl BackupJob {
     }
 
     /// Orders the versions of a job. The order is total, so that hosts converge after simultaneous edits.
-    fn merge_rank(&self) -> (Timestamp, Timestamp, String) {
+    ///
+    /// The host comes first, so that a program that has dropped it cannot extend the job to all hosts.
+    fn merge_rank(&self) -> (Option<Uuid>, Timestamp, Timestamp, String) {
         let settings = serde_json::to_string(&(&self.spec, &self.recovery_key)).unwrap_or_default();
-        (self.changed_at, self.scheduled_since, settings)
+        (self.spec.host, self.changed_at, self.scheduled_since, settings)
     }
 }
 
@@ -163,19 +180,100 @@ impl RecoveryKeyRotation {
     }
 }
 
-/// One host's copy of the pool's backup jobs. Body of `PATCH /v1/backup-jobs`.
-#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+/// One host's copy of the pool's backup jobs.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(from = "SerializedJobSet", into = "SerializedJobSet")]
 pub struct BackupJobSet {
     /// The jobs, ordered by ID.
     pub jobs: Vec<BackupJob>,
     /// The latest deletions.
     pub deleted: Vec<DeletedBackupJob>,
     /// Absent if the recovery key was never replaced.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub key_rotation: Option<RecoveryKeyRotation>,
 }
 
+// The jobs of single hosts are listed apart. In `jobs`, a 0.4.0 agent would drop their `host` and run them itself.
+/// One host's copy of the pool's backup jobs. Body of `PATCH /v1/backup-jobs`.
+#[derive(Serialize, Deserialize, ToSchema)]
+struct SerializedJobSet {
+    /// The jobs that follow their instances to every host, ordered by ID.
+    jobs: Vec<BackupJob>,
+    /// The jobs of single hosts, ordered by ID. Absent if there are none.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    host_jobs: Vec<BackupJob>,
+    /// The latest deletions.
+    deleted: Vec<DeletedBackupJob>,
+    /// Absent if the recovery key was never replaced.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    key_rotation: Option<RecoveryKeyRotation>,
+}
+
+impl From<BackupJobSet> for SerializedJobSet {
+    fn from(set: BackupJobSet) -> Self {
+        let (host_jobs, jobs) = set.jobs.into_iter().partition(|job| job.spec.host.is_some());
+        Self {
+            jobs,
+            host_jobs,
+            deleted: set.deleted,
+            key_rotation: set.key_rotation,
+        }
+    }
+}
+
+impl From<SerializedJobSet> for BackupJobSet {
+    fn from(set: SerializedJobSet) -> Self {
+        let mut jobs = set.jobs;
+        jobs.extend(set.host_jobs);
+        jobs.sort_by_key(|job| job.id);
+
+        Self {
+            jobs,
+            deleted: set.deleted,
+            key_rotation: set.key_rotation,
+        }
+    }
+}
+
+impl From<Vec<BackupJob>> for BackupJobSet {
+    fn from(jobs: Vec<BackupJob>) -> Self {
+        Self {
+            jobs,
+            ..Self::default()
+        }
+    }
+}
+
+impl PartialSchema for BackupJobSet {
+    fn schema() -> RefOr<Schema> {
+        SerializedJobSet::schema()
+    }
+}
+
+impl ToSchema for BackupJobSet {
+    fn schemas(schemas: &mut Vec<(String, RefOr<Schema>)>) {
+        SerializedJobSet::schemas(schemas);
+    }
+}
+
 impl BackupJobSet {
+    /// Returns the job that runs only on this host.
+    pub fn job_of_host(&self, host: Uuid) -> Option<&BackupJob> {
+        self.jobs.iter().find(|job| job.spec.host == Some(host))
+    }
+
+    /// Returns the copy without the jobs of single hosts.
+    #[must_use]
+    pub fn without_host_jobs(mut self) -> Self {
+        self.jobs.retain(|job| job.spec.host.is_none());
+        self
+    }
+
+    /// Returns the recovery key that the pool uses. A single host's job may have come with a key of its own.
+    pub fn pool_recovery_key(&self) -> Option<&str> {
+        let job = self.jobs.iter().min_by_key(|job| job.spec.host.is_some())?;
+        Some(&job.recovery_key)
+    }
+
     /// Returns the recovery key to save a job with: its own, or else that of a job with the same target.
     pub fn recovery_key_for(&self, id: Uuid, target: &BackupDestination) -> Option<&str> {
         let own = self.jobs.iter().find(|job| job.id == id);
@@ -281,7 +379,7 @@ pub struct BackupJobStatus {
 /// One host's part of a run. The parts of one run have the same `job`, `scheduled_at` and `is_manual`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema, TS)]
 pub struct BackupRun {
-    /// Job ID. For a host's own backup settings, the ID of the host.
+    /// Job ID.
     pub job: Uuid,
     /// The start time in the schedule, or the time of the request.
     pub scheduled_at: Timestamp,
@@ -329,6 +427,7 @@ mod tests {
         let spec = BackupJobSpec {
             name: name.to_owned(),
             schedule: Schedule::every_hours(24),
+            host: None,
             selection: None,
             retention: BackupRetention {
                 daily: 7,
@@ -383,6 +482,35 @@ mod tests {
         ];
         assert_eq!(merge_all(copies.clone()), version("b", 2, Some(9)));
         assert_eq!(merge_all(copies.into_iter().rev()), version("b", 2, Some(9)));
+    }
+
+    fn of_single_host() -> BackupJobSet {
+        let mut set = version("atlas only", 1, None);
+        set.jobs[0].spec.host = Some(Uuid::from_u128(7));
+        set
+    }
+
+    #[test]
+    fn job_of_a_single_host_is_not_among_those_that_a_0_4_0_agent_reads() {
+        let mut set = of_single_host();
+        let mut nightly = version("nightly", 1, None).jobs.remove(0);
+        nightly.id = Uuid::from_u128(1);
+        set.jobs.push(nightly.clone());
+
+        let sent = serde_json::to_value(&set).unwrap();
+        assert_eq!(sent["jobs"], serde_json::json!([nightly]));
+        assert_eq!(serde_json::from_value::<BackupJobSet>(sent).unwrap(), set);
+
+        // That agent refuses a request with a member that it does not know.
+        let reduced = serde_json::to_value(set.without_host_jobs()).unwrap();
+        assert_eq!(reduced, serde_json::json!({"jobs": [nightly], "deleted": []}));
+    }
+
+    #[test]
+    fn later_version_without_the_host_does_not_extend_a_job_to_all_hosts() {
+        let copies = [of_single_host(), version("atlas only", 9, None)];
+        assert_eq!(merge_all(copies.clone()), of_single_host());
+        assert_eq!(merge_all(copies.into_iter().rev()), of_single_host());
     }
 
     #[test]

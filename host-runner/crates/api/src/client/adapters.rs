@@ -10,11 +10,12 @@ use uuid::Uuid;
 use super::call::ApiCall;
 use super::{Client, ClientError, RequestContext};
 use crate::{
-    AuditPage, BackupStatus, ClusterConfig, CreateInstance, DeletedInstance, EnableHa, EnableMetricsListener,
-    HostInfo, Incident, Instance, JoinPool, LogLine, MetricsHistory, MetricsListenerStatus, MetricsRange,
-    NewMember, OffsiteCopy, OwnershipClaim, PeerAnnouncement, PinRestorePoint, PowerAction, PromoteReplica,
-    RecoverQuorum, ReinstallInstance, RestoreBackup, RestorePointList, RestoreTestScheduleSet, Schedule,
-    SetHostPower, Task, TombstoneSet, UpdateHost, operations,
+    ApiRevision, AuditPage, BackupJobSet, BackupStatus, ClusterConfig, CreateInstance, DeletedInstance,
+    EnableHa, EnableMetricsListener, HostInfo, Incident, Instance, JoinPool, LogLine, MetricsHistory,
+    MetricsListenerStatus, MetricsRange, NewMember, OffsiteCopy, OwnershipClaim, PeerAnnouncement,
+    PinRestorePoint, PowerAction, PromoteReplica, RecoverQuorum, ReinstallInstance, RestoreBackup,
+    RestorePointList, RestoreTestScheduleSet, Schedule, SetHostPower, Task, TombstoneSet, UpdateHost,
+    operations,
 };
 
 impl Client {
@@ -420,6 +421,20 @@ impl Client {
         request: &RestoreBackup,
     ) -> Result<BackupStatus, ClientError> {
         self.restore_backup_to(context, &request.clone().into()).await
+    }
+
+    /// Returns the part of `jobs` that the agent can [merge](Self::merge_backup_jobs). A 0.4.0 agent refuses a request
+    /// with the jobs of single hosts.
+    pub async fn mergeable_backup_jobs(
+        &self,
+        context: &RequestContext,
+        jobs: &BackupJobSet,
+    ) -> Result<BackupJobSet, ClientError> {
+        let has_host_jobs = jobs.jobs.iter().any(|job| job.spec.host.is_some());
+        if has_host_jobs && self.host(context).await?.revision() < ApiRevision::V0_5 {
+            return Ok(jobs.clone().without_host_jobs());
+        }
+        Ok(jobs.clone())
     }
 
     /// Sets the off-site copy of a job, or disables it: `PUT` or `DELETE /v1/backup-jobs/{id}/offsite-copy`.

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use api::client::RequestContext;
-use api::{ClusterConfig, PeerState, Timestamp};
+use api::{BACKUP_RETENTION_MAX, BackupJob, BackupRetention, ClusterConfig, PeerState, Timestamp};
 use futures::future::join_all;
 use futures::stream::{FuturesUnordered, StreamExt as _};
 use serde::{Deserialize, Serialize};
@@ -30,6 +30,18 @@ pub struct CatalogChanges {
     entries: Catalog,
 }
 
+/// Returns the retention with which a 0.4.0 agent prunes the backups of a host's job. It knows of no pause there.
+fn published_retention(job: &BackupJob) -> BackupRetention {
+    if job.spec.is_paused {
+        return BackupRetention {
+            daily: BACKUP_RETENTION_MAX,
+            weekly: BACKUP_RETENTION_MAX,
+            monthly: BACKUP_RETENTION_MAX,
+        };
+    }
+    job.spec.retention
+}
+
 impl BackupManager {
     /// Answers a peer. The result has repository passwords.
     pub fn catalog_changes(&self, known: &CatalogVersions) -> CatalogChanges {
@@ -44,10 +56,12 @@ impl BackupManager {
         if self.ensure_settings_are_readable().is_err() {
             return;
         }
-        let config = lock(&self.settings).config.clone();
+
+        let jobs = self.jobs();
+        let own_job = jobs.job_of_host(self.replication.host_id());
         let history = HostHistory {
-            own_retention: config.as_ref().map(api::BackupConfig::retention),
-            own_interval_hours: config.map_or(0, |config| config.every_hours),
+            own_retention: own_job.map(published_retention),
+            own_interval_hours: own_job.map_or(0, |job| job.spec.schedule.every_hours),
             runs: self.run_store.read(RunHistory::finished),
             tests: self.all_own_tests(),
         };

@@ -116,16 +116,14 @@ impl BackupManager {
         }
         Box::pin(self.locate_repositories_of_removed_hosts()).await;
 
-        let mut targets: Vec<_> = self.jobs().jobs.into_iter().map(|job| job.spec.target).collect();
-        targets.dedup();
         let catalog = self.catalog.store.get();
         let stranded = (catalog.shared.repositories.values()).filter(|listing| {
             !listing.backups.is_empty() && !self.is_in_use(listing) && self.maintains(listing)
         });
         for listing in stranded.collect::<Vec<&Listing>>() {
-            for destination in &targets {
+            for destination in self.job_targets_of(listing.owner) {
                 let moved = Listing {
-                    destination: destination.clone(),
+                    destination,
                     ..listing.clone()
                 };
                 if self

@@ -356,9 +356,10 @@ impl BackupManager {
     }
 
     fn is_own_current(&self, listing: &Listing) -> bool {
-        let current = lock(&self.settings).target_config();
         listing.owner == self.replication.host_id()
-            && current.is_some_and(|current| current.destination == listing.destination)
+            && self
+                .target_config()
+                .is_some_and(|current| current.destination == listing.destination)
     }
 
     /// Describes this host's current repository, without its backups.
@@ -398,8 +399,19 @@ impl BackupManager {
     }
 
     fn is_in_use(&self, listing: &Listing) -> bool {
-        let jobs = self.jobs().jobs;
-        self.is_own_current(listing) || jobs.iter().any(|job| job.spec.target == listing.destination)
+        self.is_own_current(listing) || self.job_targets_of(listing.owner).contains(&listing.destination)
+    }
+
+    /// Returns the targets of the jobs that cover a host.
+    fn job_targets_of(&self, host: Uuid) -> Vec<BackupDestination> {
+        let jobs = self
+            .jobs()
+            .jobs
+            .into_iter()
+            .filter(|job| job.spec.covers_host(host));
+        let mut targets: Vec<_> = jobs.map(|job| job.spec.target).collect();
+        targets.dedup();
+        targets
     }
 
     /// Reads a repository's backups into the catalog. Only the worker calls this, so no older listing can overtake it.

@@ -2,15 +2,15 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use api::{BackupJob, BackupRetention, Presence, RestoreTestOutcome, Schedule};
+use api::{BackupJob, Presence, RestoreTestOutcome, Schedule};
 use uuid::Uuid;
 
 use super::other_histories;
 use super::store::StoredCatalog;
 use super::tables::Mark;
+use crate::BackupManager;
 use crate::retention::{Fate, JobPolicy, Policy};
 use crate::sys::clock::now;
-use crate::{BackupManager, lock};
 
 impl BackupManager {
     pub(crate) async fn retention_policy(&self) -> Policy {
@@ -22,13 +22,12 @@ impl BackupManager {
         Policy {
             now: now(),
             expiry: catalog.shared.expiry.get("").copied(),
-            jobs: jobs
-                .jobs
-                .into_iter()
+            jobs: (jobs.jobs.iter())
+                .filter(|job| job.spec.host.is_none())
                 .map(|job| (job.id, job_policy(job)))
                 .collect(),
             deleted_jobs: jobs.deleted.iter().map(|job| (job.id, job.deleted_at)).collect(),
-            hosts: self.host_policies(&catalog),
+            hosts: self.host_policies(&jobs.jobs, &catalog),
             // The register learns of a restored instance a moment later than its host.
             fates: self.fates(backed_up.difference(&local).copied()),
             pinned: pinned(&catalog),
@@ -66,38 +65,38 @@ impl BackupManager {
             .backup
     }
 
-    /// Returns the own settings of the pool's hosts.
-    fn host_policies(&self, catalog: &StoredCatalog) -> BTreeMap<Uuid, JobPolicy> {
-        let this_host = self.replication.host_id();
+    /// Returns the policies of the jobs of single hosts, by host.
+    fn host_policies(&self, jobs: &[BackupJob], catalog: &StoredCatalog) -> BTreeMap<Uuid, JobPolicy> {
         let mut policies = BTreeMap::new();
 
-        for (host, history) in other_histories(catalog, this_host) {
+        // A 0.4.0 agent has settings in place of such a job, and reports only their retention and interval.
+        for (host, history) in other_histories(catalog, self.replication.host_id()) {
             if let Some(retention) = history.own_retention
                 && !catalog.removed_hosts.contains(&host)
             {
-                policies.insert(host, host_policy(retention, history.own_interval_hours));
+                let policy = JobPolicy {
+                    retention,
+                    schedule: Schedule::every_hours(history.own_interval_hours),
+                    is_paused: false,
+                };
+                policies.insert(host, policy);
             }
         }
-        if let Some(config) = &lock(&self.settings).config {
-            policies.insert(this_host, host_policy(config.retention(), config.every_hours));
-        }
+
+        // The job wins, because it can have been edited while its host was down.
+        policies.extend(
+            jobs.iter()
+                .filter_map(|job| Some((job.spec.host?, job_policy(job)))),
+        );
         policies
     }
 }
 
-fn job_policy(job: BackupJob) -> JobPolicy {
+fn job_policy(job: &BackupJob) -> JobPolicy {
     JobPolicy {
         retention: job.spec.retention,
-        schedule: job.spec.schedule,
+        schedule: job.spec.schedule.clone(),
         is_paused: job.spec.is_paused,
-    }
-}
-
-fn host_policy(retention: BackupRetention, interval_hours: u32) -> JobPolicy {
-    JobPolicy {
-        retention,
-        schedule: Schedule::every_hours(interval_hours),
-        is_paused: false,
     }
 }
 

@@ -53,7 +53,7 @@ impl BackupManager {
     /// Returns the latest replacement, unless backups were set up with another key since. Nobody may have kept its key then.
     pub(super) fn current_rotation(&self) -> Option<RecoveryKeyRotation> {
         let set = self.jobs();
-        let own = lock(&self.settings).target_config();
+        let own = self.target_config();
 
         let of_jobs = set.jobs.iter().map(|job| &job.recovery_key);
         let in_use: Vec<&String> = of_jobs.chain(own.as_ref().map(|own| &own.recovery_key)).collect();

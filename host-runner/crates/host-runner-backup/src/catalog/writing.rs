@@ -44,16 +44,19 @@ impl BackupManager {
         let (catalog, own) = (self.catalog.store.get(), self.own_listing(setup));
         let mut points = catalog.restore_points(Some(instance)).into_iter();
         let (_, listing) = points.find(|(_, listing)| listing.destination == own.destination)?;
-        let has_offsite_copy =
-            (setup.schedules.jobs.iter()).any(|job| self.targets.offsite_copy(job.id).is_some());
+        let jobs = setup.schedules.jobs.iter();
+        let mut copied_jobs = jobs.filter(|job| self.targets.offsite_copy(job.id).is_some());
+        // Only the owner makes the off-site copies, and it does not run the job of this host alone.
+        let makes_copies = copied_jobs.all(|job| job.spec.host.is_none() && self.is_answering(listing.owner));
+
         let is_suitable = listing.owner != own.owner
             && listing.password.is_some()
             && listing.is_sound
             && listing.damaged.is_empty()
             && !catalog.shared.awaits_confirmation(listing)
-            // Only the owner stores the password for a new key, and only it makes the off-site copies.
+            // Only the owner stores the password for a new key.
             && listing.recovery_key == own.recovery_key
-            && (!has_offsite_copy || self.is_answering(listing.owner))
+            && makes_copies
             // A removed host may still use its repository, and knows the password.
             && !catalog.removed_hosts.contains(&listing.owner);
         (is_suitable && self.can_write(listing).await).then(|| listing.clone())

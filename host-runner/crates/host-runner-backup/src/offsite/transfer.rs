@@ -63,7 +63,7 @@ impl BackupManager {
             state.pending_since = (self.offsite.backups_made(job.id) != backups_made).then_some(started_at);
         });
         if !job.spec.is_paused && has_elapsed(state.pruned_at, PRUNE_INTERVAL_MS) {
-            Box::pin(self.prune_copy(setup, &repository, job.id, copy)).await?;
+            Box::pin(self.prune_copy(setup, &repository, job, copy)).await?;
         }
         stood_in
     }
@@ -105,8 +105,9 @@ impl BackupManager {
         copy: &OffsiteCopy,
         own_copies: &[StoredBackup],
     ) -> Result<(), BackupError> {
+        // The job of a single host has no backups that another host has made.
         let unattended = self.unattended_repositories(&job.spec.target);
-        if unattended.is_empty() || !self.stands_in_at(&job.spec.target) {
+        if job.spec.host.is_some() || unattended.is_empty() || !self.stands_in_at(&job.spec.target) {
             return Ok(());
         }
 
@@ -144,14 +145,11 @@ impl BackupManager {
         let mut selected = self.instances.registry.read(list_selected).await;
         let mut backups = self.list_restorable(repository).await?;
         // The instances that have migrated away are still backed up into this repository.
-        let scheduled = backups
-            .iter()
-            .filter(|backup| backup.owner == RetentionOwner::Job(job.id));
+        let scheduled = backups.iter().filter(|backup| backup.is_of(job));
         selected.extend(scheduled.map(|backup| backup.instance));
         backups.retain(|backup| {
             let is_selected = job.spec.selection.is_none() || selected.contains(&backup.instance);
-            backup.owner == RetentionOwner::Job(job.id)
-                || (backup.owner == RetentionOwner::Manual && is_selected)
+            backup.is_of(job) || (backup.owner == RetentionOwner::Manual && is_selected)
         });
         Ok(backups)
     }
@@ -193,17 +191,19 @@ impl BackupManager {
         &self,
         setup: &BackupSetup,
         repository: &ResticRepository,
-        job: Uuid,
+        job: &BackupJob,
         copy: &OffsiteCopy,
     ) -> Result<(), BackupError> {
         // The retention may have been extended while this host was offline.
         let is_confirmed =
-            self.confirm_policies(setup).await && self.targets.offsite_copy(job).as_ref() == Some(copy);
+            self.confirm_policies(setup).await && self.targets.offsite_copy(job.id).as_ref() == Some(copy);
         // A restore may be reading the copy. The lock is not kept, because a restore must not wait for a slow link.
         if !is_confirmed || self.restore_lock.try_lock().is_err() {
             return Ok(());
         }
-        (self.instances.task_log).progress(&task_key(job), TaskStepKind::Verify, None, None);
+
+        // In a damaged copy, an expired backup may be the only one that can be restored.
+        (self.instances.task_log).progress(&task_key(job.id), TaskStepKind::Verify, None, None);
         if let Some(findings) = repository.check_integrity(None).await? {
             return Err(BackupError::OffsiteDamaged {
                 reason: findings.reason(),
@@ -213,17 +213,28 @@ impl BackupManager {
             // A restore has started during the check.
             return Ok(());
         }
-        let (backups, mut policy) = (repository.stored_backups().await?, self.retention_policy().await);
+
+        // Several jobs can share the repository, each with its own off-site retention. So the others count as paused.
+        let backups = repository.stored_backups().await?;
+        let mut policy = self.retention_policy().await;
         for (id, other) in &mut policy.jobs {
-            // Each job prunes its own copies.
-            (other.retention, other.is_paused) = (copy.retention, *id != job);
+            (other.retention, other.is_paused) = (copy.retention, *id != job.id);
         }
+        for other in policy.hosts.values_mut() {
+            (other.retention, other.is_paused) = (copy.retention, job.spec.host.is_none());
+        }
+
+        // The copy is judged by its own backups, so none goes in favour of one that has not been copied yet.
         let expired = self.expired(&backups.iter().collect::<Vec<_>>(), &policy).await;
         let expired: Vec<String> = expired.into_iter().collect();
+
+        // Announced first, or the watch over a locked target would take the removal for an attack.
         self.locks.note_removal(&expired);
         repository.forget(&expired).await?;
         repository.prune().await?;
-        self.offsite.states.update(job, |state| state.pruned_at = now());
+        self.offsite
+            .states
+            .update(job.id, |state| state.pruned_at = now());
         Ok(())
     }
 }

@@ -9,8 +9,7 @@ use api::{BackupConfig, Overcommit, Registry};
 
 use crate::storage::pools::StorageDefinition;
 use crate::{
-    BackupError, BackupManager, MOUNT_LOCATIONS, ensure_is_mounted, is_bare_mount_point, lock,
-    with_io_timeout,
+    BackupError, BackupManager, MOUNT_LOCATIONS, ensure_is_mounted, is_bare_mount_point, with_io_timeout,
 };
 
 impl BackupManager {
@@ -101,7 +100,7 @@ impl BackupManager {
     }
 
     pub(super) async fn restore_host_job(&self, saved: Option<BackupConfig>) -> Result<(), BackupError> {
-        let has_target = lock(&self.settings).target_config().is_some();
+        let has_target = self.target_config().is_some();
         let is_elsewhere = |config: &BackupConfig| config.machine != Some(self.replication.host_id());
         let Some(config) = saved.filter(|config| !has_target && is_elsewhere(config)) else {
             return Ok(());

@@ -14,7 +14,7 @@ use uuid::Uuid;
 
 use super::recovered::RecoveredSettings;
 use crate::sys::clock::now;
-use crate::{BackupError, BackupManager, lock};
+use crate::{BackupError, BackupManager};
 
 fn parse<T: DeserializeOwned>(copy: &Value) -> Result<T, BackupError> {
     // serde's message can quote a value, which may be a secret.
@@ -57,8 +57,9 @@ impl BackupManager {
             Part::Services => json!(self.pool.services.list()),
             Part::BackupTargets => json!(self.targets.set()),
             Part::BackupCatalog => json!(self.save_catalog()),
-            Part::BackupJobs => json!(without_run_requests(self.jobs())),
-            Part::HostBackupJobs => json!(lock(&self.settings).config),
+            // The job of a single host would run nowhere once that host is lost, so it is saved with the host's settings.
+            Part::BackupJobs => json!(without_run_requests(self.jobs().without_host_jobs())),
+            Part::HostBackupJobs => json!(self.host_job()),
             Part::RestoreTestSchedules => json!(self.restore_test_schedules()),
             Part::Templates => json!(self.templates.all()),
             Part::Unknown => return Err(BackupError::UnreadablePart),

@@ -78,8 +78,10 @@ impl RecoveredSettings {
 impl BackupManager {
     /// Brings this host's sealed settings in the catalog up to date.
     pub(super) fn share_host_settings(&self, progress: &mut SealProgress) -> Result<(), BackupError> {
-        // Only the jobs' present keys: a replaced one must not open the present secrets.
-        let keys: BTreeSet<String> = self.jobs().jobs.into_iter().map(|job| job.recovery_key).collect();
+        // Only the jobs' present keys: a replaced one must not open the present secrets. Neither must the key that
+        // a single host has brought along with its job.
+        let jobs = self.jobs().without_host_jobs().jobs;
+        let keys: BTreeSet<String> = jobs.into_iter().map(|job| job.recovery_key).collect();
         let pool = self.host_info.cluster_config()?;
         if keys.is_empty() || pool.is_alone(self.replication.host_id()) {
             return Ok(());

@@ -107,8 +107,7 @@ impl BackupManager {
         let recorded = lock(&self.settings).pool_backup.clone();
 
         // Read after the targets, so that a deletion in between does not pass for a change of target.
-        let has_host_job = lock(&self.settings).config.is_some();
-        let is_final = !has_host_job && self.jobs().jobs.is_empty();
+        let is_final = self.jobs_for_this_host().is_empty();
 
         // When the last job is deleted, its targets need one more write, or a restore would bring the job back.
         // Those of a former pool get none: they must not learn the present secrets.
@@ -139,7 +138,7 @@ impl BackupManager {
         // The worker may be too busy to notice that the jobs have another key, or were discarded.
         let is_current = |setup: &BackupSetup| {
             let mut wanted = setup.schedules.jobs.iter().map(TargetConfig::from_job);
-            setup.schedules.config.is_some() || wanted.any(|config| config == setup.target_config)
+            wanted.any(|config| config == setup.target_config)
         };
         let Some(primary) = self
             .current_setup()

@@ -12,7 +12,7 @@ use super::hosts::HostSurvey;
 use super::source::SourceContents;
 use crate::pool_backup::RecoveredSettings;
 use crate::target::{BackupTarget, TargetState};
-use crate::{BackupManager, configured_target, ensure_is_mounted, lock};
+use crate::{BackupManager, configured_target, ensure_is_mounted};
 
 /// Returns a warning about some hosts, jobs or instances, unless there are none.
 pub fn warning_about(kind: Kind, names: impl IntoIterator<Item = String>) -> Option<PoolRestoreWarning> {
@@ -96,14 +96,14 @@ impl BackupManager {
         warnings.extend(lock_point_warnings(source));
 
         let mut jobs = self.jobs();
-        let mut has_host_job = lock(&self.settings).config.is_some();
+        let mut restores_host_job = false;
         if let Some(pool) = source
             .pool
             .as_ref()
             .filter(|_| plan.scope != PoolRestoreScope::Instances)
         {
             jobs.merge(source.settings.jobs());
-            has_host_job |= !source.settings.host_jobs().is_empty();
+            restores_host_job = !source.settings.host_jobs().is_empty();
             warnings.push(warning_if(Kind::OlderFormat, pool.destinations.is_empty()));
             warnings.push(warning_about(Kind::TargetMoved, source.moved_jobs.clone()));
             warnings.push(warning_about(
@@ -113,7 +113,12 @@ impl BackupManager {
         }
 
         let mut stranded = Vec::new();
-        for job in &jobs.jobs {
+        // The folder of another host's own job need not exist on this one.
+        for job in jobs
+            .jobs
+            .iter()
+            .filter(|job| job.spec.covers_host(self.replication.host_id()))
+        {
             if self.is_target_gone(&job.spec.target, hosts).await {
                 stranded.push(job.spec.name.clone());
             }
@@ -121,7 +126,7 @@ impl BackupManager {
         warnings.push(warning_about(Kind::TargetMissing, stranded));
         warnings.push(warning_if(
             Kind::NoBackupJob,
-            !has_host_job && jobs.jobs.iter().all(|job| job.spec.is_paused),
+            !restores_host_job && jobs.jobs.iter().all(|job| job.spec.is_paused),
         ));
         warnings.into_iter().flatten().collect()
     }

@@ -12,7 +12,7 @@ use uuid::Uuid;
 use super::rules::{self, require};
 use super::{RemoteError, RemoteStore, ssh};
 use crate::sys::clock::now;
-use crate::{BackupError, BackupManager, TARGET_IO_TIMEOUT, lock};
+use crate::{BackupError, BackupManager, TARGET_IO_TIMEOUT};
 
 /// Leaves time to respond before the request times out.
 const TEST_TIMEOUT: Duration = TARGET_IO_TIMEOUT;
@@ -79,19 +79,14 @@ impl BackupManager {
             let copy = self.targets.offsite_copy(job.id);
             job.spec.target == destination || copy.is_some_and(|copy| copy.target == destination)
         });
-        let own = lock(&self.settings)
-            .config
-            .as_ref()
-            .map(api::BackupConfig::destination);
-        let user = match job {
-            Some(job) => format!("backup job {}", job.spec.name),
-            None if own.as_ref() == Some(&destination) => "this host's own backup job".to_owned(),
-            None => return Ok(()),
+        let Some(job) = job else {
+            return Ok(());
         };
+
         Err(BackupError::TargetInUse {
             operation,
             target: self.target_name(&destination),
-            user,
+            user: format!("backup job {}", job.spec.name),
         })
     }
 

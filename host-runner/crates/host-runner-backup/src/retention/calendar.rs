@@ -12,7 +12,7 @@ const ISOLATED_PERIODS_MAX: u32 = 2;
 /// Day 0, and a Monday.
 const FIRST_DAY: Date = date(1, 1, 1);
 
-/// The retention of a job, or of a host's own settings.
+/// The retention of a job.
 #[derive(Debug, Clone, PartialEq)]
 pub struct JobPolicy {
     pub retention: BackupRetention,

@@ -40,9 +40,10 @@ pub struct Policy {
     pub now: Timestamp,
     /// `None` until a user has set or confirmed the rule.
     pub expiry: Option<BackupExpiry>,
+    /// The jobs that follow their instances to every host, by ID.
     pub jobs: BTreeMap<Uuid, JobPolicy>,
     pub deleted_jobs: BTreeMap<Uuid, Timestamp>,
-    /// The own settings of the hosts that have them.
+    /// The jobs of single hosts, by host.
     pub hosts: BTreeMap<Uuid, JobPolicy>,
     /// The instances that are recorded as lost or deleted. Every other one counts as existing.
     pub fates: BTreeMap<Uuid, Fate>,
@@ -199,7 +200,7 @@ fn apply_rules_of_owners(candidates: &mut [Candidate], policy: &Policy) {
             },
             RetentionOwner::HostJob => match longest_host_policy(&series, policy) {
                 Some(job) => thin(series, &job),
-                None => expire_without_job(series, None, policy),
+                None => expire_without_job(series, latest_job_deletion(policy), policy),
             },
         }
     }
@@ -250,7 +251,18 @@ fn thin(series: Vec<&mut Candidate>, job: &JobPolicy) {
     }
 }
 
-/// Returns the longest retention among the hosts that made these backups under their own settings.
+/// Neither a backup of a single host's job nor the record of its deletion names the other, so the latest deletion of any
+/// job counts. The self-test's jobs are never those of a host.
+fn latest_job_deletion(policy: &Policy) -> Option<Timestamp> {
+    let deletions = policy
+        .deleted_jobs
+        .iter()
+        .filter(|(id, _)| !api::is_throwaway(**id));
+    deletions.map(|(_, at)| *at).max()
+}
+
+/// Returns the longest retention among the jobs of the hosts that made these backups, so that an instance's migration
+/// shortens nothing.
 fn longest_host_policy(series: &[&mut Candidate], policy: &Policy) -> Option<JobPolicy> {
     // The backup of an older agent does not name its host, so any host may have made it.
     let may_have_made = |host: Uuid| {
@@ -265,6 +277,7 @@ fn longest_host_policy(series: &[&mut Candidate], policy: &Policy) -> Option<Job
         counts.daily = counts.daily.max(job.retention.daily);
         counts.weekly = counts.weekly.max(job.retention.weekly);
         counts.monthly = counts.monthly.max(job.retention.monthly);
+        longest.is_paused |= job.is_paused;
         longest
     })
 }

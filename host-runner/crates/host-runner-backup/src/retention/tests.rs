@@ -125,6 +125,24 @@ fn settings_of_a_later_host_do_not_shorten_the_retention() {
 }
 
 #[test]
+fn job_of_a_single_host_keeps_its_backups_while_paused_and_for_days_after_its_deletion() {
+    let (mut backups, mut both) = (series(RetentionOwner::HostJob, 0..3), policy(1, 0, 0));
+    backups[2].stamp.as_mut().unwrap().host = Uuid::max();
+    both.hosts = both.jobs.clone();
+    let paused = JobPolicy {
+        is_paused: true,
+        ..both.jobs[&Uuid::nil()].clone()
+    };
+    both.hosts.insert(Uuid::max(), paused);
+    assert_eq!(kept(&backups, &both, 100), [0, 1, 2]);
+
+    both.hosts.clear();
+    both.deleted_jobs.insert(Uuid::from_u128(5), day(100));
+    both.deleted_jobs.insert(api::throwaway_id(Uuid::nil()), day(120));
+    assert_eq!([129, 130].map(|today| kept(&backups, &both, today).len()), [3, 1]);
+}
+
+#[test]
 fn backups_from_before_the_upgrade_stay_until_the_rule_is_confirmed() {
     let (mut backups, mut policy) = (series(JOB, 0..4), policy(1, 0, 0));
     (backups[0].stamp, backups[1].stamp) = (None, None);

@@ -41,7 +41,7 @@ pub enum BackupCommand {
     },
     /// Show, change or confirm the rule by which backups expire outside of a job's retention
     Expiry(BackupExpiryArgs),
-    /// Back up every instance that a job or its host's own settings select
+    /// Back up every instance that a job selects
     Run {
         #[command(flatten)]
         target: TargetArgs,
@@ -99,7 +99,7 @@ pub enum BackupCommand {
         #[command(flatten)]
         confirmation: ConfirmArgs,
     },
-    /// Give one host backup settings of its own; unlike a job, they do not follow a migrating instance
+    /// Create or change the backup job of one host; unlike other jobs, it does not follow a migrating instance
     ///
     /// Options that you omit keep their values.
     Enable {
@@ -111,7 +111,7 @@ pub enum BackupCommand {
         #[arg(long, value_name = "HOURS")]
         every_hours: Option<u32>,
     },
-    /// Remove a host's own backup settings; the pool's jobs are kept, and its backups expire as those of a deleted job
+    /// Delete the backup job of one host; its backups expire as `backup expiry` shows
     Disable(TargetArgs),
     /// List the volumes in a backup, or a folder on one of them
     Files(BackupFilesArgs),

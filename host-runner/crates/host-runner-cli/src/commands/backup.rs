@@ -98,10 +98,7 @@ pub async fn run(common: &CommonArgs, command: BackupCommand) -> Result<ExitCode
             let agent = connect(target).await?;
             let disabled = agent.client.disable_backups(&agent.context).await;
             disabled.map_err(|err| agent.wrap_error(err))?;
-            print_notice(&format!(
-                "{} has no backup settings of its own",
-                agent.host_name()
-            ));
+            print_notice(&format!("{} has no backup job of its own", agent.host_name()));
         }
     }
     Ok(ExitCode::SUCCESS)

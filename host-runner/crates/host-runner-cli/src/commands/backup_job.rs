@@ -80,7 +80,10 @@ pub(super) async fn publish_jobs(
     jobs: &BackupJobSet,
 ) -> Result<Vec<(AgentClient, BackupStatus)>, RequestError> {
     let requests = agent.hosts().into_iter().map(async |host: AgentClient| {
-        let result = host.client.merge_backup_jobs(&host.context, jobs).await;
+        let result = match host.client.mergeable_backup_jobs(&host.context, jobs).await {
+            Ok(jobs) => host.client.merge_backup_jobs(&host.context, &jobs).await,
+            Err(err) => Err(err),
+        };
         (host, result)
     });
     let mut statuses = Vec::new();
@@ -195,6 +198,7 @@ async fn set(common: &CommonArgs, args: BackupJobSetArgs) -> Result<(), CommandE
     let spec = BackupJobSpec {
         name: name.clone(),
         schedule: args.schedule.apply_to(stored.map(|spec| &spec.schedule)),
+        host: stored.and_then(|spec| spec.host),
         selection: Box::pin(edit_selection(&agent, &args.settings, selection)).await?,
         retention: args.settings.retention(stored.map(|spec| spec.retention)),
         target: edit_target(&agent, &args.settings, target, &format!("backup job {name}")).await?,
@@ -241,7 +245,7 @@ async fn set(common: &CommonArgs, args: BackupJobSetArgs) -> Result<(), CommandE
             ));
         }
     }
-    if let Some(host) = request.spec.target.machine {
+    if let (Some(host), None) = (request.spec.target.machine, request.spec.host) {
         let host = agent.name_of(host);
         print_notice(&format!(
             "{host} stores the backups, so the job leaves out the instances on {host}"
@@ -337,6 +341,23 @@ async fn run_now(
     Err(refusal(ErrorCode::BackupFailed, message).into())
 }
 
+fn describe_instances(agent: &AgentClient, spec: &BackupJobSpec) -> String {
+    let selected = match &spec.selection {
+        Some(only) if only.groups.is_empty() => only.instances.len().to_string(),
+        Some(only) => format!(
+            "{} and {}",
+            only.instances.len(),
+            pluralize(only.groups.len(), "group")
+        ),
+        None => "all".to_owned(),
+    };
+
+    match spec.host {
+        Some(host) => format!("{selected} on {}", agent.name_of(host)),
+        None => selected,
+    }
+}
+
 fn format_jobs(agent: &AgentClient, status: &BackupStatus) -> String {
     let jobs = status.jobs.as_deref().unwrap_or_default();
     if jobs.is_empty() {
@@ -356,15 +377,7 @@ fn format_jobs(agent: &AgentClient, status: &BackupStatus) -> String {
                 (None, Some(remote)) => remote.spec.name.clone(),
                 (None, None) => spec.target.folder.clone(),
             },
-            match &spec.selection {
-                Some(only) if only.groups.is_empty() => only.instances.len().to_string(),
-                Some(only) => format!(
-                    "{} and {}",
-                    only.instances.len(),
-                    pluralize(only.groups.len(), "group")
-                ),
-                None => "all".to_owned(),
-            },
+            describe_instances(agent, spec),
             describe_retention(spec.retention),
             (job.next_run_at).map_or_else(|| "paused".to_owned(), |at| format!("{:.0}", at.0)),
         ]);

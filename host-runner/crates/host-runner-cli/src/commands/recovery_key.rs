@@ -72,9 +72,9 @@ pub(super) async fn public_key(
     may_print: bool,
 ) -> Result<String, CommandError> {
     let mut in_use = preferred.map(str::to_owned);
-    in_use = in_use.or_else(|| jobs.jobs.first().map(|job| job.recovery_key.clone()));
+    in_use = in_use.or_else(|| jobs.pool_recovery_key().map(str::to_owned));
     if in_use.is_none() {
-        let settings = own_settings(agent).await.into_iter().next();
+        let settings = settings_outside_jobs(agent).await.into_iter().next();
         in_use = settings.map(|(_, config)| config.recovery_key);
     }
     match (in_use, public_key_in(file)?) {
@@ -99,12 +99,14 @@ pub(super) async fn public_key(
     }
 }
 
-/// Returns the hosts that have backup settings of their own, and reports those that do not answer.
-async fn own_settings(agent: &AgentClient) -> Vec<(AgentClient, BackupConfig)> {
+/// Returns the 0.4.0 hosts that have backup settings of their own, and reports those that do not answer.
+async fn settings_outside_jobs(agent: &AgentClient) -> Vec<(AgentClient, BackupConfig)> {
     let requests = agent.hosts().into_iter().map(async |host: AgentClient| {
         let status = host.client.backups(&host.context).await;
         match status {
-            Ok(status) => status.keep.map(|config| (host, config)),
+            Ok(status) => status
+                .settings_outside_jobs()
+                .map(|config| (host, config.clone())),
             Err(err) => {
                 print_notice(&format!(
                     "cannot read the backup settings of {}: {err}",
@@ -121,13 +123,13 @@ async fn own_settings(agent: &AgentClient) -> Vec<(AgentClient, BackupConfig)> {
         .collect()
 }
 
-/// Replaces the key in the pool's jobs and in the hosts' own settings.
+/// Replaces the key in the pool's jobs, and in the own settings of 0.4.0 hosts.
 pub(super) async fn replace(
     agent: &AgentClient,
     file: Option<&Path>,
     confirmation: ConfirmArgs,
 ) -> Result<(), CommandError> {
-    let (mut jobs, settings) = (fetch_jobs(agent).await?, own_settings(agent).await);
+    let (mut jobs, settings) = (fetch_jobs(agent).await?, settings_outside_jobs(agent).await);
     let of_jobs = jobs.jobs.iter().map(|job| job.recovery_key.clone());
     let of_hosts = settings.iter().map(|(_, config)| config.recovery_key.clone());
     let in_use: Vec<String> = of_jobs.chain(of_hosts).collect();

@@ -131,12 +131,36 @@ macro_rules! relayed {
 }
 
 relayed!(UserSet, user_set, merge_users);
-relayed!(BackupJobSet, backup_jobs, merge_backup_jobs);
 relayed!(
     RestoreTestScheduleSet,
     restore_test_schedules,
     merge_restore_test_schedules
 );
+
+impl Relayed for BackupJobSet {
+    fn merge(&mut self, other: Self) {
+        Self::merge(self, other);
+    }
+
+    fn fetch<'a>(agent: &'a Client, context: &'a RequestContext) -> Response<'a, Self> {
+        Box::pin(agent.backup_jobs(context))
+    }
+
+    fn send<'a>(
+        &'a self,
+        copy: &'a Self,
+        agent: &'a Client,
+        context: &'a RequestContext,
+    ) -> Response<'a, ()> {
+        Box::pin(async move {
+            let jobs = agent.mergeable_backup_jobs(context, self).await?;
+            if jobs != *copy {
+                agent.merge_backup_jobs(context, &jobs).await?;
+            }
+            Ok(())
+        })
+    }
+}
 
 impl Relayed for Vec<GroupFirewall> {
     fn merge(&mut self, other: Self) {

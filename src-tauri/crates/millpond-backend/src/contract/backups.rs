@@ -1,9 +1,9 @@
 //! Contract types for configuring backups and restoring from them.
 
 use api::{
-    ApiError, BackupExpiry, BackupJobSpec, BackupRetention, BackupRun, BackupSelection, BackupStatus,
-    OffsiteCopy, PoolRestoreRequest, RemoteTargetKey, RemoteTargetTest, RestoreOptions, RestorePointList,
-    RestoreTest, Schedule, SetRemoteTarget,
+    ApiError, BackupExpiry, BackupJobSpec, BackupRun, BackupStatus, OffsiteCopy, PoolRestoreRequest,
+    RemoteTargetKey, RemoteTargetTest, RestoreOptions, RestorePointList, RestoreTest, Schedule,
+    SetRemoteTarget,
 };
 use serde::{Deserialize, Serialize};
 use ts_rs::TS;
@@ -28,37 +28,10 @@ pub enum BackupAction {
     /// Returns the backup status without changing anything.
     #[serde(rename = "look")]
     GetStatus,
-    /// Sets the host's own backup settings.
-    #[serde(rename = "keep")]
-    Enable {
-        /// Target directory on the host; empty if another host stores the backups.
-        #[serde(rename = "folder")]
-        directory: String,
-        /// Agent id of another host that stores the backups.
-        #[serde(rename = "holder", default)]
-        #[ts(optional)]
-        target_host: Option<Uuid>,
-        /// Interval between backups, in hours.
-        every_hours: u32,
-        #[serde(rename = "kept")]
-        retention: BackupRetention,
-        /// Instances to back up. If absent, all current and future instances.
-        #[serde(rename = "only", default)]
-        #[ts(optional)]
-        selection: Option<BackupSelection>,
-        /// Applies the same settings to all other reachable hosts, so that an instance is backed up whichever
-        /// host runs it.
-        #[serde(rename = "everywhere", default)]
-        #[ts(optional, as = "Option<bool>")]
-        all_hosts: bool,
-    },
     /// Replaces the recovery key on all hosts that have backups enabled, for example if the user no longer
     /// has it.
     #[serde(rename = "new_key")]
     RotateKey,
-    /// Removes the host's own backup settings.
-    #[serde(rename = "end")]
-    Disable,
     /// Backs up every instance now.
     Run,
     /// Retries the failed backups now.

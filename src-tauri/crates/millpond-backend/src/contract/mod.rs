@@ -24,7 +24,6 @@ pub use account::{
     AccountChange, AccountOverview, Challenge, PasskeySummary, SignInOptions, SignInProof, TotpSetup,
 };
 pub use agent_install::{HostProbe, InstallMethod, InstallPlan, InstallPrivileges, OtherRuntime};
-pub use api::BackupRetention;
 pub use backups::{BackupAction, BackupActionResult, BackupSessionRef, RestoredPool};
 pub use batch::{BatchOutcome, BatchPreview, InstanceBatch};
 pub use checklist::{ChecklistItem, ChecklistState, ChecklistStep};

@@ -51,6 +51,14 @@ async fn push(
     jobs: &BackupJobSet,
 ) -> Result<BackupStatus, AppError> {
     let client = app.hosts().client(host)?;
-    let result = client.merge_backup_jobs(context, jobs).await;
-    result.map_err(|err| app.agent_error(host, err))
+    let agent_error = |err| app.agent_error(host, err);
+
+    let jobs = client
+        .mergeable_backup_jobs(context, jobs)
+        .await
+        .map_err(agent_error)?;
+    client
+        .merge_backup_jobs(context, &jobs)
+        .await
+        .map_err(agent_error)
 }

@@ -18,8 +18,7 @@ use crate::clock;
 use crate::cluster::pool_sync::pool_members;
 use crate::cluster::relay::fetch_merged;
 use crate::contract::{
-    BackupAction, BackupActionResult, ConnectionState, HostAddress, HostOutcome, PoolHost, RestoredPool,
-    Template,
+    BackupAction, BackupActionResult, ConnectionState, HostAddress, HostOutcome, RestoredPool, Template,
 };
 use crate::error::AppError;
 use crate::instances::names::ensure_name_is_free;
@@ -36,26 +35,6 @@ pub(crate) async fn perform(
     let listed = |list: Result<RestorePointList, _>| list.map(with_restore_points).map_err(agent_error);
     let backups = match action {
         BackupAction::GetStatus => client.backups(context).await,
-        BackupAction::Enable {
-            directory: dir,
-            target_host: target_agent_id,
-            every_hours,
-            retention,
-            selection: only,
-            all_hosts: on_all_hosts,
-        } => {
-            let config = BackupConfig {
-                folder: dir,
-                machine: target_agent_id,
-                every_hours,
-                daily: retention.daily,
-                weekly: retention.weekly,
-                monthly: retention.monthly,
-                recovery_key: String::new(),
-                only,
-            };
-            return enable(app, context, host, config, on_all_hosts).await;
-        }
         BackupAction::RotateKey => return rotate_key(app, context, host).await,
         BackupAction::SaveJob { id, spec } => return save_job(app, context, host, id, spec).await,
         BackupAction::DeleteJob { id } => {
@@ -105,7 +84,6 @@ pub(crate) async fn perform(
         }
         BackupAction::SetExpiry { expiry } => return listed(client.set_backup_expiry(context, expiry).await),
         BackupAction::Retry => client.retry_backups(context).await,
-        BackupAction::Disable => client.disable_backups(context).await,
         BackupAction::Run => client.run_backups(context).await,
         BackupAction::Check => client.check_backups(context).await,
         BackupAction::RemoveDamaged => client.remove_damaged_backups(context).await,
@@ -180,52 +158,6 @@ async fn restore_pool(
     })
 }
 
-/// Sets a host's own backup settings. The recovery key in `config` is replaced by the pool's, or by a new one.
-async fn enable(
-    app: &App,
-    context: &RequestContext,
-    host: Uuid,
-    mut config: BackupConfig,
-    on_all_hosts: bool,
-) -> Result<BackupActionResult, AppError> {
-    let client = app.hosts().client(host)?;
-    let agent_error = |err| app.agent_error(host, err);
-    // Push the templates first, so that even the first backup includes them.
-    push_templates(app, context, host).await;
-    let own_key = client
-        .backups(context)
-        .await
-        .map_err(agent_error)?
-        .keep
-        .map(|own| own.recovery_key);
-    let known_key = match own_key {
-        Some(key) => Some(key),
-        None => find_recovery_key(app, context, host).await,
-    };
-    let mut result = if let Some(key) = known_key {
-        config.recovery_key = key;
-        BackupActionResult {
-            backups: Some(
-                client
-                    .enable_backups(context, &config)
-                    .await
-                    .map_err(agent_error)?,
-            ),
-            ..BackupActionResult::default()
-        }
-    } else {
-        let key = client.recovery_key(context).await.map_err(agent_error)?;
-        config.recovery_key = key.public;
-        distribute_new_key(app, context, host, key.private, vec![(host, config.clone())]).await
-    };
-    if on_all_hosts && result.key_error.is_none() {
-        let other_hosts = other_eligible_hosts(app, host, config.machine).into_iter();
-        let other_hosts = other_hosts.map(|other| (other, config.clone())).collect();
-        result.other_hosts = configure_hosts(app, context, other_hosts).await;
-    }
-    Ok(result)
-}
-
 /// Saves a job on `host` and copies it to the others. The pool's first job gets a new recovery key.
 async fn save_job(
     app: &App,
@@ -242,7 +174,7 @@ async fn save_job(
     let jobs = fetch_merged::<api::BackupJobSet>(app, context, &members).await;
     let known_key = match jobs.recovery_key_for(id, &spec.target) {
         Some(key) => Some(key.to_owned()),
-        None => find_recovery_key(app, context, host).await,
+        None => find_recovery_key(app, context, &jobs).await,
     };
     let (recovery_key, new_key) = if let Some(key) = known_key {
         (key, None)
@@ -284,20 +216,15 @@ async fn publish_jobs(
 }
 
 /// Returns the public recovery key that the connected hosts use.
-async fn find_recovery_key(app: &App, context: &RequestContext, host: Uuid) -> Option<String> {
-    if let Some(job) = fetch_merged::<api::BackupJobSet>(app, context, &pool_members(app, host))
-        .await
-        .jobs
-        .into_iter()
-        .next()
-    {
-        return Some(job.recovery_key);
+async fn find_recovery_key(app: &App, context: &RequestContext, jobs: &api::BackupJobSet) -> Option<String> {
+    if let Some(key) = jobs.pool_recovery_key() {
+        return Some(key.to_owned());
     }
     let (_, config) = fetch_configs(app, context).await.into_iter().next()?;
     Some(config.recovery_key)
 }
 
-/// Replaces the recovery key in all jobs and in the own settings of all connected hosts.
+/// Replaces the recovery key in all jobs and in the own settings of all connected 0.4.0 hosts.
 async fn rotate_key(app: &App, context: &RequestContext, host: Uuid) -> Result<BackupActionResult, AppError> {
     let key = app.hosts().client(host)?.recovery_key(context).await;
     let key = key.map_err(|err| app.agent_error(host, err))?;
@@ -365,34 +292,6 @@ async fn configure_hosts(
         }
     });
     futures::future::join_all(requests).await
-}
-
-/// Returns the other connected hosts, except the backup target: its own backups would not survive its
-/// failure.
-fn other_eligible_hosts(app: &App, host: Uuid, target_agent_id: Option<Uuid>) -> Vec<Uuid> {
-    let target_agent_id = app.pool().read(|view| {
-        let mut hosts = view.hosts();
-        let is_target = |candidate: &&PoolHost| {
-            candidate
-                .info
-                .as_ref()
-                .is_some_and(|info| Some(info.id) == target_agent_id)
-        };
-        hosts.find(is_target).map(|candidate| candidate.id)
-    });
-    let mut others = connected_hosts(app);
-    others.retain(|other| *other != host && Some(*other) != target_agent_id);
-    app.pool().read(|view| {
-        let is_privileged = |id| {
-            (view.host(id).and_then(|candidate| candidate.info.as_ref())).is_some_and(|info| info.privileged)
-        };
-        // An unprivileged agent can neither access a directory created by root nor join the cluster network.
-        // Skip it if it has no instances, because its failure would not be worth reporting.
-        if is_privileged(host) {
-            others.retain(|other| is_privileged(*other) || view.has_instances_on(*other));
-        }
-    });
-    others
 }
 
 /// Adds the templates whose id and title are not yet in use, and returns how many are new since `before`.
@@ -471,11 +370,12 @@ fn connected_hosts(app: &App) -> Vec<Uuid> {
         .read(|view| view.hosts().filter_map(id_if_connected).collect())
 }
 
-/// Returns the backup configuration of each reachable host that has backups enabled.
+/// Returns the own backup settings of each reachable 0.4.0 host that has them.
 async fn fetch_configs(app: &App, context: &RequestContext) -> Vec<(Uuid, BackupConfig)> {
     let requests = connected_hosts(app).into_iter().map(|host| async move {
         let client = app.hosts().client(host).ok()?;
-        Some((host, client.backups(context).await.ok()?.keep?))
+        let status = client.backups(context).await.ok()?;
+        Some((host, status.settings_outside_jobs()?.clone()))
     });
     futures::future::join_all(requests)
         .await
