@@ -1,14 +1,14 @@
-//! Loads YAML as a tree of texts with their line numbers, with aliases and merge keys resolved.
+//! Reads YAML as Compose does: a tree of texts, with variables, aliases and merge keys resolved.
 
-use std::collections::{BTreeMap, HashMap};
-use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::collections::BTreeMap;
 use std::rc::Rc;
 
-use libyaml_safer::{EventData, Parser, ScalarStyle};
+use input::yaml::{self, ScalarStyle, Value};
 
 const DEPTH_MAX: usize = 50;
-/// Bounds the nodes and the bytes of text, with every alias counted in full.
+/// Bounds the bytes of text plus [`NODE_SIZE`] for each node, with every alias counted in full.
 const SIZE_MAX: usize = 2_000_000;
+const NODE_SIZE: usize = 10;
 const NO_BREAK_SPACE: &str = "replace the no-break spaces with ordinary ones";
 
 /// A line number and a message.
@@ -97,18 +97,19 @@ pub(crate) fn load(
     origin: Origin,
     interpolate: &mut dyn FnMut(&str) -> Result<String, String>,
 ) -> Result<Vec<Rc<Node>>, SyntaxError> {
-    let mut parser = Parser::new();
-    parser.set_input(text.as_bytes());
-    let mut loader = Loader {
-        parser,
+    let mut resolver = Resolver {
         origin: Rc::new(origin),
         interpolate,
-        anchors: HashMap::new(),
-        line: 1,
         size: 0,
     };
-    let documents = std::iter::from_fn(|| loader.next_node(0, false).transpose()).collect::<Result<_, _>>();
-    documents.map_err(|message| find_paste_damage(text).unwrap_or((loader.line, message)))
+    let roots = match yaml::load(text, DEPTH_MAX) {
+        Ok(documents) => documents
+            .iter()
+            .map(|document| resolver.resolve(&document.root))
+            .collect(),
+        Err(error) => Err((error.line, error.problem.to_string())),
+    };
+    roots.map_err(|error| find_paste_damage(text).unwrap_or(error))
 }
 
 /// Finds what editors and web pages put into YAML, and what the parser's messages do not name.
@@ -124,119 +125,70 @@ fn find_paste_damage(text: &str) -> Option<SyntaxError> {
     })
 }
 
-fn merge_tag(event: &EventData) -> MergeTag {
-    let (EventData::Scalar { tag, .. }
-    | EventData::SequenceStart { tag, .. }
-    | EventData::MappingStart { tag, .. }) = event
-    else {
-        return MergeTag::Merge;
-    };
-
-    match tag.as_deref() {
-        Some("!override") => MergeTag::Replace,
-        Some("!reset") => MergeTag::Remove,
-        _ => MergeTag::Merge,
-    }
-}
-
-struct Loader<'a> {
-    parser: Parser<&'a [u8]>,
+struct Resolver<'a> {
     origin: Rc<Origin>,
     interpolate: &'a mut dyn FnMut(&str) -> Result<String, String>,
-    /// Each anchor's node and size.
-    anchors: HashMap<String, (Rc<Node>, usize)>,
-    line: u32,
     size: usize,
 }
 
-impl Loader<'_> {
-    fn next_event(&mut self) -> Result<EventData, String> {
-        loop {
-            // libyaml-safer 0.3 panics on a tag that is followed by a comma. The parser is not used after an error.
-            let parsed = catch_unwind(AssertUnwindSafe(|| self.parser.parse()));
-            let parsed = parsed.map_err(|_| "put a value that starts with `!` in quotes")?;
-            let mark = parsed
-                .as_ref()
-                .map_or_else(libyaml_safer::Error::problem_mark, |event| Some(event.start_mark));
-            self.line = mark
-                .and_then(|mark| u32::try_from(mark.line + 1).ok())
-                .unwrap_or(self.line);
-            match parsed.map_err(|error| error.problem().to_owned())?.data {
-                EventData::StreamStart { .. }
-                | EventData::DocumentStart { .. }
-                | EventData::DocumentEnd { .. } => {}
-                event => return Ok(event),
-            }
-        }
-    }
-
-    /// Returns `None` at the end of a sequence, a mapping or the text.
-    fn next_node(&mut self, depth: usize, is_key: bool) -> Result<Option<Rc<Node>>, String> {
-        let (event, size_before) = (self.next_event()?, self.size);
-        if depth > DEPTH_MAX || self.size > SIZE_MAX {
-            return Err("the YAML is nested too deeply, or its aliases expand too far".to_owned());
-        }
+impl Resolver<'_> {
+    fn resolve(&mut self, source: &yaml::Node) -> Result<Rc<Node>, SyntaxError> {
         let mut node = Node {
             origin: Rc::clone(&self.origin),
-            line: self.line,
-            tag: merge_tag(&event),
+            line: source.line,
+            tag: match source.tag.as_deref() {
+                Some("!override") => MergeTag::Replace,
+                Some("!reset") => MergeTag::Remove,
+                _ => MergeTag::Merge,
+            },
             ..Node::default()
         };
-        let anchor = match event {
-            EventData::Alias { anchor } => {
-                let (node, size) = self
-                    .anchors
-                    .get(&anchor)
-                    .ok_or(format!("the alias *{anchor} is not defined"))?;
-                self.size += size;
-                return Ok(Some(Rc::clone(node)));
+
+        match &source.value {
+            Value::Alias(target) => return self.resolve(target),
+            Value::Scalar(text, ScalarStyle::Plain) if text == "~" || text == "null" => {}
+            // This would change the structure without an error.
+            Value::Scalar(text, ScalarStyle::Plain) if text.contains(":\u{a0}") => {
+                return Err((node.line, NO_BREAK_SPACE.to_owned()));
             }
-            EventData::Scalar {
-                anchor, value, style, ..
-            } => {
-                // These would hide a key, or change the structure without an error.
-                if style == ScalarStyle::Plain
-                    && (value.contains(":\u{a0}") || (is_key && value.contains('\u{a0}')))
-                {
-                    return Err(NO_BREAK_SPACE.to_owned());
-                }
-                if is_key {
-                    node.text = value;
-                } else if style != ScalarStyle::Plain || !matches!(value.as_str(), "~" | "null") {
-                    node.text = (self.interpolate)(&value)?;
-                }
-                anchor
+            Value::Scalar(text, _) => {
+                node.text = (self.interpolate)(text).map_err(|message| (node.line, message))?;
             }
-            EventData::SequenceStart { anchor, .. } => {
-                while let Some(item) = self.next_node(depth + 1, false)? {
-                    node.items.push(item);
-                }
-                anchor
+            Value::Sequence(items) => {
+                node.items = items
+                    .iter()
+                    .map(|item| self.resolve(item))
+                    .collect::<Result<_, _>>()?;
             }
-            EventData::MappingStart { anchor, .. } => {
-                node.entries = self.load_entries(depth + 1)?;
-                anchor
-            }
-            _ => return Ok(None),
-        };
-        self.size += 1 + node.text.len();
-        let node = Rc::new(node);
-        self.anchors
-            .extend(anchor.map(|name| (name, (Rc::clone(&node), self.size - size_before))));
-        Ok(Some(node))
+            Value::Mapping(entries) => node.entries = self.resolve_entries(entries)?,
+        }
+
+        self.count(source)?;
+        Ok(Rc::new(node))
     }
 
-    fn load_entries(&mut self, depth: usize) -> Result<BTreeMap<String, Rc<Node>>, String> {
+    fn resolve_entries(
+        &mut self,
+        sources: &[(Rc<yaml::Node>, Rc<yaml::Node>)],
+    ) -> Result<BTreeMap<String, Rc<Node>>, SyntaxError> {
         let mut entries = BTreeMap::new();
-        while let Some(key) = self.next_node(depth, true)? {
-            if entries.contains_key(&key.text) {
-                return Err(format!("`{}` appears twice", key.text));
+        for (key, value) in sources {
+            let name = match &key.resolved().value {
+                // This would hide the key.
+                Value::Scalar(text, ScalarStyle::Plain) if text.contains('\u{a0}') => {
+                    return Err((key.line, NO_BREAK_SPACE.to_owned()));
+                }
+                Value::Scalar(text, _) => text.as_str(),
+                _ => "",
+            };
+            self.count(key.resolved())?;
+
+            if entries.insert(name.to_owned(), self.resolve(value)?).is_some() {
+                return Err((key.line, format!("`{name}` appears twice")));
             }
-            entries.insert(
-                key.text.clone(),
-                self.next_node(depth, false)?.unwrap_or_default(),
-            );
         }
+
+        // A mapping's own keys win over merged ones, and an earlier source over a later one.
         let merged = entries.remove("<<").unwrap_or_default();
         for (key, value) in merged
             .items
@@ -247,5 +199,20 @@ impl Loader<'_> {
             entries.entry(key.clone()).or_insert_with(|| Rc::clone(value));
         }
         Ok(entries)
+    }
+
+    /// Charges a node as it was written. What variables add to it has a limit of its own.
+    fn count(&mut self, source: &yaml::Node) -> Result<(), SyntaxError> {
+        self.size += match &source.value {
+            Value::Scalar(text, _) => NODE_SIZE + text.len(),
+            _ => NODE_SIZE,
+        };
+        if self.size > SIZE_MAX {
+            return Err((
+                source.line,
+                "the YAML is too large, or its aliases expand too far".to_owned(),
+            ));
+        }
+        Ok(())
     }
 }

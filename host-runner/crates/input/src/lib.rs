@@ -1,4 +1,4 @@
-//! Lenient parsers for hand-written and exported input: JSON, CSV, numbers and text encodings.
+//! Lenient parsers for hand-written and exported input: JSON, YAML, CSV, numbers and text encodings.
 //!
 //! Unambiguous input is accepted in any notation. Ambiguous input is rejected with its location and a remedy,
 //! because a wrong guess does more harm than an error.
@@ -6,6 +6,6 @@
 pub mod json;
 pub mod number;
 pub mod table;
-
 pub mod text;
 pub mod words;
+pub mod yaml;

@@ -139,6 +139,23 @@ fn damage_from_pasting_is_named() {
 }
 
 #[test]
+fn block_scalar_may_end_the_file_without_a_line_break() {
+    let text = format!("{WEB}    command: |\n      sleep 1");
+    assert_eq!(problems(&review_files(&[("compose.yaml", &text)])), []);
+}
+
+#[test]
+fn shallow_aliases_cannot_expand_without_limit() {
+    let mut text = "x-0: &a0 x\n".to_owned();
+    for level in 0..40 {
+        writeln!(text, "x-{0}: &a{0} [*a{level}, *a{level}]", level + 1).unwrap();
+    }
+
+    let error = review_files(&[("compose.yaml", &text)]).check().unwrap_err();
+    assert!(error.message.contains("aliases expand too far"), "{error}");
+}
+
+#[test]
 fn what_works_in_an_instance_is_accepted() {
     for line in [
         "volumes: [/cache, ./new:/new, ./conf.d:/d, ./conf/site.conf:/a:ro, '${PWD}/b:/b', .:/src]",

@@ -1,16 +1,18 @@
-//! Loads a lesson's front matter into a tree that remembers line numbers.
+//! Reads a lesson's front matter as a tree that remembers line numbers.
 //!
 //! Scalars stay text, because the key decides their type: `11:00` is a time, and `no` can be a name.
 
-use libyaml_safer::{Event, EventData, Mark, Parser};
+use std::rc::Rc;
+
+use input::yaml::{self, YamlError, YamlProblem};
 
 use super::mistake::{Mistake, MistakeKind, NameKind};
 use super::names::{self, unknown};
 
 const DEPTH_MAX: usize = 8;
 const ENTRIES_MAX: usize = 200;
-/// Stands in for `!` while parsing, so that no text is a tag. Lessons have no use for tags, and libyaml-safer 0.3
-/// panics on one that is followed by a comma, as in `[!a, b]`.
+/// Stands in for `!` while parsing, so that no text is a tag. Lessons have no use for tags, and in
+/// WebAssembly [`yaml::load`] must not meet one.
 const MASKED_EXCLAMATION_MARK: &str = "\u{fdd0}";
 
 #[derive(Debug)]
@@ -162,89 +164,62 @@ impl<'a> Fields<'a> {
     }
 }
 
-/// Loads the first document of `text`, which ends with a line break and starts on line `first_line` of its file.
+/// Loads the first document of `text`, which starts on line `first_line` of its file.
 pub(super) fn load(text: &str, first_line: u32) -> Result<Node, Mistake> {
-    let text = text.replace('!', MASKED_EXCLAMATION_MARK);
-    let mut parser = Parser::new();
-    parser.set_input(text.as_bytes());
-    let mut loader = Loader { parser, first_line };
-    loop {
-        let event = loader.next_event()?;
-        match event.data {
-            EventData::StreamStart { .. } | EventData::DocumentStart { .. } => {}
-            EventData::StreamEnd => return Err(MistakeKind::NoFrontMatter.at(first_line)),
-            _ => return loader.load_node(event, 0),
-        }
+    // Empty lines take the place of those before it, so that all line numbers are the file's.
+    let mut padded: String = (1..first_line).map(|_| '\n').collect();
+    padded.push_str(&text.replace('!', MASKED_EXCLAMATION_MARK));
+
+    match yaml::load(&padded, DEPTH_MAX).map_err(to_mistake)?.first() {
+        Some(document) => convert(&document.root),
+        None => Err(MistakeKind::NoFrontMatter.at(first_line)),
     }
 }
 
-struct Loader<'a> {
-    parser: Parser<&'a [u8]>,
-    first_line: u32,
+fn to_mistake(YamlError { line, problem }: YamlError) -> Mistake {
+    let line = match problem {
+        YamlProblem::TooDeep => return MistakeKind::TooDeep { max: DEPTH_MAX }.at(line),
+        YamlProblem::UndefinedAlias(_) => return MistakeKind::Alias.at(line),
+        // The parser notices an unclosed bracket or quote, or a missing colon, only on a later line.
+        YamlProblem::Syntax {
+            context: Some((context, start)),
+            ..
+        } if ["flow", "quoted", "simple key"]
+            .iter()
+            .any(|word| context.contains(word)) =>
+        {
+            start
+        }
+        _ => line,
+    };
+    let problem = problem.to_string();
+    MistakeKind::Yaml { problem }.at(line)
 }
 
-impl Loader<'_> {
-    fn line_of(&self, mark: Mark) -> u32 {
-        u32::try_from(mark.line).map_or(u32::MAX, |line| line.saturating_add(self.first_line))
-    }
+fn convert(source: &yaml::Node) -> Result<Node, Mistake> {
+    let line = source.line;
+    let too_many = |excess: &yaml::Node| MistakeKind::TooMany { max: ENTRIES_MAX }.at(excess.line);
 
-    fn next_event(&mut self) -> Result<Event, Mistake> {
-        self.parser.parse().map_err(|error| {
-            // The parser notices an unclosed bracket or quote, or a missing colon, only on a later line.
-            let starts_earlier = error.context().is_some_and(|context| {
-                ["flow", "quoted", "simple key"]
-                    .iter()
-                    .any(|word| context.contains(word))
-            });
-            let mark = error
-                .context_mark()
-                .filter(|_| starts_earlier)
-                .or(error.problem_mark());
-            let problem = error.problem().to_owned();
-            MistakeKind::Yaml { problem }.at(self.line_of(mark.unwrap_or_default()))
-        })
-    }
-
-    fn load_node(&mut self, event: Event, depth: usize) -> Result<Node, Mistake> {
-        let line = self.line_of(event.start_mark);
-        if depth > DEPTH_MAX {
-            return Err(MistakeKind::TooDeep { max: DEPTH_MAX }.at(line));
-        }
-        let value = match event.data {
-            EventData::Scalar { value, .. } => {
-                Value::Scalar(value.trim().replace(MASKED_EXCLAMATION_MARK, "!"))
-            }
-            EventData::SequenceStart { .. } => Value::List(self.load_children(depth, ENTRIES_MAX)?),
-            EventData::MappingStart { .. } => {
-                Value::Mapping(pair(self.load_children(depth, 2 * ENTRIES_MAX)?)?)
-            }
-            _ => return Err(MistakeKind::Alias.at(line)),
-        };
-        Ok(Node { line, value })
-    }
-
-    fn load_children(&mut self, depth: usize, max: usize) -> Result<Vec<Node>, Mistake> {
-        let mut children = Vec::new();
-        loop {
-            let event = self.next_event()?;
-            if matches!(event.data, EventData::SequenceEnd | EventData::MappingEnd) {
-                return Ok(children);
-            }
-            let child = self.load_node(event, depth + 1)?;
-            if children.len() == max {
-                return Err(MistakeKind::TooMany { max: ENTRIES_MAX }.at(child.line));
-            }
-            children.push(child);
-        }
-    }
+    let value = match &source.value {
+        yaml::Value::Alias(_) => return Err(MistakeKind::Alias.at(line)),
+        yaml::Value::Scalar(text, _) => Value::Scalar(text.trim().replace(MASKED_EXCLAMATION_MARK, "!")),
+        yaml::Value::Sequence(items) => match items.get(ENTRIES_MAX) {
+            Some(item) => return Err(too_many(item)),
+            None => Value::List(items.iter().map(|item| convert(item)).collect::<Result<_, _>>()?),
+        },
+        yaml::Value::Mapping(entries) => match entries.get(ENTRIES_MAX) {
+            Some((key, _)) => return Err(too_many(key)),
+            None => Value::Mapping(convert_entries(entries)?),
+        },
+    };
+    Ok(Node { line, value })
 }
 
-/// Turns alternating keys and values into entries.
-fn pair(nodes: Vec<Node>) -> Result<Vec<Entry>, Mistake> {
+fn convert_entries(sources: &[(Rc<yaml::Node>, Rc<yaml::Node>)]) -> Result<Vec<Entry>, Mistake> {
     let mut entries: Vec<Entry> = Vec::new();
-    let mut nodes = nodes.into_iter();
-    while let (Some(key), Some(value)) = (nodes.next(), nodes.next()) {
-        let (line, key) = (key.line, names::normalize(&key.text("key: value")?));
+    for (key, value) in sources {
+        let line = key.line;
+        let key = names::normalize(&convert(key)?.text("key: value")?);
         if let Some(first) = entries
             .iter()
             .find(|entry| field_name(&entry.key).eq(field_name(&key)))
@@ -256,6 +231,8 @@ fn pair(nodes: Vec<Node>) -> Result<Vec<Entry>, Mistake> {
             }
             .at(line));
         }
+
+        let value = convert(value)?;
         entries.push(Entry { key, line, value });
     }
     Ok(entries)

@@ -3,7 +3,11 @@
 
 mod yaml;
 
-use self::yaml::{Node, NodeKind};
+use std::rc::Rc;
+
+use input::yaml::{Node, line_at};
+
+use self::yaml::{NodeKind, get, kind};
 
 const USER_DATA_BYTES_MAX: usize = 64 * 1024;
 /// cloud-init treats user-data as MIME if a `MIME-Version` header occurs within this many bytes of the start.
@@ -39,9 +43,9 @@ pub struct UserDataError {
     pub message: String,
 }
 
-fn error_at(line: usize, message: impl Into<String>) -> UserDataError {
+fn error_at(line: u32, message: impl Into<String>) -> UserDataError {
     UserDataError {
-        line: u32::try_from(line).unwrap_or(u32::MAX),
+        line,
         message: message.into(),
     }
 }
@@ -55,7 +59,8 @@ pub fn normalize(text: &str) -> &str {
 /// Checks only the size. This is the one rule that also applies to stored user-data.
 pub fn check_size(text: &str) -> Result<(), UserDataError> {
     if text.len() > USER_DATA_BYTES_MAX {
-        return Err(error_at(text.lines().count(), "user-data must not exceed 64 KiB"));
+        let last_line = line_at(text, text.len() - 1);
+        return Err(error_at(last_line, "user-data must not exceed 64 KiB"));
     }
     Ok(())
 }
@@ -74,8 +79,22 @@ pub fn check(text: &str) -> Result<(), UserDataError> {
     if format == UserDataFormat::Opaque {
         return Ok(());
     }
-    let root = load(text)?;
-    match (format, &root.kind) {
+    check_yaml(text, format).map_err(|error| find_no_break_space(text).unwrap_or(error))
+}
+
+/// Finds a no-break space where YAML needs a space. Web pages have them, and the errors that they cause do not name them.
+fn find_no_break_space(text: &str) -> Option<UserDataError> {
+    let is_damaged =
+        |line: &str| line.trim_start_matches(' ').starts_with('\u{a0}') || line.contains(":\u{a0}");
+    let (number, _) = (1..).zip(text.lines()).find(|(_, line)| is_damaged(line))?;
+    Some(error_at(number, "replace the no-break spaces with ordinary ones"))
+}
+
+fn check_yaml(text: &str, format: UserDataFormat) -> Result<(), UserDataError> {
+    let Some(root) = load(text)? else {
+        return Ok(());
+    };
+    match (format, kind(&root)) {
         (_, NodeKind::Null) | (UserDataFormat::Archive, NodeKind::List(_)) => Ok(()),
         (UserDataFormat::Archive, _) => Err(error_at(
             root.line,
@@ -94,9 +113,9 @@ pub fn check(text: &str) -> Result<(), UserDataError> {
 /// Returns whether `text` is a cloud-config whose `users` is a string, a mapping or null. cloud-init cannot
 /// merge a list into those.
 pub fn has_non_list_users(text: &str) -> bool {
-    let is_non_list = |users: &Node| !matches!(users.kind, NodeKind::List(_));
+    let is_non_list = |users: &Node| !matches!(kind(users), NodeKind::List(_));
     detect_format(text) == Some(UserDataFormat::CloudConfig)
-        && load(text).is_ok_and(|root| root.get("users").is_some_and(is_non_list))
+        && matches!(load(text), Ok(Some(root)) if get(&root, "users").is_some_and(is_non_list))
 }
 
 fn detect_format(text: &str) -> Option<UserDataFormat> {
@@ -115,7 +134,7 @@ fn detect_format(text: &str) -> Option<UserDataFormat> {
 }
 
 /// Loads the normalized text, with line numbers that refer to the original.
-fn load(text: &str) -> Result<std::rc::Rc<Node>, UserDataError> {
+fn load(text: &str) -> Result<Option<Rc<Node>>, UserDataError> {
     let body = normalize(text);
     let skipped_lines = text.strip_suffix(body).unwrap_or_default().matches('\n').count();
     yaml::load(&format!("{}{body}\n", "\n".repeat(skipped_lines)))
@@ -124,17 +143,17 @@ fn load(text: &str) -> Result<std::rc::Rc<Node>, UserDataError> {
 /// Checks the command list under `key`. A single entry that is neither a string nor a list makes cloud-init
 /// drop all commands. Source: `shellify` in `cloudinit/util.py`.
 fn check_commands(root: &Node, key: &str) -> Result<(), UserDataError> {
-    let Some(commands) = root.get(key) else {
+    let Some(commands) = get(root, key) else {
         return Ok(());
     };
-    let NodeKind::List(commands) = &commands.kind else {
+    let NodeKind::List(commands) = kind(commands) else {
         return Err(error_at(
             commands.line,
             format!("{key} must be a list, with `- ` before each command"),
         ));
     };
     commands.iter().try_for_each(|command| {
-        let cause = match command.kind {
+        let cause = match kind(command) {
             NodeKind::Null | NodeKind::String(_) | NodeKind::List(_) => return Ok(()),
             NodeKind::Mapping(_) => "YAML reads a colon followed by a space as a mapping",
             NodeKind::Typed(_) => "YAML reads it as a boolean, number or date",
@@ -199,6 +218,7 @@ mod tests {
                 3,
                 "question mark",
             ),
+            ("#cloud-config\na: 1\nb:\u{a0}2\nc: 3\n", 3, "no-break"),
             ("#cloud-config\na: !!binary YWJ\n", 2, "base64"),
             ("#cloud-config\na: *missing\n", 2, "alias"),
             ("#cloud-config\na: !Ref b\n", 2, "tag"),
