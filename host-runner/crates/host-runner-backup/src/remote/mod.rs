@@ -19,7 +19,6 @@ mod registry;
 mod rules;
 mod s3;
 mod sftp;
-mod signature;
 mod ssh;
 
 use std::collections::BTreeSet;

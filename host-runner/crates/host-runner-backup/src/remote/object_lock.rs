@@ -3,13 +3,13 @@
 use std::ops::Range;
 
 use api::Timestamp;
-use reqwest::{Method, StatusCode};
+use reqwest::StatusCode;
 use roxmltree::{Document, Node};
+use rusty_s3::Method;
 use serde::{Deserialize, Serialize};
 
 use super::RemoteError;
 use super::s3::{Reply, S3Client, SILENCE_TIMEOUT, child_text, send};
-use super::signature::encode_query;
 use crate::BackupError;
 
 /// The only mode that holds against the bucket's own keys.
@@ -69,10 +69,8 @@ impl VersionedBucket {
         .at(&self.name)
     }
 
-    async fn get(&self, key: &str, query: Vec<(&str, &str)>) -> Result<Reply, BackupError> {
-        let request = self
-            .client
-            .request(Method::GET, key, &encode_query(query), &[], Vec::new());
+    async fn get(&self, key: &str, query: &[(&str, &str)]) -> Result<Reply, BackupError> {
+        let request = self.client.request(Method::Get, key, query, &[]);
         self.check(send(request, SILENCE_TIMEOUT).await)
     }
 
@@ -81,7 +79,7 @@ impl VersionedBucket {
     /// # Errors
     /// Fails if the bucket does not have Object Lock enabled.
     pub async fn time(&self) -> Result<Timestamp, BackupError> {
-        let reply = self.get("", vec![("object-lock", "")]).await?;
+        let reply = self.get("", &[("object-lock", "")]).await?;
         let unavailable = || BackupError::ObjectLockUnavailable {
             target: self.name.clone(),
         };
@@ -92,21 +90,18 @@ impl VersionedBucket {
             return Err(unavailable());
         }
 
-        let date = reply.headers.get("date").cloned();
+        let date = reply.date();
         let body = self.check(reply.into_success())?;
         if find_field(&body, "ObjectLockEnabled").as_deref() != Some("Enabled") {
             return Err(unavailable());
         }
 
-        let parser = jiff::fmt::rfc2822::DateTimeParser::new().relaxed_weekday(true);
-        let time = date.and_then(|date| parser.parse_timestamp(date.as_bytes()).ok());
-        time.map(Timestamp)
-            .ok_or_else(|| self.unexpected_response("GetObjectLockConfiguration"))
+        date.ok_or_else(|| self.unexpected_response("GetObjectLockConfiguration"))
     }
 
     /// Returns whether the bucket gives each new object a retention in governance mode.
     pub async fn has_governance_default(&self) -> Result<bool, BackupError> {
-        let reply = self.get("", vec![("object-lock", "")]).await?;
+        let reply = self.get("", &[("object-lock", "")]).await?;
         let body = self.check(reply.into_success())?;
         Ok(find_field(&body, "Mode").as_deref() == Some("GOVERNANCE"))
     }
@@ -134,7 +129,7 @@ impl VersionedBucket {
                 query.extend(marker.version.as_deref().map(|id| ("version-id-marker", id)));
             }
 
-            let body = self.check(self.get("", query).await?.into_success())?;
+            let body = self.check(self.get("", &query).await?.into_success())?;
             let (versions, next) = parse_versions(&String::from_utf8_lossy(&body), &root)
                 .ok_or_else(|| self.unexpected_response("ListObjectVersions"))?;
             versions.into_iter().for_each(&mut visit);
@@ -182,7 +177,7 @@ impl VersionedBucket {
             ]
         });
 
-        let reply = self.check(self.client.put(path, "", headers.collect(), content).await)?;
+        let reply = self.check(self.client.put(path, &[], headers.collect(), content).await)?;
         let version = reply.headers.get("x-amz-version-id");
         let version = version.and_then(|id| id.to_str().ok()).map(str::to_owned);
         self.check(reply.into_success().map_err(RemoteError::during_write))?;
@@ -196,8 +191,8 @@ impl VersionedBucket {
 
     /// Returns whether the storage reports a version as locked in compliance mode until at least `until`.
     pub async fn is_retained(&self, object: &ObjectVersion, until: Timestamp) -> Result<bool, BackupError> {
-        let query = vec![("retention", ""), ("versionId", &object.version)];
-        let reply = self.get(&self.client.key(&object.path), query).await?;
+        let query = [("retention", ""), ("versionId", object.version.as_str())];
+        let reply = self.get(&self.client.key(&object.path), &query).await?;
 
         // For a version without a retention, Amazon answers 404, and MinIO 400.
         let has_no_retention = reply.error_field("Code").as_deref() == Some("NoSuchObjectLockConfiguration");
@@ -212,7 +207,7 @@ impl VersionedBucket {
 
     /// Locks a version until at least `until`, which must be a whole second.
     pub async fn retain(&self, object: &ObjectVersion, until: Timestamp) -> Result<(), BackupError> {
-        let query = encode_query(vec![("retention", ""), ("versionId", &object.version)]);
+        let query = [("retention", ""), ("versionId", object.version.as_str())];
         let body = format!(
             "<Retention xmlns=\"http://s3.amazonaws.com/doc/2006-03-01/\"><Mode>{MODE}</Mode>\
              <RetainUntilDate>{}</RetainUntilDate></Retention>",
@@ -234,9 +229,9 @@ impl VersionedBucket {
 
     /// Deletes a version for good. Returns false if the storage refuses, as it does while the version is locked.
     pub async fn delete(&self, object: &ObjectVersion) -> Result<bool, BackupError> {
-        let query = encode_query(vec![("versionId", &object.version)]);
+        let query = [("versionId", object.version.as_str())];
         let key = self.client.key(&object.path);
-        let request = self.client.request(Method::DELETE, &key, &query, &[], Vec::new());
+        let request = self.client.request(Method::Delete, &key, &query, &[]);
         let reply = self.check(send(request, SILENCE_TIMEOUT).await)?;
 
         // Amazon refuses with 403, and MinIO with 400.

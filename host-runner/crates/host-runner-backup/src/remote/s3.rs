@@ -1,23 +1,24 @@
 //! A client for the S3 operations on current objects that the agent needs. Source: Amazon S3 API reference.
 
+use std::collections::BTreeMap;
 use std::fmt;
 use std::ops::Range;
 use std::time::Duration;
 
-use api::{RemoteTargetFault, S3Bucket};
+use api::{RemoteTargetFault, S3Bucket, Timestamp};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use http_client::{RequestFailure, ServerTrust};
 use md5::{Digest as _, Md5};
 use planner::Backoff;
-use reqwest::header::{CONTENT_LENGTH, HeaderMap, RANGE};
+use reqwest::header::{CONTENT_LENGTH, DATE, HeaderMap, RANGE};
 use reqwest::redirect::Policy;
-use reqwest::{Client, Method, RequestBuilder, StatusCode};
+use reqwest::{Client, RequestBuilder, StatusCode};
 use roxmltree::{Document, Node};
+use rusty_s3::{Bucket, Credentials, Method, UrlStyle, signing};
 use tokio::time::Instant;
-use url::{Host, Position, Url};
+use url::{Host, Url};
 
-use super::signature::{SignedParts, Signer, encode_query};
 use super::{FILE_BYTES_MAX, LISTING_ENTRIES_MAX, RemoteEntry, RemoteError};
 use crate::sys::clock::now;
 
@@ -29,7 +30,9 @@ pub const UPLOAD_BYTES_PER_S_MIN: u64 = 32 << 10;
 const RETRIES_MAX: u32 = 4;
 const RETRY_DELAY_MIN: Duration = Duration::from_millis(500);
 const RETRY_DELAY_MAX: Duration = Duration::from_secs(4);
-/// A signature is valid for 15 minutes, which a slow upload can use up.
+/// Also how far a clock may be wrong, because S3 accepts a signature from 15 minutes before its time.
+const SIGNATURE_LIFETIME: Duration = Duration::from_secs(15 * 60);
+/// A slow upload can use up the signature's lifetime.
 const RETRY_WINDOW: Duration = Duration::from_secs(10 * 60);
 
 /// Returns the region that requests to a bucket are signed for.
@@ -50,16 +53,15 @@ pub fn object_key(prefix: &str, path: &str) -> String {
 
 pub struct S3Client {
     http: Client,
-    signer: Signer,
-    /// The URL of the bucket, which ends with a slash.
-    bucket_url: Url,
+    bucket: Bucket,
+    credentials: Credentials,
     prefix: String,
 }
 
 impl fmt::Debug for S3Client {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("S3Client")
-            .field("bucket_url", &self.bucket_url.as_str())
+            .field("bucket_url", &self.bucket.base_url().as_str())
             .finish_non_exhaustive()
     }
 }
@@ -73,10 +75,10 @@ pub struct Reply {
 
 impl S3Client {
     pub fn new(bucket: &S3Bucket, secret: &str) -> Result<Self, RemoteError> {
-        let bucket_url = bucket_url(bucket).ok_or_else(|| RemoteError::other("the endpoint is invalid"))?;
+        let address = address(bucket).ok_or_else(|| RemoteError::other("the endpoint is invalid"))?;
         // A redirect would invalidate the signature.
         let mut builder = http_client::builder().redirect(Policy::none()).no_gzip();
-        if is_loopback(&bucket_url) {
+        if is_loopback(address.base_url()) {
             // As restic does.
             builder = builder.no_proxy();
         }
@@ -87,13 +89,9 @@ impl S3Client {
             builder = builder.tls_backend_preconfigured(tls.ok_or_else(invalid)?);
         }
         Ok(Self {
-            http: builder.build().map_err(|error| request_error(&error))?,
-            signer: Signer {
-                key_id: bucket.access_key_id.clone(),
-                secret: secret.to_owned(),
-                region: region(bucket).to_owned(),
-            },
-            bucket_url,
+            http: builder.build().map_err(request_error)?,
+            bucket: address,
+            credentials: Credentials::new(bucket.access_key_id.clone(), secret),
             prefix: bucket.prefix.clone(),
         })
     }
@@ -108,7 +106,7 @@ impl S3Client {
             let mut query = vec![("list-type", "2"), ("prefix", prefix.as_str())];
             query.extend((!is_recursive).then_some(("delimiter", "/")));
             query.extend(token.as_deref().map(|token| ("continuation-token", token)));
-            let request = self.request(Method::GET, "", &encode_query(query), &[], Vec::new());
+            let request = self.request(Method::Get, "", &query, &[]);
             let body = send(request, SILENCE_TIMEOUT).await?.into_success()?;
             let (page, next) = parse_listing(&String::from_utf8_lossy(&body), &prefix)
                 .ok_or_else(|| RemoteError::other("the endpoint does not respond like an S3 service"))?;
@@ -134,8 +132,8 @@ impl S3Client {
         version: Option<&str>,
         range: Option<Range<u64>>,
     ) -> Result<Option<Vec<u8>>, RemoteError> {
-        let query = encode_query(version.map(|id| ("versionId", id)).into_iter().collect());
-        let mut request = self.request(Method::GET, &self.key(path), &query, &[], Vec::new());
+        let query = version.map(|id| ("versionId", id));
+        let mut request = self.request(Method::Get, &self.key(path), query.as_slice(), &[]);
         if let Some(range) = range {
             request = request.header(
                 RANGE,
@@ -152,7 +150,7 @@ impl S3Client {
     }
 
     pub async fn write(&self, path: &str, content: Vec<u8>) -> Result<(), RemoteError> {
-        self.put(path, "", Vec::new(), content)
+        self.put(path, &[], Vec::new(), content)
             .await?
             .into_success()
             .map(drop)
@@ -162,49 +160,65 @@ impl S3Client {
     pub async fn put(
         &self,
         path: &str,
-        query: &str,
+        query: &[(&str, &str)],
         mut headers: Vec<(&'static str, String)>,
         content: Vec<u8>,
     ) -> Result<Reply, RemoteError> {
-        // Required for whatever gets a retention, which a bucket may give to every object.
+        // Required for whatever gets a retention, which a bucket may give to every object. It is also all that
+        // ties the content to the signature.
         headers.push(("content-md5", STANDARD.encode(Md5::digest(&content))));
 
         let length = content.len() as u64;
-        let request = self.request(Method::PUT, &self.key(path), query, &headers, content);
+        let request = self.request(Method::Put, &self.key(path), query, &headers);
         let timeout = SILENCE_TIMEOUT + Duration::from_secs(length / UPLOAD_BYTES_PER_S_MIN);
-        send(request.header(CONTENT_LENGTH, length), timeout).await
+        send(request.header(CONTENT_LENGTH, length).body(content), timeout).await
     }
 
     pub async fn delete(&self, path: &str) -> Result<(), RemoteError> {
-        let request = self.request(Method::DELETE, &self.key(path), "", &[], Vec::new());
+        let request = self.request(Method::Delete, &self.key(path), &[], &[]);
         send(request, SILENCE_TIMEOUT).await?.into_success().map(drop)
     }
 
-    /// Returns a signed request. `key` is empty for the bucket itself.
+    /// Returns a signed request. `key` is empty for the bucket itself, and the names of `headers` are in lower case.
+    ///
+    /// The signature is in the URL, with which anyone can repeat the request. It must not reach a log or an error.
     pub fn request(
         &self,
         method: Method,
         key: &str,
-        query: &str,
+        query: &[(&str, &str)],
         headers: &[(&'static str, String)],
-        body: Vec<u8>,
     ) -> RequestBuilder {
-        let mut url = self.bucket_url.clone();
-        url.set_path(&format!("{}{key}", self.bucket_url.path()));
-        url.set_query(Some(query).filter(|query| !query.is_empty()));
-        let parts = SignedParts {
-            method: method.as_str(),
-            host: &url[Position::BeforeHost..Position::AfterPort],
-            path: url.path(),
-            query,
-            headers,
-            body: &body,
-        };
-        let signature = self.signer.headers(&parts, now());
+        // A signature covers both in sorted order, which the library expects of its caller.
+        let query: BTreeMap<_, _> = query.iter().copied().collect();
+        let headers: BTreeMap<_, _> = headers
+            .iter()
+            .map(|(name, value)| (*name, value.as_str()))
+            .collect();
 
-        let request = self.http.request(method, url).body(body);
-        let headers = headers.iter().chain(&signature);
-        headers.fold(request, |request, (name, value)| request.header(*name, value))
+        let url = signing::sign(
+            &now().0,
+            method,
+            self.bucket.object_url(key),
+            self.credentials.key(),
+            self.credentials.secret(),
+            None,
+            self.bucket.region(),
+            SIGNATURE_LIFETIME.as_secs(),
+            query.iter().map(|(name, value)| (*name, *value)),
+            headers.iter().map(|(name, value)| (*name, *value)),
+        );
+
+        let request = match method {
+            Method::Head => self.http.head(url),
+            Method::Get => self.http.get(url),
+            Method::Post => self.http.post(url),
+            Method::Put => self.http.put(url),
+            Method::Delete => self.http.delete(url),
+        };
+        headers
+            .into_iter()
+            .fold(request, |request, (name, value)| request.header(name, value))
     }
 }
 
@@ -213,17 +227,20 @@ pub fn has_path(bucket: &S3Bucket) -> bool {
     Url::parse(&bucket.endpoint).is_ok_and(|url| url.path() != "/")
 }
 
-fn bucket_url(bucket: &S3Bucket) -> Option<Url> {
-    let mut url = Url::parse(&bucket.endpoint).ok()?;
-    let base = url.path().trim_end_matches('/').to_owned();
-    if bucket.is_dns_style {
-        url.set_path(&format!("{base}/"));
-        let host = format!("{}.{}", bucket.bucket, url.host_str()?);
-        url.set_host(Some(&host)).ok()?;
+fn address(bucket: &S3Bucket) -> Option<Bucket> {
+    let (style, name) = if bucket.is_dns_style {
+        // A host name has no case, and the library refuses a name that it would have to change.
+        (UrlStyle::VirtualHost, bucket.bucket.to_ascii_lowercase())
     } else {
-        url.set_path(&format!("{base}/{}/", bucket.bucket));
-    }
-    Some(url)
+        (UrlStyle::Path, bucket.bucket.clone())
+    };
+    Bucket::new(
+        bucket.endpoint.parse().ok()?,
+        style,
+        name,
+        region(bucket).to_owned(),
+    )
+    .ok()
 }
 
 fn is_loopback(url: &Url) -> bool {
@@ -292,13 +309,14 @@ async fn within<T>(
     let result = tokio::time::timeout(timeout, step).await;
     let result = result.map_err(|_| SendFailure::Other(RemoteError::timed_out()))?;
     result.map_err(|error| match RequestFailure::classify(&error) {
-        RequestFailure::Interrupted(_) => SendFailure::Interrupted(request_error(&error)),
-        _ => SendFailure::Other(request_error(&error)),
+        RequestFailure::Interrupted(_) => SendFailure::Interrupted(request_error(error)),
+        _ => SendFailure::Other(request_error(error)),
     })
 }
 
-fn request_error(error: &reqwest::Error) -> RemoteError {
-    match RequestFailure::classify(error) {
+fn request_error(error: reqwest::Error) -> RemoteError {
+    // The URL has the signature.
+    match RequestFailure::classify(&error.without_url()) {
         RequestFailure::Certificate(cause) => RemoteError::new(
             RemoteTargetFault::Certificate,
             format!("the server's certificate is not trusted: {cause}"),
@@ -320,6 +338,20 @@ impl Reply {
         }
     }
 
+    /// Returns the time of the response, by the server's clock.
+    pub fn date(&self) -> Option<Timestamp> {
+        let parser = jiff::fmt::rfc2822::DateTimeParser::new().relaxed_weekday(true);
+        parser
+            .parse_timestamp(self.headers.get(DATE)?.as_bytes())
+            .ok()
+            .map(Timestamp)
+    }
+
+    fn is_clock_skewed(&self) -> bool {
+        self.date()
+            .is_some_and(|date| date.0.duration_since(now().0).unsigned_abs() >= SIGNATURE_LIFETIME)
+    }
+
     pub fn error_field(&self, name: &str) -> Option<String> {
         let text = String::from_utf8_lossy(&self.body);
         let document = Document::parse(&text).ok()?;
@@ -336,9 +368,19 @@ impl Reply {
                 RemoteTargetFault::Credentials
             }
             (Some("RequestTimeTooSkewed" | "RequestNotReadyYet"), _) => RemoteTargetFault::ClockSkew,
-            (Some("AuthorizationHeaderMalformed" | "PermanentRedirect" | "InvalidRegion"), _) => {
-                RemoteTargetFault::WrongRegion
+            // Services have no common code for a signed URL that has expired or is not valid yet.
+            (_, StatusCode::BAD_REQUEST | StatusCode::FORBIDDEN) if self.is_clock_skewed() => {
+                RemoteTargetFault::ClockSkew
             }
+            (
+                Some(
+                    "AuthorizationQueryParametersError"
+                    | "AuthorizationHeaderMalformed"
+                    | "PermanentRedirect"
+                    | "InvalidRegion",
+                ),
+                _,
+            ) => RemoteTargetFault::WrongRegion,
             (Some("NoSuchBucket"), _) => RemoteTargetFault::BucketMissing,
             (_, StatusCode::FORBIDDEN) => RemoteTargetFault::AccessDenied,
             (_, StatusCode::BAD_GATEWAY | StatusCode::SERVICE_UNAVAILABLE | StatusCode::GATEWAY_TIMEOUT) => {
@@ -365,6 +407,8 @@ pub fn child_text<'a>(node: Node<'a, '_>, name: &str) -> Option<&'a str> {
 }
 
 /// Parses a page of `ListObjectsV2` into its entries and the token of the next page.
+///
+/// `rusty_s3` has a parser too, but it refuses any XML namespace other than Amazon's, such as that of Google Cloud Storage.
 fn parse_listing(text: &str, prefix: &str) -> Option<(Vec<RemoteEntry>, Option<String>)> {
     let document = Document::parse(text).ok()?;
     let root = document.root_element();
@@ -445,7 +489,7 @@ pub(super) mod tests {
             (403, "AccessDenied", RemoteTargetFault::AccessDenied),
             (
                 400,
-                "AuthorizationHeaderMalformed",
+                "AuthorizationQueryParametersError",
                 RemoteTargetFault::WrongRegion,
             ),
             (404, "NoSuchBucket", RemoteTargetFault::BucketMissing),
@@ -458,6 +502,60 @@ pub(super) mod tests {
             };
             assert_eq!(reply.into_success().unwrap_err().fault, fault, "{code}");
         }
+    }
+
+    #[test]
+    fn refusal_is_blamed_on_the_clocks_only_if_they_differ() {
+        for (minutes, fault) in [
+            (-20, RemoteTargetFault::ClockSkew),
+            (5, RemoteTargetFault::AccessDenied),
+            (20, RemoteTargetFault::ClockSkew),
+        ] {
+            let date = now()
+                .0
+                .checked_add(jiff::SignedDuration::from_mins(minutes))
+                .unwrap();
+            let date = date.strftime("%a, %d %b %Y %H:%M:%S GMT").to_string();
+            let reply = Reply {
+                status: StatusCode::FORBIDDEN,
+                headers: HeaderMap::from_iter([(DATE, date.parse().unwrap())]),
+                body: b"<Error><Code>AccessDenied</Code></Error>".to_vec(),
+            };
+            assert_eq!(reply.into_success().unwrap_err().fault, fault, "{minutes}");
+        }
+    }
+
+    #[test]
+    fn request_is_signed_in_canonical_form() {
+        let client = S3Client::new(&bucket(), "secret").unwrap();
+        let query = [("versionId", "a/b+ ="), ("retention", "")];
+        let headers = [("x-amz-meta-a", "1".to_owned()), ("content-md5", "2".to_owned())];
+
+        let request = client
+            .request(Method::Put, "a b/c", &query, &headers)
+            .build()
+            .unwrap();
+
+        let canonical =
+            "X-Amz-SignedHeaders=content-md5%3Bhost%3Bx-amz-meta-a&retention=&versionId=a%2Fb%2B%20%3D&";
+        assert!(request.url().as_str().contains(canonical), "{}", request.url());
+        assert_eq!(request.url().path(), "/vault/a%20b/c");
+        assert_eq!(request.headers().len(), 2);
+    }
+
+    #[tokio::test]
+    async fn errors_do_not_have_the_signed_url() {
+        let (client, _server) = scripted_client(vec![(500, "")]).await;
+        let response = client
+            .request(Method::Get, "config", &[], &[])
+            .send()
+            .await
+            .unwrap();
+
+        // This kind of error has no cause, so its own text is reported.
+        let error = response.error_for_status().unwrap_err();
+        assert!(error.to_string().contains("X-Amz-Signature"));
+        assert!(!format!("{:?}", request_error(error)).contains("X-Amz"));
     }
 
     #[tokio::test]
@@ -499,7 +597,7 @@ pub(super) mod tests {
 
     #[test]
     fn listing_has_files_folders_and_the_next_page() {
-        let text = "<ListBucketResult xmlns='http://s3.amazonaws.com/doc/2006-03-01/'><IsTruncated>true</IsTruncated>\
+        let text = "<ListBucketResult xmlns='http://doc.s3.amazonaws.com/2006-03-01'><IsTruncated>true</IsTruncated>\
             <NextContinuationToken>t</NextContinuationToken><Contents><Key>p/</Key></Contents>\
             <Contents><Key>p/config</Key><Size>7</Size></Contents><CommonPrefixes><Prefix>p/data/</Prefix></CommonPrefixes></ListBucketResult>";
         let (entries, next) = parse_listing(text, "p/").unwrap();
@@ -518,12 +616,13 @@ pub(super) mod tests {
     fn bucket_is_addressed_in_the_path_or_the_host_name() {
         let mut bucket = bucket();
         assert_eq!(
-            bucket_url(&bucket).unwrap().as_str(),
+            address(&bucket).unwrap().base_url().as_str(),
             "https://s3.example:9000/vault/"
         );
         bucket.is_dns_style = true;
+        bucket.bucket = "Vault".to_owned();
         assert_eq!(
-            bucket_url(&bucket).unwrap().as_str(),
+            address(&bucket).unwrap().base_url().as_str(),
             "https://vault.s3.example:9000/"
         );
     }

@@ -1,42 +1,25 @@
-//! A client for the few SFTP operations that the agent needs. Source: draft-ietf-secsh-filexfer-02, and OpenSSH's
-//! PROTOCOL for the extensions.
+//! The files of an SFTP target, reached through OpenSSH's client.
 
-use std::collections::BTreeMap;
+use std::fmt;
 use std::ops::Range;
 use std::path::{Path, PathBuf};
 use std::sync::Mutex;
 use std::time::Duration;
-use std::{fmt, io};
 
 use api::{RemoteTargetFault, SftpFolder};
-use bytes::{Buf as _, BufMut as _, Bytes};
+use futures::{StreamExt as _, stream};
+use russh_sftp::client::error::Error as SftpError;
+use russh_sftp::client::{Config, RawSftpSession};
+use russh_sftp::extensions::{FSYNC, POSIX_RENAME};
+use russh_sftp::protocol::{FileAttributes, OpenFlags, SftpHandle, StatusCode};
 use tempfile::TempDir;
-use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
-use tokio::process::{Child, ChildStdin, ChildStdout};
+use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite};
+use tokio::process::Child;
+use tokio::time::timeout;
 use uuid::Uuid;
 
 use super::{FILE_BYTES_MAX, LISTING_ENTRIES_MAX, RemoteEntry, RemoteError, ssh};
 use crate::lock;
-
-const VERSION: u32 = 3;
-/// Packet types.
-const INIT: u8 = 1;
-const OPEN: u8 = 3;
-const CLOSE: u8 = 4;
-const READ: u8 = 5;
-const WRITE: u8 = 6;
-const OPENDIR: u8 = 11;
-const READDIR: u8 = 12;
-const REMOVE: u8 = 13;
-const MKDIR: u8 = 14;
-const STAT: u8 = 17;
-const RENAME: u8 = 18;
-const STATUS: u8 = 101;
-const EXTENDED: u8 = 200;
-/// Flags of `OPEN`: for reading, and for writing a new file.
-const OPEN_READ: u32 = 0x01;
-const OPEN_CREATE: u32 = 0x02 | 0x08 | 0x10;
-const NO_ATTRIBUTES: u32 = 0;
 
 /// The amount of data per request that every server must accept.
 const CHUNK_BYTES: u32 = 32 << 10;
@@ -45,13 +28,15 @@ const READ_WINDOW: usize = 64;
 const PACKET_BYTES_MAX: u32 = 1 << 20;
 const SILENCE_TIMEOUT: Duration = Duration::from_secs(20);
 const STDERR_BYTES_MAX: u64 = 16 << 10;
+/// The exit status of ssh's own failures. Any other is that of the server's program.
+const SSH_FAILED: i32 = 255;
 
 pub struct SftpClient {
     folder: SftpFolder,
     key: String,
     access_dir: PathBuf,
-    /// Sessions whose last operation succeeded. There are at most as many as there were concurrent operations.
-    idle: Mutex<Vec<Session>>,
+    /// Connections whose last operation succeeded. There are at most as many as there were concurrent operations.
+    idle: Mutex<Vec<Connection>>,
 }
 
 impl fmt::Debug for SftpClient {
@@ -73,66 +58,88 @@ impl SftpClient {
     }
 
     pub async fn list(&self, dir: &str) -> Result<Vec<RemoteEntry>, RemoteError> {
-        let mut session = self.session().await?;
-        let entries = session.list(&self.full_path(dir)).await?;
-        lock(&self.idle).push(session);
-        Ok(entries)
+        let connection = self.connect().await?;
+        let result = connection.session.list(&self.full_path(dir)).await;
+        self.finish(connection, result).await
     }
 
     pub async fn read(&self, path: &str, range: Option<Range<u64>>) -> Result<Option<Vec<u8>>, RemoteError> {
-        let mut session = self.session().await?;
-        let content = session
+        let connection = self.connect().await?;
+        let result = connection
+            .session
             .read(&self.full_path(path), range.unwrap_or(0..u64::MAX))
-            .await?;
-        lock(&self.idle).push(session);
-        Ok(content)
+            .await;
+        self.finish(connection, result).await
     }
 
     pub async fn write(&self, path: &str, content: &[u8]) -> Result<(), RemoteError> {
-        let mut session = self.session().await?;
-        for (end, _) in path.match_indices('/') {
-            session.ensure_dir(&self.full_path(&path[..end])).await?;
-        }
-        session.write(&self.full_path(path), content).await?;
-        lock(&self.idle).push(session);
-        Ok(())
+        let connection = self.connect().await?;
+        let write = async {
+            for (end, _) in path.match_indices('/') {
+                connection
+                    .session
+                    .ensure_dir(&self.full_path(&path[..end]))
+                    .await?;
+            }
+            connection.session.write(&self.full_path(path), content).await
+        };
+        let result = write.await;
+        self.finish(connection, result).await
     }
 
     pub async fn delete(&self, path: &str) -> Result<(), RemoteError> {
-        let mut session = self.session().await?;
-        let request = Request::new(REMOVE).string(self.full_path(path));
-        session.call(request).await?.found()?;
-        lock(&self.idle).push(session);
-        Ok(())
+        let connection = self.connect().await?;
+        let result = connection.session.delete(&self.full_path(path)).await;
+        self.finish(connection, result).await
     }
 
     fn full_path(&self, path: &str) -> String {
         format!("{}/{path}", self.folder.path.trim_end_matches('/'))
     }
 
-    /// Returns a session with a server that has the confirmed host key and the target's folder.
-    async fn session(&self) -> Result<Session, RemoteError> {
+    /// Returns a connection to a server that has the confirmed host key and the target's folder.
+    async fn connect(&self) -> Result<Connection, RemoteError> {
         let idle = lock(&self.idle).pop();
-        if let Some(mut session) = idle
-            && matches!(session.ssh.try_wait(), Ok(None))
+        if let Some(mut connection) = idle
+            && matches!(connection.ssh.try_wait(), Ok(None))
         {
-            return Ok(session);
+            return Ok(connection);
         }
+
         if self.folder.host_key.is_none() {
             return Err(self.host_key_error(RemoteTargetFault::HostKeyUnconfirmed).await);
         }
         let files = ssh::write_client_files(&self.folder, &self.key, &self.access_dir)?;
-        let mut session = match Session::open(files).await {
+        let connection = match Connection::open(ssh::spawn(files.path())?, files).await {
             Err(error) if error.fault == RemoteTargetFault::HostKeyChanged => {
                 return Err(self.host_key_error(error.fault).await);
             }
-            session => session?,
+            connection => connection?,
         };
-        if !session.exists(&self.folder.path).await? {
-            let cause = format!("the folder {} does not exist", self.folder.path);
-            return Err(RemoteError::new(RemoteTargetFault::FolderMissing, cause));
+
+        match connection.session.exists(&self.folder.path).await {
+            Ok(true) => Ok(connection),
+            Ok(false) => {
+                let cause = format!("the folder {} does not exist", self.folder.path);
+                Err(RemoteError::new(RemoteTargetFault::FolderMissing, cause))
+            }
+            Err(error) => Err(explain(error, connection.ssh).await),
         }
-        Ok(session)
+    }
+
+    /// Keeps a connection for the next operation, unless this one has failed and may have left a file open.
+    async fn finish<T>(
+        &self,
+        connection: Connection,
+        result: Result<T, SftpError>,
+    ) -> Result<T, RemoteError> {
+        match result {
+            Ok(value) => {
+                lock(&self.idle).push(connection);
+                Ok(value)
+            }
+            Err(error) => Err(explain(error, connection.ssh).await),
+        }
     }
 
     async fn host_key_error(&self, fault: RemoteTargetFault) -> RemoteError {
@@ -143,367 +150,457 @@ impl SftpClient {
     }
 }
 
-struct Request {
-    kind: u8,
-    payload: Vec<u8>,
+/// A session, with the ssh that carries it.
+struct Connection {
+    session: Session,
+    ssh: Child,
+    _files: TempDir,
 }
 
-impl Request {
-    fn new(kind: u8) -> Self {
-        Self {
-            kind,
-            payload: Vec::new(),
+impl Connection {
+    async fn open(mut ssh: Child, files: TempDir) -> Result<Self, RemoteError> {
+        let (output, input) = ssh
+            .stdout
+            .take()
+            .zip(ssh.stdin.take())
+            .ok_or_else(protocol_error)?;
+        match Session::start(tokio::io::join(output, input)).await {
+            Ok(session) => Ok(Self {
+                session,
+                ssh,
+                _files: files,
+            }),
+            Err(error) => Err(explain(error, ssh).await),
         }
     }
-
-    fn u32(mut self, value: u32) -> Self {
-        self.payload.put_u32(value);
-        self
-    }
-
-    fn u64(mut self, value: u64) -> Self {
-        self.payload.put_u64(value);
-        self
-    }
-
-    fn string(mut self, value: impl AsRef<[u8]>) -> Self {
-        self.payload.put_u32(wire_length(value.as_ref().len()));
-        self.payload.put_slice(value.as_ref());
-        self
-    }
 }
 
-/// Converts the length of a path, a handle or a chunk, all of which are short.
-fn wire_length(length: usize) -> u32 {
-    u32::try_from(length).unwrap_or(u32::MAX)
-}
-
-enum Reply {
-    /// The request succeeded. The payload is empty if it has no result.
-    Payload(Bytes),
-    /// The file does not exist, or has no more data or entries.
-    Absent,
-    Refused(RemoteError),
-}
-
-impl Reply {
-    fn parse(kind: u8, mut payload: Bytes) -> Option<Self> {
-        if kind != STATUS {
-            return Some(Self::Payload(payload));
+async fn explain(error: SftpError, ssh: Child) -> RemoteError {
+    match error {
+        SftpError::Status(status) => {
+            let fault = match status.status_code {
+                StatusCode::PermissionDenied => RemoteTargetFault::AccessDenied,
+                _ => RemoteTargetFault::Unknown,
+            };
+            RemoteError::new(fault, format!("the server reports: {}", status.error_message))
         }
-        let code = payload.try_get_u32().ok()?;
-        let message = take_string(&mut payload).unwrap_or_default();
-        let cause = format!("the server reports: {}", String::from_utf8_lossy(&message));
-        Some(match code {
-            0 => Self::Payload(Bytes::new()),
-            1 | 2 => Self::Absent,
-            3 => Self::Refused(RemoteError::new(RemoteTargetFault::AccessDenied, cause)),
-            _ => Self::Refused(RemoteError::other(cause)),
-        })
-    }
-
-    fn found(self) -> Result<Option<Bytes>, RemoteError> {
-        match self {
-            Self::Payload(payload) => Ok(Some(payload)),
-            Self::Absent => Ok(None),
-            Self::Refused(error) => Err(error),
-        }
-    }
-
-    fn required(self) -> Result<Bytes, RemoteError> {
-        let missing = || RemoteError::other("the server reports that a file or folder has disappeared");
-        self.found()?.ok_or_else(missing)
-    }
-
-    /// Returns the handle or the data in the reply.
-    fn string(self) -> Result<Option<Bytes>, RemoteError> {
-        let string = |mut payload: Bytes| take_string(&mut payload).ok_or_else(protocol_error);
-        self.found()?.map(string).transpose()
+        SftpError::Timeout => RemoteError::timed_out(),
+        SftpError::Limited(cause) => RemoteError::other(cause),
+        SftpError::UnexpectedPacket => protocol_error(),
+        // The session has ended and closed ssh's input, and only ssh knows why.
+        SftpError::IO(_) | SftpError::UnexpectedBehavior(_) => exit_error(ssh).await,
     }
 }
 
-fn take_string(payload: &mut Bytes) -> Option<Bytes> {
-    let length = usize::try_from(payload.try_get_u32().ok()?).ok()?;
-    (length <= payload.len()).then(|| payload.split_to(length))
-}
+async fn exit_error(mut ssh: Child) -> RemoteError {
+    let mut text = Vec::new();
+    let exit = async {
+        ssh.stderr
+            .take()?
+            .take(STDERR_BYTES_MAX)
+            .read_to_end(&mut text)
+            .await
+            .ok()?;
+        ssh.wait().await.ok()?.code()
+    };
 
-/// Parses the reply to `READDIR`.
-fn parse_names(mut payload: Bytes) -> Option<Vec<RemoteEntry>> {
-    let mut entries = Vec::new();
-    for _ in 0..payload.try_get_u32().ok()? {
-        let name = String::from_utf8_lossy(&take_string(&mut payload)?).into_owned();
-        let _long_name = take_string(&mut payload)?;
-        let flags = payload.try_get_u32().ok()?;
-        let size = if flags & 0x1 == 0 {
-            0
-        } else {
-            payload.try_get_u64().ok()?
-        };
-        // The owner, the permissions and the times.
-        for (flag, words) in [(0x2, 2), (0x4, 1), (0x8, 2)] {
-            for _ in 0..if flags & flag == 0 { 0 } else { words } {
-                payload.try_get_u32().ok()?;
-            }
-        }
-        if flags & 0x8000_0000 != 0 {
-            for _ in 0..payload.try_get_u32().ok()? {
-                let _extension = (take_string(&mut payload)?, take_string(&mut payload)?);
-            }
-        }
-        entries.push(RemoteEntry { name, size });
+    // Whatever was read until an error or the timeout is all there is to report.
+    match timeout(SILENCE_TIMEOUT, exit).await {
+        Ok(Some(code)) if code != SSH_FAILED && text.is_empty() => protocol_error(),
+        _ => ssh::exit_error(&String::from_utf8_lossy(&text)),
     }
-    Some(entries)
 }
 
 fn protocol_error() -> RemoteError {
     RemoteError::other("the server does not speak SFTP, or its login prints text")
 }
 
-/// A connection. After an error, replies may be outstanding, so it must be dropped.
+/// Turns the refusals in `codes` into `None`.
+fn unless<T>(codes: &[StatusCode], result: Result<T, SftpError>) -> Result<Option<T>, SftpError> {
+    match result {
+        Err(SftpError::Status(status)) if codes.contains(&status.status_code) => Ok(None),
+        result => result.map(Some),
+    }
+}
+
+/// Returns `None` if the file does not exist, or has no more data or entries.
+fn found<T>(result: Result<T, SftpError>) -> Result<Option<T>, SftpError> {
+    unless(&[StatusCode::NoSuchFile, StatusCode::Eof], result)
+}
+
+/// Operations on whole files and folders.
+///
+/// They use the library's single requests. Its `SftpSession` lists a folder without a limit, and reads ahead beyond the
+/// end of a range, which would multiply the traffic of restic's many small reads.
 struct Session {
-    ssh: Child,
-    input: ChildStdin,
-    output: ChildStdout,
-    last_id: u32,
-    _files: TempDir,
+    sftp: RawSftpSession,
+    has_fsync: bool,
+    has_posix_rename: bool,
 }
 
 impl Session {
-    async fn open(files: TempDir) -> Result<Self, RemoteError> {
-        let mut ssh = ssh::spawn(files.path())?;
-        let (input, output) = ssh
-            .stdin
-            .take()
-            .zip(ssh.stdout.take())
-            .ok_or_else(protocol_error)?;
-        let mut session = Self {
-            ssh,
-            input,
-            output,
-            last_id: 0,
-            _files: files,
+    async fn start(stream: impl AsyncRead + AsyncWrite + Unpin + Send + 'static) -> Result<Self, SftpError> {
+        let config = Config {
+            max_packet_len: PACKET_BYTES_MAX,
+            request_timeout_secs: SILENCE_TIMEOUT.as_secs(),
+            ..Config::default()
         };
-        // In this packet and its reply, the version takes the place of the request ID.
-        session.send_with_id(Request::new(INIT), VERSION).await?;
-        match session.receive().await? {
-            (VERSION, _) => Ok(session),
-            _ => Err(protocol_error()),
-        }
+        let sftp = RawSftpSession::new_with_config(stream, config);
+        let extensions = sftp.init().await?.extensions;
+
+        Ok(Self {
+            sftp,
+            has_fsync: extensions.contains_key(FSYNC),
+            has_posix_rename: extensions.contains_key(POSIX_RENAME),
+        })
     }
 
-    async fn exists(&mut self, path: &str) -> Result<bool, RemoteError> {
-        Ok(self
-            .call(Request::new(STAT).string(path))
-            .await?
-            .found()?
-            .is_some())
+    async fn exists(&self, path: &str) -> Result<bool, SftpError> {
+        Ok(found(self.sftp.stat(path).await)?.is_some())
     }
 
-    async fn ensure_dir(&mut self, path: &str) -> Result<(), RemoteError> {
+    async fn ensure_dir(&self, path: &str) -> Result<(), SftpError> {
         if self.exists(path).await? {
             return Ok(());
         }
-        let created = self
-            .call(Request::new(MKDIR).string(path).u32(NO_ATTRIBUTES))
-            .await?;
-        // Another host may have been faster.
-        if self.exists(path).await? {
-            return Ok(());
+        match self.sftp.mkdir(path, FileAttributes::empty()).await {
+            // Another host may have been faster.
+            Err(SftpError::Status(_)) if self.exists(path).await? => Ok(()),
+            created => created.map(drop),
         }
-        created.required().map(drop)
     }
 
-    async fn list(&mut self, dir: &str) -> Result<Vec<RemoteEntry>, RemoteError> {
+    async fn delete(&self, path: &str) -> Result<(), SftpError> {
+        found(self.sftp.remove(path).await).map(drop)
+    }
+
+    async fn list(&self, dir: &str) -> Result<Vec<RemoteEntry>, SftpError> {
         let mut entries = Vec::new();
-        let Some(handle) = self.call(Request::new(OPENDIR).string(dir)).await?.string()? else {
+        let Some(opened) = found(self.sftp.opendir(dir).await)? else {
             return Ok(entries);
         };
-        while let Some(payload) = self.call(Request::new(READDIR).string(&handle)).await?.found()? {
-            let names = parse_names(payload).filter(|names| !names.is_empty());
-            entries.extend(names.ok_or_else(protocol_error)?);
+
+        while let Some(page) = found(self.sftp.readdir(opened.handle.clone()).await)? {
+            // Empty pages would never reach the limit.
+            if page.files.is_empty() {
+                return Err(SftpError::UnexpectedPacket);
+            }
+            entries.extend(page.files.into_iter().map(|file| RemoteEntry {
+                name: file.filename,
+                size: file.attrs.size.unwrap_or_default(),
+            }));
             if entries.len() > LISTING_ENTRIES_MAX {
-                return Err(RemoteError::other(format!("{dir} has too many entries")));
+                return Err(SftpError::Limited(format!("{dir} has too many entries")));
             }
         }
-        self.close(&handle).await?;
+        self.sftp.close(opened.handle).await?;
+
         entries.retain(|entry| entry.name != "." && entry.name != "..");
         Ok(entries)
     }
 
-    async fn read(&mut self, path: &str, range: Range<u64>) -> Result<Option<Vec<u8>>, RemoteError> {
-        let open = Request::new(OPEN).string(path).u32(OPEN_READ).u32(NO_ATTRIBUTES);
-        let Some(handle) = self.call(open).await?.string()? else {
+    async fn read(&self, path: &str, range: Range<u64>) -> Result<Option<Vec<u8>>, SftpError> {
+        let Some(opened) = found(
+            self.sftp
+                .open(path, OpenFlags::READ, FileAttributes::empty())
+                .await,
+        )?
+        else {
             return Ok(None);
         };
+
+        // On a slow link, a reply waits for all those before it, so only the silence between two replies is an error.
+        self.sftp
+            .set_timeout(SILENCE_TIMEOUT.as_secs() * READ_WINDOW as u64);
         let mut content = Vec::new();
-        while self.read_window(&handle, &range, &mut content).await? {
-            if content.len() as u64 > FILE_BYTES_MAX {
-                return Err(RemoteError::other(format!("{path} is too large")));
-            }
-        }
-        self.close(&handle).await?;
+        while self
+            .read_until_gap(path, &opened.handle, &range, &mut content)
+            .await?
+        {}
+        self.sftp.set_timeout(SILENCE_TIMEOUT.as_secs());
+
+        self.sftp.close(opened.handle).await?;
         Ok(Some(content))
     }
 
-    /// Appends the next part of `range` to `content`. Returns whether there may be more.
-    async fn read_window(
-        &mut self,
-        handle: &Bytes,
+    /// Appends the rest of `range` to `content`, up to a reply that is shorter than requested, after which the later
+    /// replies would leave a gap. Returns whether there may be more.
+    async fn read_until_gap(
+        &self,
+        path: &str,
+        handle: &SftpHandle,
         range: &Range<u64>,
         content: &mut Vec<u8>,
-    ) -> Result<bool, RemoteError> {
-        let start = range.start + content.len() as u64;
-        let mut requests = Vec::new();
-        for offset in (start..range.end).step_by(CHUNK_BYTES as usize).take(READ_WINDOW) {
+    ) -> Result<bool, SftpError> {
+        let read_chunk = |offset: u64| async move {
             let length = u32::try_from(range.end - offset).map_or(CHUNK_BYTES, |rest| rest.min(CHUNK_BYTES));
-            let request = Request::new(READ).string(handle).u64(offset).u32(length);
-            requests.push((self.send(request).await?, length));
-        }
-        // A server may reply in any order.
-        let mut replies = BTreeMap::new();
-        for _ in &requests {
-            let (id, reply) = self.receive().await?;
-            replies.insert(id, reply);
-        }
-        for (id, length) in &requests {
-            let data = replies.remove(id).ok_or_else(protocol_error)?.string()?;
-            let Some(data) = data.filter(|data| !data.is_empty()) else {
-                return Ok(false);
-            };
-            content.extend_from_slice(&data);
-            if wire_length(data.len()) != *length {
-                // The later replies would leave a gap.
+            (length, self.sftp.read(handle.clone(), offset, length).await)
+        };
+        let offsets = (range.start + content.len() as u64..range.end).step_by(CHUNK_BYTES as usize);
+        let mut replies = stream::iter(offsets).map(read_chunk).buffered(READ_WINDOW);
+
+        while let Some((length, reply)) = timeout(SILENCE_TIMEOUT, replies.next())
+            .await
+            .map_err(|_| SftpError::Timeout)?
+        {
+            let Some(chunk) = found(reply)?.filter(|chunk| !chunk.data.is_empty()) else {
                 break;
+            };
+            content.extend_from_slice(&chunk.data);
+            if content.len() as u64 > FILE_BYTES_MAX {
+                return Err(SftpError::Limited(format!("{path} is too large")));
+            }
+            if chunk.data.len() != length as usize {
+                return Ok(true);
             }
         }
-        Ok(!requests.is_empty())
+        Ok(false)
     }
 
-    async fn write(&mut self, path: &str, content: &[u8]) -> Result<(), RemoteError> {
+    /// Writes a file under another name first, so that no reader sees a part of it.
+    async fn write(&self, path: &str, content: &[u8]) -> Result<(), SftpError> {
         let staged = format!("{path}.{}.tmp", Uuid::now_v7());
-        let open = Request::new(OPEN)
-            .string(&staged)
-            .u32(OPEN_CREATE)
-            .u32(NO_ATTRIBUTES);
-        let handle = take_string(&mut self.call(open).await?.required()?).ok_or_else(protocol_error)?;
+        let flags = OpenFlags::WRITE | OpenFlags::CREATE | OpenFlags::TRUNCATE;
+        let opened = self.sftp.open(&staged, flags, FileAttributes::empty()).await?;
+
+        match self.fill(opened.handle, content).await {
+            Ok(()) => self.replace(&staged, path).await,
+            // The server still responds, and its disk may be full.
+            Err(refusal @ SftpError::Status(_)) => {
+                self.delete(&staged).await?;
+                Err(refusal)
+            }
+            Err(error) => Err(error),
+        }
+    }
+
+    /// Writes `content` to an open file, durably if the server can, and closes it.
+    async fn fill(&self, handle: SftpHandle, content: &[u8]) -> Result<(), SftpError> {
         let mut offset = 0;
         for chunk in content.chunks(CHUNK_BYTES as usize) {
-            let request = Request::new(WRITE).string(&handle).u64(offset).string(chunk);
-            if let Err(error) = self.call(request).await?.required() {
-                self.call(Request::new(REMOVE).string(&staged)).await?;
-                return Err(error);
-            }
+            self.sftp.write(handle.clone(), offset, chunk.to_vec()).await?;
             offset += chunk.len() as u64;
         }
-        // Not every server has the extensions.
-        let extension = |name: &str| Request::new(EXTENDED).string(name);
-        self.call(extension("fsync@openssh.com").string(&handle)).await?;
-        self.close(&handle).await?;
-        let replace = extension("posix-rename@openssh.com").string(&staged).string(path);
-        if self.call(replace).await?.required().is_ok() {
+
+        if self.has_fsync {
+            // These are OpenSSH's replies for a file system that cannot synchronize. Any other means lost data.
+            let unsupported = [StatusCode::OpUnsupported, StatusCode::BadMessage];
+            unless(&unsupported, self.sftp.fsync(handle.clone()).await)?;
+        }
+        self.sftp.close(handle).await.map(drop)
+    }
+
+    async fn replace(&self, staged: &str, path: &str) -> Result<(), SftpError> {
+        if self.has_posix_rename
+            && unless(
+                &[StatusCode::OpUnsupported],
+                self.sftp.posix_rename(staged, path).await,
+            )?
+            .is_some()
+        {
             return Ok(());
         }
-        self.call(Request::new(REMOVE).string(path)).await?.found()?;
-        let rename = Request::new(RENAME).string(&staged).string(path);
-        self.call(rename).await?.required().map(drop)
-    }
 
-    async fn close(&mut self, handle: &Bytes) -> Result<(), RemoteError> {
-        self.call(Request::new(CLOSE).string(handle))
-            .await?
-            .required()
-            .map(drop)
+        // The protocol's own rename refuses to replace a file. Between these two steps, only the staged file exists.
+        self.delete(path).await?;
+        self.sftp.rename(staged, path).await.map(drop)
     }
-
-    async fn call(&mut self, request: Request) -> Result<Reply, RemoteError> {
-        let id = self.send(request).await?;
-        match self.receive().await? {
-            (reply_id, reply) if reply_id == id => Ok(reply),
-            _ => Err(protocol_error()),
-        }
-    }
-
-    async fn send(&mut self, request: Request) -> Result<u32, RemoteError> {
-        self.last_id = self.last_id.wrapping_add(1);
-        self.send_with_id(request, self.last_id).await?;
-        Ok(self.last_id)
-    }
-
-    async fn send_with_id(&mut self, request: Request, id: u32) -> Result<(), RemoteError> {
-        let mut packet: Vec<u8> = Vec::new();
-        packet.put_u32(wire_length(request.payload.len() + 5));
-        packet.put_u8(request.kind);
-        packet.put_u32(id);
-        packet.extend(request.payload);
-        match tokio::time::timeout(SILENCE_TIMEOUT, self.input.write_all(&packet)).await {
-            Ok(Ok(())) => Ok(()),
-            Ok(Err(_)) => Err(self.exit_error().await),
-            Err(_) => Err(RemoteError::timed_out()),
-        }
-    }
-
-    /// Returns the next reply, with the ID of its request.
-    async fn receive(&mut self) -> Result<(u32, Reply), RemoteError> {
-        let packet = match tokio::time::timeout(SILENCE_TIMEOUT, read_packet(&mut self.output)).await {
-            Ok(Ok(packet)) => packet,
-            Ok(Err(_)) => return Err(self.exit_error().await),
-            Err(_) => return Err(RemoteError::timed_out()),
-        };
-        let reply = packet.and_then(|mut packet| {
-            let (kind, id) = (packet.try_get_u8().ok()?, packet.try_get_u32().ok()?);
-            Some((id, Reply::parse(kind, packet)?))
-        });
-        reply.ok_or_else(protocol_error)
-    }
-
-    async fn exit_error(&mut self) -> RemoteError {
-        let mut text = Vec::new();
-        if let Some(stderr) = self.ssh.stderr.take() {
-            // Whatever was read until an error or the timeout is all there is to report.
-            let mut stderr = stderr.take(STDERR_BYTES_MAX);
-            let _ = tokio::time::timeout(SILENCE_TIMEOUT, stderr.read_to_end(&mut text)).await;
-        }
-        ssh::exit_error(&String::from_utf8_lossy(&text))
-    }
-}
-
-/// Reads one packet. Returns `None` if its length is implausible.
-async fn read_packet(output: &mut ChildStdout) -> io::Result<Option<Bytes>> {
-    let length = output.read_u32().await?;
-    if length > PACKET_BYTES_MAX {
-        return Ok(None);
-    }
-    let mut packet = vec![0; length as usize];
-    output.read_exact(&mut packet).await?;
-    Ok(Some(packet.into()))
 }
 
 #[cfg(test)]
 mod tests {
+    use std::fs;
+    use std::process::Stdio;
+
+    use russh_sftp::protocol::{Data, Handle, Status};
+    use russh_sftp::server;
+    use tokio::process::Command;
+
     use super::*;
 
-    #[test]
-    fn names_are_parsed_with_all_attributes_and_never_from_a_truncated_packet() {
-        let first = Request::new(0)
-            .u32(2)
-            .string("a")
-            .string("long")
-            .u32(0x8000_000f)
-            .u64(7);
-        let first = first
-            .u64(0)
-            .u32(0o600)
-            .u64(0)
-            .u32(1)
-            .string("type")
-            .string("data");
-        let packet = Bytes::from(first.string("b").string("").u32(0).payload);
-        let entries = parse_names(packet.clone()).unwrap();
-        let entries: Vec<_> = entries
-            .iter()
-            .map(|entry| (entry.name.as_str(), entry.size))
-            .collect();
-        assert_eq!(entries, [("a", 7), ("b", 0)]);
-        assert!((0..packet.len()).all(|length| parse_names(packet.slice(..length)).is_none()));
+    /// Where Debian and Fedora install OpenSSH's server program.
+    const SFTP_SERVER: &str = "PATH=/usr/lib/openssh:/usr/libexec/openssh exec sftp-server";
+
+    /// Connects to a shell command, which takes the place of ssh.
+    async fn open(command: &str) -> Result<Connection, RemoteError> {
+        let child = Command::new("sh")
+            .args(["-c", command])
+            .stdin(Stdio::piped())
+            .stdout(Stdio::piped())
+            .stderr(Stdio::piped())
+            .kill_on_drop(true)
+            .spawn();
+        Connection::open(child.unwrap(), tempfile::tempdir().unwrap()).await
+    }
+
+    /// Returns a connection to a server with these options, and the folder in which it starts.
+    async fn serve(options: &str) -> (Connection, TempDir) {
+        let dir = tempfile::tempdir().unwrap();
+        let command = format!("{SFTP_SERVER} -d {} {options}", dir.path().display());
+        (open(&command).await.unwrap(), dir)
+    }
+
+    /// Returns bytes whose period does not divide a chunk, so that a misplaced chunk shows.
+    fn pattern(length: usize) -> Vec<u8> {
+        (0..=250).cycle().take(length).collect()
+    }
+
+    #[tokio::test]
+    async fn files_are_replaced_with_and_without_the_extensions() {
+        // Each server refuses the requests that its session must do without.
+        for (refused, has_extensions) in [("remove,rename", true), ("fsync,posix-rename", false)] {
+            let (
+                Connection {
+                    session, ssh: _ssh, ..
+                },
+                _dir,
+            ) = serve(&format!("-P {refused}")).await;
+            assert_eq!([session.has_fsync, session.has_posix_rename], [has_extensions; 2]);
+
+            session.ensure_dir("a").await.unwrap();
+            session.ensure_dir("a").await.unwrap();
+            session.write("a/file", b"old").await.unwrap();
+            session.write("a/file", &pattern(100_000)).await.unwrap();
+
+            let entry = RemoteEntry {
+                name: "file".to_owned(),
+                size: 100_000,
+            };
+            assert_eq!(session.list("a").await.unwrap(), [entry]);
+            assert_eq!(
+                session.read("a/file", 0..u64::MAX).await.unwrap(),
+                Some(pattern(100_000))
+            );
+        }
+    }
+
+    #[tokio::test]
+    async fn refused_write_keeps_the_old_file_and_leaves_no_other() {
+        let (connection, dir) = serve("-P write").await;
+        fs::write(dir.path().join("file"), "old").unwrap();
+
+        let error = connection.session.write("file", b"new").await.unwrap_err();
+
+        assert_eq!(
+            explain(error, connection.ssh).await.fault,
+            RemoteTargetFault::AccessDenied
+        );
+        assert_eq!(fs::read(dir.path().join("file")).unwrap(), b"old");
+        assert_eq!(fs::read_dir(dir.path()).unwrap().count(), 1);
+    }
+
+    #[tokio::test]
+    async fn ranges_end_with_the_file_and_missing_files_are_no_error() {
+        let (
+            Connection {
+                session, ssh: _ssh, ..
+            },
+            dir,
+        ) = serve("").await;
+        let content = pattern(3_000_000);
+        fs::write(dir.path().join("file"), &content).unwrap();
+
+        for (range, expected) in [
+            (0..u64::MAX, &content[..]),
+            (7..70_000, &content[7..70_000]),
+            (2_999_990..4_000_000, &content[2_999_990..]),
+            (3_000_000..3_000_001, &[]),
+        ] {
+            let read = session.read("file", range.clone()).await.unwrap();
+            assert!(read.as_deref() == Some(expected), "{range:?}");
+        }
+
+        assert_eq!(session.read("missing", 0..1).await.unwrap(), None);
+        assert_eq!(session.list("missing").await.unwrap(), []);
+        session.delete("missing").await.unwrap();
+    }
+
+    /// Serves one file, so slowly that a window of reads takes longer than it may stay silent.
+    struct SlowServer {
+        content: Vec<u8>,
+        piece_bytes: usize,
+    }
+
+    impl server::Handler for SlowServer {
+        type Error = StatusCode;
+
+        fn unimplemented(&self) -> StatusCode {
+            StatusCode::OpUnsupported
+        }
+
+        async fn open(
+            &mut self,
+            id: u32,
+            name: String,
+            _: OpenFlags,
+            _: FileAttributes,
+        ) -> Result<Handle, StatusCode> {
+            Ok(Handle {
+                id,
+                handle: name.into(),
+            })
+        }
+
+        async fn read(
+            &mut self,
+            id: u32,
+            _: SftpHandle,
+            offset: u64,
+            length: u32,
+        ) -> Result<Data, StatusCode> {
+            let rest = self
+                .content
+                .get(usize::try_from(offset).unwrap()..)
+                .ok_or(StatusCode::Eof)?;
+            let data = rest[..rest.len().min(self.piece_bytes).min(length as usize)].to_vec();
+            tokio::time::sleep(SILENCE_TIMEOUT / 8).await;
+            Ok(Data { id, data })
+        }
+
+        async fn close(&mut self, id: u32, _: SftpHandle) -> Result<Status, StatusCode> {
+            Ok(Status {
+                id,
+                status_code: StatusCode::Ok,
+                error_message: String::new(),
+                language_tag: String::new(),
+            })
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn slow_and_short_replies_give_the_whole_file() {
+        for (file_bytes, piece_bytes) in [(3_000_000, usize::MAX), (100_000, 10_000)] {
+            let (near, far) = tokio::io::duplex(1 << 20);
+            server::run(
+                far,
+                SlowServer {
+                    content: pattern(file_bytes),
+                    piece_bytes,
+                },
+            )
+            .await;
+            let session = Session::start(near).await.unwrap();
+
+            let read = session.read("file", 0..u64::MAX).await.unwrap();
+            assert!(read == Some(pattern(file_bytes)), "{piece_bytes}");
+        }
+    }
+
+    #[tokio::test]
+    async fn failed_login_is_explained() {
+        for (command, cause) in [
+            (
+                format!("echo Welcome; {SFTP_SERVER}").as_str(),
+                "its login prints text",
+            ),
+            (
+                "echo 'me@nas: Permission denied (publickey).' >&2; exit 255",
+                "Permission denied",
+            ),
+            ("exit 255", "the connection was closed"),
+        ] {
+            let error = open(command).await.err().unwrap().to_string();
+            assert!(error.contains(cause), "{command}: {error}");
+        }
     }
 }
