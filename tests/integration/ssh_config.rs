@@ -1,7 +1,5 @@
 //! The SSH client honours the user's `ssh_config` as OpenSSH does, tested against a real `sshd`.
 
-use std::path::PathBuf;
-
 use api::client::ssh::{SshError, SshOptions, connect};
 use support::{ExecTarget, KeyKind, SshClientHome, SshKey, SshServer, SshServerOptions, TestHost};
 
@@ -71,19 +69,6 @@ async fn match_exec_expansions_and_includes_are_resolved_like_openssh() {
             .await
             .unwrap_or_else(|err| panic!("{overrides}: {err:?}"));
     }
-}
-
-#[tokio::test]
-async fn common_keywords_work_without_an_ssh_binary() {
-    let fixture = setup();
-    fixture.configure("Host atlas\n  User root");
-    let options = SshOptions {
-        ssh_program: Some(PathBuf::from("/nonexistent/ssh")),
-        ..fixture.desktop.ssh_options()
-    };
-    connect(&SshClientHome::target("atlas"), &options)
-        .await
-        .expect("SSH connects");
 }
 
 #[tokio::test]

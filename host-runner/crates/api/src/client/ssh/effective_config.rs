@@ -1,6 +1,6 @@
-//! Obtains the effective configuration for a host by running `ssh -G`, if OpenSSH is installed.
+//! Obtains the effective configuration for a host by running `ssh -G`.
 //!
-//! This covers what the built-in parser cannot: `Match exec`, system-wide files and host name
+//! Only `ssh` knows what a configuration means, with its `Match exec`, system-wide files and host name
 //! canonicalization. Source: `ssh(1)`, `ssh_config(5)`.
 
 use std::collections::BTreeMap;

@@ -40,6 +40,12 @@ pub enum SshError {
         /// The error output of `ssh`.
         words: String,
     },
+    /// There is an SSH configuration, but no `ssh` binary that can evaluate it.
+    #[error("cannot use the SSH configuration {} without OpenSSH's `ssh`; install the OpenSSH client", path.display())]
+    OpenSshMissing {
+        /// Path of the user's configuration file.
+        path: PathBuf,
+    },
     /// The destination, or the route to it, is invalid.
     #[error("cannot connect to \"{host}\": {reason}")]
     BadTarget {
@@ -195,6 +201,7 @@ impl SshError {
             Self::ReadFile { .. }
             | Self::BadConfig { .. }
             | Self::ConfigRefused { .. }
+            | Self::OpenSshMissing { .. }
             | Self::BadTarget { .. }
             | Self::BadKey { .. }
             | Self::Unreachable { .. }
@@ -217,6 +224,7 @@ impl SshError {
             Self::ReadFile { .. }
             | Self::BadConfig { .. }
             | Self::ConfigRefused { .. }
+            | Self::OpenSshMissing { .. }
             | Self::BadTarget { .. }
             | Self::BadKey { .. }
             | Self::HostKeyUnknown { .. }
@@ -243,6 +251,7 @@ impl SshError {
             Self::ReadFile { path, .. }
             | Self::BadConfig { path, .. }
             | Self::ConfigRefused { path, .. }
+            | Self::OpenSshMissing { path }
             | Self::BadKey { path, .. }
             | Self::PassphraseNeeded { path, .. } => error.with("path", path_detail(path)),
             Self::BadTarget { host, .. } => error.with("address", host.as_str()),
@@ -314,6 +323,7 @@ impl SshError {
             Self::ReadFile { .. }
             | Self::BadConfig { .. }
             | Self::ConfigRefused { .. }
+            | Self::OpenSshMissing { .. }
             | Self::BadKey { .. } => ErrorCode::BadLocalFile,
             Self::BadTarget { .. }
             | Self::Unreachable { .. }

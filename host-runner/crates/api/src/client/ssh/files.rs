@@ -1,4 +1,4 @@
-//! Helpers for reading the user's SSH files: configuration, keys and `known_hosts`.
+//! Helpers for reading the user's SSH files: keys and `known_hosts`.
 
 use std::fs::File;
 use std::io::{self, BufRead, BufReader, Read as _};
@@ -8,18 +8,8 @@ use super::SshError;
 
 const KEY_FILE_BYTES_MAX: u64 = 1024 * 1024;
 
-/// Reads a text file, replacing invalid UTF-8. Returns `None` if it does not exist. Anything other than a
-/// regular file, such as a directory or `/dev/null`, reads as empty.
-pub(super) fn read(path: &Path) -> Result<Option<String>, SshError> {
-    let Some(mut file) = open(path)? else {
-        return Ok(None);
-    };
-    let mut bytes = Vec::new();
-    file.read_to_end(&mut bytes).map_err(read_error(path))?;
-    Ok(Some(String::from_utf8_lossy(&bytes).into_owned()))
-}
-
-/// Reads a key file like [`read`], but fails if it is larger than any valid key.
+/// Reads a key file, replacing invalid UTF-8. Returns `None` if it does not exist, and fails if it is larger than
+/// any valid key. Anything other than a regular file, such as a directory or `/dev/null`, reads as empty.
 pub(super) fn read_key(path: &Path) -> Result<Option<String>, SshError> {
     let Some(file) = open(path)? else {
         return Ok(None);

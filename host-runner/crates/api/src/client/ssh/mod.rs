@@ -12,7 +12,6 @@ mod address;
 mod auth;
 mod channel;
 mod command;
-mod config;
 mod connection;
 mod credentials;
 mod default_login;

@@ -57,8 +57,8 @@ pub struct SshOptions {
     pub home: Option<PathBuf>,
     /// The local user's name: the default for `User`, and `%u`.
     pub local_user: String,
-    /// The `ssh` binary that evaluates the configuration (`ssh -G`). If it is `None` or not installed, a
-    /// built-in parser handles the common keywords.
+    /// The `ssh` binary that evaluates the configuration (`ssh -G`). If it is `None` or not installed,
+    /// OpenSSH's defaults apply, and a configuration that is not empty is an error.
     pub ssh_program: Option<PathBuf>,
     /// The SSH configuration file; a missing file counts as empty. `None` reads no configuration.
     pub config_path: Option<PathBuf>,

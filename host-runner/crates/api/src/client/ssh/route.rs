@@ -3,7 +3,6 @@
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
-use super::config::{ConfigQuery, lookup};
 use super::effective_config::{self, Destination, EffectiveConfig};
 use super::settings::{HostSettings, TokenExpander, expand_home};
 use super::{SshError, SshOptions, SshTarget};
@@ -91,7 +90,7 @@ pub(super) async fn resolve(target: &SshTarget, options: &SshOptions) -> Result<
                 "ProxyJump must be a comma-separated list of [user@]host[:port]",
             )
         })?;
-        let mut hop = build_hop(&current, &effective, options)?;
+        let mut hop = build_hop(&current, &effective, options);
         let Some((first, others)) = jumps.split_first() else {
             hop.proxy_command = expand_proxy_command(&hop, &current, &effective.settings)?;
             hops.push(hop);
@@ -101,7 +100,7 @@ pub(super) async fn resolve(target: &SshTarget, options: &SshOptions) -> Result<
         // The first jump host may have its own route; each of the others is reached through its predecessor.
         for jump in others.iter().rev() {
             let effective = load_config(jump, options).await?;
-            hops.push(self::build_hop(jump, &effective, options)?);
+            hops.push(build_hop(jump, &effective, options));
         }
         if hops.len() >= HOPS_MAX {
             return Err(bad_target(
@@ -140,7 +139,7 @@ fn is_none(value: &str) -> bool {
     value.eq_ignore_ascii_case("none")
 }
 
-/// Loads a host's settings with `ssh -G`, falling back to the built-in parser.
+/// Loads a host's settings with `ssh -G`. Only a user who has no configuration can do without `ssh`.
 async fn load_config(spec: &HopSpec, options: &SshOptions) -> Result<EffectiveConfig, SshError> {
     validate_names(spec)?;
     if let Some(program) = &options.ssh_program {
@@ -153,23 +152,14 @@ async fn load_config(spec: &HopSpec, options: &SshOptions) -> Result<EffectiveCo
             return Ok(effective);
         }
     }
-    let Some(path) = options.config_path.clone() else {
-        return Ok(EffectiveConfig::default());
-    };
-    let (spec, options) = (spec.clone(), options.clone());
-    let read = move || {
-        let query = ConfigQuery {
-            alias: &spec.host,
-            user: spec.user.as_deref(),
-            local_user: &options.local_user,
-            home: options.home.as_deref(),
-        };
-        lookup(&path, query)
-    };
-    Ok(EffectiveConfig {
-        settings: super::run_blocking(read).await?,
-        tokens: BTreeMap::new(),
-    })
+
+    // Ignoring a configuration could reach another host, or bypass its jump host.
+    if let Some(path) = &options.config_path
+        && tokio::fs::metadata(path).await.is_ok_and(|file| file.len() > 0)
+    {
+        return Err(SshError::OpenSshMissing { path: path.clone() });
+    }
+    Ok(EffectiveConfig::default())
 }
 
 /// Rejects host and user names that look like options or contain shell metacharacters, because they are
@@ -199,7 +189,7 @@ fn validate_names(spec: &HopSpec) -> Result<(), SshError> {
     }
 }
 
-fn build_hop(spec: &HopSpec, effective: &EffectiveConfig, options: &SshOptions) -> Result<Hop, SshError> {
+fn build_hop(spec: &HopSpec, effective: &EffectiveConfig, options: &SshOptions) -> Hop {
     let settings = &effective.settings;
     let alias = strip_brackets(&spec.host);
     let port = spec.port.or(settings.port).unwrap_or(DEFAULT_PORT);
@@ -209,15 +199,12 @@ fn build_hop(spec: &HopSpec, effective: &EffectiveConfig, options: &SshOptions) 
         .or_else(|| settings.user.clone())
         .unwrap_or_else(|| options.local_user.clone());
     let mut expander = build_expander(alias, port, &user, effective, options);
-    let host = match &settings.host_name {
-        // Output from `ssh -G` is already expanded and may contain the `%` of an IPv6 zone.
-        Some(name) if !effective.tokens.is_empty() => strip_brackets(name).to_owned(),
-        Some(name) => expander.expand_tokens(name).ok_or_else(|| SshError::BadTarget {
-            host: alias.to_owned(),
-            reason: format!("HostName \"{name}\" contains an unsupported token"),
-        })?,
-        None => alias.to_owned(),
-    };
+    // `ssh -G` has expanded the host name already, so a `%` in it is that of an IPv6 zone.
+    let host = settings
+        .host_name
+        .as_deref()
+        .map_or(alias, strip_brackets)
+        .to_owned();
     expander.tokens.insert('h', host.clone());
     let paths = |names: &[String]| -> Vec<PathBuf> {
         let enabled = names.iter().filter(|name| !is_none(name));
@@ -237,7 +224,7 @@ fn build_hop(spec: &HopSpec, effective: &EffectiveConfig, options: &SshOptions) 
         paths(&settings.identity_files)
     };
     let strict = settings.strict_host_key_checking.as_deref();
-    Ok(Hop {
+    Hop {
         // A `HostKeyAlias` identifies the host regardless of the port.
         host_key_name: match &settings.host_key_alias {
             Some(alias) => (alias.clone(), DEFAULT_PORT),
@@ -260,7 +247,7 @@ fn build_hop(spec: &HopSpec, effective: &EffectiveConfig, options: &SshOptions) 
         host,
         port,
         user,
-    })
+    }
 }
 
 fn agent_socket(
@@ -396,22 +383,25 @@ mod tests {
 
     use super::*;
 
-    /// Resolves a route with the built-in parser instead of `ssh -G`.
-    fn resolve_with(config: &str, target: &SshTarget) -> Result<Vec<Hop>, SshError> {
-        let home = tempfile::tempdir().expect("create temporary home");
-        std::fs::create_dir(home.path().join(".ssh")).expect("create directory");
-        std::fs::write(home.path().join(".ssh/config"), config).expect("write configuration");
+    fn resolve_using(ssh: &str, config: &str, target: &SshTarget) -> Result<Vec<Hop>, SshError> {
+        let file = tempfile::NamedTempFile::new().expect("create configuration");
+        std::fs::write(file.path(), config).expect("write configuration");
         let options = SshOptions {
-            config_path: Some(home.path().join(".ssh/config")),
+            config_path: Some(file.path().to_owned()),
             home: Some(PathBuf::from("/home/me")),
             local_user: "me".into(),
-            ssh_program: None,
+            ssh_program: Some(ssh.into()),
             ..SshOptions::from_environment()
         };
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
         runtime
             .expect("build runtime")
             .block_on(resolve(target, &options))
+    }
+
+    /// Resolves a route with `ssh -G`, whose default user would be the one who runs the test.
+    fn resolve_with(config: &str, target: &SshTarget) -> Result<Vec<Hop>, SshError> {
+        resolve_using("ssh", &format!("{config}Host *\n User me\n"), target)
     }
 
     fn target(host: &str) -> SshTarget {
@@ -430,8 +420,19 @@ mod tests {
     }
 
     #[test]
-    fn uses_openssh_defaults_without_configuration() {
-        let hops = resolve_with("", &target("atlas.lan")).expect("valid route");
+    fn configuration_without_ssh_is_refused() {
+        let error = resolve_using("/nonexistent/ssh", "Port 2222\n", &target("atlas")).expect_err("no ssh");
+
+        assert!(
+            error.to_string().ends_with("install the OpenSSH client"),
+            "{error}"
+        );
+        assert!(error.needs_user_action());
+    }
+
+    #[test]
+    fn uses_openssh_defaults_without_configuration_or_ssh() {
+        let hops = resolve_using("/nonexistent/ssh", "", &target("atlas.lan")).expect("valid route");
         assert_eq!(addresses(&hops), ["me@atlas.lan:22"]);
         assert_eq!(hops[0].known_hosts[0], Path::new("/home/me/.ssh/known_hosts"));
         assert_eq!(
