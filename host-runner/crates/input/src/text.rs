@@ -1,6 +1,6 @@
 //! Decodes text files in the encodings that editors and spreadsheets save.
 
-use encoding_rs::{Encoding, UTF_8, UTF_16BE, UTF_16LE};
+use encoding_rs::{Encoding, UTF_8};
 
 /// Number of characters quoted before an invalid byte.
 const CONTEXT_CHARS_MAX: usize = 20;
@@ -32,17 +32,25 @@ pub enum DecodeError {
     /// The input starts as UTF-16 but contains invalid sequences.
     #[error("the input is not valid UTF-16; save the file as UTF-8")]
     InvalidUtf16,
+    /// The input has the zero bytes of UTF-16, but does not say that it is.
+    #[error("the input looks like UTF-16 without a byte order mark; save the file as UTF-8")]
+    UnmarkedUtf16,
 }
 
-/// Decodes UTF-8 or UTF-16 (as saved on Windows), and strips any byte order mark.
+/// Decodes UTF-8, or UTF-16 with a byte order mark as Windows saves it, and strips the mark.
 ///
 /// # Errors
-/// Fails on binary files, legacy encodings and invalid UTF-16.
+/// Fails on binary files, legacy encodings, and invalid or unmarked UTF-16.
 pub fn decode(mut bytes: Vec<u8>) -> Result<String, DecodeError> {
     if let Some((kind, remedy)) = detect_unsupported_format(&bytes) {
         return Err(DecodeError::Binary { kind, remedy });
     }
-    let (encoding, bom_length) = Encoding::for_bom(&bytes).unwrap_or((guess_encoding(&bytes), 0));
+    // Such input is often valid UTF-8 too, and its zero bytes would cause a misleading error later.
+    if matches!(bytes[..], [1..=u8::MAX, 0, ..] | [0, 1..=u8::MAX, ..]) {
+        return Err(DecodeError::UnmarkedUtf16);
+    }
+
+    let (encoding, bom_length) = Encoding::for_bom(&bytes).unwrap_or((UTF_8, 0));
     if encoding == UTF_8 {
         bytes.drain(..bom_length);
         return String::from_utf8(bytes)
@@ -116,16 +124,6 @@ fn detect_unsupported_format(bytes: &[u8]) -> Option<(&'static str, &'static str
     found.map(|(_, kind, remedy)| (*kind, *remedy))
 }
 
-/// Guesses the encoding of input without a byte order mark. All supported formats start with an ASCII
-/// character, which UTF-16 pairs with a zero byte.
-fn guess_encoding(bytes: &[u8]) -> &'static Encoding {
-    match bytes {
-        [1..=u8::MAX, 0, ..] => UTF_16LE,
-        [0, 1..=u8::MAX, ..] => UTF_16BE,
-        _ => UTF_8,
-    }
-}
-
 fn not_utf8_error(bytes: &[u8], offset: usize) -> DecodeError {
     let (valid, rest) = bytes.split_at(offset);
     let lines = || valid.split(|byte| *byte == b'\n');
@@ -157,12 +155,17 @@ mod tests {
             ("UTF-8 with BOM", with_bom.clone().into_bytes()),
             ("UTF-16LE with BOM", utf16(&with_bom, u16::to_le_bytes)),
             ("UTF-16BE with BOM", utf16(&with_bom, u16::to_be_bytes)),
-            ("UTF-16LE without BOM", utf16(TEXT, u16::to_le_bytes)),
-            ("UTF-16BE without BOM", utf16(TEXT, u16::to_be_bytes)),
         ] {
             assert_eq!(decode(bytes).as_deref(), Ok(TEXT), "{label}");
         }
         assert_eq!(decode(Vec::new()).as_deref(), Ok(""));
+    }
+
+    #[test]
+    fn utf16_without_a_byte_order_mark_is_named() {
+        for bytes in [utf16(TEXT, u16::to_le_bytes), utf16(TEXT, u16::to_be_bytes)] {
+            assert_eq!(decode(bytes), Err(DecodeError::UnmarkedUtf16));
+        }
     }
 
     #[test]

@@ -24,7 +24,7 @@ export function RosterField({ text, onText, problem }: { text: string; onText: (
     if (file.size > FILE_BYTES_MAX) return i18n.t('classes.file.too_large', { name, kib: FILE_BYTES_MAX / 1024 });
     try {
       const decoded = await platform.call('roster_decode', { base64: await readBase64(file), language: i18n.locale });
-      if (decoded.outcome === 'not_text') return i18n.t('classes.file.not_text', { name });
+      if (decoded.outcome !== 'text') return i18n.t(`classes.file.${decoded.outcome}`, { name });
       onText(decoded.text);
       return decoded.guessed_encoding === null ? undefined : i18n.t('classes.file.guessed', { name, encoding: decoded.guessed_encoding });
     } catch (thrown) {

@@ -29,6 +29,7 @@ export const classes = {
   'classes.file.choose': 'Choose file…',
   'classes.file.too_large': '{{name}} is larger than {{kib}} KiB. Open it, copy the names and paste them here.',
   'classes.file.not_text': '{{name}} is not a text or CSV file. Open it, copy the cells and paste them here.',
+  'classes.file.unmarked_utf16': '{{name}} looks like UTF-16 without a byte order mark. Save it as “CSV UTF-8” and choose it again.',
   'classes.file.guessed': '{{name}} was read as {{encoding}}. If a name looks wrong, save the file as “CSV UTF-8” and choose it again.',
   'classes.found_one': '1 student found',
   'classes.found_other': '{{count}} students found',

@@ -202,7 +202,7 @@ export const lessons = {
   'lessons.own.remove': 'Remove lesson',
   'lessons.own.replaces': 'Takes the place of the built-in lesson {{id}}. To keep both, change its ID.',
   'lessons.mistake.too_large': 'The file is larger than {{max_kib}} KiB.',
-  'lessons.mistake.not_text': 'The file is not UTF-8 or UTF-16 text. Save it as UTF-8.',
+  'lessons.mistake.not_text': 'The file is neither UTF-8 nor UTF-16 with a byte order mark. Save it as UTF-8.',
   'lessons.mistake.no_front_matter': 'A lesson starts with its settings between two lines of “---”.',
   'lessons.mistake.yaml': 'Invalid YAML: {{problem}}',
   'lessons.mistake.alias': 'YAML aliases are not supported. Write the value out, or put text that starts with * in quotes.',

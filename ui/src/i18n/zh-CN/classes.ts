@@ -32,6 +32,7 @@ export const classes: InWords<typeof english> = {
   'classes.file.choose': '选择文件…',
   'classes.file.too_large': '{{name}} 超过 {{kib}} KiB。请打开该文件，复制姓名并粘贴到此处。',
   'classes.file.not_text': '{{name}} 不是文本或 CSV 文件。请打开该文件，复制单元格并粘贴到此处。',
+  'classes.file.unmarked_utf16': '{{name}} 似乎是不带字节顺序标记（BOM）的 UTF-16 文件。请另存为“CSV UTF-8”后重新选择。',
   'classes.file.guessed': '{{name}} 已按 {{encoding}} 编码读取。如果姓名显示有误，请将文件另存为“CSV UTF-8”后重新选择。',
   'classes.found_one': '识别到 {{count}} 名学生',
   'classes.found_other': '识别到 {{count}} 名学生',

@@ -203,7 +203,7 @@ export const lessons: InWords<typeof english> = {
   'lessons.own.remove': '移除课程',
   'lessons.own.replaces': '已取代内置课程 {{id}}。如需同时保留，请修改其 ID。',
   'lessons.mistake.too_large': '文件超过 {{max_kib}} KiB。',
-  'lessons.mistake.not_text': '文件不是 UTF-8 或 UTF-16 文本。请另存为 UTF-8。',
+  'lessons.mistake.not_text': '文件既不是 UTF-8，也不是带字节顺序标记（BOM）的 UTF-16。请另存为 UTF-8。',
   'lessons.mistake.no_front_matter': '课程文件须以设置开头，设置写在两行“---”之间。',
   'lessons.mistake.yaml': 'YAML 格式有误：{{problem}}',
   'lessons.mistake.alias': '不支持 YAML 别名。请直接写出取值；以 * 开头的文字请加引号。',

@@ -151,12 +151,17 @@ fn read_roster(path: &Path) -> Result<Roster, RequestError> {
     };
     let bytes = text_file::read_bytes(path, ROSTER_BYTES_MAX)?;
     let language = std::env::var("LANG").unwrap_or_default();
-    let RosterFile::Text {
-        text,
-        guessed_encoding,
-    } = classes::decode_roster(&bytes, &language)
-    else {
-        return Err(invalid("not a text file; save the roster as CSV"));
+    let (text, guessed_encoding) = match classes::decode_roster(&bytes, &language) {
+        RosterFile::Text {
+            text,
+            guessed_encoding,
+        } => (text, guessed_encoding),
+        RosterFile::NotText => return Err(invalid("not a text file; save the roster as CSV")),
+        RosterFile::UnmarkedUtf16 => {
+            return Err(invalid(
+                "the file looks like UTF-16 without a byte order mark; save it as UTF-8",
+            ));
+        }
     };
     if let Some(encoding) = guessed_encoding {
         print_notice(&format!(

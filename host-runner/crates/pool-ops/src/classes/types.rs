@@ -16,6 +16,8 @@ pub enum RosterFile {
     },
     /// A workbook or another binary file.
     NotText,
+    /// UTF-16 without a byte order mark.
+    UnmarkedUtf16,
 }
 
 /// Why a roster cannot be used.

@@ -58,7 +58,9 @@ fn decode(content: &FileContent) -> Result<String, Mistake> {
     }
     let text = input::text::decode(bytes.to_vec()).map_err(|error| match error {
         DecodeError::NotUtf8 { line, .. } => MistakeKind::NotText.at(u32::try_from(line).unwrap_or(1)),
-        DecodeError::Binary { .. } | DecodeError::InvalidUtf16 => MistakeKind::NotText.at(1),
+        DecodeError::Binary { .. } | DecodeError::InvalidUtf16 | DecodeError::UnmarkedUtf16 => {
+            MistakeKind::NotText.at(1)
+        }
     })?;
     // DOS editors end a file with Ctrl-Z, and text pasted from a web page can have zero-width spaces.
     let text = text

@@ -36,7 +36,10 @@ pub struct Mistake {
 pub enum MistakeKind {
     #[error("the file is larger than {max_kib} KiB")]
     TooLarge { max_kib: usize },
-    #[error("the file is not UTF-8 or UTF-16 text, or has a control character; save it as plain UTF-8 text")]
+    #[error(
+        "the file is neither UTF-8 nor UTF-16 with a byte order mark, or has a control character; save it as plain \
+         UTF-8 text"
+    )]
     NotText,
     #[error("a lesson starts with its settings between two lines of ---")]
     NoFrontMatter,

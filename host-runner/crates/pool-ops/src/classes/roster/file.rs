@@ -20,6 +20,7 @@ pub fn decode(bytes: &[u8], language: &str) -> RosterFile {
             let (text, encoding, _) = detector.guess(domain, Utf8Detection::Deny).decode(bytes);
             (text.into_owned(), Some(encoding.name().to_owned()))
         }
+        Err(DecodeError::UnmarkedUtf16) => return RosterFile::UnmarkedUtf16,
         Err(DecodeError::Binary { .. } | DecodeError::InvalidUtf16) => return RosterFile::NotText,
     };
     if text.contains('\0') || text.starts_with("%PDF") {

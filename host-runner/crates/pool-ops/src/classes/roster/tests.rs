@@ -208,6 +208,7 @@ fn files_are_decoded_and_a_guessed_encoding_is_reported() {
         file::decode(b"J\xfcrgen M\xfcller\nRen\xe9e Wei\xdf", "en"),
         text("Jürgen Müller\nRenée Weiß", Some("windows-1252"))
     );
+    assert_eq!(file::decode(b"A\0d\0a\0", "en"), RosterFile::UnmarkedUtf16);
     assert_eq!(file::decode(b"PK\x03\x04", "en"), RosterFile::NotText);
     assert_eq!(file::decode(b"\x89PNG\r\n\x1a\n\0\0", "en"), RosterFile::NotText);
 }
