@@ -1,6 +1,6 @@
 //! Tests of host maintenance: alert notifications and power management.
 
-use api::{Health, Instance, PoolMembership, PowerAction};
+use api::{Health, Instance, PoolMembership, PoolRecord, PowerAction, Timestamp};
 use millpond_backend::contract::{
     ActivityKind, AddHostOutcome, Command, ConnectionState, HostOutcome, PoolSnapshot,
 };
@@ -53,27 +53,27 @@ async fn notification_target_reaches_hosts_that_were_offline() {
         .wait_until("castor is unreachable", is_unreachable)
         .await;
 
-    let target = Some("ada@example.org".to_owned());
-    let set = Command::NotificationsSet {
-        target: target.clone(),
-    };
-    let outcomes: Vec<HostOutcome> = fixture.desktop.call(set).await.expect("set notification target");
-    // The local agent is an older one without notification support, so it is skipped.
-    assert_eq!(outcomes.len(), 1);
-    assert_eq!(outcomes[0].error, None);
-    assert_eq!(boreas.state().notifications.target, target);
-    let test_outcomes: Vec<HostOutcome> = fixture
+    let target = PoolRecord::edited(
+        "notifications/targets/1",
+        "ada".into(),
+        None,
+        Timestamp::default(),
+    );
+    boreas.state().notification_records = vec![target.clone()];
+    let outcomes: Vec<HostOutcome> = fixture
         .desktop
         .call(Command::NotificationsTest {})
         .await
         .expect("send test notification");
-    assert_eq!(test_outcomes, outcomes);
+    // The local agent is not in this pool.
+    assert_eq!(outcomes.len(), 1);
+    assert_eq!(outcomes[0].error, None);
 
     castor.restart();
     fixture
         .desktop
         .wait_until("castor has received the target", |_| {
-            castor.state().notifications.target == target
+            castor.state().notification_records == [target.clone()]
         })
         .await;
 }
