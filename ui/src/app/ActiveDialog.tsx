@@ -195,7 +195,6 @@ function DialogOfKind() {
     case 'delete_restore_point':
     case 'give_up_instance':
     case 'backup_runs':
-    case 'backup_settings':
     case 'restore':
     case 'pool_restore':
     case 'pool_restore_problems':

@@ -23,7 +23,7 @@ async function openPage(scene: string, script: Partial<Script> = {}) {
   const app = openScene(scene, script);
   session = app.session;
   await app.user.click(await screen.findByRole('link', { name: 'Backups' }));
-  await screen.findAllByText('Every day');
+  await screen.findByRole('button', { name: /^More actions for job .* only$/ });
   return app;
 }
 
@@ -34,15 +34,20 @@ const actionsSent = ({ commands }: ScriptedPlatform) =>
     command.name === 'host_backups' && !['look', 'list_restore_tests', 'list_restore_points'].includes(command.args.action.kind) ? [command.args] : [],
   );
 
-async function openSettings(hostIndex: number, scene = 'seven') {
+async function openNewJob(scene = 'seven') {
   const app = await openPage(scene);
-  act(() => session.view.getState().openDialog({ kind: 'backup_settings', host: session.pool.getState().pool.order[hostIndex] ?? '' }));
-  await screen.findByRole('combobox', { name: 'Schedule' });
+  await app.user.click(screen.getByRole('button', { name: 'New backup job' }));
+  await screen.findByLabelText('Instances to back up');
   return app;
 }
 
 async function chooseJobAction(user: UserEvent, job: string, action: string) {
   await user.click(await screen.findByRole('button', { name: `More actions for job ${job}` }));
+  await user.click(screen.getByRole('menuitem', { name: action }));
+}
+
+async function chooseHostJobAction(user: UserEvent, action: string) {
+  await user.click(screen.getByRole('button', { name: /^More actions for job .* only$/ }));
   await user.click(screen.getByRole('menuitem', { name: action }));
 }
 
@@ -83,7 +88,7 @@ it('summarizes the last backups, and lists the instances with the most urgent fi
   expect(screen.getByText('Last backups').parentElement).toHaveTextContent('1 failed3 of 4 up to date · 1 unknown');
   expect(screen.getByText('build and wiki')).toBeVisible();
   expect(screen.getByRole('region', { name: 'Needs attention' })).toHaveTextContent(/Backup of nvr failed on atlas.*attach the disk or mount the share/);
-  expect(rowOf('Jobs', 'atlas only')).toHaveTextContent('Every day/mnt/nas7 daily · 8 weekly1 failed');
+  expect(rowOf('Jobs', 'atlas only')).toHaveTextContent('4 on 1 hostDaily at 02:00/mnt/nas7 daily · 8 weekly');
   expect(rowOf('Repositories by host', 'borea')).toHaveTextContent('No job');
   const names = within(screen.getByRole('table', { name: 'By instance' })).getAllByRole('link');
   expect(names.map(({ textContent }) => textContent)).toEqual(['nvr', 'build', 'wiki', 'git', 'files', 'mail', 'shop']);
@@ -200,38 +205,23 @@ it('shows a failed restore and retries it', async () => {
   expect(actionsSent(platform)).toMatchObject([{ action: { kind: 'again' } }]);
 });
 
-it('enables backups to a folder and shows the recovery key once', async () => {
-  const { user, platform } = await openSettings(2);
-  await user.type(await screen.findByLabelText('Folder'), '/mnt/nas');
+it('creates the job of a single host on that host, and shows a new recovery key once', async () => {
+  const { user, platform } = await openNewJob();
+  const boreas = [...session.pool.getState().pool.hosts.values()].find(({ name }) => name === 'boreas');
+  platform.backupHosts.clear();
+  await user.selectOptions(screen.getByLabelText('Runs on'), 'boreas only');
   const dialogCounts = new Set<number>();
   const observer = new MutationObserver(() => dialogCounts.add(document.querySelectorAll('dialog').length));
   observer.observe(document.body, { childList: true, subtree: true });
-  await user.click(screen.getByRole('button', { name: 'Enable backups' }));
+  await user.click(screen.getByRole('button', { name: 'Create job' }));
   expect(await screen.findByText(/^AGE-SECRET-KEY-1/)).toBeInTheDocument();
   observer.disconnect();
   expect([...dialogCounts], 'exactly one dialog is open throughout').toEqual([1]);
-  const requests = platform.commands.filter(({ name }) => name === 'host_backups').map(({ args }) => args);
-  expect(requests).toContainEqual(
-    expect.objectContaining({
-      action: { kind: 'keep', folder: '/mnt/nas', every_hours: 24, kept: { daily: 7, weekly: 8, monthly: 0 }, everywhere: true },
-    }),
-  );
+  expect(actionsSent(platform)).toMatchObject([{ machine: boreas?.id, action: { kind: 'save_job', spec: { host: boreas?.host?.id } } }]);
   expect(screen.getByText(/^This key decrypts the backups of boreas, this computer/)).toBeVisible();
   await user.click(screen.getByRole('button', { name: 'I have saved the key' }));
-  expect(rowOf('Jobs', 'boreas')).toHaveTextContent('Every day');
+  expect(rowOf('Jobs', 'Nightly')).toHaveTextContent('/mnt/nas');
   expect(screen.queryByText(/^AGE-SECRET-KEY-1/)).toBeNull();
-});
-
-it('keeps the form’s input and shows no recovery key when enabling backups fails', async () => {
-  const { user } = await openSettings(2);
-  await user.type(await screen.findByLabelText('Folder'), '/nowhere');
-  await user.selectOptions(screen.getByRole('combobox', { name: 'Schedule' }), 'Every hour');
-  await user.click(screen.getByRole('button', { name: 'Enable backups' }));
-  await screen.findByText(/There is no folder \/nowhere/);
-  expect(screen.getByRole('button', { name: 'Enable backups' })).toHaveAccessibleDescription(/There is no folder/);
-  expect(screen.queryByText(/^AGE-SECRET-KEY-1/)).toBeNull();
-  expect(screen.getByLabelText('Folder')).toHaveValue('/nowhere');
-  expect(screen.getByRole('combobox', { name: 'Schedule' })).toHaveDisplayValue('Every hour');
 });
 
 it('keeps the recovery key on screen until the user confirms saving it', async () => {
@@ -320,19 +310,20 @@ it('shows how to fix unreadable backup settings', async () => {
   expect(screen.getByText(/Backups are suspended: move the file away\./)).toBeVisible();
 });
 
-it('backs up only the selected instances', async () => {
-  const { user, platform } = await openSettings(0, 'storages');
+it('limits a host’s own job to the selected instances, and keeps its host', async () => {
+  const { user, platform } = await openPage('storages');
+  await chooseHostJobAction(user, 'Edit job…');
   await user.selectOptions(await screen.findByLabelText('Instances to back up'), 'Selected instances');
-  const checkboxes = within(screen.getByRole('dialog')).getAllByRole<HTMLInputElement>('checkbox');
+  const boxes = within(screen.getByRole('dialog')).getAllByRole<HTMLInputElement>('checkbox');
+  // The last ones are the days of the week.
+  const checkboxes = boxes.slice(0, -7);
   for (const checkbox of checkboxes) if (checkbox.checked) await user.click(checkbox);
-  expect(screen.getByRole('button', { name: 'Save settings' })).toHaveAttribute('aria-disabled', 'true');
-  const last = checkboxes.at(-1);
-  if (!last) throw new Error('the dialog lists no instances');
-  await user.click(last);
-  await user.click(screen.getByRole('button', { name: 'Save settings' }));
-  await screen.findByText(/^AGE-SECRET-KEY-1/);
-  const request = platform.commands.map(({ args }) => JSON.stringify(args)).find((args) => args.includes('"only"'));
-  expect(request).toMatch(/"only":\{"instances":\["[^"]+"\],"groups":\[\]\}/);
+  expect(screen.getByRole('button', { name: 'Save job' })).toHaveAttribute('aria-disabled', 'true');
+  await user.click(screen.getByRole('checkbox', { name: /^files/ }));
+  await user.click(screen.getByRole('button', { name: 'Save job' }));
+  await waitFor(() => expect(screen.queryByRole('dialog')).toBeNull());
+  const host = session.pool.getState().pool.hosts.get(fixtureId(1))?.host?.id;
+  expect(actionsSent(platform)).toMatchObject([{ action: { spec: { host, selection: { instances: [expect.any(String)], groups: [] } } } }]);
 });
 
 it('lists other hosts’ backups stored on a host, even after it has left the cluster network', async () => {
@@ -422,8 +413,8 @@ it('shows an instance’s status and restore points in its Backups tab, and rest
 
 it('deletes a host’s own job, and then lists its instances as not backed up', async () => {
   const { user } = await openPage('storages');
-  await chooseJobAction(user, 'This computer only', 'Delete job');
-  await screen.findByText(/was deleted\. Its backups expire/);
+  await chooseHostJobAction(user, 'Delete job…');
+  await user.click(await screen.findByRole('button', { name: 'Delete job' }));
   await waitFor(() => expect(rowOf('By instance', 'files')).toHaveTextContent('Not backed up'));
 });
 
@@ -551,7 +542,9 @@ it('replaces the restore button with a progress bar while the restore runs', asy
 });
 
 it('suggests the backup folder that another host uses', async () => {
-  const { user } = await openSettings(2);
+  const { user } = await openNewJob();
+  await user.selectOptions(screen.getByLabelText('Runs on'), 'boreas only');
+  await user.clear(screen.getByLabelText('Folder'));
   const { backups } = await session.platform.call('host_backups', { machine: fixtureId(1), action: { kind: 'look' } });
   await user.click(await screen.findByRole('button', { name: /^\/.*, same as on this computer$/ }));
   expect(screen.getByLabelText('Folder')).toHaveValue(backups?.keep?.folder);
@@ -561,7 +554,7 @@ it('runs a host’s backups now, and warns that the latest writes may be missing
   const { user, platform } = await openPage('storages');
   expect(screen.getByRole('region', { name: 'Jobs' })).toHaveTextContent('may miss writes from the last minute');
   await user.click(screen.getByRole('button', { name: 'Run now' }));
-  expect(actionsSent(platform)).toEqual([{ machine: fixtureId(1), action: { kind: 'run' } }]);
+  expect(actionsSent(platform)).toEqual([{ machine: fixtureId(1), action: { kind: 'run_job', id: `job-of-${fixtureId(1)}` } }]);
 });
 
 it('creates a job for the whole pool, runs it, and shows the results of all hosts in one run', async () => {

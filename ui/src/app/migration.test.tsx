@@ -83,17 +83,16 @@ it('withdraws the new LAN address when the migration fails', async () => {
 
 it('warns if the target host has no backups enabled', async () => {
   const { platform, instance, machine: host } = await setupWithWebServer('rack', 'shop');
-  const enableBackups = { kind: 'keep', folder: '/mnt/nas', every_hours: 24, kept: { daily: 7, weekly: 0, monthly: 0 } } as const;
   const openMigrateDialog = async () => {
     act(() => session.view.getState().openDialog({ kind: 'migrate', id: instance.id, to: undefined }));
     return screen.findByRole('dialog');
   };
-  for (const id of session.pool.getState().pool.hosts.keys()) await platform.call('host_backups', { machine: id, action: { kind: 'end' } });
-  await platform.call('host_backups', { machine: host, action: enableBackups });
+  platform.backupHosts.clear();
+  platform.backupHosts.add(host);
   const dialog = await openMigrateDialog();
   expect(await within(dialog).findByText(/^The instance is backed up on its current host, but no backup job covers it on /)).toBeVisible();
   act(() => session.view.getState().openDialog(undefined));
-  await platform.call('host_backups', { machine: host, action: { ...enableBackups, everywhere: true } });
+  for (const id of session.pool.getState().pool.hosts.keys()) platform.backupHosts.add(id);
   const reopened = await openMigrateDialog();
   await act(async () => Promise.resolve());
   expect(within(reopened).queryByText(/^The instance is backed up on its current host/)).toBeNull();

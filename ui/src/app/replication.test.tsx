@@ -239,7 +239,7 @@ it('clears the “no backup” warning while the backups dialog is still open', 
   const backupsDisabled = vi
     .spyOn(platform, 'call')
     .mockImplementation(async (name, args) => (name === 'host_backups' ? ({ backups: { instances: [] } } as never) : call(name, args)));
-  act(() => session.view.getState().openDialog({ kind: 'backup_settings', host: fixtureId(1) }));
+  act(() => session.view.getState().openDialog({ kind: 'backup_job' }));
   await screen.findByText('1 instance has no replica or backup', {}, { timeout: 10_000 });
   backupsDisabled.mockRestore();
   expect(await screen.findByText('1 instance has only backups', {}, { timeout: 10_000 })).toBeInTheDocument();
@@ -253,20 +253,11 @@ it('returns to the backups dialog after the prompt to join the cluster network i
       [tiny(2, 2)],
     ),
   );
-  act(() => session.view.getState().openDialog({ kind: 'backup_settings', host: fixtureId(2) }));
-  await screen.findByLabelText('Schedule');
+  act(() => session.view.getState().openDialog({ kind: 'backup_job' }));
+  await screen.findByLabelText('Instances to back up');
   await user.click(within(screen.getByRole('dialog')).getByRole('button', { name: /^Join cluster network/ }));
   await user.click(within(await screen.findByRole('dialog', { name: /^Join these hosts/ })).getByRole('button', { name: 'Cancel' }));
-  expect(await screen.findByLabelText('Schedule')).toBeVisible();
-});
-
-it('hides “Apply to all other hosts” when the only other host is the backup target', async () => {
-  const { user } = await setup(buildPool(NETWORKED_HOSTS.slice(0, 2), [tiny(2, 2)]));
-  act(() => session.view.getState().openDialog({ kind: 'backup_settings', host: fixtureId(2) }));
-  const applyToAll = await screen.findByRole('checkbox', { name: /^Apply to all other/ });
-  await user.selectOptions(screen.getByLabelText('Backup target'), 'Host pc1');
-  expect(applyToAll).not.toBeInTheDocument();
-  expect(screen.getByLabelText('Backup target')).toHaveAccessibleDescription(/Instances on pc1 itself need a different target/);
+  expect(await screen.findByLabelText('Instances to back up')).toBeVisible();
 });
 
 it('does not count an instance as unprotected during its initial replication', async () => {

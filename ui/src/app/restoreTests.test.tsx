@@ -20,7 +20,7 @@ async function openBackups(scene: string) {
   const app = openScene(scene);
   session = app.session;
   await app.user.click(await screen.findByRole('link', { name: 'Backups' }));
-  await screen.findAllByText('Every day');
+  await screen.findByRole('button', { name: /^More actions for job .* only$/ });
   return app;
 }
 

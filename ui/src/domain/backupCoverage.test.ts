@@ -1,7 +1,6 @@
 import { expect, it } from 'vitest';
 
 import type { ApiError, BackupJobSpec, BackupJobStatus, BackupStatus, InstanceBackup } from '../api/generated/contract';
-import { BACKUP_STATUS } from '../platform/testing/backups';
 import { buildPool, fixtureId } from '../platform/testing/scenes';
 import { isNotBackedUp, listBackupCoverage, summarizeBackups } from './backupCoverage';
 import { RETENTION_PRESETS } from './backups';
@@ -38,7 +37,6 @@ it('still knows of the unusable target after a backup has failed on it', () => {
 
 it('counts an instance as backed up while another schedule can run', () => {
   expect(coverageOf({ instances: [BACKED_UP], jobs: [job(NO_FOLDER), job(undefined)] }).state).toBe('succeeded');
-  expect(coverageOf({ ...BACKUP_STATUS, instances: [BACKED_UP], jobs: [job(NO_FOLDER)] }).state).toBe('succeeded');
 });
 
 it('counts the restore points on an earlier target as backups', () => {

@@ -56,9 +56,6 @@ export function failureOf(record: InstanceBackup | undefined): ApiError | undefi
 
 /** Why a host can run none of the jobs that include an instance. Undefined if one can run, or if none includes it. */
 export function findTargetProblem(host: PoolHost, instance: Instance, status: BackupStatus | undefined): ApiError | undefined {
-  const own = status?.keep;
-  if (own && jobCovers({ target: own, ...(own.only && { selection: own.only }) }, host, instance)) return undefined;
-
   const jobs = (status?.jobs ?? []).filter(({ job: { spec } }) => !spec.is_paused && jobCovers(spec, host, instance));
   return jobs.every(({ problem }) => problem !== undefined) ? jobs[0]?.problem : undefined;
 }

@@ -89,14 +89,20 @@ export function isSelected(selection: BackupSelection | undefined, id: string, g
   return !selection || selection.instances.includes(id) || selection.groups.includes(group ?? '');
 }
 
-/** Whether a job backs up an instance while it is on `host`. The host that stores the backups is left out. */
-export function jobCovers({ selection, target }: Pick<BackupJobSpec, 'selection' | 'target'>, host: PoolHost, { id, spec }: Instance): boolean {
-  if (spec.disks.length === 0 || (target.machine !== undefined && target.machine === host.host?.id)) return false;
-  return isSelected(selection, id, spec.placement?.group ?? undefined);
+type JobScope = Pick<BackupJobSpec, 'host' | 'selection' | 'target'>;
+
+/** Whether a job runs on the host with this agent ID. The host that stores the backups is left out. */
+export function runsOn({ host, target }: JobScope, agentId: string | undefined): boolean {
+  return (host === undefined || host === agentId) && (target.machine === undefined || target.machine !== agentId);
+}
+
+/** Whether a job backs up an instance while it is on `host`. */
+export function jobCovers(job: JobScope, host: PoolHost, { id, spec }: Instance): boolean {
+  return spec.disks.length > 0 && runsOn(job, host.host?.id) && isSelected(job.selection, id, spec.placement?.group ?? undefined);
 }
 
 /** The instances of one host that a job backs up. */
-export function listCoveredInstances(spec: Pick<BackupJobSpec, 'selection' | 'target'>, pool: Pick<Pool, 'instances'>, host: PoolHost): readonly Instance[] {
+export function listCoveredInstances(spec: JobScope, pool: Pick<Pool, 'instances'>, host: PoolHost): readonly Instance[] {
   return (pool.instances.get(host.id) ?? NO_INSTANCES).filter((instance) => jobCovers(spec, host, instance));
 }
 
@@ -112,6 +118,7 @@ export function findConflictingTarget(
 ): BackupDestination | undefined {
   const inUse = backupTargetOf(status);
   if (!inUse || isSameTarget(inUse, wanted)) return undefined;
+  // The target of the host's own job takes precedence.
   if (status?.keep) return inUse;
   if (previous && isSameTarget(inUse, previous)) return undefined;
 
@@ -119,7 +126,13 @@ export function findConflictingTarget(
   return otherJobs.some(({ job }) => isSameTarget(job.spec.target, inUse)) ? inUse : undefined;
 }
 
-/** The connected hosts whose agent supports jobs. Any of them accepts a change for the whole pool. */
-export function listJobHosts(pool: Pick<Pool, 'hosts'>, reports: BackupReports): readonly PoolHost[] {
-  return listBackupHosts(pool.hosts.values()).filter(({ id }) => reports.get(id)?.status?.jobs);
+/**
+ * The connected hosts that accept a change of the jobs, or of one `job`, for the whole pool. A 0.4.0 agent does not
+ * know the jobs of single hosts.
+ */
+export function listJobHosts(pool: Pick<Pool, 'hosts'>, reports: BackupReports, job?: BackupJob): readonly PoolHost[] {
+  return listBackupHosts(pool.hosts.values()).filter(({ id }) => {
+    const known = reports.get(id)?.status?.jobs;
+    return known !== undefined && (job?.spec.host === undefined || known.some((other) => other.job.id === job.id));
+  });
 }

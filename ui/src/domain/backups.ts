@@ -7,10 +7,6 @@ import type { BackupReports } from './backupCoverage';
 import { findRemoteTarget, isRemoteFolder } from './backupTargets';
 import type { Pool } from './pool';
 
-/** Selectable backup intervals. */
-export const BACKUP_INTERVALS_HOURS = [1, 6, 24, 168] as const;
-export const DEFAULT_BACKUP_INTERVAL_HOURS = 24;
-
 /** The number of daily, weekly and monthly backups that each preset retains. */
 export const RETENTION_PRESETS = {
   week: { daily: 7, weekly: 0, monthly: 0 },
@@ -29,13 +25,6 @@ export function matchRetentionPreset(retention: BackupRetention): RetentionPrese
   });
 }
 
-/** Formats a backup interval, such as "Every day". */
-export function formatBackupInterval(hours: number, i18n: Pick<I18n, 't'>): string {
-  if (hours === 24) return i18n.t('backups.every.day');
-  if (hours === 168) return i18n.t('backups.every.week');
-  return i18n.t('backups.every', { count: hours });
-}
-
 /** Formats retention counts, such as "7 daily · 8 weekly". */
 export function formatRetention(retention: BackupRetention, i18n: Pick<I18n, 't'>): string {
   const periods = (['daily', 'weekly', 'monthly'] as const).filter((period) => retention[period] > 0);
@@ -44,24 +33,20 @@ export function formatRetention(retention: BackupRetention, i18n: Pick<I18n, 't'
     : periods.map((period) => i18n.t(`backups.retention.${period}`, { number: retention[period] })).join(' · ');
 }
 
-const HOUR_MS = 3_600_000;
-
-/** When a host's next backup is due, in Unix milliseconds. Under its own settings, a first backup is due at time 0. */
-export function nextBackupDueMs({ keep: config, instances, jobs = [] }: BackupStatus): number | undefined {
-  const scheduled = instances.filter((record) => !record.is_left_out);
-  const ownTimes = config ? scheduled.map(({ taken_at: takenAt }) => (takenAt === undefined ? 0 : Date.parse(takenAt) + config.every_hours * HOUR_MS)) : [];
-  const dueTimes = [...ownTimes, ...jobs.flatMap(({ next_run_at: at }) => (at === undefined ? [] : Date.parse(at)))];
+/** When the next job that a host knows of is due, in Unix milliseconds. */
+export function nextBackupDueMs({ jobs = [] }: BackupStatus): number | undefined {
+  const dueTimes = jobs.flatMap(({ next_run_at: at }) => (at === undefined ? [] : Date.parse(at)));
   return dueTimes.length === 0 ? undefined : Math.min(...dueTimes);
 }
 
 /** Where a host writes its backups. */
 export function backupTargetOf(status: BackupStatus | undefined): BackupDestination | undefined {
-  return status?.target ?? (status?.keep && { folder: status.keep.folder, ...(status.keep.machine !== undefined && { machine: status.keep.machine }) });
+  return status?.target;
 }
 
 /** Whether a host backs up instances, or starts to when one arrives. */
-export function makesBackups({ keep: config, jobs = [] }: BackupStatus): boolean {
-  return config !== undefined || jobs.some(({ job }) => !job.spec.is_paused);
+export function makesBackups({ keep: ownJob, jobs = [] }: BackupStatus): boolean {
+  return ownJob !== undefined || jobs.some(({ job: { spec } }) => !spec.is_paused && spec.host === undefined);
 }
 
 export function isSameTarget(a: BackupDestination, b: BackupDestination): boolean {

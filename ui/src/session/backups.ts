@@ -1,7 +1,7 @@
 // Backup helpers: a check before migration, and tracking of running restores.
 
-import type { BackupSelection, BackupStatus } from '../api/generated/contract';
-import { isSelected } from '../domain/backupJobs';
+import type { BackupStatus } from '../api/generated/contract';
+import { isSelected, runsOn } from '../domain/backupJobs';
 import { makesBackups } from '../domain/backups';
 import type { Message } from '../domain/message';
 import type { Platform } from '../platform';
@@ -25,12 +25,8 @@ export async function wouldLoseBackups(
   const [source, destination] = await Promise.all([fetchStatus(from), fetchStatus(to)]);
   const instanceStatus = source?.instances.find((entry) => entry.instance === instance.id);
   if (instanceStatus?.is_left_out !== false || !destination) return false;
-  const selects = (selection: BackupSelection | undefined) => isSelected(selection, instance.id, instance.group);
-  if (destination.keep && selects(destination.keep.only)) return false;
-  // A job leaves out the host that stores its backups.
   return !destination.jobs?.some(
-    ({ job: { spec }, problem }) =>
-      !spec.is_paused && !problem && selects(spec.selection) && (spec.target.machine === undefined || spec.target.machine !== toAgentId),
+    ({ job: { spec }, problem }) => !spec.is_paused && !problem && runsOn(spec, toAgentId) && isSelected(spec.selection, instance.id, instance.group),
   );
 }
 

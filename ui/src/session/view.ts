@@ -173,7 +173,6 @@ export type OpenDialog =
   /** Schedule the restore tests of a backup job. */
   | { readonly kind: 'restore_test_schedule'; readonly job: BackupJob }
   /** Edit the backup settings of a single host. */
-  | { readonly kind: 'backup_settings'; readonly host: string }
   /**
    * Restore a backup on `host`. `instance` and `point` preselect it. With `fromOtherHost`, the backup was made by a
    * host that has failed.

@@ -425,7 +425,7 @@ export const VIEWS: Readonly<Record<string, View>> = {
       await session.platform.call('host_backups', { machine, action: { kind: 'set_offsite_copy', job: 'nightly', copy } });
       await showBackupJob(session);
       await session.backups.refresh([machine]);
-      const [first] = listPoolJobs(session.backups.store.getState().reports);
+      const first = listPoolJobs(session.backups.store.getState().reports).find(({ job }) => job.id === 'nightly');
       if (first) await showDialog(session, { kind: 'offsite_copy', host: machine, job: first.job, copy });
     },
   },
@@ -455,7 +455,6 @@ export const VIEWS: Readonly<Record<string, View>> = {
       await showDialog(session, { kind: 'restore_test_schedule', job });
     },
   },
-  'host backup settings': { scene: 'classroom', open: ({ session }) => showBackupForm(session, 'backup_settings', 1) },
   'damaged backup repository': {
     scene: 'storages',
     open: async ({ session }) => {
@@ -471,7 +470,7 @@ export const VIEWS: Readonly<Record<string, View>> = {
       return showDialog(session, { kind: 'recovery_key', host, key, problem: undefined, others: [{ machine: otherHost, error: null }] });
     },
   },
-  'restore an instance': { scene: 'storages', open: ({ session }) => showBackupForm(session, 'restore', 0) },
+  'restore an instance': { scene: 'storages', open: ({ session }) => showRestoreForm(session) },
   'restore a pool': {
     scene: 'storages',
     open: async ({ session }) => {
@@ -1085,8 +1084,8 @@ async function showBackupJob(session: Session): Promise<void> {
   await showPageWith(session, { page: 'backups' }, 'main [data-filled="true"]');
 }
 
-async function showBackupForm(session: Session, kind: 'backup_settings' | 'restore', hostIndex: number): Promise<void> {
-  await showDialog(session, { kind, host: session.pool.getState().pool.order[hostIndex] ?? '' });
+async function showRestoreForm(session: Session): Promise<void> {
+  await showDialog(session, { kind: 'restore', host: session.pool.getState().pool.order[0] ?? '' });
   await waitForElement('dialog form select');
 }
 

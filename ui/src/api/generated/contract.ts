@@ -713,28 +713,7 @@ is_joined: boolean, };
 /**
  * An operation on a host's backups, or on the pool's backup jobs by way of that host.
  */
-export type BackupAction = { "kind": "look" } | { "kind": "keep", 
-/**
- * Target directory on the host; empty if another host stores the backups.
- */
-folder: string, 
-/**
- * Agent id of another host that stores the backups.
- */
-holder?: string, 
-/**
- * Interval between backups, in hours.
- */
-every_hours: number, kept: BackupRetention, 
-/**
- * Instances to back up. If absent, all current and future instances.
- */
-only?: BackupSelection, 
-/**
- * Applies the same settings to all other reachable hosts, so that an instance is backed up whichever
- * host runs it.
- */
-everywhere?: boolean, } | { "kind": "new_key" } | { "kind": "end" } | { "kind": "run" } | { "kind": "retry" } | { "kind": "save_job", id: string, spec: BackupJobSpec, } | { "kind": "delete_job", id: string, } | { "kind": "run_job", id: string, } | { "kind": "list_runs", id: string, } | { "kind": "save_target", id: string, target: SetRemoteTarget, } | { "kind": "delete_target", id: string, } | { "kind": "set_target_lock", id: string, days?: number, } | { "kind": "test_target", id: string, target: SetRemoteTarget, } | { "kind": "get_target_key", id: string, } | { "kind": "set_offsite_copy", job: string, copy?: OffsiteCopy, } | { "kind": "test_restore", instance: string, } | { "kind": "list_restore_tests", instance: string, } | { "kind": "schedule_restore_tests", job: string, schedule?: Schedule, } | { "kind": "list_restore_points" } | { "kind": "pin_restore_point", backup: string, is_pinned: boolean, } | { "kind": "delete_restore_point", backup: string, } | { "kind": "set_expiry", expiry: BackupExpiry, } | { "kind": "check" } | { "kind": "remove_damaged" } | { "kind": "restore", order: RestoreOptions, } | { "kind": "again" } | { "kind": "restore_pool", request: PoolRestoreRequest, };
+export type BackupAction = { "kind": "look" } | { "kind": "new_key" } | { "kind": "run" } | { "kind": "retry" } | { "kind": "save_job", id: string, spec: BackupJobSpec, } | { "kind": "delete_job", id: string, } | { "kind": "run_job", id: string, } | { "kind": "list_runs", id: string, } | { "kind": "save_target", id: string, target: SetRemoteTarget, } | { "kind": "delete_target", id: string, } | { "kind": "set_target_lock", id: string, days?: number, } | { "kind": "test_target", id: string, target: SetRemoteTarget, } | { "kind": "get_target_key", id: string, } | { "kind": "set_offsite_copy", job: string, copy?: OffsiteCopy, } | { "kind": "test_restore", instance: string, } | { "kind": "list_restore_tests", instance: string, } | { "kind": "schedule_restore_tests", job: string, schedule?: Schedule, } | { "kind": "list_restore_points" } | { "kind": "pin_restore_point", backup: string, is_pinned: boolean, } | { "kind": "delete_restore_point", backup: string, } | { "kind": "set_expiry", expiry: BackupExpiry, } | { "kind": "check" } | { "kind": "remove_damaged" } | { "kind": "restore", order: RestoreOptions, } | { "kind": "again" } | { "kind": "restore_pool", request: PoolRestoreRequest, };
 
 /**
  * Result of a [`BackupAction`]: the host's backup status, or the outcome of setting a new recovery key.
@@ -974,7 +953,14 @@ name: string,
  */
 schedule: Schedule, 
 /**
- * Instances to back up, on whichever host they are. Absent means all current and future instances.
+ * ID of the only host that runs the job. Absent means that the job follows its instances to every host.
+ *
+ * A host has at most one such job, and uses its target in preference to those of other jobs. The job is created on
+ * that host, and this member cannot be changed.
+ */
+host?: string, 
+/**
+ * Instances to back up. Absent means all current and future instances.
  */
 selection?: BackupSelection, 
 /**

@@ -30,7 +30,7 @@ export function BackupsPage() {
       <BackupTiles coverage={coverage} reports={reports} restorePoints={restorePoints} />
       <LostInstancesCard />
       <BackupProblems reports={reports} restorePoints={restorePoints} />
-      <JobTable coverage={coverage} reports={reports} />
+      <JobTable reports={reports} />
       <CoverageTable coverage={coverage} reports={reports} restorePoints={restorePoints} />
       <RetentionCards coverage={coverage} restorePoints={restorePoints} />
       <RepositoryTable coverage={coverage} reports={reports} />

@@ -1,5 +1,5 @@
 import type { BackupCoverage, BackupReports } from '../../domain/backupCoverage';
-import { listPoolJobs } from '../../domain/backupJobs';
+import { listPoolJobs, runsOn } from '../../domain/backupJobs';
 import { useI18n } from '../../i18n/useI18n';
 import { Button } from '../../primitives/Button';
 import { useSession } from '../../session';
@@ -10,9 +10,7 @@ export function AddToJobButton({ coverage: { host, instance }, reports }: { cove
   const i18n = useI18n();
   const { openDialog } = useSession().view.getState();
   const chooseDialog = (): OpenDialog => {
-    const status = reports.get(host.id)?.status;
-    const job = listPoolJobs(reports).find(({ job: { spec } }) => spec.selection && !spec.is_paused && spec.target.machine !== host.host?.id)?.job;
-    if (!status?.jobs || (status.keep && !job)) return { kind: 'backup_settings', host: host.id };
+    const job = listPoolJobs(reports).find(({ job: { spec } }) => spec.selection && !spec.is_paused && runsOn(spec, host.host?.id))?.job;
     if (!job?.spec.selection) return { kind: 'backup_job' };
     const selection = { ...job.spec.selection, instances: [...job.spec.selection.instances, instance.id] };
     return { kind: 'backup_job', job: { ...job, spec: { ...job.spec, selection } } };

@@ -1,5 +1,4 @@
 import type { OpenDialog } from '../../session/view';
-import { BackupSettingsDialog } from './BackupSettingsDialog';
 import { DeleteJobDialog } from './DeleteJobDialog';
 import { BackupFilesDialog } from './files/BackupFilesDialog';
 import { JobDialog } from './JobDialog';
@@ -30,7 +29,6 @@ type BackupDialog = Extract<
       | 'delete_restore_point'
       | 'give_up_instance'
       | 'backup_runs'
-      | 'backup_settings'
       | 'restore'
       | 'pool_restore'
       | 'pool_restore_problems'
@@ -65,8 +63,6 @@ export function BackupDialogs({ dialog }: { dialog: BackupDialog }) {
       return <GiveUpDialog hostId={dialog.host} instance={dialog.instance} />;
     case 'backup_runs':
       return <RunHistoryDialog key={dialog.job} jobId={dialog.job} name={dialog.name} />;
-    case 'backup_settings':
-      return <BackupSettingsDialog key={dialog.host} hostId={dialog.host} />;
     case 'restore':
       return <RestoreDialog request={dialog} />;
     case 'pool_restore':

@@ -44,7 +44,7 @@ export function BackupProblems({ reports, restorePoints }: { reports: BackupRepo
           title={i18n.t('backups.problem.backup', { names: formatNameList(names, i18n), host })}
           error={cause}
           note={i18n.t('backups.failed')}
-          actions={<RunBackupButton hostId={hostId} label={i18n.t('backups.retry')} onlyFailed={status?.jobs !== undefined} />}
+          actions={<RunBackupButton hostId={hostId} label={i18n.t('backups.retry')} />}
         />
       )),
       ...(status?.failed ?? []).map(({ name, problem }, index) => (
@@ -74,7 +74,7 @@ export function BackupProblems({ reports, restorePoints }: { reports: BackupRepo
       const cause = status?.jobs?.find(({ job }) => job.id === id)?.problem;
       // Once a run has failed for this reason, the failed backups report it.
       if (!cause || status.instances.some(({ problem }) => problem?.message === cause.message)) return [];
-      const retry = <RunBackupButton hostId={host.id} label={i18n.t('backups.restore.again')} onlyFailed />;
+      const retry = <RunBackupButton hostId={host.id} label={i18n.t('backups.restore.again')} />;
       return [<ErrorItem key={`${host.id} ${id}`} title={i18n.t('backup_jobs.problem', { host: namer.title(host), name })} error={cause} actions={retry} />];
     });
   };
@@ -82,7 +82,7 @@ export function BackupProblems({ reports, restorePoints }: { reports: BackupRepo
   const listOffsiteProblems = (hostId: string, host: string, { status }: BackupReport): readonly ReactNode[] =>
     (status?.jobs ?? []).flatMap(({ job: { id, spec }, offsite }) => {
       const [key, values] = [`${hostId} offsite ${id}`, { host, name: spec.name }];
-      const retry = <RunBackupButton hostId={hostId} label={i18n.t('backups.restore.again')} onlyFailed />;
+      const retry = <RunBackupButton hostId={hostId} label={i18n.t('backups.restore.again')} />;
       if (offsite?.problem)
         return [
           <ErrorItem key={key} title={i18n.t('offsite.problem', values)} error={offsite.problem} note={i18n.t('offsite.problem.note')} actions={retry} />,

@@ -2,7 +2,7 @@ import type { Instance, PoolHost } from '../../api/generated/contract';
 import { Link } from '../../components/Link';
 import { backupCoverageOf, type BackupCoverage, type BackupReports } from '../../domain/backupCoverage';
 import { jobCovers, listPoolJobs } from '../../domain/backupJobs';
-import { backupTargetOf, chooseRestoreHost, formatBackupInterval, formatBackupTarget, formatRetention } from '../../domain/backups';
+import { backupTargetOf, chooseRestoreHost, formatBackupTarget, formatRetention } from '../../domain/backups';
 import { createHostNamer } from '../../domain/displayNames';
 import { formatAge, formatMib } from '../../domain/format';
 import { formatSchedule } from '../../i18n/schedule';
@@ -98,8 +98,7 @@ function StatusCard({ coverage, reports }: { coverage: BackupCoverage; reports: 
   const status = reports.get(host.id)?.status;
   const target = state === 'unprotected' ? undefined : backupTargetOf(status);
   const jobs = status?.jobs ? listPoolJobs(reports).filter(({ job }) => jobCovers(job.spec, host, instance)) : [];
-  const own = status?.keep;
-  const config = own && state !== 'unprotected' && jobCovers({ target: own, ...(own.only && { selection: own.only }) }, host, instance) ? own : undefined;
+  const [firstJob] = jobs;
   return (
     <Card padded title={i18n.t('backups.status')} actions={<Link to={{ page: 'backups' }}>{i18n.t('backups.all')}</Link>}>
       <Facts>
@@ -124,11 +123,6 @@ function StatusCard({ coverage, reports }: { coverage: BackupCoverage; reports: 
             {spec.is_paused ? i18n.t('backup_jobs.paused') : formatSchedule(spec.schedule, i18n)}
           </Fact>
         ))}
-        {config && (
-          <Fact name={i18n.t('backups.schedule')} note={formatRetention(config, i18n)}>
-            {formatBackupInterval(config.every_hours, i18n)}
-          </Fact>
-        )}
         {target && <Fact name={i18n.t('backups.column.target')}>{formatBackupTarget(pool, reports, target, i18n)}</Fact>}
       </Facts>
       <ErrorNotice error={error} />
@@ -139,13 +133,12 @@ function StatusCard({ coverage, reports }: { coverage: BackupCoverage; reports: 
           {jobs.map(({ job }) => (
             <RunBackupButton key={job.id} hostId={host.id} job={job} label={i18n.t('backup_jobs.run.named', { name: job.spec.name })} />
           ))}
-          {config && <RunBackupButton hostId={host.id} label={i18n.t('backups.run.host')} />}
-          {state === 'unprotected' && jobs.length === 0 ? (
-            <AddToJobButton coverage={coverage} reports={reports} />
-          ) : (
-            <Button small onClick={() => openDialog(jobs[0] ? { kind: 'backup_job', job: jobs[0].job } : { kind: 'backup_settings', host: host.id })}>
+          {firstJob ? (
+            <Button small onClick={() => openDialog({ kind: 'backup_job', job: firstJob.job })}>
               {i18n.t('backup_jobs.edit')}
             </Button>
+          ) : (
+            <AddToJobButton coverage={coverage} reports={reports} />
           )}
         </Actions>
       )}

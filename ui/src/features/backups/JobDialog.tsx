@@ -1,6 +1,6 @@
 import { useState } from 'react';
 
-import type { BackupJob, BackupJobSpec, PoolHost } from '../../api/generated/contract';
+import type { BackupJob, BackupJobSpec, BackupSelection, PoolHost } from '../../api/generated/contract';
 import { EditDialog } from '../../components/EditDialog';
 import { ProtectionNotice } from '../../components/ProtectionLosses';
 import { ScheduleField } from '../../components/ScheduleField';
@@ -22,7 +22,7 @@ import { listDeselected } from '../../domain/protection';
 import { defaultSchedule, isValidSchedule } from '../../domain/schedule';
 import { useI18n } from '../../i18n/useI18n';
 import { Dialog } from '../../primitives/Dialog';
-import { Field } from '../../primitives/Field';
+import { Field, Select } from '../../primitives/Field';
 import { Notice } from '../../primitives/Panel';
 import { Progress } from '../../primitives/Progress';
 import { useSession } from '../../session';
@@ -40,6 +40,12 @@ const NAME_CHARS_MAX = 64;
 /** A preview surveys every host, so it waits until the user has stopped typing the folder. */
 const PREVIEW_DELAY_MS = 400;
 
+/** Replaces the two optional members, which must be absent and not undefined. */
+function withScope(spec: BackupJobSpec, host: string | undefined, selection: BackupSelection | undefined): BackupJobSpec {
+  const { name, schedule, retention, target, is_paused: isPaused } = spec;
+  return { name, schedule, retention, target, is_paused: isPaused, ...(host !== undefined && { host }), ...(selection && { selection }) };
+}
+
 /** Creates a backup job, or edits `job`. */
 export function JobDialog({ job }: { job: BackupJob | undefined }) {
   const i18n = useI18n();
@@ -48,7 +54,7 @@ export function JobDialog({ job }: { job: BackupJob | undefined }) {
   const close = useCloseDialog();
   // Once the form is shown, a failed poll must not discard its input.
   const [firstHost, setFirstHost] = useState<PoolHost | undefined>(undefined);
-  const [available] = listJobHosts(pool, reports);
+  const [available] = listJobHosts(pool, reports, job);
   if (!firstHost && available) setFirstHost(available);
   if (firstHost) return <JobForm job={job} fallbackHost={firstHost} reports={reports} />;
   const isLoading = [...pool.hosts.values()].some(({ id, link }) => link.state === 'connected' && !reports.has(id));
@@ -67,26 +73,35 @@ function JobForm({ job, fallbackHost, reports }: { job: BackupJob | undefined; f
   const otherJobs = listPoolJobs(reports).filter((other) => other.job.id !== id);
   const [spec, setSpec] = useState<BackupJobSpec>(() => {
     const [targetInUse] = [...otherJobs.map((other) => other.job.spec.target), ...[...reports.values()].flatMap(({ status }) => backupTargetOf(status) ?? [])];
-    const name = otherJobs.length === 0 ? i18n.t('backup_jobs.name.default') : '';
+    const name = otherJobs.every((other) => other.job.spec.host !== undefined) ? i18n.t('backup_jobs.name.default') : '';
     return job?.spec ?? { name, schedule: defaultSchedule(), retention: RETENTION_PRESETS.months, target: targetInUse ?? { folder: '' }, is_paused: false };
   });
   const result = { ...spec, name: spec.name.trim(), target: normalizeTarget(spec.target) };
 
   const hosts = listBackupHosts(pool.hosts.values());
-  const jobHosts = listJobHosts(pool, reports).filter((member) => !isRemoteFolder(result.target.folder) || reports.get(member.id)?.status?.remote_targets);
+  const jobHosts = listJobHosts(pool, reports, job).filter((member) => !isRemoteFolder(result.target.folder) || reports.get(member.id)?.status?.remote_targets);
   const hasInstances = (host: PoolHost) => listCoveredInstances(result, pool, host).length > 0;
-  // A host with a selected instance tests the target before it accepts the job.
-  const host = jobHosts.find(hasInstances) ?? jobHosts[0] ?? fallbackHost;
+  const isCovered = (member: PoolHost) => spec.host === undefined || spec.host === member.host?.id;
+  // Only a host itself creates its own job. A host with a selected instance tests the target before it accepts a job.
+  const onlyHost = spec.host === undefined ? undefined : jobHosts.find(isCovered);
+  const host = onlyHost ?? jobHosts.find(hasInstances) ?? jobHosts[0] ?? fallbackHost;
   const { run, isBusy, error } = useBackupAction(host.id, 'inline');
   const readReports = useFreshReports(host.id);
-  const peers = new Map(hosts.flatMap((member) => listBackupPeers(member, job?.spec.target.machine)).map((peer) => [peer.host, peer]));
+  const peers = new Map(
+    hosts
+      .filter(isCovered)
+      .flatMap((member) => listBackupPeers(member, job?.spec.target.machine))
+      .map((peer) => [peer.host, peer]),
+  );
 
   const namesOf = (list: readonly PoolHost[]) => formatNameList(list.map(createHostNamer(i18n).within), i18n);
-  const offline = hosts.filter(({ link }) => link.state !== 'connected');
+  const offline = hosts.filter(isCovered).filter(({ link }) => link.state !== 'connected');
+  // The job of a single host changes its target alone, and its target takes precedence there.
+  const poolJobs = spec.host === undefined ? otherJobs.filter((other) => other.job.spec.host === undefined) : [];
   const movedJobs =
-    job && !isSameTarget(job.spec.target, result.target) ? otherJobs.filter((other) => isSameTarget(other.job.spec.target, job.spec.target)) : [];
-  const conflicts = jobHosts.filter(hasInstances).flatMap((member) => {
-    const inUse = findConflictingTarget(reports.get(member.id)?.status, result.target, job?.spec.target, otherJobs);
+    job && !isSameTarget(job.spec.target, result.target) ? poolJobs.filter((other) => isSameTarget(other.job.spec.target, job.spec.target)) : [];
+  const conflicts = (spec.host === undefined ? jobHosts.filter(hasInstances) : []).flatMap((member) => {
+    const inUse = findConflictingTarget(reports.get(member.id)?.status, result.target, job?.spec.target, poolJobs);
     return inUse ? [{ member, inUse }] : [];
   });
 
@@ -116,7 +131,7 @@ function JobForm({ job, fallbackHost, reports }: { job: BackupJob | undefined; f
       stored={job?.spec}
       readStored={job && (async () => listPoolJobs(await readReports()).find((found) => found.job.id === id)?.job.spec)}
       title={job ? i18n.t('backup_jobs.edit.of', { name: job.spec.name }) : i18n.t('backup_jobs.new')}
-      subtitle={i18n.t('backup_jobs.line')}
+      subtitle={i18n.t(spec.host === undefined ? 'backup_jobs.line' : 'backup_jobs.line.host')}
       closeLabel={i18n.t('dialog.close')}
       cancelLabel={i18n.t('dialog.cancel')}
       submit={{ label: i18n.t(job ? 'backup_jobs.save' : 'backup_jobs.create'), disabledReason }}
@@ -127,13 +142,26 @@ function JobForm({ job, fallbackHost, reports }: { job: BackupJob | undefined; f
       }}
     >
       <Field label={i18n.t('backups.restore.name')} value={spec.name} maxLength={NAME_CHARS_MAX} onValue={(name) => setSpec({ ...spec, name })} />
+      {!job && hosts.length > 1 && (
+        <Select
+          label={i18n.t('backup_jobs.hosts')}
+          value={spec.host ?? ''}
+          options={[
+            { value: '', label: i18n.t('backup_jobs.hosts.all') },
+            ...jobHosts.flatMap((member) => {
+              const value = member.host?.id;
+              const disabled = otherJobs.some((other) => other.job.spec.host === value);
+              return value === undefined ? [] : { value, label: i18n.t('backup_jobs.host_job', { host: createHostNamer(i18n).title(member) }), disabled };
+            }),
+          ]}
+          hint={spec.host === undefined ? undefined : i18n.t('backup_jobs.hosts.hint')}
+          onValue={(value) => setSpec(withScope(spec, value === '' ? undefined : value, spec.selection))}
+        />
+      )}
       <BackupSelectionField
-        instances={hosts.flatMap((member) => pool.instances.get(member.id) ?? [])}
+        instances={hosts.filter(isCovered).flatMap((member) => pool.instances.get(member.id) ?? [])}
         selection={spec.selection}
-        onChange={(selection) => {
-          const { name, schedule, retention, target, is_paused: isPaused } = spec;
-          setSpec({ name, schedule, retention, target, is_paused: isPaused, ...(selection && { selection }) });
-        }}
+        onChange={(selection) => setSpec(withScope(spec, spec.host, selection))}
       />
       <TargetField
         host={host}

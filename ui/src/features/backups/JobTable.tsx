@@ -1,12 +1,11 @@
 import type { ReactNode } from 'react';
 
-import type { BackupConfig, BackupDestination, BackupRetention, PoolHost } from '../../api/generated/contract';
+import type { BackupDestination, BackupRetention } from '../../api/generated/contract';
 import { DataTable, type Column } from '../../components/DataTable';
-import { summarizeBackups, type BackupCoverage, type BackupReports } from '../../domain/backupCoverage';
+import type { BackupReports } from '../../domain/backupCoverage';
 import { listCoveredInstances, listJobHosts, listPoolJobs, type PoolJob } from '../../domain/backupJobs';
-import { formatBackupInterval, formatBackupTarget, formatRetention, listBackupHosts } from '../../domain/backups';
+import { formatBackupTarget, formatRetention, listBackupHosts } from '../../domain/backups';
 import { chooseTargetHost, summarizeOffsiteCopy, type PoolOffsiteCopy } from '../../domain/backupTargets';
-import { createHostNamer } from '../../domain/displayNames';
 import { findRestoreTestSchedule } from '../../domain/restoreTests';
 import { formatSchedule } from '../../i18n/schedule';
 import { useI18n } from '../../i18n/useI18n';
@@ -14,7 +13,7 @@ import { MenuButton } from '../../primitives/MenuButton';
 import { Card, EmptyState, Status } from '../../primitives/Page';
 import { tooltipProps } from '../../primitives/Tooltip';
 import { useSession } from '../../session';
-import { RunSummary, SummaryResult } from './BackupResult';
+import { RunSummary } from './BackupResult';
 import styles from './Backups.module.css';
 import testStyles from './RestoreTests.module.css';
 import { RunBackupButton } from './RunBackupButton';
@@ -23,7 +22,6 @@ import { useBackupAction } from './useBackupAction';
 
 const OFFSITE_TONES = { failed: 'no', late: 'warn', copying: 'plain', current: 'ok', waiting: 'plain' } as const;
 
-/** A job of the pool, or the settings of a single host. */
 interface JobRow {
   readonly id: string;
   readonly name: string;
@@ -37,16 +35,16 @@ interface JobRow {
 }
 
 /** The backup jobs, with their schedule, target, retention and last run. */
-export function JobTable({ coverage, reports }: { coverage: readonly BackupCoverage[]; reports: BackupReports }) {
+export function JobTable({ reports }: { reports: BackupReports }) {
   const i18n = useI18n();
   const pool = useSession().pool((state) => state.pool);
   const hosts = listBackupHosts(pool.hosts.values());
   const targetHostId = chooseTargetHost(pool, reports)?.id;
-  const jobHostId = listJobHosts(pool, reports)[0]?.id ?? '';
 
-  const poolJobRow = (poolJob: PoolJob): JobRow => {
+  const toRow = (poolJob: PoolJob): JobRow => {
     const { id, spec } = poolJob.job;
     const counts = hosts.map((host) => listCoveredInstances(spec, pool, host).length).filter((count) => count > 0);
+    const jobHostId = listJobHosts(pool, reports, poolJob.job)[0]?.id ?? '';
     const tests = findRestoreTestSchedule(id, reports);
     const offsite = summarizeOffsiteCopy(reports, id);
     const schedule = (
@@ -68,29 +66,10 @@ export function JobTable({ coverage, reports }: { coverage: readonly BackupCover
       retention: spec.retention,
       result: poolJob.lastRun ? <RunSummary run={poolJob.lastRun} /> : <Status tone="plain">{i18n.t('backup_jobs.never')}</Status>,
       offsite,
-      actions: <PoolJobActions poolJob={poolJob} hostId={jobHostId} offsite={offsite} supportsOffsite={targetHostId !== undefined} />,
+      actions: <JobActions poolJob={poolJob} hostId={jobHostId} offsite={offsite} supportsOffsite={targetHostId !== undefined} />,
     };
   };
-  const hostJobRow = (host: PoolHost, config: BackupConfig): JobRow => {
-    const name = i18n.t('backup_jobs.host_job', { host: createHostNamer(i18n).title(host) });
-    const selected = listCoveredInstances({ target: config, ...(config.only && { selection: config.only }) }, pool, host);
-    const selectedIds = new Set(selected.map(({ id }) => id));
-    return {
-      id: host.id,
-      name,
-      instances: i18n.t('backup_jobs.instances', { instances: selected.length, count: 1 }),
-      schedule: formatBackupInterval(config.every_hours, i18n),
-      target: config,
-      retention: config,
-      result: <SummaryResult summary={summarizeBackups(coverage.filter(({ instance }) => selectedIds.has(instance.id)))} />,
-      actions: <HostJobActions host={host} name={name} />,
-    };
-  };
-  const hostJobRows = hosts.flatMap((host) => {
-    const config = reports.get(host.id)?.status?.keep;
-    return config ? [hostJobRow(host, config)] : [];
-  });
-  const rows = [...listPoolJobs(reports).map(poolJobRow), ...hostJobRows];
+  const rows = listPoolJobs(reports).map(toRow);
 
   const offsiteColumn: Column<JobRow> = {
     id: 'offsite',
@@ -136,7 +115,7 @@ export function JobTable({ coverage, reports }: { coverage: readonly BackupCover
   );
 }
 
-function PoolJobActions({
+function JobActions({
   poolJob: { job },
   hostId,
   offsite,
@@ -172,40 +151,6 @@ function PoolJobActions({
             run: () => void run({ kind: 'save_job', id, spec: { ...spec, is_paused: !spec.is_paused } }),
           },
           { label: i18n.t('backup_jobs.delete'), isDanger: true, separated: true, run: () => openDialog({ kind: 'delete_backup_job', job, host: hostId }) },
-        ]}
-      />
-    </>
-  );
-}
-
-function HostJobActions({ host, name }: { host: PoolHost; name: string }) {
-  const session = useSession();
-  const i18n = useI18n();
-  const { openDialog } = session.view.getState();
-  const { run, isBusy } = useBackupAction(host.id, 'toast');
-  const remove = async () => {
-    if (await run({ kind: 'end' }))
-      session.toasts.getState().show({ kind: 'said', message: { key: 'backups.disabled', values: { host: createHostNamer(i18n).within(host) } } });
-  };
-  return (
-    <>
-      <RunBackupButton hostId={host.id} label={i18n.t('backups.run')} />
-      <MenuButton
-        compact
-        label={i18n.t('backup_jobs.more', { name })}
-        actions={[
-          {
-            label: i18n.t('backup_jobs.history'),
-            run: () => openDialog({ kind: 'backup_runs', job: host.host?.id ?? '', name }),
-          },
-          { label: i18n.t('backup_jobs.edit'), run: () => openDialog({ kind: 'backup_settings', host: host.id }) },
-          {
-            label: i18n.t('backup_jobs.delete.yes'),
-            disabledReason: isBusy ? i18n.t('backups.busy') : undefined,
-            isDanger: true,
-            separated: true,
-            run: () => void remove(),
-          },
         ]}
       />
     </>

@@ -14,7 +14,6 @@ import { PrintSheet } from '../../primitives/PrintSheet';
 import { useSession } from '../../session';
 import { useBackupReports } from '../../session/useBackupReports';
 import styles from './Backups.module.css';
-import { OtherHostResults } from './OtherHostResults';
 import { ErrorNotice } from './ErrorNotice';
 
 interface RecoveryKeyDialogProps {
@@ -58,7 +57,10 @@ export function RecoveryKeyDialog({ hostId, recoveryKey, problem, otherOutcomes 
         {unreachableNames.length > 0 && <p>{i18n.t('backups.key.unreachable', { hosts: formatNameList(unreachableNames, i18n) })}</p>}
         <p>{i18n.t('backups.key.why')}</p>
         <ErrorNotice error={problem} />
-        <OtherHostResults outcomes={otherOutcomes.filter(({ error }) => error !== null)} />
+        {otherOutcomes.map(({ machine: id, error }) => {
+          const other = hosts.get(id);
+          return error !== null && <ErrorNotice key={id} error={error} title={other && createHostNamer(i18n).title(other)} />;
+        })}
         <Actions>
           <Button kind="primary" onClick={confirm}>
             {i18n.t('backups.key.yes')}

@@ -26,7 +26,7 @@ export function RestoreTestScheduleDialog({ job }: { job: BackupJob }) {
   const [schedule, setSchedule] = useState<Schedule>(() => findRestoreTestSchedule(job.id, reports) ?? defaultRestoreTestSchedule());
   const [isEnabled, setEnabled] = useState(true);
 
-  const hosts = listJobHosts(pool, reports);
+  const hosts = listJobHosts(pool, reports, job);
   const [host] = hosts;
   const { run, isBusy, error } = useBackupAction(host?.id ?? '', 'inline');
   const readReports = useFreshReports(host?.id ?? '');

@@ -25,8 +25,8 @@ export function useBackupAction(hostId: string, errorDisplay: 'inline' | 'toast'
     try {
       const result = await session.platform.call('host_backups', { machine: hostId, action });
       const { new_key: key, problem, restored, others = [] } = result;
-      if ((action.kind === 'keep' || action.kind === 'save_job') && problem && isDefiniteRejection(problem)) {
-        // Backups were not enabled, so the newly generated key decrypts nothing and is not shown.
+      if (action.kind === 'save_job' && problem && isDefiniteRejection(problem)) {
+        // The job was not saved, so the newly generated key decrypts nothing and is not shown.
         setError(problem);
         return undefined;
       }

@@ -10,9 +10,10 @@ const hoursAgo = (hours: number) => new Date(LOADED_AT - hours * 3_600_000).toIS
 /** The ages of the restore points that a retention of 7 daily and 8 weekly backups has left after two weeks. */
 const RETAINED_AGES_HOURS = [0, 1, 2, 3, 4, 5, 6, 12].map((days) => 5 + 24 * days);
 
-/** The status of a host with backups enabled, without its instances. */
+/** The status of a host with a job of its own, without its instances. */
 export const BACKUP_STATUS: BackupStatus = {
   keep: { folder: '/mnt/nas', every_hours: 24, daily: 7, weekly: 8, monthly: 0, recovery_key: 'age1qqqq' },
+  target: { folder: '/mnt/nas' },
   instances: [],
   check: { checked_at: hoursAgo(5), is_running: false },
 };

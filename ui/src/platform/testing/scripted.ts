@@ -166,9 +166,9 @@ export class ScriptedPlatform implements Platform {
   readonly commands: Command[] = [];
   /** Hosts whose backup repository is damaged. */
   private readonly damagedRepositoryHosts = new Set<string>();
-  /** Hosts with backups enabled; initially only the first host. */
-  readonly backupHosts: Set<string>;
   private readonly backupJobs = new ScriptedBackupJobs();
+  /** Hosts with a backup job of their own; initially only the first host. */
+  readonly backupHosts = this.backupJobs.hosts;
   private readonly backupTargets = new ScriptedBackupTargets();
   private readonly restorePoints = new ScriptedRestorePoints();
   private readonly restoreTests = new ScriptedRestoreTests();
@@ -227,7 +227,7 @@ export class ScriptedPlatform implements Platform {
     this.pool = script.pool;
     this.pools = script.pools;
     this.account = script.account;
-    this.backupHosts = new Set(script.pool.machines.slice(0, 1).map(({ id }) => id));
+    for (const { id } of script.pool.machines.slice(0, 1)) this.backupHosts.add(id);
     this.settings = script.settings ?? TEST_SETTINGS;
     this.addHostResults = [...(script.addHostResults ?? [])];
     this.recycleBin = script.recycleBin ?? [];
@@ -828,22 +828,19 @@ export class ScriptedPlatform implements Platform {
   }
 
   private handleBackupAction({ machine: host, action }: CommandArgs<'host_backups'>): BackupActionResult {
-    if ((action.kind === 'keep' && action.folder === MISSING_DIRECTORY) || (action.kind === 'save_job' && action.spec.target.folder === MISSING_DIRECTORY)) {
+    if (action.kind === 'save_job' && action.spec.target.folder === MISSING_DIRECTORY) {
       return { new_key: RECOVERY_KEY, problem: { code: 'backup_failed', message: `there is no folder ${MISSING_DIRECTORY} on this machine`, details: {} } };
     }
     const others = this.pool.machines.filter(({ id, link }) => id !== host && link.state === 'connected');
-    const listed = this.restorePoints.handle(this.pool, this.backupJobs.isEmpty ? this.backupHosts : this.pool.machines.map(({ id }) => id), action);
+    const listed = this.restorePoints.handle(this.pool, this.backupJobs.hasPoolJobs ? this.pool.machines.map(({ id }) => id) : this.backupHosts, action);
     if (listed) return listed;
     if (action.kind === 'list_runs') return { runs: this.backupJobs.listRuns(host, action.id) };
     if (action.kind === 'save_job' || action.kind === 'delete_job' || action.kind === 'run_job') {
-      const needsKey = action.kind === 'save_job' && this.backupHosts.size === 0 && this.backupJobs.isEmpty;
+      const needsKey = action.kind === 'save_job' && this.backupHosts.size === 0 && !this.backupJobs.hasPoolJobs;
       this.backupJobs.apply(this.pool, action);
       return { others: others.map(({ id }) => ({ machine: id, error: null })), ...(needsKey && { new_key: RECOVERY_KEY }) };
     }
-    const otherOutcomes = action.kind === 'keep' && action.everywhere === true ? others.map(({ id }) => ({ machine: id, error: null })) : [];
-    if (action.kind === 'keep') for (const id of [host, ...otherOutcomes.map((outcome) => outcome.machine)]) this.backupHosts.add(id);
-    if (action.kind === 'end') this.backupHosts.delete(host);
-    if (action.kind === 'keep' || action.kind === 'new_key') return { new_key: RECOVERY_KEY, others: otherOutcomes };
+    if (action.kind === 'new_key') return { new_key: RECOVERY_KEY, others: [] };
     if (action.kind === 'restore_pool')
       return { restored: { instances: previewPoolRestore(action.request).instances.filter((entry) => entry.host).length, templates: 0 } };
     if (!this.backupHosts.has(host)) return { backups: this.backupJobs.extendStatus(this.pool, host, { instances: [] }) };
