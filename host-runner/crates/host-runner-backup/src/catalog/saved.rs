@@ -10,7 +10,7 @@ use super::tables::{Catalog, Listing, Mark, Password, SealedSettings, Table};
 use crate::restic::StoredBackup;
 use crate::sys::clock::now;
 use crate::target::RepositoryOwner;
-use crate::{BackupError, BackupManager, lock};
+use crate::{BackupError, BackupManager};
 
 /// The users' decisions, and the repositories with their passwords.
 #[derive(Debug, Default, Serialize, Deserialize)]
@@ -126,7 +126,7 @@ impl BackupManager {
 
         // A restore lists what the key opens at its location. Saving that would rewrite every host's copy after
         // every backup.
-        let target = lock(&self.settings).target_config();
+        let target = self.target_config();
         let is_listed_by_restore = |listing: &Listing| {
             target.as_ref().is_some_and(|target| {
                 target.destination == listing.destination && target.recovery_key == listing.recovery_key

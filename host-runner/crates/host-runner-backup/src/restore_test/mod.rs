@@ -182,7 +182,7 @@ impl BackupManager {
         for recorded in &mut results {
             // An older agent did not record the target.
             if recorded.sequence == 0 && recorded.test.started_at >= settings.enabled_at {
-                recorded.destination = settings.target_config().map(|target| target.destination);
+                recorded.destination = settings.target.clone().map(|target| target.destination);
             }
         }
         results
@@ -249,12 +249,12 @@ impl BackupManager {
     }
 
     fn is_backed_up_here(&self, id: Uuid) -> bool {
-        let has_target = lock(&self.settings).target_config().is_some();
+        let has_target = self.target_config().is_some();
         has_target && self.has_backup(id)
     }
 
     fn has_testable_backup(&self, id: Uuid) -> bool {
-        let target = lock(&self.settings).target_config();
+        let target = self.target_config();
         target.is_some_and(|target| {
             self.has_backup(id) || !self.catalog.backups_at(id, &[target.destination]).is_empty()
         })
