@@ -302,7 +302,8 @@ impl BackupManager {
         }
         if previous.should_remove_damaged {
             let _no_restore = self.restore_lock.lock().await;
-            // Remove only the backups that were listed when the user asked.
+
+            // Only the backups that were listed when the user asked go, and only if they are still damaged.
             let confirmed: Vec<BackupInfo>;
             (confirmed, damaged) = damaged
                 .into_iter()

@@ -53,6 +53,8 @@ impl BackupManager {
                 let mut schedule = Periodic::fixed_delay(POLL_INTERVAL, &cancel);
                 while schedule.next_pass_or(self.wake_backups.notified()).await {
                     Box::pin(self.run_once()).await;
+
+                    // Without its settings, this host cannot tell which repository it is writing to.
                     if self.ensure_settings_are_readable().is_ok() {
                         Box::pin(self.maintain_repositories()).await;
                     }
@@ -99,11 +101,17 @@ impl BackupManager {
                 return;
             }
         }
+
+        // Backups come first, because a check or a prune can take hours.
         self.update_listings().await;
         self.back_up_due(&setup).await;
+
+        // The backups after a repair store again what was lost, which can make older ones whole.
         if self.is_current(&setup) && self.check_if_due(&setup).await {
             self.back_up_due(&setup).await;
         }
+
+        // The assessment names the backups that are still damaged, and those keep the prune from running.
         if self.is_current(&setup) {
             self.assess_if_due(&setup).await;
             self.prune_if_due(&setup).await;
@@ -399,17 +407,20 @@ impl BackupManager {
     /// Returns whether the jobs are unchanged after asking all peers. A host that was offline must not prune with
     /// a retention that has since been extended, nor without the pins that were set meanwhile.
     pub(super) async fn confirm_policies(&self, setup: &BackupSetup) -> bool {
+        // Just after a start, the cluster network may not be up, and silent peers would pass for agreeing ones.
         let pool = self.host_info.cluster_config();
         let is_alone = pool.is_ok_and(|pool| pool.active_members().count() <= 1);
         if !is_alone && self.started_at.elapsed() < STARTUP_GRACE_PERIOD {
             return false;
         }
+
         Box::pin(self.fetch_jobs(self.peers())).await;
         self.is_current(setup)
     }
 
-    /// Applies the retention policies if a prune is due and the repository was checked recently.
+    /// Applies the retention policies if a prune is due.
     async fn prune_if_due(&self, setup: &BackupSetup) {
+        // Only a check shows that the backups that stay can take the place of those that go.
         let is_due = self.is_prune_due() && self.was_checked_recently();
         let is_backing_off = lock(&self.prune_failure)
             .as_ref()
@@ -417,39 +428,48 @@ impl BackupManager {
         if !is_due || is_backing_off || !self.confirm_policies(setup).await {
             return;
         }
-        // Never prune during a restore.
+
+        // A restore reads without restic's lock, and may be reading the very backup that would go.
         let Ok(_no_restore) = self.restore_lock.try_lock() else {
             return;
         };
+
+        // Retention could drop an intact backup in favour of a damaged one. The day still counts as pruned, because the
+        // daily check is timed by it.
         let is_blocked = lock(&self.settings).integrity.blocks_pruning();
-        let prune = async {
-            if is_blocked {
-                tracing::warn!("not pruning old backups while damaged ones exist");
-                return Ok(());
-            }
+        let result = if is_blocked {
+            tracing::warn!("not pruning old backups while damaged ones exist");
+            Ok(())
+        } else {
             Box::pin(self.prune_own(setup)).await
         };
-        if let Err(error) = prune.await {
-            if error.is_locked() {
-                // Another host is writing a backup; the next pass tries again.
-                return;
+
+        match result {
+            // Recorded last, so that a prune that is killed is repeated.
+            Ok(()) => {
+                *lock(&self.prune_failure) = None;
+                self.update_settings_or_log(|settings| settings.pruned_at = now());
             }
-            tracing::warn!(
-                error = &error as &dyn std::error::Error,
-                "cannot prune old backups"
-            );
-            let mut failure = lock(&self.prune_failure);
-            *failure = Some(PruneFailure {
-                at: Instant::now(),
-                attempts: failure
-                    .as_ref()
-                    .map_or(1, |previous| previous.attempts.saturating_add(1)),
-                error: error.to_api(),
-            });
-        } else {
-            *lock(&self.prune_failure) = None;
-            self.update_settings_or_log(|settings| settings.pruned_at = now());
+            // Another host is writing a backup. That is no failure, and the next pass tries again.
+            Err(error) if error.is_locked() => {}
+            Err(error) => self.record_prune_failure(&error),
         }
+    }
+
+    fn record_prune_failure(&self, error: &BackupError) {
+        tracing::warn!(
+            error = error as &dyn std::error::Error,
+            "cannot prune old backups"
+        );
+
+        let mut failure = lock(&self.prune_failure);
+        *failure = Some(PruneFailure {
+            at: Instant::now(),
+            attempts: failure
+                .as_ref()
+                .map_or(1, |previous| previous.attempts.saturating_add(1)),
+            error: error.to_api(),
+        });
     }
 }
 

@@ -66,15 +66,20 @@ impl BackupManager {
     pub(super) async fn check_unattended(&self, listing: &Listing) -> Result<bool, BackupError> {
         let (_, repository) = self.open_listing(listing)?;
         self.remove_stale_locks(listing, &repository).await?;
+
+        // The date chooses the part, so that whichever host checks continues the rotation without shared state.
         let day = u32::try_from(now().unix_ms() / 86_400_000).unwrap_or(0);
         let subset = DataSubset {
             number: day % CHECK_ROTATION_DAYS + 1,
             count: CHECK_ROTATION_DAYS,
         };
+
         // Damage is cleared only by reading all data. The metadata goes first, because restic retries a missing pack.
         let data = if listing.is_sound { subset } else { DataSubset::ALL };
         let is_sound = repository.check_integrity(None).await?.is_none()
             && repository.check_integrity(Some(data)).await?.is_none();
+
+        // Through the catalog, no host's retention counts on these backups while they may be damaged.
         self.catalog.store.update(|catalog| {
             if let Some(known) = catalog.shared.repositories.get(&listing.key()).cloned() {
                 (catalog.shared.repositories).set(listing.key(), Listing { is_sound, ..known }, now());

@@ -45,6 +45,7 @@ impl BackupManager {
         self.trim_cache().await;
         let outcome = Box::pin(self.sweep()).await;
 
+        // The delay grows with the agent's uptime, because just after a start the peers and shares are about to come up.
         if outcome == SweepOutcome::RetrySoon
             && let Some(at) = lock(&self.catalog.sweep_at).as_mut()
         {
@@ -62,11 +63,14 @@ impl BackupManager {
         Box::pin(self.fetch_jobs(self.peers())).await;
         let expired = self.all_expired().await;
 
+        // While the peers are being discovered, only deleted backups go, so the expired ones need another sweep.
         let mut outcome = if self.is_discovering_peers() {
             SweepOutcome::RetrySoon
         } else {
             SweepOutcome::Done
         };
+
+        // One unreachable or damaged repository must not keep the others from being swept.
         for listing in listings.iter().filter(|listing| self.maintains(listing)) {
             match self.sweep_repository(listing, &expired).await {
                 Ok(SweepOutcome::Done) => {}
@@ -86,7 +90,9 @@ impl BackupManager {
 
         listings
             .filter(|listing| listing.password.is_some())
+            // A repository that has left with a removed host is that host's to prune.
             .filter(|listing| !catalog.shared.has_lost(listing, &catalog.removed_hosts))
+            // The current one has its daily prune, but a user's deletion does not wait for that.
             .filter(|listing| !self.is_own_current(listing) || !self.deleted_in(listing).is_empty())
             .cloned()
             .collect()
@@ -114,10 +120,13 @@ impl BackupManager {
         let Ok(_no_restore) = self.restore_lock.try_lock() else {
             return Ok(SweepOutcome::RetrySoon);
         };
+
+        // restic would retry an unreachable or read-only target for minutes, while this host's backups wait.
         if !self.can_write(listing).await {
             return Ok(SweepOutcome::RetrySoon);
         }
 
+        // A user's deletion needs no check: it does not count on any other backup.
         self.forget(listing, &BTreeSet::new()).await?;
 
         // In a damaged repository, an expired backup may be the only one that can be restored.
@@ -157,6 +166,7 @@ impl BackupManager {
         let expired = self.all_expired().await;
         self.forget(listing, &expired).await?;
 
+        // Even if nothing was forgotten now: deletions, killed backups and a killed prune leave unused data too.
         let (_, repository) = self.open_listing(listing)?;
         repository.prune().await
     }
@@ -170,8 +180,12 @@ impl BackupManager {
 
         let (_, repository) = self.open_listing(listing)?;
         self.remove_stale_locks(listing, &repository).await?;
+
+        // Announced first, or the watch over a locked target would take the removal for an attack.
         self.locks.note_removal(&unwanted);
         repository.forget(&unwanted).await?;
+
+        // The catalog must not go on offering these backups, or counting on them in the next verdict.
         self.relist(listing.clone()).await
     }
 
@@ -212,6 +226,7 @@ impl BackupManager {
 
     /// Returns the IDs of those `backups` that have expired. They must be intact, and newest first.
     pub(crate) async fn expired(&self, backups: &[&StoredBackup], policy: &Policy) -> BTreeSet<String> {
+        // A job's retention counts backups by their dates, so a wrong clock would affect more than the expiry by age.
         self.observe_clock();
         let clock = self.catalog.store.get().clock.clone();
         if clock.has_just_jumped() {
@@ -238,6 +253,7 @@ impl BackupManager {
 
     /// Returns the time that has passed by this host's daily readings, and by the clock of every peer that answers.
     fn agreed_time(&self, clock: &ClockReadings) -> Option<Timestamp> {
+        // A clock that is steadily ahead passes its own daily readings. The slowest one can only keep backups longer.
         let slowest_offset_ms = lock(&self.catalog.answering).values().copied().fold(0, i64::min);
         let slowest_peer = Timestamp::from_unix_ms(now().unix_ms() + slowest_offset_ms)?;
 
@@ -249,6 +265,8 @@ impl BackupManager {
         let catalog = self.catalog.store.get();
         let has_repositories = catalog.shared.repositories.values().next().is_some();
 
+        // The readings are stored, so that a restart neither confirms a wrong clock nor starts the count again. A new
+        // one can let backups expire, so it also starts a sweep.
         let mut clock = catalog.clock.clone();
         clock.observe(now());
         if has_repositories && clock != catalog.clock {
@@ -257,6 +275,8 @@ impl BackupManager {
         }
     }
 
+    /// Returns whether this host looks after a repository. Several hosts may do so for an absent owner, and restic's
+    /// lock keeps them apart.
     pub(super) fn maintains(&self, listing: &Listing) -> bool {
         listing.owner == self.replication.host_id() || !self.is_answering(listing.owner)
     }

@@ -174,7 +174,8 @@ impl BackupCatalog {
     }
 }
 
-/// Returns the restore points that retention counts on and may delete.
+/// Returns the restore points that retention counts on and may delete. One that may be damaged, or that the pool cannot
+/// open, must not take the place of one that can be restored.
 fn managed<'a>(points: &[(&'a StoredBackup, &Listing)]) -> Vec<&'a StoredBackup> {
     let points = points
         .iter()

@@ -53,6 +53,7 @@ impl BackupManager {
                 let at = register.get(id, &pool).and_then(|entry| entry.deleted_at);
                 Some(Fate::Deleted { at })
             }
+            // Absence is not deletion: only a record of one starts the expiry.
             Presence::Existing | Presence::Unknown => None,
         };
         instances.filter_map(|id| Some((id, fate(id)?))).collect()

@@ -125,6 +125,8 @@ impl BackupManager {
     ) -> Result<(), BackupError> {
         let (key, catalog) = (listing.key(), self.catalog.store.get());
         let host = self.replication.host_id();
+
+        // A host writes into another's repository only for an instance that has a backup there.
         let mut remote = self.replication.cluster_network().registered_instances();
         remote.retain(|entry| entry.presence == Presence::Existing && entry.host != host);
         let mut backups = catalog
@@ -138,6 +140,8 @@ impl BackupManager {
         if !is_shared {
             return repository.unlock().await;
         }
+
+        // A running restic replaces its lock every five minutes, so the same IDs for half an hour belong to dead ones.
         let ids = repository.lock_ids().await?;
         let is_stale = {
             let mut locks = lock(&self.catalog.locks);

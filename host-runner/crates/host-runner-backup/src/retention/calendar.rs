@@ -61,6 +61,7 @@ pub fn retained<'a>(series: &[&'a StoredBackup], job: &JobPolicy) -> BTreeSet<&'
     } = job.retention;
     let mut kept = Vec::new();
 
+    // Each count chooses from all backups, so a backup can fill a daily, a weekly and a monthly place at once.
     for (period, count) in [
         (Period::Day, daily),
         (Period::Week, weekly),
@@ -79,6 +80,7 @@ pub fn retained<'a>(series: &[&'a StoredBackup], job: &JobPolicy) -> BTreeSet<&'
                 .map(|(backup, _)| *backup)
                 .collect();
 
+            // The last backup of a period has the most of its writes.
             kept.extend(in_period.first().copied());
             if period == Period::Day {
                 kept.extend(last_on_first_host(&in_period));

@@ -17,6 +17,7 @@ pub struct ClockReadings(Vec<Timestamp>);
 
 impl ClockReadings {
     pub fn observe(&mut self, now: Timestamp) {
+        // A clock that was set back gives a reading too, which then holds the confirmed time back at once.
         let elapsed = self.0.last().map(|last| now.unix_ms() - last.unix_ms());
         if elapsed.is_none_or(|ms| ms.abs() >= READING_INTERVAL_MS) {
             self.0.push(now);

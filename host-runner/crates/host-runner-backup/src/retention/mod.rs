@@ -113,6 +113,7 @@ struct Candidate<'a> {
 
 /// Returns the verdict on each backup, by its ID. `backups` are the intact ones of any instances, newest first.
 pub fn assess<'a>(backups: &[&'a StoredBackup], policy: &Policy) -> BTreeMap<&'a str, Verdict> {
+    // Only a backup of the same instance can take the place of another.
     let mut by_instance = BTreeMap::<Uuid, Vec<&StoredBackup>>::new();
     for backup in backups {
         by_instance.entry(backup.instance).or_default().push(backup);
@@ -196,6 +197,7 @@ fn apply_rules_of_owners(candidates: &mut [Candidate], policy: &Policy) {
             RetentionOwner::Manual => expire_manual(series, policy),
             RetentionOwner::Job(id) => match policy.jobs.get(&id) {
                 Some(job) => thin(series, job),
+                // A job that this host has not heard of yet looks the same. Its backups stay, as long as it makes new ones.
                 None => expire_without_job(series, policy.deleted_jobs.get(&id).copied(), policy),
             },
             RetentionOwner::HostJob => match longest_host_policy(&series, policy) {
@@ -287,6 +289,7 @@ fn hold_diverged(candidates: &mut [Candidate]) {
     let successors: Vec<&StoredBackup> = candidates.iter().map(|candidate| candidate.backup).collect();
 
     for (candidate, successor) in candidates.iter_mut().skip(1).zip(successors) {
+        // After a rollback, a restore or a failover, this may be the only backup of the writes that were given up.
         if continues(successor, candidate.backup) {
             continue;
         }
