@@ -7,11 +7,11 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard};
 
 use api::{
-    ApiError, BackupConfig, BackupStatus, BootProgress, CONSOLE_PROTOCOL, ClusterConfig, CreateInstance,
-    ErrorCode, EventBody, EventCursor, HardwareConfig, HardwareVirtualization, HostInfo, HostSnapshot,
-    HostUsage, HypervisorKind, Image, ImageState, IngressConfig, IngressStatus, Instance, InstanceUsage,
-    JoinPool, Mib, NetworkMode, PoolRecord, REQUEST_ID_HEADER, RecordSet, RecoveryKey, RunState,
-    SnapshotPolicy, SnapshotScheduleStatus, StopInstance, Task, Timestamp, UpdateHost,
+    ApiError, BackupStatus, BootProgress, CONSOLE_PROTOCOL, ClusterConfig, CreateInstance, ErrorCode,
+    EventBody, EventCursor, HardwareConfig, HardwareVirtualization, HostInfo, HostSnapshot, HostUsage,
+    HypervisorKind, Image, ImageState, IngressConfig, IngressStatus, Instance, InstanceUsage, JoinPool, Mib,
+    NetworkMode, PoolRecord, REQUEST_ID_HEADER, RecordSet, RunState, SnapshotPolicy, SnapshotScheduleStatus,
+    StopInstance, Task, Timestamp, UpdateHost,
 };
 use axum::body::Body;
 use axum::extract::{FromRequest, Path as UrlPath, Request, State};
@@ -62,7 +62,6 @@ pub struct AgentState {
     /// Number of upcoming create requests that succeed but get a truncated response.
     pub responses_to_drop: u32,
     pub notification_records: Vec<PoolRecord>,
-    pub backup_config: Option<BackupConfig>,
     /// The history of the host and of every instance. `None` makes the request fail.
     pub metrics: Option<api::MetricsHistory>,
     /// The cluster configuration, if the host is in a pool.
@@ -202,7 +201,6 @@ impl MockAgent {
             instance_limit: None,
             responses_to_drop: 0,
             notification_records: Vec::new(),
-            backup_config: None,
             metrics: None,
             pool: None,
             ingress_config: None,
@@ -374,8 +372,7 @@ fn router(shared: Arc<SharedState>, imports: &MockImports) -> Router {
         .route("/v1/host/power", post(async || StatusCode::ACCEPTED))
         .route("/v1/records", get(get_records).patch(merge_records))
         .route("/v1/notifications/test", post(async || StatusCode::NO_CONTENT))
-        .route("/v1/backups", get(get_backups).put(set_backups))
-        .route("/v1/backups/key", post(generate_recovery_key))
+        .route("/v1/backups", get(get_backups))
         .route(
             "/v1/plans/{id}",
             put(execute_plan).delete(async || StatusCode::NO_CONTENT),
@@ -565,32 +562,8 @@ fn no_such_records() -> Response {
     (StatusCode::NOT_FOUND, Json(error)).into_response()
 }
 
-async fn get_backups(State(shared): State<Arc<SharedState>>) -> Json<BackupStatus> {
-    let state = shared.state.lock().expect("lock agent state");
-    Json(BackupStatus {
-        keep: state.backup_config.clone(),
-        ..BackupStatus::default()
-    })
-}
-
-async fn set_backups(
-    State(shared): State<Arc<SharedState>>,
-    Edit(config): Edit<BackupConfig>,
-) -> Json<BackupStatus> {
-    {
-        let mut state = shared.state.lock().expect("lock agent state");
-        state.backup_config = Some(config);
-    }
-    get_backups(State(shared)).await
-}
-
-/// Returns a different key on every call.
-async fn generate_recovery_key() -> Json<RecoveryKey> {
-    let unique = Uuid::now_v7();
-    Json(RecoveryKey {
-        public: format!("age1{unique}"),
-        private: format!("AGE-SECRET-KEY-1{unique}"),
-    })
+async fn get_backups() -> Json<BackupStatus> {
+    Json(BackupStatus::default())
 }
 
 async fn get_pool(State(shared): State<Arc<SharedState>>) -> Response {
