@@ -422,7 +422,6 @@ export class ScriptedPlatform implements Platform {
       case 'service_schedule_set':
       case 'service_budget_set':
       case 'service_public_set':
-      case 'service_certificate_set':
       case 'service_roll_out':
       case 'service_roll_back':
       case 'ingress_enable':
@@ -464,7 +463,6 @@ export class ScriptedPlatform implements Platform {
         return command.args.after === 0 ? AGENT_LOG : [];
       case 'cluster_network_join':
         return command.args.machines.map((host) => ({ machine: host, error: null }));
-      case 'notifications_set':
       case 'notifications_test':
         return this.pool.machines.map(({ id }) => ({ machine: id, error: null }));
       case 'incidents_list':
