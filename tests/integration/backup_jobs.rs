@@ -12,9 +12,10 @@ use support::{ExecTarget, wait_until_async};
 use uuid::Uuid;
 
 use crate::agent_host::{AgentHost, BOOT_TIMEOUT, read_marker, write_marker};
-use crate::backups::{find_instance_id, restore_and_wait, wait_for_backup};
+use crate::backups::{daily_backup_config, find_instance_id, restore_and_wait, wait_for_backup};
 use crate::disaster_recovery::{run_backup_action, start_workstation, wait_for_backup_status};
 use crate::migration::{disconnect, migrate, replicate, start_two_hosts, start_two_hosts_with_instance};
+use crate::pool_cli::CommandLine as _;
 
 pub fn daily_job(dir: &Path) -> BackupJobSpec {
     BackupJobSpec {
@@ -51,7 +52,7 @@ pub fn with_missed_run(spec: BackupJobSpec, recovery_key: String) -> BackupJobSe
     }
 }
 
-async fn wait_for_job_count(host: &AgentHost, count: usize) {
+pub async fn wait_for_job_count(host: &AgentHost, count: usize) {
     let wait = wait_until_async("the jobs have converged", BOOT_TIMEOUT, async || {
         let jobs = host.client.backup_jobs(&host.context).await.ok()?;
         (jobs.jobs.len() == count).then_some(())
@@ -100,6 +101,50 @@ async fn remote_target_reaches_a_peer_with_its_secret_and_the_peer_deletes_it_fo
 
     (borea.client.delete_remote_target(&borea.context, id).await).expect("target is deleted");
     wait_for_target_count(&atlas, 0).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn job_of_a_single_host_is_edited_anywhere_runs_only_there_and_leaves_with_it() {
+    let (atlas, borea) = start_two_hosts().await;
+    let dir = tempfile::tempdir().expect("temporary directory is created");
+    let key = atlas.client.recovery_key(&atlas.context).await;
+    let config = daily_backup_config(dir.path(), &key.expect("recovery key is generated"));
+    let enabled = atlas.client.enable_backups(&atlas.context, &config).await;
+    let mut job = enabled
+        .expect("backups are enabled")
+        .jobs
+        .expect("jobs are listed")
+        .remove(0)
+        .job;
+
+    wait_for_job_count(&borea, 1).await;
+    job.spec.retention.daily = 30;
+    let request = SetBackupJob {
+        spec: job.spec,
+        recovery_key: job.recovery_key,
+    };
+    let status = borea
+        .client
+        .set_backup_job(&borea.context, job.id, &request)
+        .await;
+    let status = status.expect("the job is changed");
+    assert_eq!((status.keep, status.target), (None, None));
+
+    let is_changed = async || {
+        atlas
+            .client
+            .backups(&atlas.context)
+            .await
+            .ok()?
+            .keep
+            .filter(|keep| keep.daily == 30)
+    };
+    let changed = wait_until_async("the change has reached the host", BOOT_TIMEOUT, is_changed).await;
+    changed.unwrap_or_else(|err| panic!("{err}\n{}", atlas.agent.log()));
+
+    borea.succeed(&format!("host remove {} --force --yes", atlas.info().await.id));
+    wait_for_job_count(&borea, 0).await;
+    assert!(is_changed().await.is_some(), "the host keeps its job");
 }
 
 mod long {

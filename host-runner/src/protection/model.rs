@@ -411,9 +411,9 @@ mod tests {
     }
 
     #[test]
-    fn own_settings_of_a_host_do_not_follow_an_instance() {
+    fn job_of_a_single_host_does_not_follow_an_instance() {
         let mut pool = pool();
-        pool.host_settings.insert(OWNER, pool.jobs.remove(&JOB).unwrap());
+        pool.jobs.get_mut(&JOB).unwrap().host = Some(OWNER);
         assert_eq!(losses(pool, &migration(SPARE)), [ScheduledBackups]);
     }
 

@@ -9,6 +9,8 @@ use uuid::Uuid;
 
 use super::released_agent;
 use crate::agent_host::{AgentHost, SETTLE_TIMEOUT};
+use crate::backup_jobs::{daily_job, wait_for_job_count};
+use crate::backups::daily_backup_config;
 use crate::cluster_setup::{CLUSTER_TIMEOUT, connect_pool};
 use crate::updates::stand_ins::{
     cli_error, cli_ok, host_with_stand_ins, restart_agent, start_agent, take_request,
@@ -122,6 +124,40 @@ async fn instance_reaches_the_release_only_without_newer_settings() {
         error.contains("machine-2") && error.contains("upgrade it"),
         "{error}"
     );
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn release_gets_the_backup_jobs_of_the_pool_but_not_that_of_a_single_host() {
+    let ([current, released], _switch) = mixed_pool().await;
+    let AgentHost { client, context, .. } = &current;
+    let dir = tempfile::tempdir().expect("temporary directory is created");
+    let key = client.recovery_key(context).await.expect("a key is generated");
+
+    let config = daily_backup_config(dir.path(), &key);
+    client
+        .enable_backups(context, &config)
+        .await
+        .expect("the host has a job");
+    let request = api::SetBackupJob {
+        spec: daily_job(dir.path()),
+        recovery_key: key.public,
+    };
+    let saved = client.set_backup_job(context, Uuid::now_v7(), &request).await;
+    saved.expect("the pool has a job");
+
+    // By gossip, and then as a client sends them.
+    wait_for_job_count(&released, 1).await;
+    let jobs = client.backup_jobs(context).await.expect("the jobs are listed");
+    assert_eq!(jobs.jobs.len(), 2);
+    let mergeable = released.client.mergeable_backup_jobs(context, &jobs).await;
+    let merged = released
+        .client
+        .merge_backup_jobs(context, &mergeable.expect("the host responds"))
+        .await;
+
+    let known = merged.expect("the jobs are accepted").jobs.unwrap_or_default();
+    let specs: Vec<_> = known.into_iter().map(|status| status.job.spec).collect();
+    assert_eq!(specs, [request.spec]);
 }
 
 #[tokio::test(flavor = "multi_thread")]
