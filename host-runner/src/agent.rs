@@ -52,6 +52,7 @@ use crate::monitoring::upgrade_notice::{AffectedObjects, OpenPorts, UpgradeNotic
 use crate::names::NameManager;
 use crate::network::PoolNetwork;
 use crate::notifications::{Notifier, PoolNotifier};
+use crate::operations::{self, BatchRunner, EditRunner};
 use crate::power::PowerManager;
 use crate::replacement::ReplacementCoordinator;
 use crate::replication::registrar::Registrar;
@@ -394,7 +395,10 @@ fn build_api_state(
     );
     let certificates = CertificateManager::new(&mesh, service_registry);
     let updates = UpdateCoordinator::open(state_dir, updater, &pool_view, &replication, &plan_executor);
+    let operations = operations::Environment::new(&config.paths, &mesh, &instances.task_log, (tasks, stop));
     let api = server::ApiState {
+        batches: BatchRunner::open(state_dir, operations.clone()),
+        edits: EditRunner::open(state_dir, operations),
         audit: AuditLog::new(state_dir),
         power: PowerManager::new(runtime_dir, &mesh, &ha, &updates, &events),
         updates,

@@ -18,6 +18,7 @@ mod firewall_authors;
 mod labs;
 mod monitoring;
 mod names;
+mod operations;
 mod power;
 mod protection;
 mod replacement;

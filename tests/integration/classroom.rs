@@ -3,13 +3,16 @@
 use std::sync::Arc;
 
 use api::client::{Client, LocalConnector, RequestContext};
-use api::{ErrorCode, InstanceSpec, Mib, SavedUser, SetUsers, UserRole, UserSpec};
+use api::{
+    BatchStepStatus, ErrorCode, InstanceSpec, Mib, SavedUser, SetUsers, TaskState, UserRole, UserSpec,
+};
 use millpond_backend::contract::{
     ClassPlan, ClassPreview, ClassSettings, Command, Enrollment, InstanceAction, RecycleBinItem, Student,
     UserDirectory,
 };
 use serde::de::DeserializeOwned;
 use support::{AgentProcess, wait_until_async};
+use uuid::Uuid;
 
 use crate::agent_host::SETTLE_TIMEOUT;
 use crate::desktop_user::DesktopUser;
@@ -37,8 +40,27 @@ async fn plan(desktop: &DesktopUser, class: ClassSettings, roster: &str) -> Clas
 }
 
 async fn enroll(desktop: &DesktopUser, student: &Student) -> Enrollment {
-    let (class, student) = (class(128), student.clone());
-    run(desktop, Command::StudentEnroll { class, student }).await
+    let mut enrolled: Vec<Enrollment> = run(desktop, enroll_command(student)).await;
+    enrolled.remove(0)
+}
+
+fn enroll_command(student: &Student) -> Command {
+    Command::ClassEnroll {
+        batch: Uuid::now_v7(),
+        class: class(128),
+        students: vec![student.clone()],
+    }
+}
+
+async fn remove_user(desktop: &DesktopUser, id: Uuid, delete_instances: bool) {
+    let command = Command::UsersRemove {
+        batch: Uuid::now_v7(),
+        users: vec![id],
+        delete_instances,
+    };
+
+    let ended: Vec<BatchStepStatus> = run(desktop, command).await;
+    assert_eq!(ended, [BatchStepStatus::new(TaskState::Succeeded)]);
 }
 
 async fn user_names(desktop: &DesktopUser) -> Vec<String> {
@@ -131,23 +153,8 @@ async fn class_is_created_repaired_reset_and_ended() {
     assert_eq!(instances_seen_by(&agent, &first.saved).await, None);
     assert!(instances_seen_by(&agent, &reissued).await.is_some());
 
-    run::<()>(
-        &teacher,
-        Command::UserRemove {
-            id,
-            delete_instances: true,
-        },
-    )
-    .await;
-    let id = second.saved.user.id;
-    run::<()>(
-        &teacher,
-        Command::UserRemove {
-            id,
-            delete_instances: false,
-        },
-    )
-    .await;
+    remove_user(&teacher, id, true).await;
+    remove_user(&teacher, second.saved.user.id, false).await;
     assert_eq!(user_names(&teacher).await, [""; 0]);
     assert_eq!(instances_seen_by(&agent, &reissued).await, None);
     let remaining = teacher.wait_for_view("one instance remains", SETTLE_TIMEOUT, |view| {
@@ -175,13 +182,7 @@ async fn student_does_not_take_over_a_user_created_after_the_preview() {
     run::<Vec<SavedUser>>(&teacher, Command::UsersSave { request }).await;
 
     let refused = teacher
-        .invoke::<Enrollment>(
-            "class",
-            Command::StudentEnroll {
-                class: class(128),
-                student,
-            },
-        )
+        .invoke::<Vec<Enrollment>>("class", enroll_command(&student))
         .await;
     assert_eq!(
         refused.expect_err("the name is taken").error.code,

@@ -57,6 +57,7 @@ mod module_graph;
 mod names;
 mod notifications;
 mod opentofu;
+mod operations;
 mod plan_execution;
 mod pool_api;
 mod pool_cli;

@@ -43,6 +43,7 @@ const DOMAINS: [(&str, &[&str]); 4] = [
             "names",
             "power",
             "labs",
+            "operations",
             "protection",
             "replacement",
             "self_test",

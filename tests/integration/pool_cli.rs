@@ -145,8 +145,8 @@ mod long {
     use super::*;
 
     #[tokio::test(flavor = "multi_thread")]
-    async fn instances_are_found_on_any_host_and_never_confused() {
-        let mut desktop = Desktop::<2>::start(true);
+    async fn instances_are_found_on_any_host() {
+        let desktop = Desktop::<2>::start(true);
         let [atlas, borea] = &desktop.hosts;
         desktop.add(borea, "borea");
         let (atlas_id, borea_id) = (atlas.info().await.id, borea.info().await.id);
@@ -200,23 +200,20 @@ mod long {
         desktop.succeed(&format!("{create_twin} --on borea"));
         desktop.fail(create_twin, 5, "already exists on borea");
         assert!(desktop.run("instance list").2.contains("showing only"));
-        let spec = borea
-            .client
-            .instances(&borea.context)
-            .await
-            .unwrap()
-            .remove(0)
-            .spec;
-        let twin = api::CreateInstance {
-            generation: 1,
-            spec,
-            start: false,
-        };
-        atlas
-            .client
-            .create(&atlas.context, uuid::Uuid::now_v7(), &twin)
-            .await
-            .unwrap();
+    }
+
+    #[tokio::test(flavor = "multi_thread")]
+    async fn namesakes_from_before_the_pool_are_never_confused() {
+        let mut desktop = Desktop::<2>::start(true);
+        let [atlas, borea] = &desktop.hosts;
+        let atlas_id = atlas.info().await.id;
+        desktop.succeed("instance create web twin --image tiny-linux --stopped");
+        desktop.succeed(&format!(
+            "instance create twin --image tiny-linux --stopped --host {}",
+            ssh(borea)
+        ));
+        desktop.add(borea, "borea");
+
         desktop.fail("instance reinstall twin --yes", 2, "(on borea)");
         desktop.hosts[1].agent.kill();
         desktop.fail("instance reinstall twin --yes", 6, "another host may also have");

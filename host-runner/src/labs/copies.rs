@@ -8,7 +8,6 @@ use api::{
     StopInstance, User, UserSpec,
 };
 use futures::future::try_join_all;
-use pool_ops::batch::delete_if_exists;
 use uuid::Uuid;
 
 use super::error::LabError;
@@ -221,7 +220,10 @@ impl LabManager {
 
         // A guest that a student has broken may ignore the power button.
         let _may_be_stopped = client.stop(&context(), id, &StopInstance::force()).await;
-        delete_if_exists(client, &context(), id).await?;
+        match client.delete(&context(), id).await.map_err(ApiError::from) {
+            Err(error) if error.code != ErrorCode::InstanceNotFound => return Err(error),
+            _ => {}
+        }
 
         wait_for("an instance to be deleted", DELETION_TIMEOUT, || async move {
             match client.instance(&context(), id).await.map_err(ApiError::from) {

@@ -152,6 +152,7 @@ impl ReplacementCoordinator {
             snapshots,
             voting: self.ha.store().health().voting.unwrap_or_default(),
             last_backups: self.backups.last_backup_times(),
+            backup_targets: pool_ops::drain::backup_target_hosts(&self.backups.jobs()),
         })
     }
 

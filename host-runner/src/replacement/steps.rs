@@ -16,8 +16,6 @@ use uuid::Uuid;
 use super::error::ReplacementError;
 use super::survey::PoolSurvey;
 use super::{Operation, ReplacementCoordinator};
-use crate::cluster::view::inventory;
-use crate::scheduler::drain::plan_drain;
 use crate::sys::clock::now;
 use crate::updates::{is_active, list_names};
 
@@ -218,12 +216,9 @@ impl Step<'_> {
         ) else {
             return Ok(Some(None));
         };
-        let mut drain = plan_drain(
-            inventory(&survey.snapshots, |host| host.host.id == survey.local),
-            old,
-        )?;
+        let mut drain = survey.drain_here(old)?;
         if drain.steps.is_empty() {
-            drain = plan_drain(inventory(&survey.snapshots, |_| true), old)?;
+            drain = survey.drain_anywhere(old)?;
         }
         if drain.steps.is_empty() {
             return Err(ReplacementError::Stranded {

@@ -1,17 +1,17 @@
 //! The state of the pool at one moment, and what follows from it for a host that is leaving. Does no I/O.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use api::migration_rules::MigrationMethod;
 use api::{
     ApiError, ClusterConfig, ErrorCode, HaState, HostSnapshot, Instance, PendingFailover, PoolChange,
     ProtectionLoss, ReplaceHost, ReplacementPreview, Safeguard, StoredReplica, Timestamp,
 };
+use pool_ops::drain::{Drain, plan_drain};
 use uuid::Uuid;
 
 use super::error::ReplacementError;
 use crate::cluster::view::inventory;
-use crate::scheduler::drain::plan_drain;
 use crate::updates::{is_replica_behind, list_names};
 
 /// A replica, and the host that stores it.
@@ -28,11 +28,24 @@ pub struct PoolSurvey {
     pub voting: Vec<Uuid>,
     /// When each host last backed up each instance, by instance and host.
     pub last_backups: BTreeMap<(Uuid, Uuid), Timestamp>,
+    /// The hosts that store the backups of a job.
+    pub backup_targets: BTreeSet<Uuid>,
 }
 
 impl PoolSurvey {
     pub fn snapshot(&self, host: Uuid) -> Option<&HostSnapshot> {
         self.snapshots.iter().find(|snapshot| snapshot.host.id == host)
+    }
+
+    /// Plans the migration of the instances of `old` to any host.
+    pub fn drain_anywhere(&self, old: Uuid) -> Result<Drain, ApiError> {
+        plan_drain(inventory(&self.snapshots, |_| true), old, &self.backup_targets)
+    }
+
+    /// Plans the migration of those that fit on this host.
+    pub fn drain_here(&self, old: Uuid) -> Result<Drain, ApiError> {
+        let only_here = inventory(&self.snapshots, |host| host.host.id == self.local);
+        plan_drain(only_here, old, &BTreeSet::new())
     }
 
     /// Returns the name of a current or former member.
@@ -195,8 +208,8 @@ impl PoolSurvey {
             destinations.extend(ownerless.iter().map(|(host, replica)| (replica.id, *host)));
         } else if old != self.local {
             // As in the evacuation, what fits on this host comes here.
-            let anywhere = plan_drain(inventory(&self.snapshots, |_| true), old)?;
-            let here = plan_drain(inventory(&self.snapshots, |host| host.host.id == self.local), old)?;
+            let anywhere = self.drain_anywhere(old)?;
+            let here = self.drain_here(old)?;
             let migrations = anywhere
                 .steps
                 .iter()
@@ -255,13 +268,13 @@ impl PoolSurvey {
                 refuse(ReplacementError::Unreachable { host })
             };
         }
-        let drain = plan_drain(inventory(&self.snapshots, |_| true), old)?;
+        let drain = self.drain_anywhere(old)?;
         if let Some(instances) = list_names(drain.stranded.iter().map(|(_, name)| name.as_str())) {
             return refuse(ReplacementError::Stranded { host, instances });
         }
 
         // As in the evacuation, what fits on this host comes here.
-        let here = plan_drain(inventory(&self.snapshots, |host| host.host.id == self.local), old)?;
+        let here = self.drain_here(old)?;
         let planned = drain.steps.iter().chain(&here.steps).flat_map(|step| &step.moves);
         let migrations: BTreeMap<_, _> = planned.map(|migration| (migration.instance, migration)).collect();
 

@@ -214,7 +214,8 @@ async fn subject_name(api: &ApiState, name_or_id: &str) -> Option<String> {
         return Some(entry.task.target.name);
     }
     let latest_task = |kind| api.instances.task_log.latest(&TaskKey::for_id(kind, id));
-    if let Some(task) = latest_task(TaskKind::VmImport).or_else(|| latest_task(TaskKind::BackupBrowse)) {
+    let kinds = [TaskKind::VmImport, TaskKind::BackupBrowse, TaskKind::Batch];
+    if let Some(task) = kinds.into_iter().find_map(latest_task) {
         return Some(task.target.name);
     }
     if let Ok(arrival) = api.replication.arrival(id) {

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use api::operations::EditOptions;
 use api::{
     ApiError, ConsoleLogin, CreateInstance, DeletedInstance, ErrorCode, HostInfo, HostSnapshot, HostUsage,
     Image, Instance, ReinstallInstance, RestoreInstance, RunState, StopInstance, UpdateHost,
@@ -9,6 +10,7 @@ use api::{
 use axum::extract::State;
 use axum::http::StatusCode;
 use axum::{Extension, Json};
+use pool_ops::edit::RestartingEdit;
 use tokio::sync::Semaphore;
 use tokio::task::JoinError;
 use tokio_util::task::TaskTracker;
@@ -18,10 +20,10 @@ use super::ApiState;
 use super::caller::Caller;
 use super::changes::Changes;
 use super::error::ErrorResponse;
-use super::extract::{Filter, JsonBody, PathId, PathText};
+use super::extract::{Filter, JsonBody, PathId, PathText, QueryParams};
 use super::instance_change::edit_spec;
 use super::preconditions::RequestPrecondition;
-use crate::compute::manager::{CreateOutcome, InstanceError, InstanceManager};
+use crate::compute::manager::{CreateOutcome, InstanceError, InstanceManager, Precondition};
 use crate::firewall_authors::Author;
 use crate::host::{HostError, MergeConfigError};
 use crate::images::ImageError;
@@ -221,6 +223,7 @@ pub async fn create(
     Extension(caller): Extension<Caller>,
     PathId(id): PathId,
     RequestPrecondition(precondition): RequestPrecondition,
+    QueryParams(options): QueryParams<EditOptions>,
     headers: axum::http::HeaderMap,
     changes: Changes<CreateInstance>,
 ) -> InstanceResult {
@@ -230,9 +233,16 @@ pub async fn create(
     if current.is_none() {
         (api.users.check_recycle_bin(body.spec.placement.group.as_deref())).await?;
     }
-    Author::of(&headers)
-        .attribute_spec(&mut body.spec, current.map(|current| current.spec).as_ref())
+    let author = Author::of(&headers);
+    author
+        .attribute_spec(&mut body.spec, current.as_ref().map(|current| &current.spec))
         .map_err(|denial| denial.to_api())?;
+
+    if let Some(current) = current.filter(|_| options.restart && precondition != Precondition::MustNotExist)
+        && Box::pin(restart_for_edit(&api, &current, &body, author)).await?
+    {
+        return Ok((StatusCode::ACCEPTED, Json(current)));
+    }
 
     let login = caller.resolve_user().await;
     let work = |instances: Arc<InstanceManager>| async move {
@@ -249,6 +259,38 @@ pub async fn create(
         CreateOutcome::Existing => StatusCode::OK,
     };
     Ok((status, Json(instance)))
+}
+
+/// Starts the task that restarts an instance for an edit. Returns false if the edit needs no restart.
+async fn restart_for_edit(
+    api: &ApiState,
+    current: &Instance,
+    body: &CreateInstance,
+    author: Author,
+) -> Result<bool, ErrorResponse> {
+    if api.edits.is_running(current.id, &body.spec)? {
+        return Ok(true);
+    }
+    let checked = api.instances.check_edit_with_restart(current.id, body.clone());
+    let Some(after) = checked.await? else {
+        return Ok(false);
+    };
+
+    // The task applies the edit with the agent's rights, which would make an owner's rules an administrator's.
+    if matches!(author, Author::Owner) && after.firewall != current.spec.firewall {
+        let message = "an owner cannot change firewall rules together with a restart; change them separately";
+        return Err(ApiError::new(ErrorCode::NotAllowed, message)
+            .with("field", "firewall")
+            .into());
+    }
+
+    let edit = RestartingEdit {
+        instance: current.id,
+        before: current.spec.clone(),
+        after,
+    };
+    api.edits.start(edit, body.spec.clone())?;
+    Ok(true)
 }
 
 pub async fn delete(State(api): State<ApiState>, PathId(id): PathId) -> InstanceResult {

@@ -17,6 +17,7 @@ mod backup_files;
 mod backup_jobs;
 mod backup_targets;
 mod backups;
+mod batches;
 mod caller;
 mod change_notices;
 mod changes;
@@ -122,6 +123,7 @@ use crate::monitoring::prometheus::listener::MetricsListener;
 use crate::monitoring::upgrade_notice::UpgradeNotice;
 use crate::names::NameManager;
 use crate::notifications::{Notifier, PoolNotifier};
+use crate::operations::{BatchRunner, EditRunner};
 use crate::power::PowerManager;
 use crate::replacement::ReplacementCoordinator;
 use crate::replication::ReplicationManager;
@@ -178,6 +180,8 @@ pub struct ApiState {
     pub pool_images: Arc<crate::cluster::images::PoolImages>,
     pub disk_health: Arc<crate::storage::physical::HealthReadings>,
     pub plan_executor: Arc<PlanExecutor>,
+    pub batches: Arc<BatchRunner>,
+    pub edits: Arc<EditRunner>,
     pub pool_view: Arc<PoolView>,
     pub auto_balancer: Arc<AutoBalancer>,
     pub updates: Arc<UpdateCoordinator>,
@@ -258,14 +262,16 @@ pub fn pool_api_router(api: ApiState) -> Router {
     pool_api::router(api.with_separate_stream_limit(), member_router(api))
 }
 
-fn with_middleware(routes: Vec<Route>, enforces_quotas: bool, api: ApiState) -> Router {
+fn with_middleware(routes: Vec<Route>, enforces_pool_rules: bool, api: ApiState) -> Router {
     let operations = Arc::new(OperationIndex::new(
         routes.iter().map(|(operation, _)| *operation),
     ));
     let add = |router: Router<ApiState>, (operation, handler): Route| router.route(operation.path, handler);
     let mut router = routes.into_iter().fold(Router::new(), add);
-    if enforces_quotas {
-        router = router.route_layer(from_fn_with_state(api.clone(), quotas::enforce));
+    if enforces_pool_rules {
+        router = router
+            .route_layer(from_fn_with_state(api.clone(), quotas::enforce))
+            .route_layer(from_fn_with_state(api.clone(), name_claims::enforce));
     }
     let router = router
         .route_layer(from_fn_with_state(api.clone(), change_notices::notify_of_changes))

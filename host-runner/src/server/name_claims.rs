@@ -1,4 +1,4 @@
-//! Keeps simultaneous requests to the pool API from giving one name to two instances.
+//! Keeps the names of instances unique in the pool, whichever client and host a request comes through.
 //!
 //! A request claims the name at the reachable host with the lowest ID, then looks for it among the instances of all hosts,
 //! and releases it once its own instance exists. Hosts that cannot reach each other can still give a name twice.
@@ -8,16 +8,35 @@ use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
 use api::client::{ClientError, RequestContext};
-use api::{ApiError, ErrorCode, NameClaim};
-use axum::extract::State;
+use api::operations::{self, Operation};
+use api::{ApiError, ErrorCode, NameClaim, Presence, RestoreInstance, RestoreOptions, RunState, StartImport};
+use axum::body::{Body, Bytes};
+use axum::extract::{Request, State};
 use axum::http::StatusCode;
+use axum::http::request::Parts;
+use axum::middleware::Next;
+use axum::response::Response;
+use tracing::Instrument as _;
 use uuid::Uuid;
 
 use super::ApiState;
 use super::error::ErrorResponse;
-use super::extract::JsonBody;
+use super::extract::{JsonBody, parse_canonical_uuid, parse_json, read_operation_body};
+use super::instance_change::InstanceChange;
 use crate::compute::error::InstanceError;
+use crate::state::tasks::requester;
 
+/// The operations that can give an instance a name.
+static NAMING_OPERATIONS: [&Operation; 5] = [
+    &operations::CREATE_INSTANCE,
+    &operations::CLONE_INSTANCE,
+    &operations::RESTORE_DELETED_INSTANCE,
+    &operations::RESTORE_BACKUP,
+    &operations::START_IMPORT,
+];
+
+/// A host that takes longer to look up a name is treated as unreachable.
+const PEER_TIMEOUT: Duration = Duration::from_secs(5);
 /// How long a claim lasts if the outcome of its request is unknown. It exceeds the time that a write can take.
 const CLAIM_TIMEOUT: Duration = Duration::from_secs(90);
 
@@ -53,8 +72,150 @@ pub async fn receive(
     Ok(StatusCode::NO_CONTENT)
 }
 
+/// Middleware of the administrator's routes that holds the name which a request gives, while it runs.
+pub async fn enforce(
+    State(api): State<ApiState>,
+    request: Request,
+    next: Next,
+) -> Result<Response, ErrorResponse> {
+    let operation = request
+        .extensions()
+        .get::<&Operation>()
+        .map(|operation| operation.name);
+    let can_name = NAMING_OPERATIONS
+        .iter()
+        .any(|naming| Some(naming.name) == operation);
+    if !can_name || !has_other_members(&api) {
+        return Ok(next.run(request).await);
+    }
+
+    let (parts, body) = request.into_parts();
+    let body = read_operation_body(Request::from_parts(parts.clone(), body)).await?;
+    let named = requested_name(&api, &parts, &body).await?;
+    let request = Request::from_parts(parts, Body::from(body));
+    let Some((instance, name)) = named else {
+        return Ok(next.run(request).await);
+    };
+
+    // In a task of its own, or a client that disconnects would leave the name claimed.
+    let tasks = api.tasks.clone();
+    let claimed = async move {
+        let claim = acquire(&api, instance, name).await?;
+        let response = next.run(request).await;
+
+        release(&api, claim).await;
+        Ok::<_, ErrorResponse>(response)
+    };
+    let claimed = requester::scope(requester::current(), claimed).in_current_span();
+    tasks.spawn(claimed).await.map_err(InstanceError::from)?
+}
+
+/// Returns the instance that gets a new name through a request, and that name.
+async fn requested_name(
+    api: &ApiState,
+    parts: &Parts,
+    body: &Bytes,
+) -> Result<Option<(Uuid, String)>, ErrorResponse> {
+    let path: Vec<&str> = parts.uri.path().trim_matches('/').split('/').collect();
+
+    let (instance, name) = match path.as_slice() {
+        ["v1", "instances", id, below @ ..] => {
+            let id = parse_canonical_uuid(id)?;
+            let current = api.instances.get(id).await.ok();
+            let change = InstanceChange::parse(&parts.method, below, body, current.as_ref())?;
+
+            let name = change.new_name(current.as_ref()).map(str::to_owned);
+            (change.derived_id().unwrap_or(id), name)
+        }
+        ["v1", "deleted-instances", id, "restore"] => {
+            let id = parse_canonical_uuid(id)?;
+            let former = api.instances.recycle_bin.get(id).map(|deleted| deleted.spec.name);
+            (id, parse_json::<RestoreInstance>(body)?.name.or(former))
+        }
+        ["v1", "imports", id] => {
+            let spec = parse_json::<StartImport>(body)?.spec;
+            (parse_canonical_uuid(id)?, spec.map(|spec| spec.name))
+        }
+        // The agent chooses the ID of a restored copy later.
+        _ => (Uuid::now_v7(), parse_json::<RestoreOptions>(body)?.new_name),
+    };
+    Ok(name.map(|name| (instance, name)))
+}
+
+pub fn has_other_members(api: &ApiState) -> bool {
+    let facts = &api.instances.admission.facts;
+    facts
+        .cluster_config()
+        .is_ok_and(|pool| !pool.is_alone(facts.current().id))
+}
+
+/// Claims a name, unless an instance on another host has it. The caller [`release`]s it once its request is answered.
+pub async fn acquire(api: &ApiState, instance: Uuid, name: String) -> Result<NameClaim, ApiError> {
+    let claim = NameClaim {
+        name,
+        instance,
+        is_released: false,
+    };
+
+    // In this order: whoever held the name before has created their instance by the time that the claim succeeds.
+    send(api, &claim).await?;
+    if let Err(error) = check_unused_on_peers(api, &claim).await {
+        release(api, claim).await;
+        return Err(error);
+    }
+    Ok(claim)
+}
+
+pub async fn release(api: &ApiState, claim: NameClaim) {
+    let released = NameClaim {
+        is_released: true,
+        ..claim
+    };
+    let _taken_over = send(api, &released).await;
+}
+
+async fn check_unused_on_peers(api: &ApiState, claim: &NameClaim) -> Result<(), ApiError> {
+    let network = &api.cluster_network;
+    let taken_on = |host, remark: &str| {
+        let host = network
+            .peer(host)
+            .map_or_else(|_| host.to_string(), |peer| peer.name);
+        let message = format!(
+            "an instance named {} already exists on {host}{remark}",
+            claim.name
+        );
+        ApiError::new(ErrorCode::NameTaken, message).with("name", claim.name.as_str())
+    };
+
+    let requests = network
+        .reachable_peers()
+        .into_iter()
+        .map(|(host, client)| async move {
+            let (client, context) = (client.for_host(host), RequestContext::generate());
+            let request = tokio::time::timeout(PEER_TIMEOUT, client.instances_named(&context, &claim.name));
+            Some((host, network.unless_off(host, request).await?.ok()?.ok()?))
+        });
+    let mut answered = Vec::new();
+    for (host, namesakes) in futures::future::join_all(requests).await.into_iter().flatten() {
+        if (namesakes.iter()).any(|other| other.id != claim.instance && other.state != RunState::Deleting) {
+            return Err(taken_on(host, ""));
+        }
+        answered.push(host);
+    }
+
+    // The register speaks only for the hosts that cannot. For the others it may be a moment behind.
+    let is_silent_peer = |host| !answered.contains(&host) && network.client(host).is_some();
+    let holder = network.registered_instances().into_iter().find(|other| {
+        let is_namesake = other.name == claim.name && other.id != claim.instance;
+        is_namesake && other.presence == Presence::Existing && is_silent_peer(other.host)
+    });
+    holder.map_or(Ok(()), |holder| {
+        Err(taken_on(holder.host, ", which does not respond"))
+    })
+}
+
 /// Makes or releases a claim. Fails only if another instance has claimed the name.
-pub async fn send(api: &ApiState, claim: &NameClaim) -> Result<(), ApiError> {
+async fn send(api: &ApiState, claim: &NameClaim) -> Result<(), ApiError> {
     let mut arbiters = api.cluster_network.reachable_peers();
     arbiters.retain(|(host, _)| *host < api.instances.admission.facts.current().id);
     arbiters.sort_by_key(|(host, _)| *host);

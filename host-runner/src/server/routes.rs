@@ -5,11 +5,11 @@ use axum::handler::Handler;
 use axum::routing::{MethodFilter, MethodRouter, on};
 
 use super::{
-    ApiState, apps, audit, backup_files, backup_jobs, backup_targets, backups, cluster_network, console,
-    containers, downloads, events, exports, firewall, guest_session, ha, handlers, hardware, history,
-    host_replacement, hosted_backups, instance_register, labs, live_migration, log, membership, metrics,
-    mirrors, name_claims, names, notifications, openapi, overcommit, ownership, physical_disks, plans,
-    pool_images, pool_moves, pool_restores, power, prometheus, protection, records, replication,
+    ApiState, apps, audit, backup_files, backup_jobs, backup_targets, backups, batches, cluster_network,
+    console, containers, downloads, events, exports, firewall, guest_session, ha, handlers, hardware,
+    history, host_replacement, hosted_backups, instance_register, labs, live_migration, log, membership,
+    metrics, mirrors, name_claims, names, notifications, openapi, overcommit, ownership, physical_disks,
+    plans, pool_images, pool_moves, pool_restores, power, prometheus, protection, records, replication,
     restore_points, restore_tests, revocations, screen, self_test, services, snapshots, stacks,
     storage_pools, tasks, tokens, updates, ups, users, vm_imports, web_console,
 };
@@ -234,6 +234,8 @@ pub fn for_administrators() -> Vec<Route> {
         GET_TASK => tasks::show,
         DELETE_TASK => tasks::delete,
         RETRY_TASK => tasks::retry,
+        START_BATCH => batches::start,
+        GET_BATCH => batches::show,
         EXECUTE_PLAN => plans::execute,
         LIST_PLANS => plans::list,
         SET_PLAN_PAUSED => plans::set_paused,

@@ -55,6 +55,7 @@ mod management_cli;
 mod metrics;
 mod millpondctl;
 mod notifications;
+mod operations;
 mod plan;
 #[cfg(feature = "optimal")]
 mod plan_solver;

@@ -118,8 +118,8 @@ async fn batch_is_rolled_back_when_one_create_fails() {
     };
     assert_eq!(
         (count("PUT "), count("DELETE ")),
-        (3, 3),
-        "the rollback must also delete the instance whose create failed"
+        (3, 2),
+        "an instance that its host has refused is not the batch's to delete"
     );
 }
 

@@ -59,65 +59,6 @@ async fn pending_change_is_stored_and_discarded_on_the_agent() {
 }
 
 #[tokio::test]
-async fn update_that_restarts_keeps_the_pending_hardware() {
-    let fixture = setup().await;
-    let (host, changed) = create_with_pending_change(&fixture).await;
-    let rename = Command::InstanceUpdate {
-        host,
-        instance: changed.id,
-        update: InstanceUpdate {
-            name: Some("renamed".to_owned()),
-            ..InstanceUpdate::default()
-        },
-    };
-    let Instance { spec, .. } = fixture.desktop.call(rename).await.expect("rename instance");
-    assert_eq!(
-        (spec.name.as_str(), spec.memory_mib, spec.hardware().firmware),
-        ("renamed", Mib(512), Some(Firmware::Uefi))
-    );
-}
-
-#[tokio::test]
-async fn missing_driver_cd_is_requested_before_it_is_inserted() {
-    let fixture = setup().await;
-    let (host, changed) = create_with_pending_change(&fixture).await;
-    let request = tiny_request_with(|spec| {
-        let image = Some(VIRTIO_WIN_IMAGE.to_owned());
-        spec.hardware_mut().cd_drives = Some(vec![CdDrive { image }]);
-    });
-    let (id, config) = (Uuid::now_v7(), Box::new(request.spec.hardware_config()));
-    let create = Command::InstanceCreate {
-        id,
-        host: Some(host),
-        request,
-    };
-    let insert = Command::HardwareSet {
-        host,
-        instance: changed.id,
-        config,
-    };
-    for (command, path) in [
-        (create, id.to_string()),
-        (insert, format!("{}/hardware", changed.id)),
-    ] {
-        fixture.agent.state().requests.clear();
-        let _: Instance = fixture.desktop.call(command).await.expect("run command");
-        let requests = fixture.agent.state().requests.clone();
-        let lines = requests.into_iter().map(|(line, _)| line);
-        let changes: Vec<_> = lines
-            .filter(|line| line.starts_with("PUT /v1/downloads") || line.starts_with("PUT /v1/instances"))
-            .collect();
-        assert_eq!(
-            changes,
-            [
-                "PUT /v1/downloads/virtio-win".to_owned(),
-                format!("PUT /v1/instances/{path}")
-            ]
-        );
-    }
-}
-
-#[tokio::test]
 async fn template_keeps_hardware_but_not_its_identifiers() {
     let fixture = setup().await;
     let desktop = &fixture.desktop;

@@ -7,8 +7,8 @@ use millpond_backend::history::{
     ACTIVITY_ENTRIES_MAX, FILE_NAME, History, HistoryError, LOCATION_RETENTION, NewActivityEntry,
     USAGE_RETENTION, UsageSample,
 };
-use millpond_backend::instances::next_name;
 use millpond_backend::pool::InstanceLocation;
+use pool_ops::create::next_name;
 use proptest::prelude::*;
 use sqlx::SqlitePool;
 use sqlx::sqlite::SqliteConnectOptions;

@@ -73,8 +73,6 @@ pub struct AgentState {
     pub users: Option<api::UserSet>,
     /// `None` makes the request fail.
     pub backup_jobs: Option<api::BackupJobSet>,
-    /// `None` makes the request fail.
-    pub register: Option<Vec<api::RegisteredInstance>>,
     /// Every request received, as `METHOD path` and its request ID.
     pub requests: Vec<(String, String)>,
 }
@@ -207,7 +205,6 @@ impl MockAgent {
             tasks: Vec::new(),
             users: None,
             backup_jobs: None,
-            register: None,
             requests: Vec::new(),
         };
         let mut agent = Self {
@@ -380,7 +377,6 @@ fn router(shared: Arc<SharedState>, imports: &MockImports) -> Router {
         .route("/v1/pool", get(get_pool).put(join_pool))
         .route("/v1/door", put(enable_ingress).delete(disable_ingress))
         .route("/v1/backup-jobs", get(get_backup_jobs))
-        .route("/v1/instance-register", get(get_register))
         .route("/v1/tasks", get(get_tasks))
         .route("/v1/user-set", get(get_users).patch(merge_users))
         .route(
@@ -453,11 +449,6 @@ async fn get_users(State(shared): State<Arc<SharedState>>) -> Response {
 async fn get_backup_jobs(State(shared): State<Arc<SharedState>>) -> Response {
     let jobs = shared.state.lock().expect("lock agent state").backup_jobs.clone();
     respond_if_set(jobs)
-}
-
-async fn get_register(State(shared): State<Arc<SharedState>>) -> Response {
-    let register = shared.state.lock().expect("lock agent state").register.clone();
-    respond_if_set(register)
 }
 
 /// Without a `body`, refuses the request.

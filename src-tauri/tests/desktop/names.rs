@@ -1,11 +1,11 @@
-//! No command gives an instance a name that an instance on another host has.
+//! No command gives an instance a name that one on a host outside the cluster network has, which no agent can know.
 
-use api::{BackupLocation, ErrorCode, Instance, Presence, RegisteredInstance, RestoreOptions};
+use api::{BackupLocation, ErrorCode, Instance, RestoreOptions};
 use millpond_backend::contract::{BackupAction, Command, ConnectionState, InstanceUpdate, SnapshotAction};
 use uuid::Uuid;
 
 use crate::harness::{Fixture, create_command, setup, tiny_request_with};
-use crate::mock_agent::{MockAgent, now};
+use crate::mock_agent::MockAgent;
 
 fn create_db(host: Uuid) -> Command {
     Command::InstanceCreate {
@@ -99,38 +99,4 @@ async fn name_on_another_host_is_refused_also_while_that_host_is_down() {
             assert_eq!(code, ErrorCode::NameTaken, "{description}");
         }
     }
-}
-
-#[tokio::test]
-async fn register_decides_for_a_host_that_is_down() {
-    let fixture = setup().await;
-    let (mut boreas, db) = add_host_with_db(&fixture).await;
-    let local = fixture.desktop.local_host().await.id;
-    power_off(&fixture, &mut boreas).await;
-
-    let record_as = |presence| {
-        let entry = RegisteredInstance {
-            id: db.id,
-            epoch: 0,
-            revision: 0,
-            presence,
-            host: boreas.state().host.id,
-            name: db.spec.name.clone(),
-            group: None,
-            is_disposable: false,
-            created_at: now(),
-            deleted_at: None,
-        };
-        fixture.agent.state().register = Some(vec![entry]);
-    };
-
-    record_as(Presence::Existing);
-    assert_eq!(
-        fixture.desktop.call_err(create_db(local)).await,
-        ErrorCode::NameTaken
-    );
-
-    record_as(Presence::Lost);
-    let created = fixture.desktop.call::<Instance>(create_db(local)).await;
-    assert_eq!(created.expect("a lost instance's name is free").spec.name, "db");
 }

@@ -89,6 +89,16 @@ pub fn instance_entry(
     without_image_requirement(bind_to_ceph(entry, storages))
 }
 
+/// Returns the inventory in which the hosts that pass `is_closed` accept no instances.
+pub fn close_hosts(mut inventory: Inventory, is_closed: impl Fn(Uuid) -> bool) -> Inventory {
+    for host in &mut inventory.machines {
+        if host.state == HostState::Ready && is_closed(host.id) {
+            host.state = HostState::Draining;
+        }
+    }
+    inventory
+}
+
 /// Maps each host's ID to itself, as [`from_snapshots`] does.
 pub fn host_ids<'a>(snapshots: impl IntoIterator<Item = &'a HostSnapshot>) -> BTreeMap<Uuid, Uuid> {
     let ids = snapshots.into_iter().map(|snapshot| snapshot.host.id);

@@ -1,17 +1,24 @@
-//! Operations that span the hosts of a pool, so that every client decides and acts alike.
+//! Every operation of more than one request, written once for the agent and all of its clients.
 //!
-//! They cannot live in the agent, because only a client reaches ingress gateways and the hosts outside the cluster
-//! network. The caller brings the connections, and words the errors.
+//! A client decides what is to happen, with the pure functions that also make its preview, such as [`create::plan`].
+//! One request then goes straight to its host. Anything longer is a [`batch`] or an [`edit`], which an agent carries
+//! out. What no agent can do runs in the client: an [`upload`], a change of a [`gateway`] or of the [`membership`].
+//!
+//! The caller brings the connections.
 
 pub mod batch;
 #[cfg(feature = "classes")]
 pub mod classes;
-#[doc(hidden)]
+pub mod create;
 pub mod drain;
+pub mod edit;
 pub mod gateway;
 pub mod ha;
 pub mod host;
 pub mod inventory;
 pub mod membership;
+mod polling;
 pub mod recovery;
+pub mod snapshots;
 pub mod template_file;
+pub mod upload;

@@ -1,6 +1,6 @@
 //! Requests about one instance: finds its host, checks the change, and forwards it there.
 //!
-//! Only placement, names and ports need the instances of all hosts. Other requests cost the same in a pool of any size.
+//! Only placement and ports need the instances of all hosts. Other requests cost the same in a pool of any size.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -12,8 +12,8 @@ use api::{
 use axum::body::Bytes;
 use axum::http::request::Parts;
 use axum::response::Response;
+use pool_ops::create::{Conflicts, NewInstances, Survey, plan_one};
 use pool_ops::inventory::deduplicate_instances;
-use tokio::sync::OnceCell;
 use uuid::Uuid;
 
 use super::principal::Principal;
@@ -21,18 +21,15 @@ use super::{
     PoolApi, access, add_host_fields, check_service_access, forward_remote, group_limits, image_limits,
     no_endpoint, owner_limits, parse_id,
 };
-use crate::cluster::view::place_instance;
 use crate::cluster::wake_on_lan;
 use crate::compute::error::InstanceError;
 use crate::server::error::ErrorResponse;
 use crate::server::extract::parse_json;
 use crate::server::instance_change::{InstanceChange, complete_body};
 use crate::server::{name_claims, quotas};
+use crate::sys::clock::now;
 
 const PEER_TIMEOUT: Duration = Duration::from_secs(5);
-
-/// The state of all hosts, which a request fetches at most once.
-type Snapshots = OnceCell<Vec<HostSnapshot>>;
 
 /// An instance and the ID of its host.
 type Located = (Uuid, Instance);
@@ -119,52 +116,41 @@ impl PoolApi {
         services.chain(virtual_ip.into_keys()).collect()
     }
 
-    fn has_other_members(&self) -> bool {
-        let facts = &self.api.instances.admission.facts;
-        facts
-            .cluster_config()
-            .is_ok_and(|pool| !pool.is_alone(facts.current().id))
-    }
-
     /// Chooses a host for a new instance. Waking a suspended host takes longer than clients wait, so in that
     /// case the error asks them to retry.
-    async fn choose_host(&self, spec: &InstanceSpec, snapshots: &Snapshots) -> Result<Uuid, ApiError> {
+    async fn choose_host(&self, id: Uuid, spec: &InstanceSpec) -> Result<Uuid, ApiError> {
+        let facts = &self.api.instances.admission.facts;
+
         // The only host refuses by itself what does not fit.
-        if !self.has_other_members() {
-            return Ok(self.api.instances.admission.facts.current().id);
+        if !name_claims::has_other_members(&self.api) {
+            return Ok(facts.current().id);
         }
-        let snapshots = snapshots.get_or_init(|| self.api.pool_view.snapshots()).await;
-        match place_instance(spec, snapshots, |_| true, &spec.name) {
-            Err(mut refusal)
-                if wake_on_lan::wake_host_for(&self.api.instances.admission.facts, &refusal).await =>
-            {
-                refusal
-                    .message
-                    .push_str("; a suspended host is waking up, try again in a minute");
-                Err(refusal.with("why", "waking"))
-            }
-            placed => placed,
+
+        let snapshots = self.api.pool_view.snapshots().await;
+        let mut survey = Survey::of_snapshots(&snapshots, now(), |snapshot| snapshot.host.hostname.clone());
+        // The name is claimed already.
+        survey.names.clear();
+
+        let request = NewInstances::named(spec.clone(), [(id, spec.name.clone())]);
+        let mut refusal = match plan_one(&survey, &request, &Conflicts::default()) {
+            Ok(planned) => return Ok(planned.host),
+            Err(error) => error.to_api(),
+        };
+        if wake_on_lan::wake_host_for(facts, &refusal).await {
+            refusal
+                .message
+                .push_str("; a suspended host is waking up, try again in a minute");
+            refusal = refusal.with("why", "waking");
         }
+        Err(refusal)
     }
 
-    /// Fails if another instance of the pool has the claimed name. Each host checks only its own.
-    async fn check_name_unused(&self, claim: &NameClaim, snapshots: &Snapshots) -> Result<(), ApiError> {
-        let snapshots = snapshots.get_or_init(|| self.api.pool_view.snapshots()).await;
-        let mut instances = snapshots.iter().flat_map(|snapshot| &snapshot.instances);
-        let answered: Vec<Uuid> = snapshots.iter().map(|snapshot| snapshot.host.id).collect();
-        let conflicts = |id: Uuid, name: &str| name == claim.name && id != claim.instance;
+    /// Fails if another instance of this host has the claimed name. The request may go to a different host.
+    async fn check_name_unused_here(&self, claim: &NameClaim) -> Result<(), InstanceError> {
+        let instances = &self.api.instances;
+        let check = |records: &_| instances.check_name_unused(claim.instance, &claim.name, records);
 
-        let is_taken = instances.any(|other| conflicts(other.id, &other.spec.name))
-            || self
-                .instances_out_of_reach(&answered)
-                .any(|other| conflicts(other.id, &other.name));
-        if is_taken {
-            return Err(InstanceError::NameTaken {
-                name: claim.name.clone(),
-            }
-            .to_api());
-        }
-        Ok(())
+        instances.registry.read(check).await
     }
 
     /// Checks that a restricted caller adds only shared images. A private one is refused like one that does not exist.
@@ -297,23 +283,21 @@ impl PoolApi {
         if found.is_some() || matches!(change, InstanceChange::Put(_)) {
             self.check_change(principal, id, &change, found.as_ref()).await?;
         }
-        let new_name = change.new_name(current).filter(|_| self.has_other_members());
-        let claim = new_name.map(|name| NameClaim {
-            name: name.to_owned(),
-            instance: change.derived_id().unwrap_or(id),
-            is_released: false,
-        });
-        if let Some(claim) = &claim {
-            name_claims::send(&self.api, claim).await?;
-        }
+        let new_name = change.new_name(current);
+        let claim = match new_name.filter(|_| name_claims::has_other_members(&self.api)) {
+            Some(name) => {
+                let named = change.derived_id().unwrap_or(id);
+                Some(name_claims::acquire(&self.api, named, name.to_owned()).await?)
+            }
+            None => None,
+        };
         let forwarded = async {
-            let snapshots = Snapshots::new();
             if let Some(claim) = &claim {
-                self.check_name_unused(claim, &snapshots).await?;
+                self.check_name_unused_here(claim).await?;
             }
             let host = match (&found, &change) {
                 (Some((host, _)), _) => *host,
-                (None, InstanceChange::Put(spec)) => self.choose_host(spec, &snapshots).await?,
+                (None, InstanceChange::Put(spec)) => self.choose_host(id, spec).await?,
                 (None, _) => self.host_of_replacement(principal, id, &change).await?,
             };
             let remote = (host != self.api.replication.host_id())
@@ -332,14 +316,7 @@ impl PoolApi {
             Err(refusal) => Err(refusal),
         };
         if let Some(claim) = claim {
-            let _taken_over = name_claims::send(
-                &self.api,
-                &NameClaim {
-                    is_released: true,
-                    ..claim
-                },
-            )
-            .await;
+            name_claims::release(&self.api, claim).await;
         }
         let (host, reservation, response) = outcome?;
         let is_changed_peer = host != self.api.replication.host_id() && response.status().is_success();

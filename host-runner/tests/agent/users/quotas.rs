@@ -197,3 +197,36 @@ async fn deleted_instances_beyond_the_disk_quota_hold_up_new_ones_and_are_kept()
         .unwrap();
     create_own(&agent, &mei, "another").await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn resize_beyond_the_quota_is_refused_before_the_guest_is_shut_down() {
+    let agent = TestAgent::start(AgentOptions::with_tiny_image()).await;
+    let mut spec = UserSpec::new("mei", UserRole::Owner);
+    spec.quota.memory_mib = Some(Mib(192));
+    let mei = add_user(&agent, spec).await;
+    let id = create_own(&agent, &mei, "web").await;
+    agent.start_instance(id).await;
+    let web = agent.wait_until_ready(id).await;
+
+    let resize = async |memory_mib| {
+        let spec = api::InstanceSpec {
+            memory_mib,
+            ..web.spec.clone()
+        };
+        pool_ops::edit::save(
+            &mei.client,
+            &context(),
+            &web,
+            spec,
+            pool_ops::edit::Downtime::Restart,
+        )
+        .await
+    };
+
+    assert_eq!(refusal(resize(Mib(256)).await).1.code, ErrorCode::QuotaExceeded);
+    let untouched = agent.instance(id).await;
+    assert!(untouched.wanted_running && untouched.started_at == web.started_at);
+
+    let resized = resize(Mib(192)).await.unwrap();
+    assert!(resized.wanted_running && resized.spec.memory_mib == Mib(192));
+}

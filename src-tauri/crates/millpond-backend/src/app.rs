@@ -12,6 +12,7 @@ use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 use uuid::Uuid;
 
+use crate::batches::RunningBatches;
 use crate::clock;
 use crate::cluster::plans::RecentPlans;
 use crate::cluster::{membership, shared_records};
@@ -42,6 +43,7 @@ pub struct App {
     recorder: Recorder,
     hosts: HostSessions,
     pending_creates: PendingCreates,
+    batches: RunningBatches,
     opened_archive: OpenedArchive,
     port_tunnels: PortTunnels,
     plans: RecentPlans,
@@ -106,6 +108,7 @@ impl App {
             history,
             recorder,
             pending_creates: PendingCreates::default(),
+            batches: RunningBatches::default(),
             opened_archive: OpenedArchive::default(),
             port_tunnels: PortTunnels::default(),
             plans: RecentPlans::default(),
@@ -217,6 +220,10 @@ impl App {
 
     pub(crate) fn recorder(&self) -> &Recorder {
         &self.recorder
+    }
+
+    pub(crate) fn batches(&self) -> &RunningBatches {
+        &self.batches
     }
 
     pub(crate) fn pending_creates(&self) -> &PendingCreates {

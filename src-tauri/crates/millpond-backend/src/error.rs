@@ -68,8 +68,14 @@ pub enum AppError {
     IncompleteDrain,
     #[error("cannot manage users: no host is connected")]
     NoConnectedHost,
-    #[error("the host's response does not contain the saved user")]
-    UserNotSaved,
+    #[error("this is being done already; wait until it has ended")]
+    BatchRunning,
+    /// A batch was refused as a whole, or its agent has stopped answering.
+    #[error("{0}")]
+    Batch(ApiError),
+    /// New instances cannot be named or placed.
+    #[error("{0}")]
+    Unplanned(ApiError),
     /// No host is able to execute a plan.
     #[error(
         "no host can execute the plan: the hosts involved must be on the cluster network, and at least one must be reachable"
@@ -336,7 +342,8 @@ impl AppError {
                 .with_code(ErrorCode::InstanceNotFound)
                 .with("id", id.to_string()),
             Self::NotConnected { .. } | Self::NoConnectedHost => self.with_code(ErrorCode::Unreachable),
-            Self::UserNotSaved => self.with_code(ErrorCode::ProtocolViolation),
+            Self::BatchRunning => self.with_code(ErrorCode::WrongState).with("why", "busy"),
+            Self::Batch(error) | Self::Unplanned(error) => error.clone(),
             Self::WakeOnLan(_) => self.with_code(ErrorCode::Unreachable).with("why", "wake"),
             Self::UploadFailed { .. } => self.with_code(ErrorCode::Unreachable).with("why", "file"),
             Self::GeneralizeFailed(_) => self.with_code(ErrorCode::Unreachable).with("why", "identity"),

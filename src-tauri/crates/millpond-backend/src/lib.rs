@@ -3,6 +3,7 @@
 
 pub mod app;
 pub mod assets;
+mod batches;
 pub mod cli;
 pub mod clock;
 mod cluster;

@@ -188,13 +188,7 @@ async fn perform(
                 disks_mib: (size.disk_mib.0 > 0).then(|| vec![size.disk_mib]),
                 ..InstanceUpdate::default()
             };
-            // A task of its own, so that closing the page does not leave the instance stopped.
-            let (client, context) = (client.clone(), context.clone());
-            let resize =
-                tokio::spawn(
-                    async move { Box::pin(update::send(&client, &context, id, change, &|| ())).await },
-                );
-            return Ok(resize.await.map_err(|_| UserError::Unreachable)??);
+            Box::pin(update::save_with_any_client(client, context, id, change)).await
         }
         PortalAction::TakeSnapshot { name } => {
             let request = TakeSnapshot {

@@ -132,6 +132,8 @@ pub enum AuditAction {
     PlanSteer,
     /// Cancel a plan.
     PlanEnd,
+    /// Start a batch. Each of its steps is recorded too, on the host that it changes.
+    BatchStart,
     /// Restore an instance from the recycle bin.
     DeletedRestore,
     /// Permanently remove an instance from the recycle bin.

@@ -11,6 +11,7 @@ mod backup_files;
 mod backup_job;
 mod backup_lock;
 mod backup_target;
+mod batch;
 mod bounds;
 mod certificate;
 mod cluster_network;
@@ -34,6 +35,7 @@ mod image;
 mod incident;
 mod ingress;
 mod instance;
+mod instance_edit;
 mod instance_register;
 mod lab;
 mod lan;
@@ -105,6 +107,10 @@ pub use backup_target::{
     REMOTE_TARGETS_MAX, RemoteTarget, RemoteTargetFailure, RemoteTargetFault, RemoteTargetKey,
     RemoteTargetList, RemoteTargetRecord, RemoteTargetSet, RemoteTargetSpec, RemoteTargetTest, S3Bucket,
     SetRemoteTarget, SftpFolder,
+};
+pub use batch::{
+    BATCH_STEPS_MAX, Batch, BatchAction, BatchStep, BatchStepStatus, DrainPlan, ObjectOnHost, StartBatch,
+    TemporarySnapshot,
 };
 pub use bounds::{Bounds, SPEC_BOUNDS, STOP_DEADLINE_MS, SpecBounds};
 pub use certificate::{

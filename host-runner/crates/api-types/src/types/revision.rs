@@ -3,6 +3,7 @@
 use serde::{Deserialize, Serialize};
 use ts_rs::TS;
 use utoipa::ToSchema;
+use uuid::Uuid;
 
 use super::{HostInfo, RollBack};
 use crate::{ApiError, ErrorCode};
@@ -64,6 +65,26 @@ impl HostInfo {
             "cannot keep the present state during the rollback; upgrade the agent on {name}, or discard that state"
         );
         Err(version_mismatch(name, "rollback", message))
+    }
+
+    /// Returns whether the agent can carry out a batch that changes these hosts.
+    pub fn can_run_batch(&self, mut hosts: impl Iterator<Item = Uuid>) -> bool {
+        let peers = self.links.as_ref().map_or(&[][..], |network| &network.machines);
+        let reaches = |host| host == self.id || peers.iter().any(|peer| peer.machine == host);
+
+        self.revision() >= ApiRevision::V0_5 && hosts.all(reaches)
+    }
+
+    /// Refuses an edit for which the agent is to restart the instance, if it cannot do that.
+    pub fn check_edit_with_restart(&self, name: &str) -> Result<(), ApiError> {
+        if self.revision() >= ApiRevision::V0_5 {
+            return Ok(());
+        }
+
+        let message = format!(
+            "cannot restart an instance for a change; upgrade the agent on {name}, or stop the instance first"
+        );
+        Err(version_mismatch(name, "edit", message))
     }
 
     /// Refuses an upload or a replacement of an image, if the agent would overwrite one of that name unasked.

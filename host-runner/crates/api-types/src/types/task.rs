@@ -73,6 +73,10 @@ pub enum TaskKind {
     StorageEvacuation,
     /// Keep a deleted instance in the recycle bin. It is listed only if the host has purged the instance early.
     Retention,
+    /// Shut an instance down, change its spec, and start it again.
+    InstanceEdit,
+    /// Carry out a batch of changes.
+    Batch,
     /// A value added in a newer version.
     #[serde(other)]
     Unknown,
@@ -109,7 +113,7 @@ impl TaskState {
 /// The object of a task.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema, TS)]
 pub struct TaskTarget {
-    /// Name of the instance or image, or the purpose of the plan.
+    /// Name of the instance or image, or the purpose of the plan or batch.
     pub name: String,
     /// Instance ID, if the target is an instance.
     pub instance: Option<Uuid>,
@@ -177,6 +181,10 @@ pub enum TaskStepKind {
     StartContainers,
     /// Wait until containers are healthy.
     CheckHealth,
+    /// Change the spec of a stopped instance, and start it.
+    ApplyEdit,
+    /// Make one change of a batch.
+    Change,
     /// A value added in a newer version.
     #[serde(other)]
     Unknown,
@@ -187,7 +195,7 @@ pub enum TaskStepKind {
 pub struct TaskStep {
     /// The work that the step does.
     pub kind: TaskStepKind,
-    /// Name of the instance, for a step of a plan, or of the host, for a step of a rolling update.
+    /// Name of the instance, host, user or image, for a step of a plan, a rolling update or a batch.
     pub subject: Option<String>,
     /// State of the step.
     pub state: TaskState,

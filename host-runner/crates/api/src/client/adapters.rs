@@ -284,6 +284,31 @@ impl Client {
         self.call_json(context, call).await
     }
 
+    /// Like [`create`](Self::create), but lets the host restart a guest that cannot take the change. The result
+    /// then still has the former generation.
+    pub async fn update_with_restart(
+        &self,
+        context: &RequestContext,
+        id: Uuid,
+        update: &CreateInstance,
+    ) -> Result<Instance, ClientError> {
+        let call = ApiCall::new(&operations::CREATE_INSTANCE, "change an instance", &[&id])
+            .with_query("restart", Some(true))
+            .with_json(update)?;
+        self.call_json(context, call).await
+    }
+
+    /// Lists the instances with this name: `GET /v1/instances?name=NAME`.
+    pub async fn instances_named(
+        &self,
+        context: &RequestContext,
+        name: &str,
+    ) -> Result<Vec<Instance>, ClientError> {
+        let call = ApiCall::new(&operations::LIST_INSTANCES, "look for an instance", &[])
+            .with_query("name", Some(name));
+        self.call_json(context, call).await
+    }
+
     /// Deletes an instance: `DELETE /v1/instances/{id}`. The agent retains it in the recycle
     /// bin for a limited time.
     ///

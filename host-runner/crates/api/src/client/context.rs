@@ -46,6 +46,18 @@ impl RequestContext {
         }
     }
 
+    /// Names the caller for whom an agent acts, as its own audit log has them.
+    #[must_use]
+    pub fn for_requester(self, login: Option<&str>) -> Self {
+        // It is sent in a header, which admits nothing else.
+        let is_printable = |c: &char| c.is_ascii_graphic() || *c == ' ';
+
+        Self {
+            on_behalf_of: login.map(|login| login.chars().filter(is_printable).collect()),
+            ..self
+        }
+    }
+
     /// Returns whether the client acts for this user of the pool.
     #[doc(hidden)]
     pub fn is_for_user(&self, name: &str) -> bool {

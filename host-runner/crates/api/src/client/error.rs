@@ -186,6 +186,17 @@ impl From<&ClientError> for ApiError {
     }
 }
 
+impl ClientError {
+    /// Wraps an error that did not arrive as the response to a request, such as that of a task.
+    pub fn refused(operation: &'static str, error: ApiError) -> Self {
+        Self::Refused {
+            operation,
+            status: error.code.http_status(),
+            error,
+        }
+    }
+}
+
 impl From<ClientError> for ApiError {
     fn from(error: ClientError) -> Self {
         error.to_api()

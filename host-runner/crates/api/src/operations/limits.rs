@@ -47,5 +47,7 @@ pub const ITEM_BYTES_MAX: usize = 1 << 20;
 pub const LIST_BYTES_MAX: usize = 64 << 20;
 /// For a response with a package, or with a pack file of restic.
 pub const FILE_BYTES_MAX: usize = 256 << 20;
+/// For a request with the specs of a hundred instances, each with the largest user data.
+pub const BATCH_BYTES_MAX: usize = 16 << 20;
 /// For a request with a whole cluster configuration, which has up to a thousand tokens and members.
 pub const CLUSTER_CONFIG_BYTES_MAX: usize = 32 << 20;

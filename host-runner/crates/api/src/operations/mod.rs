@@ -37,8 +37,8 @@ use uuid::Uuid;
 use self::limits::*;
 pub use self::openapi::add_to_document;
 use self::openapi::{Description, PathParameter};
-use self::parameters::{ConsoleUpgrade, EventResumption, GuestSessionUpgrade, Preconditions, ScreenUpgrade};
-pub use self::parameters::{FileQuery, InstanceFilter};
+use self::parameters::{ConsoleUpgrade, EventResumption, GuestSessionUpgrade, InstanceWrite, ScreenUpgrade};
+pub use self::parameters::{EditOptions, FileQuery, InstanceFilter};
 use self::roles::*;
 use crate::types::*;
 

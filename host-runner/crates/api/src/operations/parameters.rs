@@ -67,11 +67,34 @@ pub(super) struct GuestSessionUpgrade {
     upgrade: String,
 }
 
+/// Query parameters of `PUT /v1/instances/{id}`.
+#[derive(Debug, Deserialize, IntoParams)]
+#[into_params(parameter_in = Query)]
+pub struct EditOptions {
+    /// Whether a running guest that cannot take the change is shut down for it, and started again
+    #[serde(default)]
+    #[param(required = false)]
+    pub restart: bool,
+}
+
+/// The parameters of `PUT /v1/instances/{id}`.
+pub(super) struct InstanceWrite;
+
+impl IntoParams for InstanceWrite {
+    fn into_params(_: impl Fn() -> Option<ParameterIn>) -> Vec<Parameter> {
+        [
+            EditOptions::into_params(|| None),
+            Preconditions::into_params(|| None),
+        ]
+        .concat()
+    }
+}
+
 /// The headers that make a write conditional.
 #[derive(IntoParams)]
 #[into_params(parameter_in = Header)]
 #[expect(dead_code, reason = "only describes the headers")]
-pub(super) struct Preconditions {
+struct Preconditions {
     /// `*`: only if the instance does not exist
     #[param(rename = "If-None-Match")]
     if_none_match: Option<String>,

@@ -355,8 +355,9 @@ macro_rules! tables { ($expand:ident) => {
         CREATE_INSTANCE: PUT "/v1/instances/{id}"
             (id: Uuid = "A UUID of any version, chosen by the client") body(&CreateInstance) -> Instance {
             with: edit(), audit(AuditAction::InstanceSet), peers(), roles(MANAGE), timeout(CREATE_TIMEOUT),
-                parameters::<Preconditions>();
+                parameters::<InstanceWrite>();
             responses: 201 "The instance was created", 200 "The instance already existed and now matches the request",
+                202 "The instance is being restarted for the change; follow its task `instance_edit`",
                 400 "Malformed request",
                 409 "The host cannot admit the instance, or the request conflicts with an existing one",
                 412 "The precondition failed", 413 "The body is too large", 422 "A name or number is invalid",
@@ -909,6 +910,7 @@ macro_rules! tables { ($expand:ident) => {
 
         /// Lists the image downloads that are in progress or whose last attempt failed.
         LIST_DOWNLOADS: GET "/v1/downloads" () -> [ImageDownload] {
+            client: downloads "list downloads";
             responses: 200;
         }
 
@@ -1646,6 +1648,23 @@ macro_rules! tables { ($expand:ident) => {
             client: retry_task "retry a task";
             with: audit(AuditAction::TaskRetry), peers(), roles(ADMIN);
             responses: 204 "The operation is queued", 404, 409 "The task cannot be retried";
+        }
+
+        /// Starts a batch of changes to this host and the other hosts of the cluster network.
+        ///
+        /// This host carries it out, even if no client stays connected. Cancel it through its task. Idempotent.
+        START_BATCH: PUT "/v1/batches/{id}" (id: Uuid = "A UUID of any version, chosen by the client") body(&StartBatch) -> Batch {
+            client: start_batch "start a batch";
+            with: audit(AuditAction::BatchStart), body_bytes_max(BATCH_BYTES_MAX), large(), timeout(CREATE_TIMEOUT);
+            responses: 202, 400 "Malformed request", 409 "Too many batches are running",
+                422 "The batch has no steps, or too many";
+        }
+
+        /// Returns a batch that is running, or one of the last that have ended since the agent started.
+        GET_BATCH: GET "/v1/batches/{id}" (id: Uuid = "Batch ID") -> Batch {
+            client: batch "read a batch";
+            with: large();
+            responses: 200, 404;
         }
 
         /// Starts executing a plan.

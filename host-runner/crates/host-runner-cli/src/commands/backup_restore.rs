@@ -13,7 +13,6 @@ use super::backup_job::resolve_target;
 use super::client::{AgentClient, RequestError};
 use super::formatting::{pluralize, suggest_names};
 use super::hosts::{flatten, partition, warn_skipped};
-use super::instance::check_name_is_free;
 use super::instance::clone::print_next_steps;
 use super::lookup::LookupError;
 use super::output::print_json;
@@ -317,7 +316,6 @@ pub(super) async fn restore(common: &CommonArgs, args: BackupRestoreArgs) -> Res
     };
 
     let name = if let Some(new_name) = &args.new_name {
-        Box::pin(check_name_is_free(&agent, new_name)).await?;
         new_name.clone()
     } else {
         name_for_recovery(&register, backup.instance).unwrap_or(backup.name)

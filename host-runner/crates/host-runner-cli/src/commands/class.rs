@@ -4,15 +4,15 @@ use std::collections::HashSet;
 use std::path::Path;
 use std::process::ExitCode;
 
-use api::{CreateInstance, ErrorCode, HostSnapshot, InstanceSpec, User};
-use planner::placement::{Policy, PolicyName};
+use api::{BatchStep, ErrorCode, HostSnapshot, InstanceSpec, StartBatch, User};
+use planner::placement::Policy;
 use pool_ops::classes::{self, ClassSettings, Roster, RosterFile, RosterProblem, Student};
 use serde::Serialize;
 use uuid::Uuid;
 
 use super::client::{AgentClient, RequestError};
 use super::formatting::wire_name;
-use super::instance::{candidate_hosts, create_on, place_together, read_template};
+use super::instance::{candidate_hosts, read_template, survey};
 use super::output::print_json;
 use super::table::{Align, Table};
 use super::{CommandError, error_chain, print, print_notice, refusal, text_file};
@@ -43,7 +43,7 @@ pub async fn run(
 ) -> Result<ExitCode, CommandError> {
     let roster = read_roster(&args.roster)?;
     let agent = AgentClient::connect(common, &args.target).await?;
-    let hosts = candidate_hosts(&agent, true, &[]).await?;
+    let hosts = candidate_hosts(&agent, true).await?;
     let mut template = match &args.template {
         Some(path) => read_template(path, &hosts)?,
         None if args.no_instances => InstanceSpec::new("", "", 0, api::Mib::ZERO),
@@ -92,23 +92,27 @@ pub async fn run(
             student.instance = None;
         }
     }
-    place(&hosts, &spec, &mut students)?;
+    classes::place_students(&survey(&agent, &hosts), Policy::default(), &spec, &mut students)
+        .map_err(|error| RequestError::Failed(error.to_api()))?;
 
-    let (mut rows, mut failure) = (Vec::new(), None);
-    for student in students {
-        let mut row = Enrolled {
-            student,
-            secret: None,
-            error: None,
-        };
-        // The other students' secrets must still be printed.
-        if !args.dry_run
-            && let Err(error) = Box::pin(enroll(&agent, &hosts, &users, &class, &spec, &mut row)).await
-        {
-            row.error = Some(error_chain(&error));
-            failure = Some(error);
+    let unchanged = students.iter().map(|student| Enrolled {
+        student: student.clone(),
+        secret: None,
+        error: None,
+    });
+    let mut rows: Vec<Enrolled> = unchanged.collect();
+    let mut failure = None;
+    if !args.dry_run {
+        let saved =
+            classes::create_users(&agent.client, &agent.context, &class, &spec, &students, &users).await;
+        let saved = saved.map_err(|err| agent.wrap_error(err))?;
+        for (row, saved) in rows.iter_mut().zip(&saved) {
+            row.secret.clone_from(&saved.secret);
         }
-        rows.push(row);
+
+        // The secrets must be printed whatever becomes of the instances.
+        let steps = classes::create_steps(&spec, &students, &saved);
+        failure = create_instances(&agent, steps, &mut rows).await.err();
     }
     if args.output.json {
         print_json(&rows)?;
@@ -186,70 +190,28 @@ fn read_roster(path: &Path) -> Result<Roster, RequestError> {
     Ok(roster)
 }
 
-fn place(
-    hosts: &[(AgentClient, HostSnapshot)],
-    spec: &InstanceSpec,
-    students: &mut [Student],
-) -> Result<(), RequestError> {
-    let planned: Vec<_> = students
-        .iter_mut()
-        .filter_map(|student| student.instance.as_mut())
-        .collect();
-    let request = |name: &str| CreateInstance {
-        generation: 1,
-        start: true,
-        spec: InstanceSpec {
-            name: name.to_owned(),
-            ..spec.clone()
-        },
-    };
-    let requests: Vec<_> = planned
-        .iter()
-        .map(|instance| (instance.id, request(&instance.name)))
-        .collect();
-    if !requests.is_empty() {
-        let chosen = place_together(hosts, &requests, &Policy::from(PolicyName::Spread))
-            .map_err(RequestError::Failed)?;
-        planned
-            .into_iter()
-            .zip(chosen)
-            .for_each(|(instance, host)| instance.host = Some(host));
-    }
-    Ok(())
-}
-
-async fn enroll(
+/// Runs the step of each row that has one, and notes its error there. Fails with the last of them.
+async fn create_instances(
     agent: &AgentClient,
-    hosts: &[(AgentClient, HostSnapshot)],
-    users: &[User],
-    class: &ClassSettings,
-    spec: &InstanceSpec,
-    Enrolled { student, secret, .. }: &mut Enrolled,
+    steps: Vec<Option<BatchStep>>,
+    rows: &mut [Enrolled],
 ) -> Result<(), RequestError> {
-    let mut owner = classes::find_member(users, &class.name, &student.display_name).cloned();
-    if owner.is_none()
-        && let Some(saved) = agent
-            .save_user(classes::user_spec(class, student, spec), false)
-            .await?
-            .pop()
-    {
-        (owner, *secret) = (Some(saved.user), saved.secret);
+    let batch = StartBatch::of(steps.iter().flatten().cloned());
+    let ended = agent.run_batch("creating instances", &batch).await?;
+
+    let mut result = Ok(());
+    let with_steps = rows
+        .iter_mut()
+        .zip(steps)
+        .filter_map(|(row, step)| Some((row, step?)));
+    for ((row, step), status) in with_steps.zip(ended) {
+        if let Err(error) = status.to_result() {
+            let error = agent.step_error(&step, error);
+            row.error = Some(error_chain(&error));
+            result = Err(error);
+        }
     }
-    if let Some((owner, instance)) = owner.zip(student.instance.as_ref())
-        && let Some((host, snapshot)) = hosts
-            .iter()
-            .find(|(host, _)| Some(host.host_id()) == instance.host)
-    {
-        let request = CreateInstance {
-            generation: 1,
-            start: true,
-            spec: classes::instance_spec(spec, &instance.name, &owner),
-        };
-        create_on(host, snapshot, instance.id, &request)
-            .await
-            .map_err(|err| host.wrap_error(err))?;
-    }
-    Ok(())
+    result
 }
 
 fn format_table(agent: &AgentClient, rows: &[Enrolled]) -> String {

@@ -1,16 +1,16 @@
 //! `image`: dispatches its subcommands, and implements those that go through an agent.
 
-use std::io;
 use std::path::Path;
 use std::process::ExitCode;
 use std::time::Duration;
 
 use api::generalize::IdentityStash;
 use api::{
-    CatalogueImage, DownloadImage, DownloadStep, ErrorCode, Image, ImageDownload, PoolImage, RunState,
+    BatchAction, CatalogueImage, DownloadImage, DownloadStep, ErrorCode, Image, ImageDownload, PoolImage,
     TakeSnapshot, Task, TaskKind, TaskState, UploadChunk,
 };
-use tokio::io::AsyncReadExt as _;
+use pool_ops::snapshots;
+use pool_ops::upload::{UploadError, check_file, upload_image};
 use uuid::Uuid;
 
 use super::client::{AgentClient, RequestError};
@@ -20,15 +20,12 @@ use super::output::{OnHost, confirm, print_json};
 use super::progress::Progress;
 use super::table::{Align, Table};
 use super::wait::{KnownTasks, Waiter};
-use super::{CommandError, error_chain, image_store, print, print_notice, refusal, snapshot};
+use super::{CommandError, image_store, print, print_notice, refusal, snapshot};
 use crate::args::{
     CommonArgs, ConfirmArgs, ImageCommand, ImageListArgs, ImageNameArgs, ImageSaveArgs, NewImageArgs,
 };
-use crate::images::ImageError;
 use crate::sys::fs::file_error;
 
-/// Large enough for throughput on a fast connection, and small enough not to time out on a slow one.
-const CHUNK_BYTES: u64 = 2 << 20;
 /// Time that a host gets to stop a cancelled job.
 const CANCEL_TIMEOUT: Duration = Duration::from_secs(60);
 
@@ -251,93 +248,90 @@ async fn active_step(agent: &AgentClient, name: &str) -> Result<Option<DownloadS
         .filter(|step| *step != DownloadStep::Failed))
 }
 
-/// Refuses a name that the host would refuse, before a guest notices a snapshot.
-async fn check_name_is_free(agent: &AgentClient, args: &NewImageArgs) -> Result<(), RequestError> {
-    let name = &args.image.name;
-    let snapshot = agent.client.snapshot(&agent.context).await;
-    let snapshot = snapshot.map_err(|err| agent.wrap_error(err))?;
-    if !args.replace && snapshot.find_image(name).is_some() {
-        let taken = ImageError::NameTaken { name: name.clone() };
-        return Err(refusal(ErrorCode::NameTaken, taken.to_string()));
-    }
-
-    if active_step(agent, name).await?.is_none() {
-        return Ok(());
-    }
-    let message = format!(
-        "{} is already creating image {name}; wait for it, or run `millpondctl image cancel {name}`",
-        agent.host_name()
-    );
-    Err(refusal(ErrorCode::NameTaken, message))
-}
-
 async fn save(common: &CommonArgs, args: &ImageSaveArgs) -> Result<(), CommandError> {
     let agent = AgentClient::connect(common, &args.image.image.target).await?;
     let located = agent.find_instance(&args.instance).await?;
     let (agent, image) = (&located.agent, &args.image);
-    let request = |snapshot| DownloadImage {
-        instance: Some(located.instance.id),
-        snapshot,
-        ..DownloadImage::default()
-    };
-    let is_running = located.instance.state == RunState::Running;
-    if args.snapshot.is_some() || !(is_running || args.remove_identity) {
+
+    if args.snapshot.is_some() || !(snapshots::is_needed_for_image(&located.instance) || args.remove_identity)
+    {
         let snapshot = (args.snapshot.as_ref()).map(|name| snapshot::find(&located.instance, name));
-        let request = request(snapshot.transpose()?.map(|snapshot| snapshot.id));
+        let request = DownloadImage {
+            instance: Some(located.instance.id),
+            snapshot: snapshot.transpose()?.map(|snapshot| snapshot.id),
+            ..DownloadImage::default()
+        };
         return Box::pin(download(agent, image, request, Waiter::if_requested(image.wait))).await;
     }
+
     let name = &image.image.name;
-    Box::pin(check_name_is_free(agent, image)).await?;
-    let (id, waiter) = (Uuid::now_v7(), Waiter::new(image.wait.timeout));
-    let temporary = TakeSnapshot {
-        name: format!("for-image-{name}"),
-        without_identity: args.remove_identity,
-        memory: false,
-    };
-    let saved = match Box::pin(take_snapshot(&located, id, &temporary, args, &waiter)).await {
-        Ok(()) => {
-            let saved = Box::pin(download(agent, image, request(Some(id)), Some(waiter))).await;
-            // After a timeout, the host still reads the snapshot.
-            if saved.is_err() && !matches!(active_step(agent, name).await, Ok(None)) {
-                print_notice(&format!(
-                    "delete snapshot {} when the image is ready",
-                    temporary.name
-                ));
-                return saved;
-            }
-            saved
-        }
-        // The snapshot must not stay: one that completes after the guest has its identity back contains it.
-        Err(error) => Err(error.into()),
-    };
-    if let Err(error) = snapshot::delete(&located, id).await {
-        print_notice(&format!(
-            "cannot delete snapshot {}: {}",
-            temporary.name,
-            error_chain(&error)
-        ));
+    let checked = snapshots::check_image_name(&agent.client, &agent.context, name, image.replace).await;
+    checked.map_err(|err| agent.wrap_error(err))?;
+    if image.replace {
+        check_image_write(agent).await?;
     }
-    saved
+
+    let waiter = Waiter::new(image.wait.timeout);
+    let mut snapshot = snapshots::temporary(located.instance.id, name);
+    if args.remove_identity
+        && let Some(snapshot_name) = snapshot.take_as.take()
+    {
+        Box::pin(take_without_identity(
+            &located,
+            snapshot.id,
+            snapshot_name,
+            args,
+            &waiter,
+        ))
+        .await?;
+    }
+
+    let action = BatchAction::SaveImage {
+        snapshot,
+        image: name.clone(),
+        request: DownloadImage {
+            title: image.title.clone(),
+            replace: image.replace,
+            ..DownloadImage::default()
+        },
+    };
+    print_notice(&format!("saving {} as image {name}", located.name()));
+    waiter
+        .follow(&format!("image {name}"), agent.run_step(name, action))
+        .await?;
+    report_ready(agent, image, TaskKind::ImageSave).await
 }
 
-/// Takes a snapshot, with the guest's identity stashed meanwhile if the request says so.
-async fn take_snapshot(
+/// Takes a snapshot while the guest lacks its identity, which only this computer's SSH login can remove.
+async fn take_without_identity(
     located: &Located,
     id: Uuid,
-    request: &TakeSnapshot,
+    name: String,
     args: &ImageSaveArgs,
     waiter: &Waiter,
 ) -> Result<(), RequestError> {
-    if !request.without_identity {
-        return snapshot::take_with_id(located, id, request, waiter)
-            .await
-            .map(drop);
-    }
+    let request = TakeSnapshot {
+        name,
+        without_identity: true,
+        memory: false,
+    };
     let route = GuestRoute::new(located, args.user.as_deref(), &args.options)?;
+
     let stash = IdentityStash::create(route.unattended_ssh()).await?;
-    let taken = snapshot::take_with_id(located, id, request, waiter).await;
-    stash.restore().await?;
-    taken.map(drop)
+    let taken = snapshot::take_with_id(located, id, &request, waiter).await;
+    let result = stash.restore().await.map_err(RequestError::from).and(taken);
+
+    // A snapshot that completes after the guest has its identity back contains it.
+    if result.is_err()
+        && let Err(error) = snapshot::delete(located, id).await
+    {
+        print_notice(&format!(
+            "cannot delete snapshot {}: {}",
+            request.name,
+            super::error_chain(&error)
+        ));
+    }
+    result.map(drop)
 }
 
 async fn download(
@@ -398,41 +392,31 @@ async fn upload(
     path: &Path,
     digest: Option<String>,
 ) -> Result<ImageDownload, CommandError> {
-    let unusable = |reason: &str| file_error("upload", path)(io::Error::other(reason));
-    // Checked before opening, which would block on a FIFO.
-    let metadata = tokio::fs::metadata(path)
-        .await
-        .map_err(file_error("read", path))?;
-    if !metadata.is_file() || metadata.len() == 0 {
-        return Err(unusable("it is empty or not a regular file").into());
-    }
-    let mut file = tokio::fs::File::open(path)
-        .await
-        .map_err(file_error("read", path))?;
+    check_file(path).await.map_err(file_error("upload", path))?;
     check_image_write(agent).await?;
-    let mut chunk = UploadChunk {
-        total: metadata.len(),
+
+    let description = UploadChunk {
         digest,
         title: args.title.clone(),
-        upload: Some(Uuid::now_v7()),
         replace: args.replace,
         ..UploadChunk::default()
     };
     let (mut progress, label) = (Progress::new(), format!("uploading {}", path.display()));
-    loop {
-        let (length, mut bytes) = (CHUNK_BYTES.min(chunk.total - chunk.at), Vec::new());
-        let read = (&mut file).take(length).read_to_end(&mut bytes).await;
-        if (read.map_err(file_error("read", path))? as u64) < length {
-            return Err(unusable("it was truncated meanwhile").into());
-        }
-        let sent = (agent.client).upload_image_chunk(&agent.context, &args.image.name, &chunk, bytes.into());
-        let state = sent.await.map_err(|err| agent.wrap_error(err))?;
-        chunk.at += length;
-        progress.show(&label, u8::try_from(chunk.at * 100 / chunk.total).ok());
-        if chunk.at == chunk.total {
-            return Ok(state);
-        }
-    }
+    let on_progress = |percent| progress.show(&label, Some(percent));
+    let connect = || std::future::ready(Ok(agent.client.clone()));
+
+    let uploaded = upload_image(
+        connect,
+        &agent.context,
+        path,
+        &args.image.name,
+        description,
+        on_progress,
+    );
+    uploaded.await.map_err(|error| match error {
+        UploadError::File(err) => file_error("upload", path)(err).into(),
+        UploadError::Host(err) => agent.wrap_error(err).into(),
+    })
 }
 
 /// Reports an image that the host has begun to create, and waits for it on request.
@@ -466,7 +450,13 @@ async fn finish(
     let is_joined = |task: &Task| kinds.contains(&task.kind) && task.state != TaskState::Cancelled;
     let creates_image = |task: &Task| task.target.name == *name && (task.kind == kind || is_joined(task));
     waiter.new_task(agent, before, creates_image).await?;
-    print_notice(&format!("image {name} is ready on {host}"));
+    report_ready(agent, args, kind).await
+}
+
+async fn report_ready(agent: &AgentClient, args: &NewImageArgs, kind: TaskKind) -> Result<(), CommandError> {
+    let name = &args.image.name;
+
+    print_notice(&format!("image {name} is ready on {}", agent.host_name()));
     if kind != TaskKind::ImageDownload {
         print_notice(&format!(
             "it is private; `millpondctl image share {name}` lets all users use it"

@@ -8,6 +8,7 @@ mod backup_lock;
 mod backup_restore;
 mod backup_retention;
 mod backup_target;
+mod batches;
 mod capacity;
 mod certificate;
 mod class;

@@ -7,7 +7,6 @@ use api::{DeletedInstance, RestoreInstance};
 use uuid::Uuid;
 
 use super::client::{AgentClient, RequestError};
-use super::instance::check_name_is_free_elsewhere;
 use super::lookup::find_by_name_or_id;
 use super::output::{OnHost, confirm, print_json};
 use super::table::{Align, Table};
@@ -32,12 +31,6 @@ pub async fn run(common: &CommonArgs, command: RecycleBinCommand) -> Result<Exit
             output,
         } => {
             let (host, deleted) = Box::pin(locate(common, &instance)).await?;
-
-            // The host checks its own names, and explains how to choose another.
-            let name = new_name.as_ref().unwrap_or(&deleted.spec.name);
-            if !host.is_pinned() {
-                Box::pin(check_name_is_free_elsewhere(&host, name)).await?;
-            }
 
             let request = RestoreInstance { name: new_name };
             let restored = host.client.restore(&host.context, deleted.id, &request).await;

@@ -71,6 +71,20 @@ impl Waiter {
         self.timeout.is_some()
     }
 
+    /// Waits for an operation that an agent carries out. `what` is as for [`until`](Self::until).
+    pub(super) async fn follow<T>(
+        &self,
+        what: &str,
+        operation: impl Future<Output = Result<T, RequestError>>,
+    ) -> Result<T, RequestError> {
+        let Some(timeout) = self.timeout else {
+            return operation.await;
+        };
+
+        let ended = tokio::time::timeout_at(self.started_at + timeout, operation).await;
+        ended.unwrap_or_else(|_| Err(timed_out(timeout, what)))
+    }
+
     /// Polls until `poll` returns a value. `what` completes "waiting for", as in "instance web to stop".
     pub(super) async fn until<T>(
         &self,
@@ -89,11 +103,7 @@ impl Waiter {
                 .timeout
                 .filter(|timeout| self.started_at.elapsed() >= *timeout)
             {
-                let message = format!(
-                    "timed out after {} s while waiting for {what}; the operation continues",
-                    timeout.as_secs()
-                );
-                return Err(RequestError::Failed(ApiError::new(ErrorCode::TimedOut, message)));
+                return Err(timed_out(timeout, what));
             }
             tokio::time::sleep(interval).await;
             interval = POLL_INTERVAL_MAX.min(interval * 2);
@@ -146,6 +156,14 @@ impl Waiter {
         let id = self.until("the task to start", poll).await?;
         self.task(agent, id).await
     }
+}
+
+fn timed_out(timeout: Duration, what: &str) -> RequestError {
+    let message = format!(
+        "timed out after {} s while waiting for {what}; the operation continues",
+        timeout.as_secs()
+    );
+    RequestError::Failed(ApiError::new(ErrorCode::TimedOut, message))
 }
 
 fn describe(task: &Task) -> String {

@@ -150,19 +150,6 @@ pub fn site(snapshot: &HostSnapshot) -> Option<&str> {
     snapshot.host.pool.as_ref()?.site.as_deref()
 }
 
-/// Chooses a host for an instance. `label` names the instance in the error message.
-///
-/// # Errors
-/// Fails if no eligible host can run the instance.
-pub fn place_instance(
-    spec: &InstanceSpec,
-    snapshots: &[HostSnapshot],
-    is_eligible: impl Fn(&HostSnapshot) -> bool,
-    label: &str,
-) -> Result<Uuid, ApiError> {
-    Placer::new(snapshots, is_eligible)?.choose(spec, label)
-}
-
 /// Places instances one after another on the planner's model of the pool.
 #[derive(Debug)]
 pub struct Placer<'a> {
@@ -185,7 +172,7 @@ impl<'a> Placer<'a> {
         Ok(Self { pool, snapshots })
     }
 
-    /// Chooses a host for an instance; see [`place_instance`].
+    /// Chooses a host for an instance. `label` names it in the error, if no eligible host can run it.
     pub fn choose(&mut self, spec: &InstanceSpec, label: &str) -> Result<Uuid, ApiError> {
         self.choose_for(&needs_of(spec, &host_ids(self.snapshots)), label)
     }

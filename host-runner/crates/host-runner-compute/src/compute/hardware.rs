@@ -107,7 +107,16 @@ impl InstanceManager {
                 tracing::warn!(image = name, %error, "cannot start copying a CD");
             }
 
-            match self.admission.images.describe(name).await {
+            let mut described = self.admission.images.describe(name).await;
+            if name == api::VIRTIO_WIN_IMAGE && matches!(described, Err(ImageError::NotFound { .. })) {
+                // The drivers have a known source, so nobody has to ask for them.
+                if let Err(error) = downloads.request_download(name, &api::DownloadImage::default()) {
+                    tracing::warn!(%error, "cannot start downloading the driver CD");
+                }
+                described = self.admission.images.describe(name).await;
+            }
+
+            match described {
                 Ok(image) if image.cd.is_some() => {}
                 Ok(_) => {
                     return Err(InstanceError::NotACd {

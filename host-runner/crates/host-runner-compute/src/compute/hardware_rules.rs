@@ -91,24 +91,6 @@ pub fn check_macs_free(
     Ok(())
 }
 
-/// Returns whether a running guest can take an update of its spec. Placement, autostart and the texts do not affect the
-/// guest, and disks, port forwards and firewall rules are changed online.
-pub fn can_apply_online(current: &InstanceSpec, requested: &InstanceSpec) -> bool {
-    let rest = InstanceSpec {
-        placement: current.placement.clone(),
-        disks: current.disks.clone(),
-        note: current.note.clone(),
-        tags: current.tags.clone(),
-        description: current.description.clone(),
-        ports: current.ports.clone(),
-        udp_ports: current.udp_ports.clone(),
-        firewall: current.firewall.clone(),
-        autostart: current.autostart,
-        ..requested.clone()
-    };
-    rest == *current
-}
-
 /// Takes over growth within the hot-plug range, and a new guarantee. A smaller memory size stays pending until the guest has
 /// released the difference.
 fn take_live_size(live: &mut HardwareConfig, requested: &HardwareConfig) {

@@ -19,8 +19,8 @@ use crate::compute::container_volumes;
 use crate::compute::disk_move_error::DiskMoveError;
 use crate::compute::firewall_rules::{check_enforceable, drop_empty_members};
 use crate::compute::hardware_rules::{
-    can_apply_online, check_disk_images_unchanged, check_macs_free, check_not_tied_to_host,
-    check_pending_hardware, normalize_hardware, replace_spec,
+    check_disk_images_unchanged, check_macs_free, check_not_tied_to_host, check_pending_hardware,
+    normalize_hardware, replace_spec,
 };
 use crate::compute::reconciler::{Reconciler, check_port_change};
 use crate::compute::recycle_bin::RecycleBin;
@@ -174,37 +174,9 @@ impl InstanceManager {
         let origin = self
             .find_origin(id, disk_sources.as_ref().map(|(source, _)| *source))
             .await;
-        // A service member's settings were validated with its service, possibly by an earlier version.
-        if let Some(settings) = &mut body.spec.first_boot
-            && body.spec.placement.service.is_none()
-        {
-            let previous = origin.as_ref().and_then(|origin| origin.spec.first_boot.as_ref());
-            cloud_init::validate(settings, previous)?;
-        }
-        let origin_spec = origin.as_ref().map(|origin| &origin.spec);
-        normalize_hardware(&mut body.spec);
-        drop_empty_members(&mut body.spec);
-        validation::check_create(&body)?;
-        self.check_new_cds(&body.spec, origin_spec).await?;
-        if let Some(current) = origin
-            .as_ref()
-            .filter(|origin| origin.id == id && origin.generation < body.generation)
-        {
-            container_volumes::check_change(&self.files, current, &body.spec).await?;
-        }
-        let image = match &origin {
-            Some(origin) if !body.spec.changes_container_image(&origin.spec) => {
-                self.admission.image_of(origin).await
-            }
-            _ => ImageRef::new(&body.spec.image, digest.as_deref()),
-        };
-        let mut inputs = self
-            .admission
-            .gather_inputs(&body.spec, image, measurement)
+        let inputs = self
+            .validate(id, &mut body, origin.as_ref(), digest.as_deref(), measurement)
             .await?;
-        if origin.is_none() {
-            self.admission.add_disk_images(&body.spec, &mut inputs).await?;
-        }
         let upserted = self
             .registry
             .upsert(
@@ -262,6 +234,49 @@ impl InstanceManager {
         }
         self.reconciler.wake(id);
         Ok((outcome, record.to_api()))
+    }
+
+    /// Normalizes and checks a request as far as that needs no lock, and returns what its admission depends on.
+    pub(super) async fn validate(
+        &self,
+        id: Uuid,
+        body: &mut CreateInstance,
+        origin: Option<&InstanceRecord>,
+        digest: Option<&str>,
+        measurement: Measurement,
+    ) -> Result<AdmissionInputs, InstanceError> {
+        // A service member's settings were validated with its service, possibly by an earlier version.
+        if let Some(settings) = &mut body.spec.first_boot
+            && body.spec.placement.service.is_none()
+        {
+            let previous = origin.and_then(|origin| origin.spec.first_boot.as_ref());
+            cloud_init::validate(settings, previous)?;
+        }
+        normalize_hardware(&mut body.spec);
+        drop_empty_members(&mut body.spec);
+        validation::check_create(body)?;
+
+        self.check_new_cds(&body.spec, origin.map(|origin| &origin.spec))
+            .await?;
+        if let Some(current) = origin.filter(|origin| origin.id == id && origin.generation < body.generation)
+        {
+            container_volumes::check_change(&self.files, current, &body.spec).await?;
+        }
+
+        let image = match origin {
+            Some(origin) if !body.spec.changes_container_image(&origin.spec) => {
+                self.admission.image_of(origin).await
+            }
+            _ => ImageRef::new(&body.spec.image, digest),
+        };
+        let mut inputs = self
+            .admission
+            .gather_inputs(&body.spec, image, measurement)
+            .await?;
+        if origin.is_none() {
+            self.admission.add_disk_images(&body.spec, &mut inputs).await?;
+        }
+        Ok(inputs)
     }
 
     /// Returns the instance that is being updated, or else the one that is being cloned.
@@ -405,7 +420,7 @@ impl InstanceManager {
 
     /// Decides how a create request applies to an existing instance. An older generation is stale, the same
     /// generation must have the same spec, and a newer one is applied.
-    fn decide_update(
+    pub(super) fn decide_update(
         &self,
         current: &InstanceRecord,
         body: &CreateInstance,
@@ -465,7 +480,7 @@ impl InstanceManager {
                 check_not_moving_disk(current)?;
                 inputs.check_pools_available(&body.spec)?;
             }
-            let can_apply_online = can_apply_online(&current.spec, &body.spec);
+            let can_apply_online = current.spec.can_change_online(&body.spec);
             if !can_apply_online && current.memory_allocated() > Mib::ZERO {
                 return Err(wrong_state(current, "change"));
             }

@@ -24,6 +24,7 @@ pub mod rbd_upkeep;
 pub mod reconciler;
 pub mod recycle_bin;
 pub mod reinstall;
+mod restart_check;
 pub mod safety_snapshots;
 pub mod shutdown;
 mod snapshot_image;

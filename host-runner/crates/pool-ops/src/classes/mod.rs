@@ -3,6 +3,7 @@
 //! A class is the set of users who name it, and a student is recognized by their display name. Each step first
 //! looks at what exists, so a roster can be submitted again, from any client, without creating duplicates.
 
+mod enroll;
 mod roster;
 mod student_spec;
 mod types;
@@ -13,6 +14,7 @@ use api::{InstanceSpec, Mib, Quota, User, UserRole, UserSpec};
 use input::words::normalize;
 use uuid::Uuid;
 
+pub use self::enroll::{create_steps, create_users, place_students};
 use self::roster::RosterEntry;
 pub use self::roster::{Roster, decode as decode_roster, parse as parse_roster};
 pub use self::student_spec::derive as student_spec;
@@ -71,13 +73,13 @@ pub fn members<'a>(users: &'a [User], class: &'a str) -> impl Iterator<Item = &'
 }
 
 /// Returns the user of a student.
-pub fn find_member<'a>(users: &'a [User], class: &'a str, display_name: &str) -> Option<&'a User> {
+fn find_member<'a>(users: &'a [User], class: &'a str, display_name: &str) -> Option<&'a User> {
     let key = normalize(display_name);
     members(users, class).find(|user| normalize(&user.spec.display_name) == key)
 }
 
 /// Returns the spec of the instance that `owner` gets. `spec` is the result of [`student_spec`].
-pub fn instance_spec(spec: &InstanceSpec, name: &str, owner: &User) -> InstanceSpec {
+fn instance_spec(spec: &InstanceSpec, name: &str, owner: &User) -> InstanceSpec {
     let mut spec = spec.clone();
     name.clone_into(&mut spec.name);
     spec.note = Some(owner.spec.display_name.clone());
@@ -86,7 +88,7 @@ pub fn instance_spec(spec: &InstanceSpec, name: &str, owner: &User) -> InstanceS
 }
 
 /// Returns an owner whose quota covers exactly one instance with `spec`, or none if the student is to get none.
-pub fn user_spec(class: &ClassSettings, student: &Student, spec: &InstanceSpec) -> UserSpec {
+fn user_spec(class: &ClassSettings, student: &Student, spec: &InstanceSpec) -> UserSpec {
     let spec = student.instance.as_ref().map(|_| spec);
 
     UserSpec {

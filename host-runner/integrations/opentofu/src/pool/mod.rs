@@ -1,18 +1,16 @@
 //! A pool, reached through one of its hosts.
 
-mod placement;
 mod settings;
 mod survey;
 
 use std::time::Duration;
 
 use api::client::{Client, ClientError, RequestContext};
-use api::{HostSnapshot, PeerState, PoolMember};
+use api::{ApiError, ErrorCode, HostSnapshot, PeerState, PoolMember};
 use tokio::sync::{Semaphore, SemaphorePermit};
 use tokio::time::Instant;
 use uuid::Uuid;
 
-pub use placement::choose_host;
 pub use settings::Settings;
 pub use survey::{Located, Survey};
 
@@ -99,6 +97,17 @@ impl Pool {
             started: Instant::now(),
             timeout: self.timeout,
         }
+    }
+}
+
+impl pool_ops::batch::Hosts for Survey {
+    fn client(&self, host: Uuid) -> std::result::Result<Client, ClientError> {
+        let found = self.reachable.iter().find(|(known, _)| known.id == host);
+        let unreachable = || ApiError::new(ErrorCode::Unreachable, "the host does not respond");
+
+        found
+            .map(|(host, _)| host.agent.client.clone())
+            .ok_or_else(|| ClientError::refused("reach a host", unreachable()))
     }
 }
 

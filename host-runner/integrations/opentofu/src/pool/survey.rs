@@ -101,6 +101,18 @@ impl Survey {
         find_one("host", name_or_id, self.hosts(), |host| (host.id, host.name()))
     }
 
+    /// Returns what the choice of a new instance's host needs.
+    pub fn for_placement(&self) -> pool_ops::create::Survey {
+        let snapshots = self.reachable.iter().map(|(_, snapshot)| snapshot);
+        let name_of = |snapshot: &HostSnapshot| {
+            let host = self.hosts().find(|host| host.id == snapshot.host.id);
+            host.map_or(snapshot.host.hostname.as_str(), Host::name)
+                .to_owned()
+        };
+
+        pool_ops::create::Survey::of_snapshots(snapshots, api::Timestamp::default(), name_of)
+    }
+
     /// Fails if a host did not answer, which may have `object`.
     pub fn require_complete(&self, object: &str) -> Result<()> {
         self.unreachable.first().map_or(Ok(()), |host| {

@@ -9,8 +9,8 @@ use api::{
 };
 use async_trait::async_trait;
 use futures::future::join_all;
+use pool_ops::upload::{UploadError, upload_image};
 use serde::{Deserialize, Serialize};
-use tokio::io::AsyncReadExt as _;
 use uuid::Uuid;
 
 use super::Resource;
@@ -21,7 +21,6 @@ use crate::pool::{Agent, Host, Pool, Survey};
 
 const KIND: &str = "image";
 const HIDDEN_URL: &str = "(sensitive URL)";
-const UPLOAD_CHUNK_BYTES: u64 = 1 << 20;
 
 #[derive(Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
@@ -273,33 +272,20 @@ impl ImageResource {
     }
 
     async fn upload(&self, agent: &Agent, path: &Path) -> Result<()> {
-        let read_error = |err| Error::ReadFile {
-            path: path.to_owned(),
-            err,
-        };
-        let mut file = tokio::fs::File::open(path).await.map_err(read_error)?;
-        let mut chunk = UploadChunk {
-            total: file.metadata().await.map_err(read_error)?.len(),
+        let description = UploadChunk {
             digest: self.checksum.clone(),
-            upload: Some(Uuid::now_v7()),
             replace: true,
             ..UploadChunk::default()
         };
-        loop {
-            let mut bytes = Vec::new();
-            let mut part = (&mut file).take(UPLOAD_CHUNK_BYTES);
-            let length = part.read_to_end(&mut bytes).await.map_err(read_error)?;
-            if length == 0 {
-                return Err(read_error(std::io::ErrorKind::UnexpectedEof.into()));
-            }
-            let sent = agent
-                .client
-                .upload_image_chunk(&agent.context, &self.name, &chunk, bytes.into());
-            agent.check(sent.await)?;
-            chunk.at += length as u64;
-            if chunk.at >= chunk.total {
-                return Ok(());
-            }
+        let connect = || std::future::ready(Ok(agent.client.clone()));
+
+        match upload_image(connect, &agent.context, path, &self.name, description, |_| {}).await {
+            Ok(_) => Ok(()),
+            Err(UploadError::Host(error)) => agent.check(Err(error)),
+            Err(UploadError::File(err)) => Err(Error::ReadFile {
+                path: path.to_owned(),
+                err,
+            }),
         }
     }
 

@@ -4,10 +4,12 @@ use std::collections::BTreeMap;
 use std::net::Ipv4Addr;
 
 use api::{
-    ApiError, CreateInstance, ErrorCode, Instance, InstanceSpec, MigrateInstance, MigrationPhase,
-    PortForwardSpec, RunState, StopInstance,
+    ApiError, ErrorCode, Instance, InstanceSpec, MigrateInstance, MigrationPhase, PortForwardSpec, RunState,
+    StopInstance,
 };
 use async_trait::async_trait;
+use pool_ops::create::{self, Conflicts, CreateError, NewInstances, PlanError, plan_one};
+use pool_ops::edit::{self, Downtime};
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
@@ -16,7 +18,7 @@ use super::{Resource, read_clearable};
 use crate::error::{Error, Result};
 use crate::plugin::proto::Diagnostic;
 use crate::plugin::{Attribute, Object, Schema, Type};
-use crate::pool::{Located, Pool, choose_host, find_one};
+use crate::pool::{Located, Pool, find_one};
 
 const KIND: &str = "instance";
 /// The attributes that an agent changes only while the instance is stopped.
@@ -124,25 +126,30 @@ impl Resource for InstanceResource {
         self.write_to(&mut spec);
         let turn = pool.placement_turn().await?;
         let survey = pool.survey().await?;
-        // An agent checks only its own host.
-        if survey.instances().any(|(_, other)| other.spec.name == self.name) {
-            let name = self.name.clone();
-            return Err(Error::Exists { kind: KIND, name });
-        }
-        let host = match &self.host {
-            Some(name) => survey.find_host(name)?,
-            None => choose_host(&survey, &spec)?,
+        let host = self
+            .host
+            .as_deref()
+            .map(|name| survey.find_host(name))
+            .transpose()?;
+        let id = Uuid::now_v7();
+        let request = NewInstances {
+            host: host.map(|host| host.id),
+            ..NewInstances::named(spec, [(id, self.name.clone())])
         };
-        let request = CreateInstance {
-            generation: 1,
-            spec,
-            start: self.running,
+
+        let placement = survey.for_placement();
+        let choose = |conflicts: &Conflicts| plan_one(&placement, &request, conflicts);
+        let context = pool.entry().context;
+        let (host, created) = match create::one(&survey, &context, &request, self.running, choose).await {
+            Ok((host, _)) => (host, Ok(())),
+            Err(CreateError::Host(host, error)) => (host, Err(error)),
+            Err(CreateError::Plan(error)) => return Err(self.plan_error(error)),
         };
-        let (id, agent) = (Uuid::now_v7(), &host.agent);
-        (self.id, self.current_host_id) = (Some(id), Some(host.id));
-        let created = agent.check(agent.client.create(&agent.context, id, &request).await);
-        if created.as_ref().is_err_and(Error::is_refusal) {
-            self.id = None;
+
+        // Without an answer the instance may exist, so the state must know where to look for it.
+        let created = survey.find_host(&host.to_string())?.agent.check(created);
+        if !created.as_ref().is_err_and(Error::is_refusal) {
+            (self.id, self.current_host_id) = (Some(id), Some(host));
         }
         created?;
         drop(turn);
@@ -169,13 +176,7 @@ impl Resource for InstanceResource {
         if let Some(host) = self.host.as_ref().filter(|_| self.host != prior.host) {
             self.migrate(pool, host).await?;
         }
-        if let Err(error) = self.change_spec(pool).await {
-            if current.running {
-                // A refused change must not leave the instance shut down. The refusal is what the user needs.
-                let _ = self.set_power_state(pool, true).await;
-            }
-            return Err(error);
-        }
+        self.change_spec(pool).await?;
         let settled = self.set_power_state(pool, self.running).await?;
         self.read_from(&settled);
         Ok(())
@@ -279,50 +280,50 @@ impl InstanceResource {
         })
     }
 
-    /// Changes the spec, and shuts the instance down first if the change needs that.
+    fn plan_error(&self, error: PlanError) -> Error {
+        let name = self.name.clone();
+
+        match error {
+            PlanError::NameTaken { .. } => Error::Exists { kind: KIND, name },
+            PlanError::NoHost { diagnosis, .. } => Error::NoRoom {
+                name,
+                reason: diagnosis.to_string(),
+            },
+            PlanError::UnknownHost(id) => Error::HostUnreachable {
+                host: self.host.clone().unwrap_or_else(|| id.to_string()),
+                object: format!("room for {name}"),
+            },
+            other => Error::NoRoom {
+                name,
+                reason: other.to_string(),
+            },
+        }
+    }
+
+    /// Changes the spec. The host restarts a guest that cannot take the change, unless it is to stop anyway.
     async fn change_spec(&self, pool: &Pool) -> Result<()> {
-        let mut found = self.require(pool).await?;
+        let found = if self.running {
+            self.require(pool).await?
+        } else {
+            self.set_power_state(pool, false).await?
+        };
         let (agent, current) = (&found.host.agent, &found.instance);
         let mut wanted = current.spec.clone();
         self.write_to(&mut wanted);
-        // Only growth is certain to be complete when the request returns.
-        let grows = wanted != current.spec && wanted.memory_mib >= current.spec.memory_mib;
-        if let Some(config) = current.live_resize(&wanted).filter(|_| self.running && grows) {
-            let resized = agent.client.set_hardware(&agent.context, current.id, &config);
-            return agent.check(resized.await).map(drop);
-        }
-        if !self.running || self.needs_shutdown(&found.instance.spec) {
-            let stopped = self.set_power_state(pool, false).await;
-            if stopped.is_err() && self.running {
-                // The instance is in use, so it must run again if its guest does shut down.
-                let _best_effort = agent.client.start(&agent.context, current.id).await;
-            }
-            found = stopped?;
-        }
-        let (agent, instance) = (&found.host.agent, &found.instance);
-        let mut request = CreateInstance {
-            generation: instance.generation.saturating_add(1),
-            spec: instance.spec.clone(),
-            start: false,
-        };
-        self.write_to(&mut request.spec);
-        if request.spec != instance.spec {
-            agent.check(agent.client.create(&agent.context, instance.id, &request).await)?;
-        }
-        Ok(())
-    }
 
-    fn needs_shutdown(&self, current: &InstanceSpec) -> bool {
-        let mut wanted = current.clone();
-        self.write_to(&mut wanted);
-        let without_online_changes = InstanceSpec {
-            placement: current.placement.clone(),
-            disks: current.disks.clone(),
-            note: current.note.clone(),
-            ports: current.ports.clone(),
-            ..wanted
-        };
-        without_online_changes != *current
+        // Of a live resize, only growth is certain to be complete when the request returns.
+        let grows_live =
+            current.live_resize(&wanted).is_some() && wanted.memory_mib >= current.spec.memory_mib;
+        if !current.wanted_running || grows_live || current.spec.can_change_online(&wanted) {
+            let saved = edit::save(&agent.client, &agent.context, current, wanted, Downtime::Never);
+            return agent.check(saved.await).map(drop);
+        }
+
+        let info = agent.check(agent.client.host(&agent.context).await)?;
+        let supported = info.check_edit_with_restart(found.host.name());
+        supported.map_err(|error| Error::agent(found.host.name(), error))?;
+        let saved = edit::save_with_restart(&agent.client, &agent.context, current, wanted);
+        agent.check(saved.await).map(drop)
     }
 
     async fn set_power_state(&self, pool: &Pool, running: bool) -> Result<Located> {

@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use api::client::RequestContext;
 use api::{ClusterConfig, HostInfo, IngressConfig, IngressPort, NetworkMode};
-use pool_ops::gateway;
+use pool_ops::gateway::{self, GatewayChange, GatewayError, Members};
 use uuid::Uuid;
 
 use crate::app::App;
@@ -35,20 +35,70 @@ pub(crate) async fn enable(app: &App, context: &RequestContext, host_id: Uuid) -
     if endpoints.is_empty() {
         return Err(AppError::NoPublicAddress);
     }
-    let cluster = fetch_cluster_config(app, context, peer).await?;
-    let config = cluster
-        .ingress_config(info.id)
-        .ok_or(AppError::NoIngressBackend)?;
-    let status = app
-        .call(host_id, async |agent| {
-            gateway::configure(&agent, context, &config).await
-        })
-        .await?;
-    let cluster = fetch_cluster_config(app, context, peer).await?;
-    let changed = gateway::enable(&cluster, info.id, gateway_host.name, endpoints, status);
-    push_cluster_config(app, peer, changed).await?;
-    sync_cluster_config(app).await;
-    Ok(())
+
+    // The gateway's key comes from the gateway, so it must be connected.
+    app.hosts().client(host_id)?;
+    let name = gateway_host.name;
+    apply(
+        app,
+        context,
+        peer,
+        info.id,
+        GatewayChange::Enable { name, endpoints },
+    )
+    .await
+}
+
+/// The pool, through one of its hosts on the cluster network.
+struct PoolMembers<'a> {
+    app: &'a App,
+    context: &'a RequestContext,
+    peer: Uuid,
+}
+
+impl Members for PoolMembers<'_> {
+    type Error = AppError;
+
+    async fn fetch(&self) -> Result<ClusterConfig, AppError> {
+        fetch_cluster_config(self.app, self.context, self.peer).await
+    }
+
+    async fn store(&self, pool: ClusterConfig) -> Result<ClusterConfig, AppError> {
+        push_cluster_config(self.app, self.peer, pool).await
+    }
+
+    async fn spread(&self, _: &ClusterConfig) -> Result<(), AppError> {
+        // The periodic synchronization reaches the hosts that this misses.
+        sync_cluster_config(self.app).await;
+        Ok(())
+    }
+}
+
+/// A gateway that is not connected gets its configuration from [`sync_gateways`] when it is.
+async fn apply(
+    app: &App,
+    context: &RequestContext,
+    peer: Uuid,
+    gateway_id: Uuid,
+    change: GatewayChange,
+) -> Result<(), AppError> {
+    let members = PoolMembers { app, context, peer };
+    let client = pool_ops::batch::Hosts::client(app, gateway_id).ok();
+
+    let applied = Box::pin(gateway::apply(
+        &members,
+        client.as_ref(),
+        context,
+        gateway_id,
+        change,
+    ))
+    .await;
+    applied.map_err(|error| match error {
+        GatewayError::Members(error) => error,
+        GatewayError::Gateway(err) => app.error_of_agent(gateway_id, err),
+        GatewayError::NotAGateway => AppError::UnknownHost { id: gateway_id },
+        GatewayError::NoAddress => AppError::NoIngressBackend,
+    })
 }
 
 /// Joins the other eligible hosts to the cluster network, which carries the gateway's traffic, and returns
@@ -76,43 +126,14 @@ pub(crate) async fn set_ports(
     gateway_id: Uuid,
     ports: Vec<IngressPort>,
 ) -> Result<(), AppError> {
-    let change = |pool: &ClusterConfig| gateway::change(pool, gateway_id, |entry| entry.ports = ports);
-    update_gateway(app, context, gateway_id, change).await
+    let (peer, _) = find_peer(app, None).ok_or(AppError::NoIngressBackend)?;
+    apply(app, context, peer, gateway_id, GatewayChange::SetPorts(ports)).await
 }
 
 /// Disables an ingress gateway. The pool stops using it even if it is unreachable.
 pub(crate) async fn disable(app: &App, context: &RequestContext, gateway_id: Uuid) -> Result<(), AppError> {
-    update_gateway(app, context, gateway_id, |pool| {
-        gateway::disable(pool, gateway_id)
-    })
-    .await?;
-    let host = app.pool().read(|view| {
-        let is_gateway = |host: &&PoolHost| host.info.as_ref().is_some_and(|info| info.id == gateway_id);
-        view.hosts().find(is_gateway).map(|host| host.id)
-    });
-    if let Some(host) = host
-        && let Ok(client) = app.hosts().client(host)
-    {
-        let result = client.disable_ingress_gateway(context).await;
-        result.map_err(|err| app.agent_error(host, err))?;
-    }
-    sync_cluster_config(app).await;
-    Ok(())
-}
-
-async fn update_gateway(
-    app: &App,
-    context: &RequestContext,
-    gateway_id: Uuid,
-    update: impl FnOnce(&ClusterConfig) -> Option<ClusterConfig>,
-) -> Result<(), AppError> {
     let (peer, _) = find_peer(app, None).ok_or(AppError::NoIngressBackend)?;
-    let current = fetch_cluster_config(app, context, peer).await?;
-    let changed = update(&current).ok_or(AppError::UnknownHost { id: gateway_id })?;
-    push_cluster_config(app, peer, changed).await?;
-    sync_cluster_config(app).await;
-    sync_gateways(app, &mut PushedConfigs::new()).await;
-    Ok(())
+    apply(app, context, peer, gateway_id, GatewayChange::Disable).await
 }
 
 /// Pushes the current configuration to each connected gateway whose configuration is out of date.

@@ -12,7 +12,7 @@ use api::{ExecutePlan, PlanExecution, PlanStep, PlannedMigration, PlannedMigrati
 use planner::inventory::{Inventory, Mobility};
 use planner::plans::request::{self, RequestError, RequestedPlan};
 use planner::plans::{Move, Plan, PlanError, PlanKind, PlanReport, PowerChange};
-use pool_ops::drain::{backup_target_hosts, plan_avoiding};
+use pool_ops::drain::{fetch_backup_target_hosts, plan_avoiding};
 use uuid::Uuid;
 
 use crate::app::App;
@@ -113,7 +113,7 @@ async fn hosts_to_avoid(app: &App, context: &RequestContext, drained: Uuid) -> B
     let Ok(client) = app.hosts().client(drained) else {
         return BTreeSet::new();
     };
-    let agents = backup_target_hosts(&client, context).await;
+    let agents = fetch_backup_target_hosts(&client, context).await;
 
     let host_ids = app.pool().read(LivePoolView::host_ids_by_agent);
     let hosts = agents.iter().filter_map(|agent| host_ids.get(agent).copied());
@@ -155,10 +155,17 @@ pub(crate) async fn valid_plan(app: &App, id: Uuid) -> Result<Plan, AppError> {
 /// that host's id.
 pub(crate) async fn apply(app: &App, context: &RequestContext, id: Uuid) -> Result<Uuid, AppError> {
     let plan = valid_plan(app, id).await?;
+    let (request, executor) = prepare(app, &plan).await?;
+
+    submit(app, context, id, &request, executor).await
+}
+
+/// Wakes the hosts that a plan needs, and returns its request with the host that is to execute it.
+pub(crate) async fn prepare(app: &App, plan: &Plan) -> Result<(ExecutePlan, Uuid), AppError> {
     let (request, executor) = app
         .pool()
         .read(|view| {
-            let mut request = execution_request(&plan, |host| agent_id_of(view, host))?;
+            let mut request = execution_request(plan, |host| agent_id_of(view, host))?;
             let planned = plan.steps.iter().flat_map(|step| &step.moves);
             for (migration, planned) in
                 (request.steps.iter_mut().flat_map(|step| &mut step.moves)).zip(planned)
@@ -167,7 +174,7 @@ pub(crate) async fn apply(app: &App, context: &RequestContext, id: Uuid) -> Resu
             }
             Some((
                 request,
-                select_executor(view, |host| plan_drains_host(&plan, host))?,
+                select_executor(view, |host| plan_drains_host(plan, host))?,
             ))
         })
         .ok_or(AppError::NoPlanExecutor)?;
@@ -176,7 +183,7 @@ pub(crate) async fn apply(app: &App, context: &RequestContext, id: Uuid) -> Resu
             power::wake(app, *host).await?;
         }
     }
-    submit(app, context, id, &request, executor).await
+    Ok((request, executor))
 }
 
 /// Executes user-selected migrations as one plan, which runs in steps and can be paused and undone like any

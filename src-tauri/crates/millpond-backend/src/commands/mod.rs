@@ -47,6 +47,12 @@ pub async fn dispatch_for(
     let (host, instance) = subject.names(app);
     let result = if subject.web_access == WebAccess::Never && app.serving_host().is_some() {
         Err(AppError::NeedsDesktop)
+    } else if subject.is_write {
+        // In a task of its own, so that a change goes on to its end when the browser's tab closes.
+        let (app, context) = (Arc::clone(app), context.clone());
+        let run = async move { command.run(&app, &context).await };
+        let ran = tokio::spawn(run.instrument(span.clone())).await;
+        ran.unwrap_or_else(|error| Err(error.into()))
     } else {
         command.run(app, &context).instrument(span.clone()).await
     };

@@ -8,11 +8,11 @@ use std::sync::Arc;
 
 use api::client::RequestContext;
 use api::{
-    AppDefinition, AppProject, AuditPage, BackupInfo, BackupLocation, ConsoleLogin, CreateToken,
-    CreatedToken, DownloadImage, FirewallStatus, GroupFirewall, HardwareConfig, ImageDownload, IngressPort,
-    Instance, LogLine, MetricsRange, PoolToken, PowerAction, Role, SavedGroupFirewall, SavedUser,
-    ScalingSchedule, ServiceBudget, ServiceScale, ServiceSpec, SetFirewall, SetPoolAutomation, SetUsers,
-    SnapshotPolicy, StackPlan, StackTemplate,
+    AppDefinition, AppProject, AuditPage, BackupInfo, BackupLocation, BatchStepStatus, ConsoleLogin,
+    CreateToken, CreatedToken, DownloadImage, FirewallStatus, GroupFirewall, HardwareConfig, ImageDownload,
+    IngressPort, Instance, LogLine, MetricsRange, PoolToken, PowerAction, Role, SavedGroupFirewall,
+    SavedUser, ScalingSchedule, ServiceBudget, ServiceScale, ServiceSpec, SetFirewall, SetPoolAutomation,
+    SetUsers, SnapshotPolicy, StackPlan, StackTemplate,
 };
 use compose::{AppSize, NamedProject};
 use futures::future::BoxFuture;
@@ -41,7 +41,7 @@ use crate::hosts::provisioning::uninstall;
 use crate::hosts::{self, discovery, port_tunnels, releases, upgrade};
 use crate::instances::compose_apps::AppLaunch;
 use crate::instances::{
-    self, batch, compose_apps, export, hardware, migration, recycle_bin, scheduling, snapshots, update,
+    self, batch, compose_apps, create, export, migration, recycle_bin, scheduling, snapshots, update,
 };
 use crate::pools::across;
 use crate::services::{self, stacks};
@@ -171,7 +171,7 @@ commands! { |app, context|
         host: Option<Uuid>,
         request: InstanceRequest,
     } -> Instance, write().on(*host).named(request.name())
-        => instances::create(app, context, id, host, &request).await?;
+        => create::create(app, context, id, host, &request).await?;
 
     /// Previews the placement of several instances as a group.
     BatchPreview { batch: InstanceBatch } -> BatchPreview, read() => batch::preview(app, &batch).await?;
@@ -185,6 +185,31 @@ commands! { |app, context|
     InstanceAct { #[serde(rename = "machine")] host: Uuid, instance: Uuid, action: InstanceAction }
         -> Option<Instance>, write().on(*host).about(*instance)
         => instances::perform(app, context, host, instance, action).await?;
+
+    /// Performs a lifecycle operation on several instances. `batch` is chosen by the UI for each attempt.
+    InstancesAct { batch: Uuid, action: InstanceAction, instances: Vec<Uuid> } -> Vec<BatchStepStatus>, write()
+        => instances::perform_on_all(app, context, batch, action, &instances).await?;
+
+    /// Returns how far the batch of another command has come, or `null` unless it is running.
+    BatchProgress { batch: Uuid } -> Option<Vec<BatchStepStatus>>, read() => app.batches().progress(batch);
+
+    /// Skips the steps of a batch that have not started. Does nothing unless it is running.
+    BatchCancel { batch: Uuid } -> (), write() => app.batches().cancel(batch);
+
+    /// Starts saving an instance, or one of its snapshots, as an image.
+    ImageSave {
+        host: Uuid,
+        instance: Uuid,
+        image: String,
+        title: String,
+        replace: bool,
+        snapshot: Option<Uuid>,
+        /// Whether a running guest's keys and machine ID are left out.
+        without_identity: bool,
+    } -> (), write().on(*host).about(*instance) => {
+        let request = DownloadImage { instance: Some(instance), snapshot, title: Some(title), replace, ..DownloadImage::default() };
+        snapshots::save_image(app, context, (host, instance), image, request, without_identity).await?;
+    };
 
     /// Takes, rolls back to, clones or deletes a disk snapshot. Returns the instance, or the new one for a
     /// clone.
@@ -490,9 +515,9 @@ commands! { |app, context|
     /// Replaces a user's personal secret.
     UserSecretIssue { id: Uuid } -> SavedUser, write() => users::issue_secret(app, context, id).await?;
 
-    /// Removes a user. Their instances either stay as they are or move to the recycle bin.
-    UserRemove { id: Uuid, delete_instances: bool } -> (), write()
-        => users::remove(app, context, id, delete_instances).await?;
+    /// Removes users. Their instances either stay as they are or move to the recycle bin.
+    UsersRemove { batch: Uuid, users: Vec<Uuid>, delete_instances: bool } -> Vec<BatchStepStatus>, write()
+        => users::remove(app, context, batch, &users, delete_instances).await?;
 
     /// Decodes the contents of a roster file. `language` is the UI's, as a hint for legacy encodings.
     RosterDecode { base64: String, language: String } -> RosterFile, read()
@@ -502,9 +527,9 @@ commands! { |app, context|
     ClassPreview { class: ClassSettings, roster: String } -> ClassPreview, read()
         => classes::preview(app, context, &class, &roster).await?;
 
-    /// Creates the user and the instance of one student of a preview. Idempotent.
-    StudentEnroll { class: ClassSettings, student: Student } -> Enrollment, write()
-        => classes::enroll(app, context, &class, &student).await?;
+    /// Creates the users and then the instances that the students of a preview lack.
+    ClassEnroll { batch: Uuid, class: ClassSettings, students: Vec<Student> } -> Vec<Enrollment>, write()
+        => classes::enroll(app, context, batch, &class, students).await?;
 
     /// Encodes each text as a QR code.
     QrEncode { texts: Vec<String> } -> Vec<QrSymbol>, read() => qr::encode_all(&texts)?;
@@ -702,7 +727,7 @@ commands! { |app, context|
     /// Replaces an instance's hardware, including any pending changes. CD media and NIC links change at once;
     /// on a running instance the rest stays pending until it restarts. Returns the instance.
     HardwareSet { #[serde(rename = "machine")] host: Uuid, instance: Uuid, config: Box<HardwareConfig> }
-        -> Instance, write().on(*host).about(*instance) => hardware::set(app, context, host, instance, &config).await?;
+        -> Instance, write().on(*host).about(*instance) => app.call(host, async |agent| agent.set_hardware(context, instance, &config).await).await?;
 
     /// Uploads a disk file from this computer to a host as an image. Returns once the upload has started.
     ImageUpload {

@@ -1,21 +1,18 @@
-//! Batch creation of instances: all are placed together, created in sequence, and rolled back if one fails.
+//! Creates several instances that are placed together, all or none.
 
-use std::collections::{BTreeMap, HashSet};
+use std::collections::HashSet;
 
 use api::client::RequestContext;
-use api::{Affinity, AffinityKind, AffinityTarget, Instance};
-use planner::inventory::{HostState, Inventory};
-use planner::placement::{BatchFailure, Policy};
-use pool_ops::batch::{Rollback, create_all, delete_if_exists};
+use api::{Affinity, AffinityKind, AffinityTarget, BatchStepStatus, Instance, TaskState};
+use planner::placement::BatchFailure;
+use pool_ops::create::{NewInstance, PlanError, PlannedInstance, all_or_none, plan};
 use uuid::Uuid;
 
+use super::create::{new_instances, survey};
 use crate::app::App;
-use crate::clock;
+use crate::cluster::power;
 use crate::contract::{BatchOutcome, BatchPreview, InstanceBatch, InstanceRequest};
 use crate::error::AppError;
-use crate::instances::scheduling::planner_pool;
-use crate::instances::{self, next_name, placement_policy};
-use crate::pool::HistoryDepth;
 use crate::ssh::default_login;
 
 const BATCH_SIZE_MAX: u32 = 100;
@@ -26,8 +23,15 @@ const GROUP_PREFIX_MAX: usize = 40;
 
 /// Returns the host on which each instance would be placed.
 pub(crate) async fn preview(app: &App, batch: &InstanceBatch) -> Result<BatchPreview, AppError> {
-    Ok(match choose_hosts(app, batch).await? {
-        Ok(hosts) => BatchPreview::Placed { hosts },
+    validate(batch)?;
+
+    Ok(match plan_batch(app, batch, &common_request(batch)).await? {
+        Ok(planned) => {
+            let hosts = planned.iter().map(|instance| app.host_of_agent(instance.host));
+            BatchPreview::Placed {
+                hosts: hosts.collect::<Result<_, _>>()?,
+            }
+        }
         Err(failure) => BatchPreview::Refused { failure },
     })
 }
@@ -40,115 +44,102 @@ pub(crate) async fn create(
     context: &RequestContext,
     batch: &InstanceBatch,
 ) -> Result<BatchOutcome, AppError> {
-    let hosts = match choose_hosts(app, batch).await? {
-        Ok(hosts) => hosts,
+    validate(batch)?;
+    let running = app.batches().begin(batch.ids[0])?;
+
+    let request = default_login::apply(app, &common_request(batch)).await?;
+    let planned = match plan_batch(app, batch, &request).await? {
+        Ok(planned) => planned,
         Err(failure) => return Ok(BatchOutcome::Refused { failure }),
     };
-    let request = default_login::apply(app, &common_request(batch)).await?;
-    let (request, hosts) = (&request, &hosts);
-    let create = |index: usize| async move {
-        let request = with_name_and_note(request, batch.names.get(index), batch.notes.get(index));
-        instances::create(app, context, batch.ids[index], Some(hosts[index]), &request).await
-    };
-    let delete = |index: usize| {
-        app.call(hosts[index], async move |agent| {
-            delete_if_exists(&agent, context, batch.ids[index]).await
-        })
-    };
-    Ok(match create_all(hosts.len(), create, delete).await {
-        Ok(instances) => BatchOutcome::Created { instances },
-        Err(rollback) => report_rollback(app, context, hosts[rollback.created.len()], rollback).await,
-    })
+    for instance in &planned {
+        power::ensure_awake(app, app.host_of_agent(instance.host)?).await?;
+        app.recorder().track_request(instance.id, context.request_id());
+    }
+
+    // Each attempt is a batch of its own, or the agent would only repeat how the first one has ended.
+    let ended = running
+        .submit(app, context, Uuid::now_v7(), &all_or_none(&planned, true))
+        .await?;
+    if let Some(rolled_back) = describe_rollback(app, &planned, &ended) {
+        return Ok(rolled_back);
+    }
+
+    let mut instances = Vec::with_capacity(planned.len());
+    for instance in &planned {
+        instances.push(fetch_created(app, context, instance).await?);
+    }
+    Ok(BatchOutcome::Created { instances })
 }
 
-/// Chooses a host for each instance. The search is bounded, but may take too long to run while the pool view
-/// is locked.
-async fn choose_hosts(app: &App, batch: &InstanceBatch) -> Result<Result<Vec<Uuid>, BatchFailure>, AppError> {
-    validate(batch)?;
-    let policy = placement_policy(app).await?;
-    let input = app.pool().read(|view| PlacementInput {
-        inventory: view.inventory(clock::now(), HistoryDepth::LastHour),
-        host_ids: view.host_ids_by_agent(),
-        names: view.instance_names().map(str::to_owned).collect(),
-        highest_used: view.highest_name_suffix(&batch.request.name_prefix),
-    });
-    let batch = batch.clone();
-    let networked: HashSet<Uuid> = app.pool().read(|view| {
-        let networked = view
-            .hosts()
-            .filter(|host| host.info.as_ref().is_some_and(|info| info.links.is_some()));
-        networked.map(|host| host.id).collect()
-    });
-    tokio::task::spawn_blocking(move || {
-        // Prefer hosts on the cluster network if they have capacity. On other hosts, instances can neither
-        // reach each other nor be served at the virtual IP.
-        if (1..input.inventory.machines.len()).contains(&networked.len())
-            && let Ok(hosts) = place(input.restricted_to(&networked), &batch, &policy)?
-        {
-            return Ok(Ok(hosts));
+/// The search is bounded, but takes too long for a thread of the runtime.
+async fn plan_batch(
+    app: &App,
+    batch: &InstanceBatch,
+    request: &InstanceRequest,
+) -> Result<Result<Vec<PlannedInstance>, BatchFailure>, AppError> {
+    let instances = batch.ids.iter().enumerate().map(|(index, id)| {
+        let note = batch.notes.get(index).map(|note| note.trim().to_owned());
+        NewInstance {
+            id: *id,
+            name: batch.names.get(index).cloned(),
+            note: note.filter(|note| !note.is_empty()),
         }
-        place(input, &batch, &policy)
-    })
-    .await?
-}
+    });
+    let new = new_instances(app, &request.spec, &request.name_prefix, instances.collect()).await?;
 
-/// Snapshot of the pool state that batch placement needs.
-#[derive(Clone)]
-struct PlacementInput {
-    inventory: Inventory,
-    /// Maps agent ids to host ids.
-    host_ids: BTreeMap<Uuid, Uuid>,
-    /// Names of all existing instances.
-    names: Vec<String>,
-    /// Highest number ever used with the batch's name prefix.
-    highest_used: u32,
-}
-
-impl PlacementInput {
-    /// Returns a copy in which only `hosts` accept new instances.
-    fn restricted_to(&self, hosts: &HashSet<Uuid>) -> Self {
-        let mut input = self.clone();
-        for host in &mut input.inventory.machines {
-            if host.state == HostState::Ready && !hosts.contains(&host.id) {
-                host.state = HostState::Draining;
-            }
-        }
-        input
+    let survey = survey(app);
+    match tokio::task::spawn_blocking(move || plan(&survey, &new)).await? {
+        Ok(planned) => Ok(Ok(planned)),
+        Err(PlanError::NoRoomForAll(failure)) => Ok(Err(*failure)),
+        Err(error) => Err(error.into()),
     }
 }
 
-async fn report_rollback(
+/// Returns the outcome of a batch that has not succeeded.
+fn describe_rollback(
+    app: &App,
+    planned: &[PlannedInstance],
+    ended: &[BatchStepStatus],
+) -> Option<BatchOutcome> {
+    let error = pool_ops::batch::outcome(ended).err()?;
+    let in_state = |state| {
+        let steps = planned.iter().zip(ended);
+        steps.filter_map(move |(instance, status)| (status.state == state).then_some(instance))
+    };
+
+    let refused = in_state(TaskState::Failed).next().or(planned.first())?;
+    let host = app
+        .host_of_agent(refused.host)
+        .ok()
+        .and_then(|host| app.host_name(host));
+    Some(BatchOutcome::RolledBack {
+        host: host.unwrap_or_default(),
+        error,
+        undeleted: in_state(TaskState::Succeeded)
+            .map(|instance| instance.spec.name.clone())
+            .collect(),
+    })
+}
+
+/// Returns a new instance, and adds it to the pool view if its event has not arrived yet.
+async fn fetch_created(
     app: &App,
     context: &RequestContext,
-    failed_host: Uuid,
-    rollback: Rollback<Instance, AppError>,
-) -> BatchOutcome {
-    let Rollback {
-        cause: error,
-        created,
-        cleanup,
-    } = rollback;
-    tracing::info!(%error, created = created.len(), "rolled back a batch");
-    let mut remaining = Vec::new();
-    for (instance, deleted) in created {
-        if let Err(error) = deleted {
-            tracing::warn!(instance = %instance.id, %error, "cannot delete instance during batch rollback");
-            remaining.push(instance.spec.name);
-        }
+    planned: &PlannedInstance,
+) -> Result<Instance, AppError> {
+    if let Some(known) = app
+        .pool()
+        .read(|view| Some(view.instance(planned.id)?.instance.clone()))
+    {
+        return Ok(known);
     }
-    if let Err(error) = cleanup {
-        tracing::info!(%error, "cannot determine whether the failed instance was created");
-    }
-    let name = app.host_name(failed_host).unwrap_or_default();
-    let error = error.to_api();
-    app.recorder()
-        .record_failed_command(Some(name.clone()), None, error.clone(), context.request_id())
-        .await;
-    BatchOutcome::RolledBack {
-        host: name,
-        error,
-        undeleted: remaining,
-    }
+
+    let host = app.host_of_agent(planned.host)?;
+    let instance = app.call(host, async |agent| agent.instance(context, planned.id).await);
+    let instance = instance.await?;
+    app.add_created_instance(host, &instance).await;
+    Ok(instance)
 }
 
 fn validate(batch: &InstanceBatch) -> Result<(), AppError> {
@@ -209,22 +200,6 @@ fn common_request(batch: &InstanceBatch) -> InstanceRequest {
     request
 }
 
-/// Returns `request` with an instance's own name and note, if the batch provides them.
-fn with_name_and_note(
-    request: &InstanceRequest,
-    name: Option<&String>,
-    note: Option<&String>,
-) -> InstanceRequest {
-    let mut customized = request.clone();
-    if let Some(note) = note.filter(|note| !note.trim().is_empty()) {
-        customized.spec.note = Some(note.trim().to_owned());
-    }
-    if let Some(name) = name {
-        customized.spec.name.clone_from(name);
-    }
-    customized
-}
-
 /// Returns a group name unique to the batch. It is derived from the ids, so that a retry sends an identical
 /// request.
 fn group_name(prefix: &str, batch: &InstanceBatch) -> String {
@@ -235,29 +210,4 @@ fn group_name(prefix: &str, batch: &InstanceBatch) -> String {
         .unwrap_or_default();
     let prefix: String = prefix.chars().take(GROUP_PREFIX_MAX).collect();
     format!("{prefix}-{}", digits.get(24..).unwrap_or_default())
-}
-
-/// Places the batch deterministically. Instances that already exist stay on their hosts.
-fn place(
-    input: PlacementInput,
-    batch: &InstanceBatch,
-    policy: &Policy,
-) -> Result<Result<Vec<Uuid>, BatchFailure>, AppError> {
-    let request = common_request(batch);
-    let mut pool = planner_pool(&input.inventory)?;
-    let needs = api::planner_input::needs_of(&request.spec, &input.host_ids);
-    let mut names = input.names;
-    let mut members = Vec::with_capacity(batch.ids.len());
-    for (index, id) in batch.ids.iter().enumerate() {
-        let name = batch.names.get(index).cloned().unwrap_or_else(|| {
-            next_name(
-                &request.name_prefix,
-                input.highest_used,
-                names.iter().map(String::as_str),
-            )
-        });
-        members.push((*id, name.clone(), needs.clone()));
-        names.push(name);
-    }
-    Ok(pool_ops::batch::place(&mut pool, members, policy).map_err(|failure| *failure))
 }

@@ -112,7 +112,7 @@ pub(crate) async fn launch(
         name_prefix: "app".to_owned(),
         spec,
     };
-    let created = super::create(app, context, id, host, &request).await?;
+    let created = super::create::create(app, context, id, host, &request).await?;
 
     let chosen = app
         .pool()

@@ -50,7 +50,7 @@ pub(crate) async fn restore(
     let deleted = client.deleted_instances(context).await.unwrap_or_default();
     let former = deleted.iter().find(|deleted| deleted.id == instance);
     if let Some(name) = name.as_ref().or(former.map(|former| &former.spec.name)) {
-        ensure_name_is_free(app, context, host, Some(instance), name).await?;
+        ensure_name_is_free(app, host, Some(instance), name)?;
     }
 
     app.recorder().track_request(instance, context.request_id());

@@ -1,14 +1,16 @@
-//! Snapshot commands: take, roll back, clone and delete.
+//! Snapshot commands: take, roll back, clone, delete, and save as an image.
 
 use std::sync::Arc;
 use std::time::Duration;
 
-use api::client::{Client, ClientError, RequestContext};
+use api::client::RequestContext;
 use api::generalize::IdentityStash;
-use api::{CloneInstance, Instance, RollBack, TakeSnapshot};
+use api::{BatchAction, BatchStep, CloneInstance, DownloadImage, Instance, RollBack, TakeSnapshot};
+use pool_ops::snapshots::{check_image_name, wait_until_taken};
 use uuid::Uuid;
 
 use crate::app::App;
+use crate::batches;
 use crate::contract::SnapshotAction;
 use crate::error::AppError;
 use crate::instances::names::ensure_name_is_free;
@@ -16,23 +18,6 @@ use crate::ssh::guest_ssh::GuestSsh;
 
 /// Maximum time that a guest goes without its identity while a snapshot is taken.
 const SNAPSHOT_TIMEOUT: Duration = Duration::from_secs(120);
-const POLL_INTERVAL: Duration = Duration::from_millis(200);
-
-/// Waits until a snapshot has completed or failed.
-async fn wait_for_snapshot(
-    client: &Client,
-    context: &RequestContext,
-    mut instance: Instance,
-    id: Uuid,
-) -> Result<Instance, ClientError> {
-    while (instance.snapshots.iter())
-        .any(|snapshot| snapshot.id == id && snapshot.consistency.is_none() && snapshot.failure.is_none())
-    {
-        tokio::time::sleep(POLL_INTERVAL).await;
-        instance = client.instance(context, instance.id).await?;
-    }
-    Ok(instance)
-}
 
 /// Takes a snapshot of a guest whose identity is stashed, and then restores the identity.
 ///
@@ -51,6 +36,76 @@ async fn take_while_stashed<T>(
     result
 }
 
+/// Takes a snapshot while the guest lacks its identity, which only this computer's SSH login can remove.
+async fn take_without_identity(
+    app: &Arc<App>,
+    context: &RequestContext,
+    (host, instance): (Uuid, Uuid),
+    id: Uuid,
+    name: String,
+) -> Result<Instance, AppError> {
+    let client = app.hosts().client(host)?;
+    let ssh = GuestSsh::for_instance(app, instance).await?;
+    let stash = IdentityStash::create(ssh.command()).await?;
+
+    let request = TakeSnapshot {
+        name,
+        without_identity: true,
+        memory: false,
+    };
+    let take = app.call(host, async |agent| {
+        agent.take_snapshot(context, instance, id, &request).await?;
+        wait_until_taken(&agent, context, instance, id).await
+    });
+    let restore = async { stash.restore().await.map_err(AppError::from) };
+    let discard = async {
+        if let Err(error) = client.delete_snapshot(context, instance, id).await {
+            tracing::warn!(%instance, snapshot = %id, %error, "cannot delete a snapshot that may contain the guest's keys");
+        }
+    };
+    Box::pin(take_while_stashed(take, restore, discard)).await
+}
+
+/// Starts saving an instance as an image. A running one is saved from a snapshot, which its host deletes afterwards.
+pub(crate) async fn save_image(
+    app: &Arc<App>,
+    context: &RequestContext,
+    (host, instance): (Uuid, Uuid),
+    image: String,
+    request: DownloadImage,
+    without_identity: bool,
+) -> Result<(), AppError> {
+    let client = app.hosts().client(host)?;
+    let agent_error = |err| app.agent_error(host, err);
+    if request.replace {
+        app.check_agent(host, api::HostInfo::check_image_write)?;
+    }
+
+    let current = client.instance(context, instance).await.map_err(agent_error)?;
+    if request.snapshot.is_some() || !pool_ops::snapshots::is_needed_for_image(&current) {
+        let started = client.download_image(context, &image, &request).await;
+        return started.map(drop).map_err(agent_error);
+    }
+
+    let checked = check_image_name(&client, context, &image, request.replace).await;
+    checked.map_err(agent_error)?;
+    let mut snapshot = pool_ops::snapshots::temporary(instance, &image);
+    if without_identity && let Some(name) = snapshot.take_as.take() {
+        take_without_identity(app, context, (host, instance), snapshot.id, name).await?;
+    }
+
+    let step = BatchStep {
+        machine: app.agent_of_host(host)?,
+        name: image.clone(),
+        action: BatchAction::SaveImage {
+            snapshot,
+            image,
+            request,
+        },
+    };
+    batches::start_one(app, context, step).await
+}
+
 /// Performs a snapshot action. Returns the updated instance, or the new instance for a clone.
 pub(crate) async fn perform(
     app: &Arc<App>,
@@ -62,38 +117,24 @@ pub(crate) async fn perform(
     let client = app.hosts().client(host)?;
     let agent_error = |err| app.agent_error(host, err);
     app.recorder().track_request(instance, context.request_id());
-    let take = async |id: Uuid, name: String, without_identity: bool, memory: bool| {
-        let request = TakeSnapshot {
-            name,
-            without_identity,
-            memory,
-        };
-        client.take_snapshot(context, instance, id, &request).await
-    };
     match action {
         SnapshotAction::Take {
             name,
             generalize: false,
             memory,
-        } => take(Uuid::now_v7(), name, false, memory)
-            .await
-            .map_err(agent_error),
+        } => {
+            let request = TakeSnapshot {
+                name,
+                without_identity: false,
+                memory,
+            };
+            let requested = client
+                .take_snapshot(context, instance, Uuid::now_v7(), &request)
+                .await;
+            requested.map_err(agent_error)
+        }
         SnapshotAction::Take { name, .. } => {
-            let ssh = GuestSsh::for_instance(app, instance).await?;
-            let stash = IdentityStash::create(ssh.command()).await?;
-            let id = Uuid::now_v7();
-            let take_and_wait = async {
-                let pending = take(id, name, true, false).await.map_err(agent_error)?;
-                let completed = wait_for_snapshot(&client, context, pending, id).await;
-                completed.map_err(agent_error)
-            };
-            let restore = async { stash.restore().await.map_err(AppError::from) };
-            let discard = async {
-                if let Err(error) = client.delete_snapshot(context, instance, id).await {
-                    tracing::warn!(%instance, snapshot = %id, %error, "cannot delete a snapshot that may contain the guest's keys");
-                }
-            };
-            Box::pin(take_while_stashed(take_and_wait, restore, discard)).await
+            take_without_identity(app, context, (host, instance), Uuid::now_v7(), name).await
         }
         SnapshotAction::Revert { snapshot, discard } => {
             let options = RollBack {
@@ -112,7 +153,7 @@ pub(crate) async fn perform(
             name,
             start,
         } => {
-            ensure_name_is_free(app, context, host, None, &name).await?;
+            ensure_name_is_free(app, host, None, &name)?;
 
             let id = Uuid::now_v7();
             app.recorder().track_request(id, context.request_id());

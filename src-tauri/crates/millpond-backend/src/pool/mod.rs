@@ -18,7 +18,6 @@ use tokio::time::Instant;
 
 pub use inventory::HistoryDepth;
 pub use locations::InstanceLocation;
-pub use names::split_numbered_name;
 pub use usage::{LOAD_BUCKET_S, LOAD_BUCKETS_MAX};
 pub use view::{CachedHost, DuplicateHostError, LivePoolView, METRIC_UPDATES_PER_PUSH, PushUrgency};
 

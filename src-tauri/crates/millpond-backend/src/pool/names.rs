@@ -3,6 +3,8 @@
 
 use std::collections::HashMap;
 
+use pool_ops::create::split_numbered_name;
+
 /// The highest suffix seen for each name prefix.
 #[derive(Debug, Default)]
 pub(super) struct NameCounters(HashMap<String, u32>);
@@ -25,10 +27,4 @@ impl NameCounters {
     pub(super) fn highest(&self, prefix: &str) -> u32 {
         self.0.get(prefix).copied().unwrap_or(0)
     }
-}
-
-/// Splits a name such as `web-12` into `web` and 12.
-pub fn split_numbered_name(name: &str) -> Option<(&str, u32)> {
-    let (prefix, number) = name.rsplit_once('-')?;
-    Some((prefix, number.parse().ok()?))
 }

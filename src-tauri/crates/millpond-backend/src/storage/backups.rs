@@ -18,7 +18,8 @@ use crate::clock;
 use crate::cluster::pool_sync::pool_members;
 use crate::cluster::relay::fetch_merged;
 use crate::contract::{
-    BackupAction, BackupActionResult, ConnectionState, HostAddress, HostOutcome, RestoredPool, Template,
+    BackupAction, BackupActionResult, ConnectionState, HostAddress, HostOutcome, PoolHost, RestoredPool,
+    Template,
 };
 use crate::error::AppError;
 use crate::instances::names::ensure_name_is_free;
@@ -89,7 +90,7 @@ pub(crate) async fn perform(
         BackupAction::RemoveDamaged => client.remove_damaged_backups(context).await,
         BackupAction::Restore { request } => {
             if let Some(name) = &request.new_name {
-                ensure_name_is_free(app, context, host, None, name).await?;
+                ensure_name_is_free(app, host, None, name)?;
             }
             client.restore_backup_with_options(context, &request).await
         }

@@ -8,12 +8,10 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 use std::time::Duration;
 
-use api::client::{Backoff, RequestContext};
+use api::client::{Backoff, ClientError, RequestContext};
 use api::{ApiError, DownloadStep, ErrorCode, ImageDownload, Mib, UploadChunk};
-use bytes::Bytes;
 use catalogue::{Build, Catalogue, Downloader, FetchError, newest};
-use tokio::fs::File;
-use tokio::io::AsyncReadExt as _;
+use pool_ops::upload::{UploadError, check_file, upload_image};
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 use uuid::Uuid;
@@ -27,10 +25,6 @@ use crate::user_path::expand_tilde;
 const POLL_INTERVAL: Duration = Duration::from_secs(3);
 /// Time for which a host retries a download itself before the relay starts.
 const RELAY_DELAY: Duration = Duration::from_secs(6);
-/// Large enough for throughput on a fast connection, and small enough not to time out on a slow one.
-const CHUNK_BYTES: usize = 2 << 20;
-/// Attempts per chunk if the connection fails.
-const CHUNK_ATTEMPTS_MAX: u32 = 10;
 /// Time for which a chunk waits for the host to reconnect.
 const RECONNECT_TIMEOUT: Duration = Duration::from_secs(60);
 /// Retries of a download to this computer.
@@ -171,10 +165,7 @@ pub(crate) async fn upload_local_file(
 
     let path = expand_tilde(path);
     let read_error = |err| AppError::file("read", &path, err);
-    let metadata = tokio::fs::metadata(&path).await.map_err(read_error)?;
-    if !metadata.is_file() {
-        return Err(read_error(io::Error::other("not a regular file")));
-    }
+    check_file(&path).await.map_err(read_error)?;
 
     let key = (host, image.to_owned());
     if app.image_relays().active().contains_key(&key) {
@@ -187,10 +178,7 @@ pub(crate) async fn upload_local_file(
 }
 
 async fn relay_image(app: &App, key: &RelayKey, source: RelaySource) -> Result<(), ApiError> {
-    let mut chunk = UploadChunk {
-        upload: Some(Uuid::now_v7()),
-        ..UploadChunk::default()
-    };
+    let mut chunk = UploadChunk::default();
     let file = match source {
         RelaySource::LocalFile { path, replace } => {
             chunk.replace = replace;
@@ -332,43 +320,27 @@ async fn try_download(
 }
 
 /// Uploads a file in chunks. The agent reports the progress and imports the file as an image.
-async fn upload(app: &App, key: &RelayKey, path: &Path, mut chunk: UploadChunk) -> Result<(), AppError> {
+async fn upload(app: &App, key: &RelayKey, path: &Path, description: UploadChunk) -> Result<(), AppError> {
     let (host, image) = key;
     app.pool()
         .modify(|view| view.set_relay_progress(*host, image, None));
-    let read_error = |err| AppError::file("read", path, err);
-    let mut file = File::open(path).await.map_err(read_error)?;
-    chunk.total = file.metadata().await.map_err(read_error)?.len();
-    while chunk.at < chunk.total {
-        let mut bytes = Vec::with_capacity(CHUNK_BYTES);
-        let read = (&mut file).take(CHUNK_BYTES as u64).read_to_end(&mut bytes).await;
-        if read.map_err(read_error)? == 0 {
-            return Err(read_error(io::Error::other(
-                "the file was truncated during the upload",
-            )));
-        }
-        upload_chunk(app, key, &chunk, bytes.into()).await?;
-        chunk.at = chunk.total.min(chunk.at + CHUNK_BYTES as u64);
-    }
-    Ok(())
-}
 
-/// Uploads one chunk, retrying if the connection fails.
-async fn upload_chunk(app: &App, key: &RelayKey, chunk: &UploadChunk, bytes: Bytes) -> Result<(), AppError> {
-    let (host, image) = key;
-    let mut attempts = 0;
-    loop {
-        attempts += 1;
-        let client = app.hosts().client_within(*host, RECONNECT_TIMEOUT).await?;
-        let context = RequestContext::generate();
-        match client
-            .upload_image_chunk(&context, image, chunk, bytes.clone())
-            .await
-        {
-            Err(error) if error.is_connection_error() && attempts < CHUNK_ATTEMPTS_MAX => {
-                tracing::info!(%host, image, attempts, %error, "retrying chunk upload");
-            }
-            result => return result.map(drop).map_err(|err| app.agent_error(*host, err)),
-        }
+    let connect = || async {
+        let client = app.hosts().client_within(*host, RECONNECT_TIMEOUT).await;
+        client.map_err(|error| ClientError::refused("upload an image", error.to_api()))
+    };
+    match upload_image(
+        connect,
+        &RequestContext::generate(),
+        path,
+        image,
+        description,
+        |_| {},
+    )
+    .await
+    {
+        Ok(_) => Ok(()),
+        Err(UploadError::File(err)) => Err(AppError::file("read", path, err)),
+        Err(UploadError::Host(err)) => Err(app.agent_error(*host, err)),
     }
 }

@@ -1,22 +1,24 @@
 //! Gives each student on a roster a user and an instance.
 
 use api::client::RequestContext;
-use api::{InstanceSpec, SavedUser, User};
+use api::{InstanceSpec, StartBatch, User};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use planner::placement::BatchFailure;
 use pool_ops::classes;
+use pool_ops::create::PlanError;
 use uuid::Uuid;
 
 use super::directory::Directory;
-use super::{create_in, owned_instances};
+use super::owned_instances;
 use crate::app::App;
+use crate::cluster::power;
 use crate::contract::{
-    BatchPreview, ClassPlan, ClassPreview, ClassSettings, Enrollment, InstanceBatch, InstanceRequest,
-    RosterFile, Student, StudentInstance,
+    ClassPlan, ClassPreview, ClassSettings, Enrollment, RosterFile, Student, StudentInstance,
 };
 use crate::error::AppError;
-use crate::instances::{self, batch};
+use crate::instances::create::survey;
+use crate::instances::placement_policy;
 use crate::ssh::default_login::local_time_zone;
 
 /// Decodes a file that the UI has read. `language` is the UI's language tag.
@@ -44,7 +46,7 @@ pub(crate) async fn preview(
         .pool()
         .read(|view| view.instance_names().map(str::to_owned).collect());
     let has_instance = |user: &User| !owned_instances(app, user).is_empty();
-    let mut students = classes::list_students(
+    let students = classes::list_students(
         &class.name,
         &roster,
         &directory.users,
@@ -53,7 +55,7 @@ pub(crate) async fn preview(
         Uuid::now_v7,
     );
     let (spec, withheld) = classes::student_spec(class, local_time_zone());
-    let refusal = place(app, spec, &mut students).await?;
+    let (students, refusal) = place(app, spec, students).await?;
     Ok(ClassPreview::Read(ClassPlan {
         students,
         skipped: roster.skipped,
@@ -66,75 +68,91 @@ pub(crate) async fn preview(
 async fn place(
     app: &App,
     spec: InstanceSpec,
-    students: &mut [Student],
-) -> Result<Option<BatchFailure>, AppError> {
-    let planned: Vec<&mut StudentInstance> = students
-        .iter_mut()
-        .filter_map(|student| student.instance.as_mut())
-        .collect();
-    if planned.is_empty() {
-        return Ok(None);
-    }
-    let request = InstanceBatch {
-        ids: planned.iter().map(|instance| instance.id).collect(),
-        names: planned.iter().map(|instance| instance.name.clone()).collect(),
-        notes: Vec::new(),
-        request: named_request(spec),
-        anti_affinity: false,
+    mut students: Vec<Student>,
+) -> Result<(Vec<Student>, Option<BatchFailure>), AppError> {
+    let (survey, policy) = (survey(app), placement_policy(app).await?);
+    let search = move || {
+        (
+            classes::place_students(&survey, policy, &spec, &mut students),
+            students,
+        )
     };
-    match batch::preview(app, &request).await? {
-        BatchPreview::Refused { failure } => Ok(Some(failure)),
-        BatchPreview::Placed { hosts } => {
-            for (instance, host) in planned.into_iter().zip(hosts) {
-                instance.host = Some(host);
+
+    match tokio::task::spawn_blocking(search).await? {
+        (Ok(()), mut students) => {
+            for host in planned_hosts(&mut students) {
+                *host = app.host_of_agent(*host)?;
             }
-            Ok(None)
+            Ok((students, None))
         }
+        (Err(PlanError::NoRoomForAll(failure)), students) => Ok((students, Some(*failure))),
+        (Err(error), _) => Err(error.into()),
     }
 }
 
-/// Creates a student's user and instance, unless they exist. A member keeps their end date and quota, which may
-/// have been extended.
+/// The UI knows the hosts by this app's IDs, and a batch by those of their agents.
+fn planned_hosts(students: &mut [Student]) -> impl Iterator<Item = &mut Uuid> {
+    students
+        .iter_mut()
+        .filter_map(|student| student.instance.as_mut()?.host.as_mut())
+}
+
+/// Creates the users and the instances that the students of a preview still lack.
 pub(crate) async fn enroll(
     app: &App,
     context: &RequestContext,
+    batch: Uuid,
     class: &ClassSettings,
-    student: &Student,
-) -> Result<Enrollment, AppError> {
+    mut students: Vec<Student>,
+) -> Result<Vec<Enrollment>, AppError> {
+    let running = app.batches().begin(batch)?;
     let (spec, _) = classes::student_spec(class, local_time_zone());
-    let directory = Directory::open(app, context).await?;
-    let member = classes::find_member(&directory.users, &class.name, &student.display_name).cloned();
-    let saved = match member {
-        Some(user) => SavedUser { user, secret: None },
-        None => {
-            create_in(
-                app,
-                context,
-                &directory,
-                classes::user_spec(class, student, &spec),
-            )
-            .await?
-        }
-    };
-    let missing = student
-        .instance
-        .as_ref()
-        .filter(|_| owned_instances(app, &saved.user).is_empty());
-    let Some(instance) = missing else {
-        return Ok(Enrollment { saved, error: None });
-    };
-    let spec = classes::instance_spec(&spec, &instance.name, &saved.user);
-    let created = instances::create(app, context, instance.id, instance.host, &named_request(spec)).await;
-    Ok(Enrollment {
-        saved,
-        error: created.err().map(|error| error.to_api()),
-    })
-}
 
-/// Returns a request for instances that bring their own names.
-fn named_request(spec: InstanceSpec) -> InstanceRequest {
-    InstanceRequest {
-        name_prefix: "student".to_owned(),
-        spec,
+    let is_unplaced = |instance: &StudentInstance| instance.host.is_none();
+    if students
+        .iter()
+        .any(|student| student.instance.as_ref().is_some_and(is_unplaced))
+    {
+        return Err(AppError::InvalidText {
+            field: "students",
+            rule: "must have the hosts that the preview has chosen",
+        });
     }
+    for host in planned_hosts(&mut students) {
+        power::ensure_awake(app, *host).await?;
+        *host = app.agent_of_host(*host)?;
+    }
+
+    let directory = Directory::open(app, context).await?;
+    let users = classes::create_users(
+        &directory.client,
+        context,
+        class,
+        &spec,
+        &students,
+        &directory.users,
+    )
+    .await;
+    let users = users.map_err(|err| app.agent_error(directory.host, err))?;
+    directory.propagate(app, context).await;
+
+    // A retry sends the students of the same preview, some of whom have their instances by now.
+    let mut steps = classes::create_steps(&spec, &students, &users);
+    for (step, saved) in steps.iter_mut().zip(&users) {
+        step.take_if(|_| !owned_instances(app, &saved.user).is_empty());
+    }
+
+    // No failure of the batch fails the command, which would lose the secrets.
+    let creates = StartBatch::of(steps.iter().flatten().cloned());
+    let ended = running.submit(app, context, batch, &creates).await;
+    let mut ended = ended.as_ref().map(|ended| ended.iter());
+
+    let enrollments = users.into_iter().zip(steps).map(|(saved, step)| {
+        let error = step.and_then(|_| match &mut ended {
+            Ok(statuses) => statuses.next()?.to_result().err(),
+            Err(error) => Some(error.to_api()),
+        });
+        Enrollment { saved, error }
+    });
+    Ok(enrollments.collect())
 }

@@ -6,14 +6,13 @@ pub(crate) mod directory;
 pub(crate) mod qr;
 
 use api::client::RequestContext;
-use api::{ErrorCode, SavedUser, SetUsers, User, UserSpec};
+use api::{BatchAction, BatchStep, BatchStepStatus, ObjectOnHost, SavedUser, SetUsers, User, UserSpec};
 use uuid::Uuid;
 
 use self::directory::Directory;
 use crate::app::App;
-use crate::contract::{InstanceAction, UserDirectory};
+use crate::contract::UserDirectory;
 use crate::error::AppError;
-use crate::instances;
 
 pub(crate) async fn list(app: &App, context: &RequestContext) -> Result<UserDirectory, AppError> {
     let mut users = Directory::open(app, context).await?.users;
@@ -33,16 +32,7 @@ pub(crate) async fn save(
     request: &SetUsers,
 ) -> Result<Vec<SavedUser>, AppError> {
     let directory = Directory::open(app, context).await?;
-    save_in(app, context, &directory, request).await
-}
-
-async fn save_in(
-    app: &App,
-    context: &RequestContext,
-    directory: &Directory,
-    request: &SetUsers,
-) -> Result<Vec<SavedUser>, AppError> {
-    if let Some(own) = signed_in_user(app, context, directory) {
+    if let Some(own) = signed_in_user(app, context, &directory) {
         let ends_access = |spec: &UserSpec| {
             let has_new_end = spec.ends_at.is_some() && spec.ends_at != own.spec.ends_at;
             spec.name == own.spec.name && (spec.role != own.spec.role || has_new_end)
@@ -56,21 +46,6 @@ async fn save_in(
     let saved = result.map_err(|err| app.agent_error(directory.host, err))?;
     directory.propagate(app, context).await;
     Ok(saved)
-}
-
-/// Creates one user. Fails if the name is taken.
-async fn create_in(
-    app: &App,
-    context: &RequestContext,
-    directory: &Directory,
-    spec: UserSpec,
-) -> Result<SavedUser, AppError> {
-    let request = SetUsers {
-        users: vec![spec],
-        update_existing: false,
-    };
-    let saved = save_in(app, context, directory, &request).await?.pop();
-    saved.ok_or(AppError::UserNotSaved)
 }
 
 /// Replaces a user's personal secret, which ends the previous link.
@@ -88,33 +63,48 @@ pub(crate) async fn issue_secret(
     Ok(saved)
 }
 
-/// Removes a user. Their instances are deleted first, so that after a failure the user remains, without access, and
-/// the command can be repeated.
+/// Removes users as one batch, and returns how that has ended for each.
 pub(crate) async fn remove(
     app: &App,
     context: &RequestContext,
-    id: Uuid,
+    batch: Uuid,
+    users: &[Uuid],
     delete_instances: bool,
-) -> Result<(), AppError> {
+) -> Result<Vec<BatchStepStatus>, AppError> {
+    let running = app.batches().begin(batch)?;
     let directory = Directory::open(app, context).await?;
-    check_is_other_user(app, context, &directory, id)?;
+    for id in users {
+        check_is_other_user(app, context, &directory, *id)?;
+    }
 
-    let mut doomed = Vec::new();
-    if delete_instances && let Some(user) = directory.users.iter().find(|user| user.id == id) {
-        // A secret that nobody is given ends the access now, even if an instance cannot be deleted.
-        issue_secret(app, context, id).await?;
-        doomed = owned_instances(app, user);
-    }
-    for (host, instance) in doomed {
-        match instances::perform(app, context, host, instance, InstanceAction::Delete).await {
-            Err(error) if error.to_api().code != ErrorCode::InstanceNotFound => return Err(error),
-            _ => {}
-        }
-    }
-    let result = directory.client.remove_user(context, id).await;
-    result.map_err(|err| app.agent_error(directory.host, err))?;
+    let step = |id: &Uuid| {
+        let user = directory.users.iter().find(|user| user.id == *id);
+        let doomed = user
+            .filter(|_| delete_instances)
+            .map(|user| owned_instances(app, user));
+        let instances = doomed.into_iter().flatten().map(|(host, id)| {
+            app.recorder().track_request(id, context.request_id());
+            Ok(ObjectOnHost {
+                machine: app.agent_of_host(host)?,
+                id,
+            })
+        });
+
+        Ok(BatchStep {
+            machine: app.agent_of_host(directory.host)?,
+            name: user.map(|user| user.spec.name.clone()).unwrap_or_default(),
+            action: BatchAction::RemoveUser {
+                user: *id,
+                instances: instances.collect::<Result<_, AppError>>()?,
+            },
+        })
+    };
+    let steps = users.iter().map(step).collect();
+    let ended = running.submit_each(app, context, steps).await;
+
+    // Also after a failure, because the access of some has ended.
     directory.propagate(app, context).await;
-    Ok(())
+    ended
 }
 
 /// Returns the administrator who uses the web console. They cannot end their own access, so one always remains: the

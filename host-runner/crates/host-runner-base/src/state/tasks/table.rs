@@ -226,7 +226,11 @@ impl TaskEntry {
                 | TaskKind::PoolArrival
                 | TaskKind::StorageEvacuation
                 | TaskKind::SelfTest
+                | TaskKind::Batch
                 | TaskKind::VmExport => true,
+                TaskKind::InstanceEdit => {
+                    (task.steps.last()).is_none_or(|step| step.kind != TaskStepKind::ApplyEdit)
+                }
                 TaskKind::PoolMove => !is_handing_over,
                 // A handover can be abandoned only while the destination does not respond.
                 Migration => !is_handing_over || task.error.is_some(),

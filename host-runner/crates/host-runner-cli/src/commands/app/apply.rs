@@ -1,7 +1,7 @@
 //! `app check` and `app apply`: read a Compose project, review it, and deploy it.
 
 use api::client::ssh::{SshOptions, default_login};
-use api::{AppDefinition, AppResources, CreateInstance, ErrorCode, NameTarget};
+use api::{AppDefinition, AppResources, ErrorCode, NameTarget};
 use compose::{
     AppPlacement, AppSize, ComposePort, ComposeReview, DeploymentRequest, LocalProject, NamedProject,
     ProjectIdentity,
@@ -12,7 +12,7 @@ use super::resources::{self, stored_definition};
 use super::status::{app_of, follow_deployment};
 use crate::args::{AppApplyArgs, CommonArgs, ProjectArgs};
 use crate::commands::client::{AgentClient, RequestError};
-use crate::commands::instance::{USER_DATA_BYTES_MAX, candidate_hosts, create_on_best};
+use crate::commands::instance::{USER_DATA_BYTES_MAX, candidate_hosts, create_one};
 use crate::commands::instances::Located;
 use crate::commands::output::{confirm, print_json};
 use crate::commands::progress::Progress;
@@ -286,7 +286,7 @@ async fn create(
     };
     placement.apply(&mut spec, resources);
 
-    let hosts = candidate_hosts(entry, !entry.is_pinned(), &[name]).await?;
+    let hosts = candidate_hosts(entry, !entry.is_pinned()).await?;
     let is_prepared: Vec<_> = hosts
         .iter()
         .filter(|(_, snapshot)| snapshot.host.door.is_none())
@@ -295,16 +295,7 @@ async fn create(
     compose::prefer_prepared_image(&mut spec, &is_prepared);
 
     let policy = (hosts.len() > 1).then(|| PolicyName::Spread.into());
-    let created = create_on_best(
-        hosts,
-        policy,
-        &CreateInstance {
-            generation: 1,
-            spec,
-            start: true,
-        },
-    )
-    .await?;
+    let created = create_one(entry, &hosts, policy, spec, true).await?;
     print_notice(&format!(
         "created {} on {}",
         created.name(),

@@ -4,11 +4,14 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use api::migration_rules::MigrationMethod;
 use api::plan_execution::execution_request;
-use api::{ApiError, ErrorCode, ExecutePlan, HostSnapshot, PlanExecution, PoolChange, RunState};
+use api::{
+    ApiError, BatchAction, DrainPlan, ErrorCode, ExecutePlan, HostSnapshot, ObjectOnHost, PoolChange,
+    RunState,
+};
 use planner::plans::request::PlanRequest;
 use planner::plans::{Plan, StrandedInstance};
-use pool_ops::drain::{backup_target_hosts, plan_avoiding};
-use pool_ops::host::{enter_maintenance, is_draining};
+use pool_ops::drain::{fetch_backup_target_hosts, plan_avoiding};
+use pool_ops::host::is_draining;
 use pool_ops::inventory::from_snapshots;
 use uuid::Uuid;
 
@@ -29,6 +32,19 @@ struct PlannedDrain {
     executor: AgentClient,
 }
 
+impl PlannedDrain {
+    /// Returns what an agent is to execute, unless there is nothing to migrate.
+    fn into_start(self) -> Option<Box<DrainPlan>> {
+        let execution = ObjectOnHost {
+            machine: self.executor.host_id(),
+            id: Uuid::now_v7(),
+        };
+        let plan = self.request;
+
+        (!plan.steps.is_empty()).then(|| Box::new(DrainPlan { execution, plan }))
+    }
+}
+
 /// Closes the host to new instances and executes its drain plan.
 pub(super) async fn drain(host: &AgentClient, args: &HostDrainArgs) -> Result<(), CommandError> {
     if args.dry_run {
@@ -37,18 +53,30 @@ pub(super) async fn drain(host: &AgentClient, args: &HostDrainArgs) -> Result<()
         print(&format_migrations(host, &drain, args.allow_restart))?;
         return Ok(check_restarts(host, &drain)?);
     }
-    let was_draining = host.fetch_info().await?.draining == Some(true);
-    let mut announcement = None;
-    let start_drain = Box::pin(resume_or_start(host, args, &mut announcement));
-    let execution =
-        enter_maintenance(was_draining, |draining| set_draining(host, draining), start_drain).await?;
+
+    // A drain that is under way is followed, not planned again.
+    let mut execution = find_drain(host).await?;
+    let (mut drain, mut announcement) = (None, None);
+    if execution.is_none() {
+        let planned = plan(host, args).await?;
+        check_restarts(host, &planned)?;
+        announcement = Some(announce(host, &planned.request).await?);
+
+        drain = planned.into_start();
+        execution = drain.as_ref().map(|drain| drain.execution);
+    }
+
     let name = host.host_name();
+    host.run_step(name, BatchAction::EnterMaintenance { drain })
+        .await?;
     match (execution, Waiter::if_requested(args.wait)) {
-        (Some((_, id)), None) => {
-            print_notice(&format!("draining host {name} with plan {id}"));
+        (Some(plan), None) => {
+            print_notice(&format!("draining host {name} with plan {}", plan.id));
             return Ok(());
         }
-        (Some((executor, id)), Some(waiter)) => executions::follow(waiter, &executor, id).await?,
+        (Some(plan), Some(waiter)) => {
+            executions::follow(waiter, &host.for_host(plan.machine), plan.id).await?
+        }
         (None, _) => {}
     }
     check_drained(host, &args.excluded).await?;
@@ -69,22 +97,6 @@ async fn announce(host: &AgentClient, plan: &ExecutePlan) -> Result<Announcement
         ..PoolChange::default()
     };
     Announcement::print(&host.entry_host(), &change).await
-}
-
-/// Returns the drain that is being executed and its executor, or `None` if there is nothing to migrate. A new drain
-/// sets the `announcement`.
-async fn resume_or_start(
-    host: &AgentClient,
-    args: &HostDrainArgs,
-    announcement: &mut Option<Announcement>,
-) -> Result<Option<(AgentClient, Uuid)>, RequestError> {
-    if let Some((executor, running)) = find_drain(host).await? {
-        return Ok(Some((executor, running.id)));
-    }
-    let drain = plan(host, args).await?;
-    check_restarts(host, &drain)?;
-    *announcement = Some(announce(host, &drain.request).await?);
-    start(drain.executor, &drain.request).await
 }
 
 /// Fails if a migration needs a restart that was not allowed, so that the drain does not stop halfway.
@@ -141,11 +153,10 @@ async fn check_drained(host: &AgentClient, excluded: &[String]) -> Result<(), Re
 }
 
 pub(super) async fn undrain(host: &AgentClient) -> Result<(), RequestError> {
-    if let Some((executor, plan)) = find_drain(host).await? {
-        let cancelled = executor.client.cancel_plan(&executor.context, plan.id).await;
-        cancelled.map_err(|err| executor.wrap_error(err))?;
-    }
-    set_draining(host, false).await?;
+    let drain = find_drain(host).await?;
+    host.run_step(host.host_name(), BatchAction::ExitMaintenance { drain })
+        .await?;
+
     print_notice(&format!("host {} accepts instances again", host.host_name()));
     Ok(())
 }
@@ -177,7 +188,7 @@ async fn plan(host: &AgentClient, args: &HostDrainArgs) -> Result<PlannedDrain, 
         snapshot.host.id.to_string()
     });
     let entry = host.entry_host();
-    let avoided = backup_target_hosts(&entry.client, &entry.context).await;
+    let avoided = fetch_backup_target_hosts(&entry.client, &entry.context).await;
     let plan = plan_avoiding(inventory, &request, &BTreeSet::new(), &avoided)
         .map_err(|error| refuse(ErrorCode::WrongState, &error_chain(&error)))?
         .plan;
@@ -224,33 +235,15 @@ fn describe_stranded(agent: &AgentClient, stranded: &StrandedInstance) -> String
     }
 }
 
-/// Submits a plan, unless it is empty.
-async fn start(
-    executor: AgentClient,
-    request: &ExecutePlan,
-) -> Result<Option<(AgentClient, Uuid)>, RequestError> {
-    if request.steps.is_empty() {
-        return Ok(None);
-    }
-    let started = executor
-        .client
-        .execute_plan(&executor.context, Uuid::now_v7(), request)
-        .await;
-    let id = started.map_err(|err| executor.wrap_error(err))?.id;
-    Ok(Some((executor, id)))
-}
+/// Returns the unfinished drain of a host.
+async fn find_drain(host: &AgentClient) -> Result<Option<ObjectOnHost>, RequestError> {
+    let mut plans = executions::all(host).await?.into_iter();
+    let found = plans.find(|(_, plan)| is_draining(plan, host.host_id()));
 
-/// Returns the unfinished drain of a host, with the host that executes it.
-async fn find_drain(host: &AgentClient) -> Result<Option<(AgentClient, PlanExecution)>, RequestError> {
-    Ok(executions::all(host)
-        .await?
-        .into_iter()
-        .find(|(_, plan)| is_draining(plan, host.host_id())))
-}
-
-async fn set_draining(host: &AgentClient, draining: bool) -> Result<(), RequestError> {
-    let changed = host.client.set_draining(&host.context, draining).await;
-    changed.map(drop).map_err(|err| host.wrap_error(err))
+    Ok(found.map(|(executor, plan)| ObjectOnHost {
+        machine: executor.host_id(),
+        id: plan.id,
+    }))
 }
 
 fn format_migrations(agent: &AgentClient, drain: &PlannedDrain, allow_restart: bool) -> String {

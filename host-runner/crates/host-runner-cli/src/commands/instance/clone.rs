@@ -1,6 +1,6 @@
 //! `instance clone`, and `instance connect`, which puts a copy on the network.
 
-use api::{CloneInstance, Instance, RunState};
+use api::{BatchAction, CloneInstance, Instance, RunState};
 use uuid::Uuid;
 
 use crate::args::{CommonArgs, InstanceArgs, InstanceCloneArgs};
@@ -8,12 +8,11 @@ use crate::commands::client::{AgentClient, RequestError};
 use crate::commands::instances::Located;
 use crate::commands::output::{OnHost, print_json};
 use crate::commands::wait::Waiter;
-use crate::commands::{CommandError, error_chain, print_notice, snapshot};
+use crate::commands::{CommandError, print_notice, snapshot};
 
 pub(super) async fn run(common: &CommonArgs, args: InstanceCloneArgs) -> Result<(), CommandError> {
     let agent = AgentClient::connect(common, &args.instance.target).await?;
     let source = agent.find_instance(&args.instance.name).await?;
-    super::check_name_is_free(&agent, &args.new_name).await?;
     let waiter = Waiter::new(args.limit.timeout);
     let request = CloneInstance {
         id: Uuid::now_v7(),
@@ -68,31 +67,24 @@ pub(super) async fn connect(common: &CommonArgs, args: &InstanceArgs) -> Result<
     Ok(())
 }
 
-/// Hosts clone only snapshots, so this takes one for the time of the cloning.
+/// Hosts clone only snapshots, so this has one taken for the time of the cloning.
 async fn create_from_current_state(
     source: &Located,
     request: &CloneInstance,
     waiter: &Waiter,
 ) -> Result<Located, RequestError> {
-    let name = format!("for-{}", request.name);
-    let temporary = snapshot::take(source, &name, false, waiter).await?;
-    let clone = create(source, temporary.id, request, waiter).await;
-    // A clone that is still being created after a timeout needs the snapshot.
-    let is_in_use = clone.is_err()
-        && source
-            .agent
-            .client
-            .instance(&source.agent.context, request.id)
-            .await
-            .is_ok();
-    if is_in_use {
-        print_notice(&format!(
-            "delete snapshot {name} when the clone no longer needs it"
-        ));
-    } else if let Err(error) = snapshot::delete(source, temporary.id).await {
-        print_notice(&format!("cannot delete snapshot {name}: {}", error_chain(&error)));
-    }
-    clone
+    let agent = &source.agent;
+    let action = BatchAction::Clone {
+        snapshot: pool_ops::snapshots::temporary(source.instance.id, &request.name),
+        request: request.clone(),
+    };
+    let what = format!("instance {} to get its disks", request.name);
+    waiter
+        .follow(&what, agent.run_step(&request.name, action))
+        .await?;
+
+    let clone = agent.client.instance(&agent.context, request.id).await;
+    wait_for_disks(agent, clone.map_err(|err| agent.wrap_error(err))?, waiter).await
 }
 
 /// Creates the clone and waits until it has its disks.
@@ -103,8 +95,16 @@ async fn create(
     waiter: &Waiter,
 ) -> Result<Located, RequestError> {
     let created = (agent.client).clone_instance(&agent.context, instance.id, snapshot, request);
+    wait_for_disks(agent, created.await.map_err(|err| agent.wrap_error(err))?, waiter).await
+}
+
+async fn wait_for_disks(
+    agent: &AgentClient,
+    instance: Instance,
+    waiter: &Waiter,
+) -> Result<Located, RequestError> {
     let mut clone = Located {
-        instance: created.await.map_err(|err| agent.wrap_error(err))?,
+        instance,
         agent: agent.clone(),
     };
     let has_disks = |current: &Instance| !matches!(current.state, RunState::Creating | RunState::Failed);

@@ -2,19 +2,15 @@
 
 use std::path::Path;
 
-use api::client::ClientError;
 use api::client::ssh::{SshOptions, default_login};
 use api::{
-    Affinity, AffinityKind, AffinityTarget, CatalogueImage, CloudInitSettings, CreateInstance, DiskSpec,
-    DownloadImage, ErrorCode, HostSnapshot, HypervisorRequest, Image, Instance, InstanceSpec, Mib,
-    VIRTIO_WIN_IMAGE, WindowsSetup,
+    Affinity, AffinityKind, AffinityTarget, CatalogueImage, CloudInitSettings, DiskSpec, ErrorCode,
+    HostSnapshot, HypervisorRequest, Image, InstanceSpec, Mib, VIRTIO_WIN_IMAGE, WindowsSetup,
 };
 use planner::placement::{Policy, PolicyName};
 use pool_ops::template_file;
-use uuid::Uuid;
 
-use super::names::candidate_hosts;
-use super::placement::rank_hosts;
+use super::placement::{candidate_hosts, create_one};
 use crate::args::{CommonArgs, InstanceCreateArgs};
 use crate::commands::client::{AgentClient, RequestError};
 use crate::commands::container_settings::ContainerChange;
@@ -93,64 +89,13 @@ pub(in crate::commands) fn read_template(
 
 async fn place_and_create(agent: &AgentClient, args: InstanceCreateArgs) -> Result<Located, RequestError> {
     let policy = args.place.map(|choice| Policy::from(PolicyName::from(choice)));
-    let hosts = candidate_hosts(agent, policy.is_some(), &args.names).await?;
+    let hosts = candidate_hosts(agent, policy.is_some()).await?;
     // A single host has nothing to compete with, and explains a refusal best itself.
     let policy = policy.filter(|_| hosts.len() > 1 || args.anti_affinity);
-    let request = CreateInstance {
-        generation: 1,
-        start: !args.stopped,
-        spec: Box::pin(build_spec(agent, args, &hosts)).await?,
-    };
-    create_on_best(hosts, policy, &request).await
-}
+    let start = !args.stopped;
 
-/// Creates an instance on the first of `hosts` that has room, in the order of `policy` if there is one.
-pub(in crate::commands) async fn create_on_best(
-    mut hosts: Vec<(AgentClient, HostSnapshot)>,
-    policy: Option<Policy>,
-    request: &CreateInstance,
-) -> Result<Located, RequestError> {
-    let id = Uuid::now_v7();
-    if let Some(policy) = policy {
-        let ranking = rank_hosts(&hosts, id, &request.spec, &policy).map_err(RequestError::Failed)?;
-        let rank = |host: &AgentClient| ranking.iter().position(|id| *id == host.host_id());
-        hosts.retain(|(host, _)| rank(host).is_some());
-        hosts.sort_by_key(|(host, _)| rank(host));
-    }
-    let mut error = refusal(ErrorCode::Unreachable, "no host of the pool answers");
-    for (agent, snapshot) in hosts {
-        match Box::pin(create_on(&agent, &snapshot, id, request)).await {
-            Ok(instance) => return Ok(Located { agent, instance }),
-            // Another client took the capacity. After any other error the instance may exist.
-            Err(err) if is_out_of_room(&err) => error = agent.wrap_error(err),
-            Err(err) => return Err(agent.wrap_error(err)),
-        }
-    }
-    Err(error)
-}
-
-fn is_out_of_room(err: &ClientError) -> bool {
-    matches!(err, ClientError::Refused { error, .. }
-        if matches!(error.code, ErrorCode::InsufficientMemory | ErrorCode::InsufficientDisk))
-}
-
-pub(in crate::commands) async fn create_on(
-    agent: &AgentClient,
-    snapshot: &HostSnapshot,
-    id: Uuid,
-    request: &CreateInstance,
-) -> Result<Instance, ClientError> {
-    let AgentClient { client, context, .. } = agent;
-    let has_drivers = snapshot.images.iter().any(|image| image.name == VIRTIO_WIN_IMAGE);
-    let needs_drivers = (request.spec.hardware().cd_images()).any(|image| image == VIRTIO_WIN_IMAGE);
-    if needs_drivers && !has_drivers {
-        let download = DownloadImage::default();
-        client
-            .download_image(context, VIRTIO_WIN_IMAGE, &download)
-            .await?;
-        print_notice("downloading the VirtIO driver CD; it is inserted when it has arrived");
-    }
-    client.create(context, id, request).await
+    let spec = Box::pin(build_spec(agent, args, &hosts)).await?;
+    create_one(agent, &hosts, policy, spec, start).await
 }
 
 /// Builds the first instance's spec from the arguments, with the image's defaults for omitted options.

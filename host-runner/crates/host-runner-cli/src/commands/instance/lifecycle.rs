@@ -1,9 +1,8 @@
 //! `instance start`, `stop`, `restart` and `delete`.
 //!
-//! Each sends all its requests before it waits, so that neither a timeout nor one refusal skips an instance.
+//! Each is one batch, so that neither an interruption, a timeout nor one refusal skips an instance.
 
-use api::client::ClientError;
-use api::{ErrorCode, Instance, RunState, StopInstance};
+use api::{BatchAction, BatchStep, ErrorCode, Instance, RunState, StartBatch, StopInstance};
 
 use super::selection::select;
 use crate::args::{CommonArgs, ConfirmArgs, InstanceSelection, InstanceStopArgs};
@@ -66,10 +65,12 @@ pub(super) async fn run(
         confirm(confirmation, &format!("delete {}", names.join(", ")))?;
     }
     let (mut accepted, mut failures, mut results) = (Vec::new(), Vec::new(), Vec::new());
-    for located in &instances {
-        match request(located, action).await {
+    let batch = StartBatch::of(instances.iter().map(|located| step(located, action)));
+    let ended = agent.run_batch("sending requests", &batch).await?;
+    for ((located, step), status) in instances.iter().zip(&batch.steps).zip(ended) {
+        match status.to_result() {
             Ok(()) => accepted.push(located),
-            Err(err) => failures.push(located.agent.wrap_error(err)),
+            Err(error) => failures.push(agent.step_error(step, error)),
         }
     }
     for located in accepted {
@@ -88,14 +89,16 @@ pub(super) async fn run(
     last.map_or(Ok(()), |error| Err(error.into()))
 }
 
-async fn request(Located { agent, instance }: &Located, action: Action) -> Result<(), ClientError> {
-    let AgentClient { client, context, .. } = agent;
-    match action {
-        Action::Start => client.start(context, instance.id).await.map(drop),
-        Action::Stop(request) => client.stop(context, instance.id, &request).await.map(drop),
-        Action::Restart(request) => client.restart(context, instance.id, &request).await.map(drop),
-        Action::Delete(_) => client.delete(context, instance.id).await.map(drop),
-    }
+fn step(located: &Located, action: Action) -> BatchStep {
+    let instance = located.instance.id;
+    let action = match action {
+        Action::Start => BatchAction::Start { instance },
+        Action::Stop(request) => BatchAction::Stop { instance, request },
+        Action::Restart(request) => BatchAction::Restart { instance, request },
+        Action::Delete(_) => BatchAction::Delete { instance },
+    };
+
+    located.agent.step(located.name(), action)
 }
 
 /// Waits for the action, and returns the instance's last known state.

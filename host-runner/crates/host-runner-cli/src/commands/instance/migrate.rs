@@ -1,7 +1,7 @@
 //! `instance migrate` and `instance cancel-migration`.
 
 use api::{Instance, MigrationRequest, PoolChange, RunState, Task, TaskKind};
-use pool_ops::drain::backup_target_hosts;
+use pool_ops::drain::fetch_backup_target_hosts;
 
 use crate::args::{CommonArgs, InstanceArgs, InstanceMigrateArgs};
 use crate::commands::client::AgentClient;
@@ -54,7 +54,7 @@ pub(super) async fn start(common: &CommonArgs, args: InstanceMigrateArgs) -> Res
 /// Warns of what an instance loses on a host that stores a job's backups, because the job leaves it out there.
 async fn announce_lost_backups(instance: &Instance, destination: &AgentClient) {
     let entry = destination.entry_host();
-    let targets = backup_target_hosts(&entry.client, &entry.context).await;
+    let targets = fetch_backup_target_hosts(&entry.client, &entry.context).await;
     if !targets.contains(&destination.host_id()) {
         return;
     }

@@ -1,7 +1,8 @@
 //! `instance edit` and `instance rename`: change the spec of an existing instance.
 
 use api::client::ClientError;
-use api::{CreateInstance, DiskSpec, ErrorCode, Instance, InstanceSpec, RunState, StopInstance};
+use api::{DiskSpec, ErrorCode, Instance, InstanceSpec, RunState};
+use pool_ops::edit::{self, Downtime};
 
 use crate::args::{CommonArgs, InstanceEditArgs, InstanceRenameArgs, InstanceSettings, RestartArgs};
 use crate::commands::client::{AgentClient, RequestError};
@@ -37,9 +38,6 @@ pub(super) async fn edit(common: &CommonArgs, mut args: InstanceEditArgs) -> Res
 
 pub(super) async fn rename(common: &CommonArgs, args: InstanceRenameArgs) -> Result<(), CommandError> {
     let located = super::locate(common, &args.instance).await?;
-    if located.name() != args.new_name {
-        super::check_name_is_free(&located.agent, &args.new_name).await?;
-    }
     let change = |spec: &mut InstanceSpec| {
         spec.name.clone_from(&args.new_name);
         Ok(())
@@ -53,8 +51,7 @@ pub(super) async fn rename(common: &CommonArgs, args: InstanceRenameArgs) -> Res
     Ok(())
 }
 
-/// Changes the instance's spec. The host decides whether a running guest can take the change; if it cannot,
-/// `restart` decides whether to shut the guest down for it.
+/// Changes the instance's spec. `restart` says whether its host may restart a guest that cannot take the change.
 pub(super) async fn update(
     located: &Located,
     restart: Option<&RestartArgs>,
@@ -62,55 +59,38 @@ pub(super) async fn update(
 ) -> Result<Instance, RequestError> {
     let Located { agent, instance } = located;
     let AgentClient { client, context, .. } = agent;
-    let request_for = |current: &Instance, start| {
-        let (mut spec, generation) = (current.spec.clone(), current.generation.saturating_add(1));
-        change(&mut spec).map(|()| CreateInstance {
-            generation,
-            spec,
-            start,
-        })
-    };
-    let request = request_for(instance, false)?;
-    if request.spec == instance.spec {
-        return Ok(instance.clone());
+    let name = located.name();
+    let mut spec = instance.spec.clone();
+    change(&mut spec)?;
+
+    if let Some(restart) = restart.filter(|restart| restart.restart)
+        && Downtime::Restart.applies_to(instance, &spec)
+    {
+        let host = agent.fetch_info().await?;
+        host.check_edit_with_restart(agent.host_name())
+            .map_err(RequestError::Failed)?;
+
+        let waiter = Waiter::new(restart.limit.timeout);
+        let save = async {
+            let saved = edit::save_with_restart(client, context, instance, spec).await;
+            saved.map_err(|err| agent.wrap_error(err))
+        };
+        let saved = Box::pin(waiter.follow(&format!("instance {name} to restart"), save)).await?;
+        return if saved.wanted_running {
+            located.wait_until_running(&waiter).await
+        } else {
+            Ok(saved)
+        };
     }
-    if let Some(config) = instance.live_resize(&request.spec) {
-        return client
-            .set_hardware(context, instance.id, &config)
-            .await
-            .map_err(|err| agent.wrap_error(err));
-    }
-    let restart = match (client.create(context, instance.id, &request).await, restart) {
-        (Err(err), Some(restart)) if instance.wanted_running && needs_shutdown(&err) => restart,
-        (result, _) => return result.map_err(|err| agent.wrap_error(err)),
-    };
-    if !restart.restart {
-        let name = located.name();
-        let message =
-            format!("{name} cannot take this change while it runs; stop it first, or add --restart");
-        return Err(refusal(ErrorCode::WrongState, message));
-    }
-    let waiter = Waiter::new(restart.limit.timeout);
-    let stopping = client.stop(context, instance.id, &StopInstance::graceful()).await;
-    stopping.map_err(|err| agent.wrap_error(err))?;
-    let stop_and_update = async {
-        // Stopping applies pending hardware changes, which the update must not revert.
-        let is_stopped = |current: &Instance| current.state == RunState::Stopped;
-        let request = request_for(
-            &located.wait_for_shutdown(&waiter, "stop", is_stopped).await?,
-            true,
-        )?;
-        let updated = client.create(context, instance.id, &request).await;
-        updated.map_err(|err| agent.wrap_error(err))
-    };
-    if let Err(error) = Box::pin(stop_and_update).await {
-        // The instance was in use, so it runs again with its former settings.
-        if let Err(err) = client.start(context, instance.id).await {
-            print_notice(&format!("cannot start {} again: {err}", located.name()));
+
+    match Box::pin(edit::save(client, context, instance, spec, Downtime::Never)).await {
+        Err(err) if restart.is_some() && instance.wanted_running && needs_shutdown(&err) => {
+            let message =
+                format!("{name} cannot take this change while it runs; stop it first, or add --restart");
+            Err(refusal(ErrorCode::WrongState, message))
         }
-        return Err(error);
+        saved => saved.map_err(|err| agent.wrap_error(err)),
     }
-    located.wait_until_running(&waiter).await
 }
 
 fn needs_shutdown(err: &ClientError) -> bool {

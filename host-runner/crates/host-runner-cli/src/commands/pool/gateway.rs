@@ -5,7 +5,8 @@
 
 use std::num::NonZeroU16;
 
-use api::{ApiError, ClusterConfig, ErrorCode, IngressGateway, IngressPort, IngressStatus, POOL_DOMAIN_ID};
+use api::{ApiError, ClusterConfig, ErrorCode, IngressGateway, IngressPort, POOL_DOMAIN_ID};
+use pool_ops::gateway::{self, GatewayChange, GatewayError, Members};
 use uuid::Uuid;
 
 use crate::args::{CommonArgs, ConfirmArgs, GatewayArgs, GatewayCommand, PoolQueryArgs, SshAddress};
@@ -66,12 +67,24 @@ pub(super) async fn run(common: &CommonArgs, command: GatewayCommand) -> Result<
                 leads_to,
                 guest,
             };
-            set_port(&agent.entry_host(), &gateway, port, Some(forward)).await?;
+            apply(
+                &agent,
+                gateway.host_id(),
+                Some(&gateway),
+                GatewayChange::SetPort(port.get(), Some(forward)),
+            )
+            .await?;
             print_notice(&format!("exposed port {port}"));
         }
         GatewayCommand::Unexpose { gateway, port } => {
             let (agent, gateway) = connect(common, &gateway).await?;
-            set_port(&agent.entry_host(), &gateway, port, None).await?;
+            apply(
+                &agent,
+                gateway.host_id(),
+                Some(&gateway),
+                GatewayChange::SetPort(port.get(), None),
+            )
+            .await?;
             print_notice(&format!("port {port} is closed"));
         }
     }
@@ -115,12 +128,14 @@ async fn enable(
     if hosts.is_empty() {
         return Err(refusal("the gateway has no known public address; add --endpoint"));
     }
-    let status = configure(gateway, &pool).await?;
     let name = name
         .or_else(|| Some(enabled?.name.clone()))
         .unwrap_or_else(|| info.hostname.clone());
-    let changed = pool_ops::gateway::enable(&pool, info.id, name.clone(), hosts, status);
-    distribute(&agent, &changed).await?;
+    let change = GatewayChange::Enable {
+        name: name.clone(),
+        endpoints: hosts,
+    };
+    apply(&agent, info.id, Some(gateway), change).await?;
     print_notice(&format!("enabled ingress gateway {name}"));
     Ok(())
 }
@@ -137,57 +152,55 @@ async fn disable(
         (gateway.host_id(), Some(gateway))
     };
     let pool = agent.fetch_pool().await?;
-    let changed = pool_ops::gateway::disable(&pool, id).ok_or_else(not_a_gateway)?;
     let entry = pool.doors.iter().find(|entry| entry.machine == id);
     let name = &entry.ok_or_else(not_a_gateway)?.name;
     confirm(
         confirmation,
         &format!("disable ingress gateway {name} and close its ports"),
     )?;
-    let distributed = distribute(agent, &changed).await;
-    if let Some(gateway) = gateway {
-        let disabled = gateway.client.disable_ingress_gateway(&gateway.context).await;
-        disabled.map_err(|err| gateway.wrap_error(err))?;
-    }
-    distributed?;
+    apply(agent, id, gateway.as_ref(), GatewayChange::Disable).await?;
     print_notice(&format!("disabled ingress gateway {name}"));
     Ok(())
 }
 
-/// Replaces or removes the forward of one port.
-async fn set_port(
+async fn apply(
     agent: &AgentClient,
-    gateway: &AgentClient,
-    port: NonZeroU16,
-    forward: Option<IngressPort>,
+    id: Uuid,
+    gateway: Option<&AgentClient>,
+    change: GatewayChange,
 ) -> Result<(), RequestError> {
-    let pool = agent.fetch_pool().await?;
-    let changed = pool_ops::gateway::change(&pool, gateway.host_id(), |entry| {
-        entry.ports.retain(|other| other.port != port.get());
-        entry.ports.extend(forward);
-    });
-    let pool = agent.push_pool(changed.ok_or_else(not_a_gateway)?).await?;
-    let distributed = distribute(agent, &pool).await;
-    configure(gateway, &pool).await?;
-    distributed
+    let (members, client) = (agent.entry_host(), gateway.map(|gateway| &gateway.client));
+
+    let applied = Box::pin(gateway::apply(&members, client, &agent.context, id, change)).await;
+    applied.map_err(|error| match error {
+        GatewayError::Members(error) => error,
+        GatewayError::Gateway(err) => gateway.unwrap_or(agent).wrap_error(err),
+        GatewayError::NotAGateway => not_a_gateway(),
+        GatewayError::NoAddress => refusal("the pool has no address left for a gateway"),
+    })
+}
+
+impl Members for AgentClient {
+    type Error = RequestError;
+
+    async fn fetch(&self) -> Result<ClusterConfig, RequestError> {
+        self.fetch_pool().await
+    }
+
+    async fn store(&self, pool: ClusterConfig) -> Result<ClusterConfig, RequestError> {
+        self.push_pool(pool).await
+    }
+
+    async fn spread(&self, pool: &ClusterConfig) -> Result<(), RequestError> {
+        let pushed =
+            self.change_each_host(async |host| host.client.join_pool(&host.context, pool.clone()).await);
+        require_all(pushed.await?)
+    }
 }
 
 fn not_a_gateway() -> RequestError {
     let message = "that host is not an ingress gateway of this pool; see `millpondctl pool gateway list`";
     RequestError::Failed(ApiError::new(ErrorCode::MachineNotFound, message))
-}
-
-async fn distribute(agent: &AgentClient, pool: &ClusterConfig) -> Result<(), RequestError> {
-    let pushed =
-        agent.change_each_host(async |host| host.client.join_pool(&host.context, pool.clone()).await);
-    require_all(pushed.await?)
-}
-
-async fn configure(gateway: &AgentClient, pool: &ClusterConfig) -> Result<IngressStatus, RequestError> {
-    let config = pool.ingress_config(gateway.host_id());
-    let config = config.ok_or_else(|| refusal("the pool has no address left for a gateway"))?;
-    let status = pool_ops::gateway::configure(&gateway.client, &gateway.context, &config).await;
-    status.map_err(|err| gateway.wrap_error(err))
 }
 
 /// Returns the ID and the port of a service.

@@ -5,18 +5,19 @@ use std::collections::BTreeSet;
 use api::migration_rules::MigrationMethod;
 use api::{ApiError, HostSnapshot, Instance, PlannedMigration, PlannedMigrationState};
 use planner::inventory::Activity;
+use pool_ops::drain::{self, Drain};
 use pool_ops::inventory::deduplicate_instances;
 use uuid::Uuid;
 
+use super::survey::PoolSurvey;
 use crate::cluster::view::inventory;
-use crate::scheduler::drain::{self, Drain};
 
 /// Plans the migration of as many running instances off `host` as possible. Stopped instances stay.
-pub fn plan_drain(snapshots: &[HostSnapshot], host: Uuid) -> Result<Drain, ApiError> {
-    let mut inventory = inventory(snapshots, |_| true);
+pub fn plan_drain(survey: &PoolSurvey, host: Uuid) -> Result<Drain, ApiError> {
+    let mut inventory = inventory(&survey.snapshots, |_| true);
     (inventory.instances)
         .retain(|instance| instance.machine != Some(host) || instance.activity != Activity::Stopped);
-    drain::plan_drain(inventory, host)
+    drain::plan_drain(inventory, host, &survey.backup_targets)
 }
 
 /// Returns whether a migration is known to restart its guest.

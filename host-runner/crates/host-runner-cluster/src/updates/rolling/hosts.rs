@@ -83,7 +83,20 @@ impl PoolHosts {
             requests.push(self.survey_host(member, is_peer, has_responded));
         }
         let hosts = futures::future::join_all(requests).await;
-        Ok(PoolSurvey { hosts, snapshots })
+
+        // Every host has all jobs, and a drain needs a peer anyway.
+        let backup_targets = match self.replication.cluster_network().reachable_peers().first() {
+            Some((_, peer)) => {
+                pool_ops::drain::fetch_backup_target_hosts(peer, &api::client::RequestContext::generate())
+                    .await
+            }
+            None => std::collections::BTreeSet::new(),
+        };
+        Ok(PoolSurvey {
+            hosts,
+            snapshots,
+            backup_targets,
+        })
     }
 
     async fn survey_host(&self, member: &PoolMember, is_peer: bool, has_responded: bool) -> SurveyedHost {

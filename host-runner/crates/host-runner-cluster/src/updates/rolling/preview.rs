@@ -4,11 +4,11 @@ use api::{
     ApiError, ErrorCode, HostUpdatePreview, HostUpdateStatus, RollingUpdateOptions, UpdatePreview, UpdateStep,
 };
 use packages::{is_older, parse_version};
+use pool_ops::drain::Drain;
 use uuid::Uuid;
 
 use super::drain::{is_restart, plan_drain};
 use super::survey::{PoolSurvey, SurveyedHost, list_names};
-use crate::scheduler::drain::Drain;
 use crate::updates::error::UpdateError;
 
 /// Previews an update that `coordinator` runs. It comes last, so that a bad update cannot take it down before it
@@ -90,7 +90,7 @@ fn preview_host(
     if !preview.steps.contains(&UpdateStep::Drain) {
         return Ok((preview, None));
     }
-    let drain = plan_drain(&survey.snapshots, host.id)?;
+    let drain = plan_drain(survey, host.id)?;
     let obstacle = check_downtime(&host.name, &drain, &survey.snapshots, options).err();
     for migration in drain.steps.into_iter().flat_map(|step| step.moves) {
         if drain.not_live.contains(&migration.instance) || is_restart(&migration, &survey.snapshots) {

@@ -109,7 +109,7 @@ impl StepRunner<'_> {
             .and_then(|()| survey.check_no_migration())
             .map_err(blocked)?;
         let snapshot = survey.snapshot(self.host.id).ok_or_else(|| self.unreachable())?;
-        let drain = plan_drain(&survey.snapshots, self.host.id).map_err(blocked)?;
+        let drain = plan_drain(survey, self.host.id).map_err(blocked)?;
         check_downtime(&self.host.name, &drain, &survey.snapshots, &self.update.options).map_err(failed)?;
         let is_draining = snapshot.host.draining == Some(true);
         self.record(|host| {

@@ -1,5 +1,7 @@
 //! The state of every host at one moment, and the conditions under which one may be taken out of service.
 
+use std::collections::BTreeSet;
+
 use api::{
     HaState, HostSnapshot, HostUpdateStatus, Instance, MigrationPhase, PeerState, PlanExecution,
     PlanExecutionState, Problem, RunState, SyncState,
@@ -47,6 +49,8 @@ pub struct PoolSurvey {
     pub hosts: Vec<SurveyedHost>,
     /// The snapshots of those that have responded.
     pub snapshots: Vec<HostSnapshot>,
+    /// The hosts that store the backups of a job.
+    pub backup_targets: BTreeSet<Uuid>,
 }
 
 impl PoolSurvey {

@@ -3,7 +3,7 @@ use std::collections::BTreeSet;
 use api::{AgentPackageFormat, Health, HostSnapshot, Instance, Mib, Problem, RunState};
 use serde_json::{Value, json};
 
-use super::drain::plan_refill;
+use super::drain::{plan_drain, plan_refill};
 use super::preview::preview;
 use super::survey::{Availability, PoolSurvey, SurveyedHost};
 use super::*;
@@ -33,6 +33,7 @@ fn pool(instances: &[&[Instance]]) -> PoolSurvey {
     PoolSurvey {
         hosts: snapshots.iter().map(host).collect(),
         snapshots,
+        backup_targets: BTreeSet::new(),
     }
 }
 
@@ -66,6 +67,27 @@ fn coordinator_comes_last_and_only_running_instances_migrate() {
     assert_eq!(preview.obstacles, []);
     assert_eq!(preview.hosts[2].live_migrated, ["web-10"]);
     assert!(preview.hosts[2].stranded.is_empty() && preview.hosts[2].interrupted.is_empty());
+}
+
+#[test]
+fn drain_avoids_the_host_that_stores_the_backups_unless_nothing_else_is_left() {
+    let destinations = |survey: &PoolSurvey| -> Vec<Uuid> {
+        let steps = plan_drain(survey, id(1)).unwrap().steps;
+        steps
+            .iter()
+            .flat_map(|step| &step.moves)
+            .map(|migration| migration.to)
+            .collect()
+    };
+    let mut survey = pool(&[&[running_instance(10, 5.0)], &[], &[]]);
+
+    for (target, other) in [(2, 3), (3, 2)] {
+        survey.backup_targets = BTreeSet::from([id(target)]);
+        assert_eq!(destinations(&survey), [id(other)]);
+    }
+
+    survey.backup_targets = BTreeSet::from([id(2), id(3)]);
+    assert_eq!(destinations(&survey).len(), 1);
 }
 
 #[test]

@@ -1,0 +1,330 @@
+//! Operations of several steps are tasks of the agent: they end whatever becomes of the client, and of the agent.
+
+use api::{
+    Batch, BatchAction, BatchStep, CreateInstance, DiskSpec, ErrorCode, Firmware, HostInfo, Image, Instance,
+    Mib, RunState, StartBatch, Task, TaskKind, TaskState,
+};
+use hyper::{Method, StatusCode};
+use rustix::process::Signal;
+use uuid::Uuid;
+
+use crate::full_disk::{agent_on_small_disk, fill_disk};
+use crate::management_cli::run_cli;
+use crate::support::{
+    AgentOptions, ApiResponse, BOOT_TIMEOUT, TestAgent, eventually, guest_pid, send_signal, tiny_request,
+};
+
+async fn edit_with_restart(
+    agent: &TestAgent,
+    instance: &Instance,
+    change: impl FnOnce(&mut CreateInstance),
+) -> ApiResponse {
+    let mut request = CreateInstance {
+        generation: instance.generation + 1,
+        spec: instance.spec.clone(),
+        start: false,
+    };
+    change(&mut request);
+
+    let path = format!("/v1/instances/{}?restart=true", instance.id);
+    agent
+        .call(Method::PUT, &path, serde_json::to_string(&request).unwrap())
+        .await
+}
+
+async fn tasks_of(agent: &TestAgent, kind: TaskKind) -> Vec<Task> {
+    let mut tasks: Vec<Task> = agent.get("/v1/tasks").await;
+    tasks.retain(|task| task.kind == kind);
+    tasks
+}
+
+async fn ended_task(agent: &TestAgent, kind: TaskKind) -> Task {
+    eventually("the task has ended", BOOT_TIMEOUT, async || {
+        let newest = tasks_of(agent, kind).await.into_iter().next();
+        newest.filter(|task| task.state != TaskState::Running)
+    })
+    .await
+}
+
+async fn wait_for_stop_request(agent: &TestAgent, id: Uuid) {
+    eventually("the instance is to stop", BOOT_TIMEOUT, async || {
+        (!agent.instance(id).await.wanted_running).then_some(())
+    })
+    .await;
+}
+
+#[tokio::test]
+async fn edit_that_would_be_refused_leaves_the_guest_alone() {
+    let mut agent = TestAgent::start(AgentOptions::with_tiny_image()).await;
+    agent.sigterm().await;
+    agent.set_allocatable_memory(512);
+    agent.launch().await;
+    agent.create_stopped("db").await;
+    let web = agent.boot("web").await;
+    let pid = guest_pid(web.id);
+
+    let refused: [(fn(&mut CreateInstance), _); 4] = [
+        (
+            |request| request.spec.memory_mib = Mib(4096),
+            ErrorCode::InsufficientMemory,
+        ),
+        (
+            |request| request.spec.name = "db".to_owned(),
+            ErrorCode::NameTaken,
+        ),
+        (
+            |request| request.spec.name = "no name".to_owned(),
+            ErrorCode::InvalidName,
+        ),
+        (
+            |request| (request.generation, request.spec.vcpus) = (1, 2),
+            ErrorCode::ConflictingSpec,
+        ),
+    ];
+    for (change, code) in refused {
+        let response = edit_with_restart(&agent, &web, change).await;
+        response.expect_error(StatusCode::from_u16(code.http_status()).unwrap(), code);
+    }
+
+    // A change that the guest can take needs no restart either.
+    let noted = edit_with_restart(&agent, &web, |request| {
+        request.spec.note = Some("shop".to_owned())
+    })
+    .await;
+    assert!(noted.expect::<Instance>(StatusCode::OK).wanted_running);
+    assert_eq!(guest_pid(web.id), pid);
+    assert_eq!(tasks_of(&agent, TaskKind::InstanceEdit).await, []);
+}
+
+#[tokio::test]
+async fn edit_happens_once_keeps_pending_hardware_and_survives_a_killed_agent() {
+    let mut agent = TestAgent::start(AgentOptions::with_tiny_image()).await;
+    let web = agent.boot("web").await;
+    let mut pending = web.spec.hardware_config();
+    pending.memory_mib = Mib(192);
+    let path = format!("/v1/instances/{}/hardware", web.id);
+    let changed = agent
+        .call(Method::PUT, &path, serde_json::to_string(&pending).unwrap())
+        .await;
+    let web: Instance = changed.expect(StatusCode::OK);
+    assert!(web.pending_hardware.is_some());
+
+    // A frozen guest holds the edit between the request to shut down and its end.
+    let pid = guest_pid(web.id).unwrap();
+    send_signal(pid, Signal::STOP);
+    let rename = |request: &mut CreateInstance| request.spec.name = "shop".to_owned();
+    edit_with_restart(&agent, &web, rename)
+        .await
+        .expect::<Instance>(StatusCode::ACCEPTED);
+    wait_for_stop_request(&agent, web.id).await;
+
+    edit_with_restart(&agent, &web, rename)
+        .await
+        .expect::<Instance>(StatusCode::ACCEPTED);
+    let other = edit_with_restart(&agent, &web, |request| request.spec.vcpus = 2).await;
+    other.expect_error(StatusCode::CONFLICT, ErrorCode::WrongState);
+    assert_eq!(tasks_of(&agent, TaskKind::InstanceEdit).await.len(), 1);
+
+    agent.sigkill();
+    send_signal(pid, Signal::CONT);
+    agent.launch().await;
+
+    let task = ended_task(&agent, TaskKind::InstanceEdit).await;
+    assert_eq!((task.state, task.error), (TaskState::Succeeded, None));
+    let shop = agent.wait_for_state(web.id, RunState::Running).await;
+    assert_eq!(
+        (shop.spec.name.as_str(), shop.spec.memory_mib),
+        ("shop", Mib(192))
+    );
+    assert_ne!(guest_pid(web.id), Some(pid));
+}
+
+#[tokio::test]
+async fn cancelled_edit_leaves_the_instance_running_as_it_was() {
+    let agent = TestAgent::start(AgentOptions::with_tiny_image()).await;
+    let web = agent.boot("web").await;
+    let pid = guest_pid(web.id).unwrap();
+    send_signal(pid, Signal::STOP);
+
+    let use_bios = |request: &mut CreateInstance| request.spec.hardware_mut().firmware = Some(Firmware::Bios);
+    edit_with_restart(&agent, &web, use_bios)
+        .await
+        .expect::<Instance>(StatusCode::ACCEPTED);
+    wait_for_stop_request(&agent, web.id).await;
+    let task = tasks_of(&agent, TaskKind::InstanceEdit).await.remove(0);
+    let cancelled = agent
+        .call(Method::DELETE, &format!("/v1/tasks/{}", task.id), "")
+        .await;
+    assert_eq!(cancelled.status, StatusCode::NO_CONTENT);
+
+    assert_eq!(
+        ended_task(&agent, TaskKind::InstanceEdit).await.state,
+        TaskState::Cancelled
+    );
+    send_signal(pid, Signal::CONT);
+    let after = agent.wait_for_state(web.id, RunState::Running).await;
+    assert!(after.wanted_running);
+    assert_eq!(after.spec, web.spec);
+}
+
+async fn batch_of(agent: &TestAgent, actions: impl IntoIterator<Item = BatchAction>) -> StartBatch {
+    let machine = agent.get::<HostInfo>("/v1/host").await.id;
+
+    StartBatch::of(actions.into_iter().map(|action| BatchStep {
+        machine,
+        name: String::new(),
+        action,
+    }))
+}
+
+/// Returns a batch that creates stopped instances with these names, all or none.
+async fn creates(agent: &TestAgent, names: impl IntoIterator<Item = String>) -> StartBatch {
+    let actions = names.into_iter().map(|name| BatchAction::Create {
+        instance: Uuid::now_v7(),
+        spec: Box::new(tiny_request(&name).spec),
+        start: false,
+    });
+
+    StartBatch {
+        all_or_none: true,
+        ..batch_of(agent, actions).await
+    }
+}
+
+async fn start_batch(agent: &TestAgent, id: Uuid, batch: &StartBatch) -> Batch {
+    let body = serde_json::to_string(batch).unwrap();
+    let started = agent.call(Method::PUT, &format!("/v1/batches/{id}"), body).await;
+    started.expect(StatusCode::ACCEPTED)
+}
+
+async fn ended_batch(agent: &TestAgent, id: Uuid) -> Batch {
+    eventually("the batch has ended", BOOT_TIMEOUT, async || {
+        let batch: Batch = agent.get(&format!("/v1/batches/{id}")).await;
+        (batch.state != TaskState::Running).then_some(batch)
+    })
+    .await
+}
+
+async fn instance_count(agent: &TestAgent) -> usize {
+    agent.get::<Vec<Instance>>("/v1/instances").await.len()
+}
+
+#[tokio::test]
+async fn batch_is_all_or_none_also_if_the_agent_is_killed() {
+    const COUNT: usize = 30;
+    let mut agent = TestAgent::start(AgentOptions::with_tiny_image()).await;
+    agent.create_stopped("taken").await;
+
+    for (last, state, count) in [
+        ("taken", TaskState::Failed, 1),
+        ("last", TaskState::Succeeded, COUNT + 1),
+    ] {
+        let names = (1..COUNT)
+            .map(|number| format!("web-{number}"))
+            .chain([last.to_owned()]);
+        let (id, batch) = (Uuid::now_v7(), creates(&agent, names).await);
+        let started = start_batch(&agent, id, &batch).await;
+        assert_eq!(start_batch(&agent, id, &batch).await.task, started.task);
+
+        // Frozen first, so that it is certain to die in the middle.
+        let record = agent.state_dir().join(format!("operations/batches/{id}.json"));
+        while instance_count(&agent).await < 3 {}
+        send_signal(agent.pid(), Signal::STOP);
+        assert!(record.exists(), "the batch has ended already");
+        agent.sigkill();
+        agent.launch().await;
+
+        assert_eq!(ended_batch(&agent, id).await.state, state);
+        assert_eq!(instance_count(&agent).await, count);
+        assert!(!record.exists());
+    }
+}
+
+#[tokio::test]
+async fn batch_never_undoes_what_it_has_not_made() {
+    let agent = TestAgent::start(AgentOptions::with_tiny_image()).await;
+    let existing = agent.create_stopped("db").await;
+
+    let mut batch = creates(&agent, ["web".to_owned(), "other".to_owned()]).await;
+    if let BatchAction::Create { instance, .. } = &mut batch.steps[1].action {
+        *instance = existing;
+    }
+    let id = Uuid::now_v7();
+    start_batch(&agent, id, &batch).await;
+
+    let states: Vec<TaskState> = ended_batch(&agent, id)
+        .await
+        .steps
+        .iter()
+        .map(|step| step.state)
+        .collect();
+    assert_eq!(states, [TaskState::Cancelled, TaskState::Failed]);
+    assert_eq!(agent.instance(existing).await.state, RunState::Stopped);
+
+    batch.steps[1].action = BatchAction::Delete { instance: existing };
+    let path = format!("/v1/batches/{}", Uuid::now_v7());
+    let refused = agent
+        .call(Method::PUT, &path, serde_json::to_string(&batch).unwrap())
+        .await;
+    refused.expect_error(StatusCode::BAD_REQUEST, ErrorCode::MalformedRequest);
+}
+
+#[tokio::test]
+async fn batch_runs_on_a_full_disk() {
+    let (agent, state_dir) = agent_on_small_disk().await;
+    let ids = [agent.create_stopped("a").await, agent.create_stopped("b").await];
+    fill_disk(&state_dir.join("filler"));
+
+    let batch = batch_of(&agent, ids.map(|instance| BatchAction::Delete { instance })).await;
+    let id = Uuid::now_v7();
+    start_batch(&agent, id, &batch).await;
+
+    // Whether the host can record a deletion now is up to each step, as it is for a single request.
+    let ended = ended_batch(&agent, id).await;
+    for (step, instance) in ended.steps.iter().zip(ids) {
+        match step.to_result() {
+            Ok(()) => agent.wait_until_deleted(instance).await,
+            Err(error) => assert_eq!(error.code, ErrorCode::DiskFull),
+        }
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn image_and_clone_of_a_running_instance_leave_no_snapshot_even_if_the_client_is_killed() {
+    let agent = TestAgent::start(AgentOptions::with_tiny_image()).await;
+    let id = Uuid::now_v7();
+    let mut request = tiny_request("web");
+    request.spec.disks = vec![DiskSpec::new(Mib(64))];
+    agent
+        .create(id, &request)
+        .await
+        .expect::<Instance>(StatusCode::CREATED);
+    agent.wait_until_ready(id).await;
+
+    // The frozen guest keeps the snapshot pending until the client is gone.
+    let pid = guest_pid(id).unwrap();
+    send_signal(pid, Signal::STOP);
+    let mut client = agent
+        .command(&["image", "save", "golden", "--instance", "web"])
+        .spawn()
+        .unwrap();
+    eventually("the agent has taken over", BOOT_TIMEOUT, async || {
+        tasks_of(&agent, TaskKind::Batch).await.pop()
+    })
+    .await;
+    client.kill().unwrap();
+    client.wait().unwrap();
+    send_signal(pid, Signal::CONT);
+
+    let task = ended_task(&agent, TaskKind::Batch).await;
+    assert_eq!((task.state, task.error), (TaskState::Succeeded, None));
+    let images: Vec<Image> = agent.get("/v1/images").await;
+    assert!(images.iter().any(|image| image.name == "golden"));
+
+    let (succeeded, _, errors) = run_cli(&agent, &["instance", "clone", "web", "copy"]).await;
+    assert!(succeeded, "{errors}");
+    eventually("the snapshots are deleted", BOOT_TIMEOUT, async || {
+        agent.instance(id).await.snapshots.is_empty().then_some(())
+    })
+    .await;
+}
