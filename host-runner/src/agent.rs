@@ -345,6 +345,7 @@ struct CoreComponents {
 }
 
 /// Builds the state shared by the REST handlers, and starts the metrics listener.
+#[expect(clippy::too_many_lines, reason = "one step per component")]
 fn build_api_state(
     config: &AgentConfig,
     core: CoreComponents,

@@ -1,9 +1,7 @@
 //! Tests of the commands that change virtual hardware, and of templates that have a hardware section.
 
-use api::{
-    CdDrive, ErrorCode, EventBody, Firmware, HardwareConfig, Instance, Mib, NicHardware, VIRTIO_WIN_IMAGE,
-};
-use millpond_backend::contract::{Command, InstanceUpdate, SavedFile, Template};
+use api::{ErrorCode, EventBody, Firmware, HardwareConfig, Instance, Mib, NicHardware};
+use millpond_backend::contract::{Command, SavedFile, Template};
 use uuid::Uuid;
 
 use crate::harness::{Fixture, create_command, setup, tiny_request_with};

@@ -75,7 +75,7 @@ pub(super) async fn drain(host: &AgentClient, args: &HostDrainArgs) -> Result<()
             return Ok(());
         }
         (Some(plan), Some(waiter)) => {
-            executions::follow(waiter, &host.for_host(plan.machine), plan.id).await?
+            executions::follow(waiter, &host.for_host(plan.machine), plan.id).await?;
         }
         (None, _) => {}
     }
