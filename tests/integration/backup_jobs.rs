@@ -4,8 +4,8 @@ use std::path::Path;
 
 use api::{
     BackupDestination, BackupJob, BackupJobSet, BackupJobSpec, BackupLocation, BackupRetention, DiskSpec,
-    InstanceSpec, Mib, PromoteReplica, RemoteTargetSpec, RestorePoint, S3Bucket, Schedule, SetRemoteTarget,
-    Timestamp,
+    InstanceSpec, Mib, PromoteReplica, RemoteTargetSpec, RestorePoint, S3Bucket, Schedule, SetBackupJob,
+    SetRemoteTarget, Timestamp,
 };
 use millpond_backend::contract::{BackupAction, Command, InstanceRequest};
 use support::{ExecTarget, wait_until_async};
