@@ -119,9 +119,9 @@ it('enables replication for several instances with one confirmation', async () =
   await user.selectOptions(within(dialog).getByLabelText('Schedule'), 'Every hour');
   await user.click(within(dialog).getByRole('button', { name: 'Enable replication' }));
   expect(await screen.findByText(`Initial replication started for ${String(ids.length)} instances.`)).toBeInTheDocument();
-  const requests = platform.commands.filter(({ name }) => name === 'instance_migrate');
-  expect(requests.map(({ args }) => 'instance' in args && args.instance).sort()).toEqual([...ids].sort());
-  expect(requests[0]).toMatchObject({ args: { action: { kind: 'copy', every_minutes: 60 } } });
+  const targets = platform.commands.flatMap((command) => (command.name === 'instances_replicate' ? command.args.targets : []));
+  expect(targets.map(({ instance }) => instance).sort()).toEqual([...ids].sort());
+  expect(targets[0]).toMatchObject({ every_minutes: 60 });
 });
 
 it('offers to restore an instance of a failed host from a backup on a reachable host', async () => {

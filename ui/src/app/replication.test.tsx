@@ -10,9 +10,10 @@ import type { HaStatus, PoolSnapshot } from '../api/generated/contract';
 import { poolFromSnapshot } from '../domain/pool';
 import { initI18n } from '../i18n';
 import { en } from '../i18n/en';
-import { type Platform, toCommandRefused } from '../platform/platform';
+import type { Platform } from '../platform/platform';
 import { fixtureId, buildInstance, type InstanceOptions, buildPool } from '../platform/testing/scenes';
 import type { Session } from '../session';
+import { holdBatch } from '../testing/holdBatch';
 import { openScene } from '../testing/openScene';
 
 let session: Session;
@@ -201,26 +202,27 @@ it('does not claim that disks are replicated when no instance has a disk', async
   expect(screen.queryByText(en['recovery.replicated'], { exact: false })).toBeNull();
 });
 
-it('reports skipped and failed instances when bulk replication is interrupted', async () => {
+it('reports skipped and failed instances when bulk replication is interrupted, and retries the failed one', async () => {
   const { platform, user } = await setup(
     buildPool(
       NETWORKED_HOSTS,
-      [1, 2, 3, 4, 5, 6].map((number) => tiny(number, 2)),
+      [1, 2, 3, 4].map((number) => tiny(number, 2)),
     ),
   );
+  const sent = () => platform.commands.flatMap((command) => (command.name === 'instances_replicate' ? [command.args] : []));
+  const end = holdBatch(platform, 'instances_replicate');
   const dialog = await openBulkReplication();
-  const resolvers: (() => void)[] = [];
-  const call = platform.call.bind(platform);
-  vi.spyOn(platform, 'call').mockImplementation(async (name, args) => {
-    if (name === 'instance_migrate') await new Promise<void>((resolve) => resolvers.push(resolve));
-    if ('instance' in args && args.instance === buildInstance(tiny(2, 2)).id) throw toCommandRefused('it is gone', 'a request');
-    return call(name, args);
-  });
   await user.click(dialog.getByRole('button', { name: 'Enable replication' }));
   await user.click(await dialog.findByRole('button', { name: 'Skip remaining' }));
-  for (const resolve of resolvers) resolve();
+  expect(platform.commands).toContainEqual({ name: 'batch_cancel', args: { batch: sent()[0]?.batch } });
+
+  const cancelled = { state: 'cancelled', error: null } as const;
+  await end([{ state: 'succeeded', error: null }, { state: 'failed', error: { code: 'timed_out', message: 'too long', details: {} } }, cancelled, cancelled]);
   expect(await screen.findByText('2 instances were skipped and are unchanged.')).toBeVisible();
-  expect(screen.getByText('Failed for tiny-2')).toBeVisible();
+  expect(screen.getByRole('dialog', { name: 'Failed for 1 of 4' })).toHaveTextContent('tiny-2');
+
+  await user.click(dialog.getByRole('button', { name: en['add_host.failed.retry'] }));
+  expect(sent()[1]?.targets).toEqual([sent()[0]?.targets[1]]);
 });
 
 it('sends an action to the instance’s current host if it migrated after being selected', async () => {

@@ -200,7 +200,9 @@ it('clones a snapshot under an unused name and opens the new instance', async ()
   const dialog = await screen.findByRole('dialog', { name: 'Clone snapshot “As installed”' });
   expect(within(dialog).getByLabelText('Name')).toHaveFocus();
   await user.keyboard('{Enter}');
-  expect(argsOf('instance_snapshot')).toMatchObject([{ action: { kind: 'clone', name: 'web-copy-2', start: false } }]);
+  expect(argsOf('instance_snapshot')).toMatchObject([
+    { action: { kind: 'clone', snapshot: basePool().instances[0]?.instance.snapshots?.[0]?.id, name: 'web-copy-2', start: false } },
+  ]);
   expect(await screen.findByRole('heading', { name: 'web-copy-2' })).toBeVisible();
 });
 
@@ -225,16 +227,13 @@ it('keeps the rename form open if the name is taken', async () => {
   expect(argsOf('instance_update')).toEqual([]);
 });
 
-it('clones the current state by taking a snapshot first', async () => {
+it('leaves the snapshot for a clone of the current state to the host', async () => {
   const { user, choose, argsOf } = await setup('web');
   await choose('Clone…');
   await user.click(await screen.findByRole('checkbox', { name: /^Start the clone/ }));
   await user.click(screen.getByRole('button', { name: 'Clone' }));
   expect(await screen.findByRole('heading', { name: 'web-copy-2' })).toBeVisible();
-  expect(argsOf('instance_snapshot')).toMatchObject([
-    { action: { kind: 'take', name: 'For clone web-copy-2' } },
-    { action: { kind: 'clone', snapshot: latestSnapshot()?.id, start: true } },
-  ]);
+  expect(argsOf('instance_snapshot')).toMatchObject([{ action: { kind: 'clone', snapshot: null, start: true } }]);
 });
 
 describe('saving as an image', () => {

@@ -44,7 +44,8 @@ async function setup(pool = scene('synchronous')) {
   const idOf = (name: string) => pool.instances.find(({ instance }) => instance.spec.name === name)?.instance.id ?? '';
   const call = vi.spyOn(app.platform, 'call');
   const requests = () => call.mock.calls.filter(([command]) => command === 'instance_migrate').map(([, args]) => args);
-  return { ...app, idOf, requests };
+  const bulkTargets = () => app.platform.commands.flatMap((command) => (command.name === 'instances_replicate' ? command.args.targets : []));
+  return { ...app, idOf, requests, bulkTargets };
 }
 
 async function open(dialog: OpenDialog) {
@@ -91,24 +92,24 @@ it('disables the choice for a disk on storage that the target shares', async () 
 });
 
 it('leaves microVMs out when several instances are switched to synchronous replication', async () => {
-  const { user, idOf, requests } = await setup(changeInstance(scene('synchronous'), 'wiki', asMicrovm));
+  const { user, idOf, bulkTargets } = await setup(changeInstance(scene('synchronous'), 'wiki', asMicrovm));
   const dialog = await open({ kind: 'bulk_replication', ids: [idOf('wiki'), idOf('build')] });
   await user.selectOptions(dialog.getByLabelText('Schedule'), 'Synchronous');
   expect(dialog.getByText(/is a microVM/)).toBeVisible();
   await user.click(dialog.getByRole('button', { name: 'Enable replication' }));
-  await waitFor(() => expect(requests()).toMatchObject([{ instance: idOf('build'), action: { every_minutes: 0, failover: true } }]));
+  await waitFor(() => expect(bulkTargets()).toMatchObject([{ instance: idOf('build'), every_minutes: 0, failover: true }]));
 });
 
 it('keeps the schedule of each instance if several with different ones are changed', async () => {
   const everyMinute = (instance: Instance) => (instance.copy ? { ...instance, copy: { ...instance.copy, every_minutes: 1 } } : instance);
-  const { user, idOf, requests } = await setup(changeInstance(scene('synchronous'), 'erp', everyMinute));
+  const { user, idOf, bulkTargets } = await setup(changeInstance(scene('synchronous'), 'erp', everyMinute));
   const dialog = await open({ kind: 'bulk_replication', ids: [idOf('db-01'), idOf('erp')] });
   expect(dialog.getByLabelText('Schedule')).toHaveDisplayValue(en['replication.schedule.keep']);
   await user.click(dialog.getByRole('button', { name: 'Enable replication' }));
-  await waitFor(() => expect(requests()).toHaveLength(2));
-  expect(requests()).toMatchObject([
-    { instance: idOf('db-01'), action: { every_minutes: 0, failover: true } },
-    { instance: idOf('erp'), action: { every_minutes: 1 } },
+  await waitFor(() => expect(bulkTargets()).toHaveLength(2));
+  expect(bulkTargets()).toMatchObject([
+    { instance: idOf('db-01'), every_minutes: 0, failover: true },
+    { instance: idOf('erp'), every_minutes: 1 },
   ]);
 });
 

@@ -341,6 +341,26 @@ it('creates a class without instances, for labs', async () => {
   expect(sent('class_enroll')).toMatchObject([{ students: STUDENTS.map(() => ({ instance: null })) }]);
 });
 
+it('names the students whose lab could not be reset, and resets only theirs again', async () => {
+  const refused = new Set<string>();
+  const refuse: Script['refuse'] = (command) =>
+    command.name === 'act_on_student_lab' && refused.has(command.args.id) ? { code: 'timed_out', message: 'too long', details: {} } : undefined;
+  const { user, saved, sent, press } = await open({ ...CLASS_PAGE, tab: 'lab' }, STUDENTS, { refuse });
+  const ids = saved.map((student) => student.user.id);
+  await user.click(await screen.findByRole('button', { name: 'Assign…' }));
+  await press('Assign lab');
+
+  for (const id of ids.slice(0, 2)) refused.add(id);
+  await user.click(await screen.findByRole('button', { name: 'Reset all copies…' }));
+  await press('Reset all copies');
+  expect(await screen.findByRole('alert')).toHaveTextContent(/^Failed for Ada Lovelace and Alan Turing/);
+
+  refused.clear();
+  await press('Retry');
+  await waitFor(() => expect(screen.queryByRole('dialog')).toBeNull());
+  expect(sent('labs_reset')).toMatchObject([{ users: ids }, { users: ids.slice(0, 2) }]);
+});
+
 it('assigns a lab only if the hosts have room, and keeps the results when it ends', async () => {
   const { platform, user, sent, press, choose } = await open({ ...CLASS_PAGE, tab: 'lab' }, STUDENTS);
 
@@ -358,7 +378,8 @@ it('assigns a lab only if the hosts have room, and keeps the results when it end
 
   await user.click(await screen.findByRole('button', { name: 'Reset all copies…' }));
   await press('Reset all copies');
-  await waitFor(() => expect(sent('act_on_student_lab')).toMatchObject(STUDENTS.map(() => ({ request: { kind: 'reset' } }))));
+  await waitFor(() => expect(screen.queryByRole('dialog')).toBeNull());
+  expect(sent('labs_reset')).toMatchObject([{ users: { length: 3 } }]);
 
   await press('End lab…');
   await press('End lab');

@@ -3,12 +3,20 @@
 import type { BatchStepStatus } from '../api/generated/contract';
 import { uuidV7 } from '../domain/uuid';
 import type { Platform } from '../platform';
+import type { BulkFailure } from './bulkActions';
 
 export const PROGRESS_POLL_INTERVAL_MS = 500;
 
 export interface BatchProgress {
   readonly done: number;
   readonly count: number;
+}
+
+/** What has become of the targets of a batch. */
+export interface BatchResult<Target> {
+  readonly succeeded: readonly Target[];
+  readonly failures: readonly BulkFailure<Target>[];
+  readonly skipped: readonly Target[];
 }
 
 interface BatchObserver {
@@ -52,4 +60,18 @@ export async function runBatch<Result>(
 
 function hasStepEnded({ state }: BatchStepStatus): boolean {
   return state !== 'pending' && state !== 'running';
+}
+
+/** `steps` has one status per target, in the same order. */
+export function sortByOutcome<Target>(targets: readonly Target[], steps: readonly BatchStepStatus[]): BatchResult<Target> {
+  const succeeded: Target[] = [];
+  const failures: BulkFailure<Target>[] = [];
+  const skipped: Target[] = [];
+  for (const [index, target] of targets.entries()) {
+    const step = steps[index];
+    if (step?.state === 'succeeded') succeeded.push(target);
+    else if (step?.error && step.state !== 'cancelled') failures.push({ placed: target, error: step.error });
+    else skipped.push(target);
+  }
+  return { succeeded, failures, skipped };
 }

@@ -19,28 +19,17 @@ export interface BulkFailure<Target = BulkTarget> {
   readonly error: ApiError;
 }
 
-/** The work left undone when a bulk action is aborted. */
-interface AbortSummary<Target = BulkTarget> {
-  readonly skipped: number;
-  readonly failures: readonly BulkFailure<Target>[];
-}
-
 /** A host handles a few concurrent requests as fast as one, but hundreds would only queue up. */
 const CONCURRENCY = 4;
 
 /**
  * Runs `action` on each target and returns the failures; one failure does not stop the rest. `onProgress` receives
- * the number of completed targets. Once `signal` is aborted, no further action starts, and `onAborted` receives a
- * summary.
+ * the number of completed targets. Once `signal` is aborted, no further action starts.
  */
 export async function runBulkAction<Target>(
   targets: readonly Target[],
   action: (target: Target) => Promise<unknown>,
-  {
-    onProgress,
-    onAborted,
-    signal,
-  }: { readonly onProgress: (completed: number) => void; readonly onAborted?: (summary: AbortSummary<Target>) => void; readonly signal: AbortSignal },
+  { onProgress, signal }: { readonly onProgress: (completed: number) => void; readonly signal: AbortSignal },
 ): Promise<readonly BulkFailure<Target>[]> {
   const queue = [...targets];
   const failures: BulkFailure<Target>[] = [];
@@ -58,19 +47,7 @@ export async function runBulkAction<Target>(
     }
   };
   await Promise.all(Array.from({ length: CONCURRENCY }, runWorker));
-  if (signal.aborted) onAborted?.({ skipped: targets.length - completed, failures });
   return failures;
-}
-
-/**
- * Returns an `onAborted` callback that reports skipped and failed instances in toasts, for a dialog that is closed
- * while running.
- */
-export function createAbortReporter(toasts: ToastStore, i18n: I18n): (summary: AbortSummary) => void {
-  return ({ skipped, failures }) => {
-    if (skipped > 0) toasts.getState().show({ kind: 'said', message: { key: 'bulk.skipped', values: { count: skipped } } });
-    showFailedNames(toasts, failures, formatTargetName, i18n);
-  };
 }
 
 /** Names the failed targets, if there are any, in a toast. */

@@ -1,11 +1,14 @@
-import type { Instance } from '../api/generated/contract';
+import type { Instance, RestoreTarget } from '../api/generated/contract';
 import { restoredName } from '../domain/instanceNames';
-import { CommandRefused } from '../platform';
+import { uuidV7 } from '../domain/uuid';
 import type { Session } from '.';
+import { sortByOutcome } from './batches';
 import { showCommandError } from './instances';
 
+type Dependencies = Pick<Session, 'platform' | 'toasts' | 'pool'>;
+
 /** An instance as it was at the time of deletion. */
-interface RestoreTarget {
+interface DeletedTarget {
   readonly host: string;
   readonly instance: Pick<Instance, 'id' | 'spec'> & Partial<Pick<Instance, 'wanted_running'>>;
 }
@@ -15,37 +18,57 @@ interface RestoreTarget {
  * the restored instance gets the suffix `-restored`. Shows failures as toasts, and returns true if all instances were
  * restored.
  */
-export async function restoreFromRecycleBin(session: Pick<Session, 'platform' | 'toasts' | 'pool'>, targets: readonly RestoreTarget[]): Promise<boolean> {
+export async function restoreFromRecycleBin(session: Dependencies, targets: readonly DeletedTarget[]): Promise<boolean> {
   const { platform, toasts } = session;
-  const restoredNames: string[] = [];
-  // Check names across the pool: the restoring host cannot detect a conflict with an instance on another host.
+
+  // The pool may still list an instance whose deletion is being undone, and its name is not in its own way.
   const targetIds = new Set(targets.map(({ instance }) => instance.id));
   const otherInstances = [...session.pool.getState().pool.instances.values()].flat().filter(({ id }) => !targetIds.has(id));
   const usedNames = new Set(otherInstances.map(({ spec }) => spec.name));
-  for (const { host, instance } of targets) {
-    const { id, spec } = instance;
-    try {
-      const restore = (name?: string) =>
-        platform.call('recycle_bin_restore', { machine: host, instance: id, ...(name === undefined ? {} : { new_name: name }) });
-      const fallbackName = restoredName(spec.name, usedNames);
-      const restored = await restore(usedNames.has(spec.name) ? fallbackName : undefined).catch((thrown: unknown) => {
-        if (!(thrown instanceof CommandRefused) || thrown.error.code !== 'name_taken') throw thrown;
-        return restore(fallbackName);
-      });
-      restoredNames.push(restored.spec.name);
-      usedNames.add(restored.spec.name);
-      if (instance.wanted_running) await platform.call('instance_act', { machine: host, instance: id, action: 'start' });
-    } catch (thrown) {
-      showCommandError(toasts, thrown);
-    }
+
+  const restoredNames: string[] = [];
+  const restore = async (deleted: readonly DeletedTarget[]) => {
+    const attempts = deleted.map((target) => ({ target, request: reserveName(target, usedNames) }));
+    const steps = await platform.call('instances_restore', { batch: uuidV7(), targets: attempts.map(({ request }) => request) });
+
+    const { succeeded, failures } = sortByOutcome(attempts, steps);
+    restoredNames.push(...succeeded.map(({ request }) => request.name));
+    return failures;
+  };
+  const showFailures = (failures: Awaited<ReturnType<typeof restore>>) => {
+    for (const { error } of failures) toasts.getState().show({ kind: 'error', error, host: null, requestId: '' });
+  };
+
+  try {
+    const failures = await restore(targets);
+    showFailures(failures.filter(({ error }) => error.code !== 'name_taken'));
+
+    // A host that is off can hold a name that this page does not see. The refused name stays among the used ones, so
+    // the second attempt gets another.
+    const clashing = failures.filter(({ error }) => error.code === 'name_taken').map(({ placed }) => placed.target);
+    if (clashing.length > 0) showFailures(await restore(clashing));
+  } catch (thrown) {
+    showCommandError(toasts, thrown);
   }
-  // Dismiss the toasts that offer to undo the deletion.
-  for (const { id, body } of toasts.getState().toasts) {
-    if (restoredNames.length > 0 && body.kind === 'said' && body.message.key === 'bulk.delete.done') toasts.getState().dismiss(id);
-  }
-  const [name] = restoredNames;
-  if (name !== undefined) {
-    toasts.getState().show({ kind: 'said', message: { key: 'recycle_bin.restored', values: { name, count: restoredNames.length } } });
-  }
+
+  reportRestored(session, restoredNames);
   return restoredNames.length === targets.length;
+}
+
+/** Returns the request that restores an instance under an unused name, and adds that name to `usedNames`. */
+function reserveName({ host, instance: { id, spec, wanted_running: start = false } }: DeletedTarget, usedNames: Set<string>): RestoreTarget {
+  const name = usedNames.has(spec.name) ? restoredName(spec.name, usedNames) : spec.name;
+  usedNames.add(name);
+  return { host, instance: id, name, start };
+}
+
+/** Replaces the toasts that offer to undo the deletion, unless nothing was restored. */
+function reportRestored({ toasts }: Dependencies, names: readonly string[]): void {
+  const [name] = names;
+  if (name === undefined) return;
+
+  for (const { id, body } of toasts.getState().toasts) {
+    if (body.kind === 'said' && body.message.key === 'bulk.delete.done') toasts.getState().dismiss(id);
+  }
+  toasts.getState().show({ kind: 'said', message: { key: 'recycle_bin.restored', values: { name, count: names.length } } });
 }

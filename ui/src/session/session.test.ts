@@ -205,26 +205,47 @@ describe('session', () => {
     expect(commandsNamed('instance_act')).toHaveLength(2);
   });
 
-  it('restores and starts a deleted instance, and fails to restore it twice', async () => {
-    const instance = { ...instanceOnHost(2), wanted_running: true };
+  describe('restoring from the recycle bin', () => {
     const host = fixtureId(2);
-    await platform.call('instance_act', { machine: host, instance: instance.id, action: 'delete' });
-    expect(await restoreFromRecycleBin(session, [{ host, instance }])).toBe(true);
-    expect(commandsNamed('recycle_bin_restore')).toHaveLength(1);
-    expect(commandsNamed('instance_act').at(-1)).toMatchObject({ args: { action: 'start' } });
-    expect(session.toasts.getState().toasts.at(-1)?.body).toMatchObject({ message: { key: 'recycle_bin.restored' } });
-    expect(await restoreFromRecycleBin(session, [{ host, instance }])).toBe(false);
-  });
+    const SUCCEEDED = { state: 'succeeded', error: null } as const;
+    const NAME_TAKEN = { state: 'failed', error: { code: 'name_taken', message: 'taken', details: {} } } as const;
+    const deleted = (number: number, name: string) => ({ host, instance: { id: fixtureId(number), spec: { ...instanceOnHost(2).spec, name } } });
+    const toastBodies = () => session.toasts.getState().toasts.map(({ body }) => body);
 
-  it('restores deleted instances whose name is taken under names of their own', async () => {
-    const { spec } = instanceOnHost(2);
-    const targets = [777, 778].map((number) => ({ host: fixtureId(2), instance: { id: fixtureId(number), spec } }));
-    const call = vi.spyOn(platform, 'call').mockImplementation((_name, args) => {
-      return Promise.resolve({ spec: { name: (args as { new_name: string }).new_name } } as never);
+    it('restores and starts an instance with one command', async () => {
+      const instance = { ...instanceOnHost(2), wanted_running: true };
+      await platform.call('instance_act', { machine: host, instance: instance.id, action: 'delete' });
+
+      expect(await restoreFromRecycleBin(session, [{ host, instance }])).toBe(true);
+      expect(commandsNamed('instances_restore')).toMatchObject([
+        { args: { targets: [{ host, instance: instance.id, name: instance.spec.name, start: true }] } },
+      ]);
+      expect(toastBodies()).toMatchObject([{ message: { key: 'recycle_bin.restored' } }]);
     });
 
-    await restoreFromRecycleBin(session, targets);
-    expect(call.mock.calls.map(([, args]) => args)).toMatchObject([{ new_name: `${spec.name}-restored` }, { new_name: `${spec.name}-restored-2` }]);
+    it('reports an instance that is no longer there, and does not try again', async () => {
+      expect(await restoreFromRecycleBin(session, [deleted(777, 'purged')])).toBe(false);
+      expect(commandsNamed('instances_restore')).toHaveLength(1);
+      expect(toastBodies()).toMatchObject([{ kind: 'error', error: { code: 'instance_not_found' } }]);
+    });
+
+    it('gives instances whose name is taken names of their own', async () => {
+      const { name } = instanceOnHost(2).spec;
+      await restoreFromRecycleBin(session, [deleted(777, name), deleted(778, name)]);
+      expect(commandsNamed('instances_restore')).toMatchObject([{ args: { targets: [{ name: `${name}-restored` }, { name: `${name}-restored-2` }] } }]);
+    });
+
+    it('tries once more under another name if the pool refuses the former one', async () => {
+      const call = vi.spyOn(platform, 'call');
+      call.mockResolvedValueOnce([SUCCEEDED, NAME_TAKEN, NAME_TAKEN] as never).mockResolvedValueOnce([SUCCEEDED, NAME_TAKEN] as never);
+
+      expect(await restoreFromRecycleBin(session, [deleted(777, 'ant'), deleted(778, 'bee'), deleted(779, 'cat')])).toBe(false);
+      expect(call.mock.calls.map(([, args]) => args)).toMatchObject([
+        { targets: [{ name: 'ant' }, { name: 'bee' }, { name: 'cat' }] },
+        { targets: [{ name: 'bee-restored' }, { name: 'cat-restored' }] },
+      ]);
+      expect(toastBodies()).toMatchObject([{ error: { code: 'name_taken' } }, { message: { key: 'recycle_bin.restored', values: { count: 2 } } }]);
+    });
   });
 
   it('shows a failed command as an error toast', async () => {

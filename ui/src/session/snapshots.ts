@@ -18,11 +18,6 @@ interface SnapshotTarget {
 /** How long the toast offers to undo a rollback. Afterwards, the saved state is still in the snapshot list. */
 const UNDO_TOAST_DURATION_MS = 15_000;
 
-/** Takes a snapshot to use as a source and waits for it. Returns undefined if no snapshot results; a failed snapshot is shown as a toast. */
-export async function takeSnapshot(session: Dependencies, target: SnapshotTarget, name: string): Promise<DiskSnapshot | undefined> {
-  return runAndAwaitSnapshot(session, target, { kind: 'take', name });
-}
-
 /** Takes a snapshot that the user asked for, and reports its outcome in a toast. */
 export async function takeNamedSnapshot(session: Dependencies, target: SnapshotTarget, name: string, withMemory: boolean): Promise<void> {
   const snapshot = await runAndAwaitSnapshot(session, target, { kind: 'take', name, ...(withMemory && { memory: true }) });

@@ -3,16 +3,9 @@ import { useEffect, useRef, useState } from 'react';
 import type { BatchStepStatus } from '../api/generated/contract';
 import { useI18n } from '../i18n/useI18n';
 import { useSession } from '.';
-import { runBatch, type BatchProgress } from './batches';
+import { runBatch, sortByOutcome, type BatchProgress, type BatchResult } from './batches';
 import { showFailedNames, type BulkFailure } from './bulkActions';
 import { showCommandError } from './instances';
-
-/** What has become of the targets of a batch. */
-export interface BatchResult<Target> {
-  readonly succeeded: readonly Target[];
-  readonly failures: readonly BulkFailure<Target>[];
-  readonly skipped: readonly Target[];
-}
 
 interface BatchState<Target> {
   /** Present while the batch runs. */
@@ -76,17 +69,4 @@ export function useBatch<Target>(nameOf: (target: Target) => string): Batch<Targ
     setState((current) => ({ ...current, isStopping: true }));
   };
   return { ...state, run, stop, isDialogOpen: () => isMounted.current };
-}
-
-function sortByOutcome<Target>(targets: readonly Target[], steps: readonly BatchStepStatus[]): BatchResult<Target> {
-  const succeeded: Target[] = [];
-  const failures: BulkFailure<Target>[] = [];
-  const skipped: Target[] = [];
-  for (const [index, target] of targets.entries()) {
-    const step = steps[index];
-    if (step?.state === 'succeeded') succeeded.push(target);
-    else if (step?.error && step.state !== 'cancelled') failures.push({ placed: target, error: step.error });
-    else skipped.push(target);
-  }
-  return { succeeded, failures, skipped };
 }

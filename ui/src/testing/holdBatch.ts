@@ -10,7 +10,7 @@ import type { ScriptedPlatform } from '../platform/testing/scripted';
  * Withholds the response to `command`, and answers `batch_progress` with `progress`. The returned function delivers
  * the response, or `result` in its place.
  */
-export function holdBatch<Name extends 'instances_act' | 'class_enroll' | 'users_remove'>(
+export function holdBatch<Name extends 'instances_act' | 'instances_replicate' | 'class_enroll' | 'users_remove'>(
   platform: ScriptedPlatform,
   command: Name,
   progress: readonly BatchStepStatus[] | null = null,

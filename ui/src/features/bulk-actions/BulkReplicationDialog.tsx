@@ -1,8 +1,9 @@
 // Dialog that enables replication for several instances in one step.
 
-import { useRef, useState } from 'react';
+import { useState } from 'react';
 
-import type { Instance } from '../../api/generated/contract';
+import type { Instance, ReplicationTarget } from '../../api/generated/contract';
+import { BatchControls } from '../../components/BatchControls';
 import { ReplicationSettingsFields } from '../../components/ReplicationSettingsFields';
 import { checkHaAvailability } from '../../domain/highAvailability';
 import { DEFAULT_REPLICATION_INTERVAL_MINUTES, placeReplicas, findHostByAgentId } from '../../domain/migration';
@@ -17,14 +18,16 @@ import { Button } from '../../primitives/Button';
 import { Dialog } from '../../primitives/Dialog';
 import { Checkbox, Select } from '../../primitives/Field';
 import { useSession } from '../../session';
-import { runBulkAction, createAbortReporter, type BulkFailure, type BulkTarget } from '../../session/bulkActions';
+import { formatTargetName, type BulkTarget } from '../../session/bulkActions';
+import { useBatch } from '../../session/useBatch';
+import { useCloseDialog } from '../../session/useCloseDialog';
 import styles from './BulkActionDialog.module.css';
 import { FailureList, groupExclusions, ExclusionList, BulkProgress } from './BulkActionParts';
 
-type Stage =
-  | { readonly kind: 'asking' }
-  | { readonly kind: 'working'; readonly done: number; readonly count: number }
-  | { readonly kind: 'ended'; readonly failures: readonly BulkFailure[]; readonly count: number };
+/** An instance, and the host that is to store its replica. */
+interface PlacedReplica extends BulkTarget {
+  readonly to: string;
+}
 
 /** Returns the interval that the replicated instances have in common. If they differ, each keeps its own. */
 function initialSchedule(pool: Pool, ids: readonly string[]): Omit<ReplicationSettings, 'isHaProtected'> {
@@ -58,8 +61,9 @@ export function BulkReplicationDialog({ ids, to, intervalMinutes }: { ids: reado
   }));
   const isSynchronous = settings.intervalMinutes === SYNCHRONOUS_INTERVAL;
   const synchronousBlocker = poolSynchronousDisabledReason(haAvailability);
-  const [stage, setStage] = useState<Stage>({ kind: 'asking' });
-  const abortRef = useRef(new AbortController());
+  const [attemptedCount, setAttemptedCount] = useState(0);
+  const batch = useBatch<PlacedReplica>(formatTargetName);
+  const close = useCloseDialog();
   const namer = createHostNamer(i18n);
   const placeReplicasFor = (instanceIds: readonly string[]) => placeReplicas(pool, instanceIds, targetId === '' ? undefined : targetId, isSynchronous);
   const { placements: eligible, skipped } = placeReplicasFor(ids);
@@ -83,54 +87,42 @@ export function BulkReplicationDialog({ ids, to, intervalMinutes }: { ids: reado
   };
   const setSelected = (id: string, isSelected: boolean) =>
     setDeselected((current) => new Set(isSelected ? [...current].filter((otherId) => otherId !== id) : [...current, id]));
-  const close = () => {
-    abortRef.current.abort();
-    session.view.getState().openDialog(undefined);
+
+  const toTarget = ({ instance: { id, copy: stored }, to: replicaHost }: PlacedReplica): ReplicationTarget => {
+    // Without HA the checkbox is disabled, so it does not ask to end an instance's protection.
+    const isHaProtected = settings.isHaProtected || (haAvailability !== 'ready' && stored?.failover === true);
+    return { instance: id, to: replicaHost, ...toReplicationRequest({ ...settings, isHaProtected }, stored) };
   };
-  const run = async (instances: readonly BulkTarget[]) => {
-    const targetByInstance = new Map(placements.map((placement) => [placement.instance.id, placement.to]));
-    abortRef.current = new AbortController();
-    const { signal } = abortRef.current;
-    const count = instances.length;
-    setStage({ kind: 'working', done: 0, count });
-    const requestFor = ({ copy: stored }: Instance) => {
-      // Without HA the checkbox is disabled, so it does not ask to end an instance's protection.
-      const isHaProtected = settings.isHaProtected || (haAvailability !== 'ready' && stored?.failover === true);
-      return toReplicationRequest({ ...settings, isHaProtected }, stored);
-    };
-    const enableReplication = ({ host, instance }: BulkTarget) =>
-      session.platform.call('instance_migrate', {
-        machine: host,
-        instance: instance.id,
-        action: { kind: 'copy', to: targetByInstance.get(instance.id) ?? '', ...requestFor(instance) },
-      });
-    const failures = await runBulkAction(instances, enableReplication, {
-      signal,
-      onAborted: createAbortReporter(session.toasts, i18n),
-      onProgress: (done) => setStage({ kind: 'working', done, count }),
-    });
-    if (signal.aborted) return;
-    if (failures.length > 0) {
-      setStage({ kind: 'ended', failures, count });
-      return;
-    }
+
+  const run = async (instances: readonly PlacedReplica[]) => {
+    setAttemptedCount(instances.length);
+    const result = await batch.run(instances, (id) => session.platform.call('instances_replicate', { batch: id, targets: instances.map(toTarget) }));
+    if (!result) return;
+
+    const { show } = session.toasts.getState();
+    if (result.skipped.length > 0) show({ kind: 'said', message: { key: 'bulk.skipped', values: { count: result.skipped.length } } });
+    if (result.failures.length > 0) return;
+
     close();
-    session.toasts.getState().show({ kind: 'said', message: { key: 'replication.bulk.begun', values: { count } } });
+    if (result.succeeded.length > 0) show({ kind: 'said', message: { key: 'replication.bulk.begun', values: { count: result.succeeded.length } } });
   };
-  const title =
-    stage.kind === 'ended'
-      ? i18n.t('bulk.failed', { count: stage.failures.length, total: stage.count })
-      : i18n.t('replication.bulk.ask', { count: placements.length });
+
+  const { progress, failures } = batch;
+  const hasFailed = failures.length > 0;
+  const isAsking = !progress && !hasFailed;
+  const title = hasFailed
+    ? i18n.t('bulk.failed', { count: failures.length, total: attemptedCount })
+    : i18n.t('replication.bulk.ask', { count: placements.length });
   return (
     <Dialog
       title={title}
       subtitle={i18n.t(isSynchronous ? 'sync.line' : 'replication.bulk.line')}
       closeLabel={i18n.t('dialog.close')}
       onClose={close}
-      ignoreBackdropClick={stage.kind === 'working'}
+      ignoreBackdropClick={progress !== undefined}
     >
       <div className={styles.body}>
-        {stage.kind === 'asking' && (
+        {isAsking && (
           <>
             {eligible.length > 0 && (
               <ul className={styles.choice} aria-label={i18n.t('host.instances')}>
@@ -169,23 +161,24 @@ export function BulkReplicationDialog({ ids, to, intervalMinutes }: { ids: reado
             <ExclusionList groups={groupExclusions(skipped)} />
           </>
         )}
-        {stage.kind === 'working' && <BulkProgress done={stage.done} count={stage.count} />}
-        {stage.kind === 'ended' && <FailureList failures={stage.failures} />}
+        {progress && <BulkProgress {...progress} />}
+        <BatchControls batch={batch} />
+        {hasFailed && <FailureList failures={failures} />}
         <div className={styles.end}>
           <Button kind="quiet" onClick={close}>
-            {i18n.t(stage.kind === 'asking' ? 'dialog.cancel' : stage.kind === 'working' ? 'bulk.rest' : 'dialog.close')}
+            {i18n.t(isAsking ? 'dialog.cancel' : 'dialog.close')}
           </Button>
-          {stage.kind === 'asking' && (
+          {isAsking && (
             <Button
               kind="primary"
               disabledReason={placements.length === 0 ? i18n.t('bulk.none') : isSynchronous && synchronousBlocker ? i18n.format(synchronousBlocker) : undefined}
-              onClick={() => void run(placements.map(({ from, instance }) => ({ host: from, instance })))}
+              onClick={() => void run(placements.map(({ from, ...placement }) => ({ host: from, ...placement })))}
             >
               {i18n.t('replication.yes')}
             </Button>
           )}
-          {stage.kind === 'ended' && (
-            <Button kind="primary" icon="again" onClick={() => void run(stage.failures.map(({ placed }) => placed))}>
+          {hasFailed && (
+            <Button kind="primary" icon="again" onClick={() => void run(failures.map(({ placed }) => placed))}>
               {i18n.t('add_host.failed.retry')}
             </Button>
           )}

@@ -8,10 +8,9 @@ import { Checkbox, Field } from '../../primitives/Field';
 import { FormDialog } from '../../primitives/FormDialog';
 import { useSession } from '../../session';
 import { showCommandError } from '../../session/instances';
-import { takeSnapshot } from '../../session/snapshots';
 import { useCloseDialog } from '../../session/useCloseDialog';
 
-/** Dialog that creates a new instance from a snapshot of this instance's disks. Without `snapshot`, it takes one first. */
+/** Dialog that creates a new instance from a snapshot of this instance's disks. Without `snapshot`, the host takes a temporary one. */
 export function CloneInstanceDialog({ id, snapshot: snapshotId }: { id: string; snapshot: string | undefined }) {
   const session = useSession();
   const i18n = useI18n();
@@ -27,16 +26,14 @@ export function CloneInstanceDialog({ id, snapshot: snapshotId }: { id: string; 
   const requestedName = nameInput === '' ? defaultName : nameInput;
   const name = isInstanceName(requestedName) ? requestedName : toInstanceName(requestedName);
 
-  // The host would refuse only after the form has closed, and after a snapshot was taken for nothing.
+  // The host would refuse only after the form has closed.
   const nameProblem = instanceNamesInUse(pool).has(name) ? i18n.t('error.name_taken', { name }) : undefined;
   const disabledReason = name === '' ? i18n.t('error.invalid_name.remedy') : nameProblem;
 
   const clone = async () => {
     close();
     try {
-      const source = snapshot ?? (await takeSnapshot(session, { host: hostId, instance }, i18n.t('clone.snapshot', { name })));
-      if (!source) return;
-      const action = { kind: 'clone', snapshot: source.id, name, start } as const;
+      const action = { kind: 'clone', snapshot: snapshotId ?? null, name, start } as const;
       const created = await session.platform.call('instance_snapshot', { machine: hostId, instance: id, action });
       session.view.getState().navigate({ page: 'instance', id: created.id });
     } catch (thrown) {

@@ -12,6 +12,7 @@ import { downloadFile } from '../../session/download';
 import { showCommandError } from '../../session/instances';
 import styles from './Labs.module.css';
 import { RequestDialog } from './RequestDialog';
+import { ResetAllDialog } from './ResetAllDialog';
 import { ResultGrid } from './ResultGrid';
 
 interface LabResultsProps {
@@ -62,11 +63,6 @@ export function LabResults({ host, library, classLab, onChanged }: LabResultsPro
     if (!assignment) return;
     const { lab: name, ...extras } = assignment;
     report(platform.call('assign_lab', { host, name, request: { class: classLab.class, ...extras } }));
-  };
-
-  // One student's refusal, such as during a check, neither stops the others nor keeps the form open for a second reset.
-  const resetAll = async () => {
-    for (const student of students) await act(student, { kind: 'reset' }).catch((thrown: unknown) => showCommandError(toasts, thrown));
   };
 
   const actions = (
@@ -128,19 +124,7 @@ export function LabResults({ host, library, classLab, onChanged }: LabResultsPro
           <Notice tone="warn">{i18n.t('labs.end.loss')}</Notice>
         </RequestDialog>
       )}
-      {isResettingAll && (
-        <RequestDialog
-          isDanger
-          title={i18n.t('labs.reset_all')}
-          subtitle={localize(lab.title, i18n.locale)}
-          submitLabel={i18n.t('labs.reset_all')}
-          request={resetAll}
-          onDone={onChanged}
-          onClose={() => setResettingAll(false)}
-        >
-          <Notice tone="warn">{i18n.t('labs.reset_all.loss')}</Notice>
-        </RequestDialog>
-      )}
+      {isResettingAll && <ResetAllDialog host={host} lab={lab} students={students} onChanged={onChanged} onClose={() => setResettingAll(false)} />}
       {resetting && (
         <RequestDialog
           isDanger

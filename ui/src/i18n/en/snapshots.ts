@@ -70,8 +70,7 @@ export const snapshots = {
   'clone.title': 'Clone snapshot “{{snapshot}}”',
   'clone.title.current': 'Clone {{name}}',
   'clone.line.current':
-    'The new instance has the current files of {{name}}, and gets its own addresses and private ports. A snapshot is taken and kept until you delete it.',
-  'clone.snapshot': 'For clone {{name}}',
+    'The new instance has the current files of {{name}}, and gets its own addresses and private ports. A temporary snapshot is taken, and deleted afterwards.',
   'clone.submit': 'Clone',
   'clone.start': 'Start the clone',
   'clone.start.hint': 'It then runs the same programs as {{name}}, and they can send mail or write to other computers.',

@@ -35,6 +35,16 @@ export function createCommandHandlers(practice: PracticeController, plans: PlanT
     practice.apply(...actions);
     return null;
   };
+  /** The batch ends at once, so nothing asks for its progress or cancels it. */
+  const runBatch = <Target>(targets: readonly Target[], toAction: (target: Target) => Action) =>
+    targets.map((target): BatchStepStatus => {
+      try {
+        apply(toAction(target));
+        return { state: 'succeeded', error: null };
+      } catch (thrown) {
+        return { state: 'failed', error: toRefusal(thrown, state().restrictions).error };
+      }
+    });
   const setAutomation = (change: Partial<Automation>) => apply({ kind: 'set_automation', automation: { ...state().snapshot.automation, ...change } });
 
   let latestPlan: GeneratedPlan | undefined;
@@ -81,20 +91,16 @@ export function createCommandHandlers(practice: PracticeController, plans: PlanT
       const kind = SIMULATED_ACTIONS[action];
       return kind && apply({ kind, instance: instanceOf(instance).name });
     },
-    // The batch ends at once, so nothing asks for its progress or cancels it.
     instances_act: ({ instances, action }) => {
       const kind = SIMULATED_ACTIONS[action];
-      if (!kind) return undefined;
-
-      return instances.map((id): BatchStepStatus => {
-        try {
-          apply({ kind, instance: instanceOf(id).name });
-          return { state: 'succeeded', error: null };
-        } catch (thrown) {
-          return { state: 'failed', error: toRefusal(thrown, state().restrictions).error };
-        }
-      });
+      return kind && runBatch(instances, (id) => ({ kind, instance: instanceOf(id).name }));
     },
+    instances_replicate: ({ targets }) =>
+      runBatch(targets, ({ instance, to, every_minutes: minutes }) => ({
+        kind: 'set_replication',
+        instance: instanceOf(instance).name,
+        replication: { host: hostName(to), every_minutes: minutes },
+      })),
     instance_migrate: ({ instance: id, action }) => {
       const instance = instanceOf(id).name;
       if (action.kind === 'stay') return undefined;

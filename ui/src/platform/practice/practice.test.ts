@@ -87,6 +87,19 @@ describe('commands', () => {
     expect(steps.map(({ state }) => state)).toEqual(['failed', 'succeeded']);
     expect(instance('db')?.state).toBe('stopped');
   });
+
+  it('enables replication in a batch', async () => {
+    const { platform, instance } = await openPool();
+    const { machines, instances } = await platform.call('pool_get', {});
+    const id = instance('db')?.id ?? '';
+    const source = instances.find((placed) => placed.instance.id === id)?.machine;
+    const to = machines.find((host) => host.id !== source)?.id ?? '';
+
+    const steps = await platform.call('instances_replicate', { batch: '', targets: [{ instance: id, to, every_minutes: 60, failover: false }] });
+    expect(steps).toEqual([{ state: 'succeeded', error: null }]);
+    const after = await platform.call('pool_get', {});
+    expect(after.instances.find((placed) => placed.instance.id === id)?.instance.copy).toMatchObject({ every_minutes: 60 });
+  });
 });
 
 describe('the pool feed', () => {

@@ -16,7 +16,6 @@ import type {
   CreatedToken,
   HostInfo,
   Instance,
-  InstanceAction,
   InitialState,
   InstanceRequest,
   RecycleBinItem,
@@ -30,6 +29,7 @@ import type {
   PoolToken,
   PlacementPreview,
   Refusal,
+  RestoreTarget,
   Settings,
   StackPlan,
   Template,
@@ -371,7 +371,17 @@ export class ScriptedPlatform implements Platform {
       case 'instance_act':
         return this.handleInstanceAction(command.args);
       case 'instances_act':
-        return command.args.instances.map((id) => this.runBatchStep(id, command.args.action));
+        return command.args.instances.map((instance) =>
+          this.runBatchStep({ name: 'instance_act', args: { machine: this.hostOf(instance), instance, action: command.args.action } }),
+        );
+      case 'instances_replicate':
+        return command.args.targets.map(({ instance, ...request }) =>
+          this.runBatchStep({ name: 'instance_migrate', args: { machine: this.hostOf(instance), instance, action: { kind: 'copy', ...request } } }),
+        );
+      case 'labs_reset':
+        return command.args.users.map((id) =>
+          this.runBatchStep({ name: 'act_on_student_lab', args: { host: command.args.host, id, request: { kind: 'reset' } } }),
+        );
       case 'batch_progress':
       case 'batch_cancel':
       case 'image_save':
@@ -726,8 +736,8 @@ export class ScriptedPlatform implements Platform {
         return { address: '127.0.0.1:20080' };
       case 'recycle_bin_list':
         return this.recycleBin;
-      case 'recycle_bin_restore':
-        return this.restoreInstance(command.args);
+      case 'instances_restore':
+        return command.args.targets.map((target) => this.restoreInstance(target));
       case 'purge_deleted_instance':
         this.removeFromRecycleBin(command.args.id);
         return null;
@@ -887,14 +897,17 @@ export class ScriptedPlatform implements Platform {
     return instance;
   }
 
-  /** A step fails if the script refuses the same action on that instance alone. */
-  private runBatchStep(instance: string, action: InstanceAction): BatchStepStatus {
-    const args = { machine: this.pool.instances.find((placed) => placed.instance.id === instance)?.machine ?? '', instance, action };
-    const error = this.script.refuse?.({ name: 'instance_act', args });
+  /** A step fails if the script refuses `command`, which does the same to one target alone. */
+  private runBatchStep(command: Command): BatchStepStatus {
+    const error = this.script.refuse?.(command);
     if (error) return { state: 'failed', error };
 
-    this.handleInstanceAction(args);
+    this.handleCommand(command);
     return { state: 'succeeded', error: null };
+  }
+
+  private hostOf(instance: string): string {
+    return this.pool.instances.find((placed) => placed.instance.id === instance)?.machine ?? '';
   }
 
   private handleSnapshotAction({ machine: host, instance: id, action }: CommandArgs<'instance_snapshot'>): Instance {
@@ -953,15 +966,14 @@ export class ScriptedPlatform implements Platform {
     this.recycleBin = this.recycleBin.filter((item) => item.deleted.id !== id);
   }
 
-  private restoreInstance({ machine: host, instance: id, new_name: name }: CommandArgs<'recycle_bin_restore'>): Instance {
+  private restoreInstance({ host, instance: id, name, start }: RestoreTarget): BatchStepStatus {
     const item = this.recycleBin.find((candidate) => candidate.deleted.id === id);
-    if (!item) throw this.toError({ code: 'instance_not_found', message: 'not kept', details: { id } });
+    if (!item) return { state: 'failed', error: { code: 'instance_not_found', message: 'not kept', details: { id } } };
+
     this.removeFromRecycleBin(id);
-    const { spec } = item.deleted;
-    const stopped = buildInstance({ number: 0, host: 0, name: name ?? spec.name, mib: spec.memory_mib, state: 'stopped' });
-    const instance = { ...stopped, id };
-    this.updatePool({ instances: [{ machine: host, instance }] });
-    return instance;
+    const restored = buildInstance({ number: 0, host: 0, name, mib: item.deleted.spec.memory_mib, state: start ? 'running' : 'stopped' });
+    this.updatePool({ instances: [{ machine: host, instance: { ...restored, id } }] });
+    return { state: 'succeeded', error: null };
   }
 
   private nextAddHostOutcome(): AddHostOutcome {
