@@ -1,7 +1,9 @@
 //! No command gives an instance a name that one on a host outside the cluster network has, which no agent can know.
 
-use api::{BackupLocation, ErrorCode, Instance, RestoreOptions};
-use millpond_backend::contract::{BackupAction, Command, ConnectionState, InstanceUpdate, SnapshotAction};
+use api::{BackupLocation, BatchStepStatus, ErrorCode, Instance, RestoreOptions};
+use millpond_backend::contract::{
+    BackupAction, Command, ConnectionState, InstanceUpdate, RestoreTarget, SnapshotAction,
+};
 use uuid::Uuid;
 
 use crate::harness::{Fixture, create_command, setup, tiny_request_with};
@@ -16,7 +18,7 @@ fn create_db(host: Uuid) -> Command {
 }
 
 /// Returns every command that would give the name `db` to `instance` or to a new one, on `host`.
-fn commands_that_name_db(host: Uuid, instance: Uuid) -> [Command; 5] {
+fn commands_that_name_db(host: Uuid, instance: Uuid) -> [Command; 4] {
     let name = || "db".to_owned();
     let restore = RestoreOptions {
         backup: "3f9a11c2".to_owned(),
@@ -42,15 +44,10 @@ fn commands_that_name_db(host: Uuid, instance: Uuid) -> [Command; 5] {
             host,
             instance,
             action: SnapshotAction::Clone {
-                snapshot: Uuid::nil(),
+                snapshot: None,
                 name: name(),
                 start: false,
             },
-        },
-        Command::RecycleBinRestore {
-            host,
-            instance: Uuid::now_v7(),
-            new_name: Some(name()),
         },
         Command::HostBackups {
             host,
@@ -98,5 +95,21 @@ async fn name_on_another_host_is_refused_also_while_that_host_is_down() {
             let code = fixture.desktop.call_err(command).await;
             assert_eq!(code, ErrorCode::NameTaken, "{description}");
         }
+
+        let target = RestoreTarget {
+            host: local,
+            instance: Uuid::now_v7(),
+            name: "db".to_owned(),
+            start: false,
+        };
+        let restore = Command::InstancesRestore {
+            batch: Uuid::now_v7(),
+            targets: vec![target],
+        };
+        let ended: Vec<BatchStepStatus> = fixture.desktop.call(restore).await.expect("run batch");
+        assert_eq!(
+            ended[0].error.as_ref().map(|error| error.code),
+            Some(ErrorCode::NameTaken)
+        );
     }
 }

@@ -5,7 +5,10 @@ use ts_rs::TS;
 use utoipa::ToSchema;
 use uuid::Uuid;
 
-use super::{CloneInstance, DownloadImage, ExecutePlan, InstanceSpec, StopInstance, TaskState};
+use super::{
+    CloneInstance, DownloadImage, ExecutePlan, InstanceSpec, ReplicationConfig, StopInstance, StopMode,
+    TaskState,
+};
 use crate::{ApiError, ErrorCode};
 
 /// Maximum number of steps in a batch.
@@ -86,6 +89,19 @@ pub enum BatchAction {
     Delete { instance: Uuid },
     /// Replaces an instance with a fresh one that has the ID `new_id`.
     Reinstall { instance: Uuid, new_id: Uuid },
+    /// Restores an instance from the recycle bin, under another `name` if one is given.
+    Restore {
+        instance: Uuid,
+        name: Option<String>,
+        start: bool,
+    },
+    /// Enables or reconfigures an instance's replication.
+    Replicate {
+        instance: Uuid,
+        request: ReplicationConfig,
+    },
+    /// Begins to replace a student's copy of their lab.
+    ResetLab { user: Uuid },
     /// Clones an instance from a snapshot that is deleted afterwards.
     Clone {
         snapshot: TemporarySnapshot,
@@ -115,11 +131,14 @@ impl BatchAction {
         match self {
             Self::Create { .. } => "create",
             Self::Start { .. } => "start",
-            Self::Stop { request, .. } if request.mode == super::StopMode::Force => "force_stop",
+            Self::Stop { request, .. } if request.mode == StopMode::Force => "force_stop",
             Self::Stop { .. } => "stop",
             Self::Restart { .. } => "restart",
             Self::Delete { .. } => "delete",
             Self::Reinstall { .. } => "reinstall",
+            Self::Restore { .. } => "restore",
+            Self::Replicate { .. } => "replicate",
+            Self::ResetLab { .. } => "reset_lab",
             Self::Clone { .. } => "clone",
             Self::SaveImage { .. } => "save_image",
             Self::RemoveUser { .. } => "remove_user",

@@ -3,7 +3,10 @@
 use std::time::Duration;
 
 use api::client::{Client, ClientError, RequestContext};
-use api::{BatchAction, BatchStep, CreateInstance, DrainPlan, ErrorCode, ObjectOnHost};
+use api::{
+    BatchAction, BatchStep, CreateInstance, DrainPlan, ErrorCode, Instance, LabAction, ObjectOnHost,
+    Presence, RestoreInstance, RunState,
+};
 use tokio::time::{Instant, sleep, timeout};
 use uuid::Uuid;
 
@@ -14,7 +17,7 @@ use crate::snapshots;
 /// How long a request is repeated after its connection has first failed.
 const RECONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 const RECONNECT_DELAY: Duration = Duration::from_millis(200);
-/// How long an undo waits for the host to release the name and the capacity, which another attempt needs.
+/// How long a step waits for a deletion to release the instance's ID, name and capacity.
 const RELEASE_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Returns whether an action is a single request, which its host completes whatever becomes of the client.
@@ -25,7 +28,10 @@ pub fn is_one_request(action: &BatchAction) -> bool {
         | BatchAction::Stop { .. }
         | BatchAction::Restart { .. }
         | BatchAction::Delete { .. }
-        | BatchAction::Reinstall { .. } => true,
+        | BatchAction::Reinstall { .. }
+        | BatchAction::Replicate { .. }
+        | BatchAction::ResetLab { .. } => true,
+        BatchAction::Restore { start, .. } => !start,
         BatchAction::RemoveUser { instances, .. } => instances.is_empty(),
         BatchAction::EnterMaintenance { drain } => drain.is_none(),
         BatchAction::ExitMaintenance { drain } => drain.is_none(),
@@ -86,6 +92,23 @@ pub async fn perform(
             let reinstall =
                 |client: Client| async move { client.reinstall(context, *instance, *new_id).await };
             send_repeatedly(hosts, host, reinstall).await.map(drop)
+        }
+        BatchAction::Restore {
+            instance,
+            name,
+            start,
+        } => restore(&hosts.client(host)?, context, *instance, name.clone(), *start).await,
+        BatchAction::Replicate { instance, request } => {
+            let enable =
+                |client: Client| async move { client.enable_replication(context, *instance, request).await };
+            send_repeatedly(hosts, host, enable).await.map(drop)
+        }
+        // Sent only once, because each request discards the student's work.
+        BatchAction::ResetLab { user } => {
+            hosts
+                .client(host)?
+                .act_on_student_lab(context, *user, &LabAction::Reset)
+                .await
         }
         BatchAction::Clone { snapshot, request } => {
             Box::pin(snapshots::clone_instance(
@@ -186,8 +209,33 @@ async fn delete(
         .unwrap_or_default();
     let lives_elsewhere = register
         .iter()
-        .any(|entry| entry.id == id && entry.host != host && entry.presence == api::Presence::Existing);
+        .any(|entry| entry.id == id && entry.host != host && entry.presence == Presence::Existing);
     if lives_elsewhere { Err(error) } else { Ok(()) }
+}
+
+async fn restore(
+    client: &Client,
+    context: &RequestContext,
+    id: Uuid,
+    name: Option<String>,
+    start: bool,
+) -> Result<(), ClientError> {
+    // An immediate undo can arrive while the deletion is still in progress.
+    let has_settled = |current: &Instance| current.state != RunState::Deleting;
+    let existing = timeout(
+        RELEASE_TIMEOUT,
+        poll(|| client.instance(context, id), has_settled),
+    )
+    .await;
+
+    // One that exists has been restored by an earlier attempt.
+    if !matches!(existing, Ok(Ok(_))) {
+        client.restore(context, id, &RestoreInstance { name }).await?;
+    }
+    if start {
+        client.start(context, id).await?;
+    }
+    Ok(())
 }
 
 async fn remove_user(

@@ -190,6 +190,14 @@ commands! { |app, context|
     InstancesAct { batch: Uuid, action: InstanceAction, instances: Vec<Uuid> } -> Vec<BatchStepStatus>, write()
         => instances::perform_on_all(app, context, batch, action, &instances).await?;
 
+    /// Enables or reconfigures the replication of several instances.
+    InstancesReplicate { batch: Uuid, targets: Vec<ReplicationTarget> } -> Vec<BatchStepStatus>, write()
+        => migration::replicate_all(app, context, batch, &targets).await?;
+
+    /// Begins to replace the lab copies of several students.
+    LabsReset { batch: Uuid, host: Uuid, users: Vec<Uuid> } -> Vec<BatchStepStatus>, write().on(*host)
+        => classes::reset_labs(app, context, batch, host, &users).await?;
+
     /// Returns how far the batch of another command has come, or `null` unless it is running.
     BatchProgress { batch: Uuid } -> Option<Vec<BatchStepStatus>>, read() => app.batches().progress(batch);
 
@@ -754,16 +762,9 @@ commands! { |app, context|
     /// user has none.
     DefaultLoginGet {} -> DefaultLogin, read() => default_login::local_login(app).await?;
 
-    /// Restores a deleted instance, in the stopped state.
-    RecycleBinRestore {
-        #[serde(rename = "machine")]
-        host: Uuid,
-        instance: Uuid,
-        /// If absent, the instance keeps its old name.
-        #[serde(default)]
-        #[ts(optional)]
-        new_name: Option<String>,
-    } -> Instance, write().on(*host) => recycle_bin::restore(app, context, host, instance, new_name).await?;
+    /// Restores instances from the recycle bin, and starts those that ask for it.
+    InstancesRestore { batch: Uuid, targets: Vec<RestoreTarget> } -> Vec<BatchStepStatus>, write()
+        => recycle_bin::restore(app, context, batch, targets).await?;
 
     /// Returns a page of the activity log, newest first.
     ActivityList {

@@ -1,4 +1,4 @@
-//! Contract types for creating several instances at once, all or nothing.
+//! Contract types for commands on several instances.
 
 use api::{ApiError, Instance};
 use planner::placement::BatchFailure;
@@ -23,6 +23,29 @@ pub struct InstanceBatch {
     /// Whether every instance must be placed on a different host.
     #[serde(rename = "apart")]
     pub anti_affinity: bool,
+}
+
+/// An instance to restore from a host's recycle bin.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, TS)]
+#[serde(deny_unknown_fields)]
+pub struct RestoreTarget {
+    pub host: Uuid,
+    pub instance: Uuid,
+    /// The name that it gets, which need not be its former one.
+    pub name: String,
+    pub start: bool,
+}
+
+/// An instance, and the replication that it is to get.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, TS)]
+#[serde(deny_unknown_fields)]
+pub struct ReplicationTarget {
+    pub instance: Uuid,
+    /// Host that stores the replica.
+    pub to: Uuid,
+    pub every_minutes: u32,
+    /// Whether the replica is started automatically if the instance's host fails.
+    pub failover: bool,
 }
 
 /// Placement that a batch would get.

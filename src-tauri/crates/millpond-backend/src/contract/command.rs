@@ -89,7 +89,8 @@ pub enum SnapshotAction {
     },
     /// Creates a new instance from a snapshot.
     Clone {
-        snapshot: Uuid,
+        /// If absent, the host takes one of the present state, and deletes it afterwards.
+        snapshot: Option<Uuid>,
         /// Name of the new instance.
         name: String,
         /// Whether to start it.

@@ -25,7 +25,7 @@ pub use account::{
 };
 pub use agent_install::{HostProbe, InstallMethod, InstallPlan, InstallPrivileges, OtherRuntime};
 pub use backups::{BackupAction, BackupActionResult, BackupSessionRef, RestoredPool};
-pub use batch::{BatchOutcome, BatchPreview, InstanceBatch};
+pub use batch::{BatchOutcome, BatchPreview, InstanceBatch, ReplicationTarget, RestoreTarget};
 pub use checklist::{ChecklistItem, ChecklistState, ChecklistStep};
 pub use command::{
     ActivityPage, AddHostOutcome, AddHostRequest, CommandError, CommandRequest, DefaultLogin, ExportTarget,

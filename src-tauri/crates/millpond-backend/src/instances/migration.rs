@@ -1,11 +1,14 @@
 //! Migration, replication and manual failover commands for instances.
 
 use api::client::RequestContext;
-use api::{Instance, MigrationRequest, PromoteReplica, ReplicationRequest};
+use api::{
+    BatchAction, BatchStepStatus, Instance, MigrationRequest, PromoteReplica, ReplicationConfig,
+    ReplicationRequest,
+};
 use uuid::Uuid;
 
 use crate::app::App;
-use crate::contract::{MigrationAction, PoolHost};
+use crate::contract::{MigrationAction, PoolHost, ReplicationTarget};
 use crate::error::AppError;
 
 /// Starts or cancels a migration, or enables or disables replication. `storages` is the user's choice for each disk.
@@ -25,7 +28,7 @@ pub(crate) async fn perform(
             allow_restart,
         } => {
             let request = MigrationRequest {
-                machine: agent_id(app, destination)?,
+                machine: app.agent_of_host(destination)?,
                 storages: storages.unwrap_or_default(),
                 allow_restart,
             };
@@ -41,7 +44,7 @@ pub(crate) async fn perform(
         } => {
             let request = ReplicationRequest {
                 storages,
-                machine: agent_id(app, destination)?,
+                machine: app.agent_of_host(destination)?,
                 every_minutes,
                 failover,
             };
@@ -52,6 +55,33 @@ pub(crate) async fn perform(
         MigrationAction::DisableReplication => client.disable_replication(context, instance).await,
     };
     result.map_err(|err| app.agent_error(host, err))
+}
+
+/// Enables the replication of several instances as one batch.
+pub(crate) async fn replicate_all(
+    app: &App,
+    context: &RequestContext,
+    batch: Uuid,
+    targets: &[ReplicationTarget],
+) -> Result<Vec<BatchStepStatus>, AppError> {
+    let running = app.batches().begin(batch)?;
+
+    let step = |target: &ReplicationTarget| {
+        let instance = target.instance;
+        let request = ReplicationConfig {
+            machine: app.agent_of_host(target.to)?,
+            every_minutes: target.every_minutes,
+            failover: target.failover,
+        };
+        super::step_for(
+            app,
+            context,
+            instance,
+            BatchAction::Replicate { instance, request },
+        )
+    };
+    let steps = targets.iter().map(step).collect();
+    running.submit_each(app, context, steps).await
 }
 
 /// Starts an instance of a failed host from its replica.
@@ -79,13 +109,4 @@ pub(crate) async fn promote_replica(
     let started = started.map_err(|err| app.agent_error(replica_host, err))?;
     app.add_created_instance(replica_host, &started).await;
     Ok(())
-}
-
-/// Returns a host's agent id, by which the other hosts refer to it.
-fn agent_id(app: &App, host: Uuid) -> Result<Uuid, AppError> {
-    let id = app.pool().read(|view| {
-        let host = view.host(host)?;
-        Some(host.info.as_ref()?.id)
-    });
-    id.ok_or(AppError::UnknownHost { id: host })
 }

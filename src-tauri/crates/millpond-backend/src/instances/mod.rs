@@ -130,22 +130,30 @@ pub(crate) async fn perform_on_all(
 ) -> Result<Vec<BatchStepStatus>, AppError> {
     let running = app.batches().begin(batch)?;
 
-    let step = |instance: &Uuid| {
-        let found = app.pool().read(|view| {
-            let placed = view.instance(*instance)?;
-            Some((placed.host, placed.instance.spec.name.clone()))
-        });
-        let (host, name) = found.ok_or(AppError::UnknownInstance { id: *instance })?;
-
-        app.recorder().track_request(*instance, context.request_id());
-        Ok(BatchStep {
-            machine: app.agent_of_host(host)?,
-            name,
-            action: batch_action(action, *instance),
-        })
-    };
+    let step = |instance: &Uuid| step_for(app, context, *instance, batch_action(action, *instance));
     let steps = instances.iter().map(step).collect();
     running.submit_each(app, context, steps).await
+}
+
+/// Returns the step of a batch that has the present host of an instance perform `action`.
+fn step_for(
+    app: &App,
+    context: &RequestContext,
+    instance: Uuid,
+    action: BatchAction,
+) -> Result<BatchStep, AppError> {
+    let found = app.pool().read(|view| {
+        let placed = view.instance(instance)?;
+        Some((placed.host, placed.instance.spec.name.clone()))
+    });
+    let (host, name) = found.ok_or(AppError::UnknownInstance { id: instance })?;
+
+    app.recorder().track_request(instance, context.request_id());
+    Ok(BatchStep {
+        machine: app.agent_of_host(host)?,
+        name,
+        action,
+    })
 }
 
 fn batch_action(action: InstanceAction, instance: Uuid) -> BatchAction {

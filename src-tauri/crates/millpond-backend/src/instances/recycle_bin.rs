@@ -1,18 +1,14 @@
 //! The recycle bin: deleted instances that their hosts retain for a limited time.
 
-use std::time::Duration;
-
 use api::client::RequestContext;
-use api::{Instance, RestoreInstance};
+use api::{BatchAction, BatchStep, BatchStepStatus};
 use futures::future::join_all;
 use uuid::Uuid;
 
 use crate::app::App;
-use crate::contract::RecycleBinItem;
+use crate::contract::{RecycleBinItem, RestoreTarget};
 use crate::error::AppError;
 use crate::instances::names::ensure_name_is_free;
-
-const DELETE_TIMEOUT: Duration = Duration::from_secs(15);
 
 /// Lists the restorable instances, most recently deleted first. Unreachable hosts are skipped.
 pub(crate) async fn list(app: &App, context: &RequestContext) -> Vec<RecycleBinItem> {
@@ -34,41 +30,34 @@ pub(crate) async fn list(app: &App, context: &RequestContext) -> Vec<RecycleBinI
     entries
 }
 
-/// Restores an instance in the stopped state.
+/// Restores instances as one batch.
 pub(crate) async fn restore(
     app: &App,
     context: &RequestContext,
-    host: Uuid,
-    instance: Uuid,
-    name: Option<String>,
-) -> Result<Instance, AppError> {
-    let client = app.hosts().client(host)?;
-    // An immediate undo can arrive while the deletion is still in progress.
-    wait_for_deletion(app, instance).await;
+    batch: Uuid,
+    targets: Vec<RestoreTarget>,
+) -> Result<Vec<BatchStepStatus>, AppError> {
+    let running = app.batches().begin(batch)?;
 
-    // The host reports an instance that is not in its recycle bin.
-    let deleted = client.deleted_instances(context).await.unwrap_or_default();
-    let former = deleted.iter().find(|deleted| deleted.id == instance);
-    if let Some(name) = name.as_ref().or(former.map(|former| &former.spec.name)) {
-        ensure_name_is_free(app, host, Some(instance), name)?;
-    }
+    let step = |RestoreTarget {
+                    host,
+                    instance,
+                    name,
+                    start,
+                }| {
+        ensure_name_is_free(app, host, Some(instance), &name)?;
 
-    app.recorder().track_request(instance, context.request_id());
-    let result = client.restore(context, instance, &RestoreInstance { name }).await;
-    result.map_err(|err| app.agent_error(host, err))
-}
-
-/// Waits until the instance has left the pool view. A timeout is ignored, because the host reports the
-/// problem on the next request.
-async fn wait_for_deletion(app: &App, instance: Uuid) {
-    let _ignored_timeout = tokio::time::timeout(DELETE_TIMEOUT, wait_until_absent(app, instance)).await;
-}
-
-async fn wait_until_absent(app: &App, instance: Uuid) {
-    let mut events = app.pool().subscribe();
-    while app.pool().read(|view| view.instance(instance).is_some()) {
-        if events.next().await.is_none() {
-            return;
-        }
-    }
+        app.recorder().track_request(instance, context.request_id());
+        Ok(BatchStep {
+            machine: app.agent_of_host(host)?,
+            name: name.clone(),
+            action: BatchAction::Restore {
+                instance,
+                name: Some(name),
+                start,
+            },
+        })
+    };
+    let steps = targets.into_iter().map(step).collect();
+    running.submit_each(app, context, steps).await
 }

@@ -158,7 +158,20 @@ pub(crate) async fn perform(
             let id = Uuid::now_v7();
             app.recorder().track_request(id, context.request_id());
             let request = CloneInstance { id, name, start };
-            let cloned = client.clone_instance(context, instance, snapshot, &request).await;
+            let cloned = if let Some(snapshot) = snapshot {
+                client.clone_instance(context, instance, snapshot, &request).await
+            } else {
+                let step = BatchStep {
+                    machine: app.agent_of_host(host)?,
+                    name: request.name.clone(),
+                    action: BatchAction::Clone {
+                        snapshot: pool_ops::snapshots::temporary(instance, &request.name),
+                        request,
+                    },
+                };
+                batches::run_one(app, context, step).await?;
+                client.instance(context, id).await
+            };
             let cloned = cloned.map_err(agent_error)?;
             app.add_created_instance(host, &cloned).await;
             Ok(cloned)

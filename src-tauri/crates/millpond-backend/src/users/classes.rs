@@ -1,7 +1,7 @@
 //! Gives each student on a roster a user and an instance.
 
 use api::client::RequestContext;
-use api::{InstanceSpec, StartBatch, User};
+use api::{BatchAction, BatchStep, BatchStepStatus, InstanceSpec, StartBatch, User};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use planner::placement::BatchFailure;
@@ -155,4 +155,29 @@ pub(crate) async fn enroll(
         Enrollment { saved, error }
     });
     Ok(enrollments.collect())
+}
+
+/// Has `host` reset the labs of several students, as one batch.
+pub(crate) async fn reset_labs(
+    app: &App,
+    context: &RequestContext,
+    batch: Uuid,
+    host: Uuid,
+    students: &[Uuid],
+) -> Result<Vec<BatchStepStatus>, AppError> {
+    let running = app.batches().begin(batch)?;
+    let machine = app.agent_of_host(host)?;
+    let users = Directory::open(app, context).await?.users;
+
+    let step = |id: &Uuid| {
+        let user = users.iter().find(|user| user.id == *id);
+        BatchStep {
+            machine,
+            name: user.map(|user| user.spec.name.clone()).unwrap_or_default(),
+            action: BatchAction::ResetLab { user: *id },
+        }
+    };
+    running
+        .submit(app, context, batch, &StartBatch::of(students.iter().map(step)))
+        .await
 }
