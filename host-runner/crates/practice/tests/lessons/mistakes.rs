@@ -293,7 +293,7 @@ fn unreadable_files_are_rejected() {
     for (bytes, expected) in [
         (
             b"---\nid: a\ntitle: B\xfcro\n".to_vec(),
-            "line 3: the file is not UTF-8",
+            "line 3: the file is neither UTF-8",
         ),
         (vec![b'\n'; 200_000], "line 1: the file is larger than 128 KiB"),
         (Vec::new(), "line 1: a lesson starts with its settings"),
