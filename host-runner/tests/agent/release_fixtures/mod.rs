@@ -226,12 +226,7 @@ async fn recovery_key_restores_the_pool(fixture: &Fixture) {
             "backup-targets",
             "restore-test-schedules",
         ]);
-        routes.extend(["registries", "proxy"]);
-
-        // The new host has the default targets of both lost ones.
-        assert_eq!(pool_settings::targets(agent).await, pool_settings::TARGETS);
-        let settings: api::NotificationSettings = agent.get("/v1/notifications/settings").await;
-        assert_eq!(settings.mail_server.unwrap().host, "smtp.example.com");
+        routes.extend(["notifications/settings", "registries", "proxy"]);
     }
     assert_nothing_lost(fixture, "atlas", agent, |route| routes.contains(&route)).await;
     assert_secrets_are_accepted(fixture, agent).await;

@@ -10,13 +10,13 @@ use super::fixture::Fixture;
 use crate::support::{BOOT_TIMEOUT, DEFAULT_TIMEOUT, TestAgent, eventually};
 
 /// As the pool lists them. The first two were the default targets of boreas and atlas.
-pub const TARGETS: [&str; 3] = [
+const TARGETS: [&str; 3] = [
     "cellar@example.com",
     "https://hooks.example.com/…",
     "pager@example.com",
 ];
 
-pub async fn targets(agent: &TestAgent) -> Vec<String> {
+async fn targets(agent: &TestAgent) -> Vec<String> {
     let settings: NotificationSettings = agent.get("/v1/notifications/settings").await;
     let mut addresses: Vec<_> = settings
         .targets
