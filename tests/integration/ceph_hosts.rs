@@ -1,7 +1,9 @@
 //! Instances with disks on Ceph across hosts: migration, fencing, failover, backup and restore.
 
 mod long {
+    use std::fs;
     use std::net::Ipv4Addr;
+    use std::os::unix::fs::PermissionsExt as _;
 
     use api::{
         BackupLocation, CreateInstance, DiskSpec, HypervisorRequest, Instance, InstanceSpec, Mib,
@@ -17,7 +19,7 @@ mod long {
     use crate::backups::{daily_backup_config, find_instance_id, restore_and_wait, wait_for_backup};
     use crate::cli_guides::lan::REGISTRY;
     use crate::cluster_setup::{form_cluster, wait_for_peers};
-    use crate::containers::pool_with_registry;
+    use crate::containers::{pool_with_registry, pool_with_registry_and_programs};
     use crate::failover::{
         predict_recovery, protect_instance, set_link_state, start_ha_pool, wait_for_instance, wall_clock,
     };
@@ -398,8 +400,19 @@ mod long {
     }
 
     #[tokio::test(flavor = "multi_thread")]
-    async fn snapshot_of_a_stopped_container_is_deleted_from_a_full_pool() {
-        let (_registry, lan) = pool_with_registry();
+    async fn only_the_launch_of_a_container_waits_for_its_label() {
+        let programs = tempfile::tempdir().expect("directory is created");
+        let (rbd, refusal) = (programs.path().join("rbd"), programs.path().join("refusal"));
+        let script = format!(
+            "#!/bin/sh
+            case \"$*\" in *'image-meta set '*' millpond.container '*) [ -e {} ] && exit 28;; esac
+            exec /usr/bin/rbd \"$@\"",
+            refusal.display()
+        );
+        fs::write(&rbd, script).expect("script is written");
+        fs::set_permissions(&rbd, fs::Permissions::from_mode(0o755)).expect("script is executable");
+
+        let (_registry, lan) = pool_with_registry_and_programs(&[&rbd]);
         let ceph = start_ceph(&lan.desktop.0);
         attach(&lan.hosts[0], &ceph).await;
 
@@ -418,17 +431,7 @@ mod long {
         };
         assert!(label().contains(".rbd"), "the label lists the snapshot");
 
-        let set_quota = |bytes| {
-            let set = ceph.ceph(&["osd", "pool", "set-quota", CephCluster::POOL, "max_bytes", bytes]);
-            set.expect("the quota is set");
-        };
-        set_quota("1");
-        wait_until("the pool is full", BOOT_TIMEOUT, || {
-            let pools = ceph.ceph(&["osd", "pool", "ls", "detail"]).ok()?;
-            pools.contains("full_quota").then_some(())
-        })
-        .expect("Ceph applies the quota");
-
+        fs::write(&refusal, "").expect("labels are refused");
         lan.expect("millpondctl snapshot delete db old --yes", "");
         wait_until("the snapshot is deleted", BOOT_TIMEOUT, || {
             let snapshots = ceph.rbd(&["snap", "ls", &image]).ok()?;
@@ -436,8 +439,15 @@ mod long {
         })
         .expect("the deletion does not wait for the label");
 
-        set_quota("0");
-        lan.expect("millpondctl instance start db", "");
+        let start = lan.try_shell("millpondctl instance start db --timeout 1");
+        start.expect_err("the start waits for the label");
+        lan.wait_for_output(
+            "millpondctl instance list --json | grep -o 'will start as soon as' | uniq",
+            "will start as soon as",
+        );
+
+        fs::remove_file(&refusal).expect("labels are accepted");
+        lan.wait_for_output("millpondctl exec db -- echo up", "up");
         assert!(!label().contains(".rbd"), "the label precedes the launch");
     }
 

@@ -21,7 +21,13 @@ pub fn prepared_images() -> Result<PathBuf, TestError> {
 
 /// Returns three hosts, with the container `web` on the first.
 pub fn pool_with_registry() -> (support::Process, Lan) {
-    let (prepared, lan) = (prepared_images().expect("images are built"), Lan::new());
+    pool_with_registry_and_programs(&[])
+}
+
+/// Like [`pool_with_registry`], with programs that the agents find before the installed ones.
+pub fn pool_with_registry_and_programs(programs: &[&std::path::Path]) -> (support::Process, Lan) {
+    let prepared = prepared_images().expect("images are built");
+    let lan = Lan::with_programs(programs);
     let registry = lan.start_registry();
     for host in &lan.hosts {
         run(Command::new("cp")
