@@ -223,7 +223,7 @@ impl InstanceWorker {
             DiskOutcome::Idle => None,
         };
 
-        // Only the launch waits for the label. A full Ceph pool takes none until a disk step has made room.
+        // Only the launch waits for the label. It follows the disk steps, because a write to Ceph can hang.
         if access.is_ok()
             && let Err(error) = self
                 .rbd_access
