@@ -12,9 +12,12 @@ use uuid::Uuid;
 
 use crate::inventory::close_hosts;
 
-/// Returns the agent IDs of the hosts that store the backups of a job. That job leaves out the instances on them.
+/// Returns the agent IDs of the hosts that store the backups of a job for all hosts. That job leaves out the instances on them.
 pub fn backup_target_hosts(jobs: &BackupJobSet) -> BTreeSet<Uuid> {
-    let running = jobs.jobs.iter().filter(|job| !job.spec.is_paused);
+    let running = jobs
+        .jobs
+        .iter()
+        .filter(|job| !job.spec.is_paused && job.spec.host.is_none());
     running.filter_map(|job| job.spec.target.machine).collect()
 }
 

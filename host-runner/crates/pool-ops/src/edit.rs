@@ -105,7 +105,8 @@ pub async fn run(
     cancel: &CancellationToken,
     on_step: impl Fn(TaskStepKind),
 ) -> Result<(), ApiError> {
-    let current = client.instance(context, edit.instance).await?;
+    // An agent that resumes the edit may not be answering yet, and giving up would leave the instance off.
+    let current = poll(|| client.instance(context, edit.instance), |_| true).await?;
     if current.spec.with_edit(&edit.before, &edit.after) == current.spec {
         // The request that applied the edit has also started the instance.
         return Ok(());

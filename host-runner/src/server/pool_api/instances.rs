@@ -127,7 +127,15 @@ impl PoolApi {
         }
 
         let snapshots = self.api.pool_view.snapshots().await;
-        let mut survey = Survey::of_snapshots(&snapshots, now(), |snapshot| snapshot.host.hostname.clone());
+        let pool = facts.cluster_config().ok();
+        let name_of = |snapshot: &HostSnapshot| {
+            let member = pool.as_ref().and_then(|pool| pool.member(snapshot.host.id));
+            member
+                .map_or(&snapshot.host.hostname, |member| &member.name)
+                .clone()
+        };
+        let mut survey = Survey::of_snapshots(&snapshots, now(), name_of);
+
         // The name is claimed already.
         survey.names.clear();
 

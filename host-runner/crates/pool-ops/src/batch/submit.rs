@@ -4,11 +4,12 @@ use std::collections::BTreeSet;
 
 use api::client::{Client, ClientError, RequestContext};
 use api::{ApiError, Batch, BatchStep, BatchStepStatus, StartBatch, TaskState};
+use futures::TryFutureExt as _;
 use tokio_util::sync::CancellationToken;
 use uuid::Uuid;
 
 use super::{Hosts, Journal, outcome, run, send_repeatedly, step};
-use crate::polling::poll;
+use crate::polling::{is_unanswered, poll};
 
 /// A batch, and the client's hold on it while it runs.
 pub struct Submission<'a> {
@@ -80,6 +81,19 @@ fn refused(error: ApiError) -> ClientError {
     ClientError::refused("carry out a batch", error)
 }
 
+/// The user must not take a batch for failed, and repeat it, only because its agent is out of reach.
+fn lost_track(error: ClientError) -> ClientError {
+    let mut cause = error.to_api();
+    if !is_unanswered(&cause) {
+        return error;
+    }
+
+    cause
+        .message
+        .push_str("; the batch goes on without this client, and its task says how it ends");
+    refused(cause)
+}
+
 /// Returns the agent IDs of the hosts to which a batch sends requests.
 pub fn involved_hosts(batch: &StartBatch) -> BTreeSet<Uuid> {
     batch.steps.iter().flat_map(step::hosts_of).collect()
@@ -124,7 +138,7 @@ async fn hand_over(
         (submission.on_progress)(&batch.steps);
         batch.state != TaskState::Running
     };
-    let mut ended = std::pin::pin!(poll(read, has_ended));
+    let mut ended = std::pin::pin!(poll(read, has_ended).map_err(lost_track));
 
     if let Some(batch) = submission.cancel.run_until_cancelled(ended.as_mut()).await {
         return Ok(batch?.steps);

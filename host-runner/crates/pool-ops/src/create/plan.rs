@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use api::planner_input::needs_of;
 use api::{ApiError, ErrorCode, InstanceSpec};
-use planner::inventory::Inventory;
+use planner::inventory::{HostState, Inventory};
 use planner::placement::{
     BatchFailure, NoValidHost, PlacementRequest, best_hosts, collect_refusals, diagnose_no_valid_host,
     place_batch,
@@ -31,12 +31,14 @@ pub enum PlanError {
         host: String,
         refusal: Box<Refusal>,
     },
-    #[error("cannot place {name}: {diagnosis}{}", mention_draining(diagnosis, refusals))]
+    #[error("cannot place {name}: {diagnosis}{}", mention_draining(draining))]
     NoHost {
         name: String,
         diagnosis: Box<NoValidHost>,
         /// The name and the first refusal of each host.
         refusals: Vec<(String, Refusal)>,
+        /// The names of the draining hosts besides the closest one. Such a host may be the only one that fits.
+        draining: Vec<String>,
     },
     #[error("{}", describe_batch_failure(.0))]
     NoRoomForAll(Box<BatchFailure>),
@@ -71,14 +73,10 @@ impl PlanError {
     }
 }
 
-/// A draining host may be the only one that meets the requirements.
-fn mention_draining(diagnosis: &NoValidHost, refusals: &[(String, Refusal)]) -> String {
-    let draining = refusals.iter().filter(|(host, refusal)| {
-        *refusal == Refusal::Draining && Some(host) != diagnosis.nearest_name.as_ref()
-    });
-
-    draining
-        .flat_map(|(host, _)| ["; ", host, " is draining"])
+fn mention_draining(hosts: &[String]) -> String {
+    hosts
+        .iter()
+        .flat_map(|host| ["; ", host, " is draining"])
         .collect()
 }
 
@@ -241,10 +239,15 @@ fn best_host(
         let first = collect_refusals(&placement.on(host)).into_iter().next()?;
         Some((state.name.to_string(), first))
     });
+    let diagnosis = diagnose_no_valid_host(&placement);
+    let draining = (survey.inventory.machines.iter())
+        .filter(|host| host.state == HostState::Draining && Some(host.id) != diagnosis.nearest);
+
     Err(PlanError::NoHost {
+        draining: draining.map(|host| host.name.clone()).collect(),
         name: spec.name.clone(),
         refusals: refusals.collect(),
-        diagnosis: diagnose_no_valid_host(&placement).into(),
+        diagnosis: diagnosis.into(),
     })
 }
 

@@ -471,7 +471,14 @@ mod tests {
                 let warning = InstanceResource::review(Some(&prior), &plan.state).unwrap();
                 let planned: InstanceResource = plan.state.to_typed().unwrap();
                 assert_eq!(warning.is_some(), effect == "restart", "{attribute}");
-                assert_eq!(planned.needs_shutdown(&spec), effect == "restart", "{attribute}");
+
+                let mut wanted = spec.clone();
+                planned.write_to(&mut wanted);
+                assert_eq!(
+                    spec.can_change_online(&wanted),
+                    effect != "restart",
+                    "{attribute}"
+                );
             }
         }
     }
