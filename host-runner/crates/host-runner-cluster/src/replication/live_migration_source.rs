@@ -182,6 +182,10 @@ impl ReplicationManager {
             Err(reason) => reason,
         };
 
+        // First, because a handover that stayed on record could later complete with the state from before the guest
+        // continued. If this cannot be written, the guest stays paused.
+        self.withdraw_handover(id, migration).await?;
+
         // The destination has not been asked to take over, so the guest can continue here.
         if let Err(error) = source.cancel().await {
             // The instance's reconciler resumes the guest once QMP responds again.
@@ -316,6 +320,27 @@ impl ReplicationManager {
         // The rest is sent only now, so a destination that has all of it also has complete disks.
         source.finish().await?;
         Ok(proxies)
+    }
+
+    /// Returns a migration whose handover is recorded, but was never sent, to its earlier phase.
+    async fn withdraw_handover(&self, id: Uuid, migration: &MigrationState) -> Result<(), ReplicationError> {
+        let is_recorded = |current: &MigrationState| current.step == MigrationPhase::HandingOver;
+        let record = self.instances.registry.get(id).await;
+        if !record.is_some_and(|record| record.intent.migration.as_ref().is_some_and(is_recorded)) {
+            return Ok(());
+        }
+
+        let withdraw = |record: &mut InstanceRecord| {
+            if let Some(current) = record
+                .intent
+                .migration
+                .as_mut()
+                .filter(|current| is_recorded(current))
+            {
+                current.step = migration.step;
+            }
+        };
+        Ok(self.instances.registry.update(id, withdraw).await?)
     }
 
     /// Persists the handover; the destination is notified only afterwards.
