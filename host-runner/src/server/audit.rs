@@ -54,7 +54,12 @@ pub async fn identify_delegate(mut request: Request, next: Next) -> Response {
         .get(ON_BEHALF_HEADER)
         .and_then(|name| name.to_str().ok());
     if let (Some(named), Some(caller)) = (named.map(shorten), request.extensions().get::<Caller>().copied()) {
-        let login = format!("{named} (via {})", caller.login().await);
+        let own = caller.login().await;
+        let login = if named == own {
+            own
+        } else {
+            format!("{named} (via {own})")
+        };
         request.extensions_mut().insert(OnBehalfOf(login));
     }
     next.run(request).await

@@ -18,7 +18,7 @@ use axum::extract::{FromRequest, Path as UrlPath, Request, State};
 use axum::http::{HeaderMap, StatusCode};
 use axum::response::sse::Event as Line;
 use axum::response::{IntoResponse, Response, Sse};
-use axum::routing::{delete, get, patch, post, put};
+use axum::routing::{delete, get, post, put};
 use axum::{Json, Router};
 use futures::{Stream, StreamExt as _};
 use hyper_util::rt::TokioIo;
@@ -365,7 +365,7 @@ fn router(shared: Arc<SharedState>, imports: &MockImports) -> Router {
         .merge(crate::prometheus::router::<Arc<SharedState>>())
         .merge(crate::firewall::router::<Arc<SharedState>>())
         .route("/v1/snapshot", get(get_snapshot))
-        .route("/v1/host", patch(update_host))
+        .route("/v1/host", get(get_host).patch(update_host))
         .route("/v1/host/power", post(async || StatusCode::ACCEPTED))
         .route("/v1/records", get(get_records).patch(merge_records))
         .route("/v1/notifications/test", post(async || StatusCode::NO_CONTENT))
@@ -464,6 +464,14 @@ async fn merge_users(State(shared): State<Arc<SharedState>>, Json(users): Json<a
     let mut state = shared.state.lock().expect("lock agent state");
     state.users.get_or_insert_default().merge(users);
     StatusCode::NO_CONTENT
+}
+
+/// The mock carries out no batches. It answers this as the previous release, so that the app runs them itself.
+async fn get_host(State(shared): State<Arc<SharedState>>) -> Json<HostInfo> {
+    Json(HostInfo {
+        api_revision: Some(api::ApiRevision::V0_4),
+        ..shared.state.lock().expect("lock agent state").host.clone()
+    })
 }
 
 async fn update_host(

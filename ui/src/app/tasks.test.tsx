@@ -148,7 +148,7 @@ describe('titles', () => {
   it('name a batch after its action, and after its subject if it has only one', async () => {
     const tasks = [batch(1, 'stop', ['erp', 'git']), batch(2, 'reinstall', ['erp']), batch(3, 'from_a_later_release', ['erp'])];
     await setup({ page: 'tasks' }, { tasks: tasks.map((task) => ({ machine: KVM_01, task })) });
-    expect(await titles()).toEqual(['Stop instances', 'Reinstall erp', 'Apply changes']);
+    expect(await titles()).toEqual(['Ask instances to shut down', 'Reinstall erp', 'Apply changes']);
   });
 
   it('do not claim that an edit copies changes', async () => {

@@ -139,6 +139,8 @@ pub async fn run(
         return Ok(());
     };
 
+    error.message.push_str("; the instance keeps its former settings");
+
     // The instance was in use. If its guest is only slow, it starts again once it has shut down.
     if let Err(cause) = client.start(context, edit.instance).await {
         error.message = format!(

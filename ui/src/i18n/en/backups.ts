@@ -306,7 +306,7 @@ export const backups = {
   'backup_jobs.history.none': 'This job has not run yet.',
   'backup_jobs.history.missing': 'Results from {{hosts}} are missing: not connected.',
   'backup_jobs.results': 'Results by instance',
-  'backup_jobs.folder.hint': 'Mount a separate disk or a network share at this path on every host.',
+  'backup_jobs.folder.hint': 'Mount a separate disk or a network share at this path on each host that the job runs on.',
   'backup_jobs.target.changed': 'Existing backups stay in the old target, where restoring them needs the recovery key.',
   'backup_jobs.target.shared': 'The target also changes for {{jobs}}.',
   'backup_jobs.target.conflict': 'A host has one backup target. This job fails on {{hosts}} while another job there uses {{target}}.',

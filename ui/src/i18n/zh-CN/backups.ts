@@ -301,7 +301,7 @@ export const backups: InWords<typeof english> = {
   'backup_jobs.history.none': '该作业尚未运行。',
   'backup_jobs.history.missing': '缺少 {{hosts}} 的结果：未连接。',
   'backup_jobs.results': '各实例的结果',
-  'backup_jobs.folder.hint': '请在每台主机的此路径挂载单独的磁盘或网络共享。',
+  'backup_jobs.folder.hint': '请在运行此作业的每台主机的此路径挂载单独的磁盘或网络共享。',
   'backup_jobs.target.changed': '现有备份仍保留在原目标中，还原它们需要恢复密钥。',
   'backup_jobs.target.shared': '{{jobs}} 的目标也会随之更改。',
   'backup_jobs.target.conflict': '一台主机只有一个备份目标。只要其他作业仍使用 {{target}}，此作业就会在 {{hosts}} 上失败。',

@@ -1,6 +1,7 @@
 //! `instance clone`, and `instance connect`, which puts a copy on the network.
 
 use api::{BatchAction, CloneInstance, Instance, RunState};
+use pool_ops::create::PlanError;
 use uuid::Uuid;
 
 use crate::args::{CommonArgs, InstanceArgs, InstanceCloneArgs};
@@ -74,6 +75,17 @@ async fn create_from_current_state(
     waiter: &Waiter,
 ) -> Result<Located, RequestError> {
     let agent = &source.agent;
+
+    // The host would refuse the name only after the guest has noticed the snapshot.
+    let find = async |host: &AgentClient| host.client.instances_named(&host.context, &request.name).await;
+    if let Some((host, _)) = agent.entry_host().list_on_each_host(find).await?.first() {
+        let taken = PlanError::NameTaken {
+            name: request.name.clone(),
+            host: host.host_name().to_owned(),
+        };
+        return Err(RequestError::Failed(taken.to_api()));
+    }
+
     let action = BatchAction::Clone {
         snapshot: pool_ops::snapshots::temporary(source.instance.id, &request.name),
         request: request.clone(),
