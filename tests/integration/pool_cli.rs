@@ -215,6 +215,13 @@ mod long {
         desktop.add(borea, "borea");
 
         desktop.fail("instance reinstall twin --yes", 2, "(on borea)");
+
+        // Once the host is down, only the register knows of its instance.
+        let registered = wait_until_async("both namesakes are registered", CLUSTER_TIMEOUT, async || {
+            let register = atlas.client.registered_instances(&atlas.context).await.ok()?;
+            (register.iter().filter(|entry| entry.name == "twin").count() == 2).then_some(())
+        });
+        registered.await.unwrap();
         desktop.hosts[1].agent.kill();
         desktop.fail("instance reinstall twin --yes", 6, "another host may also have");
         desktop.fail("instance start other", 6, "not on any host that responds");

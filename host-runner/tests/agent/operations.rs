@@ -88,7 +88,7 @@ async fn edit_that_would_be_refused_leaves_the_guest_alone() {
 
     // A change that the guest can take needs no restart either.
     let noted = edit_with_restart(&agent, &web, |request| {
-        request.spec.note = Some("shop".to_owned())
+        request.spec.note = Some("shop".to_owned());
     })
     .await;
     assert!(noted.expect::<Instance>(StatusCode::OK).wanted_running);

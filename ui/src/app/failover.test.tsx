@@ -96,8 +96,8 @@ describe('the recovery report', () => {
     await user.click(form.getByRole('button', { name: 'Enable replication' }));
     await waitFor(() =>
       expect(platform.commands).toContainEqual({
-        name: 'instance_migrate',
-        args: { machine: fixtureId(2), instance: fixtureId(100_002), action: { kind: 'copy', to: fixtureId(3), every_minutes: 15, failover: true } },
+        name: 'instances_replicate',
+        args: { batch: expect.any(String) as string, targets: [{ instance: fixtureId(100_002), to: fixtureId(3), every_minutes: 15, failover: true }] },
       }),
     );
   });
