@@ -31,7 +31,7 @@ const PEER_TIMEOUT: Duration = Duration::from_secs(30);
 const PEER_POLL_INTERVAL: Duration = Duration::from_millis(250);
 /// A longer name of a step is cut in the task.
 const SUBJECT_CHARS_MAX: usize = 200;
-/// Minimum interval between writes of the progress of independent steps, which are safe to repeat.
+/// Minimum interval between writes of the progress of independent steps. A resumed batch allows for the lag.
 const SAVE_INTERVAL: Duration = Duration::from_millis(200);
 
 #[derive(Debug, Clone, Serialize, Deserialize)]
@@ -128,7 +128,8 @@ impl BatchRunner {
         }
 
         let saved = self.progress.load(id).map(|progress| progress.steps);
-        let (status, cancel) = self.open_task(id, &record, saved);
+        let (mut status, cancel) = self.open_task(id, &record, saved);
+        batch::fail_unrepeatable_steps(&record.batch, &mut status.steps);
         let steps = status.steps.clone();
         self.batches().running.insert(id, status);
 

@@ -10,7 +10,7 @@ mod submit;
 use api::client::{Client, ClientError};
 use uuid::Uuid;
 
-pub use self::run::{Journal, outcome, run};
+pub use self::run::{Journal, fail_unrepeatable_steps, outcome, run};
 pub(crate) use self::step::send_repeatedly;
 pub use self::submit::{Submission, involved_hosts, submit, submit_one};
 

@@ -1,7 +1,7 @@
 //! Runs the steps of a batch, and undoes them if it is all or none.
 
 use api::client::{ClientError, RequestContext};
-use api::{ApiError, BatchStepStatus, StartBatch, TaskState};
+use api::{ApiError, BatchStepStatus, ErrorCode, StartBatch, TaskState};
 use futures::StreamExt as _;
 use futures::stream::FuturesUnordered;
 use tokio_util::sync::CancellationToken;
@@ -20,7 +20,8 @@ pub trait Journal: Sync {
 
 /// Runs the pending steps of a batch, and returns how all have ended.
 ///
-/// To resume a batch, pass the `statuses` that were last recorded. A step that was under way then runs again.
+/// To resume a batch, pass the `statuses` that were last recorded, after [`fail_unrepeatable_steps`]. A step that was
+/// under way then runs again.
 pub async fn run(
     hosts: &impl Hosts,
     context: &RequestContext,
@@ -33,6 +34,18 @@ pub async fn run(
     let undo = |index: usize| Box::pin(step::undo(hosts, context, &batch.steps[index]));
 
     drive(batch.all_or_none, statuses, cancel, journal, perform, undo).await
+}
+
+/// Fails the pending steps of an interrupted batch that must not run twice, because they may have run unrecorded.
+pub fn fail_unrepeatable_steps(batch: &StartBatch, statuses: &mut [BatchStepStatus]) {
+    let message =
+        "the agent restarted during the batch; check whether this change was made, and repeat it if not";
+    for (step, status) in batch.steps.iter().zip(statuses) {
+        if status.state == TaskState::Pending && !step::is_repeatable(&step.action) {
+            status.state = TaskState::Failed;
+            status.error = Some(ApiError::new(ErrorCode::Internal, message));
+        }
+    }
 }
 
 /// Returns how a batch with these steps has ended: with its first failure, or else with a cancellation.
@@ -121,7 +134,8 @@ mod tests {
     use std::collections::BTreeSet;
     use std::sync::Mutex;
 
-    use api::ErrorCode;
+    use api::{BatchAction, BatchStep, StopInstance};
+    use uuid::Uuid;
 
     use super::*;
 
@@ -225,6 +239,31 @@ mod tests {
                 assert_eq!(resumed.instance_count(), expected, "{failure:?} {recorded:?}");
             }
         }
+    }
+
+    #[test]
+    fn resumed_batch_neither_restarts_a_guest_nor_resets_a_lab_twice() {
+        use TaskState::{Failed, Pending, Succeeded};
+        let (instance, user, request) = (Uuid::nil(), Uuid::nil(), StopInstance::graceful());
+        let actions = [
+            BatchAction::ResetLab { user },
+            BatchAction::ResetLab { user },
+            BatchAction::Restart { instance, request },
+            BatchAction::Start { instance },
+        ];
+        let batch = StartBatch::of(actions.map(|action| BatchStep {
+            machine: Uuid::nil(),
+            name: String::new(),
+            action,
+        }));
+        let mut statuses = [Succeeded, Pending, Pending, Pending].map(BatchStepStatus::new);
+
+        fail_unrepeatable_steps(&batch, &mut statuses);
+
+        assert_eq!(
+            statuses.map(|status| status.state),
+            [Succeeded, Failed, Failed, Pending]
+        );
     }
 
     #[tokio::test]

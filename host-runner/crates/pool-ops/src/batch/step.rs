@@ -1,4 +1,4 @@
-//! The requests of each action of a batch. An action that is interrupted can be performed again from its start.
+//! The requests of each action of a batch. One that is interrupted can be performed again, if it [`is_repeatable`].
 
 use std::time::Duration;
 
@@ -37,6 +37,12 @@ pub fn is_one_request(action: &BatchAction) -> bool {
         BatchAction::ExitMaintenance { drain } => drain.is_none(),
         BatchAction::Clone { .. } | BatchAction::SaveImage { .. } => false,
     }
+}
+
+/// Returns whether performing an action twice has the same effect as once. Each restart interrupts the guest, and each
+/// reset discards the student's work.
+pub fn is_repeatable(action: &BatchAction) -> bool {
+    !matches!(action, BatchAction::Restart { .. } | BatchAction::ResetLab { .. })
 }
 
 /// Returns the hosts to which a step sends requests.
