@@ -345,7 +345,6 @@ struct CoreComponents {
 }
 
 /// Builds the state shared by the REST handlers, and starts the metrics listener.
-#[expect(clippy::too_many_lines, reason = "one step per component")]
 fn build_api_state(
     config: &AgentConfig,
     core: CoreComponents,
@@ -374,7 +373,8 @@ fn build_api_state(
         &pool_view,
     );
     let plan_executor = Arc::new(PlanExecutor::open(state_dir, &replication, &events));
-    let auto_balancer = AutoBalancer::new(&pool_view, &plan_executor, &instances.admission.facts);
+    let facts = &instances.admission.facts;
+    let auto_balancer = AutoBalancer::new(&pool_view, &plan_executor, facts);
     let users = Arc::new(UserManager::open(state_dir, &instances, &mesh));
     let notifier = Arc::new(Notifier::open(state_dir));
     let pool = PoolComponents {
@@ -386,14 +386,7 @@ fn build_api_state(
     let backups = Arc::new(backups);
     let (metrics_listener, listener_task) = MetricsListener::open(state_dir);
     let ha = start_ha(config, &mesh, &replication, &leases, (tasks, stop));
-    let updater = HostUpdater::open(
-        state_dir,
-        &boot_id()?,
-        &instances.admission.facts,
-        &mesh,
-        &ha,
-        &events,
-    );
+    let updater = HostUpdater::open(state_dir, &boot_id()?, facts, &mesh, &ha, &events);
     let certificates = CertificateManager::new(&mesh, service_registry);
     let updates = UpdateCoordinator::open(state_dir, updater, &pool_view, &replication, &plan_executor);
     let operations = operations::Environment::new(&config.paths, &mesh, &instances.task_log, (tasks, stop));
