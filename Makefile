@@ -21,7 +21,7 @@ LINT_WHILE_BUILDING ?=
 # solver, which alone takes 15 minutes.
 DEBUG := --locked --workspace --no-default-features \
 	--features millpond/window,millpond/web-console,millpond/dev-server$(if $(LINT_WHILE_BUILDING), --features tests/bench)
-DEBUG_CARGO = env RUSTC_WORKSPACE_WRAPPER='$(CURDIR)/tests/$(if $(LINT_WHILE_BUILDING),clippy,rustc)-wrapper' $(CARGO)
+DEBUG_CARGO = env RUSTC_WORKSPACE_WRAPPER='$(CURDIR)/host-runner/tools/$(if $(LINT_WHILE_BUILDING),clippy,rustc)-wrapper' $(CARGO)
 # The example gives the dependencies the features that the tests need.
 BUILD_APP = $(DEBUG_CARGO) build $(DEBUG) --example test-features --bin host-runner --bin microvm --bin millpond-init --bin millpond
 # The tests that need root and daemons. Cargo builds them only when they are named.
@@ -32,14 +32,14 @@ BUILD_SYSTEM_TESTS = $(DEBUG_CARGO) build $(DEBUG) --bins $(SYSTEM_TESTS)
 OLDEST := x86_64-unknown-linux-gnu.2.28
 PROGRAMS := $(BUILT)/packages/programs
 # Adds the agent's programs for ARM hosts to those for x86-64.
-BUILD_ARM := host-runner/crates/packages/build-for-arm.sh $(PROGRAMS)/arm64
+BUILD_ARM := host-runner/crates/shared/packages/build-for-arm.sh $(PROGRAMS)/arm64
 # The OpenTofu provider is a workspace of its own.
 PROVIDER_DIR := host-runner/integrations/opentofu
 PROVIDER := --locked --manifest-path $(PROVIDER_DIR)/Cargo.toml --target-dir $(BUILT)/opentofu
 
 # The scripts that ShellCheck checks. Add each new one.
-CHECKED_SCRIPTS := .ci/run tests/setup.sh tests/setup/apt-install tests/release-check tests/boot-guest tests/*-wrapper tests/build-released-*.sh \
-	host-runner/src/apps/guest/boot.sh host-runner/src/labs/interface.sh host-runner/crates/host-runner-base/src/images/tiny/root/lab* \
+CHECKED_SCRIPTS := .ci/run host-runner/tools/setup.sh host-runner/tools/setup/apt-install tests/release-check tests/boot-guest host-runner/tools/*-wrapper tests/build-released-*.sh \
+	host-runner/src/apps/guest/boot.sh host-runner/src/labs/interface.sh host-runner/crates/agent/host-runner-base/src/images/tiny/root/lab* \
 	tests/write-release-fixture.sh
 # The parts of one script, which are checked together.
 APP_JOB_SCRIPT := $(addprefix host-runner/src/apps/guest/,base.sh setup.sh project.sh)
@@ -107,7 +107,7 @@ mkdir -p $(PROGRAMS)
 for program in host-runner microvm millpond-init millpond-web; do
 	strip -o "$(PROGRAMS)/$$program" "$(1)/$$program"
 done
-node host-runner/crates/packages/notices.mjs $(PROGRAMS)/third-party.txt
+node host-runner/crates/shared/packages/notices.mjs $(PROGRAMS)/third-party.txt
 $(PROGRAMS)/host-runner man $(PROGRAMS)/man
 cp -r target/manual/html $(PROGRAMS)/manual
 endef
@@ -133,16 +133,16 @@ help: ## List the targets
 	grep -hE '^[a-z-]+:.*## ' $(MAKEFILE_LIST) | sed -E 's/:[^#]*## /\t/' | expand -t 19
 
 setup: ## Install what `make run`, `make test`, `make check` and a plain `cargo build` need, without building
-	tests/setup.sh test check
+	host-runner/tools/setup.sh test check
 
 run: ## Start the desktop app; without a display, play a demo of it and save screenshots
 	if [ -z "$${DISPLAY:-}$${WAYLAND_DISPLAY:-}" ]; then
 		echo 'No display found (neither DISPLAY nor WAYLAND_DISPLAY is set): playing a demo on a virtual one instead.'
-		tests/setup.sh run-headless
+		host-runner/tools/setup.sh run-headless
 		$(BUILD_APP) --bin demo
 		exec $(BUILT)/debug/demo --this-computer
 	fi
-	tests/setup.sh run
+	host-runner/tools/setup.sh run
 	[ -s target/practice/practice.wasm ] || echo 'Building without the practice pool; `make practice` adds it.'
 	$(BUILD_APP)
 	ln -sfn host-runner $(BUILT)/debug/millpondctl
@@ -151,22 +151,22 @@ run: ## Start the desktop app; without a display, play a demo of it and save scr
 	exec $(BUILT)/debug/millpond
 
 practice: ## Build the practice pool as one file: target/practice/millpond-practice.html
-	tests/setup.sh practice
-	CARGO='$(CARGO)' host-runner/crates/practice/build-wasm.sh
+	host-runner/tools/setup.sh practice
+	CARGO='$(CARGO)' host-runner/crates/clients/practice/build-wasm.sh
 	npm --prefix ui run --silent build:practice -- --logLevel warn
 	echo 'Open target/practice/millpond-practice.html in a browser.'
 
 manual: ## Build the manual as searchable HTML: target/manual/html/index.html
-	tests/setup.sh manual
+	host-runner/tools/setup.sh manual
 	npm --prefix ui/manual run --silent build
 
 dev: ## Serve the UI in a browser with hot reload; with a simulated pool: make dev SCENE=seven
-	tests/setup.sh run
+	host-runner/tools/setup.sh run
 	[ -n '$(SCENE)' ] || $(BUILD_APP) --bin millpond-dev-server
 	exec node ui/dev.js $(SCENE)
 
 package-local: ## Build the Debian packages for this computer, and for hosts with the same or a newer system, in target/packages
-	tests/setup.sh package-local
+	host-runner/tools/setup.sh package-local
 	$(EMBEDDED_PARTS)
 	# Without the window, because the hosts that run `millpond-web` have no WebKit.
 	$(CARGO) build $(RELEASE) --bin host-runner --bin microvm --bin millpond-init --bin millpond-web
@@ -174,18 +174,18 @@ package-local: ## Build the Debian packages for this computer, and for hosts wit
 	$(BUILD_PACKAGES)
 
 package: ## Build the published Debian packages, whose agent also runs on older systems and on ARM, in target/packages
-	tests/setup.sh package
+	host-runner/tools/setup.sh package
 	$(EMBEDDED_PARTS)
 	$(BUILD_PORTABLE_AGENT)
 	$(BUILD_ARM)
 	$(BUILD_PACKAGES)
 
 package-windows: ## Cross-build the Windows installer in target/packages
-	tests/setup.sh package-windows
+	host-runner/tools/setup.sh package-windows
 	$(EMBEDDED_PARTS)
 	$(BUILD_PORTABLE_AGENT)
 	$(BUILD_ARM)
-	host-runner/crates/packages/build-for-windows.sh
+	host-runner/crates/shared/packages/build-for-windows.sh
 	programs=$$(realpath $(BUILT))/packages/windows
 	mkdir -p "$$programs/agent"
 	cp -r $(PROGRAMS)/{host-runner,microvm,millpond-init,millpond-web,arm64,man,manual,third-party.txt} "$$programs/agent"
@@ -196,7 +196,7 @@ package-windows: ## Cross-build the Windows installer in target/packages
 	x86_64-w64-mingw32-strip -o "$$programs/millpond.exe" "$$release/millpond.exe"
 	cp "$$release/WebView2Loader.dll" "$$programs"
 	makensis -V2 -DVERSION=$(VERSION) -DPROGRAMS="$$programs" -DICON="$$PWD/icons/icon.ico" \
-		-DOUT="$$(realpath $(BUILT))/packages/millpond_$(VERSION)_x64-setup.exe" host-runner/crates/packages/windows.nsi
+		-DOUT="$$(realpath $(BUILT))/packages/millpond_$(VERSION)_x64-setup.exe" host-runner/crates/shared/packages/windows.nsi
 	ls -l $(BUILT)/packages/*-setup.exe
 
 opentofu-provider: ## Build the OpenTofu provider into a filesystem mirror: target/packages/opentofu
@@ -204,16 +204,16 @@ opentofu-provider: ## Build the OpenTofu provider into a filesystem mirror: targ
 	$(PROVIDER_DIR)/add-to-mirror.sh $(BUILT)/opentofu/release/terraform-provider-millpond $(BUILT)/packages/opentofu
 
 demo: ## Run the main workflow in the desktop app, headless and over SSH; screenshots go to target/demo
-	tests/setup.sh demo
+	host-runner/tools/setup.sh demo
 	$(BUILD_APP) --bin demo
 	exec $(BUILT)/debug/demo
 
 gallery: ## Screenshot every UI view in both sizes, languages and themes: target/gallery/index.html
-	tests/setup.sh test-system
+	host-runner/tools/setup.sh test-system
 	npm --prefix tests/e2e run --silent gallery
 
 test: ## Run the unit tests, and the main job with a real guest; needs no root: make test [FILTER=REGEX]
-	tests/setup.sh test
+	host-runner/tools/setup.sh test
 	$(DEBUG_CARGO) build $(DEBUG) --bins --tests
 	$(SUITES)
 	[ '$(FILTER)' != . ] || run_suite 'UI: unit tests' npm --prefix ui run --silent test
@@ -221,7 +221,7 @@ test: ## Run the unit tests, and the main job with a real guest; needs no root: 
 	report_suites
 
 test-system: ## Run the tests with agents, daemons and browsers; most need root: make test-system [FILTER=REGEX]
-	tests/setup.sh test-system
+	host-runner/tools/setup.sh test-system
 	$(EMBEDDED_PARTS)
 	$(BUILD_SYSTEM_TESTS)
 	$(SUITES)
@@ -234,7 +234,7 @@ test-system: ## Run the tests with agents, daemons and browsers; most need root:
 
 test-long: ## Run a group of the long tests, as root: make test-long [GROUP=main|pools|pools-rest|ui|released|lab|lab-rest|stacks|debian|provider|solver] [FILTER=REGEX]
 	[ -n '$(LONG_$(GROUP))' ] || [ '$(GROUP)' = ui ] || { echo 'make test-long: unknown group $(GROUP); `make help` lists them' >&2; exit 2; }
-	tests/setup.sh test-long
+	host-runner/tools/setup.sh test-long
 	$(EMBEDDED_PARTS)
 	features=()
 	case $(GROUP) in
@@ -258,7 +258,7 @@ test-opentofu: ## The same as `make test-long GROUP=provider`
 	$(MAKE) --no-print-directory test-long GROUP=provider
 
 test-install: ## Install the committed programs with `cargo install --git` into a temporary folder, and boot a guest with them
-	tests/setup.sh test
+	host-runner/tools/setup.sh test
 	root=$$(mktemp -d)
 	trap 'rm -rf "$$root"' EXIT
 	$(CARGO) install --locked --debug --git "file://$$PWD" --rev "$$(git rev-parse HEAD)" --root "$$root" \
@@ -267,12 +267,12 @@ test-install: ## Install the committed programs with `cargo install --git` into 
 	tests/boot-guest "$$root/bin/host-runner"
 
 test-arm-host: package ## Add an emulated ARM host to a pool as a witness, fail over, and boot a guest on it
-	tests/setup.sh test-long
+	host-runner/tools/setup.sh test-long
 	$(BUILD_SYSTEM_TESTS)
 	PROGRAMS=$$(realpath $(PROGRAMS)) $(RUN_IGNORED) arm::emulated_host::
 
 test-real-hosts: ## Take a pool of emulated hosts through an update, power cuts and a total loss (hours): make test-real-hosts [STEPS=ups,restore] [HOLD=1]
-	tests/setup.sh test-long package
+	host-runner/tools/setup.sh test-long package
 	$(EMBEDDED_PARTS)
 	$(BUILD_SYSTEM_TESTS)
 	# Only the published agent for x86-64: the app and the ARM agent would each take as long again.
@@ -283,7 +283,7 @@ test-real-hosts: ## Take a pool of emulated hosts through an update, power cuts 
 	$(RUN_IGNORED) real_hosts::
 
 soak: ## Run a pool through a simulated year, and fail if anything keeps growing or expires: make soak [DAYS=365]
-	tests/setup.sh test-system package
+	host-runner/tools/setup.sh test-system package
 	$(EMBEDDED_PARTS)
 	$(BUILD_PORTABLE_AGENT)
 	$(BUILD_SYSTEM_TESTS)
@@ -293,7 +293,7 @@ release-check: ## Run the stages of the release gate that are due and have not p
 	exec tests/release-check $(STAGES)
 
 check: ## Check formatting, lints and types without running tests
-	tests/setup.sh check
+	host-runner/tools/setup.sh check
 	echo '== formatting'
 	$(CARGO) fmt --all --check
 	$(CARGO) fmt --manifest-path $(PROVIDER_DIR)/Cargo.toml --check
@@ -321,7 +321,7 @@ format: ## Format the Rust and TypeScript code
 	npm --prefix ui run --silent format
 
 chaos: ## Fail the hosts of a real pool in turn and check that an instance never runs twice or loses a write: make chaos [SEEDS=10] [FROM=1] [JOBS=3]
-	tests/setup.sh test-long
+	host-runner/tools/setup.sh test-long
 	$(BUILD_SYSTEM_TESTS)
 	SEEDS='$(or $(SEEDS),10)' FROM='$(or $(FROM),1)' $(DEBUG_CARGO) test $(DEBUG) --test integration -- --exact --nocapture \
 		chaos::protected_instance_never_runs_twice_and_always_recovers
@@ -329,18 +329,18 @@ chaos: ## Fail the hosts of a real pool in turn and check that an instance never
 		chaos::writes::long::
 
 sequences: ## Run random sequences of migrations, failures and restores on real agents, checked against a model: make sequences [SEEDS=200] [FROM=1] [STEPS=12] [JOBS=N]
-	tests/setup.sh test-system
+	host-runner/tools/setup.sh test-system
 	$(BUILD_SYSTEM_TESTS)
 	SEEDS='$(or $(SEEDS),200)' FROM='$(or $(FROM),1)' STEPS='$(or $(STEPS),12)' JOBS=$(or $(JOBS),$$((4 * $$(nproc)))) $(DEBUG_CARGO) test $(DEBUG) --test integration -- --exact --nocapture \
 		data_safety::sequences::random_sequences_preserve_the_invariants
 
 lab: ## Run a command on the lab host, which emulates hardware virtualization: make lab CMD='…'
-	tests/setup.sh test-system
+	host-runner/tools/setup.sh test-system
 	$(BUILD_APP)
 	exec tests/lab/run-in-lab -- $(CMD)
 
 bench: ## Run the benchmarks; each result is a line `bench NAME VALUE UNIT`: make bench [SUITE=app|backup|containers|density|ha|images|import|moves|net|pool|practice|machines|microvm|qemu|scale|services]
-	tests/setup.sh bench
+	host-runner/tools/setup.sh bench
 	case '$(SUITE)' in
 		all) suites=(app backup containers density ha images import moves net pool practice machines microvm qemu scale services) ;;
 		app|backup|containers|density|ha|images|import|moves|net|pool|practice|machines|microvm|qemu|scale|services) suites=('$(SUITE)') ;;
@@ -359,7 +359,7 @@ bench: ## Run the benchmarks; each result is a line `bench NAME VALUE UNIT`: mak
 				tests/bench/backup-io $(abspath $(BUILT)/release/host-runner $(BUILT)/bench-containers) $$run
 			done ;;
 			containers) tests/containers/bench $(BUILT)/release/host-runner $(BUILT)/bench-containers ;;
-			density) (tests/setup.sh test-long && $(BUILD_SYSTEM_TESTS) && $(DEBUG_CARGO) test $(DEBUG) --test integration -- --nocapture elastic::long::debian_guests | grep '^bench ') ;;
+			density) (host-runner/tools/setup.sh test-long && $(BUILD_SYSTEM_TESTS) && $(DEBUG_CARGO) test $(DEBUG) --test integration -- --nocapture elastic::long::debian_guests | grep '^bench ') ;;
 			net)
 				# The lab's kernel has WireGuard, but no network from which to build Tiny Linux.
 				$(BUILT)/release/host-runner image build-tiny --state-dir $(BUILT)/tests/tiny-image

@@ -125,7 +125,7 @@ fn npm(ui: &Path, arguments: &[&str]) {
     }
 }
 
-/// Returns a `PATH` that starts with the Node.js that `tests/setup.sh` provides where the system's is too old.
+/// Returns a `PATH` that starts with the Node.js that `host-runner/tools/setup.sh` provides where the system's is too old.
 fn path_with_provided_node() -> Option<OsString> {
     let provided = Path::new("../target/tools/node/bin").canonicalize().ok()?;
     let inherited = std::env::var_os("PATH").unwrap_or_default();

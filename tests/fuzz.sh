@@ -5,13 +5,13 @@
 # What is found worth keeping goes to a copy of the corpus, which outlives the run: with KEEP=1, of the smallest files that reach as much
 # code, some sixty take the place of those in corpus/TARGET that have a sum for a name, to be committed.
 set -euo pipefail
-cd "$(dirname "$0")/../host-runner"
+cd "$(dirname "$0")/../host-runner/crates"
 crates=$PWD
 
 target=${1:-}
 seconds=${2:-60}
 [[ $seconds =~ ^[1-9][0-9]*$ ]] || { echo "make fuzz: SECONDS is a number, not $seconds" >&2; exit 2; }
-mapfile -t targets < <(basename -s .rs -- {.,crates}/*/fuzz/fuzz_targets/*.rs)
+mapfile -t targets < <(basename -s .rs -- */*/fuzz/fuzz_targets/*.rs)
 if [ -n "$target" ]; then
 	if [[ " ${targets[*]} " != *" $target "* ]]; then
 		echo "make fuzz: no target $target; there are: ${targets[*]}" >&2
@@ -33,7 +33,7 @@ else
 	fuzz=("$cargo" fuzz)
 fi
 export CARGO_INCREMENTAL=0
-built=$(realpath -m "${CARGO_TARGET_DIR:-../target}/fuzz")
+built=$(realpath -m "${CARGO_TARGET_DIR:-../../target}/fuzz")
 export CARGO_TARGET_DIR=$built
 found=$built/corpus
 

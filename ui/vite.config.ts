@@ -73,7 +73,7 @@ export default defineConfig(({ mode }) => ({
     rollupOptions: { input: mode === 'testing' ? 'testing.html' : 'index.html' },
   },
   // The built-in lessons are the only sources outside this directory.
-  server: { fs: { allow: ['.', '../host-runner/crates/practice/lessons'] } },
+  server: { fs: { allow: ['.', '../host-runner/crates/clients/practice/lessons'] } },
   // Dependency pre-bundling for `make dev` defaults to an older browser target, with which noVNC cannot start.
   optimizeDeps: { esbuildOptions: { target: 'es2022' } },
   test: {

@@ -31,7 +31,7 @@ jobs:
     steps:
       - uses: actions/checkout@v4
       - run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
-      - run: tests/setup.sh test-system check && echo "$CARGO_HOME/bin" >>"$GITHUB_PATH"
+      - run: host-runner/tools/setup.sh test-system check && echo "$CARGO_HOME/bin" >>"$GITHUB_PATH"
         env:
           HOME: /root
       - uses: Swatinem/rust-cache@v2
@@ -43,7 +43,7 @@ jobs:
     container: node:22-bookworm
     steps:
       - uses: actions/checkout@v4
-      - run: tests/setup.sh practice && echo "$CARGO_HOME/bin" >>"$GITHUB_PATH"
+      - run: host-runner/tools/setup.sh practice && echo "$CARGO_HOME/bin" >>"$GITHUB_PATH"
         env:
           HOME: /root
       - run: cargo install cargo-audit --locked --debug

@@ -11,10 +11,11 @@ use std::process::Command;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use api::client::ssh::{SshOptions, SshTarget, connect};
+use api::client::TransportError as _;
 use api::client::{Client, LocalConnector, RequestContext};
 use api::{CreateInstance, InstanceSpec, Mib};
 use futures::{StreamExt, TryStreamExt};
+use ssh_client::{SshOptions, SshTarget, connect};
 use support::{
     AgentOptions, AgentProcess, ExecTarget, KeyKind, SshClientHome, SshKey, SshServer, SshServerOptions,
 };

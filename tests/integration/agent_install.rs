@@ -411,8 +411,8 @@ mod long {
             package.expect("package is built"),
         )
         .expect("package file is written");
-        let script =
-            Path::new(env!("CARGO_MANIFEST_DIR")).join("../host-runner/crates/packages/agent/install.sh");
+        let script = Path::new(env!("CARGO_MANIFEST_DIR"))
+            .join("../host-runner/crates/shared/packages/agent/install.sh");
         std::fs::copy(script, broken_dir.path().join("script")).expect("install script is copied");
         let dir = broken_dir.path().display();
         let output = fixture.exec(&format!(

@@ -3,13 +3,13 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use api::client::ssh::{CloseReason, SshSession, SshTarget, connect};
 use api::client::{Client, GuestStream, RequestContext};
 use api::{
     BootProgress, CreateInstance, ErrorCode, EventBody, Instance, InstanceSpec, Mib, PortForwardSpec,
     RunState, StopInstance,
 };
 use futures::StreamExt;
+use ssh_client::{CloseReason, SshSession, SshTarget, connect};
 use support::{
     AgentOptions, AgentProcess, ExecTarget, KeyKind, Process, SshClientHome, SshKey, SshServer,
     SshServerOptions, TestHost, USER, wait_until_async,

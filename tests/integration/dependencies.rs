@@ -6,10 +6,11 @@ use std::collections::BTreeSet;
 use cargo_metadata::{DependencyKind, Metadata, MetadataCommand};
 
 /// Each product crate, with the workspace crates that it may use outside its tests.
-const ALLOWED_DEPENDENCIES: [(&str, &[&str]); 27] = [
+const ALLOWED_DEPENDENCIES: [(&str, &[&str]); 29] = [
     ("database", &[]),
     ("input", &[]),
-    ("http-client", &[]),
+    ("pki", &[]),
+    ("http-client", &["pki"]),
     ("packages", &[]),
     ("planner", &["input"]),
     ("practice", &["input", "planner"]),
@@ -17,10 +18,11 @@ const ALLOWED_DEPENDENCIES: [(&str, &[&str]); 27] = [
     ("microvm", &["microvm-api"]),
     ("api-types", &["input", "planner"]),
     ("api", &["api-types", "planner"]),
+    ("ssh-client", &["api"]),
     ("vm-formats", &["api-types", "input"]),
     ("catalogue", &["api-types", "http-client", "input"]),
     ("compose", &["api", "input"]),
-    ("container-image", &["api-types", "http-client"]),
+    ("container-image", &["api-types", "http-client", "pki"]),
     ("millpond-init", &["api-types"]),
     ("agent-install", &["api-types", "packages"]),
     ("pool-ops", &["api", "input", "planner"]),
@@ -35,12 +37,20 @@ const ALLOWED_DEPENDENCIES: [(&str, &[&str]); 27] = [
             "input",
             "microvm-api",
             "packages",
+            "pki",
             "planner",
         ],
     ),
     (
         "host-runner-compute",
-        &["api", "host-runner-base", "microvm-api", "planner", "vm-formats"],
+        &[
+            "api",
+            "host-runner-base",
+            "microvm-api",
+            "planner",
+            "ssh-client",
+            "vm-formats",
+        ],
     ),
     (
         "host-runner-cluster",
@@ -51,8 +61,10 @@ const ALLOWED_DEPENDENCIES: [(&str, &[&str]); 27] = [
             "host-runner-compute",
             "http-client",
             "packages",
+            "pki",
             "planner",
             "pool-ops",
+            "ssh-client",
         ],
     ),
     (
@@ -63,6 +75,7 @@ const ALLOWED_DEPENDENCIES: [(&str, &[&str]); 27] = [
             "host-runner-cluster",
             "host-runner-compute",
             "http-client",
+            "pki",
             "planner",
         ],
     ),
@@ -81,6 +94,7 @@ const ALLOWED_DEPENDENCIES: [(&str, &[&str]); 27] = [
             "planner",
             "pool-ops",
             "practice",
+            "ssh-client",
             "vm-formats",
         ],
     ),
@@ -96,6 +110,7 @@ const ALLOWED_DEPENDENCIES: [(&str, &[&str]); 27] = [
             "host-runner-cluster",
             "host-runner-compute",
             "http-client",
+            "pki",
             "planner",
             "pool-ops",
         ],
@@ -111,11 +126,12 @@ const ALLOWED_DEPENDENCIES: [(&str, &[&str]); 27] = [
             "packages",
             "planner",
             "pool-ops",
+            "ssh-client",
         ],
     ),
     (
         "millpond-server",
-        &["api", "http-client", "input", "millpond-backend"],
+        &["api", "http-client", "input", "millpond-backend", "pki"],
     ),
     (
         "millpond-desktop",
@@ -130,7 +146,7 @@ const ALLOWED_DEPENDENCIES: [(&str, &[&str]); 27] = [
 /// Large libraries, each with the only product crates that may use it. With [`ALLOWED_DEPENDENCIES`], this keeps the
 /// SSH client out of a container's init, the window out of the web server, and the sign-in out of the backend.
 const CONFINED_LIBRARIES: [(&str, &[&str]); 6] = [
-    ("russh", &["api", "host-runner-backup"]),
+    ("russh", &["host-runner-backup", "ssh-client"]),
     ("tauri", &["millpond", "millpond-desktop"]),
     ("gtk", &["millpond-desktop"]),
     ("openidconnect", &["millpond-server"]),
@@ -252,7 +268,7 @@ fn backend_has_no_features() {
 
 #[test]
 fn planner_uses_no_randomness_clock_or_io() {
-    assert_sources_avoid("planner", &IMPURE_PATTERNS);
+    assert_sources_avoid("shared/planner", &IMPURE_PATTERNS);
 }
 
 #[test]
@@ -264,7 +280,7 @@ fn simulation_uses_no_platform_dependent_float_functions() {
             format!("f32::{name}"),
         ]
     });
-    for name in ["planner", "practice"] {
+    for name in ["shared/planner", "clients/practice"] {
         assert_sources_avoid(name, calls.as_flattened());
     }
 }

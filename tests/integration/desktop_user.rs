@@ -4,7 +4,6 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
-use api::client::ssh::SshOptions;
 use millpond_backend::app::App;
 use millpond_backend::commands::dispatch;
 use millpond_backend::contract::{
@@ -12,6 +11,7 @@ use millpond_backend::contract::{
 };
 use millpond_backend::hosts::{LocalAgent, LocalAgentPaths, SystemDialer};
 use serde::de::DeserializeOwned;
+use ssh_client::SshOptions;
 use support::{AgentProcess, SshClientHome, wait_until_async};
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(60);

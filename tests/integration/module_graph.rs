@@ -12,15 +12,15 @@ use std::path::Path;
 /// The compiler enforces the order between crates.
 const DOMAINS: [(&str, &[&str]); 4] = [
     (
-        "crates/host-runner-base/src",
+        "crates/agent/host-runner-base/src",
         &["sys", "state", "storage", "images", "network"],
     ),
     (
-        "crates/host-runner-compute/src",
+        "crates/agent/host-runner-compute/src",
         &["hypervisor", "host", "compute", "vm_import"],
     ),
     (
-        "crates/host-runner-cluster/src",
+        "crates/agent/host-runner-cluster/src",
         &[
             "cluster",
             "users",
@@ -88,14 +88,17 @@ fn agent_domains_contain_no_cycles() {
             assert_acyclic(&sibling_graph(&sources, &[domain]));
         }
     }
-    for dir in ["crates/host-runner-backup/src", "crates/host-runner-cli/src"] {
+    for dir in [
+        "crates/agent/host-runner-backup/src",
+        "crates/clients/host-runner-cli/src",
+    ] {
         assert_acyclic(&sibling_graph(&read_crate(dir), &[]));
     }
 }
 
 #[test]
 fn microvm_modules_form_no_cycle() {
-    let graph = sibling_graph(&read_crate("microvm/src"), &[]);
+    let graph = sibling_graph(&read_crate("crates/agent/microvm/src"), &[]);
     assert!(
         graph["vm"].contains_key("devices"),
         "the checker missed a known import"
@@ -105,9 +108,9 @@ fn microvm_modules_form_no_cycle() {
 
 #[test]
 fn api_modules_form_no_cycle() {
-    assert_acyclic(&sibling_graph(&read_crate("crates/api-types/src"), &[]));
+    assert_acyclic(&sibling_graph(&read_crate("crates/shared/api-types/src"), &[]));
 
-    let sources = read_crate("crates/api/src");
+    let sources = read_crate("crates/shared/api/src");
     assert_acyclic(&sibling_graph(&sources, &[]));
     let client = sibling_graph(&sources, &["client"]);
     assert!(
@@ -122,7 +125,7 @@ fn api_modules_form_no_cycle() {
 fn desktop_and_installation_modules_form_no_cycle() {
     for dir in [
         "../src-tauri/crates/millpond-desktop/src",
-        "crates/agent-install/src",
+        "crates/clients/agent-install/src",
     ] {
         assert_acyclic(&sibling_graph(&read_crate(dir), &[]));
     }

@@ -3,7 +3,6 @@
 mod long {
     use std::path::PathBuf;
 
-    use api::client::ssh::{SshTarget, connect};
     use api::{
         ApiError, DiskSpec, ErrorCode, Instance, InstanceSpec, Mib, MigrationPhase, PromoteReplica,
         RestoreInstance, RunState, SetFirewall, StopInstance, Task, TaskKind, TaskState,
@@ -13,6 +12,7 @@ mod long {
         AddHostOutcome, AddHostRequest, Command, CommandRequest, HostAddress, LoginCredentials,
         PoolMoveTarget,
     };
+    use ssh_client::{SshTarget, connect};
     use support::{
         AgentOptions, ExecTarget, KeyKind, SshClientHome, SshKey, SshServer, SshServerOptions, TestHost,
         USER, run, wait_until_async,
@@ -125,7 +125,14 @@ mod long {
                 .expect("SSH connects");
             let (client, context) = (&self.atlas.client, &self.atlas.context);
             let instance = client.instance(context, id).await.expect("instance exists");
-            Box::pin(client.move_to_pool(context, &instance, &session, Some(via))).await
+            Box::pin(ssh_client::move_to_pool(
+                &client,
+                context,
+                &instance,
+                &session,
+                Some(via),
+            ))
+            .await
         }
 
         /// Starts a move on a slow link, and waits until data flows.

@@ -1,6 +1,7 @@
 //! The SSH client honours the user's `ssh_config` as OpenSSH does, tested against a real `sshd`.
 
-use api::client::ssh::{SshError, SshOptions, connect};
+use api::client::TransportError as _;
+use ssh_client::{SshError, SshOptions, connect};
 use support::{ExecTarget, KeyKind, SshClientHome, SshKey, SshServer, SshServerOptions, TestHost};
 
 /// A host whose key is in `known_hosts`, and a desktop whose login key has a non-default file name.

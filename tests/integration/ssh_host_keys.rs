@@ -1,7 +1,8 @@
 //! SSH host key verification against a real `sshd`: unknown keys need confirmation, and changed or revoked
 //! keys are refused.
 
-use api::client::ssh::{SshError, SshOptions, SshTarget, connect};
+use api::client::TransportError as _;
+use ssh_client::{SshError, SshOptions, SshTarget, connect};
 use support::{ExecTarget, KeyKind, SshClientHome, SshKey, SshServer, SshServerOptions, TestHost};
 
 /// Starts an SSH server that accepts the desktop's key. Its host keys are not in `known_hosts` yet.

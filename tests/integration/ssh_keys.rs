@@ -4,7 +4,7 @@
 use std::path::Path;
 use std::process::Command;
 
-use api::client::ssh::{SshError, SshOptions, SshTarget, connect, public_keys};
+use ssh_client::{SshError, SshOptions, SshTarget, connect, public_keys};
 use support::{
     ExecTarget, KeyKind, SecurityKeyAgent, SshAgent, SshClientHome, SshKey, SshServer, SshServerOptions,
     TestHost,

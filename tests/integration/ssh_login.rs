@@ -1,7 +1,7 @@
 //! SSH authentication against a real `sshd`: key files, passphrases, `ssh-agent`, passwords,
 //! keyboard-interactive logins and jump hosts.
 
-use api::client::ssh::{SshError, SshOptions, SshSession, SshTarget, connect};
+use ssh_client::{SshError, SshOptions, SshSession, SshTarget, connect};
 use support::{
     ExecTarget, KeyKind, PASSWORD, SshAgent, SshClientHome, SshKey, SshServer, SshServerOptions, TestHost,
     USER,

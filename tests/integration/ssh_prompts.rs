@@ -5,10 +5,11 @@ use std::borrow::Cow;
 use std::collections::VecDeque;
 use std::sync::{Arc, Mutex};
 
-use api::client::ssh::{AuthChallenge, AuthPrompter, Secrets, SshError, SshOptions, SshTarget, connect};
+use api::client::TransportError as _;
 use russh::keys::load_secret_key;
 use russh::server::{self, Auth, Response};
 use russh::{MethodKind, MethodSet};
+use ssh_client::{AuthChallenge, AuthPrompter, Secrets, SshError, SshOptions, SshTarget, connect};
 use support::{
     ExecTarget, KeyKind, PASSWORD, SshClientHome, SshKey, SshServer, SshServerOptions, TestHost, USER,
 };

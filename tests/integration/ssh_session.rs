@@ -4,7 +4,9 @@
 use std::time::{Duration, Instant};
 
 use api::client::Connector;
-use api::client::ssh::{CloseReason, SshError, SshOptions, SshSession, TerminalSize, connect};
+use api::client::TransportError as _;
+use api::guest_session::TerminalSize;
+use ssh_client::{CloseReason, SshError, SshOptions, SshSession, connect};
 use support::{ExecTarget, KeyKind, SshClientHome, SshKey, SshServer, SshServerOptions, TestHost};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::UnixListener;
@@ -243,7 +245,7 @@ async fn link_local_address_with_a_zone_connects() {
 async fn unreachable_targets_fail_within_the_connect_timeout() {
     let desktop = SshClientHome::new().expect("desktop home is created");
     let options = || SshOptions {
-        deadlines: api::client::ssh::SshDeadlines {
+        deadlines: ssh_client::SshDeadlines {
             connect: Duration::from_secs(2),
             ..Default::default()
         },
@@ -265,7 +267,7 @@ async fn unreachable_targets_fail_within_the_connect_timeout() {
 
     // A listener that never sends an SSH banner.
     let unresponsive = std::net::TcpListener::bind("127.0.0.1:0").expect("listener binds");
-    let target = api::client::ssh::SshTarget {
+    let target = ssh_client::SshTarget {
         port: Some(unresponsive.local_addr().expect("listener has an address").port()),
         ..SshClientHome::target("127.0.0.1")
     };
@@ -292,7 +294,7 @@ async fn login_shell_output_is_not_mistaken_for_the_agents_response() {
         .expect("stub agent is installed");
     // `sshd` runs this file before each command and sends its output to the client.
     std::fs::write(fixture.host.dir().join("home/.ssh/rc"), "echo Welcome\n").expect("rc file is written");
-    let target = api::client::ssh::SshTarget {
+    let target = ssh_client::SshTarget {
         user: Some(support::USER.into()),
         ..SshClientHome::target(fixture.host.address().to_string())
     };
@@ -390,7 +392,7 @@ mod long {
 async fn logins_do_not_use_the_developers_home() {
     let fixture = setup("SetEnv KEPT=yes").await;
     let (command, timeout) = ("echo $HOME $KEPT >&2", Duration::from_secs(30));
-    let mut ignore = |_: api::client::ssh::CommandProgress<'_>| {};
+    let mut ignore = |_: ssh_client::CommandProgress<'_>| {};
     let outcome = fixture
         .session
         .run(command, Vec::new().into(), timeout, &mut ignore)

@@ -61,7 +61,7 @@ impl CephCluster {
         if run(Command::new("ceph-mon").arg("--version")).is_err() {
             return Err(TestError::ProgramNotFound {
                 program: "ceph-mon".to_owned(),
-                remedy: "run tests/setup.sh test-long",
+                remedy: "run host-runner/tools/setup.sh test-long",
             });
         }
         let dir = tempfile::Builder::new().prefix("millpond-ceph-").tempdir();

@@ -10,7 +10,7 @@ use tempfile::TempDir;
 
 use crate::{Process, SshServer, TestError, TestHost, run};
 
-/// Where `tests/setup.sh test-long` installs it, within Cargo's target directory.
+/// Where `host-runner/tools/setup.sh test-long` installs it, within Cargo's target directory.
 const PROGRAM: &str = "tools/seaweedfs/bin/weed";
 const START_TIMEOUT: Duration = Duration::from_secs(120);
 const PORT_OPTIONS: [&str; 7] = [
@@ -63,7 +63,7 @@ impl<'a> ObjectStore<'a> {
         if !program.exists() {
             return Err(TestError::ProgramNotFound {
                 program: program.display().to_string(),
-                remedy: "run tests/setup.sh test-long",
+                remedy: "run host-runner/tools/setup.sh test-long",
             });
         }
 

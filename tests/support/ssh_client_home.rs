@@ -2,7 +2,7 @@
 
 use std::path::PathBuf;
 
-use api::client::ssh::{SshOptions, SshTarget};
+use ssh_client::{SshOptions, SshTarget};
 
 use crate::{SshServer, TestError};
 

@@ -7,7 +7,7 @@ import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import type { Plugin } from 'vite';
 
-const NOTICES_SCRIPT = fileURLToPath(new URL('../../host-runner/crates/packages/notices.mjs', import.meta.url));
+const NOTICES_SCRIPT = fileURLToPath(new URL('../../host-runner/crates/shared/packages/notices.mjs', import.meta.url));
 
 interface SingleFileOptions {
   readonly entry: string;

@@ -14,7 +14,7 @@ use api::{
     AcmeOrder, ApiError, CertificateStatus, CertificateWarning, ErrorCode, POOL_DOMAIN_ID, PoolRecord,
     Problem, SetCertificate, WEB_CONSOLE_CERTIFICATE,
 };
-use http_client::pem;
+use pki::pem;
 use serde_json::{Value, json};
 use tokio_util::sync::CancellationToken;
 use uuid::Uuid;

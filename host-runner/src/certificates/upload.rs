@@ -1,7 +1,7 @@
 //! Checks a certificate that a user uploads. No I/O.
 
 use api::{ApiError, CertificateWarning, Timestamp, WEB_CONSOLE_CERTIFICATE};
-use http_client::pem;
+use pki::pem;
 use uuid::Uuid;
 
 use super::invalid;
@@ -50,8 +50,7 @@ mod tests {
 
     #[test]
     fn wrong_dates_and_names_are_warnings() {
-        let text =
-            http_client::self_signed::generate(vec!["*.shop.example".to_owned()], 1_700_000_000).unwrap();
+        let text = pki::self_signed::generate(vec!["*.shop.example".to_owned()], 1_700_000_000).unwrap();
         let issued = check(WEB_CONSOLE_CERTIFICATE, &text).unwrap();
         let (start, end) = (issued.not_before, issued.not_after);
         let find = |domain: &str, now| warnings(&issued, Some(domain.to_owned()), now);

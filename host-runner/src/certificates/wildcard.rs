@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use api::{AcmeOrder, DomainSettings, POOL_DOMAIN_ID, PoolRecord};
-use http_client::private_authority::PrivateAuthority;
+use pki::private_authority::PrivateAuthority;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 

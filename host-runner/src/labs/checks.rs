@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use api::client::ssh::shell_quote;
+use api::shell_quote;
 use api::{ApiError, ErrorCode, LabCheckOutcome, LabCheckResult, LabResult, RunState};
 use uuid::Uuid;
 

@@ -2,7 +2,7 @@
 
 use api::{ApiError, DnsProvider, DnsSettings, DomainSettings, ErrorCode};
 use base64::prelude::{BASE64_STANDARD, Engine as _};
-use http_client::pem;
+use pki::pem;
 
 use crate::cluster::certificates::is_domain;
 use crate::cluster::names::{GATEWAY_PROXY_PORT, is_ipv4_network};

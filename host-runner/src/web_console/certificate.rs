@@ -2,7 +2,7 @@
 //! no new warning in the browser.
 
 use api::{ApiError, ErrorCode, PoolRecord, Timestamp, WEB_CONSOLE_CERTIFICATE};
-use http_client::{pem, self_signed};
+use pki::{pem, self_signed};
 use serde::Deserialize;
 use serde_json::{Value, json};
 

@@ -11,7 +11,7 @@ use std::time::{Duration, Instant};
 use api::{
     ApiError, ErrorCode, PoolRecord, WebConsoleConfig, WebConsoleProxy, WebConsoleSettings, WebConsoleStatus,
 };
-use http_client::{pem, self_signed};
+use pki::{pem, self_signed};
 use serde_json::json;
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;

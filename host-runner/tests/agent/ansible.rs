@@ -12,7 +12,7 @@ fn collection_dir() -> PathBuf {
 fn succeed(command: &mut Command) -> String {
     let output = command
         .output()
-        .expect("cannot run the command; run tests/setup.sh test-long");
+        .expect("cannot run the command; run host-runner/tools/setup.sh test-long");
     let stdout = String::from_utf8_lossy(&output.stdout).into_owned();
     let stderr = String::from_utf8_lossy(&output.stderr);
     assert!(output.status.success(), "{stdout}\n{stderr}");

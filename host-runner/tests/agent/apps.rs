@@ -94,7 +94,7 @@ async fn cpu_limits_are_checked_and_an_update_corrects_a_built_in_app() {
     assert!(refusal.message.contains("need 4 vCPUs"), "{refusal:?}");
     assert!(agent.instance(id).await.app.is_none());
 
-    let released = include_str!("../../crates/compose/src/tests/released/jellyfin.yaml");
+    let released = include_str!("../../crates/shared/compose/src/tests/released/jellyfin.yaml");
     deploy(released).await.expect::<Instance>(StatusCode::ACCEPTED);
     let task = wait_for_deployment(&agent, TaskState::Running).await;
     let task_path = format!("/v1/tasks/{}", task.id);

@@ -141,7 +141,7 @@ async fn socket_option_takes_precedence_over_the_host_variable() {
 #[test]
 fn packaged_bash_completion_offers_subcommands() {
     let program = std::path::Path::new(env!("CARGO_BIN_EXE_host-runner"));
-    let script = r#"PATH="$1:$PATH"; . crates/packages/agent/completion.bash
+    let script = r#"PATH="$1:$PATH"; . crates/shared/packages/agent/completion.bash
         COMP_WORDS=(host-runner host dr); COMP_CWORD=2
         $(complete -p host-runner | sed 's/.*-F \([^ ]*\).*/\1/') host-runner dr host
         echo "${COMPREPLY[@]}""#;

@@ -7,10 +7,10 @@ use proptest::sample::Index;
 use vm_formats::{ForeignVm, libvirt, ovf, proxmox, vmx};
 
 const DEFINITIONS: [&str; 4] = [
-    include_str!("../../crates/vm-formats/tests/formats/fixtures/mail.conf"),
-    include_str!("../../crates/vm-formats/tests/formats/fixtures/wiki.vmx"),
-    include_str!("../../crates/vm-formats/tests/formats/fixtures/build.xml"),
-    include_str!("../../crates/vm-formats/tests/formats/fixtures/shop.ovf"),
+    include_str!("../../crates/shared/vm-formats/tests/formats/fixtures/mail.conf"),
+    include_str!("../../crates/shared/vm-formats/tests/formats/fixtures/wiki.vmx"),
+    include_str!("../../crates/shared/vm-formats/tests/formats/fixtures/build.xml"),
+    include_str!("../../crates/shared/vm-formats/tests/formats/fixtures/shop.ovf"),
 ];
 
 /// Boundary numbers, and words that select other hardware.

@@ -44,7 +44,7 @@ fn documented_example_gives_the_documented_output() {
 
 #[test]
 fn translation_is_checked_against_the_lesson_beside_it() {
-    let built_in = repository_path("crates/practice/lessons");
+    let built_in = repository_path("crates/clients/practice/lessons");
     let (status, output) = check(&built_in, &["--json", "01-one-host.zh-CN.md"]);
     let files: Value = serde_json::from_str(&output).unwrap();
     assert_eq!(status, Some(0));

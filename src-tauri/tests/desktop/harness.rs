@@ -6,7 +6,6 @@ use std::path::PathBuf;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use api::client::ssh::{AuthChallenge, LoginPrompt, SshError};
 use api::client::{Client, LocalConnector};
 use api::{ErrorCode, InstanceSpec, Mib};
 use async_trait::async_trait;
@@ -20,6 +19,7 @@ use millpond_backend::contract::{
 };
 use millpond_backend::hosts::{AgentConnection, ConnectionError, DialCredentials, Dialer, LocalAgentError};
 use serde::de::DeserializeOwned;
+use ssh_client::{AuthChallenge, LoginPrompt, SshError};
 use tempfile::TempDir;
 use uuid::Uuid;
 

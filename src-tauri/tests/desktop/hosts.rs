@@ -2,7 +2,6 @@
 
 use std::time::Duration;
 
-use api::client::ssh::SshError;
 use api::{ErrorCode, EventBody, Failure, Instance, PortForward, RunState};
 use millpond_backend::contract::{
     ActivityKind, AddHostOutcome, AddHostRequest, Command, ConnectionState, InstanceAction, LoginChallenge,
@@ -10,6 +9,7 @@ use millpond_backend::contract::{
 };
 use planner::Refusal;
 use planner::placement::PlacementPreview;
+use ssh_client::SshError;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::{TcpListener, TcpStream};
 

@@ -5,7 +5,6 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
 
-use api::client::ssh::SshError;
 use async_trait::async_trait;
 use millpond_backend::contract::{ConnectionState, HostAddress};
 use millpond_backend::history::recorder::Recorder;
@@ -14,6 +13,7 @@ use millpond_backend::hosts::{
     AgentConnection, ConnectionError, DialCredentials, Dialer, HostSessions, LocalAgentError,
 };
 use millpond_backend::pool::Pool;
+use ssh_client::SshError;
 use uuid::Uuid;
 
 use crate::harness::ssh_address;

@@ -59,7 +59,7 @@ async fn serves_page(address: SocketAddr, pem: &str) -> bool {
     let mut roots = RootCertStore::empty();
     let trusted = CertificateDer::from_pem_slice(pem.as_bytes()).expect("parse certificate");
     roots.add(trusted).expect("trust certificate");
-    let config = ClientConfig::builder_with_provider(Arc::new(http_client::crypto_provider()))
+    let config = ClientConfig::builder_with_provider(Arc::new(pki::crypto_provider()))
         .with_safe_default_protocol_versions()
         .expect("select TLS versions")
         .with_root_certificates(roots)

@@ -1,7 +1,7 @@
 //! Generates the UI's TypeScript bindings from the Rust types and checks that the committed file is up to
 //! date.
 
-#[path = "../../../host-runner/crates/practice/tests/typescript/bindings.rs"]
+#[path = "../../../host-runner/crates/clients/practice/tests/typescript/bindings.rs"]
 mod bindings;
 
 use std::collections::BTreeMap;
@@ -18,7 +18,7 @@ use ts_rs::TypeVisitor;
 
 use self::bindings::{DeclarationCollector, assert_up_to_date};
 
-const HEADER: &str = "// Generated from Rust: src-tauri/crates/millpond-backend/src/contract, host-runner/crates/api and host-runner/crates/planner. Do not edit.\n\
+const HEADER: &str = "// Generated from Rust: src-tauri/crates/millpond-backend/src/contract, host-runner/crates/shared/api and host-runner/crates/shared/planner. Do not edit.\n\
     // To regenerate: UPDATE_GENERATED=1 cargo test -p millpond --test desktop typescript\n";
 
 fn constant(doc: &str, name_and_type: &str, value: &impl serde::Serialize) -> String {

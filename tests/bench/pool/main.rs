@@ -6,7 +6,7 @@
 
 mod placement;
 mod plans;
-#[path = "../../../host-runner/crates/planner/benches/synthetic/mod.rs"]
+#[path = "../../../host-runner/crates/shared/planner/benches/synthetic/mod.rs"]
 mod synthetic;
 mod traces;
 

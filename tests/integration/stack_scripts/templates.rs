@@ -7,8 +7,8 @@ use std::process::Command;
 use api::StackTemplate;
 use support::run;
 
-pub const POSTGRESQL: &str = "host-runner/crates/catalogue/stacks/postgresql.toml";
-pub const SPARK: &str = "host-runner/crates/catalogue/stacks/spark.toml";
+pub const POSTGRESQL: &str = "host-runner/crates/shared/catalogue/stacks/postgresql.toml";
+pub const SPARK: &str = "host-runner/crates/shared/catalogue/stacks/spark.toml";
 /// A Spark job. It takes the number of workers and prints `sum: 499500 from` followed by their names.
 pub const JOB: &str = include_str!("job.py");
 

@@ -1,4 +1,4 @@
-//! Tests of `tests/setup.sh`, on a stand-in for a computer that has Rust and Node.js but no C compiler.
+//! Tests of `host-runner/tools/setup.sh`, on a stand-in for a computer that has Rust and Node.js but no C compiler.
 
 #![expect(
     clippy::unwrap_used,
@@ -26,7 +26,7 @@ impl Computer {
             dir: tempfile::tempdir().unwrap(),
         };
         let root = computer.dir.path();
-        for folder in ["bin", "tests/setup", "ui/node_modules"] {
+        for folder in ["bin", "host-runner/tools/setup", "ui/node_modules"] {
             fs::create_dir_all(root.join(folder)).unwrap();
         }
 
@@ -63,7 +63,10 @@ impl Computer {
 
     fn set_up_unattended(&self) -> SetupRun {
         let mut bash = Command::new("bash");
-        self.run(bash.args(["tests/setup.sh", "practice"]).stdin(Stdio::null()))
+        self.run(
+            bash.args(["host-runner/tools/setup.sh", "practice"])
+                .stdin(Stdio::null()),
+        )
     }
 
     fn set_up_at_terminal(&self, typed: &str) -> SetupRun {
@@ -72,7 +75,7 @@ impl Computer {
 
         let mut script = Command::new(find_program("script"));
         script.args(["--quiet", "--return", "--command"]);
-        script.args(["exec bash tests/setup.sh practice", "/dev/null"]);
+        script.args(["exec bash host-runner/tools/setup.sh practice", "/dev/null"]);
         self.run(script.stdin(File::open(input).unwrap()))
     }
 

@@ -3,8 +3,8 @@
 use std::io;
 use std::path::PathBuf;
 
-use api::client::ssh::SshAddressError;
 use api::{ApiError, ErrorCode};
+use ssh_client::SshAddressError;
 use uuid::Uuid;
 
 use crate::plugin::ValueError;

@@ -1,6 +1,6 @@
 //! The scripts of a deployment's steps.
 
-use api::client::ssh::shell_quote;
+use api::shell_quote;
 use api::stream_digest::StreamDigest;
 use api::{DeviceRequest, InstanceSpec, PathLocation};
 use compose::{ComposeInvocation, DEFAULT_PROJECT_NAME, FolderIndex, GuestPlan, LineCondition};

@@ -10,7 +10,7 @@ mod tests;
 
 use std::time::Duration;
 
-use api::client::ssh::shell_quote;
+use api::shell_quote;
 use api::{AppContainer, AppProject, PathLocation, ProxySettings};
 use compose::{ComposeInvocation, DEFAULT_PROJECT_NAME};
 use serde::Deserialize;

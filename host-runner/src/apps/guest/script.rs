@@ -1,6 +1,6 @@
 //! Builds shell scripts in which every argument is quoted.
 
-use api::client::ssh::shell_quote;
+use api::shell_quote;
 
 #[derive(Debug, Default)]
 pub(super) struct Script(String);

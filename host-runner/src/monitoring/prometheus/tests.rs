@@ -238,7 +238,7 @@ mod long {
             .args(["check", "metrics"])
             .stdin(file)
             .output();
-        let output = output.expect("cannot run promtool; run tests/setup.sh test-long");
+        let output = output.expect("cannot run promtool; run host-runner/tools/setup.sh test-long");
         assert!(output.status.success(), "{output:?}");
     }
 }

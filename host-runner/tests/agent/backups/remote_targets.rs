@@ -276,7 +276,7 @@ mod long {
 
     use super::*;
 
-    /// Where `tests/setup.sh test-long` installs an rclone that can serve S3, within Cargo's target directory.
+    /// Where `host-runner/tools/setup.sh test-long` installs an rclone that can serve S3, within Cargo's target directory.
     const RCLONE: &str = "tools/rclone/bin/rclone";
 
     /// An S3 server with the bucket `vault`, and a self-signed certificate of the kind that `openssl req` makes.
@@ -318,7 +318,7 @@ mod long {
                 .map_or_else(|| target_dir.join(RCLONE), PathBuf::from);
             assert!(
                 rclone.exists(),
-                "{} is missing; run tests/setup.sh test-long",
+                "{} is missing; run host-runner/tools/setup.sh test-long",
                 rclone.display()
             );
             let address = format!("127.0.0.1:{}", self.port);

@@ -112,7 +112,7 @@ async fn pasted_certificates_are_repaired_and_go_with_their_service() {
 
     eventually("the authority is repaired", DEFAULT_TIMEOUT, async || {
         let settings: NotificationSettings = agent.get("/v1/notifications/settings").await;
-        http_client::pem::certificates(&settings.mail_server?.ca_certificate?).ok()
+        pki::pem::certificates(&settings.mail_server?.ca_certificate?).ok()
     })
     .await;
 
@@ -143,7 +143,7 @@ async fn console_keeps_the_self_signed_certificate_that_browsers_have_accepted()
         edit_state(&fixture, "records.json", |file| {
             // The fixture's own is due for renewal some day.
             let now = jiff::Timestamp::now().as_second();
-            accepted = json!(http_client::self_signed::generate(vec!["localhost".to_owned()], now).unwrap());
+            accepted = json!(pki::self_signed::generate(vec!["localhost".to_owned()], now).unwrap());
             record(file, "web-console/self-signed")["pem"] = accepted.clone();
 
             if was_in_use {

@@ -6,8 +6,8 @@ use std::sync::Arc;
 
 use api::client::Client;
 use api::client::ClientError;
-use api::client::ssh::SshOptions;
 use api::{Instance, Timestamp};
+use ssh_client::SshOptions;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 use uuid::Uuid;

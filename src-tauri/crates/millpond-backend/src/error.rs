@@ -3,12 +3,12 @@
 use std::path::PathBuf;
 
 use api::client::ClientError;
-use api::client::ssh::{SshError, UserKeyError};
 use api::{ApiError, ErrorCode};
 use catalogue::FetchError;
 use planner::Refusal;
 use planner::inventory::InventoryError;
 use planner::plans::PlanError;
+use ssh_client::{SshError, UserKeyError};
 use uuid::Uuid;
 
 use crate::contract::ConnectionState;

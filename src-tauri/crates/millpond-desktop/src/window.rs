@@ -12,7 +12,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
 use api::client::RequestContext;
-use api::client::ssh::TerminalSize;
+use api::guest_session::TerminalSize;
 use bytes::Bytes;
 use millpond_backend::app::App;
 use millpond_backend::assets::embed_initial_state;

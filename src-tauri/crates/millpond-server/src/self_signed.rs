@@ -6,9 +6,9 @@ use std::io::Write as _;
 use std::path::{Path, PathBuf};
 use std::{fs, io};
 
-use http_client::self_signed::{RENEWAL_AGE_S, generate};
 use jiff::Timestamp;
 use millpond_backend::history::create_private_dir;
+use pki::self_signed::{RENEWAL_AGE_S, generate};
 
 use super::tls::TlsError;
 

@@ -5,9 +5,9 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 use std::{fs, io};
 
-use http_client::pem::{self, PemError};
 use jiff::Timestamp;
 use millpond_backend::error::error_chain;
+use pki::pem::{self, PemError};
 use rustls::ServerConfig;
 use rustls::pki_types::pem::PemObject as _;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
@@ -95,7 +95,7 @@ impl ServerCertificate {
         current
             .chain
             .first()
-            .map(|leaf| http_client::self_signed::fingerprint(leaf))
+            .map(|leaf| pki::self_signed::fingerprint(leaf))
             .unwrap_or_default()
     }
 
@@ -157,7 +157,7 @@ fn read_text(path: &Path) -> Result<String, TlsError> {
 
 fn configure(pem: &[u8]) -> Result<LoadedCertificate, Box<dyn std::error::Error>> {
     let chain = CertificateDer::pem_slice_iter(pem).collect::<Result<Vec<_>, _>>()?;
-    let mut config = ServerConfig::builder_with_provider(Arc::new(http_client::crypto_provider()))
+    let mut config = ServerConfig::builder_with_provider(Arc::new(pki::crypto_provider()))
         .with_safe_default_protocol_versions()?
         .with_no_client_auth()
         .with_single_cert(chain.clone(), PrivateKeyDer::from_pem_slice(pem)?)?;

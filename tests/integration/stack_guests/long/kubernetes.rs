@@ -13,11 +13,11 @@ use super::{DeployedStack, STACK, import_image};
 use crate::agent_host::AgentHost;
 use crate::stack_scripts::templates::target_dir;
 
-const TEMPLATE: &str = "host-runner/crates/catalogue/stacks/kubernetes.toml";
+const TEMPLATE: &str = "host-runner/crates/shared/catalogue/stacks/kubernetes.toml";
 const MIRROR: &str = "tests/integration/stack_guests/long/kubernetes/mirror.py";
 const WORKLOAD: &str = "tests/integration/stack_guests/long/kubernetes/web.yaml";
 const QEMU_WRAPPER: &str = "tests/integration/stack_guests/long/kubernetes/qemu-system-x86_64";
-/// The version that `tests/setup.sh` installs. The template's default has to match, or its downloads fail.
+/// The version that `host-runner/tools/setup.sh` installs. The template's default has to match, or its downloads fail.
 const VERSION: &str = "v1.34.3";
 const RECIPE: DebianRecipe = DebianRecipe {
     name: "kubernetes",
@@ -37,7 +37,7 @@ fn programs_dir() -> PathBuf {
     let dir = std::env::var_os("MILLPOND_TEST_KUBERNETES").map_or_else(installed, PathBuf::from);
     assert!(
         dir.exists(),
-        "{} is missing; run tests/setup.sh test-long",
+        "{} is missing; run host-runner/tools/setup.sh test-long",
         dir.display()
     );
     dir

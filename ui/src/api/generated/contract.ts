@@ -1,4 +1,4 @@
-// Generated from Rust: src-tauri/crates/millpond-backend/src/contract, host-runner/crates/api and host-runner/crates/planner. Do not edit.
+// Generated from Rust: src-tauri/crates/millpond-backend/src/contract, host-runner/crates/shared/api and host-runner/crates/shared/planner. Do not edit.
 // To regenerate: UPDATE_GENERATED=1 cargo test -p millpond --test desktop typescript
 
 /**

@@ -1,4 +1,4 @@
-// Generated from Rust: host-runner/crates/practice and host-runner/crates/planner. Do not edit.
+// Generated from Rust: host-runner/crates/clients/practice and host-runner/crates/shared/planner. Do not edit.
 // To regenerate: UPDATE_GENERATED=1 cargo test -p practice typescript
 
 /**

@@ -3,7 +3,7 @@
 /** Handles one request. Throws `WebAssembly.RuntimeError` if the module crashes, after which it is unusable. */
 export type Engine = (requestJson: string) => string;
 
-/** Defined in `host-runner/crates/practice/src/wasm.rs`. Addresses arrive as signed 32-bit integers. */
+/** Defined in `host-runner/crates/clients/practice/src/wasm.rs`. Addresses arrive as signed 32-bit integers. */
 interface Exports {
   readonly memory: WebAssembly.Memory;
   readonly reserve_request: (length: number) => number;

@@ -22,7 +22,7 @@ type Placement = PoolSnapshot['instances'][number];
 const usesMemory = ({ instance }: Placement) => ['running', 'starting', 'stopping', 'paused'].includes(instance.state);
 
 /**
- * Approximates the plans of `host-runner/crates/planner`: an evacuated instance is placed on the host with the most free
+ * Approximates the plans of `host-runner/crates/shared/planner`: an evacuated instance is placed on the host with the most free
  * memory.
  */
 export function generatePlan(request: PlanRequest, pool: PoolSnapshot): GeneratedPlan {

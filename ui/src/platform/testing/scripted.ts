@@ -1024,7 +1024,7 @@ function isListed(placed: PlacedInstance, others: readonly PlacedInstance[]): bo
   return others.some((other) => other.instance.id === placed.instance.id);
 }
 
-/** Approximates the placement rules of `host-runner/crates/planner`. */
+/** Approximates the placement rules of `host-runner/crates/shared/planner`. */
 export function previewPlacement(request: InstanceRequest, pool: PoolSnapshot): PlacementPreview {
   const results = pool.machines.map((host): PlacementResult => {
     const refusals = findRefusals(request, host);

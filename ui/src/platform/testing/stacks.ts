@@ -71,7 +71,7 @@ export function findHostGroup(pool: PoolSnapshot, hostId: string): readonly Pool
 }
 
 /**
- * Approximates `host-runner/crates/host-runner-cluster/src/services/stacks`: spreads each role's members across hosts, then prefers the most
+ * Approximates `host-runner/crates/agent/host-runner-cluster/src/services/stacks`: spreads each role's members across hosts, then prefers the most
  * free memory.
  */
 export function planStackPlacement(pool: PoolSnapshot, hostId: string, template: StackTemplate): StackPlan | ApiError {

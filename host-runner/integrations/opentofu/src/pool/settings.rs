@@ -4,9 +4,10 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
-use api::client::ssh::{self, SshAddress, SshOptions, SshTarget};
+use api::client::TransportError as _;
 use api::client::{Client, LocalConnector};
 use serde::Deserialize;
+use ssh_client::{SshAddress, SshOptions, SshTarget};
 
 use crate::error::{Error, Result};
 use crate::plugin::{Attribute, Schema, Type};
@@ -60,7 +61,7 @@ impl Settings {
             socket_path: socket,
             ..SshOptions::from_environment()
         };
-        let session = ssh::connect(&target, &options).await;
+        let session = ssh_client::connect(&target, &options).await;
         let session = session.map_err(|error| Error::agent(&host, error.to_api()))?;
         Ok((Client::new(Arc::new(session)), host))
     }

@@ -2,7 +2,7 @@
 //! the other hosts through the cluster configuration.
 
 use api::client::RequestContext;
-use api::client::ssh::SshAddress;
+use ssh_client::SshAddress;
 use uuid::Uuid;
 
 use crate::app::App;

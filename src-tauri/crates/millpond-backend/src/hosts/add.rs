@@ -10,9 +10,9 @@ use std::time::Duration;
 
 use api::ErrorCode;
 use api::client::Retry;
-use api::client::ssh::{self, AuthPrompter, Secrets, SshError, SshSession};
 use api::planner_input::default_host_name;
 use bytes::Bytes;
+use ssh_client::{AuthPrompter, Secrets, SshError, SshSession};
 use tokio::sync::mpsc;
 use tokio::time::Instant;
 use uuid::Uuid;
@@ -269,7 +269,7 @@ pub(super) fn prompt_or_error(error: ConnectionError) -> Result<AddHostOutcome, 
             left: skipped_keys,
             ..
         }) => Ok(AddHostOutcome::PasswordNeeded {
-            login: ssh::login_id(&user, &address),
+            login: ssh_client::login_id(&user, &address),
             rejected: password_refused,
             skipped_keys,
         }),

@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use api::client::ssh::{self, SshError};
+use ssh_client::SshError;
 use uuid::Uuid;
 
 use super::{ConnectionError, DialCredentials, HostSessions, SshAccess};
@@ -32,7 +32,7 @@ pub(crate) async fn authorize_key(hosts: &HostSessions, id: Uuid) -> Result<(), 
         ..
     } = hosts.ssh_access(id)?;
     let home = options.home.as_ref().ok_or(AppError::NoHomeDir)?;
-    let keys = ssh::public_keys(home, &options).await?;
+    let keys = ssh_client::public_keys(home, &options).await?;
     let line: String = keys.iter().take(1).flat_map(|key| [key.as_str(), "\n"]).collect();
     let outcome = session
         .run(APPEND_KEY_COMMAND, line.into(), AUTHORIZE_TIMEOUT, &mut |_| {})

@@ -1,10 +1,11 @@
 //! Presents the log of a container, or a shell in it, as the byte stream of a terminal.
 
 use api::client::BoxedStream;
-use api::client::ssh::{Shell, TerminalSize};
+use api::guest_session::TerminalSize;
 use api::guest_session::{self, Frame, GuestCommand, GuestRequest, input_frames, or_shell};
 use futures::{StreamExt as _, stream};
 use serde::Deserialize;
+use ssh_client::Shell;
 use tokio::io::AsyncWriteExt as _;
 use tokio::sync::watch;
 

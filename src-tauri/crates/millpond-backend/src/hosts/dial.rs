@@ -3,12 +3,13 @@
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use api::client::ssh::{self, AuthPrompter, Secrets, SshError, SshOptions, SshSession, SshTarget};
+use api::client::TransportError as _;
 use api::client::{Client, ClientError};
 use api::{ApiError, ErrorCode};
 use async_trait::async_trait;
 use futures::FutureExt as _;
 use futures::future::BoxFuture;
+use ssh_client::{AuthPrompter, Secrets, SshError, SshOptions, SshSession, SshTarget};
 use uuid::Uuid;
 
 use super::local::{BINARY_ENV_VAR, LocalAgent, LocalAgentError};
@@ -141,11 +142,11 @@ impl ConnectionError {
     /// Returns whether the host is reachable but has no agent that this app and this login can use.
     pub(super) fn is_agent_missing(&self) -> bool {
         let error = match self {
-            Self::Ssh(error) => error,
-            Self::Client(ClientError::Ssh(error)) => error.as_ref(),
+            Self::Ssh(error) => Some(error),
+            Self::Client(error) => SshError::behind(error),
             _ => return matches!(self, Self::OutdatedAgent(_)),
         };
-        matches!(error, SshError::AgentMissing { .. })
+        matches!(error, Some(SshError::AgentMissing { .. }))
     }
 
     /// Converts the error for the UI.
@@ -273,7 +274,7 @@ pub(super) async fn dial_ssh(
         person: credentials.prompter.clone(),
         ..SshOptions::clone(base)
     };
-    let session = ssh::connect(target, &options).await?;
+    let session = ssh_client::connect(target, &options).await?;
 
     let client = Client::new(Arc::new(session.clone()));
     let ssh_access = SshAccess {

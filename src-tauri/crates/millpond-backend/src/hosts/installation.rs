@@ -5,7 +5,6 @@ use std::collections::HashMap;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use api::client::ssh;
 use tokio::sync::{mpsc, oneshot};
 use tokio_util::sync::CancellationToken;
 use uuid::Uuid;
@@ -76,7 +75,7 @@ pub(super) async fn install<'a>(
         let id = Uuid::now_v7();
         let proposal = InstallProposal {
             id,
-            login: ssh::login_id(&host.facts.user, &address),
+            login: ssh_client::login_id(&host.facts.user, &address),
             probe: host.facts.summary.clone(),
             plans: host.plans.clone(),
             sudo_error: sudo_error.take(),

@@ -6,8 +6,8 @@
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use api::client::ssh::{self, AuthPrompter};
 use async_trait::async_trait;
+use ssh_client::AuthPrompter;
 use tokio::sync::{mpsc, oneshot};
 use uuid::Uuid;
 use zeroize::Zeroizing;
@@ -41,7 +41,7 @@ pub(super) type LoginEvents = mpsc::Receiver<LoginEvent>;
 /// An event from a login in progress.
 pub(super) enum LoginEvent {
     /// The SSH server sent a challenge and is waiting for the answers.
-    Challenge(ssh::AuthChallenge, oneshot::Sender<Responses>),
+    Challenge(ssh_client::AuthChallenge, oneshot::Sender<Responses>),
     /// An agent installation is waiting for confirmation.
     InstallProposed(Box<InstallProposal>, oneshot::Sender<InstallConsent>),
     /// The attempt to add the host has finished.
@@ -54,7 +54,7 @@ struct UiPrompter(mpsc::Sender<LoginEvent>);
 
 #[async_trait]
 impl AuthPrompter for UiPrompter {
-    async fn answer(&self, auth_challenge: ssh::AuthChallenge) -> Option<Responses> {
+    async fn answer(&self, auth_challenge: ssh_client::AuthChallenge) -> Option<Responses> {
         let (reply_sender, reply) = oneshot::channel();
         self.0
             .send(LoginEvent::Challenge(auth_challenge, reply_sender))
@@ -148,7 +148,7 @@ impl PendingPrompts {
 }
 
 /// Converts an SSH challenge to the contract type and assigns it an id.
-fn to_ui_challenge(auth_challenge: ssh::AuthChallenge) -> LoginChallenge {
+fn to_ui_challenge(auth_challenge: ssh_client::AuthChallenge) -> LoginChallenge {
     let prompts = auth_challenge.prompts.into_iter().map(|prompt| LoginPrompt {
         text: prompt.text,
         echo: prompt.echo,

@@ -5,10 +5,10 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use api::WebConsoleSettings;
-use api::client::ssh::{SshOptions, SshTarget};
 use api::client::{Client, RequestContext};
 use async_trait::async_trait;
 use futures::FutureExt as _;
+use ssh_client::{SshOptions, SshTarget};
 use tokio::sync::watch;
 
 use super::dial::{default_binaries_dir, dial_ssh};

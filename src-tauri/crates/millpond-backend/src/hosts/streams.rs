@@ -4,10 +4,11 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use api::client::ssh::{Shell, TerminalSize};
 use api::client::{BoxedStream, ClientError, GuestStream, RequestContext};
+use api::guest_session::TerminalSize;
 use bytes::{Bytes, BytesMut};
 use serde::Deserialize;
+use ssh_client::Shell;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::sync::{mpsc, watch};
 use tokio_util::sync::{CancellationToken, DropGuard};

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use api::client::ssh::AuthPrompter;
+use ssh_client::AuthPrompter;
 use tokio::sync::mpsc;
 use tokio::time::Instant;
 use uuid::Uuid;

@@ -102,6 +102,12 @@ pub(crate) async fn start_move(
     let current = client.instance(context, instance).await;
     let current = current.map_err(|err| app.agent_error(host, err))?;
     app.recorder().track_request(instance, context.request_id());
-    let started = client.move_to_pool(context, &current, &destination, target.address.as_deref());
+    let started = ssh_client::move_to_pool(
+        &client,
+        context,
+        &current,
+        &destination,
+        target.address.as_deref(),
+    );
     Box::pin(started).await.map_err(AppError::PoolMove)
 }

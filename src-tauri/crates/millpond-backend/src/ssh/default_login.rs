@@ -1,7 +1,7 @@
 //! Default login for new instances: the local user's name and SSH public keys.
 
 use api::CloudInitSettings;
-use api::client::ssh::{self, SshOptions};
+use ssh_client::SshOptions;
 
 use crate::app::App;
 use crate::contract::{DefaultLogin, InstanceRequest};
@@ -21,7 +21,7 @@ pub(crate) async fn local_login(app: &App) -> Result<DefaultLogin, AppError> {
     }
     let options = SshOptions::from_environment();
     let home = options.home.clone().ok_or(AppError::NoHomeDir)?;
-    let CloudInitSettings { user, ssh_keys, .. } = ssh::default_login(&home, &options).await?;
+    let CloudInitSettings { user, ssh_keys, .. } = ssh_client::default_login(&home, &options).await?;
     Ok(DefaultLogin { user, ssh_keys })
 }
 

@@ -5,8 +5,8 @@ use std::path::PathBuf;
 use std::process::Stdio;
 use std::sync::Arc;
 
-use api::client::ssh::SshOptions;
 use api::guest_ssh::UNATTENDED_OPTIONS;
+use ssh_client::SshOptions;
 use tokio::process::{Child, Command};
 use uuid::Uuid;
 

@@ -5,9 +5,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use agent_install::Upload;
-use api::client::ssh::{CommandProgress, SshSession, shell_quote};
+use api::shell_quote;
 use bytes::Bytes;
 use packages::INSTALL_SCRIPT;
+use ssh_client::{CommandProgress, SshSession};
 use zeroize::Zeroizing;
 
 use super::{ProbedHost, ProvisionError, interrupted, run_command};

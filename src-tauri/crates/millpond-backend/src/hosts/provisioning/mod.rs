@@ -11,10 +11,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use agent_install::{PROBE_SCRIPT, ProbeFacts};
-use api::client::ssh::{CommandOutcome, CommandProgress, SshError, SshSession};
+use api::client::TransportError as _;
 use api::{ApiError, ErrorCode};
 use bytes::Bytes;
 use packages::{InvalidPackage, PackageError};
+use ssh_client::{CommandOutcome, CommandProgress, SshError, SshSession};
 
 pub use agent_install::UnsupportedHost;
 pub(crate) use install::{InstallConsent, install};

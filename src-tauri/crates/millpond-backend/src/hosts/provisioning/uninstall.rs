@@ -1,7 +1,7 @@
 //! Uninstalls the agent, and everything installed for it, from a host.
 
-use api::client::ssh::CommandProgress;
 use bytes::Bytes;
+use ssh_client::CommandProgress;
 use zeroize::Zeroizing;
 
 use super::install::{Elevation, SCRIPT_IDLE_TIMEOUT, ScriptProgress, upload_script};
@@ -92,7 +92,7 @@ pub(crate) async fn uninstall_agent(
 }
 
 /// Returns whether the login user is root.
-async fn is_root(ssh: &api::client::ssh::SshSession) -> Result<bool, ProvisionError> {
+async fn is_root(ssh: &ssh_client::SshSession) -> Result<bool, ProvisionError> {
     let command = "exec sh -c 'test \"$(id -u)\" -eq 0'";
     let (_, status) = run_command(ssh, command, Bytes::new(), SCRIPT_IDLE_TIMEOUT, &mut |_| {}).await?;
     Ok(status == Some(0))
