@@ -6,7 +6,8 @@ use millpond_backend::contract::{
     Command, GeneratedPlan, HostFailureReport, InstanceAction, PlanRequest, PlanValidity, PoolEdit,
     ReserveViolation,
 };
-use planner::plans::{PlanKind, RecoveryStatus, StalePlanError};
+use planner::placement::RecoveryStatus;
+use planner::plans::{PlanKind, StalePlanError};
 use uuid::Uuid;
 
 use crate::harness::{

@@ -33,7 +33,6 @@ mod portal;
 mod portal_images;
 mod rejection;
 mod secret;
-mod self_signed;
 mod sessions;
 mod sign_in;
 mod streams;

@@ -1,8 +1,8 @@
 //! Converts a planner result into a request that an agent can execute, and excludes essential hosts from
 //! power saving.
 
-pub use planner::automation::{keep_awake, remove_awake_placeholders};
 use planner::plans::{MoveReason, Plan, PlanKind, PowerChange, Step};
+pub use planner::plans::{keep_awake, remove_awake_placeholders};
 use uuid::Uuid;
 
 use crate::{ExecutePlan, HostInfo, MigrationReason, PlanStep, PlannedMigration, PlannedMigrationState};

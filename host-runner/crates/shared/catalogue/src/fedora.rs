@@ -3,7 +3,7 @@
 use serde::Deserialize;
 use url::Url;
 
-use crate::newest::{file_name, version_key};
+use crate::image_build::{file_name, version_key};
 use crate::{Build, Digest};
 
 /// One downloadable file. Some entries have no checksum.

@@ -10,18 +10,8 @@ use url::Url;
 
 use crate::checksum_file::{checksum_entries, find_digest};
 use crate::downloader::parse_url;
+use crate::image_build::{Build, file_name, version_key};
 use crate::{BuildSource, Digest, Downloader, FetchError, fedora};
-
-/// One build of an image. Builds are immutable and are removed after a few months.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Build {
-    /// URL of the image file.
-    pub address: Url,
-    /// The distribution's version string, such as `20250210-2019`.
-    pub version: String,
-    /// The published digest, if any.
-    pub digest: Option<Digest>,
-}
 
 /// Finds the newest build that `source` describes.
 pub async fn newest(downloader: &Downloader, source: &BuildSource) -> Result<Build, FetchError> {
@@ -72,11 +62,6 @@ fn parse_index<T: DeserializeOwned>(address: &Url, text: &str) -> Result<T, Fetc
         });
     }
     serde_json::from_str(text).map_err(|err| build_not_found(address, err))
-}
-
-pub(crate) fn file_name(address: &Url) -> String {
-    let mut parts = address.path_segments().into_iter().flatten();
-    parts.next_back().unwrap_or_default().to_owned()
 }
 
 fn join_url(directory: &Url, path: &str) -> Result<Url, FetchError> {
@@ -288,12 +273,6 @@ fn newest_name<'a>(names: impl Iterator<Item = &'a str>, pattern: &Regex) -> Opt
     });
     let (_, name, version) = versioned.max()?;
     Some((name.to_owned(), version))
-}
-
-/// Splits a version into numbers for comparison, so that 3.9 sorts before 3.24.
-pub(crate) fn version_key(version: &str) -> Vec<u64> {
-    let digits = version.split(|character: char| !character.is_ascii_digit());
-    digits.filter_map(|number| number.parse().ok()).collect()
 }
 
 #[cfg(test)]

@@ -16,6 +16,7 @@ mod identity;
 mod instance;
 mod invocation;
 mod model;
+mod name_variables;
 mod paths;
 mod ports;
 mod prepared_image;

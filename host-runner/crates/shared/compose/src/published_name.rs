@@ -3,13 +3,7 @@
 use api::{AppProject, DomainStatus, NameStatus, NameTarget};
 use uuid::Uuid;
 
-const HOST_NAME_VARIABLE: &str = "MILLPOND_HOST_NAME";
-const URL_VARIABLE: &str = "MILLPOND_URL";
-
-/// Returns whether a deployment gives this variable its value, so that the user need not.
-pub(crate) fn is_name_variable(name: &str) -> bool {
-    [HOST_NAME_VARIABLE, URL_VARIABLE].contains(&name)
-}
+use crate::name_variables::{HOST_NAME_VARIABLE, URL_VARIABLE};
 
 /// Gives the variables of the name the values of `instance`'s name, if the project uses them and the app has a name.
 /// Otherwise they keep their values, which the user may have set for another proxy.

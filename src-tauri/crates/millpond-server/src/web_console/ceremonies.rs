@@ -5,17 +5,23 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
 use millpond_backend::contract::Challenge;
+use openidconnect::{CsrfToken, Nonce, PkceCodeVerifier};
 use serde::Serialize;
 use uuid::Uuid;
 use webauthn_rs::prelude::{DiscoverableAuthentication, PasskeyRegistration};
 
-use super::oidc::AuthorizationState;
 use crate::connections::Peer;
 use crate::secret;
 
 const LIFETIME: Duration = Duration::from_secs(10 * 60);
 /// A further one replaces the oldest of the client that has the most.
 const CEREMONIES_MAX: usize = 1024;
+
+pub(super) struct AuthorizationState {
+    pub(super) state: CsrfToken,
+    pub(super) nonce: Nonce,
+    pub(super) verifier: PkceCodeVerifier,
+}
 
 pub(super) enum Ceremony {
     Registration { user: Uuid, state: PasskeyRegistration },

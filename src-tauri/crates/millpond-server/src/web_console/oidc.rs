@@ -12,25 +12,19 @@ use openidconnect::core::{
 use openidconnect::{
     AdditionalClaims, AuthType, AuthorizationCode, ClientId, ClientSecret, CsrfToken, EndpointMaybeSet,
     EndpointNotSet, EndpointSet, IdToken, IssuerUrl, Nonce, OAuth2TokenResponse as _, PkceCodeChallenge,
-    PkceCodeVerifier, RedirectUrl, Scope, TokenResponse as _, UserInfoClaims,
+    RedirectUrl, Scope, TokenResponse as _, UserInfoClaims,
 };
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
 use super::WebConsole;
-use super::ceremonies::Ceremony;
+use super::ceremonies::{AuthorizationState, Ceremony};
 use super::claims;
 use super::error::AuthError;
 use crate::connections::Peer;
 
 /// Providers send some claims only for these scopes, and may refuse a scope that they do not list.
 const OPTIONAL_SCOPES: [&str; 2] = ["email", "groups"];
-
-pub(super) struct AuthorizationState {
-    state: CsrfToken,
-    nonce: Nonce,
-    verifier: PkceCodeVerifier,
-}
 
 #[derive(Debug, Serialize, Deserialize)]
 struct AnyClaims {

@@ -9,9 +9,9 @@ use api::{BackupDestination, LockedBackup, RemoteTarget, Timestamp};
 use uuid::Uuid;
 
 use super::capture::{CapturedFolder, capture};
-use super::own_files::{METADATA_FILES, Origin};
+use super::own_files::Origin;
 use super::progress::{LockProgress, newest_per_instance};
-use super::survey::{FolderSurvey, folder_of, survey};
+use super::survey::{FolderSurvey, METADATA_FILES, folder_of, survey};
 use crate::diagnostics::RepositoryFileKind;
 use crate::host::revision;
 use crate::remote::{LockedFolder, ObjectVersion, VersionedBucket};

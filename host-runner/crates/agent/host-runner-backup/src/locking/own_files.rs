@@ -9,12 +9,10 @@ use api::BackupDestination;
 use sha2::{Digest as _, Sha256};
 use uuid::Uuid;
 
-use super::survey::folder_of;
+use super::survey::{METADATA_FILES, folder_of};
 use crate::remote::{ObjectVersion, VersionedBucket};
-use crate::target::{CLUSTER_METADATA_FILE, OWNER_FILE, PASSWORD_FILE};
 use crate::{BackupError, BackupManager, configured_target, lock};
 
-pub const METADATA_FILES: [&str; 3] = [OWNER_FILE, PASSWORD_FILE, CLUSTER_METADATA_FILE];
 /// More than the writes of one file that can happen between its listing and its comparison.
 const DIGESTS_MAX: usize = 256;
 

@@ -5,10 +5,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use sha2::{Digest as _, Sha256};
 use uuid::Uuid;
 
-use super::own_files::METADATA_FILES;
 use crate::host::hex;
 use crate::remote::{ListedVersion, ObjectVersion, VersionedBucket};
+use crate::target::{CLUSTER_METADATA_FILE, OWNER_FILE, PASSWORD_FILE};
 use crate::{BACKUPS_DIR, BackupError};
+
+pub const METADATA_FILES: [&str; 3] = [OWNER_FILE, PASSWORD_FILE, CLUSTER_METADATA_FILE];
 
 const LISTING_ATTEMPTS: u32 = 3;
 

@@ -10,14 +10,9 @@ use tempfile::TempDir;
 use tokio::process::Command;
 use url::Url;
 
+use super::access_dir::private_dir;
 use super::{RemoteError, s3, ssh};
-use crate::sys::fs::{FileError, create_private_dir, file_error, write_private};
-
-/// Creates a directory below `access_dir` that is removed when it is dropped.
-pub fn private_dir(access_dir: &Path) -> Result<TempDir, FileError> {
-    create_private_dir(access_dir)?;
-    tempfile::tempdir_in(access_dir).map_err(file_error("create", access_dir))
-}
+use crate::sys::fs::write_private;
 
 /// The settings of one restic process. They must outlive it.
 pub struct ResticSettings {

@@ -10,6 +10,7 @@
 //! retries and without a stable cause.
 
 mod access;
+mod access_dir;
 mod error;
 mod gateway;
 mod lock_point;

@@ -15,7 +15,7 @@ use tempfile::TempDir;
 use tokio::process::{Child, Command};
 
 use super::RemoteError;
-use super::access::private_dir;
+use super::access_dir::private_dir;
 use crate::hypervisor::kill_on_agent_exit;
 use crate::sys::fs::write_private;
 

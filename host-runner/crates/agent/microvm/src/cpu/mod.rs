@@ -37,6 +37,7 @@ mod pool_model;
 mod real_cpu_tests;
 mod registers;
 mod state;
+mod state_error;
 mod tsc;
 mod xsave;
 
@@ -45,7 +46,8 @@ pub use cpuid::{CpuidError, host_feature_words, supported_cpuid, vcpu_cpuid};
 pub use features::{MissingFeatures, common_features};
 pub use msr::microcode_revision;
 pub use registers::{EntryPoint, RegisterError, setup_boot_registers};
-pub use state::{VcpuState, VcpuStateError, check_compatibility, restore, save, tsc_advance};
+pub use state::{VcpuState, check_compatibility, restore, save, tsc_advance};
+pub use state_error::VcpuStateError;
 
 /// Builds a CPUID entry for tests from its leaf, subleaf and output registers.
 #[cfg(test)]

@@ -11,7 +11,7 @@ use kvm_bindings::{Msrs, kvm_cpuid_entry2, kvm_msr_entry};
 use kvm_ioctls::{Kvm, VcpuFd};
 
 use super::features::leaf_registers;
-use super::state::{VcpuStateError, kvm_error};
+use super::state_error::{VcpuStateError, kvm_error};
 
 /// Maximum number of MSRs passed to KVM in one ioctl.
 const MSR_BATCH_MAX: usize = 128;

@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 use vmm_sys_util::timerfd::TimerFd;
 
 use crate::config::{BucketConfig, RateLimits};
-use crate::devices::virtio::EventSource;
+use crate::devices::event_loop::EventSource;
 
 const NANOS_PER_SECOND: i128 = 1_000_000_000;
 /// Longest timer delay before the buckets are checked again.

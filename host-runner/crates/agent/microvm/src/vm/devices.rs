@@ -9,7 +9,7 @@ use serde::Serialize;
 use vmm_sys_util::eventfd::{EFD_NONBLOCK, EventFd};
 
 use crate::config::VmConfig;
-use crate::devices::event_loop::{SharedDevice, lock};
+use crate::devices::event_loop::lock;
 use crate::devices::hub::{ConsoleHub, ConsoleHubError, ConsoleHubStats, ListenError};
 use crate::devices::serial::Serial;
 use crate::devices::virtio::balloon::{Balloon, BalloonStats, BalloonTargetError};
@@ -17,6 +17,7 @@ use crate::devices::virtio::block::{Block, BlockStats, OpenDiskError, WorkerInit
 use crate::devices::virtio::console::Console;
 use crate::devices::virtio::entropy::Entropy;
 use crate::devices::virtio::net::{NetDevice, NetworkStats, OpenNetworkError};
+use crate::devices::virtio::subscriber::SharedDevice;
 use crate::devices::virtio::vsock::{Vsock, VsockStats};
 use crate::guest_event::{GuestEvent, GuestEventSender};
 

@@ -10,8 +10,8 @@ use super::output::{OnHost, confirm, print_json};
 use super::table::{Align, Table};
 use super::wait::{KnownTasks, Waiter};
 use super::{
-    CommandError, backup_files, backup_job, backup_restore, backup_retention, backup_target, pool_restore,
-    print, print_notice, recovery_key, refusal, restore_test,
+    CommandError, backup_files, backup_job, backup_jobs, backup_restore, backup_retention, backup_target,
+    pool_restore, print, print_notice, recovery_key, refusal, restore_test,
 };
 use crate::args::{BackupCommand, BackupSettingsArgs, CommonArgs, ConfirmArgs, TargetArgs};
 
@@ -147,7 +147,7 @@ async fn enable(
     }));
 
     let own_key = current.as_ref().map(|config| config.recovery_key.as_str());
-    let jobs = backup_job::fetch_jobs(agent).await?;
+    let jobs = backup_jobs::fetch_jobs(agent).await?;
     let key = recovery_key::public_key(agent, own_key, &jobs, settings.key_file.as_deref(), true);
     let config = BackupConfig {
         folder: target.folder,

@@ -9,6 +9,7 @@ use api::{
 };
 use uuid::Uuid;
 
+use super::backup_jobs::{fetch_jobs, publish_jobs};
 use super::client::{AgentClient, RequestError};
 use super::formatting::pluralize;
 use super::lookup::find_by_name_or_id;
@@ -16,7 +17,7 @@ use super::output::{OnHost, confirm, print_json};
 use super::protection::Announcement;
 use super::table::{Align, Table};
 use super::wait::Waiter;
-use super::{CommandError, backup_target, edit, print, print_notice, recovery_key, refusal};
+use super::{CommandError, backup_targets, edit, print, print_notice, recovery_key, refusal};
 use crate::args::{
     BackupJobArgs, BackupJobCommand, BackupJobSetArgs, BackupSettingsArgs, BackupTargetArg, CommonArgs,
 };
@@ -67,39 +68,6 @@ pub async fn run(common: &CommonArgs, command: BackupJobCommand) -> Result<(), C
     Ok(())
 }
 
-/// Returns the host's copy of the jobs.
-pub(super) async fn fetch_jobs(agent: &AgentClient) -> Result<BackupJobSet, RequestError> {
-    let jobs = agent.client.backup_jobs(&agent.context).await;
-    jobs.map_err(|err| agent.wrap_error(err))
-}
-
-/// Sends the jobs to every host now, although gossip would deliver them too, so that the next command finds
-/// them. Returns the status of the hosts that took them, and reports the others.
-pub(super) async fn publish_jobs(
-    agent: &AgentClient,
-    jobs: &BackupJobSet,
-) -> Result<Vec<(AgentClient, BackupStatus)>, RequestError> {
-    let requests = agent.hosts().into_iter().map(async |host: AgentClient| {
-        let result = match host.client.mergeable_backup_jobs(&host.context, jobs).await {
-            Ok(jobs) => host.client.merge_backup_jobs(&host.context, &jobs).await,
-            Err(err) => Err(err),
-        };
-        (host, result)
-    });
-    let mut statuses = Vec::new();
-    for (host, result) in futures::future::join_all(requests).await {
-        match result {
-            Ok(status) => statuses.push((host, status)),
-            Err(err) if host.host_id() == agent.host_id() => return Err(host.wrap_error(err)),
-            Err(err) => print_notice(&format!(
-                "{} has not received the jobs yet: {err}",
-                host.host_name()
-            )),
-        }
-    }
-    Ok(statuses)
-}
-
 async fn locate(common: &CommonArgs, args: &BackupJobArgs) -> Result<(AgentClient, BackupJob), CommandError> {
     let agent = AgentClient::connect(common, &args.target).await?;
     let job = find_job(&fetch_jobs(&agent).await?, &args.name)?.clone();
@@ -130,7 +98,7 @@ pub(super) async fn resolve_target(
             machine: Some(agent.find_host(name)?.host_id()),
         },
         BackupTargetArg::Remote(name) => {
-            BackupDestination::remote(backup_target::find_target(agent, name).await?.id)
+            BackupDestination::remote(backup_targets::find_target(agent, name).await?.id)
         }
     })
 }

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use api::{SetTargetLock, TargetLockStatus};
 use uuid::Uuid;
 
-use super::backup_target::find_target;
+use super::backup_targets::find_target;
 use super::client::AgentClient;
 use super::formatting::pluralize;
 use super::hosts::partition;

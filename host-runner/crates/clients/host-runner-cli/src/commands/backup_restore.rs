@@ -11,7 +11,7 @@ use api::{
 
 use super::backup_job::resolve_target;
 use super::client::{AgentClient, RequestError};
-use super::formatting::{pluralize, suggest_names};
+use super::formatting::{SHORT_ID_CHARS, pluralize, suggest_names};
 use super::hosts::{flatten, partition, warn_skipped};
 use super::instance::clone::print_next_steps;
 use super::lookup::LookupError;
@@ -22,8 +22,6 @@ use super::{CommandError, error_chain, print, print_notice, recovery_key, refusa
 use crate::args::{BackupListArgs, BackupRestoreArgs, BackupSourceArgs, CommonArgs};
 use crate::cluster::instance_register::names::name_for_recovery;
 
-/// Number of characters to which backup IDs are shortened, as in restic.
-pub(super) const SHORT_ID_CHARS: usize = 8;
 /// How long a command with `--on` waits for the other hosts, without which it has to work too.
 const PEER_TIMEOUT: Duration = Duration::from_secs(3);
 

@@ -2,9 +2,9 @@
 
 use api::{BackupExpiry, BackupInfo, BackupLocation, ErrorCode, RetentionReason};
 
-use super::backup_restore::{SHORT_ID_CHARS, find};
+use super::backup_restore::find;
 use super::client::{AgentClient, RequestError};
-use super::formatting::pluralize;
+use super::formatting::{SHORT_ID_CHARS, pluralize};
 use super::output::confirm;
 use super::{CommandError, print, print_notice, refusal};
 use crate::args::{BackupChoiceArgs, BackupExpiryArgs, CommonArgs, ConfirmArgs};

@@ -10,9 +10,10 @@ use api::{
 };
 use uuid::Uuid;
 
+use super::backup_targets::{choose_target, find_target, list_targets};
 use super::client::{AgentClient, RequestError};
 use super::formatting::sanitize_line;
-use super::lookup::{LookupError, find_by_name_or_id};
+use super::lookup::find_by_name_or_id;
 use super::output::print_json;
 use super::table::{Align, Table};
 use super::{CommandError, backup_lock, edit, print, print_notice, text_file};
@@ -173,20 +174,6 @@ async fn test(
 fn report(failure: &RemoteTargetFailure) -> ExitCode {
     print_notice(&sanitize_line(&format!("{}; {}", failure.cause, failure.remedy)));
     ExitCode::FAILURE
-}
-
-async fn list_targets(agent: &AgentClient) -> Result<Vec<RemoteTarget>, RequestError> {
-    let list = agent.client.remote_targets(&agent.context).await;
-    Ok(list.map_err(|err| agent.wrap_error(err))?.targets)
-}
-
-fn choose_target(targets: &[RemoteTarget], name: &str) -> Result<RemoteTarget, LookupError> {
-    let candidates = (targets.iter()).map(|target| (target.id, target.spec.name.as_str(), target));
-    find_by_name_or_id("backup target", "in this pool", candidates, name).cloned()
-}
-
-pub(super) async fn find_target(agent: &AgentClient, name: &str) -> Result<RemoteTarget, RequestError> {
-    Ok(choose_target(&list_targets(agent).await?, name)?)
 }
 
 /// Returns the ID and the settings of the target with exactly this name, or else a new ID.

@@ -5,7 +5,7 @@ use api::{EvacuationAction, EvacuationPlan, Task, TaskKind};
 use super::client::AgentClient;
 use super::table::{Align, Table};
 use super::wait::{KnownTasks, Waiter};
-use super::{CommandError, print, print_notice, storage};
+use super::{CommandError, print, print_notice, storage_names};
 use crate::args::{ConfirmArgs, WaitArgs};
 
 /// Shows the plan, and starts it unless `confirm` is absent.
@@ -62,10 +62,10 @@ fn format_plan(agent: &AgentClient, plan: &EvacuationPlan) -> String {
     table.row(["INSTANCE", "SIZE", "ACTION"]);
     for step in &plan.steps {
         let action = match &step.action {
-            EvacuationAction::MoveDisks { storages } => format!("move to {}", storage::list(storages)),
+            EvacuationAction::MoveDisks { storages } => format!("move to {}", storage_names::list(storages)),
             EvacuationAction::Migrate { host } => format!("migrate to {}", agent.name_of(*host)),
             EvacuationAction::MoveReplica { storages } => {
-                format!("move its replica to {}", storage::list(storages))
+                format!("move its replica to {}", storage_names::list(storages))
             }
             EvacuationAction::Stranded { reason } => format!("stays: {reason}"),
             EvacuationAction::Unknown => "unknown".to_owned(),

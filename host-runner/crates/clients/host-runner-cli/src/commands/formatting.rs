@@ -5,6 +5,9 @@ use std::fmt::{self, Write as _};
 
 use serde::Serialize;
 
+/// Number of characters to which backup IDs are shortened, as in restic.
+pub(super) const SHORT_ID_CHARS: usize = 8;
+
 /// Maximum number of names suggested for an unknown one.
 pub(super) const SUGGESTIONS_MAX: usize = 4;
 /// Minimum Jaro-Winkler similarity (0 to 1) of a suggested name.

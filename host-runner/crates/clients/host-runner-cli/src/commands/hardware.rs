@@ -72,7 +72,7 @@ pub async fn run(common: &CommonArgs, command: HardwareCommand) -> Result<ExitCo
             confirmation,
         } => {
             let Located { agent, instance } =
-                super::instance::locate_strict(common, &instance.target, &instance.name).await?;
+                super::instances::locate_strict(common, &instance.target, &instance.name).await?;
             let name = &instance.spec.name;
             super::output::confirm(
                 confirmation,

@@ -14,7 +14,7 @@ use pool_ops::upload::{UploadError, check_file, upload_image};
 use uuid::Uuid;
 
 use super::client::{AgentClient, RequestError};
-use super::instance::GuestRoute;
+use super::guest_route::GuestRoute;
 use super::instances::Located;
 use super::output::{OnHost, confirm, print_json};
 use super::progress::Progress;

@@ -7,9 +7,10 @@ use api::{ApiError, ErrorCode, Instance, Presence, RegisteredInstance};
 use uuid::Uuid;
 
 use super::client::{AgentClient, RequestError};
-use super::error_chain;
 use super::hosts::{partition, warn_skipped};
 use super::lookup::{LookupError, find_by_name_or_id};
+use super::{CommandError, error_chain};
+use crate::args::{CommonArgs, InstanceArgs, TargetArgs};
 
 /// An instance and the agent of its host.
 #[derive(Debug, Clone)]
@@ -154,4 +155,20 @@ impl AgentClient {
 fn incomplete(problem: &str, failure: &RequestError) -> RequestError {
     let message = format!("{problem} ({})", error_chain(failure));
     RequestError::Failed(ApiError::new(ErrorCode::Unreachable, message))
+}
+
+/// Connects, and finds the instance on whichever host has it.
+pub(super) async fn locate(common: &CommonArgs, args: &InstanceArgs) -> Result<Located, CommandError> {
+    let agent = Box::pin(AgentClient::connect(common, &args.target)).await?;
+    Ok(Box::pin(agent.find_instance(&args.name)).await?)
+}
+
+/// Like [`locate`], for a command that destroys data.
+pub(super) async fn locate_strict(
+    common: &CommonArgs,
+    target: &TargetArgs,
+    name: &str,
+) -> Result<Located, CommandError> {
+    let agent = Box::pin(AgentClient::connect(common, target)).await?;
+    Ok(Box::pin(agent.find_instance_strict(name)).await?)
 }

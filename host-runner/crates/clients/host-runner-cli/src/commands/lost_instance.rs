@@ -4,9 +4,8 @@ use std::process::ExitCode;
 
 use api::{LostInstance, Presence, Timestamp};
 
-use super::backup_restore::SHORT_ID_CHARS;
 use super::client::{AgentClient, RequestError};
-use super::formatting::pluralize;
+use super::formatting::{SHORT_ID_CHARS, pluralize};
 use super::lookup::find_by_name_or_id;
 use super::output::{confirm, print_json};
 use super::table::{Align, Table};

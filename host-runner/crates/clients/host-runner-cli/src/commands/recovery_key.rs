@@ -10,7 +10,7 @@ use std::time::{Duration, Instant};
 use age::x25519::Identity;
 use api::{BackupConfig, BackupJobSet, ErrorCode};
 
-use super::backup_job::{fetch_jobs, publish_jobs};
+use super::backup_jobs::{fetch_jobs, publish_jobs};
 use super::client::{AgentClient, RequestError};
 use super::output::confirm;
 use super::{CommandError, print_notice, refusal, text_file};

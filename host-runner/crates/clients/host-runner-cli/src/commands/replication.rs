@@ -10,7 +10,7 @@ use super::instances::Located;
 use super::output::{OnHost, confirm, print_json};
 use super::table::{Align, Table};
 use super::wait::Waiter;
-use super::{CommandError, edit, instance, print, print_notice, refusal};
+use super::{CommandError, edit, instances, print, print_notice, refusal};
 use crate::args::{CommonArgs, ReplicationCommand, ReplicationEnableArgs};
 
 const DEFAULT_INTERVAL_MINUTES: u32 = 15;
@@ -23,7 +23,7 @@ pub async fn run(common: &CommonArgs, command: ReplicationCommand) -> Result<Exi
             instance: args,
             confirmation,
         } => {
-            let located = instance::locate_strict(common, &args.target, &args.name).await?;
+            let located = instances::locate_strict(common, &args.target, &args.name).await?;
             let (agent, name) = (&located.agent, located.name());
             if located.instance.copy.is_some() {
                 confirm(
@@ -53,7 +53,7 @@ pub async fn run(common: &CommonArgs, command: ReplicationCommand) -> Result<Exi
 }
 
 async fn enable(common: &CommonArgs, args: ReplicationEnableArgs) -> Result<(), CommandError> {
-    let located = instance::locate(common, &args.instance).await?;
+    let located = instances::locate(common, &args.instance).await?;
     let agent = &located.agent;
     let stored = located.instance.copy.as_ref();
     let name = located.name();

@@ -19,7 +19,7 @@ use crate::args::{CommonArgs, ConfirmArgs, SnapshotArgs, SnapshotCommand};
 pub async fn run(common: &CommonArgs, command: SnapshotCommand) -> Result<ExitCode, CommandError> {
     match command {
         SnapshotCommand::List { instance, output } => {
-            let snapshots = super::instance::locate(common, &instance)
+            let snapshots = super::instances::locate(common, &instance)
                 .await?
                 .instance
                 .snapshots;
@@ -68,7 +68,7 @@ pub async fn run(common: &CommonArgs, command: SnapshotCommand) -> Result<ExitCo
 }
 
 async fn locate(common: &CommonArgs, args: &SnapshotArgs) -> Result<(Located, DiskSnapshot), CommandError> {
-    let located = super::instance::locate_strict(common, &args.target, &args.instance).await?;
+    let located = super::instances::locate_strict(common, &args.target, &args.instance).await?;
     let snapshot = find(&located.instance, &args.name)?.clone();
     Ok((located, snapshot))
 }

@@ -10,6 +10,7 @@ use api::{
 };
 
 use super::client::{AgentClient, RequestError};
+use super::storage_names::{describe, list};
 use super::table::{Align, Table};
 use super::{CommandError, TextFileError, print_notice, text_file};
 use crate::args::{CommonArgs, DiskStorageArgs, ShareArgs, StorageAddCommand, StorageCommand};
@@ -102,18 +103,6 @@ pub async fn run(common: &CommonArgs, command: StorageCommand) -> Result<ExitCod
         }
     }
     Ok(ExitCode::SUCCESS)
-}
-
-/// Names a storage in a sentence.
-pub(super) fn describe(name: &str) -> &str {
-    api::storage_choice::parse_name(name).unwrap_or("the local disk")
-}
-
-/// Names the storages of an instance's disks in a sentence.
-pub(super) fn list(storages: &[String]) -> String {
-    let mut names: Vec<&str> = storages.iter().map(|name| describe(name)).collect();
-    names.dedup();
-    names.join(", ")
 }
 
 /// Names the storages after their host, as in `kvm-02 (ssd, hdd)`. Empty without any.

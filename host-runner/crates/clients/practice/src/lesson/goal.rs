@@ -4,22 +4,8 @@ use serde::Serialize;
 use ts_rs::TS;
 
 use super::measure::Measure;
+use super::values::Unit;
 use crate::TimedAction;
-
-/// The unit of a measured value.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, TS)]
-#[serde(rename_all = "snake_case")]
-#[expect(missing_docs, reason = "the variants are units")]
-pub enum Unit {
-    Count,
-    Percent,
-    Seconds,
-    Milliseconds,
-    Hours,
-    Watts,
-    Kwh,
-    Mib,
-}
 
 /// A range that a measure must be in. At least one bound is set.
 #[derive(Debug, Clone, PartialEq, Serialize, TS)]

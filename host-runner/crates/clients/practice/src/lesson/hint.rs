@@ -2,12 +2,12 @@
 
 use planner::Refusal;
 
-use super::goal::Unit;
 use super::measure::Measure;
 use super::mistake::{MistakeKind, NameKind};
 use super::model::Lesson;
 use super::names::{self, unknown};
 use super::text::{Block, Hint, Inline};
+use super::values::Unit;
 use crate::pool::PracticePool;
 use crate::{ActionError, PoolSetup};
 

@@ -4,10 +4,9 @@ use std::collections::BTreeSet;
 
 use planner::placement::{Policy, Recoverability};
 
-use super::goal::Unit;
 use super::mistake::{MistakeKind, NameKind};
-use super::names::{self, unknown};
-use super::pool_setup::{find_group, groups};
+use super::names::{self, find_group, groups, unknown};
+use super::values::Unit;
 use crate::pool::PracticePool;
 use crate::snapshot::{GroupStatus, HostStatus, InstanceStatus, PowerState, RunState};
 use crate::{Action, PoolSetup, Seconds, Snapshot};

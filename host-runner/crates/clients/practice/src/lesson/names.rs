@@ -1,6 +1,7 @@
 //! Looks up the names that an author typed, and suggests the nearest one for a typo.
 
 use super::mistake::{MistakeKind, NameKind};
+use crate::PoolSetup;
 
 /// Least Jaro-Winkler similarity of a suggestion.
 const SIMILARITY_MIN: f64 = 0.8;
@@ -46,4 +47,18 @@ pub(super) fn find<'a, T>(
 ) -> Result<&'a T, MistakeKind> {
     let found = items.iter().find(|item| name_of(item) == name);
     found.ok_or_else(|| unknown(what, name, items.iter().map(name_of)))
+}
+
+/// Returns the names of the groups and services.
+pub(super) fn groups(setup: &PoolSetup) -> impl Iterator<Item = &str> {
+    let of_templates = setup
+        .templates
+        .iter()
+        .filter_map(|template| template.group.as_deref());
+    of_templates.chain(setup.services.iter().map(|service| service.name.as_str()))
+}
+
+pub(super) fn find_group(setup: &PoolSetup, name: &str) -> Result<String, MistakeKind> {
+    let groups: Vec<_> = groups(setup).collect();
+    find(NameKind::Group, name, &groups, |group| group).map(|group| (*group).to_owned())
 }

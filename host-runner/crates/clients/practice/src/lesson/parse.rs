@@ -3,15 +3,16 @@
 use serde::Serialize;
 use ts_rs::TS;
 
-use super::goal::{Goal, Unit};
+use super::goal::Goal;
+use super::identifier::{read_id, read_language};
 use super::measure::Measure;
 use super::mistake::{Mistake, MistakeKind, Mistakes};
 use super::model::{FileContent, Lesson, LessonSource, ScriptLine};
 use super::script::{Effect, TimedCommand};
 use super::sections::{self, Content, Outline};
-use super::values::{CLOCK_EXAMPLE, format_clock, parse_clock};
+use super::values::{CLOCK_EXAMPLE, Unit, format_clock, parse_clock};
 use super::yaml::{Fields, Node};
-use super::{controls, file, names, pool_setup, translation};
+use super::{controls, file, pool_setup, translation};
 use crate::limits::TIME_MAX_S;
 use crate::pool::PracticePool;
 use crate::{PoolSetup, Seconds, TimedAction};
@@ -40,7 +41,6 @@ const KEYS: [&str; 21] = [
     "wrong",
 ];
 const GOALS_MAX: usize = 10;
-const IDENTIFIER_LENGTH_MAX: usize = 64;
 
 /// A lesson, or the reasons why there is none.
 #[derive(Debug, Clone, PartialEq, Serialize, TS)]
@@ -163,21 +163,6 @@ fn read_settings(fields: &Fields<'_>, mistakes: &mut Mistakes) -> Option<Lesson>
         wrong: wrong?,
         schedule_lines,
     })
-}
-
-fn parse_identifier(text: &str) -> Option<String> {
-    let is_valid = text.len() <= IDENTIFIER_LENGTH_MAX
-        && text.starts_with(|c: char| c.is_ascii_alphanumeric())
-        && text.chars().all(|c| c.is_ascii_alphanumeric() || c == '-');
-    is_valid.then(|| text.to_owned())
-}
-
-pub(super) fn read_id(node: &Node) -> Result<String, Mistake> {
-    node.read("my-lesson", |text| parse_identifier(&names::normalize(text)))
-}
-
-pub(super) fn read_language(node: &Node) -> Result<String, Mistake> {
-    node.read("zh-CN", |text| parse_identifier(&text.replace('_', "-")))
 }
 
 /// Reads a time that is after `start_s`, and not after `end_s`.

@@ -2,11 +2,12 @@
 
 use std::collections::BTreeMap;
 
-use super::goal::Unit;
 use super::mistake::{Mistake, MistakeKind, NameKind};
-use super::names::{self, unknown};
-use super::script::{REPLICATION_EXAMPLE, parse_replication, switch_automation};
-use super::values::{CLOCK_EXAMPLE, LOAD_EXAMPLE, parse_clock, parse_flag, parse_load};
+use super::names::{self, find_group, unknown};
+use super::values::{
+    CLOCK_EXAMPLE, LOAD_EXAMPLE, REPLICATION_EXAMPLE, Unit, parse_clock, parse_flag, parse_load,
+    parse_replication,
+};
 use super::yaml::{Entry, Fields};
 use crate::limits::INSTANCES_MAX;
 use crate::pool::PracticePool;
@@ -233,24 +234,30 @@ impl SetupReader {
     }
 }
 
-/// Returns the names of the groups and services.
-pub(super) fn groups(setup: &PoolSetup) -> impl Iterator<Item = &str> {
-    let of_templates = setup
-        .templates
-        .iter()
-        .filter_map(|template| template.group.as_deref());
-    of_templates.chain(setup.services.iter().map(|service| service.name.as_str()))
-}
-
-pub(super) fn find_group(setup: &PoolSetup, name: &str) -> Result<String, MistakeKind> {
-    let groups: Vec<_> = groups(setup).collect();
-    names::find(NameKind::Group, name, &groups, |group| group).map(|group| (*group).to_owned())
-}
-
 fn whole(fields: &Fields<'_>, key: &str, unit: Unit) -> Result<Option<u32>, Mistake> {
     fields.read(key, unit.example(), |text| unit.parse_whole(text))
 }
 
 fn required_whole(fields: &Fields<'_>, key: &str, unit: Unit) -> Result<u32, Mistake> {
     whole(fields, key, unit)?.ok_or_else(|| fields.missing(key))
+}
+
+pub(super) fn switch_automation(
+    automation: &mut Automation,
+    name: &str,
+    enabled: bool,
+) -> Result<(), MistakeKind> {
+    match name {
+        "ha" | "high availability" => automation.high_availability = enabled,
+        "rebalancing" => automation.rebalancing = enabled,
+        "power saving" => automation.power_saving = enabled,
+        _ => {
+            return Err(unknown(
+                NameKind::Key,
+                name,
+                ["ha", "rebalancing", "power saving"],
+            ));
+        }
+    }
+    Ok(())
 }

@@ -3,14 +3,16 @@
 //! A command is read against the pool as it is when the command runs, so it can name what earlier commands
 //! created, and change one setting while it keeps the others.
 
-use super::goal::Unit;
 use super::measure::Measure;
 use super::mistake::{MistakeKind, NameKind};
-use super::names::{self, unknown};
-use super::pool_setup::find_group;
-use super::values::{CLOCK_EXAMPLE, Figure, LOAD_EXAMPLE, format_clock, parse_clock, parse_load};
+use super::names::{self, find_group, unknown};
+use super::pool_setup::switch_automation;
+use super::values::{
+    CLOCK_EXAMPLE, Figure, LOAD_EXAMPLE, REPLICATION_EXAMPLE, Unit, format_clock, parse_clock, parse_load,
+    parse_replication,
+};
 use crate::limits::INSTANCES_MAX;
-use crate::setup::{Automation, HostConfig, Replication, ServiceConfig};
+use crate::setup::{HostConfig, ServiceConfig};
 use crate::snapshot::{HostStatus, InstanceStatus};
 use crate::{Action, PoolSetup, Seconds, Snapshot};
 
@@ -39,8 +41,6 @@ const EXAMPLES: [&str; 22] = [
     "remove host atlas",
     "expect cpu steal is 50%",
 ];
-
-pub(super) const REPLICATION_EXAMPLE: &str = "borea every 5 min";
 
 /// A command whose time is known.
 pub(super) struct TimedCommand {
@@ -309,37 +309,4 @@ impl Scope<'_> {
 fn whole(unit: Unit, text: &str) -> Result<u32, MistakeKind> {
     unit.parse_whole(text)
         .ok_or_else(|| MistakeKind::invalid(text, unit.example()))
-}
-
-/// Reads `HOST every DURATION`, where the duration is a whole number of minutes.
-pub(super) fn parse_replication(text: &str) -> Option<Replication> {
-    let text = names::normalize(text);
-    let (host, interval) = text.split_once(" every ")?;
-    let seconds = Unit::Seconds
-        .parse_whole(interval)
-        .filter(|seconds| seconds.is_multiple_of(60))?;
-    Some(Replication {
-        host: host.to_owned(),
-        every_minutes: seconds / 60,
-    })
-}
-
-pub(super) fn switch_automation(
-    automation: &mut Automation,
-    name: &str,
-    enabled: bool,
-) -> Result<(), MistakeKind> {
-    match name {
-        "ha" | "high availability" => automation.high_availability = enabled,
-        "rebalancing" => automation.rebalancing = enabled,
-        "power saving" => automation.power_saving = enabled,
-        _ => {
-            return Err(unknown(
-                NameKind::Key,
-                name,
-                ["ha", "rebalancing", "power saving"],
-            ));
-        }
-    }
-    Ok(())
 }

@@ -3,7 +3,7 @@
 use serde::Serialize;
 use ts_rs::TS;
 
-use super::goal::Unit;
+use super::values::Unit;
 
 /// A block of text.
 #[derive(Debug, Clone, PartialEq, Serialize, TS)]

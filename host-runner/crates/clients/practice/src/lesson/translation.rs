@@ -1,10 +1,10 @@
 //! Replaces a lesson's text with a translation's. A translation holds only text, so its goals cannot drift.
 
 use super::file;
+use super::identifier::{read_id, read_language};
 use super::markdown::Section;
 use super::mistake::{LessonFile, Mistake, MistakeKind, Mistakes, TranslatedPart};
 use super::model::{FileContent, Lesson};
-use super::parse::{read_id, read_language};
 use super::sections::{self, Content, Outline};
 use super::yaml::Node;
 

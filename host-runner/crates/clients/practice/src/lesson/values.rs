@@ -1,12 +1,28 @@
 //! Reads and writes the numbers, times and loads in a lesson.
 
 use input::number::DecimalMark;
+use serde::Serialize;
+use ts_rs::TS;
 
-use super::goal::Unit;
 use super::names::normalize;
 use crate::Seconds;
 use crate::limits::TIME_MAX_S;
-use crate::setup::Load;
+use crate::setup::{Load, Replication};
+
+/// The unit of a measured value.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, TS)]
+#[serde(rename_all = "snake_case")]
+#[expect(missing_docs, reason = "the variants are units")]
+pub enum Unit {
+    Count,
+    Percent,
+    Seconds,
+    Milliseconds,
+    Hours,
+    Watts,
+    Kwh,
+    Mib,
+}
 
 /// A number as an author wrote it, converted to its base unit.
 #[derive(Debug, Clone, Copy, PartialEq)]
@@ -173,6 +189,21 @@ pub(super) fn parse_flag(text: &str) -> Option<bool> {
         "no" | "false" | "off" => Some(false),
         _ => None,
     }
+}
+
+pub(super) const REPLICATION_EXAMPLE: &str = "borea every 5 min";
+
+/// Reads `HOST every DURATION`, where the duration is a whole number of minutes.
+pub(super) fn parse_replication(text: &str) -> Option<Replication> {
+    let text = normalize(text);
+    let (host, interval) = text.split_once(" every ")?;
+    let seconds = Unit::Seconds
+        .parse_whole(interval)
+        .filter(|seconds| seconds.is_multiple_of(60))?;
+    Some(Replication {
+        host: host.to_owned(),
+        every_minutes: seconds / 60,
+    })
 }
 
 #[cfg(test)]

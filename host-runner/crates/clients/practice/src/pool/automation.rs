@@ -11,7 +11,7 @@ use uuid::Uuid;
 
 use super::PracticePool;
 use super::clock::whole_seconds;
-use super::host::HostId;
+use super::ids::HostId;
 use crate::Seconds;
 use crate::event::Cause;
 use crate::snapshot::PowerState;

@@ -14,8 +14,8 @@ use uuid::Uuid;
 
 use super::PracticePool;
 use super::clock::whole_seconds;
-use super::host::HostId;
-use super::instance::{Instance, InstanceId};
+use super::ids::{HostId, InstanceId};
+use super::instance::Instance;
 use super::quorum::ClusterStore;
 use crate::snapshot::{PowerState, RunState};
 use crate::{ActionError, EventKind, Seconds};

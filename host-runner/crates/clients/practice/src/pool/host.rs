@@ -1,28 +1,13 @@
 //! State of a simulated host.
 
 use planner::ha::HeartbeatTracker;
-use uuid::Uuid;
 
-use super::instance::InstanceId;
-use super::serial_uuid;
+use super::ids::InstanceId;
 use crate::Seconds;
 use crate::setup::HostConfig;
 use crate::snapshot::PowerState;
 
 const SUSPENDED_WATTS: f64 = 3.0;
-
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) struct HostId(pub u32);
-
-impl HostId {
-    pub fn uuid(self) -> Uuid {
-        serial_uuid(self.0)
-    }
-
-    pub fn from_uuid(id: Uuid) -> Self {
-        Self(id.as_fields().0)
-    }
-}
 
 #[derive(Debug, Clone)]
 #[expect(clippy::struct_excessive_bools, reason = "independent conditions")]

@@ -3,7 +3,8 @@
 use planner::ha::HeartbeatTracker;
 
 use super::PracticePool;
-use super::host::{Host, HostId};
+use super::host::Host;
+use super::ids::HostId;
 use crate::event::Cause;
 use crate::limits::HOSTS_MAX;
 use crate::setup::HostConfig;

@@ -2,29 +2,12 @@
 
 use std::time::Duration;
 
-use uuid::Uuid;
-
-use super::host::HostId;
+use super::clock::MINUTE_S;
+use super::ids::HostId;
 use super::meters::Stopwatch;
-use super::migration::Migration;
-use super::replication::Replica;
-use super::serial_uuid;
 use crate::Seconds;
 use crate::setup::InstanceTemplate;
 use crate::snapshot::RunState;
-
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) struct InstanceId(pub u32);
-
-impl InstanceId {
-    pub fn uuid(self) -> Uuid {
-        serial_uuid(self.0)
-    }
-
-    pub fn from_uuid(id: Uuid) -> Self {
-        Self(id.as_fields().0)
-    }
-}
 
 #[derive(Debug, Clone)]
 pub(super) struct Instance {
@@ -128,5 +111,29 @@ impl Instance {
 
     pub fn is_migrating_to(&self, host: HostId) -> bool {
         self.migration.is_some_and(|migration| migration.to == host)
+    }
+}
+
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Migration {
+    pub to: HostId,
+    pub started_at_s: Seconds,
+    pub ends_at_s: Seconds,
+}
+
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Replica {
+    pub host: HostId,
+    pub every_minutes: u32,
+    /// Time of its data; `None` until the initial replication is complete.
+    pub taken_at_s: Option<Seconds>,
+    pub due_at_s: Seconds,
+}
+
+impl Replica {
+    /// Records a completed replication. The next is due on a full minute, when the clock steps anyway.
+    pub fn complete(&mut self, now_s: Seconds) {
+        self.taken_at_s = Some(now_s);
+        self.due_at_s = (now_s / MINUTE_S + self.every_minutes) * MINUTE_S;
     }
 }

@@ -1,8 +1,8 @@
 //! Creating, starting, stopping, resizing and deleting instances.
 
 use super::PracticePool;
-use super::host::HostId;
-use super::instance::{Instance, InstanceId};
+use super::ids::{HostId, InstanceId};
+use super::instance::Instance;
 use crate::event::Cause;
 use crate::limits::INSTANCES_MAX;
 use crate::setup::InstanceTemplate;

@@ -5,7 +5,8 @@ use std::f64::consts::TAU;
 
 use super::PracticePool;
 use super::clock::MINUTE_S;
-use super::instance::{Instance, InstanceId};
+use super::ids::InstanceId;
+use super::instance::Instance;
 use crate::Seconds;
 use crate::setup::Load;
 

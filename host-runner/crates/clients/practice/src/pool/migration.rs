@@ -1,20 +1,13 @@
 //! Migration of an instance to another host. A running instance keeps serving throughout.
 
 use super::PracticePool;
-use super::host::HostId;
-use super::instance::{Instance, InstanceId};
+use super::ids::{HostId, InstanceId};
+use super::instance::{Instance, Migration};
 use crate::event::Cause;
 use crate::{ActionError, EventKind, Seconds};
 
 /// Throughput of a 10 Gbit/s link after protocol overhead.
 pub(super) const NETWORK_MIB_PER_S: u32 = 1_100;
-
-#[derive(Debug, Clone, Copy)]
-pub(super) struct Migration {
-    pub to: HostId,
-    pub started_at_s: Seconds,
-    pub ends_at_s: Seconds,
-}
 
 pub(super) fn transfer_s(size_mib: u32) -> Seconds {
     size_mib.div_ceil(NETWORK_MIB_PER_S).max(1)

@@ -10,8 +10,8 @@ use planner::{Mib, Pool};
 use uuid::Uuid;
 
 use super::PracticePool;
-use super::host::HostId;
-use super::instance::{Instance, InstanceId};
+use super::ids::{HostId, InstanceId};
+use super::instance::Instance;
 use super::migration::NETWORK_MIB_PER_S;
 use crate::ActionError;
 use crate::action::HostRefusal;

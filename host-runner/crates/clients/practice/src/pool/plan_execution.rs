@@ -5,8 +5,7 @@ use std::collections::VecDeque;
 use planner::plans::{Plan, PowerChange};
 
 use super::PracticePool;
-use super::host::HostId;
-use super::instance::InstanceId;
+use super::ids::{HostId, InstanceId};
 use crate::action::PlannedMigration;
 use crate::event::Cause;
 use crate::snapshot::PowerState;

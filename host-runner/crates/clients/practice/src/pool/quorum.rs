@@ -10,8 +10,7 @@ use planner::ha::{
 use uuid::Uuid;
 
 use super::PracticePool;
-use super::host::HostId;
-use super::instance::InstanceId;
+use super::ids::{HostId, InstanceId};
 use crate::limits::HOSTS_MAX;
 use crate::validation::{check_range, saturating_u32};
 use crate::{ActionError, EventKind, Seconds};

@@ -4,8 +4,8 @@ use planner::ha::lost_writes_s;
 
 use super::PracticePool;
 use super::clock::MINUTE_S;
-use super::host::HostId;
-use super::instance::{Instance, InstanceId};
+use super::ids::{HostId, InstanceId};
+use super::instance::{Instance, Replica};
 use super::migration::transfer_s;
 use crate::setup::Replication;
 use crate::snapshot::RunState;
@@ -13,23 +13,6 @@ use crate::{ActionError, EventKind, Seconds};
 
 /// How long a replica's host may be unreachable before replication switches to another host.
 const RETARGET_DELAY_S: Seconds = 600;
-
-#[derive(Debug, Clone, Copy)]
-pub(super) struct Replica {
-    pub host: HostId,
-    pub every_minutes: u32,
-    /// Time of its data; `None` until the initial replication is complete.
-    pub taken_at_s: Option<Seconds>,
-    pub due_at_s: Seconds,
-}
-
-impl Replica {
-    /// Records a completed replication. The next is due on a full minute, when the clock steps anyway.
-    pub fn complete(&mut self, now_s: Seconds) {
-        self.taken_at_s = Some(now_s);
-        self.due_at_s = (now_s / MINUTE_S + self.every_minutes) * MINUTE_S;
-    }
-}
 
 impl Instance {
     pub(super) fn replicated_at_s(&self) -> Option<Seconds> {

@@ -11,7 +11,8 @@ use planner::autoscaling::{
 use uuid::Uuid;
 
 use super::clock::MINUTE_S;
-use super::instance::{Instance, InstanceId};
+use super::ids::InstanceId;
+use super::instance::Instance;
 use super::{PracticePool, serial_uuid};
 use crate::action::HostRefusal;
 use crate::event::Cause;

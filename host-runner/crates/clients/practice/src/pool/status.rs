@@ -2,8 +2,9 @@
 
 use super::PracticePool;
 use super::group::Group;
-use super::host::{Host, HostId};
-use super::instance::{Instance, InstanceId};
+use super::host::Host;
+use super::ids::{HostId, InstanceId};
+use super::instance::Instance;
 use super::meters::percent;
 use crate::Snapshot;
 use crate::setup::Replication;

@@ -14,10 +14,10 @@ use ts_rs::TS;
 use crate::folder_index::FolderIndex;
 use crate::invocation::validate_shape;
 use crate::model::ProjectModel;
+use crate::name_variables::is_name_variable;
 use crate::paths::{is_within, project_path};
 use crate::ports::PortMapping;
 use crate::problem::{ComposeProblem, ComposeProblemKind as Kind, Problems};
-use crate::published_name::is_name_variable;
 use crate::variables::MissingVariable;
 use crate::yaml::Node;
 

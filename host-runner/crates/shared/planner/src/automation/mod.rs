@@ -1,7 +1,6 @@
 //! Decisions of automatic rebalancing and power saving: when the load justifies migrations, and which hosts
 //! to suspend or wake.
 
-mod keep_awake;
 mod load_history;
 
 use std::collections::BTreeSet;
@@ -9,12 +8,12 @@ use std::time::Duration;
 
 use uuid::Uuid;
 
-pub use self::keep_awake::{keep_awake, remove_awake_placeholders};
 pub use self::load_history::{HostLoad, InstanceLoad, LoadHistory};
 use crate::Pool;
 use crate::inventory::{HostState, Inventory, InventoryError, Mobility};
 use crate::plans::{
     BalanceOptions, ConsolidateOptions, Plan, PowerChange, balance, balance_greedily, consolidate_for_power,
+    keep_awake, remove_awake_placeholders,
 };
 use crate::state::Demand;
 

@@ -13,7 +13,9 @@ mod display;
 mod filters;
 mod policy;
 mod recovery;
+mod recovery_status;
 mod request;
+mod score_inputs;
 mod scoring;
 mod search;
 mod selection;
@@ -24,6 +26,7 @@ pub use filters::{FILTERS, Filter, FilterName, collect_refusals, passes_filters}
 pub use policy::{Policy, PolicyName, RecoveryRule, UnknownPolicy, Weights, WeightsError};
 pub(crate) use recovery::{FailureExposure, assess_failures};
 pub use recovery::{Recoverability, RecoveryAwareChoice, UnrecoverableFailure, n_plus_one};
+pub use recovery_status::{RecoveryStatus, StrandedInstance, UnrecoverableHost};
 pub use request::{HostCandidate, PlacementRequest};
 pub(crate) use selection::refusal_shortfall;
 pub use selection::{

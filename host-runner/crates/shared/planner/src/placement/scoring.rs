@@ -4,67 +4,27 @@
 
 use super::policy::Policy;
 use super::request::{HostCandidate, PlacementRequest};
+use super::score_inputs::{LoadBounds, LoadEstimate, Preference, ScoreInputs};
 use super::weighers::{ScoreTerm, Slope, WEIGHERS, Weigher};
 use crate::inventory::{Activity, AffinityKind};
 use crate::state::{
-    BoundingBox, Demand, HostFlags, HostIndex, HostPoint, PROJECTION_AXES, PlacementSet, RequestSpec,
-    ResolvedTarget, Sites, Symbol, Tags, project_load,
+    BoundingBox, Demand, HostFlags, HostIndex, HostPoint, PROJECTION_AXES, RequestSpec, ResolvedTarget,
+    project_load,
 };
 
-/// A soft affinity rule, resolved once per request.
-#[derive(Debug, Clone, Copy)]
-pub(super) enum Preference<'a> {
-    Tag(AffinityKind, Symbol<Tags>),
-    Site(AffinityKind, Symbol<Sites>),
-    Host(AffinityKind, HostIndex),
-    Group(AffinityKind, &'a PlacementSet),
-    /// The target is not placed yet, so every host satisfies the rule.
-    Satisfied,
-}
-
-/// Scores hosts for one request, caching everything that does not depend on the host.
+/// Scores hosts for one request.
 pub(super) struct Scorer<'a> {
-    pub request: &'a PlacementRequest<'a>,
+    inputs: ScoreInputs<'a>,
     /// The weighers that apply to this request, with weights normalized to sum to 1.
     weighers: Vec<(&'static Weigher, f64)>,
-    /// Requested resources: threads, MiB of memory excluding overhead, MiB of disk.
-    pub requested: [f64; 3],
-    /// Mean load of the ready hosts.
-    pub mean_load: [f64; 3],
-    pub preferences: Vec<Preference<'a>>,
-    /// The instance's current host.
-    pub current_host: Option<HostIndex>,
-}
-
-/// A host's load before and after placing the instance.
-#[derive(Debug, Clone, Copy)]
-pub(super) struct LoadEstimate {
-    pub host: HostIndex,
-    pub flags: HostFlags,
-    pub before: [f64; 3],
-    pub after: [f64; 3],
-    /// Load added by the instance.
-    pub added: [f64; 3],
-}
-
-/// Bounds on the [`LoadEstimate`] of every host in a bounding box. They do not cover preferred hosts.
-#[derive(Debug, Clone, Copy)]
-pub(super) struct LoadBounds {
-    pub flags: HostFlags,
-    pub before_min: [f64; 3],
-    pub after_min: [f64; 3],
-    pub after_max: [f64; 3],
-    pub added_min: [f64; 3],
-    pub added_max: [f64; 3],
 }
 
 impl<'a> Scorer<'a> {
     pub fn new(request: &'a PlacementRequest<'a>, policy: &Policy) -> Self {
         let (pool, spec) = (request.pool, request.spec);
         let running = request.is_running();
-        let mut scorer = Self {
+        let inputs = ScoreInputs {
             request,
-            weighers: Vec::new(),
             requested: requested_resources(spec, request.demand, running),
             mean_load: pool.imbalance().mean().dimensions(),
             preferences: resolve_preferences(request),
@@ -73,14 +33,17 @@ impl<'a> Scorer<'a> {
                 .and_then(|instance| pool.instance(instance).machine),
         };
         let weights = WEIGHERS.iter().zip(policy.weights.by_term());
-        let weighers = weights.filter(|(weigher, weight)| *weight > 0.0 && (weigher.applies)(&scorer));
+        let weighers = weights.filter(|(weigher, weight)| *weight > 0.0 && (weigher.applies)(&inputs));
         let mut weighers: Vec<(&Weigher, f64)> = weighers.collect();
         let total: f64 = weighers.iter().map(|(_, weight)| weight).sum();
         for (_, weight) in &mut weighers {
             *weight /= total;
         }
-        scorer.weighers = weighers;
-        scorer
+        Self { inputs, weighers }
+    }
+
+    pub fn request(&self) -> &'a PlacementRequest<'a> {
+        self.inputs.request
     }
 
     /// Estimates the host's load with the instance on it. An instance already on the host is treated as newly
@@ -88,9 +51,9 @@ impl<'a> Scorer<'a> {
     pub fn estimate(&self, candidate: &HostCandidate<'_>) -> LoadEstimate {
         let mut point = HostPoint::of(candidate.entry);
         if candidate.is_current_host
-            && let Some(instance) = self.request.instance
+            && let Some(instance) = self.inputs.request.instance
         {
-            let own = self.request.pool.instance(instance);
+            let own = self.inputs.request.pool.instance(instance);
             let running = own.activity == Activity::Running;
             let added = added_load(
                 &point,
@@ -109,7 +72,7 @@ impl<'a> Scorer<'a> {
 
     /// Estimates the load of a host that does not have the instance yet.
     pub fn estimate_new_host(&self, host: HostIndex, point: &HostPoint) -> LoadEstimate {
-        let added = added_load(point, self.requested, self.request.is_running());
+        let added = added_load(point, self.inputs.requested, self.inputs.request.is_running());
         LoadEstimate {
             host,
             flags: point.marks,
@@ -120,9 +83,9 @@ impl<'a> Scorer<'a> {
     }
 
     fn load_bounds(&self, bounding_box: &BoundingBox) -> LoadBounds {
-        let running = self.request.is_running();
-        let added_min = added_load(&bounding_box.low, self.requested, running);
-        let added_max = added_load(&bounding_box.high, self.requested, running);
+        let running = self.inputs.request.is_running();
+        let added_min = added_load(&bounding_box.low, self.inputs.requested, running);
+        let added_max = added_load(&bounding_box.high, self.inputs.requested, running);
         LoadBounds {
             flags: bounding_box.low.marks,
             before_min: bounding_box.low.load,
@@ -136,7 +99,7 @@ impl<'a> Scorer<'a> {
     /// Returns the weighted sum of all terms, in 0..=1.
     pub fn score(&self, estimate: &LoadEstimate) -> f64 {
         self.weighers.iter().fold(0.0, |score, (weigher, share)| {
-            score + share * (weigher.value)(self, estimate)
+            score + share * (weigher.value)(&self.inputs, estimate)
         })
     }
 
@@ -148,8 +111,8 @@ impl<'a> Scorer<'a> {
         let bounds = self.load_bounds(bounding_box);
         let (mut score, mut rising, mut falling) = (0.0, [0.0; 3], [0.0; 3]);
         for (weigher, share) in &self.weighers {
-            score += share * (weigher.upper_bound)(self, &bounds);
-            let (sum, slope) = match (weigher.slope)(self, &bounds) {
+            score += share * (weigher.upper_bound)(&self.inputs, &bounds);
+            let (sum, slope) = match (weigher.slope)(&self.inputs, &bounds) {
                 Slope::None => continue,
                 Slope::FromMin(slope) => (&mut falling, slope),
                 Slope::FromMax(slope) => (&mut rising, slope),
@@ -189,7 +152,7 @@ impl<'a> Scorer<'a> {
         weighers
             .map(|(weigher, weight)| ScoreTerm {
                 name: weigher.name,
-                value: (weigher.value)(self, estimate),
+                value: (weigher.value)(&self.inputs, estimate),
                 weight: *weight,
             })
             .collect()
@@ -199,11 +162,12 @@ impl<'a> Scorer<'a> {
     /// Bounding boxes cannot account for these.
     pub fn preferred_hosts(&self) -> Vec<HostIndex> {
         let mut preferred: Vec<HostIndex> = self
+            .inputs
             .current_host
             .into_iter()
-            .chain(self.request.spec.hint)
+            .chain(self.inputs.request.spec.hint)
             .collect();
-        for preference in &self.preferences {
+        for preference in &self.inputs.preferences {
             match preference {
                 Preference::Host(AffinityKind::Together, host) => preferred.push(*host),
                 Preference::Group(AffinityKind::Together, members) => {

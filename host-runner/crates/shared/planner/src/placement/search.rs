@@ -38,7 +38,7 @@ impl ScoredHost {
 /// With an up-to-date index (see [`Pool::refresh_index`]) and no sampling, this visits few hosts yet returns
 /// exactly what scoring every host would.
 pub(super) fn shortlist(scorer: &Scorer<'_>, policy: &Policy, limit: usize) -> Vec<ScoredHost> {
-    let pool = scorer.request.pool;
+    let pool = scorer.request().pool;
     let mut search = HostSearch {
         scorer,
         limit: limit.max(1),
@@ -63,7 +63,7 @@ pub(super) fn shortlist(scorer: &Scorer<'_>, policy: &Policy, limit: usize) -> V
 
 /// Returns the only possible hosts if a pin or a hard affinity rule restricts the choice, otherwise `None`.
 fn restricted_hosts(scorer: &Scorer<'_>) -> Option<Vec<HostIndex>> {
-    let request = scorer.request;
+    let request = scorer.request();
     let pool = request.pool;
     let hosts_of = |set: &PlacementSet| {
         let others = set
@@ -119,7 +119,7 @@ impl HostSearch<'_> {
 
     /// Adds the host to the shortlist if it ranks high enough and passes the filters.
     fn consider(&mut self, host: HostIndex) {
-        let candidate = self.scorer.request.on(host);
+        let candidate = self.scorer.request().on(host);
         let score = self.scorer.score(&self.scorer.estimate(&candidate));
         let scored = ScoredHost { host, score };
         if self.qualifies(&scored) && passes_filters(&candidate) {
@@ -130,10 +130,10 @@ impl HostSearch<'_> {
     fn rank_all_feasible(self) -> Vec<ScoredHost> {
         let Self { scorer, limit, .. } = self;
         let candidates = scorer
-            .request
+            .request()
             .pool
             .hosts()
-            .map(|(host, _)| scorer.request.on(host));
+            .map(|(host, _)| scorer.request().on(host));
         let mut list: Vec<ScoredHost> = candidates
             .filter(passes_filters)
             .map(|candidate| ScoredHost {
@@ -154,13 +154,13 @@ impl HostSearch<'_> {
 
     /// Samples hosts uniformly without replacement until `sample_size` of them have passed the filters.
     fn consider_sample(&mut self, seed: u32, sample_size: u32) {
-        let pool = self.scorer.request.pool;
+        let pool = self.scorer.request().pool;
         let mut remaining = sample_size;
         for host in ShuffledHosts::new(pool, self.scorer, seed) {
             if remaining == 0 {
                 return;
             }
-            let candidate = self.scorer.request.on(host);
+            let candidate = self.scorer.request().on(host);
             if passes_filters(&candidate) {
                 let score = self.scorer.score(&self.scorer.estimate(&candidate));
                 self.insert(ScoredHost { host, score });
@@ -172,7 +172,7 @@ impl HostSearch<'_> {
     /// Searches the tree depth first, best child first, pruning subtrees that cannot fit the instance or
     /// improve the shortlist.
     fn branch_and_bound(&mut self, index: &HostTree, preferred: &[HostIndex]) {
-        let needed = HostFlags::needed_by(self.scorer.request.spec);
+        let needed = HostFlags::needed_by(self.scorer.request().spec);
         let Some(root) = index.root() else { return };
         let mut stack: Vec<(ScoredHost, &HostTreeNode)> = Vec::with_capacity(64);
         stack.extend(self.bound_node(root, needed));
@@ -202,7 +202,7 @@ impl HostSearch<'_> {
                         };
                         if self.qualifies(&scored)
                             && preferred.binary_search(host).is_err()
-                            && passes_filters(&self.scorer.request.on(*host))
+                            && passes_filters(&self.scorer.request().on(*host))
                         {
                             self.insert(scored);
                         }
@@ -230,7 +230,7 @@ impl HostSearch<'_> {
 
     /// Returns false if the bounding box proves that none of its hosts passes the filters.
     fn may_fit(&self, bounds: &BoundingBox, needed: HostFlags) -> bool {
-        let request = self.scorer.request;
+        let request = self.scorer.request();
         let spec = request.spec;
         let best_case = &bounds.low;
         let is_schedulable = best_case.marks.has(HostFlags::READY)
@@ -265,7 +265,7 @@ struct ShuffledHosts {
 impl ShuffledHosts {
     fn new(pool: &Pool, scorer: &Scorer<'_>, seed: u32) -> Self {
         let mut rng_seed = [0_u8; 32];
-        let instance = scorer.request.instance.map_or(u32::MAX, |instance| instance.0);
+        let instance = scorer.request().instance.map_or(u32::MAX, |instance| instance.0);
         let placed: u64 = u64::from(pool.placed());
         let inputs = [
             u64::from(seed),

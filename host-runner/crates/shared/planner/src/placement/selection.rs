@@ -174,7 +174,7 @@ fn explain_with_scorer(
     host: HostIndex,
     compared_with: Option<HostIndex>,
 ) -> Explanation {
-    let candidate = scorer.request.on(host);
+    let candidate = scorer.request().on(host);
     let estimate = scorer.estimate(&candidate);
     let filters: Vec<FilterResult> = FILTERS
         .iter()
@@ -185,7 +185,7 @@ fn explain_with_scorer(
         .collect();
     let other = compared_with
         .filter(|other| *other != host)
-        .map(|other| (other, scorer.estimate(&scorer.request.on(other))));
+        .map(|other| (other, scorer.estimate(&scorer.request().on(other))));
     let other_terms = other.as_ref().map(|(_, estimate)| scorer.terms(estimate));
     let terms = scorer
         .terms(&estimate)
@@ -210,7 +210,7 @@ fn explain_with_scorer(
         terms: terms.collect(),
         score: scorer.score(&estimate),
         compared_with: other.map(|(other, estimate)| {
-            let entry = scorer.request.pool.host(other);
+            let entry = scorer.request().pool.host(other);
             ComparedHost {
                 machine: entry.id,
                 name: (*entry.name).to_owned(),

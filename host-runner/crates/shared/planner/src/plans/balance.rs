@@ -2,15 +2,14 @@
 
 use std::collections::BTreeSet;
 
-use super::cost_benefit::Violations;
 use super::draft::{MigrationContext, PlanDraft, PlanOutcome, migrated_ids};
 use super::error::PlanError;
+use super::goal_search::{GoalSearch, SearchMode, Violations};
 #[cfg(feature = "optimal")]
 use super::local_search::rebalance_towards;
 use super::local_search::{best_gain, can_anneal, is_overloaded, prune, rebalance, required_gain};
 use super::metrics::{left_out_instance, nearest_host};
 use super::options::BalanceOptions;
-use super::phases::{GoalSearch, SearchMode};
 use super::plan::{LeftOut, LeftOutReason, MoveReason, Plan, PlanKind, Solver, SolverUsed};
 use super::rules::{MigrationRules, cooldown_remaining_s, mobility, violated_affinity};
 use crate::placement::{Policy, Recoverability};

@@ -4,35 +4,10 @@
 //! the prefixes of a migration sequence, so that the optional ones together gain more than they cost.
 
 use super::draft::{MigrationContext, imbalance_gain};
+use super::goal_search::{GoalSearch, Violations};
 use super::order::ScheduledMigration;
-use super::phases::GoalSearch;
 use super::plan::MoveReason;
 use crate::Pool;
-
-/// The problems that mandatory migrations fix. Lower is better, and an affinity violation outweighs any
-/// overload.
-#[derive(Debug, Clone, Copy, PartialEq, Default)]
-pub(super) struct Violations {
-    /// Number of instances whose host violates one of their affinity rules.
-    pub(super) misplaced: usize,
-    /// Total CPU use above the overload threshold, in threads.
-    pub(super) overload_threads: f64,
-}
-
-impl Violations {
-    /// Tolerance for floating-point sums, whose last digits depend on the order of addition.
-    const TOLERANCE_THREADS: f64 = 1e-9;
-
-    pub(super) fn is_empty(self) -> bool {
-        self == Self::default()
-    }
-
-    pub(super) fn is_less_than(self, other: Self) -> bool {
-        self.misplaced < other.misplaced
-            || (self.misplaced == other.misplaced
-                && self.overload_threads < other.overload_threads - Self::TOLERANCE_THREADS)
-    }
-}
 
 /// Combined cost and benefit of a sequence of migrations.
 #[derive(Debug, Clone, Copy, Default)]

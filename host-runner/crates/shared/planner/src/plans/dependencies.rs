@@ -8,36 +8,10 @@ use thiserror::Error;
 use ts_rs::TS;
 use uuid::Uuid;
 
-use super::plan::{Plan, PowerChange};
+use super::plan::{HostDependency, InstanceDependency, Plan, PlanDependencies, PowerChange};
 use crate::Pool;
 use crate::inventory::{Activity, HostState};
 use crate::state::{HostEntry, HostIndex, InstanceEntry, RequestSpec, ResolvedDisk, ResolvedTarget};
-
-/// State of a host that a plan depends on, recorded at planning time.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, TS)]
-pub struct HostDependency {
-    /// Host ID.
-    pub machine: Uuid,
-    /// Host name.
-    pub name: String,
-    /// Digest of the host's state, resources and capabilities, excluding disk capacity.
-    pub offer: String,
-    /// Digest of the host's instances and their requirements.
-    pub held: String,
-}
-
-/// State of an instance that a plan migrates, recorded at planning time.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, TS)]
-pub struct InstanceDependency {
-    /// Instance ID.
-    pub instance: Uuid,
-    /// Instance name.
-    pub name: String,
-    /// The instance's host at planning time; absent if it had none.
-    pub machine: Option<Uuid>,
-    /// Digest of the instance's requirements.
-    pub needs: String,
-}
 
 /// The first change found that invalidates a plan.
 #[derive(Debug, Clone, PartialEq, Eq, Error, Serialize, Deserialize, TS)]
@@ -104,16 +78,6 @@ impl fmt::Display for CurrentHost<'_> {
             None => f.write_str("no longer on any host"),
         }
     }
-}
-
-/// The pool state that a plan depends on.
-#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize, TS)]
-pub struct PlanDependencies {
-    /// Migration sources and destinations, hosts that are woken or suspended, and the host being drained or
-    /// recovered.
-    pub machines: Vec<HostDependency>,
-    /// Instances that the plan migrates.
-    pub instances: Vec<InstanceDependency>,
 }
 
 impl PlanDependencies {

@@ -5,16 +5,17 @@ use std::collections::BTreeSet;
 
 use uuid::Uuid;
 
-use super::dependencies::{PlanDependencies, collect_dependencies};
+use super::dependencies::collect_dependencies;
 use super::exchanges::label_exchanges;
 use super::metrics::{FailureAssessment, assess_recovery, pool_metrics};
 use super::migration_time;
 use super::order::{BlockedMigration, MigrationSchedule, ScheduledMigration, order_migrations};
 use super::plan::{
-    LeftOut, LeftOutReason, Move, MoveReason, Plan, PlanKind, PowerChange, SolverUsed, Step, StrandedInstance,
+    LeftOut, LeftOutReason, Move, MoveReason, Plan, PlanDependencies, PlanKind, PowerChange, SolverUsed, Step,
 };
 use super::rules::{MigrationRules, mobility};
 use crate::inventory::{HostState, Mobility};
+use crate::placement::StrandedInstance;
 use crate::state::{HostIndex, InstanceIndex};
 use crate::{Pool, Refusal};
 

@@ -6,12 +6,13 @@ use super::draft::{PlanDraft, PlanOutcome};
 use super::error::PlanError;
 use super::metrics::{describe_stranded, describe_unplaced, left_out_instance};
 use super::options::DrainOptions;
-use super::plan::{MoveReason, Plan, PlanKind, Solver, SolverUsed, StrandedInstance};
+use super::plan::{MoveReason, Plan, PlanKind, Solver, SolverUsed};
 use super::reasons::ReasonClassifier;
 use super::reassign::{ReassignOptions, Reassignment, reassign};
 use super::rules::{MigrationRules, mobility};
 use crate::Pool;
 use crate::inventory::HostState;
+use crate::placement::StrandedInstance;
 use crate::state::{HostIndex, InstanceIndex};
 
 /// Plans the migration of every instance off a host, migrating as few other instances as possible.

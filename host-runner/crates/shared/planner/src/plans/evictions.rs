@@ -1,8 +1,8 @@
 //! Finds instances to evict from a host so that another instance fits there.
 
+use super::masks::in_mask;
 use super::migration_time;
 use super::options::MoveCost;
-use super::reassign::in_mask;
 use super::rules::{MigrationRules, mobility};
 use crate::Pool;
 use crate::inventory::{Activity, HostState};

@@ -4,10 +4,10 @@ use uuid::Uuid;
 
 use super::disks::disks_at_stake;
 use super::order::BlockedMigration;
-use super::plan::{LeftOut, LeftOutReason, PoolState, RecoveryStatus, StrandedInstance};
+use super::plan::{LeftOut, LeftOutReason, PoolState};
 use super::rules::{MigrationRules, mobility};
 use crate::inventory::HostState;
-use crate::placement::{self, FailureExposure, Policy, refusal_shortfall};
+use crate::placement::{self, FailureExposure, Policy, RecoveryStatus, StrandedInstance, refusal_shortfall};
 use crate::state::{HostIndex, InstanceIndex};
 use crate::{Pool, Refusal};
 

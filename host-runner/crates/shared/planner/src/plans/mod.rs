@@ -16,7 +16,10 @@ mod drain;
 mod error;
 mod evictions;
 mod exchanges;
+mod goal_search;
+mod keep_awake;
 mod local_search;
+mod masks;
 mod metrics;
 mod migration_time;
 mod optimal;
@@ -38,18 +41,19 @@ pub use balance::balance;
 pub(crate) use balance::balance_greedily;
 pub use consolidate::consolidate;
 pub(crate) use consolidate::consolidate_for_power;
-pub use dependencies::{HostDependency, InstanceDependency, PlanDependencies, StalePlanError};
+pub use dependencies::StalePlanError;
 pub use disks::{DisksAtStake, HostDisks, InstanceDisks, disks_at_stake, disks_of};
 pub use drain::drain;
 pub use error::PlanError;
+pub use keep_awake::{keep_awake, remove_awake_placeholders};
 pub use metrics::pool_state;
 pub use options::{
     BalanceOptions, ConsolidateOptions, CpuLimit, DrainOptions, Edit, MoveCost, RecoverOptions,
     SolverOptions, WhatIfOptions,
 };
 pub use plan::{
-    LeftOut, LeftOutReason, Move, MoveReason, Plan, PlanKind, PlanReport, PoolState, PowerChange,
-    RecoveryStatus, Solver, SolverUsed, StaysAwakeReason, Step, StrandedInstance, UnrecoverableHost,
+    HostDependency, InstanceDependency, LeftOut, LeftOutReason, Move, MoveReason, Plan, PlanDependencies,
+    PlanKind, PlanReport, PoolState, PowerChange, Solver, SolverUsed, StaysAwakeReason, Step,
 };
 pub use recover::recover;
 pub use what_if::{EDITS_MAX, what_if};

@@ -4,56 +4,19 @@
 //! permitted and pay off. Planning ends when a phase finds none. A phase depends only on the placement it
 //! starts from, so planning again from the result yields an empty plan.
 
-use super::cost_benefit::{CostBenefit, Violations, evaluate_prefixes, is_mandatory};
-use super::draft::{
-    MigrationContext, PlanDraft, PlanOutcome, RejectedMigrations, describe_steps, imbalance_gain,
-};
+use super::cost_benefit::{CostBenefit, evaluate_prefixes, is_mandatory};
+use super::draft::{PlanDraft, PlanOutcome, RejectedMigrations, describe_steps, imbalance_gain};
+use super::goal_search::{GoalSearch, SearchMode, Violations};
 use super::metrics::{FailureAssessment, assess_recovery, assess_recovery_within};
 use super::order::best_first::{Benefit, best_first};
 use super::order::{BlockedMigration, MigrationSchedule};
-use super::plan::MoveReason;
 use super::round_trips::remove_round_trips;
 use crate::Pool;
 use crate::placement::FailureExposure;
-use crate::state::InstanceIndex;
 
 /// Maximum number of phases in a plan. Each lowers the imbalance by more than its migrations cost, so phases
 /// shrink and converge.
 const PHASES_MAX: u32 = 64;
-
-/// How a search may look for a goal placement.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum SearchMode {
-    /// Use every technique, including simulated annealing.
-    Aggressive,
-    /// Use only single migrations and swaps.
-    Greedy,
-    /// Like `Greedy`, but reject optional migrations that would exceed this failure exposure.
-    PreserveRecovery(FailureExposure),
-    /// Make only mandatory migrations, within this failure exposure if possible.
-    MandatoryOnly(FailureExposure),
-}
-
-/// Finds goal placements and values the migrations that lead to them.
-pub(super) trait GoalSearch {
-    /// Returns a goal placement that is at most `migrations_max` migrations away from `pool`.
-    fn find_goal(&self, pool: &Pool, mode: SearchMode, migrations_max: u32) -> Pool;
-
-    /// Returns whether [`SearchMode::Aggressive`] can find a different goal than [`SearchMode::Greedy`].
-    fn uses_annealing(&self, pool: &Pool) -> bool;
-
-    /// Returns `to` without the migrations from `from` that are not worth their cost.
-    fn prune(&self, from: &Pool, to: &Pool) -> Pool;
-
-    /// Returns the violations in the pool that must be fixed.
-    fn violations(&self, pool: &Pool) -> Violations;
-
-    /// Returns the gain needed to justify migrating the instance off its current host.
-    fn required_gain(&self, pool: &Pool, instance: InstanceIndex) -> f64;
-
-    /// Returns the reason for a migration.
-    fn reason(&self, context: &MigrationContext<'_>) -> MoveReason;
-}
 
 impl PlanDraft<'_> {
     /// Builds a plan phase by phase, until `search` finds no permitted phase that pays off. Searching again

@@ -5,10 +5,10 @@ use ts_rs::TS;
 use utoipa::ToSchema;
 use uuid::Uuid;
 
-use super::dependencies::PlanDependencies;
 use super::disks::{DisksAtStake, HostDisks};
 use crate::Refusal;
 use crate::inventory::Mobility;
+use crate::placement::{RecoveryStatus, StrandedInstance};
 use crate::state::Load;
 
 /// The purpose of a plan.
@@ -256,56 +256,6 @@ pub struct LeftOut {
     pub reason: LeftOutReason,
 }
 
-/// An instance that cannot be placed on any host.
-#[derive(Debug, Clone, PartialEq, Serialize, Deserialize, TS)]
-pub struct StrandedInstance {
-    /// Instance ID.
-    pub instance: Uuid,
-    /// Instance name.
-    pub name: String,
-    /// The host with the smallest shortfall, or the intended destination if the migration could not be
-    /// scheduled; absent if there is no other host.
-    pub nearest: Option<Uuid>,
-    /// Why that host cannot take the instance; never empty if `nearest` is present.
-    pub refusals: Vec<Refusal>,
-}
-
-/// An additional host whose failure would be unrecoverable.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, TS)]
-pub struct UnrecoverableHost {
-    /// Host ID.
-    pub machine: Uuid,
-    /// Host name.
-    pub name: String,
-    /// Number of instances that its failure would strand.
-    pub stranded: u32,
-}
-
-/// N+1 status: whether the remaining hosts could absorb the failure of any single host.
-#[derive(Debug, Clone, PartialEq, Serialize, Deserialize, TS)]
-#[serde(tag = "verdict", rename_all = "snake_case")]
-pub enum RecoveryStatus {
-    /// Every single host failure is recoverable.
-    Recoverable,
-    /// Not assessed, because the check is too slow for planning in a pool of more than 100,000 instances. Use
-    /// [`placement::n_plus_one`](crate::placement::n_plus_one) to run it anyway.
-    NotJudged,
-    /// At least one host failure is unrecoverable; the first is described in detail.
-    Stranding {
-        /// ID of the host whose failure is unrecoverable.
-        failure: Uuid,
-        /// Host name.
-        name: String,
-        /// The instances that its failure would strand.
-        stranded: Vec<StrandedInstance>,
-        /// Total number of hosts whose failure is unrecoverable.
-        failures: u32,
-        /// The other such hosts, up to 20.
-        #[serde(default)]
-        also: Vec<UnrecoverableHost>,
-    },
-}
-
 /// Summary metrics of a pool at one point in time.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, TS)]
 pub struct PoolState {
@@ -368,4 +318,40 @@ pub struct PlanReport {
     pub plan: Plan,
     /// Computation time, in milliseconds.
     pub took_ms: f64,
+}
+
+/// State of a host that a plan depends on, recorded at planning time.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, TS)]
+pub struct HostDependency {
+    /// Host ID.
+    pub machine: Uuid,
+    /// Host name.
+    pub name: String,
+    /// Digest of the host's state, resources and capabilities, excluding disk capacity.
+    pub offer: String,
+    /// Digest of the host's instances and their requirements.
+    pub held: String,
+}
+
+/// State of an instance that a plan migrates, recorded at planning time.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, TS)]
+pub struct InstanceDependency {
+    /// Instance ID.
+    pub instance: Uuid,
+    /// Instance name.
+    pub name: String,
+    /// The instance's host at planning time; absent if it had none.
+    pub machine: Option<Uuid>,
+    /// Digest of the instance's requirements.
+    pub needs: String,
+}
+
+/// The pool state that a plan depends on.
+#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize, TS)]
+pub struct PlanDependencies {
+    /// Migration sources and destinations, hosts that are woken or suspended, and the host being drained or
+    /// recovered.
+    pub machines: Vec<HostDependency>,
+    /// Instances that the plan migrates.
+    pub instances: Vec<InstanceDependency>,
 }

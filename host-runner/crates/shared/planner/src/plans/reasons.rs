@@ -1,8 +1,8 @@
 //! Determines the reason for each migration in a drain or recovery plan.
 
 use super::draft::MigrationContext;
+use super::masks::{in_mask, instance_mask};
 use super::plan::MoveReason;
-use super::reassign::{in_mask, instance_mask};
 use crate::Pool;
 use crate::state::InstanceIndex;
 

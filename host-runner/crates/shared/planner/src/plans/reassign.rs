@@ -11,6 +11,7 @@ use rand_chacha::ChaCha8Rng;
 
 use super::affinity_groups::{group_fits, has_affinity, must_colocate};
 use super::evictions::{EvictionOption, EvictionSearch};
+use super::masks::{in_mask, instance_mask};
 use super::migration_time;
 use super::options::MoveCost;
 use super::rules::MigrationRules;
@@ -206,21 +207,6 @@ fn group_by_affinity(pool: &Pool, order: &[InstanceIndex]) -> Vec<Vec<InstanceIn
         }
     }
     groups
-}
-
-/// Returns a mask over all of the pool's instances in which `instances` are set.
-pub(super) fn instance_mask(pool: &Pool, instances: &[InstanceIndex]) -> Vec<bool> {
-    let mut mask = vec![false; pool.instances().len()];
-    for instance in instances {
-        if let Some(flag) = mask.get_mut(instance.0 as usize) {
-            *flag = true;
-        }
-    }
-    mask
-}
-
-pub(super) fn in_mask(mask: &[bool], instance: InstanceIndex) -> bool {
-    mask.get(instance.0 as usize).copied().unwrap_or(false)
 }
 
 fn ready_hosts(pool: &Pool) -> impl Iterator<Item = HostIndex> + '_ {

@@ -9,12 +9,13 @@ use super::draft::{MigrationContext, PlanDraft, PlanOutcome};
 use super::error::PlanError;
 use super::metrics::{describe_unplaced, left_out_instance};
 use super::options::RecoverOptions;
-use super::plan::{LeftOut, LeftOutReason, MoveReason, Plan, PlanKind, Solver, SolverUsed, StrandedInstance};
+use super::plan::{LeftOut, LeftOutReason, MoveReason, Plan, PlanKind, Solver, SolverUsed};
 use super::reasons::ReasonClassifier;
 use super::reassign::{ReassignOptions, Reassignment, reassign};
 use super::rules::{MigrationRules, mobility};
 use crate::Pool;
 use crate::inventory::{Activity, HostState};
+use crate::placement::StrandedInstance;
 use crate::state::InstanceIndex;
 
 /// Plans the restart of an unreachable host's instances on other hosts, highest priority first, migrating as

@@ -8,7 +8,7 @@ use zip::ZipArchive;
 
 use super::archive_disk::is_metadata;
 use super::chunks::{join_chunks, parse_chunk_name};
-use super::disk::{DiskInput, copy_to, staged_input};
+use super::disk_input::{DiskInput, copy_to, staged_input};
 use super::error::invalid_input;
 use super::file_slice::{FileSlice, SliceReader};
 use super::formats::{DetectedFormat, EXTRACT_FIRST_REMEDY, detect_format};

@@ -3,7 +3,7 @@
 use std::io::{BufReader, Read as _};
 
 use super::decompress::decoder_for;
-use super::disk::DiskInput;
+use super::disk_input::DiskInput;
 use super::error::invalid_input;
 use super::file_slice::FileSlice;
 use super::formats::{ContainerFormat, DetectedFormat, detect_format, detect_from_header};

@@ -9,6 +9,7 @@ use std::sync::atomic::Ordering;
 
 use super::archive::ArchiveExtractor;
 use super::decompress::{CountingReader, decoder_for, decompression_error};
+use super::disk_input::{DiskInput, copy, copy_to, staged_input};
 use super::error::{input_io_error, invalid_input};
 use super::file_slice::FileSlice;
 use super::formats::{CompressionFormat, ContainerFormat, DetectedFormat, detect_format, detect_from_header};
@@ -19,7 +20,6 @@ use super::vmdk::{ExtentData, VmdkDescriptor};
 use super::{DISK_BYTES_MAX, DiskFormat, DiskImport, DiskSource, ImportError, base_name, in_use, open_input};
 use super::{archive_disk, truncation, vmdk_extent};
 use crate::images::publish::StagingArea;
-use crate::sys::sparse;
 
 /// Limits nesting, such as a compressed archive that contains a compressed disk.
 const NESTING_DEPTH_MAX: usize = 5;
@@ -34,22 +34,6 @@ pub(super) struct RawDisk {
     pub(super) name: String,
     /// Whether this is a bootable CD, which is attached next to the instance's disk.
     pub(super) is_cd: bool,
-}
-
-/// Input of the next conversion step.
-pub(super) enum DiskInput {
-    /// All or part of a file that must not be modified or renamed.
-    Borrowed(FileSlice),
-    /// A staging file that belongs to this import.
-    Staged(FileSlice, StagingFile),
-}
-
-impl DiskInput {
-    pub(super) fn slice(&self) -> &FileSlice {
-        match self {
-            Self::Borrowed(slice) | Self::Staged(slice, _) => slice,
-        }
-    }
 }
 
 /// Reads a disk and converts it to raw. Fails if an input file is open for writing or changes meanwhile.
@@ -85,43 +69,6 @@ pub(super) fn stage_raw(
         guard.check()?;
     }
     Ok(raw)
-}
-
-/// Copies a file, preserving holes. Uses a reflink if possible.
-pub(super) fn copy(
-    from: &FileSlice,
-    to: &StagingFile,
-    step: ImportStep,
-    on_progress: ImportCallback<'_>,
-) -> Result<(), ImportError> {
-    let is_entire = |file: &&fs::File| {
-        file.metadata()
-            .is_ok_and(|metadata| metadata.len() == from.length())
-    };
-    if from
-        .local_file()
-        .filter(is_entire)
-        .is_some_and(|file| sparse::reflink(file, to.file()))
-    {
-        return report_progress(on_progress, step, from.length(), Some(from.length()));
-    }
-    to.set_length(from.length())?;
-    copy_to(from, to, 0, (step, from.length()), on_progress)
-}
-
-pub(super) fn copy_to(
-    from: &FileSlice,
-    to: &StagingFile,
-    start: u64,
-    (step, total): (ImportStep, u64),
-    on_progress: ImportCallback<'_>,
-) -> Result<(), ImportError> {
-    let everything = 0..from.length();
-    from.read_ranges(&[everything], &mut |_, bytes, offset| {
-        let offset = offset + start;
-        to.write(bytes, offset).map_err(|err| to.write_error(err))?;
-        report_progress(on_progress, step, offset + bytes.len() as u64, Some(total))
-    })
 }
 
 /// State of one conversion to raw.
@@ -462,13 +409,6 @@ pub(super) fn vmdk_snapshot_error(disk: &str, parent: &str) -> ImportError {
         format!("a snapshot (delta disk) of {parent:?}"),
         "delete the VM's snapshots in its hypervisor, or export it as an OVA and import that",
     )
-}
-
-/// Wraps a finished staging file as the input of the next step.
-pub(super) fn staged_input(target: StagingFile, name: String) -> Result<DiskInput, ImportError> {
-    let file = target.file().try_clone().map_err(|err| target.write_error(err))?;
-    let slice = FileSlice::from_file(file, target.path().to_owned(), name)?;
-    Ok(DiskInput::Staged(slice, target))
 }
 
 const OMIT_FORMAT_REMEDY: &str = "omit --format to detect the format from the content";

@@ -12,6 +12,7 @@ mod container;
 mod decompress;
 mod disk;
 mod disk_copier;
+mod disk_input;
 mod el_torito;
 mod error;
 mod file_slice;
@@ -297,7 +298,7 @@ fn add_copy(
     on_progress: ImportCallback<'_>,
 ) -> Result<BlobRef, ImportError> {
     let target = StagingFile::new(staging.dir().join("copy"))?;
-    disk::copy(file, &target, step, on_progress)?;
+    disk_input::copy(file, &target, step, on_progress)?;
     finalize_blob(staging, &target, DigestAlgorithm::Sha256, on_progress)
 }
 

@@ -8,7 +8,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use super::archive::{ArchiveExtractor, corrupt_archive, unreadable_zip};
 use super::decompress::{CountingReader, decoder_for, decompression_error};
-use super::disk::{DiskInput, staged_input};
+use super::disk_input::{DiskInput, staged_input};
 use super::error::invalid_input;
 use super::file_slice::FileSlice;
 use super::formats::{

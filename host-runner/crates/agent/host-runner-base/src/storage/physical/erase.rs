@@ -8,7 +8,8 @@ use std::time::{Duration, Instant};
 
 use api::{DiskToErase, Mib, PhysicalDisk, PhysicalDiskUse};
 
-use super::inventory::{BlockDevice, DiskInventory, HostStorages, describe};
+use super::block_device::BlockDevice;
+use super::inventory::{DiskInventory, HostStorages, describe};
 use super::{DiskError, program};
 use crate::sys::process_stat::find_user_of;
 

@@ -2,82 +2,39 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
 use api::{Mib, PhysicalDisk, PhysicalDiskHealth, PhysicalDiskUse};
-use serde::{Deserialize, Deserializer};
-use serde_json::Value;
+use serde::{Deserialize, Serialize};
+use uuid::Uuid;
 
-use super::volume::{DiskVolume, LABEL};
-use super::{DiskError, mirror, program};
+use super::block_device::{BlockDevice, text, uuid_of};
+use super::{DiskError, md_array, program};
 use crate::sys::mounts::zfs_id;
 
 const COLUMNS: &str = "NAME,KNAME,TYPE,SIZE,MODEL,SERIAL,TRAN,RO,FSTYPE,PTTYPE,LABEL,UUID,MOUNTPOINT";
 /// Block devices that call themselves disks, but are memory, network volumes or volumes of ZFS.
 const VIRTUAL_PREFIXES: [&str; 7] = ["zram", "ram", "nbd", "rbd", "drbd", "zd", "fd"];
-pub(super) const RAID_MEMBER: &str = "linux_raid_member";
 
-/// A disk, or a partition or volume on it.
-#[derive(Debug, Clone, Default, Deserialize)]
-#[serde(default)]
-pub(super) struct BlockDevice {
-    pub kname: String,
-    #[serde(rename = "type")]
-    pub kind: String,
-    #[serde(deserialize_with = "number")]
-    pub size: u64,
-    model: Option<String>,
-    serial: Option<String>,
-    tran: Option<String>,
-    #[serde(deserialize_with = "number")]
-    ro: u64,
-    pub fstype: Option<String>,
-    pttype: Option<String>,
-    pub label: Option<String>,
-    pub uuid: Option<String>,
-    mountpoint: Option<String>,
-    pub children: Vec<BlockDevice>,
+/// A file system of the agent's making.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub struct DiskVolume {
+    /// UUID of the file system.
+    pub uuid: Uuid,
+    /// UUID of the mdadm array that it is on.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub mirror: Option<Uuid>,
 }
 
-/// Before util-linux 2.33, numbers and flags are strings.
-fn number<'de, D: Deserializer<'de>>(deserializer: D) -> Result<u64, D::Error> {
-    Ok(match Value::deserialize(deserializer)? {
-        Value::Bool(flag) => flag.into(),
-        Value::String(text) => text.parse().unwrap_or(0),
-        other => other.as_u64().unwrap_or(0),
-    })
-}
-
-fn text(value: Option<&String>) -> Option<String> {
-    let text: String = value?
-        .trim()
-        .chars()
-        .filter(|character| !character.is_control())
-        .collect();
-    (!text.is_empty()).then_some(text)
-}
-
-impl BlockDevice {
-    pub fn path(&self) -> PathBuf {
-        Path::new("/dev").join(&self.kname)
-    }
-
-    /// Returns this device and all that are built on it.
-    pub fn tree(&self) -> Vec<&Self> {
-        std::iter::once(self)
-            .chain(self.children.iter().flat_map(Self::tree))
-            .collect()
-    }
-
-    /// Returns the disk itself and its partitions.
-    pub fn with_partitions(&self) -> impl Iterator<Item = &Self> {
-        std::iter::once(self).chain(self.children.iter().filter(|child| child.kind == "part"))
-    }
-
-    /// Returns whether an agent has created this file system or this half of a mirror. mdadm prefixes a host name.
-    pub fn is_ours(&self) -> bool {
-        let label = self.label.as_deref().and_then(|label| label.rsplit(':').next());
-        label.is_some_and(|label| label.starts_with(LABEL))
+impl DiskVolume {
+    /// Returns whether a disk holds the file system, or a half that its mirror has not given up.
+    pub(super) fn is_on(&self, disk: &BlockDevice) -> bool {
+        match self.mirror {
+            Some(array) => md_array::has_member(array, disk),
+            None => disk
+                .with_partitions()
+                .any(|device| uuid_of(device) == Some(self.uuid)),
+        }
     }
 }
 
@@ -186,7 +143,7 @@ pub(super) fn describe(id: &str, disk: &BlockDevice, host: &HostStorages) -> Phy
         .chain(owned.clone().map(|(name, _)| name))
         .collect();
     let mirror =
-        (owned.clone()).find_map(|(name, volume)| mirror::describe_member(name, volume.mirror?, disk));
+        (owned.clone()).find_map(|(name, volume)| md_array::describe_member(name, volume.mirror?, disk));
 
     let signatures = disk
         .with_partitions()
@@ -233,7 +190,7 @@ pub(super) fn describe(id: &str, disk: &BlockDevice, host: &HostStorages) -> Phy
 
 #[cfg(test)]
 mod tests {
-    use serde_json::json;
+    use serde_json::{Value, json};
 
     use super::*;
 

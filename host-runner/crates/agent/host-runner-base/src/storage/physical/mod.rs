@@ -2,17 +2,18 @@
 //! them. Everything here blocks unless it is `async`.
 
 mod attributes;
+mod block_device;
 mod erase;
 mod error;
 mod inventory;
+mod md_array;
 mod mirror;
 mod program;
 mod smart;
 mod volume;
 
 pub use self::error::DiskError;
-pub use self::inventory::{DiskInventory, HostStorages};
+pub use self::inventory::{DiskInventory, DiskVolume, HostStorages};
 pub use self::mirror::replace_half;
 pub use self::program::install_programs;
 pub use self::smart::{HealthReadings, state_of};
-pub use self::volume::DiskVolume;

@@ -5,33 +5,17 @@
 use std::path::{Path, PathBuf};
 
 use api::{DiskToErase, PhysicalDiskUse};
-use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
+use super::block_device::{BlockDevice, LABEL, RAID_MEMBER, uuid_of};
 use super::erase::{ErasableDisk, TABLE_SIZE};
-use super::inventory::{BlockDevice, DiskInventory, HostStorages, RAID_MEMBER, describe};
+use super::inventory::{DiskInventory, DiskVolume, HostStorages, describe};
 use super::{DiskError, mirror, program};
 use crate::storage::share::MountPoint;
 use crate::sys::mounts;
 
-/// Label of the file system, and the start of a mirror's name.
-pub(super) const LABEL: &str = "millpond";
 const MOUNT_OPTIONS: &str = "nosuid,nodev,noexec,errors=remount-ro";
 const BY_UUID_DIR: &str = "/dev/disk/by-uuid";
-
-/// A file system of the agent's making.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-pub struct DiskVolume {
-    /// UUID of the file system.
-    pub uuid: Uuid,
-    /// UUID of the mdadm array that it is on.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub mirror: Option<Uuid>,
-}
-
-fn uuid_of(device: &BlockDevice) -> Option<Uuid> {
-    device.uuid.as_deref()?.parse().ok()
-}
 
 impl DiskVolume {
     /// Erases one disk, or two for a mirror, and creates the file system. No disk is changed unless all may be erased.
@@ -108,16 +92,6 @@ impl DiskVolume {
             .find(|device| device.is_ours() && device.fstype.as_deref() == Some("ext4"));
         let uuid = file_system.and_then(uuid_of).ok_or_else(no_storage)?;
         Ok(Self { uuid, mirror })
-    }
-
-    /// Returns whether a disk holds the file system, or a half that its mirror has not given up.
-    pub(super) fn is_on(&self, disk: &BlockDevice) -> bool {
-        match self.mirror {
-            Some(array) => mirror::has_member(array, disk),
-            None => disk
-                .with_partitions()
-                .any(|device| uuid_of(device) == Some(self.uuid)),
-        }
     }
 
     /// Returns whether the host has a disk of this volume.

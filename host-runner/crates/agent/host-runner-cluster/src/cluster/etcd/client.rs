@@ -4,7 +4,6 @@
 //! "gRPC gateway".
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::net::Ipv4Addr;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
@@ -14,10 +13,9 @@ use futures::StreamExt as _;
 use futures::stream::FuturesUnordered;
 use serde::Deserialize;
 use serde_json::{Value, json};
-use uuid::Uuid;
 
 use super::StoreError;
-use super::members::{EtcdVersion, ListedMember, MemberChange};
+use super::members::{EtcdMember, EtcdVersion, ListedMember, MemberChange};
 use crate::cluster::mesh::{EtcdCredentials, PinnedCertificates, client_config_from_der, fingerprint};
 use crate::network::ETCD_CLIENT_PORT;
 
@@ -30,18 +28,6 @@ const HEDGE_DELAY: Duration = Duration::from_secs(1);
 const STATUS_TIMEOUT: Duration = Duration::from_secs(2);
 /// Limit on the response size. A thousand instances take a third of a megabyte.
 const RESPONSE_BYTES_MAX: usize = 8 << 20;
-
-/// A host that is configured to run etcd.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct EtcdMember {
-    pub host: Uuid,
-    /// The host's member number in the pool.
-    pub number: u32,
-    /// The host's cluster network address.
-    pub address: Ipv4Addr,
-    /// The host's etcd certificate in DER format.
-    pub certificate: Vec<u8>,
-}
 
 /// What a member reports about itself.
 #[derive(Debug, Default, Deserialize)]

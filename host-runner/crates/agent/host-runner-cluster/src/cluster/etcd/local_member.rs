@@ -9,8 +9,8 @@ use futures::future::join_all;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
-use super::client::{EtcdMember, MemberStatus};
-use super::members::{JoinStep, join_step, removal_change, with_rejoined_member};
+use super::client::MemberStatus;
+use super::members::{EtcdMember, JoinStep, join_step, removal_change, with_rejoined_member};
 use super::server::{self, EtcdConfig, EtcdStatus, InitialCluster, member_name, peer_url};
 use super::{
     ClusterStore, EtcdClient, StoreError, StoreHealth, StoreStatus, check_installed_etcd, decode_certificate,

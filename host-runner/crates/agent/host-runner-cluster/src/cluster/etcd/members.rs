@@ -4,17 +4,29 @@
 //! non-voting learner until it has caught up. Source: etcd.io, "runtime reconfiguration".
 
 use std::fmt;
+use std::net::Ipv4Addr;
 
 use api::{ClusterStoreConfig, STORE_HOSTS_MIN};
 use serde::Deserialize;
 use uuid::Uuid;
 
-use super::client::EtcdMember;
 use super::server::{member_name, peer_url};
 
 /// How far a recovery advances the generation. The lost majority may have made changes that this host never
 /// learned of, and those must not win a merge if one of its hosts returns.
 const RECOVERY_GENERATION_STEP: u32 = 1_000;
+
+/// A host that is configured to run etcd.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct EtcdMember {
+    pub host: Uuid,
+    /// The host's member number in the pool.
+    pub number: u32,
+    /// The host's cluster network address.
+    pub address: Ipv4Addr,
+    /// The host's etcd certificate in DER format.
+    pub certificate: Vec<u8>,
+}
 
 /// An entry in etcd's own member list.
 #[derive(Debug, Clone, PartialEq, Eq, Deserialize)]

@@ -35,9 +35,9 @@ pub use self::client::{EtcdClient, StoreContents, TxnCondition, TxnWrite};
 pub use self::error::StoreError;
 pub use self::version::check_installed_etcd;
 
-use self::client::{EtcdMember, MemberStatus};
+use self::client::MemberStatus;
 use self::members::{
-    next_change, recovered_store, recreated_store, with_added_members, with_replaced_member,
+    EtcdMember, next_change, recovered_store, recreated_store, with_added_members, with_replaced_member,
 };
 use crate::cluster::mesh::ClusterNetwork;
 use crate::host::HostInfoCache;

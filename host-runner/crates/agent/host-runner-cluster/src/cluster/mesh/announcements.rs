@@ -16,9 +16,9 @@ use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
 use uuid::Uuid;
 
+use super::ClusterNetwork;
 use super::peer_api::PeerConnector;
 use super::standing::PeerVerdict;
-use super::{ClusterNetwork, virtual_ip_ports};
 use crate::host::{HostError, revision};
 use crate::network::HostSubnet;
 use crate::state::db::InstanceRecord;
@@ -31,6 +31,9 @@ const LONG_POLL_TIMEOUT: Duration = Duration::from_secs(20);
 const ANNOUNCEMENT_DEBOUNCE: Duration = Duration::from_millis(300);
 /// Joins the two halves of a revision: the digest of what belongs to the host, and that of its copy of the pool's state.
 const REVISION_SEPARATOR: char = '-';
+
+/// Peers ignore the announcement of an instance with more, and then cannot reach it.
+pub(super) const PORTS_PER_INSTANCE_MAX: usize = 16;
 
 /// This host's announcement, and what it knows of its peers'.
 #[derive(Debug, Default)]
@@ -344,7 +347,7 @@ impl ClusterNetwork {
                     && (instance.ipv6.is_none() || instance.ipv6 == subnet.ipv6(instance.address))
             };
             is_valid_name(&instance.name)
-                && instance.ports.len() <= virtual_ip_ports::PORTS_PER_INSTANCE_MAX
+                && instance.ports.len() <= PORTS_PER_INSTANCE_MAX
                 && subnet.is_some_and(has_valid_address)
                 && addresses.insert(instance.address)
         });

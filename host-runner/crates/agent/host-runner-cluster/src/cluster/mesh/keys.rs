@@ -11,10 +11,11 @@ use curve25519_dalek::MontgomeryPoint;
 use curve25519_dalek::scalar::clamp_integer;
 use rcgen::{CertificateParams, ExtendedKeyUsagePurpose, KeyPair, PKCS_ECDSA_P256_SHA256};
 use serde::{Deserialize, Serialize};
+use sha2::{Digest as _, Sha256};
 use uuid::Uuid;
 
 use super::ClusterNetworkError;
-use super::tls::fingerprint;
+use crate::host::hex;
 use crate::sys::fs::remove_file_if_exists;
 use crate::sys::state_file::{BackupClass, OnCorruption, StateFile};
 
@@ -236,6 +237,11 @@ pub fn decode_key(text: &str) -> Option<WireGuardKey> {
 
 fn key_file_path(state_dir: &Path) -> PathBuf {
     state_dir.join(KEY_FILE)
+}
+
+/// Returns a certificate's SHA-256 digest in hexadecimal.
+pub fn fingerprint(certificate: &[u8]) -> String {
+    hex(&Sha256::digest(certificate))
 }
 
 #[cfg(test)]

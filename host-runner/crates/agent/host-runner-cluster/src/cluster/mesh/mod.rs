@@ -53,10 +53,10 @@ use uuid::Uuid;
 use wireguard_uapi::get;
 
 pub use self::error::ClusterNetworkError;
-pub use self::keys::EtcdCredentials;
+pub use self::keys::{EtcdCredentials, fingerprint};
 pub use self::peer_api::{PeerIdentity, PeerRouters};
 pub use self::standing::{PoolStanding, RemovedFromPool};
-pub use self::tls::{PinnedCertificates, client_config_from_der, fingerprint};
+pub use self::tls::{PinnedCertificates, client_config_from_der};
 
 use self::announcements::Announcements;
 use self::endpoint_discovery::{EndpointDiscovery, endpoint_candidates, order_endpoints};

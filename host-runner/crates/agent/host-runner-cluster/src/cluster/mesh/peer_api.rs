@@ -17,8 +17,9 @@ use tokio::sync::Semaphore;
 use tokio_rustls::{TlsAcceptor, TlsConnector};
 use tokio_util::sync::CancellationToken;
 
+use super::keys::fingerprint;
 use super::removed_hosts::MemberStream;
-use super::tls::{PinnedCertificates, fingerprint};
+use super::tls::PinnedCertificates;
 use crate::sys::http_server;
 
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);

@@ -14,16 +14,9 @@ use rustls::{
     CertificateError, ClientConfig, DigitallySignedStruct, DistinguishedName, Error, ServerConfig,
     SignatureScheme,
 };
-use sha2::{Digest as _, Sha256};
 
 use super::ClusterNetworkError;
-use super::keys::MeshKeys;
-use crate::host::hex;
-
-/// Returns a certificate's SHA-256 digest in hexadecimal.
-pub fn fingerprint(certificate: &[u8]) -> String {
-    hex(&Sha256::digest(certificate))
-}
+use super::keys::{MeshKeys, fingerprint};
 
 /// Accepts a peer that presents one of the pinned certificates and proves that it has the private key.
 #[derive(Debug)]

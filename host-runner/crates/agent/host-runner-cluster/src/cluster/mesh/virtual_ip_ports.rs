@@ -10,7 +10,7 @@ use api::{PortForward, RemoteInstance, Timestamp, VirtualIpPort};
 use uuid::Uuid;
 
 use super::ClusterNetwork;
-use super::announcements::to_remote_instance;
+use super::announcements::{PORTS_PER_INSTANCE_MAX, to_remote_instance};
 use crate::cluster::names::PoolDomain;
 use crate::hypervisor::candidate_ports;
 use crate::state::db::InstanceRecord;
@@ -18,8 +18,6 @@ use crate::state::registry::InstanceRecords;
 
 /// Number of alternatives to try when the preferred port is in use. The next pass tries others.
 const CANDIDATES_MAX: usize = 64;
-/// Peers ignore the announcement of an instance with more, and then cannot reach it.
-pub(super) const PORTS_PER_INSTANCE_MAX: usize = 16;
 
 /// The port forwards of each local instance, oldest instance first.
 type ForwardsByInstance = BTreeMap<(Timestamp, Uuid), Vec<PortForward>>;

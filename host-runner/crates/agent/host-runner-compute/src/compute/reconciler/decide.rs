@@ -8,6 +8,9 @@ use std::time::Duration;
 
 use api::{RunState, StopInstance, StopMode};
 
+use super::decision::{
+    ACTIVE_POLL_INTERVAL, ObservedGuest, ReconcileDecision, ReconcileStep, STOPPED_POLL_INTERVAL,
+};
 use super::migration::decide_migration;
 use super::reset_backoff::{ResetAction, ResetStreak};
 use crate::hypervisor::{GuestExitReason, GuestStatus};
@@ -19,21 +22,6 @@ pub const POWER_BUTTON_INTERVAL: Duration = Duration::from_secs(10);
 pub const QUIT_TIMEOUT: Duration = Duration::from_secs(5);
 /// Time a killed process gets to exit, before it is killed again.
 pub const KILL_TIMEOUT: Duration = Duration::from_secs(2);
-/// Maximum time between passes while a guest process exists.
-pub const ACTIVE_POLL_INTERVAL: Duration = Duration::from_secs(5);
-/// Maximum time between passes for a stopped instance.
-const STOPPED_POLL_INTERVAL: Duration = Duration::from_secs(60);
-/// Interval at which a blocked start is checked again.
-const START_RETRY_INTERVAL: Duration = Duration::from_secs(5);
-/// Delay after a step: none, because its effect determines the next step.
-const NO_DELAY: Duration = Duration::ZERO;
-
-/// Observed state of an instance's guest process.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum ObservedGuest {
-    Absent,
-    Alive(GuestStatus),
-}
 
 /// The most recent launch in the instance database.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -114,68 +102,6 @@ pub struct ObservedState {
     pub overdue_policy: OverduePolicy,
     /// The guest's recent self-initiated resets.
     pub resets: ResetStreak,
-}
-
-/// A single reconciliation action.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum ReconcileStep {
-    /// Do nothing: the instance is in the desired state, or is converging on it.
-    Idle,
-    /// Create the instance's directory and disks.
-    CreateFiles,
-    /// Spawn the hypervisor for the requested power-on, with the vCPUs paused.
-    Launch,
-    /// Start the vCPUs.
-    PowerOn,
-    /// Resume a guest that was paused for a migration or restored from saved memory.
-    Resume,
-    /// Ask the guest to shut down.
-    PressPowerButton,
-    /// Ask the hypervisor to exit.
-    Quit,
-    /// Kill the hypervisor process.
-    Kill,
-    /// Record that the guest powered itself off and should stay stopped.
-    RecordPowerOff,
-    /// Record that the guest exited unexpectedly.
-    RecordFailure,
-    /// Remove the instance's files and its record.
-    Remove,
-}
-
-/// Output of the state machine.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct ReconcileDecision {
-    /// The state to report while the step runs.
-    pub state: RunState,
-    pub step: ReconcileStep,
-    /// Time until the next pass, unless a wake-up comes first.
-    pub requeue_after: Duration,
-}
-
-impl ReconcileDecision {
-    /// Does nothing until the next pass is due.
-    pub fn idle(state: RunState, requeue_after: Duration) -> Self {
-        Self {
-            state,
-            step: ReconcileStep::Idle,
-            requeue_after,
-        }
-    }
-
-    /// Waits because the instance cannot start yet.
-    pub fn start_blocked() -> Self {
-        Self::idle(RunState::Starting, START_RETRY_INTERVAL)
-    }
-
-    /// Performs `step`, followed immediately by another pass.
-    pub fn act(state: RunState, step: ReconcileStep) -> Self {
-        Self {
-            state,
-            step,
-            requeue_after: NO_DELAY,
-        }
-    }
 }
 
 /// Decides the next step. The result depends only on the arguments.

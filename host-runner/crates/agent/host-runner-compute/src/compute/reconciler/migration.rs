@@ -2,7 +2,7 @@
 
 use api::{MigrationPhase, RunState};
 
-use super::decide::{ACTIVE_POLL_INTERVAL, ObservedGuest, ReconcileDecision, ReconcileStep};
+use super::decision::{ACTIVE_POLL_INTERVAL, ObservedGuest, ReconcileDecision, ReconcileStep};
 use crate::hypervisor::GuestStatus;
 use crate::state::db::InstanceIntent;
 

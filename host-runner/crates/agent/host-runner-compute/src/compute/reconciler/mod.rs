@@ -10,6 +10,7 @@ mod container;
 mod container_run;
 mod creation;
 mod decide;
+mod decision;
 mod disk_move;
 mod disk_steps;
 mod elastic;
@@ -45,8 +46,8 @@ use uuid::Uuid;
 
 pub use self::released_ports::ReleasedPorts;
 pub use decide::{
-    KILL_TIMEOUT, LastLaunch, ObservedGuest, ObservedState, OverduePolicy, POWER_BUTTON_INTERVAL,
-    QUIT_TIMEOUT, ReconcileDecision, ReconcileStep, StopProgress, decide,
+    KILL_TIMEOUT, LastLaunch, ObservedState, OverduePolicy, POWER_BUTTON_INTERVAL, QUIT_TIMEOUT,
+    StopProgress, decide,
 };
 
 pub use self::boot_order::BootOrder;
@@ -72,6 +73,7 @@ use crate::network::PoolNetwork;
 use crate::state::db::InstanceRecord;
 use crate::state::registry::{InstanceRecords, InstanceRegistry};
 use crate::state::tasks::TaskLog;
+pub use decision::{ObservedGuest, ReconcileDecision, ReconcileStep};
 
 /// Maximum number of disks that are copied concurrently.
 pub const MAX_CONCURRENT_DISK_COPIES: usize = 2;

@@ -5,7 +5,8 @@ use std::time::Duration;
 use api::StopInstance;
 use tokio::time::{Instant, sleep};
 
-use super::decide::{self, OverduePolicy, ReconcileStep, StopProgress};
+use super::decide::{self, OverduePolicy, StopProgress};
+use super::decision::ReconcileStep;
 use crate::hypervisor::{Guest, GuestStatus, HypervisorError};
 
 /// Delay after a failed step.

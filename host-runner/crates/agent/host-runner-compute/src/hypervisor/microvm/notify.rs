@@ -23,12 +23,10 @@ use tokio::sync::watch;
 use tokio::task::AbortHandle;
 use tokio::time::{Instant, sleep, timeout};
 
-use super::vm_config::VSOCK_SOCKET;
+use super::vm_config::{NOTIFY_PORT, VSOCK_SOCKET};
 use crate::hypervisor::{GuestReport, HypervisorError, guest_user, process};
 use crate::sys::fs::remove_file_if_exists;
 
-/// Host vsock port to which guests send notifications.
-pub const NOTIFY_PORT: u32 = 1024;
 /// Read limit per message; the same as in systemd's own receiver.
 const MESSAGE_BYTES_MAX: u64 = 4096;
 const MESSAGE_TIMEOUT: Duration = Duration::from_secs(2);

@@ -9,7 +9,6 @@ use microvm_api::{
     NetworkConfig, RateLimits, VmConfig, VsockConfig,
 };
 
-use super::notify::NOTIFY_PORT;
 use crate::hypervisor::{CLOCK_PARAMETERS, GuestNic, LaunchConfig, ServiceMembership};
 use crate::images::KernelFiles;
 use crate::state::device_name::device_name;
@@ -36,6 +35,9 @@ const GUEST_CID: u32 = 3;
 const IDENTITY_REQUEST_PARAMETER: &str = "millpond.asks=1";
 /// Passed instead of the name to make the guest request its identity.
 const NAME_PLACEHOLDER: &str = "?";
+
+/// Host vsock port to which guests send notifications.
+pub const NOTIFY_PORT: u32 = 1024;
 
 /// Builds the configuration for a guest that boots `kernel`.
 pub fn build_vm_config(config: &LaunchConfig, kernel: &KernelFiles) -> VmConfig {

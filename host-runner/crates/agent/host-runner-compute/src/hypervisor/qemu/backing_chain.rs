@@ -11,8 +11,9 @@ use serde::de::IgnoredAny;
 use serde_json::json;
 
 use super::block_nodes;
+use super::disk_commands::require_node;
 use super::disk_tuning::DiskTuning;
-use super::qmp::{DISK_COMMAND_TIMEOUT, Qmp, require_node};
+use super::qmp::{DISK_COMMAND_TIMEOUT, Qmp};
 use crate::hypervisor::HypervisorError;
 use crate::storage::disks::DiskFile;
 use crate::sys::fs::file_error;

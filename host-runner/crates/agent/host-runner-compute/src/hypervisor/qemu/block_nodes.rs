@@ -16,7 +16,7 @@ use std::cmp::Reverse;
 use serde::Deserialize;
 use serde_json::{Value, json};
 
-use super::disk_tuning::{AioEngine, IoMode};
+use super::io_mode::{AioEngine, IoMode};
 use super::rbd_nodes;
 use crate::hypervisor::GuestDisk;
 use crate::storage::disks::{DiskFile, LayerFormat};

@@ -12,8 +12,8 @@ use serde_json::json;
 use sha2::{Digest as _, Sha256};
 
 use super::block_nodes;
-use super::disk_tuning::IoMode;
 use super::drives::cd_drive_id;
+use super::io_mode::IoMode;
 use super::migration::command_error;
 use super::qmp::{DISK_COMMAND_TIMEOUT, Qmp};
 use crate::hypervisor::HypervisorError;

@@ -7,37 +7,21 @@ use std::ffi::OsString;
 
 use api::Mib;
 
+use super::accelerator::{Accelerator, TRANSLATION_CACHE_MIB};
 use super::arguments::CommandLine;
-use super::cpu_model::HOST_MODEL;
-use super::disk_tuning::IoMode;
 use super::hardware::PinnedHardware;
+use super::io_mode::IoMode;
 use super::machine_type::Chipset;
 use super::pci_slots::PciDevice;
 use super::probe::RunAs;
+use super::socket_names::{CONSOLE_SOCKET, MIGRATION_QMP_SOCKET, QMP_SOCKET};
 use super::{boot_order, cpu, display, drives, elastic, guest_os, host_devices, hotplug, nics};
 use crate::hypervisor::{CLOCK_PARAMETERS, LaunchConfig};
 use crate::sys::architecture::{is_arm, with_serial_port};
 
-/// The main QMP socket.
-pub const QMP_SOCKET: &str = "qmp.sock";
-/// A second QMP socket for live migration, because QEMU serves one client per socket.
-pub const MIGRATION_QMP_SOCKET: &str = "travel.sock";
-/// The serial console's socket.
-pub const CONSOLE_SOCKET: &str = "console.sock";
-/// The VNC socket.
-pub const VNC_SOCKET: &str = "screen.sock";
-
-/// Host end of the QEMU guest agent's channel.
-pub const GUEST_AGENT_SOCKET: &str = "agent.sock";
-/// ID of the guest agent's chardev.
-pub const GUEST_AGENT_ID: &str = "agent";
-
 /// Has Linux bring hot-plugged memory online, and keep as much of it removable as it can afford.
 const HOTPLUG_PARAMETERS: &str = " memhp_default_state=online memory_hotplug.online_policy=auto-movable";
 
-/// Size of the TCG translation cache. QEMU's default is up to 1 GiB, but a larger cache does not speed up
-/// boot.
-const TRANSLATION_CACHE_MIB: u32 = 64;
 /// QEMU's memory use excluding guest RAM and the translation cache, measured as PSS with all our devices. A
 /// connected VNC viewer adds 5 to 25 MiB, which fits within the cgroup limit.
 const BASE_OVERHEAD_MIB: u32 = 48;
@@ -48,53 +32,6 @@ const ARM_FLASH_MIB: u32 = 128;
 pub fn memory_overhead(accelerated: bool) -> Mib {
     let cache = if accelerated { 0 } else { TRANSLATION_CACHE_MIB };
     Mib(BASE_OVERHEAD_MIB + cache + if is_arm() { ARM_FLASH_MIB } else { 0 })
-}
-
-/// How QEMU executes guest code.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Accelerator {
-    /// Hardware virtualization.
-    Kvm,
-    /// Software emulation.
-    Tcg,
-}
-
-impl Accelerator {
-    pub fn new(has_hardware_virtualization: bool) -> Self {
-        if has_hardware_virtualization {
-            Self::Kvm
-        } else {
-            Self::Tcg
-        }
-    }
-
-    /// Returns the value of `-accel`.
-    pub fn argument(self) -> String {
-        match self {
-            Self::Kvm => "kvm".to_owned(),
-            Self::Tcg => format!("tcg,thread=multi,tb-size={TRANSLATION_CACHE_MIB}"),
-        }
-    }
-
-    /// Returns the CPU of a guest that has no named model.
-    pub fn default_cpu(self) -> &'static str {
-        match self {
-            Self::Kvm => HOST_MODEL,
-            Self::Tcg if is_arm() => "cortex-a72",
-            // x86-64-v2, which current distributions require. Further features only slow TCG down.
-            Self::Tcg => "qemu64,+ssse3,+sse4.1,+sse4.2,+popcnt",
-        }
-    }
-
-    /// Returns whether the CPU model suits this accelerator: `host` needs KVM, and the TCG model is
-    /// undesirable under KVM.
-    pub fn supports_cpu(self, model: &str) -> bool {
-        let other = match self {
-            Self::Kvm => Self::Tcg,
-            Self::Tcg => Self::Kvm,
-        };
-        model != other.default_cpu()
-    }
 }
 
 /// The options that depend on the host's QEMU and storage rather than on the instance.

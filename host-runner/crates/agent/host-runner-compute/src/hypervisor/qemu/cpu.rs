@@ -2,8 +2,8 @@
 
 use api::{CpuTopology, Hotplug};
 
+use super::accelerator::Accelerator;
 use super::arguments::CommandLine;
-use super::command_line::Accelerator;
 use super::guest_os;
 use crate::hypervisor::LaunchConfig;
 use crate::sys::architecture::is_arm;

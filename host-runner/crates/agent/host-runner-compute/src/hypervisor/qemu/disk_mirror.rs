@@ -8,10 +8,11 @@ use serde_json::json;
 
 use super::QemuGuest;
 use super::block_nodes::{self, active_layer, root_node};
+use super::disk_commands::require_node;
 use super::disk_tuning::DiskTuning;
 use super::guest_pause::PauseMarker;
 use super::migration::{JobInfo, command_error, percent};
-use super::qmp::{DISK_COMMAND_TIMEOUT, Qmp, require_node};
+use super::qmp::{DISK_COMMAND_TIMEOUT, Qmp};
 use super::rbd_nodes;
 use crate::hypervisor::HypervisorError;
 use crate::hypervisor::disk_mirror::{DiskMirror, DiskMirrorStatus};

@@ -7,6 +7,7 @@ use std::path::Path;
 use rustix::fs::{OFlags, fcntl_setfl, fstat, fstatfs};
 use serde::{Deserialize, Serialize};
 
+use super::io_mode::{AioEngine, IoMode};
 use super::probe::QemuCapabilities;
 use super::version::QemuVersion;
 use crate::hypervisor::LaunchConfig;
@@ -26,37 +27,6 @@ const ALIGNMENT_MAX: i64 = 4096;
 /// Free entries of `fs.aio-max-nr` that native AIO needs. QEMU takes 2,048 and does not start without them;
 /// the rest is for guests that start at the same time.
 const NATIVE_AIO_EVENTS_MIN: u64 = 32 * 1024;
-
-/// How QEMU submits I/O, under the names of its `aio` option.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "snake_case")]
-pub enum AioEngine {
-    IoUring,
-    Native,
-    Threads,
-}
-
-/// How QEMU accesses one file.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub enum IoMode {
-    /// Through the host's page cache.
-    #[default]
-    Buffered,
-    /// Likewise, but a read of cached data completes without a worker thread.
-    BufferedIoUring,
-    /// With `O_DIRECT`.
-    Direct(AioEngine),
-}
-
-impl IoMode {
-    /// Returns the mode for the backing files of an active layer that has this mode.
-    pub fn for_backing(self) -> Self {
-        match self {
-            Self::Direct(AioEngine::IoUring) => Self::BufferedIoUring,
-            _ => Self::Buffered,
-        }
-    }
-}
 
 /// The I/O settings of one QEMU process. The default is what earlier releases used.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]

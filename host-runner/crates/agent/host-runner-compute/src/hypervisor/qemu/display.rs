@@ -1,9 +1,9 @@
 //! QEMU's arguments for the devices of a full OS: display, guest agent channel and clipboard.
 
 use super::arguments::CommandLine;
-use super::command_line::{GUEST_AGENT_ID, GUEST_AGENT_SOCKET, VNC_SOCKET};
 use super::guest_os;
 use super::pci_slots::PciDevice;
+use super::socket_names::{GUEST_AGENT_ID, GUEST_AGENT_SOCKET, VNC_SOCKET};
 use crate::hypervisor::{LaunchConfig, lab_seed};
 use crate::sys::architecture::is_arm;
 

@@ -14,7 +14,7 @@
 use api::{DiskBus, ScsiController};
 
 use super::guest_os;
-use super::hardware::HardwareError;
+use super::hardware_error::HardwareError;
 use super::machine_type::Chipset;
 use crate::hypervisor::LaunchConfig;
 

@@ -5,7 +5,8 @@ use std::fs::File;
 use std::os::fd::{AsRawFd as _, OwnedFd};
 use std::path::Path;
 
-use super::disk_tuning::{DiskTuning, IoMode};
+use super::disk_tuning::DiskTuning;
+use super::io_mode::IoMode;
 use crate::hypervisor::GuestDisk;
 use crate::state::device_name::device_name;
 use crate::sys::fs::{FileError, file_error};

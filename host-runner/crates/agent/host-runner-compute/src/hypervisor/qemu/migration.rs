@@ -29,11 +29,12 @@ use tokio::time::{Instant, sleep};
 use uuid::Uuid;
 
 use super::block_nodes::{active_layer, root_node};
-use super::command_line::MIGRATION_QMP_SOCKET;
+use super::disk_commands::require_node;
 use super::disk_tuning::DiskTuning;
 use super::guest_pause::PauseMarker;
 use super::precopy::PrecopyMode;
-use super::qmp::{Qmp, require_node};
+use super::qmp::Qmp;
+use super::socket_names::MIGRATION_QMP_SOCKET;
 use super::verify_identity;
 use crate::hypervisor::HypervisorError;
 use crate::hypervisor::instance_dir::InstanceFiles;

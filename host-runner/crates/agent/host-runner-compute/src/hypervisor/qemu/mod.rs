@@ -2,6 +2,7 @@
 //!
 //! QEMU's working directory is the one that holds its [`GuestSockets`].
 
+mod accelerator;
 mod arguments;
 mod backing_chain;
 mod block_nodes;
@@ -10,6 +11,7 @@ mod cd_media;
 mod command_line;
 mod cpu;
 mod cpu_model;
+mod disk_commands;
 mod disk_mirror;
 mod disk_tuning;
 mod display;
@@ -21,10 +23,12 @@ mod fd_sets;
 mod guest_os;
 mod guest_pause;
 mod hardware;
+mod hardware_error;
 mod host_devices;
 mod host_forwards;
 mod hotplug;
 mod io_error_log;
+mod io_mode;
 mod links;
 #[cfg(test)]
 mod live_disk_tests;
@@ -45,6 +49,7 @@ mod proxmox_state;
 mod qmp;
 mod rbd_nodes;
 mod secure_boot;
+mod socket_names;
 mod swtpm_profile;
 mod sync_mirror;
 mod tpm;
@@ -66,10 +71,8 @@ use tokio::net::UnixStream;
 use tokio::time::{Instant, sleep, timeout};
 use uuid::Uuid;
 
-use self::command_line::{
-    Accelerator, CONSOLE_SOCKET, GUEST_AGENT_ID, GUEST_AGENT_SOCKET, HostOptions, MIGRATION_QMP_SOCKET,
-    QMP_SOCKET, VNC_SOCKET,
-};
+use self::accelerator::Accelerator;
+use self::command_line::HostOptions;
 use self::disk_tuning::DiskTuning;
 use self::drive_ports::DrivePorts;
 use self::fd_sets::ActiveLayers;
@@ -84,6 +87,9 @@ use self::package::package;
 use self::platform::PlatformDevices;
 use self::probe::QemuCapabilities;
 use self::qmp::{QemuRunState, Qmp};
+use self::socket_names::{
+    CONSOLE_SOCKET, GUEST_AGENT_ID, GUEST_AGENT_SOCKET, MIGRATION_QMP_SOCKET, QMP_SOCKET, VNC_SOCKET,
+};
 pub use self::sync_mirror::MirrorJobs;
 pub use self::tpm::has_tpm;
 use self::uefi::UefiSetup;

@@ -10,7 +10,7 @@ use tokio::net::UnixStream;
 use tokio::process::{Child, Command};
 
 use super::block_nodes::backing_node;
-use super::disk_tuning::IoMode;
+use super::io_mode::IoMode;
 use super::migration::command_error;
 use crate::hypervisor::HypervisorError;
 use crate::hypervisor::process::{kill_on_agent_exit, sanitize};

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use super::hardware::HardwareError;
+use super::hardware_error::HardwareError;
 use super::machine_type::Chipset;
 
 /// Lowest slot of a bridge. Firmware numbers buses in slot order, and the bridges that give an imported NIC

@@ -17,9 +17,9 @@ use tokio::process::Command;
 use tokio::sync::Mutex;
 use tokio::time::timeout;
 
-use super::command_line::Accelerator;
+use super::accelerator::Accelerator;
 use super::cpu_model;
-use super::disk_tuning::AioEngine;
+use super::io_mode::AioEngine;
 use super::package::package;
 use super::qmp::Qmp;
 use super::version::QemuVersion;

@@ -32,8 +32,9 @@ use vm_device::DeviceMmio;
 use vm_device::bus::{MmioAddress, MmioAddressOffset};
 use vmm_sys_util::eventfd::{EFD_NONBLOCK, EventFd};
 
+use super::subscriber::{DeviceSubscriber, SharedDevice};
 use super::{Activation, DeviceStateError, Interrupt};
-use crate::devices::event_loop::{DeviceSubscriber, SharedDevice, lock};
+use crate::devices::event_loop::lock;
 use crate::memory::GuestMemory;
 
 /// Size of a device's MMIO window, in bytes.

@@ -11,11 +11,11 @@ pub mod interrupt;
 pub mod mmio;
 pub mod net;
 pub mod ring;
+pub mod subscriber;
 #[cfg(any(test, feature = "fuzzing"))]
 pub mod testing;
 pub mod vsock;
 
-use std::os::fd::RawFd;
 use std::sync::Arc;
 
 use virtio_queue::Queue;
@@ -23,6 +23,7 @@ use vmm_sys_util::eventfd::EventFd;
 
 pub use interrupt::Interrupt;
 
+use super::event_loop::EventSource;
 use crate::memory::GuestMemory;
 
 /// Supported device types, by device ID (5, "Device Types").
@@ -54,19 +55,6 @@ pub struct Activation {
     pub interrupt: Arc<Interrupt>,
     /// Negotiated feature bits.
     pub features: u64,
-}
-
-/// A file descriptor, other than a queue's, that the event loop polls for a device. It fires when readable or
-/// closed.
-#[derive(Debug, Clone, Copy)]
-pub struct EventSource {
-    /// Owned by the device, which keeps it open for its whole lifetime.
-    pub fd: RawFd,
-    /// Passed to [`VirtioDevice::source_ready`]. Chosen by the device; must be below 1000.
-    pub token: u32,
-    /// Fire only when new data arrives. For sources that the device reads only while the guest has free
-    /// buffers.
-    pub edge_triggered: bool,
 }
 
 /// A device failed to activate. The transport then sets `DEVICE_NEEDS_RESET` (2.1.2).

@@ -8,8 +8,9 @@ use api::{
     ApiError, BatchAction, DrainPlan, ErrorCode, ExecutePlan, HostSnapshot, ObjectOnHost, PoolChange,
     RunState,
 };
+use planner::placement::StrandedInstance;
+use planner::plans::Plan;
 use planner::plans::request::PlanRequest;
-use planner::plans::{Plan, StrandedInstance};
 use pool_ops::drain::{fetch_backup_target_hosts, plan_avoiding};
 use pool_ops::host::is_draining;
 use pool_ops::inventory::from_snapshots;

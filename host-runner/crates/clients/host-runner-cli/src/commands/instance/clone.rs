@@ -6,7 +6,7 @@ use uuid::Uuid;
 
 use crate::args::{CommonArgs, InstanceArgs, InstanceCloneArgs};
 use crate::commands::client::{AgentClient, RequestError};
-use crate::commands::instances::Located;
+use crate::commands::instances::{Located, locate};
 use crate::commands::output::{OnHost, print_json};
 use crate::commands::wait::Waiter;
 use crate::commands::{CommandError, print_notice, snapshot};
@@ -53,7 +53,7 @@ pub(in crate::commands) fn print_next_steps(copy: &Instance) {
 }
 
 pub(super) async fn connect(common: &CommonArgs, args: &InstanceArgs) -> Result<(), CommandError> {
-    let Located { agent, instance } = super::locate(common, args).await?;
+    let Located { agent, instance } = locate(common, args).await?;
     let connected = agent.client.connect_nics(&agent.context, instance.id).await;
     let connected = connected.map_err(|err| agent.wrap_error(err))?;
 

@@ -8,6 +8,7 @@ use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};
 use tokio::signal::unix::{SignalKind, signal};
 
 use crate::args::{CommonArgs, EscapeKey, InstanceConsoleArgs};
+use crate::commands::instances::locate;
 use crate::commands::terminal::RawMode;
 use crate::commands::{CommandError, print_notice, refusal};
 
@@ -16,7 +17,7 @@ const QUIET_PERIOD: Duration = Duration::from_secs(2);
 const BUFFER_BYTES: usize = 16 * 1024;
 
 pub(super) async fn run(common: &CommonArgs, args: InstanceConsoleArgs) -> Result<(), CommandError> {
-    let located = super::locate(common, &args.instance).await?;
+    let located = locate(common, &args.instance).await?;
     let agent = &located.agent;
     let console = agent.client.console(&agent.context, located.instance.id).await;
     let console = console.map_err(|err| agent.wrap_error(err))?;

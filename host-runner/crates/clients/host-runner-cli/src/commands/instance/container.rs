@@ -10,7 +10,7 @@ use super::settings::update;
 use crate::args::{CommonArgs, ContainerCommand, ContainerSetArgs};
 use crate::commands::client::AgentClient;
 use crate::commands::container_settings::ContainerChange;
-use crate::commands::instances::Located;
+use crate::commands::instances::{Located, locate};
 use crate::commands::wait::Waiter;
 use crate::commands::{CommandError, image, print_notice, snapshot};
 
@@ -21,14 +21,14 @@ pub async fn run(common: &CommonArgs, command: ContainerCommand) -> Result<ExitC
     match command {
         ContainerCommand::Set(args) => Box::pin(set(common, *args)).await.map(|()| ExitCode::SUCCESS),
         ContainerCommand::Logs { instance, follow } => {
-            print_log(&super::locate(common, &instance).await?, follow).await
+            print_log(&locate(common, &instance).await?, follow).await
         }
     }
 }
 
 async fn set(common: &CommonArgs, args: ContainerSetArgs) -> Result<(), CommandError> {
     let options = ContainerChange::read(args.settings)?;
-    let located = super::locate(common, &args.instance).await?;
+    let located = locate(common, &args.instance).await?;
     // While the instance still runs, so that neither a slow registry nor a mistyped name causes downtime.
     if let Some(image) = args
         .image

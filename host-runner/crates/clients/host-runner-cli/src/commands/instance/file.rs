@@ -13,7 +13,7 @@ use tokio::io::{AsyncRead, AsyncWrite};
 use super::exec::connect;
 use crate::args::{CommonArgs, FileCommand};
 use crate::commands::client::{AgentClient, RequestError};
-use crate::commands::instances::Located;
+use crate::commands::instances::{Located, locate_strict};
 use crate::commands::progress::Progress;
 use crate::commands::save::parent_dir;
 use crate::commands::{CommandError, refusal};
@@ -36,7 +36,7 @@ pub(super) async fn run(common: &CommonArgs, command: FileCommand) -> Result<(),
             sources,
             mut destination,
         } => {
-            let located = super::locate_strict(common, &target, &destination.instance).await?;
+            let located = locate_strict(common, &target, &destination.instance).await?;
             if sources.len() > 1 && !destination.path.ends_with(SEPARATORS) {
                 destination.path.push('/');
             }

@@ -5,13 +5,13 @@ use pool_ops::drain::fetch_backup_target_hosts;
 
 use crate::args::{CommonArgs, InstanceArgs, InstanceMigrateArgs};
 use crate::commands::client::AgentClient;
-use crate::commands::instances::Located;
+use crate::commands::instances::{Located, locate};
 use crate::commands::protection::Announcement;
 use crate::commands::wait::{KnownTasks, Waiter};
 use crate::commands::{CommandError, error_chain, print_notice};
 
 pub(super) async fn start(common: &CommonArgs, args: InstanceMigrateArgs) -> Result<(), CommandError> {
-    let Located { agent, instance } = super::locate(common, &args.instance).await?;
+    let Located { agent, instance } = locate(common, &args.instance).await?;
     let destination = agent.find_host(&args.to)?;
     let (name, host) = (instance.spec.name.clone(), destination.host_name().to_owned());
     if destination.host_id() == agent.host_id() {
@@ -72,7 +72,7 @@ async fn announce_lost_backups(instance: &Instance, destination: &AgentClient) {
 }
 
 pub(super) async fn cancel(common: &CommonArgs, args: &InstanceArgs) -> Result<(), CommandError> {
-    let Located { agent, instance } = super::locate(common, args).await?;
+    let Located { agent, instance } = locate(common, args).await?;
     let cancelled = agent.client.cancel_migration(&agent.context, instance.id).await;
     cancelled.map_err(|err| agent.wrap_error(err))?;
     print_notice(&format!(

@@ -28,17 +28,14 @@ pub(super) use self::create::{USER_DATA_BYTES_MAX, read_template};
 pub(super) use self::exec::attach;
 use self::lifecycle::Action;
 pub(super) use self::placement::{candidate_hosts, create_one, survey};
-pub(super) use self::ssh::GuestRoute;
 use super::client::{AgentClient, RequestError};
 use super::formatting::sanitize;
-use super::instances::Located;
+use super::instances::{Located, locate, locate_strict};
 use super::output::{OnHost, confirm, print_json};
 use super::table::{Align, Table};
 use super::wait::Waiter;
 use super::{CommandError, print, print_notice, refusal};
-use crate::args::{
-    AwaitedState, CommonArgs, ConfirmArgs, InstanceArgs, InstanceCommand, InstanceListArgs, TargetArgs,
-};
+use crate::args::{AwaitedState, CommonArgs, ConfirmArgs, InstanceCommand, InstanceListArgs};
 
 /// Runs an `instance` subcommand.
 pub async fn run(common: &CommonArgs, command: InstanceCommand) -> Result<ExitCode, CommandError> {
@@ -117,22 +114,6 @@ pub async fn run(common: &CommonArgs, command: InstanceCommand) -> Result<ExitCo
         }
     }
     Ok(ExitCode::SUCCESS)
-}
-
-/// Connects, and finds the instance on whichever host has it.
-pub(super) async fn locate(common: &CommonArgs, args: &InstanceArgs) -> Result<Located, CommandError> {
-    let agent = Box::pin(AgentClient::connect(common, &args.target)).await?;
-    Ok(Box::pin(agent.find_instance(&args.name)).await?)
-}
-
-/// Like [`locate`], for a command that destroys data.
-pub(super) async fn locate_strict(
-    common: &CommonArgs,
-    target: &TargetArgs,
-    name: &str,
-) -> Result<Located, CommandError> {
-    let agent = Box::pin(AgentClient::connect(common, target)).await?;
-    Ok(Box::pin(agent.find_instance_strict(name)).await?)
 }
 
 async fn list(common: &CommonArgs, args: InstanceListArgs) -> Result<(), CommandError> {

@@ -5,7 +5,7 @@ use api::{ErrorCode, Instance, InstanceSpec};
 use super::settings::update;
 use crate::args::{CommonArgs, PortCommand};
 use crate::commands::client::RequestError;
-use crate::commands::instances::Located;
+use crate::commands::instances::{Located, locate};
 use crate::commands::output::print_json;
 use crate::commands::table::{Align, Table};
 use crate::commands::{CommandError, print, print_notice, refusal};
@@ -13,7 +13,7 @@ use crate::commands::{CommandError, print, print_notice, refusal};
 pub(super) async fn run(common: &CommonArgs, command: PortCommand) -> Result<(), CommandError> {
     match command {
         PortCommand::List { instance, output } => {
-            let located = super::locate(common, &instance).await?;
+            let located = locate(common, &instance).await?;
             let ports = port_rows(&located.instance, is_unfiltered(&located).await?);
             if output.json {
                 return print_json(&ports);
@@ -26,7 +26,7 @@ pub(super) async fn run(common: &CommonArgs, command: PortCommand) -> Result<(),
             access,
             no_open,
         } => {
-            let located = super::locate(common, &instance).await?;
+            let located = locate(common, &instance).await?;
             let change = |spec: &mut InstanceSpec| {
                 let forwards = port.forwards_in(spec);
                 let given = port.to_spec(access);
@@ -59,7 +59,7 @@ pub(super) async fn run(common: &CommonArgs, command: PortCommand) -> Result<(),
             ));
         }
         PortCommand::Remove { instance, port } => {
-            let located = super::locate(common, &instance).await?;
+            let located = locate(common, &instance).await?;
             let change = |spec: &mut InstanceSpec| {
                 let forwards = port.forwards_in(spec);
                 let Some(index) = forwards.iter().position(|other| other.guest == port.guest) else {

@@ -6,7 +6,7 @@ use pool_ops::edit::{self, Downtime};
 
 use crate::args::{CommonArgs, InstanceEditArgs, InstanceRenameArgs, InstanceSettings, RestartArgs};
 use crate::commands::client::{AgentClient, RequestError};
-use crate::commands::instances::Located;
+use crate::commands::instances::{Located, locate};
 use crate::commands::output::{OnHost, print_json};
 use crate::commands::wait::Waiter;
 use crate::commands::{CommandError, print_notice, refusal, text_file};
@@ -19,7 +19,7 @@ pub(super) async fn edit(common: &CommonArgs, mut args: InstanceEditArgs) -> Res
     let keys = keys
         .map(|path| text_file::read(path, KEYS_BYTES_MAX))
         .transpose()?;
-    let located = super::locate(common, &args.instance).await?;
+    let located = locate(common, &args.instance).await?;
     args.settings.group = located
         .agent
         .resolve_group(args.settings.group.take(), args.settings.owner.as_deref())
@@ -37,7 +37,7 @@ pub(super) async fn edit(common: &CommonArgs, mut args: InstanceEditArgs) -> Res
 }
 
 pub(super) async fn rename(common: &CommonArgs, args: InstanceRenameArgs) -> Result<(), CommandError> {
-    let located = super::locate(common, &args.instance).await?;
+    let located = locate(common, &args.instance).await?;
     let change = |spec: &mut InstanceSpec| {
         spec.name.clone_from(&args.new_name);
         Ok(())

@@ -1,12 +1,15 @@
 //! Human-readable explanations of a plan's moves, omissions and N+1 status.
 
 use planner::Refusal;
-use planner::plans::{LeftOutReason, Move, MoveReason, RecoveryStatus, StaysAwakeReason, StrandedInstance};
+use planner::placement::{RecoveryStatus, StrandedInstance};
+use planner::plans::{LeftOutReason, Move, MoveReason, StaysAwakeReason};
 use uuid::Uuid;
 
 use super::super::formatting::{format_duration, format_list, format_percent, pluralize};
 use super::inputs::DisplayNames;
-use super::text::INLINE_NAMES_MAX;
+
+/// Maximum number of instance names within a sentence.
+pub(super) const INLINE_NAMES_MAX: usize = 3;
 
 /// Maximum number of stranded instances listed for a host failure.
 const STRANDED_LISTED_MAX: usize = 10;

@@ -16,11 +16,10 @@ use super::super::storage;
 use super::super::table::{Align, Table};
 use super::inputs::DisplayNames;
 use super::reasons;
+use super::reasons::INLINE_NAMES_MAX;
 
 /// Maximum number of entries shown in a list.
 const LIST_ENTRIES_MAX: usize = 20;
-/// Maximum number of instance names within a sentence.
-pub(super) const INLINE_NAMES_MAX: usize = 3;
 
 pub(super) fn render_plan(report: &PlanReport, names: &DisplayNames) -> String {
     let plan = &report.plan;

@@ -6,11 +6,11 @@ use std::collections::BTreeSet;
 use super::super::batch::place_batch_with_cpu_check;
 use super::super::filters::passes_filters;
 use super::super::policy::Policy;
+use super::super::recovery_status::StrandedInstance;
 use super::super::request::PlacementRequest;
 use super::super::selection::{NoValidHost, choose_host, diagnose_no_valid_host};
 use crate::Refusal;
 use crate::inventory::{Activity, HostState, Mobility};
-use crate::plans::StrandedInstance;
 use crate::state::{HostIndex, InstanceIndex, Pool, SavedPlacement};
 
 /// First-fit limits per instance, before falling back to scoring: the number of hosts with enough memory that

@@ -16,12 +16,12 @@ use std::collections::BTreeSet;
 
 use super::filters::FilterName;
 use super::policy::{Policy, RecoveryRule};
+use super::recovery_status::{RecoveryStatus, StrandedInstance, UnrecoverableHost};
 use super::request::PlacementRequest;
 use super::selection::{
     HostChoice, NoValidHost, RefusalCount, best_hosts, choose, diagnose_no_valid_host, explain,
 };
 use crate::Refusal;
-use crate::plans::{RecoveryStatus, StrandedInstance, UnrecoverableHost};
 use crate::state::{HostIndex, InstanceIndex, Pool};
 use failover_plan::{EMPTY_PLAN, FailoverPlan, FailureSimulator};
 

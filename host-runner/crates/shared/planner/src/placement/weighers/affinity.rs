@@ -2,35 +2,35 @@
 
 use super::{Slope, TermName, Weigher};
 use crate::inventory::AffinityKind;
-use crate::placement::scoring::{LoadBounds, LoadEstimate, Preference, Scorer};
+use crate::placement::score_inputs::{LoadBounds, LoadEstimate, Preference, ScoreInputs};
 use crate::state::HostFlags;
 
 pub(super) const WEIGHER: Weigher = Weigher {
     name: TermName::Affinity,
-    applies: |scorer| !scorer.preferences.is_empty(),
+    applies: |inputs| !inputs.preferences.is_empty(),
     value,
     upper_bound,
     slope: |_, _| Slope::None,
 };
 
-fn value(scorer: &Scorer<'_>, estimate: &LoadEstimate) -> f64 {
-    let entry = scorer.request.pool.host(estimate.host);
-    satisfied_fraction(&scorer.preferences, |preference| {
+fn value(inputs: &ScoreInputs<'_>, estimate: &LoadEstimate) -> f64 {
+    let entry = inputs.request.pool.host(estimate.host);
+    satisfied_fraction(&inputs.preferences, |preference| {
         let (kind, is_match) = match *preference {
             Preference::Satisfied => return true,
             Preference::Tag(kind, tag) => (kind, entry.has_tag(tag)),
             Preference::Site(kind, site) => (kind, entry.site == Some(site)),
             Preference::Host(kind, host) => (kind, host == estimate.host),
             Preference::Group(kind, members) => {
-                (kind, members.any_on(estimate.host, scorer.request.instance))
+                (kind, members.any_on(estimate.host, inputs.request.instance))
             }
         };
         is_match == (kind == AffinityKind::Together)
     })
 }
 
-fn upper_bound(scorer: &Scorer<'_>, bounds: &LoadBounds) -> f64 {
-    satisfied_fraction(&scorer.preferences, |preference| match *preference {
+fn upper_bound(inputs: &ScoreInputs<'_>, bounds: &LoadBounds) -> f64 {
+    satisfied_fraction(&inputs.preferences, |preference| match *preference {
         Preference::Tag(AffinityKind::Together, tag) => bounds.flags.has(HostFlags::tag(tag)),
         Preference::Site(AffinityKind::Together, site) => bounds.flags.has(HostFlags::site(site)),
         // The matching hosts are preferred hosts, which the search scores separately.

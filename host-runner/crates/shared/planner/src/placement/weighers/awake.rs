@@ -5,7 +5,7 @@ use crate::state::HostFlags;
 
 pub(super) const WEIGHER: Weigher = Weigher {
     name: TermName::Awake,
-    applies: |scorer| scorer.request.may_wake,
+    applies: |inputs| inputs.request.may_wake,
     value: |_, estimate| value(estimate.flags),
     upper_bound: |_, bounds| value(bounds.flags),
     slope: |_, _| Slope::None,

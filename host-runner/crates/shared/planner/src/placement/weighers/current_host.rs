@@ -4,9 +4,9 @@ use super::{Slope, TermName, Weigher};
 
 pub(super) const WEIGHER: Weigher = Weigher {
     name: TermName::Stay,
-    applies: |scorer| scorer.current_host.is_some(),
-    value: |scorer, estimate| {
-        if scorer.current_host == Some(estimate.host) {
+    applies: |inputs| inputs.current_host.is_some(),
+    value: |inputs, estimate| {
+        if inputs.current_host == Some(estimate.host) {
             1.0
         } else {
             0.0

@@ -5,20 +5,20 @@
 //! mean. CPU, memory and disk are weighted by how much of each the instance adds.
 
 use super::{Slope, TermName, Weigher};
-use crate::placement::scoring::{LoadBounds, LoadEstimate, Scorer};
+use crate::placement::score_inputs::{LoadBounds, LoadEstimate, ScoreInputs};
 use crate::state::Imbalance;
 
 pub(super) const WEIGHER: Weigher = Weigher {
     name: TermName::Evenness,
-    applies: |scorer| scorer.requested.iter().any(|need| *need > 0.0),
+    applies: |inputs| inputs.requested.iter().any(|need| *need > 0.0),
     value,
     upper_bound,
     slope,
 };
 
-fn value(scorer: &Scorer<'_>, estimate: &LoadEstimate) -> f64 {
+fn value(inputs: &ScoreInputs<'_>, estimate: &LoadEstimate) -> f64 {
     bounded_value(
-        scorer,
+        inputs,
         estimate.before,
         estimate.after,
         estimate.added,
@@ -26,9 +26,9 @@ fn value(scorer: &Scorer<'_>, estimate: &LoadEstimate) -> f64 {
     )
 }
 
-fn upper_bound(scorer: &Scorer<'_>, bounds: &LoadBounds) -> f64 {
+fn upper_bound(inputs: &ScoreInputs<'_>, bounds: &LoadBounds) -> f64 {
     bounded_value(
-        scorer,
+        inputs,
         bounds.before_min,
         bounds.after_min,
         bounds.added_min,
@@ -40,8 +40,8 @@ fn upper_bound(scorer: &Scorer<'_>, bounds: &LoadBounds) -> f64 {
 ///
 /// This holds only if clamping has no effect. With loads of at most 1, no value is clamped to 0; if the
 /// pool's mean is also at most 1, anything clamped to 1 lies above every host's value.
-fn slope(scorer: &Scorer<'_>, bounds: &LoadBounds) -> Slope {
-    let mut loads = bounds.after_max.iter().chain(&scorer.mean_load);
+fn slope(inputs: &ScoreInputs<'_>, bounds: &LoadBounds) -> Slope {
+    let mut loads = bounds.after_max.iter().chain(&inputs.mean_load);
     if loads.any(|load| *load > 1.0) {
         return Slope::None;
     }
@@ -58,7 +58,7 @@ fn slope(scorer: &Scorer<'_>, bounds: &LoadBounds) -> Slope {
 
 /// Returns the exact value if the added load is known exactly, otherwise an upper bound.
 fn bounded_value(
-    scorer: &Scorer<'_>,
+    inputs: &ScoreInputs<'_>,
     before: [f64; 3],
     after: [f64; 3],
     added_min: [f64; 3],
@@ -67,7 +67,7 @@ fn bounded_value(
     let (min, max) = (apply_weights(added_min), apply_weights(added_max));
     let mut value = 0.5;
     for resource in 0..3 {
-        let below_mean = scorer.mean_load[resource] - (before[resource] + after[resource]) * 0.5;
+        let below_mean = inputs.mean_load[resource] - (before[resource] + after[resource]) * 0.5;
         // Use this resource's largest possible share if it raises the value, otherwise its smallest.
         let (own, others) = if below_mean > 0.0 { (max, min) } else { (min, max) };
         let total = own[resource] + others[(resource + 1) % 3] + others[(resource + 2) % 3];

@@ -1,11 +1,11 @@
 //! Prefers hosts with the most CPU, memory and disk space remaining after placement.
 
 use super::{Slope, TermName, Weigher};
-use crate::placement::scoring::Scorer;
+use crate::placement::score_inputs::ScoreInputs;
 
 pub(super) const CPU: Weigher = Weigher {
     name: TermName::CpuLeft,
-    applies: |scorer| scorer.request.is_running(),
+    applies: |inputs| inputs.request.is_running(),
     value: |_, estimate| free_fraction(estimate.after[0]),
     upper_bound: |_, bounds| free_fraction(bounds.after_min[0]),
     slope: |_, bounds| slope_unless_overloaded(bounds.after_max[0], [1.0, 0.0, 0.0]),
@@ -13,7 +13,7 @@ pub(super) const CPU: Weigher = Weigher {
 
 pub(super) const MEMORY: Weigher = Weigher {
     name: TermName::MemoryLeft,
-    applies: |scorer| scorer.request.is_running(),
+    applies: |inputs| inputs.request.is_running(),
     value: |_, estimate| free_fraction(estimate.after[1]),
     upper_bound: |_, bounds| free_fraction(bounds.after_min[1]),
     slope: |_, bounds| slope_unless_overloaded(bounds.after_max[1], [0.0, 1.0, 0.0]),
@@ -27,8 +27,8 @@ pub(super) const DISK: Weigher = Weigher {
     slope: |_, bounds| slope_unless_overloaded(bounds.after_max[2], [0.0, 0.0, 1.0]),
 };
 
-fn requests_disk_space(scorer: &Scorer<'_>) -> bool {
-    scorer.requested[2] > 0.0
+fn requests_disk_space(inputs: &ScoreInputs<'_>) -> bool {
+    inputs.requested[2] > 0.0
 }
 
 /// Returns `slope` unless the box may be overloaded, in which case the value is clamped at 0 and stops

@@ -4,7 +4,7 @@ use super::{Slope, TermName, Weigher};
 
 pub(super) const WEIGHER: Weigher = Weigher {
     name: TermName::Headroom,
-    applies: |scorer| scorer.request.is_running(),
+    applies: |inputs| inputs.request.is_running(),
     value: |_, estimate| value(estimate.after[0]),
     upper_bound: |_, bounds| value(bounds.after_min[0]),
     slope: |_, _| Slope::None,

@@ -4,9 +4,9 @@ use super::{Slope, TermName, Weigher};
 
 pub(super) const WEIGHER: Weigher = Weigher {
     name: TermName::Hint,
-    applies: |scorer| scorer.request.spec.hint.is_some(),
-    value: |scorer, estimate| {
-        if scorer.request.spec.hint == Some(estimate.host) {
+    applies: |inputs| inputs.request.spec.hint.is_some(),
+    value: |inputs, estimate| {
+        if inputs.request.spec.hint == Some(estimate.host) {
             1.0
         } else {
             0.0

@@ -17,7 +17,7 @@ use std::fmt;
 use serde::{Deserialize, Serialize};
 use ts_rs::TS;
 
-use super::scoring::{LoadBounds, LoadEstimate, Scorer};
+use super::score_inputs::{LoadBounds, LoadEstimate, ScoreInputs};
 
 /// Identifies a scoring term. Higher values are better.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize, TS)]
@@ -83,14 +83,14 @@ pub struct ScoreTerm {
 pub(super) struct Weigher {
     pub name: TermName,
     /// Whether the term applies to the request. For example, an instance without a hint is not penalized.
-    pub applies: fn(&Scorer<'_>) -> bool,
+    pub applies: fn(&ScoreInputs<'_>) -> bool,
     /// The term's value for one host.
-    pub value: fn(&Scorer<'_>, &LoadEstimate) -> f64,
+    pub value: fn(&ScoreInputs<'_>, &LoadEstimate) -> f64,
     /// Upper bound on `value` for the hosts in a bounding box, excluding preferred hosts. The search is exact
     /// only if this never underestimates, even by a rounding error.
-    pub upper_bound: fn(&Scorer<'_>, &LoadBounds) -> f64,
+    pub upper_bound: fn(&ScoreInputs<'_>, &LoadBounds) -> f64,
     /// Minimum rate at which the value drops below `upper_bound` with distance from the box's best corner.
-    pub slope: fn(&Scorer<'_>, &LoadBounds) -> Slope,
+    pub slope: fn(&ScoreInputs<'_>, &LoadBounds) -> Slope,
 }
 
 /// Minimum rate at which a term decreases as the loads depart from a bounding box's best corner.

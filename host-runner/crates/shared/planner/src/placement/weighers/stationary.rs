@@ -6,7 +6,7 @@ use crate::state::HostFlags;
 pub(super) const WEIGHER: Weigher = Weigher {
     name: TermName::Stationary,
     // Without portable hosts, the term would be the same everywhere.
-    applies: |scorer| scorer.request.pool.has_portable(),
+    applies: |inputs| inputs.request.pool.has_portable(),
     value: |_, estimate| value(estimate.flags),
     upper_bound: |_, bounds| value(bounds.flags),
     slope: |_, _| Slope::None,

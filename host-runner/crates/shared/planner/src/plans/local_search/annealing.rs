@@ -6,8 +6,8 @@ use rand::{RngExt, SeedableRng};
 use rand_chacha::ChaCha8Rng;
 
 use super::LocalSearch;
-use super::estimates::{CpuEstimate, ImbalanceEstimates};
-use super::load_table::{Footprint, LoadTable};
+use super::estimates::ImbalanceEstimates;
+use super::load_table::{CpuEstimate, Footprint, LoadTable};
 use crate::plans::rules::MigrationRules;
 use crate::state::{HostIndex, InstanceEntry, InstanceIndex};
 

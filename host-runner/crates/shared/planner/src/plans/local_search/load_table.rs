@@ -1,10 +1,36 @@
 //! Contiguous table of host loads, so that evaluating every destination is a single linear scan.
 
-use super::estimates::CpuEstimate;
 use crate::Pool;
 use crate::inventory::Activity;
 use crate::plans::rules::MigrationRules;
 use crate::state::{Demand, HostIndex, Imbalance, InstanceEntry, InstanceIndex, Load};
+
+/// How much CPU to assume for an instance without measurements. The default of half its vCPUs is only a
+/// guess; it may use all of them.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum CpuEstimate {
+    /// The default estimate, as in the rest of the planner.
+    Expected,
+    /// Halfway between the default and all of the instance's vCPUs.
+    Midpoint,
+    /// All of the instance's vCPUs.
+    WorstCase,
+}
+
+impl CpuEstimate {
+    /// Returns the threads to count in addition to the expected demand.
+    pub(super) fn extra_threads(self, entry: &InstanceEntry) -> f64 {
+        let share = match self {
+            Self::Expected => return 0.0,
+            Self::Midpoint => 0.5,
+            Self::WorstCase => 1.0,
+        };
+        if entry.demand.measured || entry.activity == Activity::Stopped {
+            return 0.0;
+        }
+        share * (f64::from(entry.asked.vcpus) - entry.demand.mean).max(0.0)
+    }
+}
 
 /// One host's load and capacity.
 #[derive(Debug, Clone, Copy)]

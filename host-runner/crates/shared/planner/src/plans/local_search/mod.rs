@@ -13,13 +13,13 @@ mod mandatory;
 mod recovery_check;
 mod swaps;
 
-use estimates::{CpuEstimate, ImbalanceEstimates};
-use load_table::LoadTable;
+use estimates::ImbalanceEstimates;
+use load_table::{CpuEstimate, LoadTable};
 use recovery_check::RecoveryCheck;
 
+use super::goal_search::SearchMode;
 use super::migration_time;
 use super::options::BalanceOptions;
-use super::phases::SearchMode;
 use super::rules::{MigrationRules, cooldown_remaining_s, mobility};
 use crate::Pool;
 #[cfg(feature = "optimal")]

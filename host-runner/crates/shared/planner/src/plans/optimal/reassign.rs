@@ -9,10 +9,11 @@ use super::program::{PlacementProgram, ProgramInput};
 use crate::Pool;
 use crate::inventory::HostState;
 use crate::plans::error::PlanError;
+use crate::plans::masks::{in_mask, instance_mask};
 use crate::plans::migration_time;
 use crate::plans::options::SolverOptions;
 use crate::plans::plan::SolverUsed;
-use crate::plans::reassign::{ReassignOptions, Reassignment, in_mask, instance_mask};
+use crate::plans::reassign::{ReassignOptions, Reassignment};
 use crate::plans::rules::mobility;
 use crate::state::{HostIndex, InstanceIndex};
 

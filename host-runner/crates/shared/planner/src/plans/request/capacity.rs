@@ -6,9 +6,10 @@ use super::{HostFailureReport, ReserveViolation, pool_of};
 use crate::Refusal;
 use crate::inventory::{Inventory, InventoryError, Requirements};
 use crate::placement::{
-    PlacementPreview, PlacementRequest, Policy, Recoverability, best_hosts, evaluate_hosts, n_plus_one,
+    PlacementPreview, PlacementRequest, Policy, Recoverability, RecoveryStatus, best_hosts, evaluate_hosts,
+    n_plus_one,
 };
-use crate::plans::{RecoveryStatus, disks_at_stake};
+use crate::plans::disks_at_stake;
 
 /// Number of hosts, best first, that are checked for their effect on failover capacity.
 const RESERVE_CHECK_HOSTS_MAX: usize = 64;

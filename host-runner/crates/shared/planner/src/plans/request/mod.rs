@@ -14,10 +14,9 @@ pub use self::types::{
 };
 use super::{
     BalanceOptions, ConsolidateOptions, DrainOptions, Edit, Plan, PlanError, PlanKind, RecoverOptions,
-    WhatIfOptions,
+    WhatIfOptions, keep_awake, remove_awake_placeholders,
 };
 use crate::Pool;
-use crate::automation::{keep_awake, remove_awake_placeholders};
 use crate::inventory::{Host, HostState, Inventory, InventoryError, Mobility};
 
 /// Maximum number of edits in a what-if request.

@@ -4,7 +4,8 @@ use serde::{Deserialize, Serialize};
 use ts_rs::TS;
 use uuid::Uuid;
 
-use crate::plans::{DisksAtStake, PlanReport, RecoveryStatus, StalePlanError};
+use crate::placement::RecoveryStatus;
+use crate::plans::{DisksAtStake, PlanReport, StalePlanError};
 
 /// The kind of plan that the user requests.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, TS)]

@@ -5,9 +5,9 @@ use planner::inventory::{
     Activity, Device, DeviceRequirement, Host, HostFeature, Instance, Inventory, Requirements,
 };
 use planner::placement::{
-    PlacementRequest, Policy, choose_host, collect_refusals, n_plus_one, passes_filters, place_batch,
+    PlacementRequest, Policy, RecoveryStatus, choose_host, collect_refusals, n_plus_one, passes_filters,
+    place_batch,
 };
-use planner::plans::RecoveryStatus;
 use proptest::prelude::*;
 
 use super::fixtures::{gib, host, host_id, host_index, instance, instance_index, pool_of};

@@ -1,8 +1,9 @@
 //! N+1 redundancy: detecting unrecoverable failures, and placing instances without creating any.
 
 use planner::inventory::{AffinityKind, AffinityTarget, Inventory, Mobility, Requirements, UsageSeries};
-use planner::placement::{PlacementRequest, Policy, Recoverability, RecoveryRule, choose, n_plus_one};
-use planner::plans::RecoveryStatus;
+use planner::placement::{
+    PlacementRequest, Policy, Recoverability, RecoveryRule, RecoveryStatus, choose, n_plus_one,
+};
 use planner::state::HostIndex;
 use planner::{Pool, Refusal};
 use proptest::prelude::*;

@@ -9,10 +9,9 @@ use std::path::{Path, PathBuf};
 use planner::Pool;
 use planner::inventory::{Instance, Inventory, Requirements};
 use planner::placement::{
-    PlacementRequest, Policy, PolicyName, Recoverability, UnrecoverableFailure, choose,
+    PlacementRequest, Policy, PolicyName, Recoverability, RecoveryStatus, UnrecoverableFailure, choose,
     diagnose_no_valid_host, explain, n_plus_one, place_batch,
 };
-use planner::plans::RecoveryStatus;
 use serde::Deserialize;
 use uuid::Uuid;
 

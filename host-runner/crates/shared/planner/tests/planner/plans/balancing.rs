@@ -2,9 +2,8 @@
 
 use planner::Refusal;
 use planner::inventory::{Inventory, Mobility, UsageSeries};
-use planner::plans::{
-    BalanceOptions, LeftOutReason, MoveCost, MoveReason, PlanError, RecoveryStatus, balance,
-};
+use planner::placement::RecoveryStatus;
+use planner::plans::{BalanceOptions, LeftOutReason, MoveCost, MoveReason, PlanError, balance};
 
 use super::support::{
     NOW_S, apart_from_group, apply_plan, host, host_id, instance, inventory, migration_count, pool,

@@ -1,8 +1,9 @@
 //! Tests of drain plans.
 
 use planner::inventory::{AffinityKind, HostState, Inventory, Mobility};
+use planner::placement::RecoveryStatus;
 use planner::plans::{
-    CpuLimit, DrainOptions, LeftOutReason, MoveReason, Plan, PlanError, PowerChange, RecoveryStatus, drain,
+    CpuLimit, DrainOptions, LeftOutReason, MoveReason, Plan, PlanError, PowerChange, drain,
 };
 use planner::{Mib, Refusal};
 use uuid::Uuid;

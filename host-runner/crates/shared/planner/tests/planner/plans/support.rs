@@ -7,7 +7,8 @@ use planner::inventory::{
     Activity, Affinity, AffinityKind, AffinityTarget, DiskRequirement, Host, Instance, Inventory, Mobility,
     Requirements, Storage, UsageSeries,
 };
-use planner::plans::{BalanceOptions, Move, MoveReason, Plan, PowerChange, RecoveryStatus};
+use planner::placement::RecoveryStatus;
+use planner::plans::{BalanceOptions, Move, MoveReason, Plan, PowerChange};
 use planner::{Mib, Pool};
 use proptest::test_runner::Config as ProptestConfig;
 use uuid::Uuid;

@@ -24,11 +24,12 @@ use imago::raw::Raw;
 use microvm_api::BACKING_FILES_MAX;
 use rustix::fs::OFlags;
 
-use super::Block;
+use super::error::Qcow2Error;
 use super::image::DiskImage;
+use super::image_file::FileId;
 use super::lock::ImageLockError;
-use super::open::{self, FileId};
-use super::qcow2::{self, BackingImage, Qcow2Error};
+use super::qcow2::{self, BackingImage};
+use super::{Block, image_file};
 use crate::config::DiskFormat;
 use crate::devices::event_loop::lock as lock_device;
 use crate::panics::catch_panic;
@@ -121,7 +122,7 @@ impl Block {
         if files.len() > BACKING_FILES_MAX {
             return Err(BackingChainError::InvalidLength(files.len()));
         }
-        let direct = open::is_direct(active.file()).map_err(BackingChainError::ActiveLayer)?;
+        let direct = image_file::is_direct(active.file()).map_err(BackingChainError::ActiveLayer)?;
         let mut chain_ids = vec![FileId::from_file(active.file()).map_err(BackingChainError::ActiveLayer)?];
         for (index, BackingFile { file, .. }) in files.iter().enumerate() {
             let checked = check_and_lock(file, direct, &chain_ids);
@@ -145,7 +146,7 @@ impl Block {
 fn check_and_lock(file: &File, direct: bool, above: &[FileId]) -> Result<FileId, BackingFileError> {
     let file_type = file.metadata()?.file_type();
     if !file_type.is_file() {
-        return Err(BackingFileError::WrongFileType(open::describe_file_type(
+        return Err(BackingFileError::WrongFileType(image_file::describe_file_type(
             file_type,
         )));
     }
@@ -160,7 +161,7 @@ fn check_and_lock(file: &File, direct: bool, above: &[FileId]) -> Result<FileId,
     if above.contains(&id) {
         return Err(BackingFileError::Duplicate);
     }
-    open::lock_with_retry(file, false).map_err(|error| match error {
+    image_file::lock_with_retry(file, false).map_err(|error| match error {
         ImageLockError::InUse => BackingFileError::InUse,
         ImageLockError::Io(err) => BackingFileError::Io(err),
     })?;
@@ -188,7 +189,7 @@ fn open_image(
     next: Option<DiskFormat>,
     below: Option<BackingImage>,
 ) -> Result<BackingImage, BackingFileError> {
-    let storage = open::read_only_storage(&file.file)?;
+    let storage = image_file::read_only_storage(&file.file)?;
     let (declared, image) = match file.format {
         DiskFormat::Raw => (None, FormatAccess::new(Raw::open_image(storage, false)?)),
         DiskFormat::Qcow2 => {

@@ -10,10 +10,10 @@ use imago::raw::Raw;
 use rustix::fs::FallocateFlags;
 use rustix::io::Errno;
 
-use super::SECTOR_BYTES;
 use super::bounce_buffer::BounceBuffer;
+use super::error::GrowDiskError;
+use super::image_file::{self, FileId};
 use super::iovec::IoVecList;
-use super::open::{self, FileId};
 use super::operation::{DataSegment, DiskOp, SegmentCursor};
 use super::qcow2::{BackingImage, Qcow2Image};
 use crate::memory::GuestMemory;
@@ -61,28 +61,6 @@ impl RawImage {
     }
 }
 
-/// Errors from growing a disk.
-#[derive(Debug, thiserror::Error)]
-pub enum GrowDiskError {
-    #[error(
-        "cannot resize the disk from {current} to {requested} bytes: the new size must not be smaller and must be a multiple of {SECTOR_BYTES}"
-    )]
-    InvalidSize { current: u64, requested: u64 },
-    #[error("the disk is read-only and its file is smaller than the requested size")]
-    ReadOnly,
-    #[error("the block device has only {bytes} bytes; enlarge it first")]
-    DeviceTooSmall { bytes: u64 },
-    #[error("cannot grow the qcow2 image to {requested} bytes: the limit is {max}")]
-    TooLarge { requested: u64, max: u64 },
-    /// Too much of a larger backing file would have to be masked with zero clusters.
-    #[error(
-        "the backing file is larger than the disk, and masking its data would stall the VM for too long; the limit while the VM runs is {max} bytes"
-    )]
-    BackingTooLarge { max: u64 },
-    #[error("cannot extend the disk's file")]
-    Io(#[source] io::Error),
-}
-
 impl DiskImage {
     /// Returns the top file of the backing chain, which receives the writes.
     pub fn file(&self) -> &File {
@@ -111,7 +89,7 @@ impl DiskImage {
     /// Returns the virtual size in bytes.
     pub fn size(&self) -> io::Result<u64> {
         match self {
-            Self::Raw(raw) => open::size(&raw.file, &raw.file.metadata()?),
+            Self::Raw(raw) => image_file::size(&raw.file, &raw.file.metadata()?),
             Self::Qcow2(image) => Ok(image.size()),
         }
     }
@@ -120,7 +98,7 @@ impl DiskImage {
     pub fn to_backing(&self) -> io::Result<BackingImage> {
         match self {
             Self::Raw(raw) => {
-                let raw = Raw::open_image(open::read_only_storage(&raw.file)?, false)?;
+                let raw = Raw::open_image(image_file::read_only_storage(&raw.file)?, false)?;
                 Ok(Arc::new(FormatAccess::new(raw)))
             }
             Self::Qcow2(image) => image.to_backing(),
@@ -174,7 +152,7 @@ impl DiskImage {
 
 fn grow_raw(file: &File, bytes: u64, read_only: bool) -> Result<(), GrowDiskError> {
     let metadata = file.metadata().map_err(GrowDiskError::Io)?;
-    let current = open::size(file, &metadata).map_err(GrowDiskError::Io)?;
+    let current = image_file::size(file, &metadata).map_err(GrowDiskError::Io)?;
     if bytes <= current {
         // The file is already large enough.
         return Ok(());

@@ -35,9 +35,11 @@ mod bounce_buffer;
 mod config_space;
 mod dispatch;
 mod engine;
+mod error;
 #[cfg(any(test, feature = "fuzzing"))]
 pub mod fuzz;
 mod image;
+mod image_file;
 mod iovec;
 mod lock;
 mod no_space;
@@ -56,6 +58,7 @@ mod uring;
 
 use std::sync::Arc;
 
+use microvm_api::BACKING_FILES_MAX;
 use virtio_bindings::virtio_blk::{
     VIRTIO_BLK_F_BLK_SIZE, VIRTIO_BLK_F_CONFIG_WCE, VIRTIO_BLK_F_DISCARD, VIRTIO_BLK_F_FLUSH,
     VIRTIO_BLK_F_MQ, VIRTIO_BLK_F_RO, VIRTIO_BLK_F_SEG_MAX, VIRTIO_BLK_F_SIZE_MAX, VIRTIO_BLK_F_TOPOLOGY,
@@ -64,8 +67,9 @@ use virtio_bindings::virtio_blk::{
 use virtio_bindings::virtio_ring::{VIRTIO_RING_F_EVENT_IDX, VIRTIO_RING_F_INDIRECT_DESC};
 use virtio_queue::Queue;
 
-use super::{ActivateError, Activation, DeviceStateError, DeviceType, EventSource, VirtioDevice};
+use super::{ActivateError, Activation, DeviceStateError, DeviceType, VirtioDevice};
 use crate::config::DiskConfig;
+use crate::devices::event_loop::EventSource;
 use crate::devices::rate_limit::RateLimiter;
 use adaptive_batching::{AdaptiveBatching, SchedulerHooks};
 use dispatch::{ActiveBlock, InFlightRequest, RequestQueue};
@@ -76,10 +80,8 @@ use pending_flush_errors::PendingFlushErrors;
 use request::RequestContext;
 
 pub use backing_chain::{BackingChainError, BackingFile, BackingFileError};
-pub use image::GrowDiskError;
-pub use open::OpenDiskError;
+pub use error::{GrowDiskError, OpenDiskError, Qcow2Error};
 pub use overlay::OverlayError;
-pub use qcow2::Qcow2Error;
 pub use stats::BlockStats;
 pub use thread_pool::WorkerInit;
 pub use uring::UNREGISTER_FILES;
@@ -97,6 +99,12 @@ const QUEUE_SIZE: u16 = 256;
 
 const COMPLETION_TOKEN: u32 = 0;
 const RATE_LIMITER_TOKEN: u32 = 1;
+
+/// Maximum number of files in a backing chain that is being opened, including the top image.
+pub const CHAIN_MAX: usize = BACKING_FILES_MAX + 1;
+/// Maximum number of files to which overlays can extend an open chain. Clients reopen the chain only after
+/// adding an overlay, so a full chain must accept one more, and further ones in case reopening fails.
+pub const OPEN_CHAIN_MAX: usize = CHAIN_MAX + 8;
 
 /// Block sizes of a disk.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -25,12 +25,14 @@ use imago::file::File as Storage;
 use imago::format::drivers::FormatDriverInstance as _;
 use rustix::fs::OFlags;
 
+use super::error::Qcow2Error;
 use super::image::DiskImage;
+use super::image_file::FileId;
 use super::lock::{self, ImageLockError};
-use super::open::{self, FileId};
-use super::qcow2::{self, OPEN_CHAIN_MAX, Qcow2Error, Qcow2Image, Qcow2Layer};
+use super::qcow2::{self, Qcow2Image, Qcow2Layer};
 use super::qcow2_header::Qcow2Header;
 use super::{Block, SECTOR_BYTES};
+use super::{OPEN_CHAIN_MAX, image_file};
 use crate::devices::event_loop::lock as lock_device;
 use crate::panics::catch_panic;
 
@@ -126,7 +128,7 @@ impl Block {
                 return Err(OverlayError::AlreadyAttached);
             }
         }
-        let locked = open::lock_with_retry(file, true).map_err(|error| match error {
+        let locked = image_file::lock_with_retry(file, true).map_err(|error| match error {
             ImageLockError::InUse => OverlayError::InUse,
             ImageLockError::Io(err) => system_error("lock the overlay")(err),
         });
@@ -216,13 +218,15 @@ fn check_file(file: &File, current: &DiskImage) -> Result<(), OverlayError> {
     }
     let file_type = file.metadata().map_err(&map_error)?.file_type();
     if !file_type.is_file() {
-        return Err(OverlayError::WrongFileType(open::describe_file_type(file_type)));
+        return Err(OverlayError::WrongFileType(image_file::describe_file_type(
+            file_type,
+        )));
     }
     let flags = rustix::fs::fcntl_getfl(file).map_err(|err| map_error(err.into()))?;
     if flags & OFlags::RWMODE != OFlags::RDWR || flags.intersects(OFlags::APPEND | OFlags::PATH) {
         return Err(OverlayError::WrongOpenMode);
     }
-    let direct = open::is_direct(current.file()).map_err(&map_error)?;
+    let direct = image_file::is_direct(current.file()).map_err(&map_error)?;
     if flags.contains(OFlags::DIRECT) != direct {
         return Err(OverlayError::DirectIoMismatch { direct });
     }
@@ -243,7 +247,7 @@ impl PreparedOverlay {
     fn open(file: &File, current: &DiskImage) -> Result<Self, OverlayError> {
         let open = || {
             let layer = qcow2::open_layer(Storage::try_from(file.try_clone()?)?, true)?;
-            let storage = open::read_only_storage(file)?;
+            let storage = image_file::read_only_storage(file)?;
             let header = Qcow2Header::read(&storage)?;
             Ok((layer, header.version(), header.is_unallocated(&storage)?))
         };

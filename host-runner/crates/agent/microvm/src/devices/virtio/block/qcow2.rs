@@ -23,22 +23,16 @@ use imago::file::File as Storage;
 use imago::format::PreallocateMode;
 use imago::qcow2::Qcow2;
 use imago::raw::Raw;
-use microvm_api::BACKING_FILES_MAX;
 
 use super::bounce_buffer::{BounceBuffer, CHUNK_BYTES, chunk_len};
-use super::image::GrowDiskError;
-use super::open::{self, FileId, OpenContext, OpenDiskError};
+use super::error::{GrowDiskError, OpenDiskError, Qcow2Error};
+use super::image_file::{FileId, OpenContext};
 use super::operation::{DataSegment, DiskOp, SegmentCursor};
 use super::refcounts;
+use super::{CHAIN_MAX, image_file};
 use crate::config::DiskFormat;
 use crate::memory::GuestMemory;
 use crate::panics::catch_panic;
-
-/// Maximum number of files in a backing chain that is being opened, including the top image.
-pub const CHAIN_MAX: usize = BACKING_FILES_MAX + 1;
-/// Maximum number of files to which overlays can extend an open chain. Clients reopen the chain only after
-/// adding an overlay, so a full chain must accept one more, and further ones in case reopening fails.
-pub const OPEN_CHAIN_MAX: usize = CHAIN_MAX + 8;
 
 /// Maximum size to which an image can grow: 64 TiB, which needs a 1 MiB L1 table with 64 KiB clusters.
 pub const VIRTUAL_SIZE_MAX: u64 = 64 << 40;
@@ -73,28 +67,6 @@ struct OpenChain {
     backing: Option<BackingImage>,
     /// IDs of all files, top first.
     ids: Vec<FileId>,
-}
-
-/// Problems with one file of a backing chain.
-#[derive(Debug, thiserror::Error)]
-pub enum Qcow2Error {
-    #[error("not a usable qcow2 image")]
-    InvalidImage(#[from] io::Error),
-    /// imago panicked while processing the image.
-    #[error("the qcow2 metadata is inconsistent")]
-    InconsistentMetadata,
-    #[error("the qcow2 refcounts are corrupt; repair them with qemu-img check -r all")]
-    CorruptRefcounts,
-    #[error("external data files are not supported; convert the image with qemu-img convert")]
-    ExternalDataFile,
-    #[error("the backing file name {name:?} is not a plain file path")]
-    InvalidBackingName { name: String },
-    #[error("the backing file format is not specified; set it with qemu-img rebase -u -F FORMAT")]
-    NoBackingFormat,
-    #[error("the backing file format {format:?} is not supported; use raw or qcow2")]
-    UnsupportedBackingFormat { format: String },
-    #[error("the backing chain has more than {CHAIN_MAX} files; shorten it with qemu-img commit or convert")]
-    ChainTooLong,
 }
 
 impl Qcow2Image {
@@ -169,7 +141,7 @@ impl Qcow2Image {
     /// reflects neither unflushed metadata nor later writes.
     pub fn to_backing(&self) -> io::Result<BackingImage> {
         let read = || {
-            let mut layer = Qcow2Layer::open_image(open::read_only_storage(&self.file)?, false)?;
+            let mut layer = Qcow2Layer::open_image(image_file::read_only_storage(&self.file)?, false)?;
             layer.set_data_file(None);
             Ok(Arc::new(attach_backing(layer, self.lock_chain().backing.clone())))
         };
@@ -462,7 +434,7 @@ fn open_backing(
     if !matches!(format, "raw" | "qcow2") {
         return Err(OpenBackingError::UnsupportedFormat);
     }
-    let file = open::open_backing_file(path, context).map_err(OpenBackingError::Open)?;
+    let file = image_file::open_backing_file(path, context).map_err(OpenBackingError::Open)?;
     if format == "qcow2" {
         let (layer, backing) =
             open_chain(file, path, context, false, chain_ids).map_err(OpenBackingError::Open)?;

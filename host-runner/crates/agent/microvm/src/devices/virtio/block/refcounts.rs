@@ -10,7 +10,7 @@ use std::io;
 use imago::StorageExt as _;
 use imago::file::File as Storage;
 
-use super::qcow2::Qcow2Error;
+use super::error::Qcow2Error;
 use super::qcow2_header::Qcow2Header;
 
 /// Valid cluster sizes: 512 bytes to 2 MiB.

@@ -14,7 +14,8 @@ use std::sync::Arc;
 use virtio_queue::Queue;
 
 use super::ring::{self, ChainOutcome, ParsedChain, SegmentList, Vring};
-use super::{ActivateError, Activation, DeviceType, EventSource, Interrupt, VirtioDevice};
+use super::{ActivateError, Activation, DeviceType, Interrupt, VirtioDevice};
+use crate::devices::event_loop::EventSource;
 use crate::devices::hub::{ConsoleHub, SCROLLBACK_BYTES};
 use crate::memory::GuestMemory;
 

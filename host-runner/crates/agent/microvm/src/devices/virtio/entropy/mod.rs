@@ -16,8 +16,9 @@ use rand::rngs::SysRng;
 use virtio_queue::Queue;
 
 use super::ring::{self, ChainOutcome, SegmentList, Vring};
-use super::{ActivateError, Activation, DeviceType, EventSource, Interrupt, VirtioDevice};
+use super::{ActivateError, Activation, DeviceType, Interrupt, VirtioDevice};
 use crate::config::{BucketConfig, RateLimits};
+use crate::devices::event_loop::EventSource;
 use crate::devices::rate_limit::RateLimiter;
 use crate::memory::GuestMemory;
 

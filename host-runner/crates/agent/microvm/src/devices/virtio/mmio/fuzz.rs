@@ -9,11 +9,12 @@ use vmm_sys_util::eventfd::{EFD_NONBLOCK, EventFd};
 
 use super::{MmioTransport, TransportState};
 use crate::config::BalloonConfig;
-use crate::devices::event_loop::{SharedDevice, lock};
+use crate::devices::event_loop::lock;
 use crate::devices::hub::ConsoleHub;
 use crate::devices::virtio::balloon::Balloon;
 use crate::devices::virtio::console::Console;
 use crate::devices::virtio::entropy::Entropy;
+use crate::devices::virtio::subscriber::SharedDevice;
 use crate::devices::virtio::testing::{FuzzInput, MockDriver, fuzz_chain};
 
 const BASE: MmioAddress = MmioAddress(0xd000_0000);

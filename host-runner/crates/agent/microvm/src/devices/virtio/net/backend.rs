@@ -4,20 +4,12 @@ use std::fs::File;
 use std::io;
 use std::os::fd::{AsFd as _, AsRawFd as _, RawFd};
 
+use super::error::BackendError;
 use super::features::{Offloads, tap_flags};
 use super::iovec::IoVecBuffer;
 use super::stats::BackendKind;
 use super::stream::StreamBackend;
 use super::tap::Tap;
-
-/// Errors from transferring a frame.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum BackendError {
-    /// Retry when the backend's file descriptor becomes ready.
-    WouldBlock,
-    /// The frame cannot be transferred and must not be retried.
-    Failed,
-}
 
 /// The host side of a virtio-net device.
 pub enum Backend {

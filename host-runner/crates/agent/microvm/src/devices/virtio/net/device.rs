@@ -8,9 +8,8 @@ use super::chain::Direction;
 use super::rx::VNET_FRAME_BYTES_MAX;
 use super::state::NetworkState;
 use super::{MTU_DEFAULT, NetDevice, QUEUE_SIZE, VNET_HEADER_BYTES, features};
-use crate::devices::virtio::{
-    ActivateError, Activation, DeviceStateError, DeviceType, EventSource, VirtioDevice,
-};
+use crate::devices::event_loop::EventSource;
+use crate::devices::virtio::{ActivateError, Activation, DeviceStateError, DeviceType, VirtioDevice};
 
 /// Event source token of the device's poller. The rate limiters' tokens follow.
 pub const POLLER_TOKEN: u32 = 0;

@@ -1,4 +1,4 @@
-//! Errors from opening a virtio-net device and its backend.
+//! Errors from opening a virtio-net device, and from using its backend.
 
 use std::io;
 use std::path::PathBuf;
@@ -69,4 +69,13 @@ pub enum OpenNetworkError {
         #[source]
         err: io::Error,
     },
+}
+
+/// Errors from transferring a frame.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum BackendError {
+    /// Retry when the backend's file descriptor becomes ready.
+    WouldBlock,
+    /// The frame cannot be transferred and must not be retried.
+    Failed,
 }

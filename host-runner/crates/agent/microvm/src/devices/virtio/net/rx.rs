@@ -11,8 +11,9 @@ use virtio_bindings::virtio_ring::VIRTIO_RING_F_INDIRECT_DESC;
 use virtio_queue::{Queue, QueueOwnedT as _, QueueT as _};
 
 use super::VNET_HEADER_BYTES;
-use super::backend::{Backend, BackendError};
+use super::backend::Backend;
 use super::chain::{Direction, append_chain};
+use super::error::BackendError;
 use super::iovec::SLICES_MAX;
 use super::queue_common::{BatchOutcome, QueueCommon};
 use super::stats::TrafficCounters;

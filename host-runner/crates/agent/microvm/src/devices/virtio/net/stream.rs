@@ -20,8 +20,7 @@ use rustix::io::Errno;
 use rustix::net::{AddressFamily, SocketAddrUnix, SocketFlags, SocketType};
 use vmm_sys_util::timerfd::TimerFd;
 
-use super::backend::BackendError;
-use super::error::OpenNetworkError;
+use super::error::{BackendError, OpenNetworkError};
 use super::iovec::IoVecBuffer;
 use super::{FRAME_BYTES_MIN, VNET_HEADER_BYTES};
 use crate::log::log_line;

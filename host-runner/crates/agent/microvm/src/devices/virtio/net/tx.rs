@@ -2,8 +2,9 @@
 
 use virtio_queue::{Queue, QueueOwnedT as _, QueueT as _};
 
-use super::backend::{Backend, BackendError};
+use super::backend::Backend;
 use super::chain::{Direction, append_chain};
+use super::error::BackendError;
 use super::queue_common::{BatchOutcome, QueueCommon};
 use super::rx::VNET_FRAME_BYTES_MAX;
 use super::stats::TrafficCounters;

@@ -26,8 +26,9 @@ use muxer::VsockMuxer;
 pub use muxer::VsockStats;
 
 use super::ring::{self, ChainOutcome, Vring};
-use super::{ActivateError, Activation, DeviceStateError, DeviceType, EventSource, Interrupt, VirtioDevice};
+use super::{ActivateError, Activation, DeviceStateError, DeviceType, Interrupt, VirtioDevice};
 use crate::config::VsockConfig;
+use crate::devices::event_loop::EventSource;
 use crate::devices::hub::ListenError;
 use crate::memory::GuestMemory;
 

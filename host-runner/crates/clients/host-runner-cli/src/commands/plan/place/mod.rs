@@ -9,9 +9,9 @@ use std::time::Instant;
 
 use planner::placement::{
     BatchFailure, Explanation, PlacementRequest, Policy, PolicyName, Recoverability, RecoveryRule,
-    UnplacedInstance, best_hosts, explain, n_plus_one, place_batch,
+    RecoveryStatus, UnplacedInstance, best_hosts, explain, n_plus_one, place_batch,
 };
-use planner::plans::{PoolState, RecoveryStatus, SolverUsed, pool_state};
+use planner::plans::{PoolState, SolverUsed, pool_state};
 use planner::state::{HostIndex, InstanceIndex};
 use planner::{Pool, Refusal};
 use serde::Serialize;

@@ -11,8 +11,7 @@ use super::overlay::read_all;
 use crate::config::DiskFormat::{Qcow2, Raw};
 use crate::config::{DiskConfig, DiskFormat};
 use crate::devices::virtio::VirtioDevice;
-use crate::devices::virtio::block::qcow2::OPEN_CHAIN_MAX;
-use crate::devices::virtio::block::{BackingChainError, BackingFile, SECTOR_BYTES, lock};
+use crate::devices::virtio::block::{BackingChainError, BackingFile, OPEN_CHAIN_MAX, SECTOR_BYTES, lock};
 use crate::error_chain::format_error_chain;
 
 /// Four clusters.

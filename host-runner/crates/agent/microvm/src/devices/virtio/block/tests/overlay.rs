@@ -17,9 +17,8 @@ use crate::config::{BucketConfig, DiskConfig, DiskFormat};
 use crate::devices::event_loop::lock;
 use crate::devices::virtio::VirtioDevice;
 use crate::devices::virtio::block::image::{DiskImage, RawImage};
-use crate::devices::virtio::block::qcow2::{CHAIN_MAX, OPEN_CHAIN_MAX};
 use crate::devices::virtio::block::{
-    Block, GrowDiskError, OpenDiskError, OverlayError, SECTOR_BYTES, lock as locks,
+    Block, CHAIN_MAX, GrowDiskError, OPEN_CHAIN_MAX, OpenDiskError, OverlayError, SECTOR_BYTES, lock as locks,
 };
 
 /// Just under 4 MiB, and not a multiple of the cluster size.

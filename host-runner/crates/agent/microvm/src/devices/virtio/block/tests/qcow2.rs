@@ -10,8 +10,7 @@ use super::guest::*;
 use super::images;
 use crate::config::{DiskConfig, DiskFormat};
 use crate::devices::virtio::block::fuzz::fuzz_qcow2;
-use crate::devices::virtio::block::qcow2::CHAIN_MAX;
-use crate::devices::virtio::block::{Block, GrowDiskError, OpenDiskError, Qcow2Error};
+use crate::devices::virtio::block::{Block, CHAIN_MAX, GrowDiskError, OpenDiskError, Qcow2Error};
 
 const DISK_BYTES: u64 = 1 << 20;
 

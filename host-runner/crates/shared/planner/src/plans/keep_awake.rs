@@ -2,9 +2,9 @@
 
 use uuid::Uuid;
 
+use super::plan::Plan;
 use crate::Mib;
 use crate::inventory::{Activity, Instance, Inventory, Mobility, Requirements};
-use crate::plans::Plan;
 
 /// Name of the placeholder instance that [`keep_awake`] adds.
 const AWAKE_PLACEHOLDER_NAME: &str = "keep-awake placeholder";

@@ -1,5 +1,7 @@
 //! The server's TLS certificate, which is replaced without a restart when it is renewed.
 
+mod self_signed;
+
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
@@ -12,8 +14,6 @@ use rustls::ServerConfig;
 use rustls::pki_types::pem::PemObject as _;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use tokio_rustls::TlsAcceptor;
-
-use super::self_signed;
 
 /// How soon a renewed certificate is used.
 const RELOAD_INTERVAL: Duration = Duration::from_secs(10);

@@ -10,7 +10,7 @@ use jiff::Timestamp;
 use millpond_backend::history::create_private_dir;
 use pki::self_signed::{RENEWAL_AGE_S, generate};
 
-use super::tls::TlsError;
+use super::TlsError;
 
 /// Starts the file's first line, a comment. Unlike the modification time, it survives copying.
 const CREATED_PREFIX: &str = "# Created ";
