@@ -1,4 +1,4 @@
-//! Enforces the import structure of the agent, the VMM, the API crates and the desktop program.
+//! Enforces the order of the agent's domains, and that no folder of the product has an import cycle.
 //!
 //! The checker reads `crate::` and `super::` paths from the source text, and relies on rustfmt's layout. It
 //! ignores comments, test-only code and fuzzing code. Only imports between siblings
@@ -6,21 +6,24 @@
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::fs;
-use std::path::Path;
+use std::path::{Path, PathBuf};
+
+/// The directories that hold the product's crates, at any depth.
+const PRODUCT_DIRS: [&str; 2] = ["host-runner", "src-tauri"];
 
 /// The agent's crates that hold several domains, with their top-level modules. Each may import only those before it.
 /// The compiler enforces the order between crates.
 const DOMAINS: [(&str, &[&str]); 4] = [
     (
-        "crates/agent/host-runner-base/src",
+        "host-runner/crates/agent/host-runner-base",
         &["sys", "state", "storage", "images", "network"],
     ),
     (
-        "crates/agent/host-runner-compute/src",
+        "host-runner/crates/agent/host-runner-compute",
         &["hypervisor", "host", "compute", "vm_import"],
     ),
     (
-        "crates/agent/host-runner-cluster/src",
+        "host-runner/crates/agent/host-runner-cluster",
         &[
             "cluster",
             "users",
@@ -34,7 +37,7 @@ const DOMAINS: [(&str, &[&str]); 4] = [
         ],
     ),
     (
-        "src",
+        "host-runner",
         &[
             "firewall_authors",
             "apps",
@@ -64,7 +67,7 @@ type Graph = BTreeMap<String, BTreeMap<String, String>>;
 #[test]
 fn agent_domains_import_only_earlier_domains() {
     for (dir, domains) in DOMAINS {
-        let graph = sibling_graph(&read_crate(dir), &[]);
+        let graph = sibling_graph(&read_crate(&repository().join(dir)), &[]);
         let found: BTreeSet<&str> = graph.keys().map(String::as_str).collect();
         assert_eq!(found, domains.iter().copied().collect(), "update DOMAINS");
         assert!(
@@ -81,54 +84,29 @@ fn agent_domains_import_only_earlier_domains() {
 }
 
 #[test]
-fn agent_domains_contain_no_cycles() {
-    for (dir, domains) in DOMAINS {
-        let sources = read_crate(dir);
-        for domain in domains {
-            assert_acyclic(&sibling_graph(&sources, &[domain]));
+fn no_folder_contains_a_cycle() {
+    let crates: Vec<PathBuf> = PRODUCT_DIRS
+        .iter()
+        .flat_map(|dir| find_crates(&repository().join(dir)))
+        .collect();
+    for (dir, _) in DOMAINS {
+        assert!(
+            crates.contains(&repository().join(dir)),
+            "the checker missed {dir}"
+        );
+    }
+
+    let mut reports = Vec::new();
+    for dir in &crates {
+        for cycle in find_cycles(&read_crate(dir)) {
+            reports.push(format!("{}:\n  {}", dir.display(), cycle.join("\n  ")));
         }
     }
-    for dir in [
-        "crates/agent/host-runner-backup/src",
-        "crates/clients/host-runner-cli/src",
-    ] {
-        assert_acyclic(&sibling_graph(&read_crate(dir), &[]));
-    }
-}
-
-#[test]
-fn microvm_modules_form_no_cycle() {
-    let graph = sibling_graph(&read_crate("crates/agent/microvm/src"), &[]);
     assert!(
-        graph["vm"].contains_key("devices"),
-        "the checker missed a known import"
+        reports.is_empty(),
+        "import cycles:\n{}\nmove each shared item to a module that both sides can import",
+        reports.join("\n")
     );
-    assert_acyclic(&graph);
-}
-
-#[test]
-fn api_modules_form_no_cycle() {
-    assert_acyclic(&sibling_graph(&read_crate("crates/shared/api-types/src"), &[]));
-
-    let sources = read_crate("crates/shared/api/src");
-    assert_acyclic(&sibling_graph(&sources, &[]));
-    let client = sibling_graph(&sources, &["client"]);
-    assert!(
-        client["error"].contains_key("ssh"),
-        "the checker missed a known import"
-    );
-    assert_acyclic(&client);
-    assert_acyclic(&sibling_graph(&sources, &["client", "ssh"]));
-}
-
-#[test]
-fn desktop_and_installation_modules_form_no_cycle() {
-    for dir in [
-        "../src-tauri/crates/millpond-desktop/src",
-        "crates/clients/agent-install/src",
-    ] {
-        assert_acyclic(&sibling_graph(&read_crate(dir), &[]));
-    }
 }
 
 #[test]
@@ -144,7 +122,7 @@ fn checker_reports_import_of_later_domain() {
 }
 
 #[test]
-fn checker_reports_shortest_cycle() {
+fn checker_reports_shortest_cycle_through_each_module() {
     let mut sources = fake_crate(&[
         ("top::a", "use super::b;"),
         ("top::b", "use crate::top::{Parent, c::{self}};"),
@@ -152,14 +130,41 @@ fn checker_reports_shortest_cycle() {
         ("top::c::inner", "fn f() { super::super::b::g() }"),
     ]);
     assert_eq!(
-        shortest_cycle(&sibling_graph(&sources, &["top"])).unwrap(),
+        find_cycles(&sources),
         [
-            "top::b, line 1: crate::top::c::self",
-            "top::c::inner, line 1: super::super::b::g"
+            vec![
+                "top::a, line 1: super::b",
+                "top::b, line 1: crate::top::c::self",
+                "top::c, line 1: super::a::A"
+            ],
+            vec![
+                "top::b, line 1: crate::top::c::self",
+                "top::c::inner, line 1: super::super::b::g"
+            ]
         ]
     );
     sources.extend(fake_crate(&[("top::b", "use super::Parent;")]));
-    assert_eq!(shortest_cycle(&sibling_graph(&sources, &["top"])), None);
+    assert!(find_cycles(&sources).is_empty());
+}
+
+#[test]
+fn checker_reports_cycles_at_every_depth() {
+    let sources = fake_crate(&[
+        ("a", "use crate::b;"),
+        ("b", "use crate::a;"),
+        ("b::c::d::left", "use super::right::R;"),
+        ("b::c::d::right", "use crate::b::c::d::left::L;"),
+    ]);
+    assert_eq!(
+        find_cycles(&sources),
+        [
+            ["a, line 1: crate::b", "b, line 1: crate::a"],
+            [
+                "b::c::d::left, line 1: super::right::R",
+                "b::c::d::right, line 1: crate::b::c::d::left::L"
+            ]
+        ]
+    );
 }
 
 #[test]
@@ -190,15 +195,6 @@ fn checker_finds_paths_in_production_code_only() {
     );
 }
 
-fn assert_acyclic(graph: &Graph) {
-    let cycle = shortest_cycle(graph).unwrap_or_default();
-    assert!(
-        cycle.is_empty(),
-        "import cycle:\n{}\nmove the shared item to a module that both sides can import",
-        cycle.join("\n")
-    );
-}
-
 fn fake_crate(modules: &[(&str, &str)]) -> Sources {
     modules
         .iter()
@@ -206,16 +202,30 @@ fn fake_crate(modules: &[(&str, &str)]) -> Sources {
         .collect()
 }
 
-/// Reads the crate whose sources are in `dir`, relative to `host-runner/`.
-fn read_crate(dir: &str) -> Sources {
+fn repository() -> &'static Path {
+    let tests = Path::new(env!("CARGO_MANIFEST_DIR"));
+    tests.parent().expect("the tests are inside the repository")
+}
+
+/// Returns the crates in `dir` and below it, in the order of their paths.
+fn find_crates(dir: &Path) -> BTreeSet<PathBuf> {
+    let mut crates = BTreeSet::new();
+    if dir.join("Cargo.toml").is_file() && dir.join("src").is_dir() {
+        crates.insert(dir.to_owned());
+    }
+    for entry in fs::read_dir(dir).expect("readable directory") {
+        let entry = entry.expect("readable directory entry");
+        // A nested workspace has its own build directory, with copies of other crates.
+        if entry.file_type().is_ok_and(|kind| kind.is_dir()) && entry.file_name() != "target" {
+            crates.extend(find_crates(&entry.path()));
+        }
+    }
+    crates
+}
+
+fn read_crate(dir: &Path) -> Sources {
     let mut sources = Sources::new();
-    read_modules(
-        &Path::new(env!("CARGO_MANIFEST_DIR"))
-            .join("../host-runner")
-            .join(dir),
-        &[],
-        &mut sources,
-    );
+    read_modules(&dir.join("src"), &[], &mut sources);
     sources
 }
 
@@ -223,7 +233,7 @@ fn read_modules(dir: &Path, parent: &[String], sources: &mut Sources) {
     for entry in fs::read_dir(dir).expect("readable source directory") {
         let path = entry.expect("readable directory entry").path();
         let name = path.file_stem().unwrap_or_default().to_string_lossy();
-        if is_exempt(&name) {
+        if is_test_code(&name) {
             continue;
         }
         let mut module = parent.to_vec();
@@ -239,7 +249,7 @@ fn read_modules(dir: &Path, parent: &[String], sources: &mut Sources) {
 }
 
 /// Returns whether a module holds only tests or fuzzing code.
-fn is_exempt(name: &str) -> bool {
+fn is_test_code(name: &str) -> bool {
     name.ends_with("tests") || ["testing", "test_double", "fuzz", "fuzzing"].contains(&name)
 }
 
@@ -374,10 +384,25 @@ fn order_violations(graph: &Graph, order: &[&str]) -> Vec<String> {
     violations
 }
 
-/// Returns the imports that form the shortest cycle.
-fn shortest_cycle(graph: &Graph) -> Option<Vec<String>> {
-    let cycles = graph.keys().filter_map(|start| cycle_through(graph, start));
-    cycles.min_by_key(Vec::len)
+/// Returns the shortest cycle through each module that is part of one, among the children of every module.
+fn find_cycles(sources: &Sources) -> Vec<Vec<String>> {
+    let parents: BTreeSet<&[String]> = sources
+        .keys()
+        .flat_map(|module| (0..module.len()).map(|depth| &module[..depth]))
+        .collect();
+
+    let mut cycles = BTreeSet::new();
+    for parent in parents {
+        let parent: Vec<&str> = parent.iter().map(String::as_str).collect();
+        let graph = sibling_graph(sources, &parent);
+        for mut cycle in graph.keys().filter_map(|start| cycle_through(&graph, start)) {
+            // Each member finds the cycle from its own import. A common start reports it once.
+            let first = (0..cycle.len()).min_by_key(|&index| &cycle[index]);
+            cycle.rotate_left(first.unwrap_or_default());
+            cycles.insert(cycle);
+        }
+    }
+    cycles.into_iter().collect()
 }
 
 /// Searches breadth-first for a chain of imports from `start` back to itself.
