@@ -17,12 +17,12 @@ use std::time::{Duration, Instant};
 use api::client::{Client, LocalConnector, RequestContext};
 use api::{BootProgress, CreateInstance, Instance, InstanceSpec, Mib, PortForwardSpec};
 use millpond_backend::app::App;
-use millpond_backend::commands::dispatch;
+use millpond_backend::commands::{Command, CommandRequest, dispatch};
 use millpond_backend::contract::{
-    AddHostOutcome, AddHostRequest, Command, CommandRequest, HostAddress, InstallConfirmation,
-    LoginCredentials,
+    AddHostOutcome, AddHostRequest, HostAddress, InstallConfirmation, LoginCredentials,
 };
-use millpond_backend::hosts::{LocalAgent, LocalAgentPaths, SystemDialer};
+use millpond_backend::dial::SystemDialer;
+use millpond_backend::dial::local::{LocalAgent, LocalAgentPaths};
 use packages::{AgentBinaries, RUNTIME_DEPENDENCIES};
 use support::{
     AgentOptions, AgentProcess, DebianRootfs, ExecTarget, KeyKind, Process, SshClientHome, SshKey, SshServer,

@@ -6,8 +6,9 @@ use std::process::Command as Program;
 use std::time::Duration;
 
 use api::ErrorCode;
+use millpond_backend::commands::Command;
 use millpond_backend::contract::{
-    AddHostOutcome, AddHostRequest, Command, CommandError, HostAddress, InstallConfirmation, InstallMethod,
+    AddHostOutcome, AddHostRequest, CommandError, HostAddress, InstallConfirmation, InstallMethod,
     InstallPrivileges, InstallProposal, LoginCredentials, PoolHost, UninstallOutcome, UninstallRequest,
 };
 use packages::AgentBinaries;

@@ -1,7 +1,8 @@
 //! Installing the user's public key on a host that was added with a password, tested against a real `sshd`.
 
+use millpond_backend::commands::Command;
 use millpond_backend::contract::{
-    AddHostOutcome, AddHostRequest, Command, CommandError, HostAddress, LoginCredentials,
+    AddHostOutcome, AddHostRequest, CommandError, HostAddress, LoginCredentials,
 };
 use support::{
     AgentOptions, AgentProcess, ExecTarget, KeyKind, PASSWORD, SshClientHome, SshKey, SshServer,

@@ -7,7 +7,8 @@ use api::{
     InstanceSpec, Mib, PromoteReplica, RemoteTargetSpec, RestorePoint, S3Bucket, Schedule, SetBackupJob,
     SetRemoteTarget, Timestamp,
 };
-use millpond_backend::contract::{BackupAction, Command, InstanceRequest};
+use millpond_backend::commands::Command;
+use millpond_backend::contract::{BackupAction, InstanceRequest};
 use support::{ExecTarget, wait_until_async};
 use uuid::Uuid;
 

@@ -6,8 +6,9 @@ use api::client::{Client, LocalConnector, RequestContext};
 use api::{
     BatchStepStatus, ErrorCode, InstanceSpec, Mib, SavedUser, SetUsers, TaskState, UserRole, UserSpec,
 };
+use millpond_backend::commands::Command;
 use millpond_backend::contract::{
-    ClassPlan, ClassPreview, ClassSettings, Command, Enrollment, InstanceAction, RecycleBinItem, Student,
+    ClassPlan, ClassPreview, ClassSettings, Enrollment, InstanceAction, RecycleBinItem, Student,
     UserDirectory,
 };
 use serde::de::DeserializeOwned;

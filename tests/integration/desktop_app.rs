@@ -3,8 +3,9 @@
 use std::time::Duration;
 
 use api::{BootProgress, Instance, InstanceSpec, Mib, RunState};
+use millpond_backend::commands::Command;
 use millpond_backend::contract::{
-    AddHostOutcome, AddHostRequest, BackupAction, Command, ConnectionState, HostAddress, InstanceAction,
+    AddHostOutcome, AddHostRequest, BackupAction, ConnectionState, HostAddress, InstanceAction,
     InstanceRequest, LoginCredentials, PlacedInstance, PoolHost, PoolSnapshot, Template,
 };
 use support::{

@@ -5,11 +5,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use millpond_backend::app::App;
-use millpond_backend::commands::dispatch;
-use millpond_backend::contract::{
-    Command, CommandError, CommandRequest, ConnectionState, HostAddress, PoolHost, PoolSnapshot,
-};
-use millpond_backend::hosts::{LocalAgent, LocalAgentPaths, SystemDialer};
+use millpond_backend::commands::{Command, CommandRequest, dispatch};
+use millpond_backend::contract::{CommandError, ConnectionState, HostAddress, PoolHost, PoolSnapshot};
+use millpond_backend::dial::SystemDialer;
+use millpond_backend::dial::local::{LocalAgent, LocalAgentPaths};
 use serde::de::DeserializeOwned;
 use ssh_client::SshOptions;
 use support::{AgentProcess, SshClientHome, wait_until_async};

@@ -6,9 +6,8 @@ use std::path::{Path, PathBuf};
 
 use api::client::{Client, ClientError, LocalConnector, RequestContext};
 use api::{BackupConfig, BackupLocation, ClusterConfig, DiskSpec, ErrorCode, InstanceSpec, Mib};
-use millpond_backend::contract::{
-    BackupAction, BackupActionResult, Command, InstanceRequest, PoolHost, Template,
-};
+use millpond_backend::commands::Command;
+use millpond_backend::contract::{BackupAction, BackupActionResult, InstanceRequest, PoolHost, Template};
 use rustix::process::Signal;
 use support::{AgentOptions, AgentProcess, ExecTarget, wait_until_async};
 use uuid::Uuid;

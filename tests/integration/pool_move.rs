@@ -7,10 +7,9 @@ mod long {
         ApiError, DiskSpec, ErrorCode, Instance, InstanceSpec, Mib, MigrationPhase, PromoteReplica,
         RestoreInstance, RunState, SetFirewall, StopInstance, Task, TaskKind, TaskState,
     };
-    use millpond_backend::commands::dispatch;
+    use millpond_backend::commands::{Command, CommandRequest, dispatch};
     use millpond_backend::contract::{
-        AddHostOutcome, AddHostRequest, Command, CommandRequest, HostAddress, LoginCredentials,
-        PoolMoveTarget,
+        AddHostOutcome, AddHostRequest, HostAddress, LoginCredentials, PoolMoveTarget,
     };
     use ssh_client::{SshTarget, connect};
     use support::{

@@ -2,7 +2,8 @@
 
 mod long {
     use api::{DiskSpec, InstanceSpec, Mib, RestoreTestOutcome, Schedule, StartRestoreTest};
-    use millpond_backend::contract::{BackupAction, Command, InstanceRequest};
+    use millpond_backend::commands::Command;
+    use millpond_backend::contract::{BackupAction, InstanceRequest};
     use support::wait_until_async;
     use uuid::Uuid;
 

@@ -8,7 +8,7 @@ use api::{
     CreateInstance, ErrorCode, RestoreInstance, Role, ServiceMember, ServiceState, StackPlan, StackTemplate,
     StopInstance, TokenRight,
 };
-use millpond_backend::contract::Command;
+use millpond_backend::commands::Command;
 use support::{SshClientHome, host_runner, run, wait_until_async};
 
 use crate::agent_host::{AgentHost, BOOT_TIMEOUT, SETTLE_TIMEOUT};

@@ -41,7 +41,7 @@ async fn main() -> ExitCode {
         Err(error) => {
             eprintln!(
                 "millpond-dev-server: {}",
-                millpond_backend::error::error_chain(&*error)
+                millpond_backend::error_chain::error_chain(&*error)
             );
             ExitCode::FAILURE
         }

@@ -39,7 +39,10 @@ fn main() -> ExitCode {
     match run(options) {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
-            eprintln!("millpond-web: {}", millpond_backend::error::error_chain(&*error));
+            eprintln!(
+                "millpond-web: {}",
+                millpond_backend::error_chain::error_chain(&*error)
+            );
             ExitCode::FAILURE
         }
     }

@@ -1,7 +1,8 @@
 //! Tests of batch creation, which creates either all of the requested instances or none.
 
 use api::{ApiError, ErrorCode};
-use millpond_backend::contract::{BatchOutcome, BatchPreview, Command, InstanceBatch};
+use millpond_backend::commands::Command;
+use millpond_backend::contract::{BatchOutcome, BatchPreview, InstanceBatch};
 use planner::Refusal;
 use planner::placement::BatchFailure;
 use uuid::Uuid;

@@ -5,9 +5,10 @@ use api::{
     Affinity, AffinityKind, AffinityTarget, ApiError, CloudInitSettings, DiskSpec, ErrorCode, EventBody,
     HostInfo, Instance, InstanceSpec, Mib, Placement,
 };
+use millpond_backend::commands::Command;
 use millpond_backend::contract::{
-    ActivityKind, AddHostOutcome, Command, InitialState, InstanceAction, InstanceRequest, PoolSnapshot,
-    SavedFile, Settings, Template, ThemeChoice, ViewMode,
+    ActivityKind, AddHostOutcome, InitialState, InstanceAction, InstanceRequest, PoolSnapshot, SavedFile,
+    Settings, Template, ThemeChoice, ViewMode,
 };
 use millpond_backend::hosts::streams::{self, StreamTarget};
 use planner::Refusal;

@@ -8,7 +8,7 @@ use axum::extract::{Path, State};
 use axum::http::StatusCode;
 use axum::routing::{get, put};
 use axum::{Json, Router};
-use millpond_backend::contract::Command;
+use millpond_backend::commands::Command;
 
 use crate::harness::setup;
 use crate::mock_agent::{Edit, now};

@@ -1,7 +1,8 @@
 //! Tests of the commands that change virtual hardware, and of templates that have a hardware section.
 
 use api::{ErrorCode, EventBody, Firmware, HardwareConfig, Instance, Mib, NicHardware};
-use millpond_backend::contract::{Command, SavedFile, Template};
+use millpond_backend::commands::Command;
+use millpond_backend::contract::{SavedFile, Template};
 use uuid::Uuid;
 
 use crate::harness::{Fixture, create_command, setup, tiny_request_with};

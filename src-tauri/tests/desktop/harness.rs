@@ -11,13 +11,13 @@ use api::{ErrorCode, InstanceSpec, Mib};
 use async_trait::async_trait;
 use futures::FutureExt as _;
 use millpond_backend::app::App;
-use millpond_backend::commands::dispatch;
+use millpond_backend::commands::{Command, CommandRequest, dispatch};
 use millpond_backend::contract::{
-    ActivityEntry, ActivityKind, ActivityPage, AddHostOutcome, AddHostRequest, Command, CommandError,
-    CommandRequest, ConnectionState, HostAddress, InstanceRequest, LoginCredentials, PlacedInstance,
-    PoolHost, PoolSnapshot,
+    ActivityEntry, ActivityKind, ActivityPage, AddHostOutcome, AddHostRequest, CommandError, ConnectionState,
+    HostAddress, InstanceRequest, LoginCredentials, PlacedInstance, PoolHost, PoolSnapshot,
 };
-use millpond_backend::hosts::{AgentConnection, ConnectionError, DialCredentials, Dialer, LocalAgentError};
+use millpond_backend::dial::local::LocalAgentError;
+use millpond_backend::dial::{AgentConnection, ConnectionError, DialCredentials, Dialer};
 use serde::de::DeserializeOwned;
 use ssh_client::{AuthChallenge, LoginPrompt, SshError};
 use tempfile::TempDir;

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use api::{ErrorCode, EventBody, Failure, Instance, PortForward, RunState};
 use millpond_backend::contract::{
-    ActivityKind, AddHostOutcome, AddHostRequest, Command, ConnectionState, InstanceAction, LoginChallenge,
+    ActivityKind, AddHostOutcome, AddHostRequest, ConnectionState, InstanceAction, LoginChallenge,
     LoginCredentials, PortTunnel,
 };
 use planner::Refusal;
@@ -13,7 +13,8 @@ use ssh_client::SshError;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::{TcpListener, TcpStream};
 
-use millpond_backend::hosts::{LocalAgent, LocalAgentError, LocalAgentPaths};
+use millpond_backend::commands::Command;
+use millpond_backend::dial::local::{LocalAgent, LocalAgentError, LocalAgentPaths};
 
 use crate::harness::{
     activity_kinds, add_host_command, create_command, find_instance, setup, ssh_address, tiny_request,

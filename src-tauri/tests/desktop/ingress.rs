@@ -6,7 +6,8 @@ use api::{
     ClusterConfig, ClusterNetworkStatus, EventBody, IngressPort, PeerConfig, PoolMember, PoolMembership,
     Timestamp,
 };
-use millpond_backend::contract::{AddHostOutcome, Command};
+use millpond_backend::commands::Command;
+use millpond_backend::contract::AddHostOutcome;
 use uuid::Uuid;
 
 use crate::harness::{add_host_command, setup};

@@ -5,7 +5,8 @@ use api::{
     Affinity, AffinityKind, AffinityTarget, CreateInstance, DiskSpec, Event, EventBody, EventCursor,
     HostInfo, HostUsage, InstanceSpec, InstanceUsage, Mib, Mobility, Placement, RunState, Timestamp,
 };
-use millpond_backend::contract::{Command, ConnectionState, PoolHost};
+use millpond_backend::commands::Command;
+use millpond_backend::contract::{ConnectionState, PoolHost};
 use millpond_backend::pool::{HistoryDepth, LOAD_BUCKET_S, LOAD_BUCKETS_MAX, LivePoolView};
 use planner::inventory::{Activity, HostState, Inventory};
 use proptest::prelude::*;

@@ -1,9 +1,8 @@
 //! Tests of host maintenance: alert notifications and power management.
 
 use api::{Health, Instance, PoolMembership, PoolRecord, PowerAction, Timestamp};
-use millpond_backend::contract::{
-    ActivityKind, AddHostOutcome, Command, ConnectionState, HostOutcome, PoolSnapshot,
-};
+use millpond_backend::commands::Command;
+use millpond_backend::contract::{ActivityKind, AddHostOutcome, ConnectionState, HostOutcome, PoolSnapshot};
 use uuid::Uuid;
 
 use crate::harness::{activity_kinds, add_host_command, create_command, setup};

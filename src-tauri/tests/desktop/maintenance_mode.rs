@@ -4,7 +4,8 @@ use api::{
     Affinity, AffinityKind, AffinityTarget, ClusterNetworkStatus, ErrorCode, EventBody, Instance,
     InstanceSpec, Mobility,
 };
-use millpond_backend::contract::{Command, GeneratedPlan, InstanceAction, PlanRequest};
+use millpond_backend::commands::Command;
+use millpond_backend::contract::{GeneratedPlan, InstanceAction, PlanRequest};
 use planner::Refusal;
 use uuid::Uuid;
 

@@ -2,7 +2,8 @@
 
 use api::membership::JoiningHost;
 use api::{ClusterConfig, EventBody, Timestamp};
-use millpond_backend::contract::{Command, PoolHost};
+use millpond_backend::commands::Command;
+use millpond_backend::contract::PoolHost;
 use serde_json::json;
 use uuid::Uuid;
 

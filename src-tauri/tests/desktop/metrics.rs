@@ -1,7 +1,8 @@
 //! Tests of the command that renders the metrics history.
 
 use api::{Metric, MetricPoint, MetricSeries, MetricSummary, MetricsHistory, MetricsRange, Mib};
-use millpond_backend::contract::{ChartKind, ChartStyle, Command, MetricsChart};
+use millpond_backend::commands::Command;
+use millpond_backend::contract::{ChartKind, ChartStyle, MetricsChart};
 use uuid::Uuid;
 
 use crate::harness::setup;

@@ -1,8 +1,9 @@
 //! No command gives an instance a name that one on a host outside the cluster network has, which no agent can know.
 
 use api::{BackupLocation, BatchStepStatus, ErrorCode, Instance, RestoreOptions};
+use millpond_backend::commands::Command;
 use millpond_backend::contract::{
-    BackupAction, Command, ConnectionState, InstanceUpdate, RestoreTarget, SnapshotAction,
+    BackupAction, ConnectionState, InstanceUpdate, RestoreTarget, SnapshotAction,
 };
 use uuid::Uuid;
 

@@ -1,8 +1,9 @@
 //! Hosts whose agent is no longer supported, and those with the previous release.
 
 use api::{ApiRevision, ErrorCode, Instance};
-use millpond_backend::contract::{Command, ConnectionState, PoolSnapshot, SnapshotAction};
-use millpond_backend::hosts::DialCredentials;
+use millpond_backend::commands::Command;
+use millpond_backend::contract::{ConnectionState, PoolSnapshot, SnapshotAction};
+use millpond_backend::dial::DialCredentials;
 use serde_json::Value;
 use uuid::Uuid;
 

@@ -2,9 +2,9 @@
 //! reports and checked for validity, but never executed.
 
 use api::{ErrorCode, Instance};
+use millpond_backend::commands::Command;
 use millpond_backend::contract::{
-    Command, GeneratedPlan, HostFailureReport, InstanceAction, PlanRequest, PlanValidity, PoolEdit,
-    ReserveViolation,
+    GeneratedPlan, HostFailureReport, InstanceAction, PlanRequest, PlanValidity, PoolEdit, ReserveViolation,
 };
 use planner::placement::RecoveryStatus;
 use planner::plans::{PlanKind, StalePlanError};

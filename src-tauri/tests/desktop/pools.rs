@@ -1,12 +1,12 @@
 //! Tests of several pools in one app: they share the settings and nothing else.
 
 use api::{ErrorCode, EventBody, Mib, PoolMembership};
-use millpond_backend::commands::dispatch;
+use millpond_backend::app::pools::FIRST_POOL;
+use millpond_backend::commands::{Command, CommandRequest, dispatch};
 use millpond_backend::contract::{
-    AddHostRequest, Command, CommandError, CommandRequest, ConnectionState, HostAddress, InitialState,
-    LoginCredentials, PoolPlacement, PoolSummary, Settings,
+    AddHostRequest, CommandError, ConnectionState, HostAddress, InitialState, LoginCredentials,
+    PoolPlacement, PoolSummary, Settings,
 };
-use millpond_backend::pools::FIRST_POOL;
 use serde_json::Value;
 use uuid::Uuid;
 

@@ -7,7 +7,8 @@ use api::{EnableMetricsListener, MetricsListenerStatus};
 use axum::extract::State;
 use axum::routing::get;
 use axum::{Json, Router};
-use millpond_backend::contract::{Command, HostOutcome, MetricsListeners};
+use millpond_backend::commands::Command;
+use millpond_backend::contract::{HostOutcome, MetricsListeners};
 
 use crate::harness::setup;
 use crate::mock_agent::Edit;

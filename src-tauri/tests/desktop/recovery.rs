@@ -5,9 +5,10 @@ use api::{
     HaStatus, Instance, InstanceReplication, InstanceSpec, Mib, PeerState, ReplicaLocation, RunState,
     Storage, StorageState, StoredReplica, SyncState, Timestamp,
 };
+use millpond_backend::commands::Command;
 use millpond_backend::contract::{
-    BackupGap, BackupProof, Command, DataLoss, HostRecovery, InstanceRecovery, RecoveryFix as Fix,
-    RecoveryGap as Gap, RecoveryOutcome as Outcome,
+    BackupGap, BackupProof, DataLoss, HostRecovery, InstanceRecovery, RecoveryFix as Fix, RecoveryGap as Gap,
+    RecoveryOutcome as Outcome,
 };
 use millpond_backend::recovery::{ObservedHost, forecast};
 use planner::Refusal;

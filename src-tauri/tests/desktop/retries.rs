@@ -7,12 +7,12 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use millpond_backend::contract::{ConnectionState, HostAddress};
+use millpond_backend::dial::local::LocalAgentError;
+use millpond_backend::dial::{AgentConnection, ConnectionError, DialCredentials, Dialer};
 use millpond_backend::history::recorder::Recorder;
 use millpond_backend::history::{History, SavedHost};
-use millpond_backend::hosts::{
-    AgentConnection, ConnectionError, DialCredentials, Dialer, HostSessions, LocalAgentError,
-};
 use millpond_backend::pool::Pool;
+use millpond_backend::sessions::HostSessions;
 use ssh_client::SshError;
 use uuid::Uuid;
 

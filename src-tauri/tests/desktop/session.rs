@@ -5,7 +5,7 @@ use std::time::Duration;
 use api::client::Backoff;
 use api::{ApiError, ErrorCode, Timestamp};
 use millpond_backend::contract::ConnectionState;
-use millpond_backend::hosts::{SessionAction, SessionInput, SessionPhase, SessionState};
+use millpond_backend::sessions::state::{SessionAction, SessionInput, SessionPhase, SessionState};
 use proptest::prelude::*;
 
 fn at(ms: i64) -> Timestamp {

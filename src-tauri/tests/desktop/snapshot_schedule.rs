@@ -1,7 +1,7 @@
 //! Tests of the command that sets and disables an instance's snapshot schedule.
 
 use api::{ErrorCode, Instance, Schedule, SnapshotPolicy};
-use millpond_backend::contract::Command;
+use millpond_backend::commands::Command;
 use uuid::Uuid;
 
 use crate::harness::{create_command, setup};

@@ -1,7 +1,8 @@
 //! Tasks of all hosts: the merged list, live updates, and cancelling and dismissing.
 
 use api::{EventBody, Task, TaskKind, TaskState, TaskTarget};
-use millpond_backend::contract::{Command, TaskAction, TaskList, UiEvent};
+use millpond_backend::commands::Command;
+use millpond_backend::contract::{TaskAction, TaskList, UiEvent};
 use uuid::Uuid;
 
 use crate::harness::{WAIT_TIMEOUT, setup};

@@ -6,7 +6,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use jiff::{SignedDuration, Timestamp};
-use millpond_backend::error::error_chain;
+use millpond_backend::error_chain::error_chain;
 use millpond_server::{CertificateSource, Listener, ServerCertificate};
 use rustls::pki_types::pem::PemObject as _;
 use rustls::pki_types::{CertificateDer, ServerName};

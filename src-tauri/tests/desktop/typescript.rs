@@ -10,13 +10,13 @@ use std::path::PathBuf;
 use api::client::{DesktopSignature, desktop_signatures};
 use api::{ErrorCode, Hardware, HostSnapshot, SPEC_BOUNDS, SpecBounds, VIRTIO_WIN_IMAGE, windows_spec};
 use millpond_backend::contract::{
-    AccountChange, AccountOverview, Challenge, CommandError, CommandRequest, CommandResults, PortalAction,
-    PortalImage, PortalInstance, PortalOverview, SessionGrant, SignInOptions, SignInProof, TotpSetup,
-    UiEvent, UploadedPackage,
+    AccountChange, AccountOverview, Challenge, CommandError, PortalAction, PortalImage, PortalInstance,
+    PortalOverview, SessionGrant, SignInOptions, SignInProof, TotpSetup, UiEvent, UploadedPackage,
 };
 use ts_rs::TypeVisitor;
 
 use self::bindings::{DeclarationCollector, assert_up_to_date};
+use millpond_backend::commands::{CommandRequest, CommandResults};
 
 const HEADER: &str = "// Generated from Rust: src-tauri/crates/millpond-backend/src/contract, host-runner/crates/shared/api and host-runner/crates/shared/planner. Do not edit.\n\
     // To regenerate: UPDATE_GENERATED=1 cargo test -p millpond --test desktop typescript\n";

@@ -3,7 +3,8 @@
 use api::{
     ErrorCode, EventBody, PoolMembership, SecretDigest, User, UserRecord, UserRole, UserSet, UserSpec,
 };
-use millpond_backend::contract::{Command, UserDirectory};
+use millpond_backend::commands::Command;
+use millpond_backend::contract::UserDirectory;
 use uuid::Uuid;
 
 use crate::harness::{Fixture, setup};

@@ -4,8 +4,9 @@ use api::{
     AfterImport, ErrorCode, EventBody, ImportSource, ImportSourceKind, InstanceSpec, Mib, SourceServer,
     SourceVm, StartImport, Task,
 };
+use millpond_backend::commands::Command;
 use millpond_backend::contract::{
-    Command, CommandError, ImportPlacementRequest, ImportUpload, PlannedImport, PoolHost,
+    CommandError, ImportPlacementRequest, ImportUpload, PlannedImport, PoolHost,
 };
 use planner::Refusal;
 use planner::placement::PlacementPreview;

@@ -2,9 +2,10 @@
 
 use std::path::Path;
 
+use millpond_backend::commands::Command;
 use millpond_backend::contract::{
-    AddHostOutcome, AddHostRequest, Command, HostAddress, InstallConfirmation, LoginCredentials,
-    UninstallOutcome, UninstallRequest,
+    AddHostOutcome, AddHostRequest, HostAddress, InstallConfirmation, LoginCredentials, UninstallOutcome,
+    UninstallRequest,
 };
 use support::{DebianRecipe, Process, SshClientHome, cache_dir};
 

@@ -11,12 +11,13 @@ use planner::plans::PlanError;
 use ssh_client::{SshError, UserKeyError};
 use uuid::Uuid;
 
+use crate::charts::ChartError;
 use crate::contract::ConnectionState;
+use crate::dial::ConnectionError;
+use crate::error_chain::error_chain;
 use crate::history::HistoryError;
-use crate::hosts::ConnectionError;
-use crate::hosts::provisioning::ProvisionError;
-use crate::metrics::ChartError;
 use crate::pool::DuplicateHostError;
+use crate::provisioning::ProvisionError;
 
 /// Error of a desktop command. [`AppError::to_api`] converts it for the UI.
 #[derive(Debug, thiserror::Error)]
@@ -424,16 +425,4 @@ impl AppError {
             .unwrap_or(&Refusal::Unreachable);
         ApiError::of_refusal(actionable, error_chain(self))
     }
-}
-
-/// Formats an error and all its causes on one line.
-pub fn error_chain(error: &dyn std::error::Error) -> String {
-    let mut message = error.to_string();
-    let mut cause = error.source();
-    while let Some(error) = cause {
-        message.push_str(": ");
-        message.push_str(&error.to_string());
-        cause = error.source();
-    }
-    message
 }

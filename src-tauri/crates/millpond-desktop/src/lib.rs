@@ -63,7 +63,10 @@ pub fn main(context: LoadContext) -> ExitCode {
     match run(options, context, started_at) {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
-            eprintln!("millpond: {}", millpond_backend::error::error_chain(&*error));
+            eprintln!(
+                "millpond: {}",
+                millpond_backend::error_chain::error_chain(&*error)
+            );
             ExitCode::FAILURE
         }
     }

@@ -11,9 +11,9 @@ use axum::response::{IntoResponse as _, Response};
 use axum::{Extension, Json};
 use millpond_backend::app::App;
 use millpond_backend::commands::{
-    command_error, dispatch_for, malformed_request, needs_recent_sign_in, spans_pools,
+    CommandRequest, command_error, dispatch_for, malformed_request, needs_recent_sign_in, spans_pools,
 };
-use millpond_backend::contract::{CommandError, CommandRequest};
+use millpond_backend::contract::CommandError;
 use millpond_backend::error::AppError;
 
 use super::sessions::Session;

@@ -1,7 +1,7 @@
 //! HTTP transport for the UI contract, so that a browser can run the console.
 //!
 //! - `POST /api/login` and `POST /api/logout` start and end a session.
-//! - `POST /api/call` takes a [`CommandRequest`](millpond_backend::contract::CommandRequest).
+//! - `POST /api/call` takes a [`CommandRequest`](millpond_backend::commands::CommandRequest).
 //! - `GET /api/events` streams [`UiEvent`](millpond_backend::contract::UiEvent)s. So does the WebSocket
 //!   `/api/events/socket`.
 //! - `/api/console/{machine}/{instance}`, `/api/screen/{machine}/{instance}` and `/api/shell/{machine}` are

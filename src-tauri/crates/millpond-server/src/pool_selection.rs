@@ -11,9 +11,9 @@ use axum::extract::{Query, Request, State};
 use axum::middleware::Next;
 use axum::response::Response;
 use millpond_backend::app::App;
+use millpond_backend::app::pools::FIRST_POOL;
 use millpond_backend::commands::command_error;
 use millpond_backend::error::AppError;
-use millpond_backend::pools::FIRST_POOL;
 use serde::Deserialize;
 use uuid::Uuid;
 

@@ -4354,7 +4354,7 @@ starts_with_machine: boolean, };
 export type InstallPrivileges = "root" | "sudo" | "sudo_password" | "own";
 
 /**
- * A proposal to install the agent on a host. Confirmed with [`AgentInstall`](super::Command::AgentInstall).
+ * A proposal to install the agent on a host. Confirmed with `AgentInstall`.
  */
 export type InstallProposal = { 
 /**

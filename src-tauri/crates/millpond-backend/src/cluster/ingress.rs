@@ -13,9 +13,10 @@ use uuid::Uuid;
 
 use crate::app::App;
 use crate::cluster::membership::{push_cluster_config, sync_cluster_config};
-use crate::cluster::mesh::{join_cluster_network, shareable_endpoint};
+use crate::cluster::mesh::join_cluster_network;
 use crate::contract::{ConnectionState, PoolHost};
 use crate::error::AppError;
+use crate::hosts::addresses::shareable_endpoint;
 
 /// The configuration last pushed to each gateway, with the cluster configuration revision it was derived
 /// from.

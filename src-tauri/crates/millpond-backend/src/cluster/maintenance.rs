@@ -6,8 +6,7 @@ use planner::plans::PlanKind;
 use pool_ops::host::is_draining;
 use uuid::Uuid;
 
-use crate::app::App;
-use crate::batches;
+use crate::app::{App, batches};
 use crate::cluster::plans;
 use crate::contract::{ConnectionState, PoolHost};
 use crate::error::AppError;

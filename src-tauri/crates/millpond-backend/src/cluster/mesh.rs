@@ -2,13 +2,13 @@
 //! the other hosts through the cluster configuration.
 
 use api::client::RequestContext;
-use ssh_client::SshAddress;
 use uuid::Uuid;
 
 use crate::app::App;
 use crate::cluster::membership;
-use crate::contract::{HostAddress, HostOutcome};
+use crate::contract::HostOutcome;
 use crate::error::AppError;
+use crate::hosts::addresses::shareable_endpoint;
 use crate::hosts::members;
 
 /// Joins hosts to the cluster network, then synchronizes the cluster configuration on all hosts.
@@ -54,36 +54,4 @@ pub(crate) async fn leave_cluster_network(
     result.map_err(|err| app.agent_error(host, err))?;
     membership::sync_cluster_config(app).await;
     Ok(())
-}
-
-/// Returns the SSH address of a host if other hosts can also use it as an endpoint.
-pub(crate) fn shareable_endpoint(address: &HostAddress) -> Option<String> {
-    let HostAddress::Ssh { host: hostname, .. } = address else {
-        return None;
-    };
-    SshAddress::shareable_endpoint(hostname)
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn only_addresses_usable_by_other_hosts_are_shared() {
-        let endpoint = |text: &str| {
-            shareable_endpoint(&HostAddress::Ssh {
-                host: text.to_owned(),
-                user: None,
-                port: None,
-                identity_file: None,
-            })
-        };
-        for shareable in ["atlas.example.org", "203.0.113.9", "2001:db8::9"] {
-            assert_eq!(endpoint(shareable).as_deref(), Some(shareable));
-        }
-        for local_only in ["atlas", "atlas.local", "127.0.0.1", "::1"] {
-            assert_eq!(endpoint(local_only), None, "{local_only}");
-        }
-        assert_eq!(shareable_endpoint(&HostAddress::Local), None);
-    }
 }

@@ -14,6 +14,8 @@ pub(crate) mod pool_sync;
 pub(crate) mod power;
 pub(crate) mod prometheus;
 pub(crate) mod relay;
+pub(crate) mod scheduling;
 pub(crate) mod shared_records;
 pub(crate) mod tasks;
 pub(crate) mod tokens;
+pub(crate) mod uninstall;

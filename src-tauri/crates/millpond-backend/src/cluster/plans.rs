@@ -1,8 +1,7 @@
 //! Creates plans (drain, rebalance, consolidate, failure and what-if analysis) for the current pool, checks
 //! whether they are still valid, and submits them to a host for execution.
 
-use std::collections::{BTreeSet, VecDeque};
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::collections::BTreeSet;
 use std::time::Instant;
 
 use api::client::RequestContext;
@@ -10,52 +9,20 @@ use api::migration_rules::{MigrationMethod, guest_obstacle};
 use api::plan_execution::execution_request;
 use api::{ExecutePlan, PlanExecution, PlanStep, PlannedMigration, PlannedMigrationState, SetPlanPaused};
 use planner::inventory::{Inventory, Mobility};
-use planner::plans::request::{self, RequestError, RequestedPlan};
+use planner::plans::request::{self, RequestError};
 use planner::plans::{Move, Plan, PlanError, PlanKind, PlanReport, PowerChange};
 use pool_ops::drain::{fetch_backup_target_hosts, plan_avoiding};
 use uuid::Uuid;
 
 use crate::app::App;
 use crate::cluster::power;
+use crate::cluster::scheduling::{current_inventory, placement_policy};
 use crate::contract::{
     ConnectionState, GeneratedPlan, HostFailureReport, InstanceRequest, ManualMigration, PlanAction,
     PlanRequest, PlanValidity, PoolHost, ReserveViolation,
 };
 use crate::error::AppError;
-use crate::instances::placement_policy;
-use crate::instances::scheduling::current_inventory;
 use crate::pool::{HistoryDepth, LivePoolView};
-
-/// Maximum number of cached plans; the oldest is evicted first.
-const RECENT_PLANS_MAX: usize = 8;
-
-/// Cache of the most recently created plans.
-#[derive(Debug, Default)]
-pub(crate) struct RecentPlans {
-    plans: Mutex<VecDeque<(Uuid, RequestedPlan)>>,
-}
-
-impl RecentPlans {
-    fn insert(&self, plan: RequestedPlan) -> Uuid {
-        let id = Uuid::now_v7();
-        let mut plans = self.lock();
-        if plans.len() >= RECENT_PLANS_MAX {
-            plans.pop_front();
-        }
-        plans.push_back((id, plan));
-        id
-    }
-
-    fn get(&self, id: Uuid) -> Option<RequestedPlan> {
-        let plans = self.lock();
-        let (_, plan) = plans.iter().find(|(plan_id, _)| *plan_id == id)?;
-        Some(plan.clone())
-    }
-
-    fn lock(&self) -> MutexGuard<'_, VecDeque<(Uuid, RequestedPlan)>> {
-        self.plans.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-}
 
 /// Creates a plan. Runs on a blocking thread, because a large pool can take seconds.
 pub(crate) async fn create(

@@ -14,13 +14,13 @@ const SYNC_INTERVAL: Duration = Duration::from_secs(60);
 
 /// When the copies were last compared, and on which hosts.
 #[derive(Default)]
-pub(super) struct SyncSchedule {
+pub(crate) struct SyncSchedule {
     last: Option<(Instant, BTreeMap<Uuid, Vec<Uuid>>)>,
 }
 
 impl SyncSchedule {
     /// Returns the hosts of each pool if a host has connected or changed pools, or [`SYNC_INTERVAL`] has passed.
-    pub(super) fn take_due(&mut self, app: &App) -> Vec<Vec<Uuid>> {
+    pub(crate) fn take_due(&mut self, app: &App) -> Vec<Vec<Uuid>> {
         let pools = connected_pools(app);
         if self
             .last

@@ -6,11 +6,12 @@ use api::client::RequestContext;
 use uuid::Uuid;
 
 use crate::app::App;
+use crate::app::pools::FIRST_POOL;
 use crate::cluster::{membership, shared_records};
 use crate::contract::{ActivityPage, HostAddress, LoginChallenge, LoginCredentials, Settings};
+use crate::dial::DialCredentials;
 use crate::error::AppError;
-use crate::hosts::{self, DialCredentials, members, releases};
-use crate::pools::FIRST_POOL;
+use crate::hosts::{self, members, releases};
 use crate::ssh::ssh_aliases;
 
 /// Maximum number of entries in a page of the activity log.

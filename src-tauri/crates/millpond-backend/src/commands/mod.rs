@@ -1,10 +1,11 @@
 //! Runs the UI's commands: validates request ids, opens a tracing span per command and records failures in the
 //! activity log.
 
-pub(crate) mod agent_call;
+mod agent_call;
 mod app_state;
+mod request;
 mod subject;
-pub(crate) mod table;
+mod table;
 
 use std::sync::Arc;
 
@@ -13,16 +14,18 @@ use api::{ApiError, ErrorCode};
 use serde_json::Value;
 use tracing::Instrument as _;
 
+pub use self::agent_call::AgentCall;
+pub use self::request::CommandRequest;
 use self::subject::WebAccess;
+pub use self::table::{Command, CommandResults};
 use crate::app::App;
-use crate::contract::{Command, CommandError, CommandRequest};
+use crate::contract::CommandError;
 use crate::error::AppError;
 
 const REQUEST_ID_BYTES_MAX: usize = 64;
 
 /// Runs a UI command and returns its result, whose type is given by
-/// [`CommandResults`](crate::contract::CommandResults). If a command that modifies state fails, the failure
-/// is recorded in the activity log.
+/// [`CommandResults`]. If a command that modifies state fails, the failure is recorded in the activity log.
 pub async fn dispatch(app: &Arc<App>, request: CommandRequest) -> Result<Value, CommandError> {
     dispatch_for(app, request, None).await
 }

@@ -29,7 +29,7 @@ use crate::app::App;
 use crate::cluster::history::{incidents, instance_history};
 use crate::cluster::{
     checklist, firewall, ha, ingress, maintenance, membership, mesh, notifications, plans, power, prometheus,
-    tasks, tokens,
+    scheduling, tasks, tokens, uninstall,
 };
 #[allow(
     clippy::wildcard_imports,
@@ -37,18 +37,16 @@ use crate::cluster::{
 )]
 use crate::contract::*;
 use crate::error::AppError;
-use crate::hosts::provisioning::uninstall;
 use crate::hosts::{self, discovery, port_tunnels, releases, upgrade};
 use crate::instances::compose_apps::AppLaunch;
 use crate::instances::{
-    self, batch, compose_apps, create, export, migration, recycle_bin, scheduling, snapshots, update,
+    self, batch, compose_apps, create, export, migration, recycle_bin, snapshots, update,
 };
-use crate::pools::across;
 use crate::services::{self, stacks};
 use crate::ssh::{default_login, uploads};
 use crate::storage::{backup_files, backups, images, pools, template_files, templates};
 use crate::users::{self, classes, qr};
-use crate::{metrics, recovery, vm_import};
+use crate::{cross_pool, metrics, recovery, vm_import};
 
 macro_rules! commands {
     (|$app:ident, $context:ident| $(
@@ -73,7 +71,7 @@ macro_rules! commands {
                 $(#[ts($skip)])?
                 $name { $($(#[$attribute])* $field: $type),* },
             )*
-            /// Only a [`CommandRequest`] deserializes to this.
+            /// Only a [`CommandRequest`](super::CommandRequest) deserializes to this.
             #[serde(skip)]
             AgentCall(AgentCall),
         }
@@ -797,11 +795,11 @@ commands! { |app, context|
     RecoveryKeyConfirm {} -> (), write() => checklist::confirm_recovery_key(app, context).await?;
 
     /// Lists all pools of this app, with their capacity.
-    PoolsList {} -> Vec<PoolSummary>, across_pools() => across::list(app);
+    PoolsList {} -> Vec<PoolSummary>, across_pools() => cross_pool::list(app);
 
     /// Evaluates the hosts of every other pool for a new instance, or for one that moves there.
     PoolsPlace { request: InstanceRequest, is_move: bool } -> Vec<PoolPlacement>, across_pools()
-        => across::place(app, request, is_move).await?;
+        => cross_pool::place(app, request, is_move).await?;
 
     /// Creates a pool without hosts, and returns its id.
     PoolCreate { name: String } -> Uuid, across_pools() => Box::pin(app.pools().create(&name)).await?;
@@ -814,7 +812,7 @@ commands! { |app, context|
 
     /// Starts moving an instance to another pool.
     PoolMoveStart { #[serde(rename = "machine")] host: Uuid, instance: Uuid, target: PoolMoveTarget }
-        -> api::Task, across_pools() => across::start_move(app, context, (host, instance), &target).await?;
+        -> api::Task, across_pools() => cross_pool::start_move(app, context, (host, instance), &target).await?;
 
     /// Writes the pool's inventory to a file that `millpondctl plan` can read.
     InventorySave {} -> SavedFile, write().on_desktop() => scheduling::save_inventory(app).await?;

@@ -1,14 +1,15 @@
 //! The contract between the UI and the Rust backend, used over both Tauri IPC and HTTP.
 //!
-//! The UI sends a [`Command`] and receives a JSON value or a [`CommandError`]. The backend also pushes
-//! [`UiEvent`]s. TypeScript versions of these types are generated into `ui/src/api/generated`; a test fails
-//! if they are out of date.
+//! The UI sends a [`Command`](crate::commands::Command) and receives a JSON value or a [`CommandError`].
+//! The backend also pushes [`UiEvent`]s. TypeScript versions of these types are generated into `ui/src/api/generated`;
+//! a test fails if they are out of date.
 
 mod account;
 mod backups;
 mod batch;
 mod checklist;
 mod command;
+mod host_outcome;
 mod metrics;
 mod plan;
 mod pool_view;
@@ -28,11 +29,12 @@ pub use backups::{BackupAction, BackupActionResult, BackupSessionRef, RestoredPo
 pub use batch::{BatchOutcome, BatchPreview, InstanceBatch, ReplicationTarget, RestoreTarget};
 pub use checklist::{ChecklistItem, ChecklistState, ChecklistStep};
 pub use command::{
-    ActivityPage, AddHostOutcome, AddHostRequest, CommandError, CommandRequest, DefaultLogin, ExportTarget,
-    HostOutcome, InitialState, InstanceAction, InstanceRequest, InstanceUpdate, LoginChallenge,
-    LoginCredentials, LoginPrompt, MemberUpdate, MigrationAction, PlanAction, PortTunnel, RecycleBinItem,
-    SavedFile, SnapshotAction, StorageAction, TextFile, UninstallOutcome, UninstallRequest, UnknownHostKey,
+    ActivityPage, AddHostOutcome, AddHostRequest, CommandError, DefaultLogin, ExportTarget, InitialState,
+    InstanceAction, InstanceRequest, InstanceUpdate, LoginChallenge, LoginCredentials, LoginPrompt,
+    MemberUpdate, MigrationAction, PlanAction, PortTunnel, RecycleBinItem, SavedFile, SnapshotAction,
+    StorageAction, TextFile, UninstallOutcome, UninstallRequest, UnknownHostKey,
 };
+pub use host_outcome::HostOutcome;
 pub use metrics::{ChartKind, ChartStyle, MetricsChart};
 pub use plan::{
     GeneratedPlan, HostFailureReport, HypotheticalHost, ManualMigration, PlanRequest, PlanValidity, PoolEdit,
@@ -63,6 +65,3 @@ pub use users::{ClassPlan, ClassPreview, Enrollment, QrSymbol, UserDirectory};
 pub use vm_import::{
     ImportPlacementRequest, ImportUpload, LocalVmFile, LocalVmFiles, PlannedImport, SavedImportServer,
 };
-
-pub use crate::commands::agent_call::AgentCall;
-pub use crate::commands::table::{Command, CommandResults};

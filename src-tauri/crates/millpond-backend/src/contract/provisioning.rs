@@ -5,7 +5,7 @@ use serde::{Deserialize, Serialize};
 use ts_rs::TS;
 use uuid::Uuid;
 
-/// A proposal to install the agent on a host. Confirmed with [`AgentInstall`](super::Command::AgentInstall).
+/// A proposal to install the agent on a host. Confirmed with `AgentInstall`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, TS)]
 pub struct InstallProposal {
     /// Identifies the proposal in its confirmation and in progress events.

@@ -5,7 +5,7 @@ use serde::{Deserialize, Serialize};
 use ts_rs::TS;
 use uuid::Uuid;
 
-use super::command::HostOutcome;
+use super::host_outcome::HostOutcome;
 
 /// A task and the host that runs it.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, TS)]

@@ -4,7 +4,6 @@
 //! Secrets are never stored here; the schema has no column for them.
 
 mod activity;
-pub mod activity_feed;
 mod host_cache;
 mod hosts;
 mod import_requests;

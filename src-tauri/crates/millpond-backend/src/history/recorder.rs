@@ -13,8 +13,8 @@ use uuid::Uuid;
 
 use crate::clock;
 use crate::contract::ActivityKind;
-use crate::history::activity_feed::ActivityEvent;
 use crate::history::{History, NewActivityEntry, UsageSample};
+use crate::pool::activity_feed::ActivityEvent;
 use crate::pool::{InstanceLocation, LivePoolView, Pool};
 
 /// Capacity of the write queue. When it is full, usage samples are dropped and other senders wait.

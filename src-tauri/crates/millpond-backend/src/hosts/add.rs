@@ -10,7 +10,6 @@ use std::time::Duration;
 
 use api::ErrorCode;
 use api::client::Retry;
-use api::planner_input::default_host_name;
 use bytes::Bytes;
 use ssh_client::{AuthPrompter, Secrets, SshError, SshSession};
 use tokio::sync::mpsc;
@@ -18,23 +17,22 @@ use tokio::time::Instant;
 use uuid::Uuid;
 use zeroize::Zeroizing;
 
-use super::dial::{ConnectionError, DialCredentials};
-use super::prompts::{LoginEvent, login_channel};
-use super::task::{EstablishedConnection, SessionContext, establish, fetch_first_snapshot};
-use super::{HostSessions, installation, members};
+use super::addresses::{NAME_BYTES_MAX, choose_name, display_address, ssh_host};
+use super::{installation, members};
 use crate::app::App;
+use crate::app::pools::FIRST_POOL;
 use crate::clock;
 use crate::contract::{
     ActivityKind, AddHostOutcome, AddHostRequest, ConnectionState, HostAddress, InstallConfirmation,
     LoginCredentials, PoolHost, UnknownHostKey,
 };
+use crate::dial::{ConnectionError, DialCredentials};
 use crate::error::AppError;
 use crate::history::{History, SavedHost};
-use crate::hosts::provisioning::{AgentSource, InstallConsent};
-use crate::pools::FIRST_POOL;
-
-/// Maximum length of a host name, user name or display name.
-const NAME_BYTES_MAX: usize = 255;
+use crate::provisioning::{AgentSource, InstallConsent};
+use crate::sessions::HostSessions;
+use crate::sessions::prompts::{LoginEvent, login_channel};
+use crate::sessions::task::{EstablishedConnection, SessionContext, establish, fetch_first_snapshot};
 
 /// Maximum length of a path or secret.
 const TEXT_BYTES_MAX: usize = 4096;
@@ -83,7 +81,7 @@ pub(crate) async fn add(
 /// Returns the agent to install: the uploaded `package`, or else this program's own.
 pub(super) fn agent_source(app: &App, package: Option<Uuid>) -> Result<AgentSource, AppError> {
     Ok(match (package, app.serving_host()) {
-        (Some(id), _) => AgentSource::Uploaded(app.hosts().uploaded_package.get(id)?),
+        (Some(id), _) => AgentSource::Uploaded(app.uploaded_package().get(id)?),
         (None, Some(_)) => AgentSource::ServingHost,
         (None, None) => AgentSource::Bundled,
     })
@@ -221,7 +219,7 @@ pub(crate) async fn confirm_install(
 /// Declines or cancels an agent installation. Returns false if there was nothing to cancel.
 pub(crate) fn cancel_install(app: &App, proposal: Uuid) -> bool {
     let hosts = app.hosts();
-    hosts.pending_prompts.take(proposal).is_some() | hosts.installations.cancel(proposal)
+    hosts.pending_prompts.take(proposal).is_some() | app.installations().cancel(proposal)
 }
 
 /// Passes the user's answers to a waiting login and returns the next outcome.
@@ -336,29 +334,6 @@ async fn register_host(
     hosts.wait_for_host(id, SESSION_START_TIMEOUT).await
 }
 
-/// Returns the name that the user wants for a new host, or else one that is derived from its address.
-pub(super) fn choose_name(
-    wanted: Option<String>,
-    address: &HostAddress,
-    hostname: &str,
-    taken: &[String],
-) -> Result<String, AppError> {
-    let is_taken = |name: &str| taken.iter().any(|taken| taken == name);
-    match wanted {
-        Some(name) if is_taken(&name) => Err(AppError::HostNameTaken { name }),
-        Some(name) => Ok(name),
-        None => Ok(default_host_name(ssh_host(address), hostname, is_taken)),
-    }
-}
-
-/// Returns the SSH host name, or `None` for this computer.
-fn ssh_host(address: &HostAddress) -> Option<&str> {
-    match address {
-        HostAddress::Local | HostAddress::Member { .. } => None,
-        HostAddress::Ssh { host, .. } => Some(host),
-    }
-}
-
 /// Fails if a host with this address is already in the pool, unless its agent is missing. In that case
 /// returns the host's id, so that the agent can be reinstalled.
 fn check_duplicate_address(hosts: &HostSessions, address: &HostAddress) -> Result<Option<Uuid>, AppError> {
@@ -377,24 +352,6 @@ fn check_duplicate_address(hosts: &HostSessions, address: &HostAddress) -> Resul
             address: display_address(address),
             name: existing.name,
         }),
-    }
-}
-
-/// Formats an address for display. The address may not have been validated yet, so control characters are
-/// removed and the text is truncated.
-pub(crate) fn display_address(address: &HostAddress) -> String {
-    match address {
-        HostAddress::Local => "this computer".to_owned(),
-        HostAddress::Member { .. } => "the cluster network".to_owned(),
-        HostAddress::Ssh { host, user, port, .. } => {
-            let user = user.as_ref().map(|user| format!("{user}@")).unwrap_or_default();
-            let port = port.map(|port| format!(":{port}")).unwrap_or_default();
-            let text = format!("{user}{host}{port}");
-            text.chars()
-                .filter(|character| !character.is_control())
-                .take(NAME_BYTES_MAX)
-                .collect()
-        }
     }
 }
 

@@ -6,8 +6,9 @@ use std::time::Duration;
 use ssh_client::SshError;
 use uuid::Uuid;
 
-use super::{ConnectionError, DialCredentials, HostSessions, SshAccess};
+use crate::dial::{ConnectionError, DialCredentials, SshAccess};
 use crate::error::AppError;
+use crate::sessions::HostSessions;
 
 /// Timeout for a login in progress, and idle timeout for the command.
 const AUTHORIZE_TIMEOUT: Duration = Duration::from_secs(10);

@@ -11,11 +11,11 @@ use pool_ops::membership::{AdmissionError, HostAdmission, change_member, join_cl
 use tokio::time::Instant;
 use uuid::Uuid;
 
-use super::add::{choose_name, display_address};
-use super::{ConnectionError, ServingHost};
+use super::addresses::{choose_name, display_address, shareable_endpoint};
 use crate::app::App;
-use crate::cluster::mesh::shareable_endpoint;
 use crate::contract::{ConnectionState, HostAddress, PoolHost};
+use crate::dial::ConnectionError;
+use crate::dial::serving_host::ServingHost;
 use crate::error::{AppError, MembershipError};
 
 /// How long the pool view may take to show a change. A new host must first complete its WireGuard handshake.
@@ -88,7 +88,7 @@ pub(super) async fn add(
     // A member that was unreachable would otherwise wait for its next retry.
     let _not_listed_yet = app
         .hosts()
-        .reconnect(info.id, super::DialCredentials::default())
+        .reconnect(info.id, crate::dial::DialCredentials::default())
         .await;
 
     // If a firewall keeps the host from connecting, its entry shows that.

@@ -3,7 +3,6 @@
 //! Each tunnel listens on 127.0.0.1 and proxies every connection through the app's existing connection to the
 //! instance's host.
 
-use std::collections::HashMap;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::Arc;
 
@@ -11,37 +10,17 @@ use api::client::BoxedStream;
 use bytes::{Bytes, BytesMut};
 use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};
 use tokio::net::{TcpListener, TcpStream};
-use tokio::sync::{Mutex, Semaphore, mpsc};
+use tokio::sync::mpsc;
 use uuid::Uuid;
 
 use crate::app::App;
 use crate::contract::{HostAddress, PortTunnel};
 use crate::error::AppError;
 
-/// Maximum number of concurrent connections across all tunnels; further connections wait.
-const CONNECTIONS_MAX: usize = 128;
 const CHUNK_BYTES: usize = 16 * 1024;
 /// Buffers 16 MiB for a slow reader. A browser stops reading while it shows a save dialog, and the SSH client
 /// drops a stream that stalls.
 const QUEUED_CHUNKS_MAX: usize = 1024;
-
-/// The open tunnels.
-#[derive(Debug)]
-pub struct PortTunnels {
-    /// Local address by instance and guest port. Stays locked while a tunnel is opened, to prevent
-    /// duplicates.
-    addresses: Mutex<HashMap<(Uuid, u16), SocketAddr>>,
-    connection_permits: Arc<Semaphore>,
-}
-
-impl Default for PortTunnels {
-    fn default() -> Self {
-        Self {
-            addresses: Mutex::default(),
-            connection_permits: Arc::new(Semaphore::new(CONNECTIONS_MAX)),
-        }
-    }
-}
 
 /// Returns the current port forward for a guest port as `(host id, is local host, host port)`.
 fn find_port_forward(app: &App, instance: Uuid, guest_port: u16) -> Result<(Uuid, bool, u16), AppError> {

@@ -15,8 +15,8 @@ use tokio_util::sync::{CancellationToken, DropGuard};
 use uuid::Uuid;
 
 use crate::app::App;
+use crate::dial::ConnectionError;
 use crate::error::AppError;
-use crate::hosts::ConnectionError;
 use crate::hosts::container_terminal::{self, ContainerView};
 
 /// Maximum size of a chunk in either direction.

@@ -8,16 +8,19 @@ use tokio::time::Instant;
 use uuid::Uuid;
 
 use super::add::{
-    NEW_AGENT_RETRY_INTERVAL, NEW_AGENT_TIMEOUT, SESSION_START_TIMEOUT, agent_source, display_address,
-    prompt_or_error, spawn_attempt, validate_request,
+    NEW_AGENT_RETRY_INTERVAL, NEW_AGENT_TIMEOUT, SESSION_START_TIMEOUT, agent_source, prompt_or_error,
+    spawn_attempt, validate_request,
 };
-use super::prompts::{LoginEvent, login_channel};
-use super::provisioning::AgentSource;
-use super::task::fetch_first_snapshot;
-use super::{ConnectionError, DialCredentials, HostSessions, SshAccess, installation};
+use super::addresses::display_address;
+use super::installation;
 use crate::app::App;
 use crate::contract::{AddHostOutcome, AddHostRequest, ConnectionState, HostAddress};
+use crate::dial::{ConnectionError, DialCredentials, SshAccess};
 use crate::error::{AppError, MembershipError};
+use crate::provisioning::AgentSource;
+use crate::sessions::HostSessions;
+use crate::sessions::prompts::{LoginEvent, login_channel};
+use crate::sessions::task::fetch_first_snapshot;
 
 /// Installs the bundled agent over the SSH connection of the host's session.
 pub(crate) async fn over_session(app: &Arc<App>, id: Uuid) -> Result<Option<AddHostOutcome>, AppError> {

@@ -1,16 +1,13 @@
 //! Commands for apps, the instances that run a Docker Compose project.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, PoisonError};
 
 use api::client::RequestContext;
 use api::{
     ApiError, AppDefinition, AppProject, AppResources, CloudInitSettings, ErrorCode, Instance, InstanceSpec,
     NameTarget, PublishedName,
 };
-use compose::{
-    AppPlacement, AppSize, ComposeReview, DeploymentRequest, LocalProject, NamedProject, ProjectArchive,
-};
+use compose::{AppPlacement, AppSize, ComposeReview, DeploymentRequest, LocalProject, NamedProject};
 use serde::{Deserialize, Serialize};
 use ts_rs::TS;
 use uuid::Uuid;
@@ -43,21 +40,6 @@ impl AppLaunch {
             placement: AppPlacement::default(),
             is_published: false,
         }
-    }
-}
-
-/// The archive of the project that was opened last. A deployment names it by its digest, never by a path, so only those
-/// who may open this computer's files can send them to a host.
-#[derive(Debug, Default)]
-pub(crate) struct OpenedArchive(Mutex<Option<Arc<ProjectArchive>>>);
-
-impl OpenedArchive {
-    fn get(&self) -> Option<Arc<ProjectArchive>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner).clone()
-    }
-
-    fn set(&self, archive: Option<ProjectArchive>) {
-        *self.0.lock().unwrap_or_else(PoisonError::into_inner) = archive.map(Arc::new);
     }
 }
 

@@ -7,10 +7,11 @@ use pool_ops::create::{
 };
 use uuid::Uuid;
 
-use super::{names, placement_policy};
+use super::names;
 use crate::app::App;
 use crate::clock;
 use crate::cluster::power;
+use crate::cluster::scheduling::placement_policy;
 use crate::contract::InstanceRequest;
 use crate::error::AppError;
 use crate::pool::HistoryDepth;

@@ -6,20 +6,19 @@ pub(crate) mod create;
 pub(crate) mod export;
 pub(crate) mod migration;
 pub(crate) mod names;
-pub(crate) mod pending_creates;
 pub(crate) mod recycle_bin;
-pub(crate) mod scheduling;
 pub(crate) mod snapshots;
 #[doc(hidden)]
 pub mod update;
 
 use api::client::RequestContext;
 use api::{BatchAction, BatchStep, BatchStepStatus, Instance, InstanceSpec, StopInstance};
-use planner::placement::{PlacementPreview, Policy};
+use planner::placement::PlacementPreview;
 use planner::plans::request::placement_preview;
 use uuid::Uuid;
 
 use crate::app::App;
+use crate::cluster::scheduling::{self, placement_policy};
 use crate::contract::{InstanceAction, InstanceRequest};
 use crate::error::AppError;
 use crate::pool::{HistoryDepth, LivePoolView};
@@ -63,14 +62,6 @@ fn require_own_architecture(app: &App, spec: &InstanceSpec, needs: &mut planner:
     if let Some(architecture) = found {
         api::planner_input::require_architecture(needs, architecture);
     }
-}
-
-/// Returns the placement policy from the user's settings.
-pub(crate) async fn placement_policy(app: &App) -> Result<Policy, AppError> {
-    Ok(crate::cluster::shared_records::settings(app)
-        .await?
-        .placement
-        .into())
 }
 
 /// Replaces an instance with a fresh one on the same host.

@@ -9,8 +9,7 @@ use api::{BatchAction, BatchStep, CloneInstance, DownloadImage, Instance, RollBa
 use pool_ops::snapshots::{check_image_name, wait_until_taken};
 use uuid::Uuid;
 
-use crate::app::App;
-use crate::batches;
+use crate::app::{App, batches};
 use crate::contract::SnapshotAction;
 use crate::error::AppError;
 use crate::instances::names::ensure_name_is_free;

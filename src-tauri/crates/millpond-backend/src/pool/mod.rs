@@ -4,6 +4,7 @@
 //! once a second if only metrics changed, so samples from 200 hosts cost the UI one message a second. Each
 //! push carries a bounded number of metric updates, so that thousands of instances cannot freeze the UI.
 
+pub mod activity_feed;
 mod inventory;
 mod locations;
 mod names;

@@ -11,13 +11,13 @@ use catalogue::Catalogue;
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
+use super::activity_feed::{
+    ActivityEvent, host_change_event, instance_events, reboot_event, removal_event, scaling_events,
+};
 use super::locations::{InstanceLocation, LocationTracker};
 use super::names::NameCounters;
 use super::usage::LoadHistories;
 use crate::contract::{ConnectionState, PlacedInstance, PoolDelta, PoolHost, PoolSnapshot};
-use crate::history::activity_feed::{
-    ActivityEvent, host_change_event, instance_events, reboot_event, removal_event, scaling_events,
-};
 
 /// Maximum number of metrics-only host and instance updates in one delta. This is about 400 KiB of JSON,
 /// which the UI can process between two frames.

@@ -16,10 +16,8 @@ use uuid::Uuid;
 use crate::app::App;
 use crate::contract::{HostAddress, PlacedInstance, PoolHost, PoolSnapshot};
 use crate::error::AppError;
-use crate::hosts::discovery::ssh_config_hosts;
+use crate::ssh_config::{ALIASES_FILE_NAME, ssh_config_hosts};
 
-/// Name of the generated file in `~/.ssh`.
-pub(crate) const ALIASES_FILE_NAME: &str = "millpond.conf";
 /// The line added to `~/.ssh/config`.
 const INCLUDE_LINE: &str = "Include millpond.conf";
 const SYNC_INTERVAL: Duration = Duration::from_secs(3);

@@ -2,9 +2,8 @@
 //!
 //! The file is piped through the stdin of `ssh`, so that progress can be measured.
 
-use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use api::guest_ssh::last_error_line;
@@ -13,7 +12,6 @@ use tokio::fs::File;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::process::ChildStdin;
 use tokio::time::Instant;
-use tokio_util::sync::CancellationToken;
 use uuid::Uuid;
 
 use crate::app::App;
@@ -30,16 +28,6 @@ const PROGRESS_INTERVAL: Duration = Duration::from_millis(300);
 const EXIT_FILE_EXISTS: i32 = 73;
 /// Exit status of the guest script if the file cannot be written in full.
 const EXIT_WRITE_FAILED: i32 = 74;
-
-/// Cancellation tokens of the running uploads, by upload id.
-#[derive(Debug, Default)]
-pub(crate) struct ActiveUploads(Mutex<BTreeMap<Uuid, CancellationToken>>);
-
-impl ActiveUploads {
-    fn lock(&self) -> MutexGuard<'_, BTreeMap<Uuid, CancellationToken>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-}
 
 struct Upload {
     id: Uuid,

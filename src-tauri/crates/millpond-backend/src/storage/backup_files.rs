@@ -6,9 +6,9 @@ use api::client::{BackupSave, RequestContext};
 use api::{BackupDownload, BackupSaveProgress};
 
 use crate::app::App;
+use crate::cluster::scheduling::export_dir;
 use crate::contract::BackupSessionRef;
 use crate::error::AppError;
-use crate::instances::scheduling::export_dir;
 
 /// Downloads for about a second.
 pub(crate) async fn step(

@@ -2,10 +2,10 @@
 //!
 //! An image is relayed if its host cannot reach the download server, or if the user imports a local file.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::io;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use api::client::{Backoff, ClientError, RequestContext};
@@ -17,6 +17,7 @@ use tokio_util::sync::CancellationToken;
 use uuid::Uuid;
 
 use crate::app::App;
+use crate::app::image_relays::RelayKey;
 use crate::contract::{ConnectionState, HostAddress, PoolHost};
 use crate::error::AppError;
 use crate::user_path::expand_tilde;
@@ -31,28 +32,6 @@ const RECONNECT_TIMEOUT: Duration = Duration::from_secs(60);
 const DOWNLOAD_RETRIES_MAX: u32 = 20;
 /// Minimum interval between progress updates to the UI.
 const PROGRESS_INTERVAL: Duration = Duration::from_millis(500);
-
-/// Destination host and image name.
-type RelayKey = (Uuid, String);
-
-/// State of the image relays.
-#[derive(Debug, Default)]
-pub(crate) struct ImageRelays {
-    /// Running relays and their cancellation tokens.
-    active: Mutex<BTreeMap<RelayKey, CancellationToken>>,
-    /// Relays that have failed since the app started. They are not retried automatically.
-    failed: Mutex<BTreeSet<RelayKey>>,
-}
-
-impl ImageRelays {
-    fn active(&self) -> MutexGuard<'_, BTreeMap<RelayKey, CancellationToken>> {
-        self.active.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
-    fn failed(&self) -> MutexGuard<'_, BTreeSet<RelayKey>> {
-        self.failed.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-}
 
 /// Cancels a download on the host, and any relay for it.
 pub(crate) async fn cancel_download(

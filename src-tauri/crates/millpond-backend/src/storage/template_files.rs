@@ -12,9 +12,9 @@ use tokio::fs::{File, OpenOptions};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 
 use crate::app::App;
+use crate::cluster::scheduling;
 use crate::contract::{SavedFile, Template, TextFile};
 use crate::error::AppError;
-use crate::instances::scheduling;
 
 /// Maximum number of title characters in a file name. At four bytes each, the name fits on any file system.
 const SLUG_CHARS_MAX: usize = 40;

@@ -6,7 +6,8 @@ use uuid::Uuid;
 
 use crate::app::App;
 use crate::contract::{InstanceRequest, Template};
-use crate::error::{AppError, error_chain};
+use crate::error::AppError;
+use crate::error_chain::error_chain;
 use crate::pool::Pool;
 
 /// Maximum number of user-defined templates; more than the UI shows at a glance.

@@ -13,12 +13,12 @@ use super::directory::Directory;
 use super::owned_instances;
 use crate::app::App;
 use crate::cluster::power;
+use crate::cluster::scheduling::placement_policy;
 use crate::contract::{
     ClassPlan, ClassPreview, ClassSettings, Enrollment, RosterFile, Student, StudentInstance,
 };
 use crate::error::AppError;
 use crate::instances::create::survey;
-use crate::instances::placement_policy;
 use crate::ssh::default_login::local_time_zone;
 
 /// Decodes a file that the UI has read. `language` is the UI's language tag.

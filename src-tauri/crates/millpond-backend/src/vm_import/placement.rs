@@ -7,10 +7,9 @@ use planner::placement::{PlacementPreview, PlacementRequest, Policy, best_first,
 use uuid::Uuid;
 
 use crate::app::App;
+use crate::cluster::scheduling::{current_inventory, placement_policy, planner_pool};
 use crate::contract::{ImportPlacementRequest, PlannedImport};
 use crate::error::AppError;
-use crate::instances::placement_policy;
-use crate::instances::scheduling::{current_inventory, planner_pool};
 use crate::pool::{HistoryDepth, LivePoolView};
 
 const VMS_MAX: u32 = 200;

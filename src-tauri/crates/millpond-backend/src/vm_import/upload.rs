@@ -12,7 +12,6 @@ use api::{CHECKPOINT_REFUSAL, ImportChunk, Mib, is_checkpoint_of};
 use sha2::{Digest as _, Sha256};
 use tokio::fs::File;
 use tokio::io::{AsyncReadExt as _, AsyncSeekExt as _};
-use tokio::sync::Semaphore;
 use tokio::time::Instant;
 use uuid::Uuid;
 
@@ -30,17 +29,6 @@ const STEP_DURATION: Duration = Duration::from_secs(1);
 const STEP_ATTEMPTS_MAX: u32 = 5;
 /// Time for which a retry waits for the host to reconnect.
 const RECONNECT_TIMEOUT: Duration = Duration::from_secs(60);
-
-/// Lets one step or deletion run at a time. A step that overlapped the deletion of its upload would recreate the
-/// file with zeros in place of the deleted part, and a later upload would resume after them.
-#[derive(Debug)]
-pub(crate) struct UploadTurn(Semaphore);
-
-impl Default for UploadTurn {
-    fn default() -> Self {
-        Self(Semaphore::new(1))
-    }
-}
 
 struct LocalFile {
     name: String,

@@ -8,7 +8,7 @@ use std::time::Duration;
 use std::{fs, io};
 
 use jiff::Timestamp;
-use millpond_backend::error::error_chain;
+use millpond_backend::error_chain::error_chain;
 use pki::pem::{self, PemError};
 use rustls::ServerConfig;
 use rustls::pki_types::pem::PemObject as _;

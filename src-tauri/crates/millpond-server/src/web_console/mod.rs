@@ -34,7 +34,6 @@ use axum::middleware::{Next, from_fn_with_state};
 use axum::response::Response;
 use axum::routing::{get, post};
 use millpond_backend::app::App;
-use millpond_backend::hosts::ServingHost;
 use tokio::sync::{Semaphore, watch};
 use uuid::Uuid;
 
@@ -46,6 +45,7 @@ use super::call::StaleSignIn;
 use super::sign_in::SignIn;
 use super::throttle::{FAILURE_WINDOW, Throttle};
 use super::{CertificateSource, Listener, ServerCertificate};
+use millpond_backend::dial::serving_host::ServingHost;
 
 const REFRESH_INTERVAL: Duration = Duration::from_secs(2);
 /// Wrong one-time codes that a user may enter per [`CODE_WINDOW`], on each host.

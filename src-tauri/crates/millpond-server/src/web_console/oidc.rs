@@ -49,7 +49,7 @@ struct Provider {
 }
 
 fn failure(error: impl std::error::Error + 'static) -> AuthError {
-    AuthError::Provider(millpond_backend::error::error_chain(&error))
+    AuthError::Provider(millpond_backend::error_chain::error_chain(&error))
 }
 
 impl Provider {

@@ -3,9 +3,11 @@
 use std::path::PathBuf;
 
 use planner::inventory::Inventory;
+use planner::placement::Policy;
 
 use crate::app::App;
 use crate::clock;
+use crate::cluster::shared_records;
 use crate::contract::{SavedFile, TextFile};
 use crate::error::AppError;
 use crate::pool::HistoryDepth;
@@ -49,4 +51,9 @@ pub(crate) fn export_dir(app: &App) -> PathBuf {
     downloads
         .filter(|dir| dir.is_dir())
         .unwrap_or_else(|| app.data_dir().to_owned())
+}
+
+/// Returns the placement policy from the user's settings.
+pub(crate) async fn placement_policy(app: &App) -> Result<Policy, AppError> {
+    Ok(shared_records::settings(app).await?.placement.into())
 }

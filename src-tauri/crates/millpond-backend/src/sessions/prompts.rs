@@ -14,12 +14,12 @@ use zeroize::Zeroizing;
 
 use crate::contract::{AddHostOutcome, InstallProposal, LoginChallenge, LoginPrompt};
 use crate::error::AppError;
-use crate::hosts::provisioning::InstallConsent;
+use crate::provisioning::InstallConsent;
 
 type Responses = Vec<Zeroizing<String>>;
 
 /// Channel that delivers the user's reply to a waiting task.
-pub(super) enum ReplySender {
+pub(crate) enum ReplySender {
     /// For a keyboard-interactive challenge.
     Challenge(oneshot::Sender<Responses>),
     /// For an installation proposal.
@@ -36,10 +36,10 @@ impl ReplySender {
 }
 
 /// Receives the events of one login. The channel closes once no further prompt is possible.
-pub(super) type LoginEvents = mpsc::Receiver<LoginEvent>;
+pub(crate) type LoginEvents = mpsc::Receiver<LoginEvent>;
 
 /// An event from a login in progress.
-pub(super) enum LoginEvent {
+pub(crate) enum LoginEvent {
     /// The SSH server sent a challenge and is waiting for the answers.
     Challenge(ssh_client::AuthChallenge, oneshot::Sender<Responses>),
     /// An agent installation is waiting for confirmation.
@@ -66,18 +66,18 @@ impl AuthPrompter for UiPrompter {
 
 /// Creates the channel for one login. Returns the SSH prompter, a sender for the other events, and the
 /// receiver.
-pub(super) fn login_channel() -> (Arc<dyn AuthPrompter>, mpsc::Sender<LoginEvent>, LoginEvents) {
+pub(crate) fn login_channel() -> (Arc<dyn AuthPrompter>, mpsc::Sender<LoginEvent>, LoginEvents) {
     let (sender, events) = mpsc::channel(1);
     (Arc::new(UiPrompter(sender.clone())), sender, events)
 }
 
 /// Prompts that the UI has not answered yet.
 #[derive(Default)]
-pub(super) struct PendingPrompts(Mutex<HashMap<Uuid, (ReplySender, LoginEvents)>>);
+pub(crate) struct PendingPrompts(Mutex<HashMap<Uuid, (ReplySender, LoginEvents)>>);
 
 impl PendingPrompts {
     /// Waits for the login's next prompt or its final outcome. Returns `None` if the channel has closed.
-    pub(super) async fn next_outcome(
+    pub(crate) async fn next_outcome(
         &self,
         mut events: LoginEvents,
     ) -> Result<Option<AddHostOutcome>, AppError> {
@@ -110,7 +110,7 @@ impl PendingPrompts {
     }
 
     /// Passes the user's answers to a waiting login and returns the next outcome.
-    pub(super) async fn answer_challenge(
+    pub(crate) async fn answer_challenge(
         &self,
         id: Uuid,
         responses: Responses,
@@ -125,7 +125,7 @@ impl PendingPrompts {
     }
 
     /// Passes the user's consent to a waiting installation and returns the next outcome.
-    pub(super) async fn confirm_install(
+    pub(crate) async fn confirm_install(
         &self,
         id: Uuid,
         consent: InstallConsent,
@@ -138,7 +138,7 @@ impl PendingPrompts {
     }
 
     /// Removes a pending prompt. Dropping the result abandons it.
-    pub(super) fn take(&self, id: Uuid) -> Option<(ReplySender, LoginEvents)> {
+    pub(crate) fn take(&self, id: Uuid) -> Option<(ReplySender, LoginEvents)> {
         self.lock().remove(&id)
     }
 

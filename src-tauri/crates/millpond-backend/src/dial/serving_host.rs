@@ -5,56 +5,20 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use api::WebConsoleSettings;
-use api::client::{Client, RequestContext};
+use api::client::Client;
 use async_trait::async_trait;
 use futures::FutureExt as _;
 use ssh_client::{SshOptions, SshTarget};
 use tokio::sync::watch;
 
-use super::dial::{default_binaries_dir, dial_ssh};
-use super::{AgentConnection, ConnectionError, DialCredentials, Dialer};
-use crate::app::App;
+use super::{AgentConnection, ConnectionError, DialCredentials, Dialer, default_binaries_dir, dial_ssh};
 use crate::contract::HostAddress;
-use crate::error::AppError;
-use crate::history::SavedHost;
 
 pub struct ServingHost {
     #[doc(hidden)]
     pub agent: Client,
     #[doc(hidden)]
     pub settings: watch::Sender<WebConsoleSettings>,
-}
-
-impl ServingHost {
-    /// Makes the app's hosts those of the pool. Each has its agent's ID, so a link works in every host's console.
-    pub async fn follow_members(&self, app: &App) -> Result<(), AppError> {
-        let pool = self
-            .agent
-            .pool(&RequestContext::generate())
-            .await
-            .map_err(ConnectionError::from)?;
-        let known = app.history().hosts().await?;
-        for host in known
-            .iter()
-            .filter(|host| pool.member(host.id).is_none_or(|member| member.name != host.name))
-        {
-            super::remove(app.hosts(), app.history(), host.id, &host.name).await?;
-        }
-        for member in pool
-            .active_members()
-            .filter(|member| known.iter().all(|host| host.id != member.machine))
-        {
-            let host = SavedHost {
-                id: member.machine,
-                name: member.name.clone(),
-                address: HostAddress::Member { id: member.machine },
-                draining: false,
-            };
-            app.history().add_host(&host, crate::clock::now()).await?;
-            app.hosts().start_session(host, DialCredentials::default(), None);
-        }
-        Ok(())
-    }
 }
 
 #[async_trait]

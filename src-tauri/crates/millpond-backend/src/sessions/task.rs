@@ -11,10 +11,10 @@ use futures::StreamExt as _;
 use tokio::sync::{Semaphore, mpsc, watch};
 
 use super::boundaries::PoolBoundaries;
-use super::dial::{AgentConnection, ConnectionError, DialCredentials, Dialer, SshAccess};
-use super::session::{SessionAction, SessionInput, SessionState};
+use super::state::{SessionAction, SessionInput, SessionState};
 use crate::clock::now;
 use crate::contract::{ActivityKind, ConnectionState, HostAddress, PlacedTask, UiEvent};
+use crate::dial::{AgentConnection, ConnectionError, DialCredentials, Dialer, SshAccess};
 use crate::history::SavedHost;
 use crate::history::recorder::Recorder;
 use crate::pool::Pool;
@@ -25,20 +25,20 @@ const EVENTS_LOST_MAX: u32 = 3;
 const LATENCY_PROBE_INTERVAL: Duration = Duration::from_secs(60);
 
 /// State shared by all sessions.
-pub(super) struct SessionContext {
-    pub(super) pool: Arc<Pool>,
-    pub(super) recorder: Recorder,
-    pub(super) dialer: Arc<dyn Dialer>,
-    pub(super) boundaries: Arc<PoolBoundaries>,
+pub(crate) struct SessionContext {
+    pub(crate) pool: Arc<Pool>,
+    pub(crate) recorder: Recorder,
+    pub(crate) dialer: Arc<dyn Dialer>,
+    pub(crate) boundaries: Arc<PoolBoundaries>,
     /// Limits concurrent connection attempts. Key exchanges are CPU-intensive, and the app may start with 200
     /// hosts.
-    pub(super) dial_permits: Semaphore,
+    pub(crate) dial_permits: Semaphore,
 }
 
 /// A connection together with its first snapshot.
 pub struct EstablishedConnection {
-    pub(super) connection: AgentConnection,
-    pub(super) snapshot: HostSnapshot,
+    pub(crate) connection: AgentConnection,
+    pub(crate) snapshot: HostSnapshot,
 }
 
 /// The handles that commands use while a host is connected.
@@ -375,7 +375,7 @@ impl SessionTask {
 }
 
 /// Waits for a dial permit, connects and fetches the first snapshot.
-pub(super) async fn establish(
+pub(crate) async fn establish(
     shared: &SessionContext,
     address: &HostAddress,
     credentials: &DialCredentials,
@@ -386,7 +386,7 @@ pub(super) async fn establish(
 }
 
 /// Fetches the first snapshot over a new connection.
-pub(super) async fn fetch_first_snapshot(
+pub(crate) async fn fetch_first_snapshot(
     connection: AgentConnection,
 ) -> Result<EstablishedConnection, ConnectionError> {
     let snapshot = connection.client.snapshot(&RequestContext::generate()).await?;

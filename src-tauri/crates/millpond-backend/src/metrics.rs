@@ -1,15 +1,11 @@
 //! Fetches the metrics history of a host or an instance and renders it as charts.
 
-mod axes;
-mod chart;
-
 use api::MetricsRange;
 use api::client::RequestContext;
 use uuid::Uuid;
 
-pub use chart::ChartError;
-
 use crate::app::App;
+use crate::charts;
 use crate::contract::{ChartStyle, MetricsChart};
 use crate::error::AppError;
 
@@ -29,5 +25,5 @@ pub(crate) async fn charts(
         None => client.host_metrics(context, range).await,
     };
     let history = response.map_err(|err| app.agent_error(host, err))?;
-    Ok(chart::render_all(&history, range, style)?)
+    Ok(charts::render_all(&history, range, style)?)
 }

@@ -24,7 +24,7 @@ pub(crate) use source::AgentSource;
 use self::source::LoadedAgent;
 use crate::clock;
 use crate::contract::{InstallPlan, InstallPrivileges};
-use crate::hosts::SshAccess;
+use crate::dial::SshAccess;
 
 /// How long the probe may run without producing output.
 const PROBE_IDLE_TIMEOUT: Duration = Duration::from_secs(20);
@@ -102,7 +102,7 @@ impl ProvisionError {
             Self::Cancelled => return ApiError::new(ErrorCode::Cancelled, self.to_string()),
         };
         let error =
-            ApiError::new(ErrorCode::AgentMissing, crate::error::error_chain(self)).with("why", reason);
+            ApiError::new(ErrorCode::AgentMissing, crate::error_chain::error_chain(self)).with("why", reason);
         match self {
             Self::Unsupported(
                 UnsupportedHost::System { system: found } | UnsupportedHost::Arch { arch: found },

@@ -1,5 +1,8 @@
 //! Connects to a host's agent, over the local Unix socket or SSH.
 
+pub mod local;
+pub mod serving_host;
+
 use std::path::PathBuf;
 use std::sync::Arc;
 
@@ -12,9 +15,9 @@ use futures::future::BoxFuture;
 use ssh_client::{AuthPrompter, Secrets, SshError, SshOptions, SshSession, SshTarget};
 use uuid::Uuid;
 
-use super::local::{BINARY_ENV_VAR, LocalAgent, LocalAgentError};
 use crate::contract::{HostAddress, LoginCredentials};
 use crate::pool::DuplicateHostError;
+use local::{BINARY_ENV_VAR, LocalAgent, LocalAgentError};
 
 /// Credentials and confirmations that the user provided for a connection. Held only in memory and zeroized on
 /// drop.
@@ -140,7 +143,7 @@ impl ConnectionError {
     }
 
     /// Returns whether the host is reachable but has no agent that this app and this login can use.
-    pub(super) fn is_agent_missing(&self) -> bool {
+    pub(crate) fn is_agent_missing(&self) -> bool {
         let error = match self {
             Self::Ssh(error) => Some(error),
             Self::Client(error) => SshError::behind(error),
@@ -213,7 +216,7 @@ impl SystemDialer {
 
 /// Returns the directory of the bundled agent binaries. On Linux they are next to the app's executable; on
 /// other platforms they are in a subdirectory.
-pub(super) fn default_binaries_dir() -> PathBuf {
+fn default_binaries_dir() -> PathBuf {
     let configured = std::env::var_os(BINARY_ENV_VAR).filter(|path| !path.is_empty());
     let executable = || {
         std::env::current_exe()
@@ -262,7 +265,7 @@ impl Dialer for SystemDialer {
 }
 
 /// Logs in to `target` with the user's `credentials` in place of those in `base`.
-pub(super) async fn dial_ssh(
+async fn dial_ssh(
     target: &SshTarget,
     base: &Arc<SshOptions>,
     credentials: &DialCredentials,

@@ -1,9 +1,11 @@
 //! Renders a metrics history as SVG charts. The output is deterministic.
 
+mod axes;
+
 use api::{Metric, MetricPoint, MetricSeries, MetricsHistory, MetricsRange};
 use plotters::prelude::*;
 
-use super::axes::{ValueAxis, time_ticks};
+use self::axes::{ValueAxis, time_ticks};
 use crate::contract::{ChartKind, ChartStyle, MetricsChart};
 
 const CHARTS: [(ChartKind, &[Metric]); 4] = [
@@ -30,7 +32,7 @@ pub enum ChartError {
 }
 
 /// Renders one chart for each subject that has a series in `history`.
-pub(super) fn render_all(
+pub(crate) fn render_all(
     history: &MetricsHistory,
     range: MetricsRange,
     style: &ChartStyle,
@@ -183,7 +185,7 @@ mod tests {
     use api::{MetricSummary, Mib, Timestamp};
 
     use super::*;
-    use crate::metrics::axes::tests::style;
+    use crate::charts::axes::tests::style;
 
     /// Returns a CPU history in which `None` is a gap.
     fn history(step_s: u32, values: &[Option<f32>]) -> MetricsHistory {

@@ -7,7 +7,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use api::HostInfo;
 
-use super::ConnectionError;
+use crate::dial::ConnectionError;
 use crate::pool::Pool;
 
 /// What the sessions of all pools share.
@@ -15,7 +15,7 @@ use crate::pool::Pool;
 pub struct PoolBoundaries {
     pools: Mutex<Vec<Arc<Pool>>>,
     /// Serializes adding and removing hosts, so that the checks for duplicates still hold when a host is saved.
-    pub(super) membership_lock: tokio::sync::Mutex<()>,
+    pub(crate) membership_lock: tokio::sync::Mutex<()>,
 }
 
 impl PoolBoundaries {
@@ -33,7 +33,7 @@ impl PoolBoundaries {
 
     /// Fails if a pool other than `own` has this agent, or a host of its cluster. Disconnected hosts count with their
     /// last known state. Must not be called while a pool view is locked.
-    pub(super) fn check(&self, own: &Arc<Pool>, agent: &HostInfo) -> Result<(), ConnectionError> {
+    pub(crate) fn check(&self, own: &Arc<Pool>, agent: &HostInfo) -> Result<(), ConnectionError> {
         let cluster = |info: &HostInfo| info.pool.as_ref().map(|membership| membership.id);
         let is_related = |other: &HostInfo| {
             other.id == agent.id || (cluster(agent).is_some() && cluster(other) == cluster(agent))

@@ -7,8 +7,6 @@
 //!               pool-name          its name; a directory without one is not a pool
 //! ```
 
-pub(crate) mod across;
-
 use std::io::Write as _;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, Weak};
@@ -16,10 +14,12 @@ use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, Weak};
 use api::POOL_TEXT_CHARS_MAX;
 use uuid::Uuid;
 
-use crate::app::App;
+use super::App;
+use crate::dial::Dialer;
+use crate::dial::serving_host::ServingHost;
 use crate::error::AppError;
 use crate::history::{History, HistoryError};
-use crate::hosts::{Dialer, PoolBoundaries, ServingHost};
+use crate::sessions::boundaries::PoolBoundaries;
 
 /// Id of the pool that every installation has.
 pub const FIRST_POOL: Uuid = Uuid::nil();
@@ -34,6 +34,8 @@ pub struct Pools {
     /// Set in the web console.
     pub(crate) serving_host: Option<Arc<ServingHost>>,
     pub(crate) boundaries: Arc<PoolBoundaries>,
+    /// Spawns the background tasks of a pool's backend, also for a pool that is created later.
+    pub(super) spawn_background: fn(&Arc<App>),
     /// The first pool's database.
     pub(crate) settings: History,
     /// Weak, because the first pool's backend is the handle by which the program owns all of this.
@@ -50,6 +52,7 @@ impl Pools {
         data_dir: &Path,
         dialer: Arc<dyn Dialer>,
         serving_host: Option<Arc<ServingHost>>,
+        spawn_background: fn(&Arc<App>),
     ) -> Result<Arc<App>, HistoryError> {
         let history = History::open(data_dir).await?;
         let pools = Arc::new(Self {
@@ -57,6 +60,7 @@ impl Pools {
             dialer,
             serving_host,
             boundaries: Arc::default(),
+            spawn_background,
             settings: history.clone(),
             first: OnceLock::new(),
             further: Mutex::default(),

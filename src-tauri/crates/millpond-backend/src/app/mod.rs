@@ -1,5 +1,16 @@
-//! State and background tasks of one pool's desktop backend, shared by the window and the HTTP server, with
-//! ordered startup and shutdown.
+//! State of one pool's desktop backend, shared by the window and the HTTP server, with ordered startup and shutdown.
+
+pub(crate) mod active_uploads;
+pub(crate) mod batches;
+pub(crate) mod image_relays;
+pub(crate) mod installations;
+pub(crate) mod opened_archive;
+pub(crate) mod package_slot;
+pub(crate) mod pending_creates;
+pub mod pools;
+pub(crate) mod port_tunnels;
+pub(crate) mod recent_plans;
+pub(crate) mod upload_turn;
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -7,31 +18,30 @@ use std::sync::Arc;
 use api::client::Client;
 use api::client::ClientError;
 use api::{Instance, Timestamp};
-use ssh_client::SshOptions;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 use uuid::Uuid;
 
-use crate::batches::RunningBatches;
 use crate::clock;
-use crate::cluster::plans::RecentPlans;
-use crate::cluster::{membership, shared_records};
-use crate::contract::{HostAddress, InitialState, Settings};
-use crate::error::{AppError, error_chain};
+use crate::contract::HostAddress;
+use crate::dial::DialCredentials;
+use crate::dial::serving_host::ServingHost;
+use crate::error::AppError;
 use crate::history::recorder::Recorder;
 use crate::history::{History, HistoryError, SavedHost, USAGE_RETENTION};
-use crate::hosts::port_tunnels::PortTunnels;
-use crate::hosts::{DialCredentials, Dialer, HostSessions, LocalAgent, SystemDialer};
-use crate::hosts::{ServingHost, provisioning};
-use crate::instances::compose_apps::OpenedArchive;
-use crate::instances::pending_creates::PendingCreates;
 use crate::pool::{LOAD_BUCKET_S, Pool};
-use crate::pools::{FIRST_POOL, Pools};
-use crate::ssh::ssh_aliases;
-use crate::ssh::uploads::ActiveUploads;
-use crate::storage::images::{self, ImageRelays};
-use crate::storage::templates;
-use crate::vm_import::upload::UploadTurn;
+use crate::sessions::HostSessions;
+use active_uploads::ActiveUploads;
+use batches::RunningBatches;
+use image_relays::ImageRelays;
+use installations::Installations;
+use opened_archive::OpenedArchive;
+use package_slot::PackageSlot;
+use pending_creates::PendingCreates;
+use pools::{FIRST_POOL, Pools};
+use port_tunnels::PortTunnels;
+use recent_plans::RecentPlans;
+use upload_turn::UploadTurn;
 
 /// The running desktop backend of one pool.
 pub struct App {
@@ -50,33 +60,13 @@ pub struct App {
     image_relays: ImageRelays,
     uploads: ActiveUploads,
     import_upload_turn: UploadTurn,
+    installations: Installations,
+    uploaded_package: PackageSlot,
     tasks: TaskTracker,
     stop: CancellationToken,
 }
 
 impl App {
-    /// Starts the backend with this computer's agent and the user's SSH configuration.
-    pub async fn start_on_system(data_dir: &Path) -> Result<Arc<Self>, HistoryError> {
-        let local_agent = LocalAgent::from_environment(data_dir.join("host-runner.log"));
-        let dialer = SystemDialer::new(local_agent, SshOptions::from_environment());
-        Self::start(data_dir, Arc::new(dialer)).await
-    }
-
-    /// Starts the backends of all pools in `data_dir`, and returns that of the first, which leads to the others.
-    pub async fn start(data_dir: &Path, dial: Arc<dyn Dialer>) -> Result<Arc<Self>, HistoryError> {
-        Box::pin(Pools::start(data_dir, dial, None)).await
-    }
-
-    /// Starts the backend of a web console.
-    pub async fn start_on_host(data_dir: &Path, host: &Arc<ServingHost>) -> Result<Arc<Self>, HistoryError> {
-        Box::pin(Pools::start(
-            data_dir,
-            Arc::<ServingHost>::clone(host),
-            Some(Arc::clone(host)),
-        ))
-        .await
-    }
-
     /// Starts a session with each saved host of one pool. A desktop's first pool includes the local host, and lists
     /// it first.
     pub(crate) async fn start_pool(
@@ -104,7 +94,7 @@ impl App {
                 Arc::clone(&pools.dialer),
                 Arc::clone(&pools.boundaries),
             ),
-            pool: Arc::clone(&pool),
+            pool,
             history,
             recorder,
             pending_creates: PendingCreates::default(),
@@ -115,30 +105,13 @@ impl App {
             image_relays: ImageRelays::default(),
             uploads: ActiveUploads::default(),
             import_upload_turn: UploadTurn::default(),
+            installations: Installations::default(),
+            uploaded_package: PackageSlot::default(),
             tasks,
             stop: stop.clone(),
         });
-        app.tasks.spawn(recorder_task.run(stop.clone()));
-        let sharing = shared_records::run_sync_loop(Arc::downgrade(&app));
-        app.tasks.spawn(async move {
-            tokio::select! {
-                () = stop.cancelled() => {}
-                () = pool.push_changes() => {}
-                () = sharing => {}
-            }
-        });
-        // The hosts that a web console reaches are all on the cluster network, and need no relay.
-        if is_desktop {
-            app.tasks
-                .spawn(images::run_relay_loop(Arc::downgrade(&app), app.stop.clone()));
-            app.tasks
-                .spawn(membership::run_sync_loop(Arc::downgrade(&app), app.stop.clone()));
-        }
-        // Instance names are unique only within a pool.
-        if is_desktop && pool_id == FIRST_POOL {
-            app.tasks
-                .spawn(ssh_aliases::run_sync_loop(Arc::downgrade(&app), app.stop.clone()));
-        }
+        app.tasks.spawn(recorder_task.run(stop));
+        (pools.spawn_background)(&app);
         app.restore_load_history(&saved).await?;
         app.restore_instance_history().await?;
         for host in saved {
@@ -204,7 +177,7 @@ impl App {
     }
 
     /// Returns the live pool view.
-    pub fn pool(&self) -> &Pool {
+    pub fn pool(&self) -> &Arc<Pool> {
         &self.pool
     }
 
@@ -230,24 +203,6 @@ impl App {
         &self.pending_creates
     }
 
-    /// Returns the state that the UI renders first. Falls back to the default settings if the stored ones
-    /// cannot be read.
-    pub async fn initial_state(&self) -> InitialState {
-        let settings = shared_records::settings(self).await.unwrap_or_else(|error| {
-            tracing::warn!(
-                error = error_chain(&error),
-                "cannot read settings; using defaults"
-            );
-            Settings::default()
-        });
-        InitialState {
-            settings,
-            templates: templates::list(self).await,
-            pool: self.pool.snapshot(),
-            version: provisioning::BUNDLED_AGENT_VERSION.to_owned(),
-        }
-    }
-
     pub(crate) fn port_tunnels(&self) -> &PortTunnels {
         &self.port_tunnels
     }
@@ -262,6 +217,14 @@ impl App {
 
     pub(crate) fn import_upload_turn(&self) -> &UploadTurn {
         &self.import_upload_turn
+    }
+
+    pub(crate) fn installations(&self) -> &Installations {
+        &self.installations
+    }
+
+    pub(crate) fn uploaded_package(&self) -> &PackageSlot {
+        &self.uploaded_package
     }
 
     pub(crate) fn plans(&self) -> &RecentPlans {
