@@ -112,7 +112,9 @@ impl BatchRunner {
 
         let (runner, steps) = (Arc::clone(self), status.steps.clone());
         self.environment.spawn(async move {
-            runner.records.save(id, record.clone()).await;
+            if !record.batch.has_secrets() {
+                runner.records.save(id, record.clone()).await;
+            }
             runner.run(id, &record, steps, &cancel).await;
         });
         Ok(status)
@@ -277,7 +279,7 @@ impl BatchJournal<'_> {
 
 impl Journal for BatchJournal<'_> {
     async fn record(&self, steps: &[BatchStepStatus]) {
-        if self.is_save_due() {
+        if self.is_save_due() && !self.batch.has_secrets() {
             let progress = BatchProgress {
                 steps: steps.to_vec(),
             };

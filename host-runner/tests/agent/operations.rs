@@ -1,8 +1,10 @@
 //! Operations of several steps are tasks of the agent: they end whatever becomes of the client, and of the agent.
 
+use std::process::Stdio;
+
 use api::{
-    Batch, BatchAction, BatchStep, CreateInstance, DiskSpec, ErrorCode, Firmware, HostInfo, Image, Instance,
-    Mib, RunState, StartBatch, Task, TaskKind, TaskState,
+    AppDefinition, AppProject, Batch, BatchAction, BatchStep, CreateInstance, DeletedInstance, DiskSpec,
+    ErrorCode, Firmware, HostInfo, Image, Instance, Mib, RunState, StartBatch, Task, TaskKind, TaskState,
 };
 use hyper::{Method, StatusCode};
 use rustix::process::Signal;
@@ -205,6 +207,25 @@ async fn ended_batch(agent: &TestAgent, id: Uuid) -> Batch {
     .await
 }
 
+async fn run_batch(agent: &TestAgent, batch: &StartBatch) -> Batch {
+    let id = Uuid::now_v7();
+    start_batch(agent, id, batch).await;
+    ended_batch(agent, id).await
+}
+
+/// Creates a stopped instance with the two disks that an app needs.
+async fn create_with_disks(agent: &TestAgent, name: &str) -> Uuid {
+    let id = Uuid::now_v7();
+    let mut request = tiny_request(name);
+    request.start = false;
+    request.spec.disks = vec![DiskSpec::new(Mib(4)); 2];
+
+    let created = agent.create(id, &request).await;
+    created.expect::<Instance>(StatusCode::CREATED);
+    agent.wait_for_state(id, RunState::Stopped).await;
+    id
+}
+
 async fn instance_count(agent: &TestAgent) -> usize {
     agent.get::<Vec<Instance>>("/v1/instances").await.len()
 }
@@ -270,27 +291,113 @@ async fn batch_never_undoes_what_it_has_not_made() {
 }
 
 #[tokio::test]
-async fn batch_runs_on_a_full_disk() {
+async fn batch_that_cannot_be_recorded_empties_the_recycle_bin_of_a_full_disk() {
     let (agent, state_dir) = agent_on_small_disk().await;
-    let ids = [agent.create_stopped("a").await, agent.create_stopped("b").await];
+    let ids = [
+        create_with_disks(&agent, "a").await,
+        create_with_disks(&agent, "b").await,
+    ];
+    for id in ids {
+        agent.delete(id).await.expect::<Instance>(StatusCode::ACCEPTED);
+        agent.wait_until_deleted(id).await;
+    }
+    let deleted = async || {
+        agent
+            .get::<Vec<DeletedInstance>>("/v1/deleted-instances")
+            .await
+            .len()
+    };
+    assert_eq!(deleted().await, 2);
     fill_disk(&state_dir.join("filler"));
 
-    let batch = batch_of(&agent, ids.map(|instance| BatchAction::Delete { instance })).await;
-    let id = Uuid::now_v7();
-    start_batch(&agent, id, &batch).await;
+    let purges = ids.map(|instance| BatchAction::Purge { instance });
+    let ended = run_batch(&agent, &batch_of(&agent, purges).await).await;
 
-    // Whether the host can record a deletion now is up to each step, as it is for a single request.
-    let ended = ended_batch(&agent, id).await;
-    for (step, instance) in ended.steps.iter().zip(ids) {
-        match step.to_result() {
-            Ok(()) => agent.wait_until_deleted(instance).await,
-            Err(error) => assert_eq!(error.code, ErrorCode::DiskFull),
-        }
-    }
+    assert_eq!(ended.state, TaskState::Succeeded, "{ended:?}");
+    assert_eq!(deleted().await, 0);
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn image_and_clone_of_a_running_instance_leave_no_snapshot_even_if_the_client_is_killed() {
+async fn names_of_steps_are_only_text() {
+    let agent = TestAgent::start(AgentOptions::with_tiny_image()).await;
+    let names = [
+        "a\u{1b}[2J\r\nb\0",
+        "\"it's\" \\",
+        "$(echo x); `echo y` | *",
+        "../last",
+    ];
+    let purges = names.map(|_| BatchAction::Purge {
+        instance: Uuid::now_v7(),
+    });
+    let mut batch = batch_of(&agent, purges).await;
+    for (step, name) in batch.steps.iter_mut().zip(names) {
+        step.name = name.to_owned();
+    }
+
+    let ended = run_batch(&agent, &batch).await;
+    assert_eq!(ended.state, TaskState::Succeeded, "{ended:?}");
+    let task: Task = agent.get(&format!("/v1/tasks/{}", ended.task)).await;
+    let subjects: Vec<_> = task.steps.iter().map(|step| step.subject.as_deref()).collect();
+    assert_eq!(subjects, names.map(Some));
+
+    let (_, listing, errors) = run_cli(&agent, &["task", "list", "--all"]).await;
+    let row = "purge (4): a\u{fffd}[2J\u{fffd}\u{fffd}b\u{fffd}, \"it's\" \\, $(echo x); `echo y` | *, ...";
+    assert!(listing.contains(row), "{listing}{errors}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn app_is_fitted_and_deployed_by_a_batch_that_is_never_stored() {
+    const PASSWORD: &str = "correct-horse";
+    let agent = TestAgent::start(AgentOptions::with_tiny_image()).await;
+    let shop = agent.instance(create_with_disks(&agent, "shop").await).await;
+
+    let mut hardware = shop.spec.hardware_config();
+    hardware.memory_mib = Mib(192);
+    let project = AppProject {
+        files: [(
+            "compose.yaml".to_owned(),
+            "services: {web: {image: web}}".to_owned(),
+        )]
+        .into(),
+        secrets: [("PASSWORD".to_owned(), PASSWORD.to_owned())].into(),
+    };
+    let deploy = BatchAction::DeployApp {
+        instance: shop.id,
+        update: None,
+        hardware: Some(Box::new(hardware)),
+        restart: false,
+        definition: Box::new(AppDefinition {
+            project,
+            ..AppDefinition::default()
+        }),
+    };
+    let ended = run_batch(&agent, &batch_of(&agent, [deploy]).await).await;
+
+    assert_eq!(ended.state, TaskState::Succeeded, "{ended:?}");
+    let shop = agent.instance(shop.id).await;
+    assert_eq!((shop.spec.memory_mib, shop.app.is_some()), (Mib(192), true));
+
+    // The directory outlives the records, so it would tell of one that was written and removed.
+    assert!(!agent.state_dir().join("operations/batches").exists());
+    for listing in ["/v1/tasks", "/v1/audit", "/v1/log"] {
+        let text = agent.get::<serde_json::Value>(listing).await.to_string();
+        assert!(!text.contains(PASSWORD), "{listing}");
+    }
+}
+
+/// Returns whether a process has a handler for `SIGINT`.
+fn catches_interrupt(pid: u32) -> bool {
+    let status = std::fs::read_to_string(format!("/proc/{pid}/status")).unwrap();
+    let mask = status
+        .lines()
+        .find_map(|line| line.strip_prefix("SigCgt:"))
+        .unwrap();
+
+    u64::from_str_radix(mask.trim(), 16).unwrap() & 0b10 != 0
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn image_and_clone_of_a_running_instance_leave_no_snapshot_even_if_the_client_is_interrupted() {
     let agent = TestAgent::start(AgentOptions::with_tiny_image()).await;
     let id = Uuid::now_v7();
     let mut request = tiny_request("web");
@@ -304,16 +411,19 @@ async fn image_and_clone_of_a_running_instance_leave_no_snapshot_even_if_the_cli
     // The frozen guest keeps the snapshot pending until the client is gone.
     let pid = guest_pid(id).unwrap();
     send_signal(pid, Signal::STOP);
-    let mut client = agent
+    let client = agent
         .command(&["image", "save", "golden", "--instance", "web"])
+        .stderr(Stdio::piped())
         .spawn()
         .unwrap();
-    eventually("the agent has taken over", BOOT_TIMEOUT, async || {
-        tasks_of(&agent, TaskKind::Batch).await.pop()
+    let task = eventually("the agent has taken over", BOOT_TIMEOUT, async || {
+        let task = tasks_of(&agent, TaskKind::Batch).await.pop();
+        task.filter(|_| catches_interrupt(client.id()))
     })
     .await;
-    client.kill().unwrap();
-    client.wait().unwrap();
+    send_signal(client.id(), Signal::INT);
+    let notice = String::from_utf8(client.wait_with_output().unwrap().stderr).unwrap();
+    assert!(notice.contains(&format!("task cancel {}", task.id)), "{notice}");
     send_signal(pid, Signal::CONT);
 
     let task = ended_task(&agent, TaskKind::Batch).await;
@@ -327,4 +437,14 @@ async fn image_and_clone_of_a_running_instance_leave_no_snapshot_even_if_the_cli
         agent.instance(id).await.snapshots.is_empty().then_some(())
     })
     .await;
+
+    let delete = ["image", "delete", "golden", "--all", "--yes"];
+    let (succeeded, _, errors) = run_cli(&agent, &delete).await;
+    assert!(succeeded, "{errors}");
+    let images: Vec<Image> = agent.get("/v1/images").await;
+    assert!(images.iter().all(|image| image.name != "golden"));
+    assert!(
+        !run_cli(&agent, &delete).await.0,
+        "no host has the image any more"
+    );
 }

@@ -28,7 +28,7 @@ fn with_notifications(agent: MockAgent) -> MockAgent {
 }
 
 #[tokio::test]
-async fn notification_target_reaches_hosts_that_were_offline() {
+async fn notification_target_and_image_sources_reach_hosts_that_were_offline() {
     let fixture = setup().await;
     let mut agents = Vec::new();
     for (number, name) in [(2, "boreas"), (3, "castor")] {
@@ -52,13 +52,9 @@ async fn notification_target_reaches_hosts_that_were_offline() {
         .wait_until("castor is unreachable", is_unreachable)
         .await;
 
-    let target = PoolRecord::edited(
-        "notifications/targets/1",
-        "ada".into(),
-        None,
-        Timestamp::default(),
-    );
-    boreas.state().notification_records = vec![target.clone()];
+    let records = ["notifications/targets/1", "registries/ghcr.io", "proxy"]
+        .map(|key| PoolRecord::edited(key, "ada".into(), None, Timestamp::default()));
+    boreas.state().records = records.to_vec();
     let outcomes: Vec<HostOutcome> = fixture
         .desktop
         .call(Command::NotificationsTest {})
@@ -71,8 +67,10 @@ async fn notification_target_reaches_hosts_that_were_offline() {
     castor.restart();
     fixture
         .desktop
-        .wait_until("castor has received the target", |_| {
-            castor.state().notification_records == [target.clone()]
+        .wait_until("castor has received the records", |_| {
+            records
+                .iter()
+                .all(|record| castor.state().records.contains(record))
         })
         .await;
 }

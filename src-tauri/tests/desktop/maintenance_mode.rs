@@ -5,7 +5,7 @@ use api::{
     InstanceSpec, Mobility,
 };
 use millpond_backend::commands::Command;
-use millpond_backend::contract::{GeneratedPlan, InstanceAction, PlanRequest};
+use millpond_backend::contract::{GeneratedPlan, InstanceAction, PlanAction, PlanRequest};
 use planner::Refusal;
 use uuid::Uuid;
 
@@ -129,6 +129,31 @@ async fn excluded_instance_stays_while_the_others_migrate_until_exit() {
     let exit = Command::MaintenanceExit { host: pool.local };
     desktop.call::<()>(exit).await.expect("exit maintenance");
     assert!(!pool.is_cordoned() && pool.has_received("DELETE", &plan));
+}
+
+#[tokio::test]
+async fn undoing_a_drain_opens_the_host_and_starts_the_reverse_plan() {
+    let pool = TwoHosts::start().await;
+    let desktop = &pool.fixture.desktop;
+    pool.join_cluster_network().await;
+    pool.create(|_| {}).await;
+    let plan = pool.plan_drain(&[]).await;
+    assert_eq!(pool.enter(&plan).await, Ok(()));
+
+    let executes = |purpose: &'static str| {
+        desktop.wait_until("boreas executes the plan", move |snapshot| {
+            snapshot.hosts[1].plans.iter().any(|plan| plan.purpose == purpose)
+        })
+    };
+    let undo = Command::PlanControl {
+        host: executes("drain").await.hosts[1].id,
+        plan: plan.id,
+        action: PlanAction::Undo,
+    };
+    desktop.call::<()>(undo).await.expect("undo the drain");
+
+    assert!(!pool.is_cordoned());
+    assert!(!executes("undo").await.hosts[0].draining);
 }
 
 #[tokio::test]

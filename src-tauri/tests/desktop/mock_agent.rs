@@ -61,7 +61,7 @@ pub struct AgentState {
     pub instance_limit: Option<(usize, ApiError)>,
     /// Number of upcoming create requests that succeed but get a truncated response.
     pub responses_to_drop: u32,
-    pub notification_records: Vec<PoolRecord>,
+    pub records: Vec<PoolRecord>,
     /// The history of the host and of every instance. `None` makes the request fail.
     pub metrics: Option<api::MetricsHistory>,
     /// The cluster configuration, if the host is in a pool.
@@ -198,7 +198,7 @@ impl MockAgent {
             create_errors: VecDeque::new(),
             instance_limit: None,
             responses_to_drop: 0,
-            notification_records: Vec::new(),
+            records: Vec::new(),
             metrics: None,
             pool: None,
             ingress_config: None,
@@ -531,28 +531,38 @@ async fn get_metrics(State(shared): State<Arc<SharedState>>) -> Response {
     Json(history).into_response()
 }
 
-/// Of the pool records, this agent knows only those of the notification settings.
+/// The subjects of the only pool records that this agent knows.
+const RECORD_SUBJECTS: [&str; 3] = ["notifications", "registries", "proxy"];
+
 async fn get_records(State(shared): State<Arc<SharedState>>, uri: axum::http::Uri) -> Response {
-    if !uri.query().is_some_and(|query| query.contains("notifications")) {
+    let query = uri.query().unwrap_or_default();
+    let Some(subject) = RECORD_SUBJECTS
+        .into_iter()
+        .find(|subject| query.contains(subject))
+    else {
         return no_such_records();
-    }
-    let state = shared.state.lock().expect("lock agent state");
-    Json(RecordSet::from(state.notification_records.clone())).into_response()
+    };
+
+    let mut records = shared.state.lock().expect("lock agent state").records.clone();
+    records.retain(|record| record.key.starts_with(subject));
+    Json(RecordSet::from(records)).into_response()
 }
 
 async fn merge_records(State(shared): State<Arc<SharedState>>, Json(set): Json<RecordSet>) -> Response {
-    if !set
-        .records
-        .iter()
-        .all(|record| record.key.starts_with(api::NOTIFICATION_RECORDS))
-    {
+    let is_known = |record: &PoolRecord| {
+        RECORD_SUBJECTS
+            .iter()
+            .any(|subject| record.key.starts_with(subject))
+    };
+    if !set.records.iter().all(is_known) {
         return no_such_records();
     }
-    shared
-        .state
-        .lock()
-        .expect("lock agent state")
-        .notification_records = set.records;
+
+    let mut state = shared.state.lock().expect("lock agent state");
+    state
+        .records
+        .retain(|known| set.records.iter().all(|record| record.key != known.key));
+    state.records.extend(set.records);
     StatusCode::NO_CONTENT.into_response()
 }
 

@@ -487,6 +487,27 @@ fn reinstall_is_logged_once_whether_observed_or_missed() {
 }
 
 #[test]
+fn instance_that_returns_after_its_deletion_is_reported_as_restored() {
+    let id = pool_host(1).id;
+    let mut view = LivePoolView::default();
+    view.add_host(pool_host(1));
+
+    let mut kinds = Vec::new();
+    for is_present in [false, true, false, true] {
+        let instances = Vec::from_iter(is_present.then(|| instance(10, RunState::Stopped)));
+        let observed = view.apply_snapshot(id, snapshot(1, instances), connected_state(), now());
+        kinds.extend(observed.expect("apply snapshot").iter().map(|entry| entry.kind));
+    }
+
+    let expected = [
+        ActivityKind::InstanceCreated,
+        ActivityKind::InstanceDeleted,
+        ActivityKind::InstanceRestored,
+    ];
+    assert_eq!(kinds, expected);
+}
+
+#[test]
 fn restarting_flag_clears_after_timeout() {
     let id = Uuid::from_u128(1);
     let minute = |minutes: i64| Timestamp::from_unix_ms(minutes * 60_000).expect("valid timestamp");

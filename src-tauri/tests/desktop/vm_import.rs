@@ -6,7 +6,7 @@ use api::{
 };
 use millpond_backend::commands::Command;
 use millpond_backend::contract::{
-    CommandError, ImportPlacementRequest, ImportUpload, PlannedImport, PoolHost,
+    CommandError, ImportOutcome, ImportPlacementRequest, ImportUpload, PlacedImport, PlannedImport, PoolHost,
 };
 use planner::Refusal;
 use planner::placement::PlacementPreview;
@@ -99,6 +99,41 @@ async fn scan_reports_the_host_key_until_it_is_confirmed() {
         scan(Some(FINGERPRINT)).await.expect("list the VMs")[0].name,
         "Shop"
     );
+}
+
+#[tokio::test]
+async fn several_imports_start_in_order_or_not_at_all_if_a_host_is_unknown() {
+    let (fixture, host) = setup_importing().await;
+    let placed = |host, vm: &str| PlacedImport {
+        host,
+        id: Uuid::now_v7(),
+        request: StartImport {
+            source: proxmox(Some(FINGERPRINT)),
+            vm: vm.into(),
+            spec: None,
+            then: AfterImport::StayStopped,
+        },
+    };
+    let start = async |imports| {
+        let command = Command::ImportsStart { imports };
+        fixture.desktop.call::<Vec<ImportOutcome>>(command).await
+    };
+
+    let refused = start(vec![placed(host, "100"), placed(Uuid::now_v7(), "101")]).await;
+    assert!(refused.is_err());
+    assert_eq!(fixture.agent.imports.state().started, []);
+
+    let imports = vec![placed(host, "100"), placed(host, "101")];
+    let outcomes = start(imports.clone()).await.expect("start the imports");
+    assert!(matches!(
+        outcomes[..],
+        [ImportOutcome::Started { .. }, ImportOutcome::Started { .. }]
+    ));
+    let sent: Vec<_> = imports
+        .into_iter()
+        .map(|import| (import.id, import.request))
+        .collect();
+    assert_eq!(fixture.agent.imports.state().started, sent);
 }
 
 #[tokio::test]

@@ -1,7 +1,7 @@
 // A host's physical disks: their health, their use as storage, mirrors and evacuation.
 
 import { act, fireEvent, screen, waitFor, within } from '@testing-library/react';
-import { afterEach, beforeEach, expect, it } from 'vitest';
+import { afterEach, beforeEach, expect, it, vi } from 'vitest';
 
 // Preload the on-demand components, so that queries do not time out on a busy computer.
 import '../features/disks/EvacuateDiskDialog';
@@ -58,8 +58,7 @@ it('erases a disk with data only once its serial number is typed, and names the 
   await submit('Erase and create storage');
   await dialogClosed();
   const disks = [{ id: 'ZW60C3C3' }, { id: '2239E66D4D4D', confirmation: '2239e66d4d4d' }];
-  expect(sent('create_disk_storage')).toEqual([{ host: CYGNUS, request: { name: 'ssd', disks } }]);
-  expect(sent('set_default_storage')).toEqual([{ host: CYGNUS, request: { storage: 'ssd' } }]);
+  expect(sent('create_disk_storage')).toEqual([{ host: CYGNUS, request: { name: 'ssd', disks, make_default: true } }]);
   await waitFor(async () => expect(await rowOf('ZW60C3C3')).toHaveTextContent('Storage: ssdSynchronizing: 0%'));
 });
 
@@ -70,12 +69,18 @@ it('asks for the serial number if the host finds data on a disk that looked empt
   expect(await screen.findByLabelText('Serial number of sdc')).toHaveValue('');
 });
 
-it('does not offer a second erasure if only the change of the default fails', async () => {
-  openDisks(CYGNUS, refusing('set_default_storage', { code: 'timed_out', message: '', details: {} }));
+it('does not offer a second erasure if the storage has not become the default', async () => {
+  openDisks(CYGNUS);
+  const { platform } = app;
   await click('Use this disk… (sdc)');
+  const call = platform.call.bind(platform);
+  vi.spyOn(platform, 'call').mockImplementation((name, args) =>
+    name === 'create_disk_storage' ? Promise.resolve({ name: 'ssd', is_default: false } as never) : call(name, args),
+  );
+
   await submit('Erase and create storage');
   await dialogClosed();
-  expect(screen.getByText('The operation timed out.')).toBeVisible();
+  expect(screen.getByText(/^Storage ssd was added, but has not become the default/)).toBeVisible();
 });
 
 it('attaches a former storage, and rebuilds a mirror on an empty disk', async () => {

@@ -163,5 +163,4 @@ it('shows the progress of the drain, then what remains and the way back', async 
   expect(card.getByText('db is still on this host.')).toBeVisible();
   await user.click(card.getByRole('button', { name: 'Migrate instances back' }));
   await waitFor(() => expect(sent('plan_control')).toEqual([{ machine: borea.id, plan: fixtureId(80), action: 'undo' }]));
-  expect(sent('host_drain_set')).toEqual([{ machine: ATLAS, draining: false }]);
 });

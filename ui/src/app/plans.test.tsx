@@ -132,10 +132,7 @@ describe('a plan', () => {
     await user.click(screen.getByRole('button', { name: 'Migrate instances back' }));
     await waitFor(() => {
       const requests = platform.commands.filter(({ name }) => name === 'host_drain_set' || name === 'plan_control');
-      expect(requests.map(({ args }) => args)).toEqual([
-        { machine: atlas.id, draining: false },
-        { machine: borea.id, plan: plan.id, action: 'undo' },
-      ]);
+      expect(requests.map(({ args }) => args)).toEqual([{ machine: borea.id, plan: plan.id, action: 'undo' }]);
     });
   });
 

@@ -110,17 +110,17 @@ it('downloads the latest build once for the hosts that share, and separately for
 });
 
 it.each([
-  ['remove_image', 'image_not_found', 3, 'Shop was deleted from the pool.'],
-  ['remove_pool_image', 'image_in_use', 0, 'The image shop is in use by web.'],
-] as const)('deletes an image from the pool first, then from each host: %s answers %s', async (command, code, hostCount, outcome) => {
-  await openImages({ refuse: ({ name }) => (name === command ? { code, message: '', details: { image: 'shop', instances: 'web' } } : undefined) });
+  [undefined, 'Shop was deleted from the pool.'],
+  ['image_in_use', 'The image shop is in use by web.'],
+] as const)('deletes an image from all hosts with one command, whose refusal is %s', async (code, outcome) => {
+  const refusal = code && { code, message: '', details: { image: 'shop', instances: 'web' } };
+  await openImages({ refuse: ({ name }) => (name === 'image_delete_everywhere' ? refusal : undefined) });
   await select('Shop');
   await click('Delete Shop from all hosts');
   await click('Confirm delete: Delete Shop from all hosts');
 
   expect(await screen.findByText(outcome)).toBeVisible();
-  expect(sent('remove_pool_image')).toEqual([{ host: ATLAS, name: 'shop' }]);
-  expect(sent('remove_image')).toHaveLength(hostCount);
+  expect(sent('image_delete_everywhere')).toEqual([{ host: ATLAS, image: 'shop' }]);
 });
 
 it.each([
@@ -166,7 +166,7 @@ it('sends a registry to one host, and keeps its password unless the user changes
   await enter('User', 'ada');
   await enter('Password or access token', 'token');
   await submit();
-  expect(sent('set_registry')).toMatchObject([{ host: ATLAS, name: 'ghcr.io', request: { user: 'ada', password: 'token' } }]);
+  expect(sent('registry_save')).toMatchObject([{ host: ATLAS, name: 'ghcr.io', registry: { user: 'ada', password: 'token' } }]);
 
   await click('Edit ghcr.io');
   await enter('User', 'lin');
@@ -175,8 +175,8 @@ it('sends a registry to one host, and keeps its password unless the user changes
   await enter('User', 'ada');
   await enter('Mirrors', 'a.example, b.example:5000');
   await submit();
-  const request = { name: 'ghcr.io', user: 'ada', ca_certificate: null, plain_http: false, mirrors: ['a.example', 'b.example:5000'] };
-  expect(sent('set_registry').at(-1)).toEqual({ host: ATLAS, name: 'ghcr.io', request });
+  const registry = { name: 'ghcr.io', user: 'ada', ca_certificate: null, plain_http: false, mirrors: ['a.example', 'b.example:5000'] };
+  expect(sent('registry_save').at(-1)).toEqual({ host: ATLAS, name: 'ghcr.io', registry });
 });
 
 it('sets and removes the proxy by way of one host', async () => {
@@ -186,9 +186,7 @@ it('sets and removes the proxy by way of one host', async () => {
   await enter('Proxy URL', 'http://proxy.example:3128');
   await enter('Exceptions', '*.example.com 192.0.2.0/24');
   await submit();
-  expect(sent('set_proxy')).toEqual([
-    { host: ATLAS, request: { url: 'http://proxy.example:3128', user: null, exceptions: ['*.example.com', '192.0.2.0/24'] } },
-  ]);
+  expect(sent('proxy_save')).toEqual([{ host: ATLAS, proxy: { url: 'http://proxy.example:3128', user: null, exceptions: ['*.example.com', '192.0.2.0/24'] } }]);
 
   await click('Remove the proxy');
   await click('Confirm removal: Remove the proxy');

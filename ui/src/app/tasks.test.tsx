@@ -145,10 +145,16 @@ describe('titles', () => {
       number,
     );
 
-  it('name a batch after its action, and after its subject if it has only one', async () => {
-    const tasks = [batch(1, 'stop', ['erp', 'git']), batch(2, 'reinstall', ['erp']), batch(3, 'from_a_later_release', ['erp'])];
+  it('name a batch after its action and its subjects', async () => {
+    const many = Array.from({ length: 50 }, (_, index) => `w${index}`);
+    const tasks = [batch(1, 'stop', ['erp', 'git']), batch(2, 'reinstall', ['erp']), batch(3, 'from_a_later_release', ['erp']), batch(4, 'purge', many)];
     await setup({ page: 'tasks' }, { tasks: tasks.map((task) => ({ machine: KVM_01, task })) });
-    expect(await titles()).toEqual(['Ask instances to shut down', 'Reinstall erp', 'Apply changes']);
+    expect(await titles()).toEqual([
+      'Ask instances to shut down (2): erp, git',
+      'Reinstall erp',
+      'Apply changes',
+      'Delete instances permanently (50+): w0, w1, w2, …',
+    ]);
   });
 
   it('do not claim that an edit copies changes', async () => {

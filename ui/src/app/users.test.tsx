@@ -341,24 +341,26 @@ it('creates a class without instances, for labs', async () => {
   expect(sent('class_enroll')).toMatchObject([{ students: STUDENTS.map(() => ({ instance: null })) }]);
 });
 
-it('names the students whose lab could not be reset, and resets only theirs again', async () => {
-  const refused = new Set<string>();
-  const refuse: Script['refuse'] = (command) =>
-    command.name === 'act_on_student_lab' && refused.has(command.args.id) ? { code: 'timed_out', message: 'too long', details: {} } : undefined;
+it('names the students whose lab could not be reset, and resets only those again that certainly were not', async () => {
+  const refused = new Map<string, 'timed_out' | 'insufficient_memory'>();
+  const refuse: Script['refuse'] = (command) => {
+    const code = command.name === 'act_on_student_lab' ? refused.get(command.args.id) : undefined;
+    return code && { code, message: 'no', details: {} };
+  };
   const { user, saved, sent, press } = await open({ ...CLASS_PAGE, tab: 'lab' }, STUDENTS, { refuse });
   const ids = saved.map((student) => student.user.id);
   await user.click(await screen.findByRole('button', { name: 'Assign…' }));
   await press('Assign lab');
 
-  for (const id of ids.slice(0, 2)) refused.add(id);
+  refused.set(ids[0] ?? '', 'insufficient_memory').set(ids[1] ?? '', 'timed_out');
   await user.click(await screen.findByRole('button', { name: 'Reset all copies…' }));
   await press('Reset all copies');
-  expect(await screen.findByRole('alert')).toHaveTextContent(/^Failed for Ada Lovelace and Alan Turing/);
+  expect(await screen.findByText('Failed for Ada Lovelace')).toBeVisible();
 
   refused.clear();
   await press('Retry');
-  await waitFor(() => expect(screen.queryByRole('dialog')).toBeNull());
-  expect(sent('labs_reset')).toMatchObject([{ users: ids }, { users: ids.slice(0, 2) }]);
+  await waitFor(() => expect(screen.getByRole('button', { name: 'Retry' })).toHaveAccessibleDescription(/^The copies of Alan Turing may have been reset/));
+  expect(sent('labs_reset')).toMatchObject([{ users: ids }, { users: ids.slice(0, 1) }]);
 });
 
 it('assigns a lab only if the hosts have room, and keeps the results when it ends', async () => {

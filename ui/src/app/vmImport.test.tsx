@@ -30,6 +30,8 @@ async function setup(script: Partial<Script> = {}) {
 
 const argsOf = <Name extends CommandName>(name: Name) =>
   platform.commands.filter((command) => command.name === name).map(({ args }) => args as CommandArgs<Name>);
+/** The imports that a review has started, and then those that were resumed. */
+const starts = () => [...argsOf('imports_start').flatMap(({ imports }) => imports), ...argsOf('import_start')];
 const dialog = async (name: string | RegExp) => within(await screen.findByRole('dialog', { name }));
 const tray = async () => within(await screen.findByRole('region', { name: 'VMs to import' }));
 const row = async (name: string) => (await tray()).findByRole('listitem', { name });
@@ -144,7 +146,7 @@ describe('the tray', () => {
     await user.type(review.getByLabelText('VLAN of NIC 1'), '5');
     await press('Import VM', review);
     await within(await row('nextcloud')).findByRole('progressbar', { name: /Importing onto kvm-03/ });
-    expect(argsOf('import_start')).toMatchObject([
+    expect(starts()).toMatchObject([
       { host: KVM_03, request: { source: PROXMOX, vm: '100', then: 'test_boot', spec: { name: 'nextcloud', networks: [{ lan: { vlan: 205 } }] } } },
     ]);
   });
@@ -160,9 +162,8 @@ describe('the tray', () => {
     await press('Skip VM', within(review.getByRole('group', { name: 'warehouse-db' })));
     await press('Import 4 VMs', review);
     expect(await (await dialog('Import opnsense')).findByText(/The VM has been started/)).toBeVisible();
-    const starts = argsOf('import_start');
-    expect(starts.map(({ request }) => request.spec?.name)).toEqual(['nextcloud', 'win-accounts', 'opnsense', 'wiki-2']);
-    expect(new Set(starts.map(({ host }) => host)).size).toBeGreaterThan(1);
+    expect(starts().map(({ request }) => request.spec?.name)).toEqual(['nextcloud', 'win-accounts', 'opnsense', 'wiki-2']);
+    expect(new Set(starts().map(({ host }) => host)).size).toBeGreaterThan(1);
     expect(argsOf('import_place').at(-1)?.request.running).toHaveLength(3);
   });
 });
@@ -174,7 +175,7 @@ describe('a started import', () => {
     await press('Close source');
     await openProxmox();
     await within(await row('wiki')).findByRole('button', { name: 'Cancel import' });
-    const id = argsOf('import_start')[0]?.id ?? '';
+    const id = starts()[0]?.id ?? '';
     act(() =>
       platform.updatePool({ instances: [{ machine: KVM_01, instance: { ...buildInstance({ number: 99, host: 1, name: 'wiki-2', mib: 2048 }), id } }] }),
     );
@@ -191,7 +192,7 @@ describe('a started import', () => {
     await press(/^Retry task/);
     await user.type(await screen.findByLabelText('Password of root@pve.example'), `${SOURCE_PASSWORD}{Enter}`);
     await waitFor(() => expect(screen.queryByRole('dialog')).toBeNull());
-    const [first, second] = argsOf('import_start');
+    const [first, second] = starts();
     expect(second).toEqual(first);
   });
 });
@@ -221,9 +222,7 @@ describe('files on this computer', () => {
     await user.selectOptions(await screen.findByLabelText('Hyper-V generation'), 'Generation 1 (BIOS)');
     await press('Import VM');
     await screen.findByRole('button', { name: 'Cancel import' });
-    expect(argsOf('import_start')).toMatchObject([
-      { host: KVM_01, request: { source: { kind: 'upload', upload: UPLOAD_ID }, spec: { hardware: { firmware: 'bios' } } } },
-    ]);
+    expect(starts()).toMatchObject([{ host: KVM_01, request: { source: { kind: 'upload', upload: UPLOAD_ID }, spec: { hardware: { firmware: 'bios' } } } }]);
     expect(argsOf('import_upload_discard')).toEqual([]);
     updateTask({ state: 'succeeded' });
     expect(argsOf('import_upload_discard')).toEqual([{ host: KVM_01, upload: UPLOAD_ID }]);

@@ -3,7 +3,7 @@
 import type { ApiError, PoolHost } from '../api/generated/contract';
 
 /** Must match `ApiRevision::V0_5` in the `api-types` crate. */
-const LAN_FILTER_REVISION = 6;
+const REVISION_V0_5 = 6;
 
 /** Whether an error says that an agent is no longer supported. */
 export function isOutdatedAgentError({ code, details }: ApiError): boolean {
@@ -17,11 +17,16 @@ export function needsAgentUpgrade({ link }: PoolHost): boolean {
 
 /** Whether a host admits the Internet to all of its open ports, whatever they ask for. */
 export function lacksLanFilter({ host }: PoolHost): boolean {
-  return host !== null && (host.api_revision ?? 0) < LAN_FILTER_REVISION;
+  return host !== null && (host.api_revision ?? 0) < REVISION_V0_5;
 }
 
 /** Whether the Internet is admitted to the open forwards on `host`: by itself, or by a host that can hold the virtual IP. */
 export function areForwardsUnfiltered(hosts: ReadonlyMap<string, PoolHost>, host: PoolHost): boolean {
   const canHoldVirtualIp = (candidate: PoolHost) => candidate.host?.pool_address !== undefined;
   return lacksLanFilter(host) || (canHoldVirtualIp(host) && [...hosts.values()].some((other) => canHoldVirtualIp(other) && lacksLanFilter(other)));
+}
+
+/** Whether the host's agent can make a storage the default in the request that creates it. */
+export function canCreateDefaultStorage({ host }: PoolHost): boolean {
+  return (host?.api_revision ?? 0) >= REVISION_V0_5;
 }

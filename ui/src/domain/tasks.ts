@@ -1,6 +1,7 @@
 // Merges, orders and describes the tasks of all hosts.
 
 import type { PlacedTask, Task, TaskList, TaskStep } from '../api/generated/contract';
+import type { I18n } from '../i18n/useI18n';
 import type { Message } from './message';
 import type { Pool } from './pool';
 
@@ -14,6 +15,10 @@ export interface TaskScope {
 
 /** Limit on settled tasks held in memory, as in the backend's list. */
 const HISTORY_MAX = 5000;
+
+/** A task lists only this many steps of a larger batch. */
+const LISTED_STEPS_MAX = 50;
+const TITLE_NAMES_MAX = 3;
 
 const PLAN_PURPOSES = ['drain', 'balance', 'consolidate', 'undo', 'refill'] as const;
 
@@ -34,6 +39,10 @@ const BATCH_ACTIONS = [
   'enter_maintenance',
   'exit_maintenance',
   'save_image',
+  'purge',
+  'delete_image',
+  'deploy_app',
+  'undo_drain',
 ] as const;
 
 export function isRunning({ state }: Task): boolean {
@@ -89,19 +98,24 @@ export function listTasks(tasks: TasksById, hosts: Pool['hosts'], { instanceId, 
 }
 
 /** Returns a task's title. `destination` is the name of the host that receives its data. */
-export function describeTask({ kind, target: { name }, steps }: Task, destination: string): Message {
-  if (kind === 'batch') return describeBatch(name, steps);
+export function describeTask({ kind, target: { name }, steps }: Task, destination: string, i18n: Pick<I18n, 't'>): Message {
+  if (kind === 'batch') return describeBatch(name, steps, i18n);
   if (kind !== 'plan') return { key: `task.kind.${kind}`, values: { name, destination } };
   return { key: `task.plan.${PLAN_PURPOSES.find((purpose) => purpose === name) ?? 'other'}` };
 }
 
-/** A batch whose steps all have the same subject has that in its title. */
-function describeBatch(name: string, steps: readonly TaskStep[]): Message {
+function describeBatch(name: string, steps: readonly TaskStep[], i18n: Pick<I18n, 't'>): Message {
   const action = BATCH_ACTIONS.find((candidate) => candidate === name);
   if (!action) return { key: 'task.batch.other' };
 
-  const [subject, ...others] = new Set(steps.map((step) => step.subject));
-  return subject && others.length === 0 ? { key: `task.batch.${action}.named`, values: { name: subject } } : { key: `task.batch.${action}` };
+  const subjects = steps.flatMap(({ subject }) => (subject ? [subject] : [])).slice(0, TITLE_NAMES_MAX);
+  const [first] = subjects;
+  if (first === undefined) return { key: `task.batch.${action}` };
+  if (steps.length === 1) return { key: `task.batch.${action}.named`, values: { name: first } };
+
+  const names = [...subjects, ...(subjects.length < steps.length ? ['…'] : [])].join(', ');
+  const total = `${steps.length}${steps.length < LISTED_STEPS_MAX ? '' : '+'}`;
+  return { key: 'task.batch.several', values: { action: i18n.t(`task.batch.${action}`), total, names } };
 }
 
 export function describeTaskStep(task: Task, { kind, subject }: TaskStep): Message {

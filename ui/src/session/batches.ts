@@ -75,3 +75,8 @@ export function sortByOutcome<Target>(targets: readonly Target[], steps: readonl
   }
   return { succeeded, failures, skipped };
 }
+
+/** Whether a step may have taken effect although it has failed: its host did not answer, or did not get to the end. */
+export function isInDoubt({ error }: BulkFailure<unknown>): boolean {
+  return ['unreachable', 'timed_out', 'protocol_violation', 'internal', 'unknown'].includes(error.code);
+}

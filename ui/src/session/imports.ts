@@ -8,9 +8,11 @@ import type {
   ImportSource,
   ImportUpload,
   InstanceSpec,
+  PlacedImport,
   PlacedTask,
   PlannedImport,
   StartImport,
+  Task,
 } from '../api/generated/contract';
 import type { HostExclusion } from '../domain/placement';
 import { poolPanelOf } from '../domain/route';
@@ -68,6 +70,8 @@ export interface ImportController {
   readonly placementRequest: (vms: PlannedImport[], isCumulative: boolean) => ImportPlacementRequest;
   /** Starts or resumes an import. */
   readonly start: (host: string, id: string, request: StartImport) => Promise<void>;
+  /** Starts several imports, and returns the errors of those that have not started, by ID. */
+  readonly startAll: (imports: PlacedImport[]) => Promise<ReadonlyMap<string, ApiError>>;
   /** Retries a failed import, first asking for the login if the host needs it again. */
   readonly retry: (placed: PlacedTask) => Promise<void>;
   readonly dispose: () => void;
@@ -155,6 +159,13 @@ export function createImportController({ platform, pool, tasks, toasts, view }: 
     return listing ? findExcludedHosts(pool.getState().pool.hosts, listing) : new Map<string, HostExclusion>();
   };
 
+  const recordStart = ({ host, id, request }: PlacedImport, task: Task) => {
+    const { listing, started } = store.getState();
+    if (listing && isSameSource(listing.source, request.source))
+      store.setState({ started: new Map(started).set(request.vm, { id, host, spec: request.spec }) });
+    tasks.handleEvent({ machine: host, task });
+  };
+
   /** Frees the host's disk as soon as nothing in the upload is left to import. */
   const discardImportedUpload = () => {
     const { listing, started } = store.getState();
@@ -208,12 +219,17 @@ export function createImportController({ platform, pool, tasks, toasts, view }: 
       const running = [...store.getState().started.values()].flatMap(({ id, host, spec }) => (spec && isCounted(id) ? [{ id, host, spec }] : []));
       return { running: running.slice(-RUNNING_IMPORTS_MAX), vms, hosts: current.order.filter((id) => !excluded.has(id)), is_cumulative: isCumulative };
     },
-    start: async (host, id, request) => {
-      const task = await platform.call('import_start', { host, id, request });
-      const { listing, started } = store.getState();
-      if (listing && isSameSource(listing.source, request.source))
-        store.setState({ started: new Map(started).set(request.vm, { id, host, spec: request.spec }) });
-      tasks.handleEvent({ machine: host, task });
+    start: async (host, id, request) => recordStart({ host, id, request }, await platform.call('import_start', { host, id, request })),
+    startAll: async (imports) => {
+      const outcomes = await platform.call('imports_start', { imports });
+
+      const errors = new Map<string, ApiError>();
+      for (const [index, placed] of imports.entries()) {
+        const result = outcomes[index];
+        if (result?.outcome === 'started') recordStart(placed, result.task);
+        else if (result) errors.set(placed.id, result.error);
+      }
+      return errors;
     },
     retry: async (placed) => {
       const { can_retry: canRetry, error, target } = placed.task;

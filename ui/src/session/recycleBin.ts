@@ -55,6 +55,17 @@ export async function restoreFromRecycleBin(session: Dependencies, targets: read
   return restoredNames.length === targets.length;
 }
 
+/** Removes instances from the recycle bin for good. Shows failures as toasts. */
+export async function purgeFromRecycleBin({ platform, toasts }: Dependencies, deleted: readonly DeletedTarget[]): Promise<void> {
+  const targets = deleted.map(({ host, instance: { id, spec } }) => ({ host, instance: id, name: spec.name }));
+  try {
+    const { failures } = sortByOutcome(targets, await platform.call('instances_purge', { batch: uuidV7(), targets }));
+    for (const { error } of failures) toasts.getState().show({ kind: 'error', error, host: null, requestId: '' });
+  } catch (thrown) {
+    showCommandError(toasts, thrown);
+  }
+}
+
 /** Returns the request that restores an instance under an unused name, and adds that name to `usedNames`. */
 function reserveName({ host, instance: { id, spec, wanted_running: start = false } }: DeletedTarget, usedNames: Set<string>): RestoreTarget {
   const name = usedNames.has(spec.name) ? restoredName(spec.name, usedNames) : spec.name;

@@ -6,7 +6,7 @@ import { fixtureId, buildHost, SCENES, TINY } from '../platform/testing/scenes';
 import { TEST_SETTINGS, ScriptedPlatform } from '../platform/testing/scripted';
 import { startSession, type Session } from '.';
 import { PREVIEW_REFRESH_MS } from './dragController';
-import { restoreFromRecycleBin } from './recycleBin';
+import { purgeFromRecycleBin, restoreFromRecycleBin } from './recycleBin';
 import { createPoolFeed } from './pool';
 
 function buildScene(name: string) {
@@ -221,6 +221,15 @@ describe('session', () => {
         { args: { targets: [{ host, instance: instance.id, name: instance.spec.name, start: true }] } },
       ]);
       expect(toastBodies()).toMatchObject([{ message: { key: 'recycle_bin.restored' } }]);
+    });
+
+    it('is not possible after a purge, which is one command for all instances', async () => {
+      const instance = instanceOnHost(2);
+      await platform.call('instance_act', { machine: host, instance: instance.id, action: 'delete' });
+
+      await purgeFromRecycleBin(session, [{ host, instance }, deleted(777, 'gone')]);
+      expect(commandsNamed('instances_purge')).toMatchObject([{ args: { targets: [{ instance: instance.id }, { name: 'gone' }] } }]);
+      expect(await restoreFromRecycleBin(session, [{ host, instance }])).toBe(false);
     });
 
     it('reports an instance that is no longer there, and does not try again', async () => {

@@ -503,8 +503,8 @@ export const VIEWS: Readonly<Record<string, View>> = {
   'image sources': {
     scene: 'pool_images',
     open: async ({ session, platform }) => {
-      await platform.call('set_registry', { host: '', name: SAMPLE_REGISTRY.name, request: SAMPLE_REGISTRY });
-      await platform.call('set_proxy', { host: '', request: SAMPLE_PROXY });
+      await platform.call('registry_save', { host: '', name: SAMPLE_REGISTRY.name, registry: SAMPLE_REGISTRY });
+      await platform.call('proxy_save', { host: '', proxy: SAMPLE_PROXY });
       session.view.getState().navigate({ page: 'images' });
       (await waitForElement(`main li [aria-label$="${SAMPLE_REGISTRY.name}"]`)).scrollIntoView();
     },

@@ -9,9 +9,13 @@ import { Dialog } from '../../primitives/Dialog';
 import { Actions } from '../../primitives/Panel';
 import { useNow } from '../../primitives/useNow';
 import { useSession } from '../../session';
-import { restoreFromRecycleBin } from '../../session/recycleBin';
+import { purgeFromRecycleBin, restoreFromRecycleBin } from '../../session/recycleBin';
 import { showCommandError } from '../../session/instances';
 import styles from './RecycleBinDialog.module.css';
+
+function toTarget({ machine: host, deleted }: RecycleBinItem) {
+  return { host, instance: deleted };
+}
 
 /** Lists the deleted instances on all reachable hosts, and restores or permanently deletes them. */
 export function RecycleBinDialog() {
@@ -33,10 +37,7 @@ export function RecycleBinDialog() {
   const [isBusy, setBusy] = useState(false);
   const restoreAll = async (targets: readonly RecycleBinItem[]) => {
     setBusy(true);
-    await restoreFromRecycleBin(
-      session,
-      targets.map(({ machine: host, deleted }) => ({ host, instance: deleted })),
-    );
+    await restoreFromRecycleBin(session, targets.map(toTarget));
     await reload();
     setBusy(false);
   };
@@ -44,10 +45,7 @@ export function RecycleBinDialog() {
   const purgeAll = async (targets: readonly RecycleBinItem[]) => {
     setConfirming(false);
     setBusy(true);
-    for (const { machine: host, deleted } of targets) {
-      // Continue after a failure: the deletions are independent, and the reloaded list shows what remains.
-      await platform.call('purge_deleted_instance', { host, id: deleted.id }).catch((thrown: unknown) => showCommandError(toasts, thrown));
-    }
+    await purgeFromRecycleBin(session, targets.map(toTarget));
     await reload();
     setBusy(false);
   };
@@ -114,7 +112,7 @@ function RecycleBinRow({ item, onChanged }: { item: RecycleBinItem; onChanged: (
         icon="again"
         disabledReason={disabledReason}
         aria-label={i18n.t('recycle_bin.restore.label', { name })}
-        onClick={() => void runAction(() => restoreFromRecycleBin(session, [{ host: item.machine, instance: deleted }]))}
+        onClick={() => void runAction(() => restoreFromRecycleBin(session, [toTarget(item)]))}
       >
         {i18n.t('recycle_bin.restore')}
       </Button>

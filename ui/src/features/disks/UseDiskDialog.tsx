@@ -1,6 +1,7 @@
 import { useState } from 'react';
 
 import type { PhysicalDisk, PoolHost } from '../../api/generated/contract';
+import { canCreateDefaultStorage } from '../../domain/agentRevision';
 import { createHostNamer } from '../../domain/displayNames';
 import { storageNameProblem, suggestStorageName } from '../../domain/physicalDisks';
 import { listStoragePools } from '../../domain/storagePools';
@@ -8,7 +9,6 @@ import { useI18n } from '../../i18n/useI18n';
 import { Checkbox, Field, Select } from '../../primitives/Field';
 import { FormDialog } from '../../primitives/FormDialog';
 import { useSession } from '../../session';
-import { showCommandError } from '../../session/instances';
 import { useDialogSubmit } from '../../session/useDialogSubmit';
 import { diskOption, diskTitle } from './labels';
 import { useErasure } from './useErasure';
@@ -32,7 +32,9 @@ function UseDiskForm({ host, disk, spares }: DiskProps & { host: PoolHost }) {
   const [name, setName] = useState(() => suggestStorageName(host, session.pool.getState().pool.hosts.values()));
   const [partnerId, setPartnerId] = useState('');
   // A host's first data disk is usually meant for its instances, unless it is easily unplugged.
-  const [isDefault, setDefault] = useState(disk.transport !== 'usb' && !listStoragePools(host).some((storage) => storage.is_default));
+  const [wantsDefault, setDefault] = useState(disk.transport !== 'usb' && !listStoragePools(host).some((storage) => storage.is_default));
+  const canBeDefault = canCreateDefaultStorage(host);
+  const isDefault = wantsDefault && canBeDefault;
 
   const partner = spares.find(({ id }) => id === partnerId);
   const erasure = useErasure(partner ? [disk, partner] : [disk]);
@@ -43,13 +45,12 @@ function UseDiskForm({ host, disk, spares }: DiskProps & { host: PoolHost }) {
   const hostName = createHostNamer(i18n).within(host);
 
   const create = async () => {
-    const storage = await erasure.send((disks) => session.platform.call('create_disk_storage', { host: host.id, request: { name, disks } }));
-    if (!isDefault) return;
-
-    // The storage exists by now, so a failure must not leave the form open for a second erasure.
-    await session.platform
-      .call('set_default_storage', { host: host.id, request: { storage: storage.name } })
-      .catch((thrown: unknown) => showCommandError(session.toasts, thrown));
+    const storage = await erasure.send((disks) =>
+      session.platform.call('create_disk_storage', { host: host.id, request: { name, disks, ...(isDefault && { make_default: true }) } }),
+    );
+    if (isDefault && !storage.is_default) {
+      session.toasts.getState().show({ kind: 'refused', title: { key: 'disks.use.default.failed', values: { name } }, reasons: [] });
+    }
   };
 
   return (
@@ -75,7 +76,13 @@ function UseDiskForm({ host, disk, spares }: DiskProps & { host: PoolHost }) {
           hint={partner ? i18n.t('disks.use.mirror.size', { size: Math.min(disk.size_mib, partner.size_mib) }) : i18n.t('disks.use.mirror.hint')}
         />
       )}
-      <Checkbox label={i18n.t('disks.use.default')} hint={i18n.t('disks.use.default.hint')} checked={isDefault} onCheck={setDefault} />
+      <Checkbox
+        label={i18n.t('disks.use.default')}
+        hint={i18n.t(canBeDefault ? 'disks.use.default.hint' : 'disks.use.default.outdated')}
+        checked={isDefault}
+        disabled={!canBeDefault}
+        onCheck={setDefault}
+      />
       {erasure.fields}
     </FormDialog>
   );

@@ -18,7 +18,6 @@ import { useSession } from '../../session';
 import { showCommandError } from '../../session/instances';
 import styles from './Images.module.css';
 import { canDownloadLatest, hostsAcceptingImages, hostsMissingImage, listAliasTitles, type ImageEntry, type ImageHolder } from './poolImages';
-import { deleteFromPool } from './requests';
 
 interface EntryProps {
   entry: ImageEntry;
@@ -147,7 +146,8 @@ function PoolActions({ entry, hosts }: EntryProps) {
 
   const remove = async () => {
     try {
-      await deleteFromPool(platform, connected, image.name);
+      const coordinator = connected.find(sharesImages) ?? connected[0];
+      await platform.call('image_delete_everywhere', { host: coordinator?.id ?? '', image: image.name });
       toasts.getState().show({ kind: 'said', message: { key: 'images.deleted', values } });
     } catch (thrown) {
       showCommandError(toasts, thrown);

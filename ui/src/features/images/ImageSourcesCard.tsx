@@ -1,4 +1,4 @@
-import type { ApiError, PoolHost, ProxySettings, Registry } from '../../api/generated/contract';
+import type { ApiError, ProxySettings, Registry } from '../../api/generated/contract';
 import { TopicManualLink } from '../../components/ManualLink';
 import { formatError } from '../../domain/errors';
 import { formatList } from '../../domain/format';
@@ -11,33 +11,32 @@ import { showCommandError } from '../../session/instances';
 import { useQuery } from '../../session/useQuery';
 import { useReloadAfterDialog } from '../../session/useReloadAfterDialog';
 import styles from './Images.module.css';
-import { sendToHosts } from './requests';
-import { listSourceHosts } from './sourceForms';
+import { findSourceHost } from './sourceForms';
 
 /** The pool's settings for container registries, and its proxy. */
 export function ImageSourcesCard() {
   const i18n = useI18n();
   const hosts = useSession().pool((state) => state.pool.hosts);
-  const sourceHosts = listSourceHosts(hosts.values());
+  const host = findSourceHost(hosts.values())?.id;
 
   return (
     <Card title={i18n.t('sources.title')} hint={i18n.t('sources.hint')} actions={<TopicManualLink topic="image_sources" />}>
       <Items>
-        <ProxyItem hosts={sourceHosts} />
-        <RegistryItems hosts={sourceHosts} />
+        <ProxyItem host={host} />
+        <RegistryItems host={host} />
       </Items>
     </Card>
   );
 }
 
 interface SourceProps {
-  /** The hosts that get a change. The setting is read from the first. */
-  hosts: readonly PoolHost[];
+  /** The host by way of which the setting is read and changed. */
+  host: string | undefined;
 }
 
 /** Explains why a setting has not been read. */
-function describeUnread({ hosts }: SourceProps, error: ApiError | undefined, i18n: I18n): string {
-  if (hosts.length === 0) return i18n.t('images.add.no_host');
+function describeUnread({ host }: SourceProps, error: ApiError | undefined, i18n: I18n): string {
+  if (host === undefined) return i18n.t('images.add.no_host');
   if (!error) return i18n.t('sources.loading');
   return formatError(error, i18n);
 }
@@ -45,18 +44,14 @@ function describeUnread({ hosts }: SourceProps, error: ApiError | undefined, i18
 function ProxyItem(props: SourceProps) {
   const { platform, view } = useSession();
   const i18n = useI18n();
-  const { hosts } = props;
-  const { data: proxy, error, reload } = useQuery('get_proxy', hosts[0] && { host: hosts[0].id });
+  const { host = '' } = props;
+  const { data: proxy, error, reload } = useQuery('get_proxy', host ? { host } : undefined);
   useReloadAfterDialog(reload, 'proxy');
 
   const edit = () => view.getState().openDialog({ kind: 'proxy', stored: proxy ?? undefined });
   const unreadReason = proxy === undefined ? describeUnread(props, error, i18n) : undefined;
   const actions = proxy ? (
-    <SourceActions
-      name={i18n.t('proxy.within')}
-      onEdit={edit}
-      remove={() => sendToHosts(hosts, (host) => platform.call('remove_proxy', { host })).finally(reload)}
-    />
+    <SourceActions name={i18n.t('proxy.within')} onEdit={edit} remove={() => platform.call('proxy_save', { host, proxy: null }).finally(reload)} />
   ) : (
     <Button small disabledReason={unreadReason} onClick={edit}>
       {i18n.t('proxy.set')}
@@ -81,8 +76,8 @@ function describeProxy({ user, exceptions }: ProxySettings, i18n: I18n): string 
 function RegistryItems(props: SourceProps) {
   const { platform, view } = useSession();
   const i18n = useI18n();
-  const { hosts } = props;
-  const { data: registries, error, reload } = useQuery('list_registries', hosts[0] && { host: hosts[0].id });
+  const { host = '' } = props;
+  const { data: registries, error, reload } = useQuery('list_registries', host ? { host } : undefined);
   useReloadAfterDialog(reload, 'registry');
 
   const unreadReason = registries ? undefined : describeUnread(props, error, i18n);
@@ -90,7 +85,7 @@ function RegistryItems(props: SourceProps) {
     const takenNames = (registries ?? []).filter((registry) => registry !== stored).map(({ name }) => name);
     view.getState().openDialog({ kind: 'registry', stored, takenNames });
   };
-  const remove = ({ name }: Registry) => sendToHosts(hosts, (host) => platform.call('remove_registry', { host, name })).finally(reload);
+  const remove = ({ name }: Registry) => platform.call('registry_save', { host, name, registry: null }).finally(reload);
 
   const addButton = (
     <Button small disabledReason={unreadReason} onClick={() => edit(undefined)}>
@@ -126,7 +121,7 @@ function describeRegistry({ user, ca_certificate: caCertificate, plain_http: isP
   );
 }
 
-function SourceActions({ name, onEdit, remove }: { name: string; onEdit: () => void; remove: () => Promise<void> }) {
+function SourceActions({ name, onEdit, remove }: { name: string; onEdit: () => void; remove: () => Promise<unknown> }) {
   const { toasts } = useSession();
   const i18n = useI18n();
 

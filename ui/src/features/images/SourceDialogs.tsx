@@ -9,13 +9,12 @@ import { useI18n } from '../../i18n/useI18n';
 import { Checkbox, Field, TextArea } from '../../primitives/Field';
 import { useSession } from '../../session';
 import { useDialogSubmit } from '../../session/useDialogSubmit';
-import { sendToHosts } from './requests';
 import {
   checkProxy,
   checkRegistry,
+  findSourceHost,
   keepsProxyPassword,
   keepsRegistryPassword,
-  listSourceHosts,
   toProxy,
   toProxyForm,
   toRegistry,
@@ -27,27 +26,22 @@ import {
 export function RegistryDialog({ stored, takenNames }: { stored: Registry | undefined; takenNames: readonly string[] }) {
   const { platform, pool } = useSession();
   const i18n = useI18n();
-  const hosts = listSourceHosts(pool((state) => state.pool.hosts).values());
+  const host = findSourceHost(pool((state) => state.pool.hosts).values())?.id ?? '';
   const { isBusy, close, submit } = useDialogSubmit();
   const [form, setForm] = useState(() => toRegistryForm(stored));
-  // The first host has the new settings even if another has refused them, which must not keep the user from trying again.
-  const [wasSent, setSent] = useState(false);
 
   const request = toRegistry(form);
   const problems = checkRegistry(form, stored, takenNames);
   const format = (problem: Message | undefined) => problem && i18n.format(problem);
-  const disabledReason = hosts.length === 0 ? i18n.t('images.add.no_host') : format(Object.values(problems).find(Boolean));
+  const disabledReason = host === '' ? i18n.t('images.add.no_host') : format(Object.values(problems).find(Boolean));
 
-  const readStored = async () => (await platform.call('list_registries', { host: hosts[0]?.id ?? '' })).find(({ name }) => name === request.name);
-  const save = () => {
-    setSent(true);
-    void submit(sendToHosts(hosts, (host) => platform.call('set_registry', { host, name: request.name, request })));
-  };
+  const readStored = async () => (await platform.call('list_registries', { host })).find(({ name }) => name === request.name);
+  const save = () => void submit(platform.call('registry_save', { host, name: request.name, registry: request }));
 
   return (
     <EditDialog
       stored={stored}
-      readStored={wasSent ? undefined : readStored}
+      readStored={readStored}
       title={stored ? i18n.t('registry.edit.title', { name: stored.name }) : i18n.t('registry.add.title')}
       subtitle={i18n.t('registry.line')}
       closeLabel={i18n.t('dialog.close')}
@@ -99,26 +93,21 @@ export function RegistryDialog({ stored, takenNames }: { stored: Registry | unde
 export function ProxyDialog({ stored }: { stored: ProxySettings | undefined }) {
   const { platform, pool } = useSession();
   const i18n = useI18n();
-  const hosts = listSourceHosts(pool((state) => state.pool.hosts).values());
+  const host = findSourceHost(pool((state) => state.pool.hosts).values())?.id ?? '';
   const { isBusy, close, submit } = useDialogSubmit();
   const [form, setForm] = useState(() => toProxyForm(stored));
-  // As for a registry, a second attempt does not compare.
-  const [wasSent, setSent] = useState(false);
 
   const problems = checkProxy(form, stored);
   const format = (problem: Message | undefined) => problem && i18n.format(problem);
-  const disabledReason = hosts.length === 0 ? i18n.t('images.add.no_host') : format(Object.values(problems).find(Boolean));
+  const disabledReason = host === '' ? i18n.t('images.add.no_host') : format(Object.values(problems).find(Boolean));
 
-  const readStored = async () => (await platform.call('get_proxy', { host: hosts[0]?.id ?? '' })) ?? undefined;
-  const save = () => {
-    setSent(true);
-    void submit(sendToHosts(hosts, (host) => platform.call('set_proxy', { host, request: toProxy(form) })));
-  };
+  const readStored = async () => (await platform.call('get_proxy', { host })) ?? undefined;
+  const save = () => void submit(platform.call('proxy_save', { host, proxy: toProxy(form) }));
 
   return (
     <EditDialog
       stored={stored}
-      readStored={wasSent ? undefined : readStored}
+      readStored={readStored}
       title={i18n.t('proxy.dialog.title')}
       subtitle={i18n.t('proxy.line')}
       closeLabel={i18n.t('dialog.close')}

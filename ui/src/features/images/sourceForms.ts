@@ -1,14 +1,14 @@
 // Form models for a registry and for the proxy.
 
 import type { PoolHost, ProxySettings, Registry } from '../../api/generated/contract';
-import { sharesImages, withoutRedundantHosts } from '../../domain/images';
+import { sharesImages } from '../../domain/images';
 import type { Message } from '../../domain/message';
 import { hostsAcceptingImages } from './poolImages';
 
-/** The hosts that get a change of the registries or the proxy. The first is the one to read them from. */
-export function listSourceHosts(hosts: Iterable<PoolHost>): readonly PoolHost[] {
-  const ranked = hostsAcceptingImages([...hosts]).toSorted((a, b) => Number(sharesImages(b)) - Number(sharesImages(a)));
-  return withoutRedundantHosts(ranked);
+/** Returns the host by way of which the registries and the proxy are read and changed. */
+export function findSourceHost(hosts: Iterable<PoolHost>): PoolHost | undefined {
+  const candidates = hostsAcceptingImages([...hosts]);
+  return candidates.find(sharesImages) ?? candidates[0];
 }
 
 export interface LoginForm {

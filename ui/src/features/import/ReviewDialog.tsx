@@ -77,18 +77,21 @@ function ReviewForm({ vms, host, listing }: ReviewProps & { listing: SourceListi
     unplaced && i18n.t('import.review.unplaced', { name: unplaced.draft.vm.name }),
   ].find((reason) => reason !== undefined);
 
-  /** Starts the imports in turn. Those that are refused stay in the form, with the cause. */
+  /** Starts the imports. Those that are refused stay in the form, with the cause. */
   const startAll = async () => {
     setBusy(true);
-    const refused = new Map<string, ApiError>();
-    for (const { draft, target = '' } of rows) {
-      try {
-        await session.imports.start(target, draft.id, { source: listing.source, vm: draft.vm.id, spec: { ...toSpec(draft), name: draft.name }, then });
-      } catch (thrown) {
-        const { error, host: hostName, requestId } = toCommandRefused(thrown, '');
-        refused.set(draft.id, error);
-        if (session.view.getState().dialog?.kind !== 'import_review') session.toasts.getState().show({ kind: 'error', error, host: hostName, requestId });
-      }
+    const imports = rows.map(({ draft, target = '' }) => ({
+      host: target,
+      id: draft.id,
+      request: { source: listing.source, vm: draft.vm.id, spec: { ...toSpec(draft), name: draft.name }, then },
+    }));
+    const refused = await session.imports.startAll(imports).catch((thrown: unknown) => {
+      const { error } = toCommandRefused(thrown, '');
+      return new Map(imports.map(({ id }) => [id, error]));
+    });
+
+    if (session.view.getState().dialog?.kind !== 'import_review') {
+      for (const error of new Set(refused.values())) session.toasts.getState().show({ kind: 'error', error, host: null, requestId: '' });
     }
     const count = rows.length - refused.size;
     if (count > 0) session.toasts.getState().show({ kind: 'said', message: { key: 'import.started', values: { count } } });

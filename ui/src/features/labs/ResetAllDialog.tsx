@@ -1,11 +1,15 @@
+import { useState } from 'react';
+
 import type { Lab, LabStudent } from '../../api/generated/contract';
 import { BatchControls } from '../../components/BatchControls';
 import { BulkRunStatus } from '../../components/BulkRunStatus';
+import { formatNameList } from '../../domain/displayNames';
 import { localize } from '../../domain/labs';
 import { useI18n } from '../../i18n/useI18n';
 import { FormDialog } from '../../primitives/FormDialog';
 import { Notice } from '../../primitives/Panel';
 import { useSession } from '../../session';
+import { isInDoubt } from '../../session/batches';
 import { useBatch } from '../../session/useBatch';
 
 interface ResetAllDialogProps {
@@ -25,16 +29,22 @@ export function ResetAllDialog({ host, lab, students, onChanged, onClose }: Rese
   const { platform } = useSession();
   const i18n = useI18n();
   const batch = useBatch(studentLabel);
-  const hasFailed = batch.failures.length > 0;
 
   // Each reset discards a student's work, so only one that is known to have failed is offered again.
+  const refused = batch.failures.filter((failure) => !isInDoubt(failure)).map(({ placed }) => placed);
+  // A retry replaces the failures, but does not clear up the doubt.
+  const [inDoubt, setInDoubt] = useState<readonly LabStudent[]>([]);
+  const doubt = inDoubt.length > 0 ? i18n.t('labs.reset_all.in_doubt', { names: formatNameList(inDoubt.map(studentLabel), i18n) }) : undefined;
+  const hasFailed = batch.failures.length > 0 || doubt !== undefined;
+  const targets = hasFailed ? refused : students;
+
   const reset = async () => {
-    const targets = hasFailed ? batch.failures.map(({ placed }) => placed) : students;
     const result = await batch.run(targets, (id) => platform.call('labs_reset', { batch: id, host, users: targets.map(({ user }) => user) }));
     onChanged();
 
-    const hasFailuresToShow = result !== undefined && result.failures.length > 0;
-    if (!hasFailuresToShow && batch.isDialogOpen()) onClose();
+    const failures = result?.failures ?? [];
+    setInDoubt([...inDoubt, ...failures.filter(isInDoubt).map(({ placed }) => placed)]);
+    if (failures.length === 0 && doubt === undefined && batch.isDialogOpen()) onClose();
   };
 
   const isSubmitted = batch.progress !== undefined || hasFailed;
@@ -44,15 +54,20 @@ export function ResetAllDialog({ host, lab, students, onChanged, onClose }: Rese
       subtitle={localize(lab.title, i18n.locale)}
       closeLabel={i18n.t('dialog.close')}
       cancelLabel={i18n.t(isSubmitted ? 'dialog.close' : 'dialog.cancel')}
-      submit={{ label: i18n.t(hasFailed ? 'add_host.failed.retry' : 'labs.reset_all'), disabledReason: undefined, isDanger: true }}
+      submit={{
+        label: i18n.t(hasFailed ? 'add_host.failed.retry' : 'labs.reset_all'),
+        disabledReason: targets.length === 0 ? doubt : undefined,
+        isDanger: true,
+      }}
       busyLabel={batch.progress && i18n.t('dialog.working')}
       onClose={onClose}
       onSubmit={() => {
-        if (!batch.progress) void reset();
+        if (!batch.progress && targets.length > 0) void reset();
       }}
     >
       {!isSubmitted && <Notice tone="warn">{i18n.t('labs.reset_all.loss')}</Notice>}
       <BulkRunStatus run={batch} nameOf={studentLabel} />
+      {doubt !== undefined && <Notice tone="warn">{doubt}</Notice>}
       <BatchControls batch={batch} />
     </FormDialog>
   );

@@ -49,7 +49,7 @@ export function ReplacementCard() {
   const position = i18n.t('updates.position', { number: done + 1, total: task.steps.length });
   const cause = task.error && formatError(task.error, i18n);
   const [icon, tone] = STATE_LOOKS[task.state] ?? ['dash', 'plain'];
-  const title = i18n.format(describeTask(task, ''));
+  const title = i18n.format(describeTask(task, '', i18n));
   return (
     <Card title={title} hint={i18n.t(`task.state.${task.state}`)} actions={actions}>
       <Items>

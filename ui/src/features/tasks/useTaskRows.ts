@@ -47,7 +47,7 @@ export function useTaskRows({ instanceId, hostId }: TaskScope = {}, recorded?: r
       const destination = agentId === null ? undefined : byAgentId.get(agentId);
       return {
         ...placed,
-        title: i18n.format(describeTask(placed.task, destination ? namer.within(destination) : i18n.t('task.other_host'))),
+        title: i18n.format(describeTask(placed.task, destination ? namer.within(destination) : i18n.t('task.other_host'), i18n)),
         hostName: host ? namer.title(host) : (recorded?.find(({ task }) => task.id === placed.task.id)?.host.name ?? ''),
         isLive: host?.link.state === 'connected',
       };

@@ -22,6 +22,7 @@ export const activity = {
   'activity.instance_stopped': '{{instance}} stopped',
   'activity.instance_failed': '{{instance}} failed',
   'activity.instance_deleted': '{{instance}} deleted',
+  'activity.instance_restored': '{{instance}} was restored on {{host}}',
   'activity.instance_reset': '{{instance}} was reinstalled',
   'activity.instance_left': '{{instance}} migrated from {{host}} to another host',
   'activity.member_left': '{{instance}} was removed by its service',

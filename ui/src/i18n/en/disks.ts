@@ -67,6 +67,8 @@ export const disks = {
   'disks.use.mirror.size': 'Both disks are erased. The mirror holds {{size, mib}}, the size of the smaller one.',
   'disks.use.default': 'Make it the host’s default storage',
   'disks.use.default.hint': 'New disks, replicas and images go there first. Existing data stays where it is.',
+  'disks.use.default.outdated': 'The agent on this host is too old for that. Set the default afterwards, on the Storage page.',
+  'disks.use.default.failed': 'Storage {{name}} was added, but has not become the default. Set that on the Storage page.',
   'disks.use.submit': 'Erase and create storage',
   'disks.use.busy': 'Formatting…',
   'disks.erase.signatures': '{{disk}} has data ({{signatures}}). Erasing it cannot be undone.',

@@ -65,6 +65,8 @@ export const errors = {
   'error.conflicting_spec.remedy': 'Review the instance, then try again.',
   'error.wrong_state': 'This operation is not available while the instance is {{state}}.',
   'error.shutdown_timed_out': 'The guest did not shut down in time, and is still on.',
+  'error.shutdown_timed_out.edit': 'The guest did not shut down in time, so the change was not made.',
+  'error.shutdown_timed_out.edit.remedy': 'The instance keeps its former settings. Stop it, and make the change again.',
   'error.restart_required': 'The instance cannot migrate while it runs. Migrate it with a restart, or shut it down first.',
   'error.insufficient_memory': 'Not enough memory: {{needed_mib, mib}} needed, {{free_mib, mib}} free.',
   'error.insufficient_memory.remedy': 'Stop an instance on that host, request less memory, or choose another host.',

@@ -134,6 +134,7 @@ export const labs = {
   'labs.reset_all': 'Reset all copies',
   'labs.reset_all.open': 'Reset all copies…',
   'labs.reset_all.loss': 'All students’ instances in this lab move to the recycle bin, and they get new ones. Their results stay.',
+  'labs.reset_all.in_doubt': 'The copies of {{names}} may have been reset nevertheless. Check them before you reset them again.',
   'labs.reset_all.elsewhere': 'To reset the students’ labs, open the Lab tab.',
   'labs.no_checks': 'This lab has no checks.',
   'labs.column.student': 'Student',

@@ -25,6 +25,7 @@ export const activity: InWords<typeof english> = {
   'activity.instance_stopped': '{{instance}} 已停止',
   'activity.instance_failed': '{{instance}} 发生故障',
   'activity.instance_deleted': '{{instance}} 已删除',
+  'activity.instance_restored': '{{instance}} 已在 {{host}} 上还原',
   'activity.instance_reset': '{{instance}} 已重装',
   'activity.instance_left': '{{instance}} 已从 {{host}} 迁移到其他主机',
   'activity.member_left': '{{instance}} 已被所属服务移除',

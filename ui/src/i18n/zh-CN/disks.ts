@@ -70,6 +70,8 @@ export const disks: InWords<typeof english> = {
   'disks.use.mirror.size': '两块磁盘都将被擦除。阵列容量为 {{size, mib}}，即较小磁盘的容量。',
   'disks.use.default': '设为主机的默认存储',
   'disks.use.default.hint': '新的磁盘、副本和镜像将优先存放于此。现有数据保持不动。',
+  'disks.use.default.outdated': '此主机上的代理版本过旧，无法同时设置。请稍后在“存储”页面设置默认存储。',
+  'disks.use.default.failed': '已添加存储 {{name}}，但未能设为默认存储。请在“存储”页面设置。',
   'disks.use.submit': '擦除并创建存储',
   'disks.use.busy': '正在格式化…',
   'disks.erase.signatures': '{{disk}} 上有数据（{{signatures}}）。擦除后无法恢复。',

@@ -68,6 +68,8 @@ export const errors: InWords<typeof english> = {
   'error.conflicting_spec.remedy': '请确认实例的当前配置后重试。',
   'error.wrong_state': '实例当前状态为“{{state}}”，无法执行此操作。',
   'error.shutdown_timed_out': '客户机未能按时关机，仍在运行。',
+  'error.shutdown_timed_out.edit': '客户机未能按时关机，因此更改未生效。',
+  'error.shutdown_timed_out.edit.remedy': '实例保留原有设置。请先停止实例，再重新更改。',
   'error.restart_required': '该实例无法在运行时迁移。请重启迁移，或先将其关机。',
   'error.insufficient_memory': '内存不足：需要 {{needed_mib, mib}}，可用 {{free_mib, mib}}。',
   'error.insufficient_memory.remedy': '请停止该主机上的某个实例、减少申请的内存，或选择其他主机。',

@@ -137,6 +137,7 @@ export const labs: InWords<typeof english> = {
   'labs.reset_all': '重置所有副本',
   'labs.reset_all.open': '重置所有副本…',
   'labs.reset_all.loss': '所有学生在此实验中的实例都将移入回收站，并获得新的实例。检查结果会保留。',
+  'labs.reset_all.in_doubt': '{{names}} 的副本仍可能已被重置。再次重置前请先检查。',
   'labs.reset_all.elsewhere': '如需重置学生的实验，请打开“实验”标签页。',
   'labs.no_checks': '本实验没有检查项。',
   'labs.column.student': '学生',

@@ -67,14 +67,17 @@ export function createCommandHandlers(practice: PracticeController, plans: PlanT
     return executeSteps({ id, purpose: kind, steps: migrations }, power, preparation);
   };
   const undoPlan = (id: string) => {
-    const { steps } = required(plans.list(state()).find((execution) => execution.id === id));
+    const { purpose, steps } = required(plans.list(state()).find((execution) => execution.id === id));
     const reversed = steps.map(({ moves }) =>
       moves.filter((migration) => migration.state === 'done').map(({ instance, name, from, to }) => ({ instance, name, from: to, to: from })),
     );
     const suspended = state().snapshot.hosts.filter(({ id: host, power }) => power === 'suspended' && reversed.flat().some(({ to }) => to === host));
+    const drained = purpose === 'drain' ? steps.flatMap(({ moves }) => moves).find(({ state: progress }) => progress === 'done')?.from : undefined;
+    const isClosed = toPoolView(state()).machines.some(({ id: host, draining }) => host === drained && draining);
     executeSteps(
       { purpose: 'undo', steps: reversed.reverse() },
       suspended.map((host) => ({ change: 'wake', machine: host.id })),
+      drained !== undefined && isClosed ? [{ kind: 'set_draining', host: hostName(drained), draining: false }] : [],
     );
   };
 

@@ -176,6 +176,7 @@ export class ScriptedDisks {
           args.host,
           args.request.name,
           args.request.disks.map(({ id }) => id),
+          args.request.make_default,
         );
       case 'attach_disk_storage':
         return this.addStorage(args.host, 'archive', [args.request.disk]);
@@ -213,15 +214,15 @@ export class ScriptedDisks {
     return this.disksByHost.get(host) ?? DISKS;
   }
 
-  private addStorage(host: string, name: string, ids: readonly string[]): Storage {
+  private addStorage(host: string, name: string, ids: readonly string[], isDefault = false): Storage {
     const mirror = ids.length > 1 && { mirror: { storage: name, state: 'in_sync' as const, is_degraded: false, sync_percent: 0 } };
     this.disksByHost.set(
       host,
       this.list(host).map((disk) => (ids.includes(disk.id) ? { ...disk, usage: 'storage', storages: [name], ...mirror } : disk)),
     );
 
-    const storage = buildLocalStorage(host, name);
-    this.changeStorages(host, (storages) => [...storages, storage]);
+    const storage = buildLocalStorage(host, name, { is_default: isDefault });
+    this.changeStorages(host, (storages) => [...storages.map((other) => (isDefault ? { ...other, is_default: false } : other)), storage]);
     return storage;
   }
 

@@ -2,7 +2,7 @@
 
 import type { Command, ProxySettings, Registry } from '../../api/generated/contract';
 
-const SOURCE_COMMANDS = ['list_registries', 'set_registry', 'remove_registry', 'get_proxy', 'set_proxy', 'remove_proxy'] as const;
+const SOURCE_COMMANDS = ['list_registries', 'registry_save', 'get_proxy', 'proxy_save'] as const;
 
 type SourceCommand = Extract<Command, { name: (typeof SOURCE_COMMANDS)[number] }>;
 
@@ -22,19 +22,14 @@ export class ScriptedImageSources {
     switch (name) {
       case 'list_registries':
         return [...this.registries.values()];
-      case 'set_registry':
-        this.registries.set(args.name, withoutPassword(args.request));
-        return null;
-      case 'remove_registry':
-        this.registries.delete(args.name);
+      case 'registry_save':
+        if (args.registry) this.registries.set(args.name, withoutPassword(args.registry));
+        else this.registries.delete(args.name);
         return null;
       case 'get_proxy':
         return this.proxy;
-      case 'set_proxy':
-        this.proxy = withoutPassword(args.request);
-        return null;
-      case 'remove_proxy':
-        this.proxy = null;
+      case 'proxy_save':
+        this.proxy = args.proxy && withoutPassword(args.proxy);
         return null;
     }
   }

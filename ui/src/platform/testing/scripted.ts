@@ -382,6 +382,8 @@ export class ScriptedPlatform implements Platform {
         return command.args.users.map((id) =>
           this.runBatchStep({ name: 'act_on_student_lab', args: { host: command.args.host, id, request: { kind: 'reset' } } }),
         );
+      case 'imports_start':
+        return command.args.imports.map((args) => this.startImport(args));
       case 'batch_progress':
       case 'batch_cancel':
       case 'image_save':
@@ -564,7 +566,7 @@ export class ScriptedPlatform implements Platform {
       }
       case 'list_pool_images':
         return listPoolImages(this.pool);
-      case 'remove_pool_image':
+      case 'image_delete_everywhere':
       case 'share_pool_image':
       case 'unshare_pool_image':
         return null;
@@ -738,6 +740,8 @@ export class ScriptedPlatform implements Platform {
         return this.recycleBin;
       case 'instances_restore':
         return command.args.targets.map((target) => this.restoreInstance(target));
+      case 'instances_purge':
+        return command.args.targets.map(({ host, instance: id }) => this.runBatchStep({ name: 'purge_deleted_instance', args: { host, id } }));
       case 'purge_deleted_instance':
         this.removeFromRecycleBin(command.args.id);
         return null;
@@ -904,6 +908,13 @@ export class ScriptedPlatform implements Platform {
 
     this.handleCommand(command);
     return { state: 'succeeded', error: null };
+  }
+
+  /** One of several imports fails if the script refuses it alone. */
+  private startImport(args: CommandArgs<'import_start'>): unknown {
+    const command = { name: 'import_start', args } as const;
+    const error = this.script.refuse?.(command);
+    return error ? { outcome: 'failed', error } : { outcome: 'started', task: this.imports.handle(command) };
   }
 
   private hostOf(instance: string): string {

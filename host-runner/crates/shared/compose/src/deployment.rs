@@ -1,9 +1,9 @@
-//! The client's side of a deployment: it fits the instance to the project, and hands the project to the agent.
+//! The client's side of a deployment: it uploads the project's files, and decides how the instance is fitted to it.
 
 use api::client::{Client, ClientError, RequestContext};
 use api::{
-    ApiError, AppDefinition, AppProject, AppResources, CreateInstance, ErrorCode, HardwareConfig, Instance,
-    RunState, StopInstance,
+    ApiError, AppDefinition, AppProject, AppResources, BatchAction, CreateInstance, ErrorCode,
+    HardwareConfig, Instance, RunState,
 };
 
 use crate::archive::ProjectArchive;
@@ -13,27 +13,6 @@ use crate::published_name::set_name_variables;
 use crate::review::review;
 
 const OPERATION: &str = "deploy an app";
-
-/// Forwards a project's new ports, and starts its deployment. The app keeps its resources.
-pub async fn deploy(
-    client: &Client,
-    context: &RequestContext,
-    instance: &Instance,
-    project: &AppProject,
-) -> Result<Instance, ClientError> {
-    let previous = stored_definition(client, context, instance).await?;
-    let definition = AppDefinition {
-        project: project.clone(),
-        resources: previous.map(|previous| previous.resources).unwrap_or_default(),
-    };
-
-    let request = DeploymentRequest {
-        definition: &definition,
-        archive: None,
-        adds_lan_address: false,
-    };
-    Box::pin(request.send(client, context, instance, |_| {})).await
-}
 
 /// Returns what was last submitted for an instance, if it is an app.
 pub async fn stored_definition(
@@ -65,14 +44,16 @@ pub struct DeploymentRequest<'a> {
 }
 
 impl DeploymentRequest<'_> {
-    /// Starts the deployment. `on_upload` gets the percentage of the archive that the host has.
-    pub async fn send(
+    /// Uploads the project's files, and returns the step that deploys it. The instance is unchanged until that runs.
+    ///
+    /// `on_upload` gets the percentage of the archive that the host has.
+    pub async fn prepare(
         &self,
         client: &Client,
         context: &RequestContext,
         instance: &Instance,
         on_upload: impl FnMut(u8) + Send,
-    ) -> Result<Instance, ClientError> {
+    ) -> Result<BatchAction, ClientError> {
         // The agent would refuse the project, so the instance must not be changed or restarted for it.
         let reviewed = review(&self.definition.project).unwrap_or_default();
         reviewed.check_vcpus(instance.spec.vcpus).map_err(refused)?;
@@ -91,11 +72,6 @@ impl DeploymentRequest<'_> {
             .unwrap_or_default();
         // The upload may have taken long.
         let instance = client.instance(context, instance.id).await?;
-        let instance = self
-            .forward_ports(client, context, instance, &previous.project)
-            .await?;
-        self.fit_instance(client, context, &instance, &previous.resources)
-            .await?;
 
         let mut definition = self.definition.clone();
         set_name_variables(
@@ -103,9 +79,15 @@ impl DeploymentRequest<'_> {
             &client.domain(context).await?,
             instance.id,
         );
-        client
-            .deploy_app_definition(context, instance.id, &definition)
-            .await
+
+        Ok(BatchAction::DeployApp {
+            instance: instance.id,
+            update: self.port_update(&instance, &previous.project).map(Box::new),
+            hardware: self.hardware_update(&instance, &previous.resources).map(Box::new),
+            // What is only removed can wait for the next restart.
+            restart: needs_restart(&instance, self) && instance.wanted_running,
+            definition: Box::new(definition),
+        })
     }
 
     async fn upload(
@@ -131,50 +113,23 @@ impl DeploymentRequest<'_> {
         uploaded.await.map_err(refused)
     }
 
-    async fn forward_ports(
-        &self,
-        client: &Client,
-        context: &RequestContext,
-        instance: Instance,
-        previous: &AppProject,
-    ) -> Result<Instance, ClientError> {
+    fn port_update(&self, instance: &Instance, previous: &AppProject) -> Option<CreateInstance> {
         let reviewed = |project| review(project).unwrap_or_default();
         let mut spec = instance.spec.clone();
         reviewed(&self.definition.project).forward_ports(&mut spec, &reviewed(previous));
-        if spec == instance.spec {
-            return Ok(instance);
-        }
 
-        let request = CreateInstance {
+        (spec != instance.spec).then(|| CreateInstance {
             generation: instance.generation.saturating_add(1),
             spec,
             start: false,
-        };
-        client.create(context, instance.id, &request).await?;
-        client.instance(context, instance.id).await
+        })
     }
 
-    async fn fit_instance(
-        &self,
-        client: &Client,
-        context: &RequestContext,
-        instance: &Instance,
-        previous: &AppResources,
-    ) -> Result<(), ClientError> {
+    fn hardware_update(&self, instance: &Instance, previous: &AppResources) -> Option<HardwareConfig> {
         let pending = instance.pending_hardware.as_deref().cloned();
         let current = pending.unwrap_or_else(|| instance.spec.hardware_config());
-        let wanted = self.fit(current.clone(), previous);
-        if wanted != current {
-            client.set_hardware(context, instance.id, &wanted).await?;
-        }
 
-        // What is only removed can wait for the next restart.
-        if needs_restart(instance, self) && instance.wanted_running {
-            client
-                .restart(context, instance.id, &StopInstance::graceful())
-                .await?;
-        }
-        Ok(())
+        Some(self.fit(current.clone(), previous)).filter(|wanted| *wanted != current)
     }
 
     fn fit(&self, mut config: HardwareConfig, previous: &AppResources) -> HardwareConfig {

@@ -34,7 +34,6 @@ pub use archive::ProjectArchive;
 #[doc(hidden)]
 pub use built_in::{CatalogApp, app_catalog, repair_built_in};
 pub use built_in::{NamedProject, built_in_apps};
-pub use deployment::deploy;
 #[doc(hidden)]
 pub use deployment::{DeploymentRequest, needs_restart, stored_definition};
 pub use folder::read_project;

@@ -175,7 +175,8 @@ async fn wait_for_shutdown(
     if is_off(&current) {
         return Ok(current);
     }
-    let error = current.overdue_shutdown().unwrap_or_else(|| {
+    let overdue = current.overdue_shutdown().map(|error| error.with("why", "edit"));
+    let error = overdue.unwrap_or_else(|| {
         let message =
             "the instance was started while it was shutting down for the change; make the change again";
         ApiError::new(ErrorCode::WrongState, message)

@@ -2,7 +2,8 @@
 //!
 //! A client decides what is to happen, with the pure functions that also make its preview, such as [`create::plan`].
 //! One request then goes straight to its host. Anything longer is a [`batch`] or an [`edit`], which an agent carries
-//! out. What no agent can do runs in the client: an [`upload`], a change of a [`gateway`] or of the [`membership`].
+//! out. What no agent can do runs in the client: an [`upload`], the start of [`imports`], a change of a [`gateway`] or
+//! of the [`membership`].
 //!
 //! The caller brings the connections.
 
@@ -15,6 +16,7 @@ pub mod edit;
 pub mod gateway;
 pub mod ha;
 pub mod host;
+pub mod imports;
 pub mod inventory;
 pub mod membership;
 mod polling;

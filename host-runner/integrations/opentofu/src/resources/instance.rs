@@ -134,13 +134,14 @@ impl Resource for InstanceResource {
         let id = Uuid::now_v7();
         let request = NewInstances {
             host: host.map(|host| host.id),
+            start: self.running,
             ..NewInstances::named(spec, [(id, self.name.clone())])
         };
 
         let placement = survey.for_placement();
         let choose = |conflicts: &Conflicts| plan_one(&placement, &request, conflicts);
         let context = pool.entry().context;
-        let (host, created) = match create::one(&survey, &context, &request, self.running, choose).await {
+        let (host, created) = match create::one(&survey, &context, &request, choose).await {
             Ok((host, _)) => (host, Ok(())),
             Err(CreateError::Host(host, error)) => (host, Err(error)),
             Err(CreateError::Plan(error)) => return Err(self.plan_error(error)),

@@ -160,9 +160,9 @@ impl RunningBatch<'_> {
         };
         let submission = Submission {
             id,
-            batch,
             cancel: self.cancel.clone(),
             on_progress: &on_progress,
+            ..Submission::new(batch)
         };
         let ended = Box::pin(submit(app, context, &submission)).await;
         let ended = ended.map_err(|err| AppError::Batch(err.to_api()))?;

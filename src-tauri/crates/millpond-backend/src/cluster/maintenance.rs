@@ -89,7 +89,7 @@ pub(crate) async fn set_draining(
 }
 
 /// Stores the flag locally too, so that it can be shown before the host has connected.
-async fn record_draining(app: &App, host: Uuid, draining: bool) -> Result<PoolHost, AppError> {
+pub(super) async fn record_draining(app: &App, host: Uuid, draining: bool) -> Result<PoolHost, AppError> {
     app.history().set_draining(host, draining).await?;
     app.pool()
         .modify(|view| view.set_draining(host, draining).cloned())

@@ -7,7 +7,7 @@ use std::time::Instant;
 use api::client::RequestContext;
 use api::migration_rules::{MigrationMethod, guest_obstacle};
 use api::plan_execution::execution_request;
-use api::{ExecutePlan, PlanExecution, PlanStep, PlannedMigration, PlannedMigrationState, SetPlanPaused};
+use api::{ExecutePlan, PlanStep, PlannedMigration, PlannedMigrationState};
 use planner::inventory::{Inventory, Mobility};
 use planner::plans::request::{self, RequestError};
 use planner::plans::{Move, Plan, PlanError, PlanKind, PlanReport, PowerChange};
@@ -18,8 +18,8 @@ use crate::app::App;
 use crate::cluster::power;
 use crate::cluster::scheduling::{current_inventory, placement_policy};
 use crate::contract::{
-    ConnectionState, GeneratedPlan, HostFailureReport, InstanceRequest, ManualMigration, PlanAction,
-    PlanRequest, PlanValidity, PoolHost, ReserveViolation,
+    ConnectionState, GeneratedPlan, HostFailureReport, InstanceRequest, ManualMigration, PlanRequest,
+    PlanValidity, PoolHost, ReserveViolation,
 };
 use crate::error::AppError;
 use crate::pool::{HistoryDepth, LivePoolView};
@@ -219,56 +219,6 @@ fn agent_id_of(view: &LivePoolView, host: Uuid) -> Option<Uuid> {
     Some(view.host(host)?.info.as_ref()?.id)
 }
 
-/// Pauses, resumes, cancels or undoes a plan that a host is executing.
-pub(crate) async fn control(
-    app: &App,
-    context: &RequestContext,
-    host: Uuid,
-    plan: Uuid,
-    action: PlanAction,
-) -> Result<(), AppError> {
-    let client = app.hosts().client(host)?;
-    let result = match action {
-        PlanAction::Pause | PlanAction::Resume => {
-            let paused = action == PlanAction::Pause;
-            let result = client
-                .set_plan_paused(context, plan, SetPlanPaused { paused })
-                .await;
-            result.map(drop)
-        }
-        PlanAction::Cancel => client.cancel_plan(context, plan).await,
-        PlanAction::Undo => {
-            let execution = app.pool().read(|view| {
-                let plans = &view.host(host)?.plans;
-                plans.iter().find(|execution| execution.id == plan).cloned()
-            });
-            let execution = execution.ok_or(AppError::StalePlan)?;
-            let request = undo_request(&execution);
-            // The hosts that the plan drained may be suspended by now.
-            let is_disconnected =
-                |host: &&PoolHost| !matches!(host.connection, ConnectionState::Connected { .. });
-            let suspended = |host: &PoolHost| {
-                let agent_id = host.info.as_ref()?.id;
-                execution.sleep.contains(&agent_id).then_some(host.id)
-            };
-            let suspended: Vec<Uuid> = app.pool().read(|view| {
-                view.hosts()
-                    .filter(is_disconnected)
-                    .filter_map(suspended)
-                    .collect()
-            });
-            for host in suspended {
-                power::wake(app, host).await?;
-            }
-            client
-                .execute_plan(context, Uuid::now_v7(), &request)
-                .await
-                .map(drop)
-        }
-    };
-    result.map_err(|err| app.agent_error(host, err))
-}
-
 fn plan_drains_host(plan: &Plan, host: Uuid) -> bool {
     let suspends_host = |change: &PowerChange| *change == PowerChange::Sleep { machine: host };
     plan.power.iter().any(suspends_host) || plan.kind == PlanKind::Drain { machine: host }
@@ -283,33 +233,6 @@ fn select_executor(view: &LivePoolView, is_drained: impl Fn(Uuid) -> bool) -> Op
     };
     let candidates = view.hosts().filter(is_connected_peer).map(|host| host.id);
     candidates.min_by_key(|host| is_drained(*host))
-}
-
-/// Builds a plan that reverses the completed migrations of `plan`, last step first.
-fn undo_request(plan: &PlanExecution) -> ExecutePlan {
-    let reversed = |migration: &PlannedMigration| PlannedMigration {
-        from: migration.to,
-        to: migration.from,
-        state: PlannedMigrationState::Waiting,
-        problem: None,
-        why: None,
-        ..migration.clone()
-    };
-    let step = |step: &PlanStep| {
-        let completed = step
-            .moves
-            .iter()
-            .filter(|migration| migration.state == PlannedMigrationState::Done);
-        PlanStep {
-            moves: completed.map(reversed).collect(),
-        }
-    };
-    ExecutePlan {
-        purpose: "undo".to_owned(),
-        steps: plan.steps.iter().rev().map(step).collect(),
-        sleep: Vec::new(),
-        by_itself: false,
-    }
 }
 
 /// Runs the N+1 check: whether the remaining hosts could absorb the failure of any one host, and which disks

@@ -28,8 +28,8 @@ use super::subject::{Subject, across_pools, read, write};
 use crate::app::App;
 use crate::cluster::history::{incidents, instance_history};
 use crate::cluster::{
-    checklist, firewall, ha, ingress, maintenance, membership, mesh, notifications, plans, power, prometheus,
-    scheduling, tasks, tokens, uninstall,
+    checklist, firewall, ha, image_sources, ingress, maintenance, membership, mesh, notifications,
+    plan_control, plans, power, prometheus, scheduling, tasks, tokens, uninstall,
 };
 #[allow(
     clippy::wildcard_imports,
@@ -566,7 +566,7 @@ commands! { |app, context|
 
     /// Pauses, resumes, cancels or undoes a plan that a host is executing.
     PlanControl { #[serde(rename = "machine")] host: Uuid, plan: Uuid, action: PlanAction } -> (), write().on(*host)
-        => plans::control(app, context, host, plan, action).await?;
+        => plan_control::control(app, context, host, plan, action).await?;
 
     /// Removes a host from the cluster network.
     ClusterNetworkLeave { #[serde(rename = "machine")] host: Uuid } -> (), write().after_sign_in().on(*host)
@@ -675,6 +675,10 @@ commands! { |app, context|
     ImportStart { host: Uuid, id: Uuid, request: Box<api::StartImport> } -> api::Task, write().on(*host)
         => vm_import::start(app, context, host, id, &request).await?;
 
+    /// Starts importing several VMs. The refusal of one does not affect the others.
+    ImportsStart { imports: Vec<PlacedImport> } -> Vec<ImportOutcome>, write()
+        => Box::pin(vm_import::start_all(app, context, imports)).await?;
+
     /// Returns the request that started an import from this app, without its password.
     ImportRequestGet { id: Uuid } -> Option<api::StartImport>, read() => app.history().import_request(id).await?;
 
@@ -752,6 +756,18 @@ commands! { |app, context|
     ImageDownloadCancel { #[serde(rename = "machine")] host: Uuid, image: String } -> (), write().on(*host)
         => images::cancel_download(app, context, host, &image).await?;
 
+    /// Deletes an image from all hosts, by way of `host`.
+    ImageDeleteEverywhere { host: Uuid, image: String } -> (), write().on(*host)
+        => Box::pin(images::delete_everywhere(app, context, host, image)).await?;
+
+    /// Changes the pool's settings for a container registry by way of `host`. `null` removes them.
+    RegistrySave { host: Uuid, name: String, registry: Option<api::Registry> } -> (), write().on(*host)
+        => image_sources::save_registry(app, context, host, &name, registry.as_ref()).await?;
+
+    /// Changes the pool's proxy by way of `host`. `null` removes it.
+    ProxySave { host: Uuid, proxy: Option<api::ProxySettings> } -> (), write().on(*host)
+        => image_sources::save_proxy(app, context, host, proxy.as_ref()).await?;
+
     /// Returns a container's output after a position.
     ContainerLog { host: Uuid, id: Uuid, #[ts(type = "number")] after: u64 } -> api::ContainerLog, read().on(*host)
         => app.call(host, async |agent| agent.container_log(context, id, after).await).await?;
@@ -763,6 +779,10 @@ commands! { |app, context|
     /// Restores instances from the recycle bin, and starts those that ask for it.
     InstancesRestore { batch: Uuid, targets: Vec<RestoreTarget> } -> Vec<BatchStepStatus>, write()
         => recycle_bin::restore(app, context, batch, targets).await?;
+
+    /// Removes instances from the recycle bin for good.
+    InstancesPurge { batch: Uuid, targets: Vec<PurgeTarget> } -> Vec<BatchStepStatus>, write()
+        => recycle_bin::purge(app, context, batch, targets).await?;
 
     /// Returns a page of the activity log, newest first.
     ActivityList {

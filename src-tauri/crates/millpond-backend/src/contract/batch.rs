@@ -36,6 +36,16 @@ pub struct RestoreTarget {
     pub start: bool,
 }
 
+/// An instance to remove from a host's recycle bin for good.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, TS)]
+#[serde(deny_unknown_fields)]
+pub struct PurgeTarget {
+    pub host: Uuid,
+    pub instance: Uuid,
+    /// What the task calls it.
+    pub name: String,
+}
+
 /// An instance, and the replication that it is to get.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, TS)]
 #[serde(deny_unknown_fields)]

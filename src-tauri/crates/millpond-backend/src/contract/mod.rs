@@ -26,7 +26,7 @@ pub use account::{
 };
 pub use agent_install::{HostProbe, InstallMethod, InstallPlan, InstallPrivileges, OtherRuntime};
 pub use backups::{BackupAction, BackupActionResult, BackupSessionRef, RestoredPool};
-pub use batch::{BatchOutcome, BatchPreview, InstanceBatch, ReplicationTarget, RestoreTarget};
+pub use batch::{BatchOutcome, BatchPreview, InstanceBatch, PurgeTarget, ReplicationTarget, RestoreTarget};
 pub use checklist::{ChecklistItem, ChecklistState, ChecklistStep};
 pub use command::{
     ActivityPage, AddHostOutcome, AddHostRequest, CommandError, DefaultLogin, ExportTarget, InitialState,
@@ -63,5 +63,6 @@ pub use provisioning::{
 pub use tasks::{PlacedTask, TaskAction, TaskList};
 pub use users::{ClassPlan, ClassPreview, Enrollment, QrSymbol, UserDirectory};
 pub use vm_import::{
-    ImportPlacementRequest, ImportUpload, LocalVmFile, LocalVmFiles, PlannedImport, SavedImportServer,
+    ImportOutcome, ImportPlacementRequest, ImportUpload, LocalVmFile, LocalVmFiles, PlacedImport,
+    PlannedImport, SavedImportServer,
 };

@@ -208,6 +208,8 @@ pub enum ActivityKind {
     InstanceReinstalled,
     /// An instance was deleted.
     InstanceDeleted,
+    /// A deleted instance is back.
+    InstanceRestored,
     /// An instance migrated away, and its new host has not reported it.
     #[serde(rename = "instance_left")]
     InstanceMigratedAway,

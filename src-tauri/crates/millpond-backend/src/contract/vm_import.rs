@@ -1,6 +1,6 @@
 //! Contract types for importing VMs.
 
-use api::{ImportSourceKind, InstanceSpec, Mib};
+use api::{ApiError, ImportSourceKind, InstanceSpec, Mib, StartImport, Task};
 use serde::{Deserialize, Serialize};
 use ts_rs::TS;
 use uuid::Uuid;
@@ -67,4 +67,22 @@ pub struct ImportPlacementRequest {
     pub hosts: Vec<Uuid>,
     /// Whether each VM's resources count as allocated for the VMs after it.
     pub is_cumulative: bool,
+}
+
+/// The import of a VM, and the host that is to get it.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, TS)]
+#[serde(deny_unknown_fields)]
+pub struct PlacedImport {
+    pub host: Uuid,
+    /// ID of the future instance.
+    pub id: Uuid,
+    pub request: StartImport,
+}
+
+/// Whether an import has started.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, TS)]
+#[serde(tag = "outcome", rename_all = "snake_case")]
+pub enum ImportOutcome {
+    Started { task: Box<Task> },
+    Failed { error: ApiError },
 }

@@ -4,15 +4,15 @@ use std::collections::BTreeMap;
 
 use api::client::RequestContext;
 use api::{
-    ApiError, AppDefinition, AppProject, AppResources, CloudInitSettings, ErrorCode, Instance, InstanceSpec,
-    NameTarget, PublishedName,
+    ApiError, AppDefinition, AppProject, AppResources, BatchStep, CloudInitSettings, ErrorCode, Instance,
+    InstanceSpec, NameTarget, PublishedName,
 };
 use compose::{AppPlacement, AppSize, ComposeReview, DeploymentRequest, LocalProject, NamedProject};
 use serde::{Deserialize, Serialize};
 use ts_rs::TS;
 use uuid::Uuid;
 
-use crate::app::App;
+use crate::app::{App, batches};
 use crate::contract::{InstanceRequest, PoolHost};
 use crate::error::AppError;
 use crate::user_path::expand_tilde;
@@ -182,11 +182,19 @@ pub(crate) async fn apply(
         archive: archive.as_deref(),
         adds_lan_address: false,
     };
-    app.call(host, async |agent| {
-        let instance = agent.instance(context, id).await?;
-        Box::pin(request.send(&agent, context, &instance, |_| {})).await
-    })
-    .await
+    let client = app.hosts().client(host)?;
+    let failed = |err| app.agent_error(host, err);
+
+    let instance = client.instance(context, id).await.map_err(failed)?;
+    let action = Box::pin(request.prepare(&client, context, &instance, |_| {})).await;
+    let step = BatchStep {
+        machine: app.agent_of_host(host)?,
+        name: instance.spec.name,
+        action: action.map_err(failed)?,
+    };
+    batches::run_one(app, context, step).await?;
+
+    client.instance(context, id).await.map_err(failed)
 }
 
 /// Fails unless the definition can be deployed, and drops the resources that its project does not use.

@@ -50,6 +50,7 @@ pub(super) async fn new_instances(
         host: None,
         policy: placement_policy(app).await?,
         highest_number: app.pool().read(|view| view.highest_name_suffix(prefix)),
+        start: true,
     })
 }
 
@@ -84,7 +85,7 @@ pub(crate) async fn create(
     power::ensure_awake(app, app.host_of_agent(first.host)?).await?;
 
     app.recorder().track_request(id, context.request_id());
-    match Box::pin(create::one(app, context, &new, true, choose)).await {
+    match Box::pin(create::one(app, context, &new, choose)).await {
         Ok((agent, instance)) => {
             app.add_created_instance(app.host_of_agent(agent)?, &instance)
                 .await;

@@ -6,7 +6,7 @@ use futures::future::join_all;
 use uuid::Uuid;
 
 use crate::app::App;
-use crate::contract::{RecycleBinItem, RestoreTarget};
+use crate::contract::{PurgeTarget, RecycleBinItem, RestoreTarget};
 use crate::error::AppError;
 use crate::instances::names::ensure_name_is_free;
 
@@ -56,6 +56,26 @@ pub(crate) async fn restore(
                 name: Some(name),
                 start,
             },
+        })
+    };
+    let steps = targets.into_iter().map(step).collect();
+    running.submit_each(app, context, steps).await
+}
+
+/// Removes instances for good, as one batch.
+pub(crate) async fn purge(
+    app: &App,
+    context: &RequestContext,
+    batch: Uuid,
+    targets: Vec<PurgeTarget>,
+) -> Result<Vec<BatchStepStatus>, AppError> {
+    let running = app.batches().begin(batch)?;
+
+    let step = |PurgeTarget { host, instance, name }| {
+        Ok(BatchStep {
+            machine: app.agent_of_host(host)?,
+            name,
+            action: BatchAction::Purge { instance },
         })
     };
     let steps = targets.into_iter().map(step).collect();

@@ -94,6 +94,14 @@ pub fn instance_events(before: Option<&Instance>, after: &Instance) -> Vec<Activ
     events
 }
 
+/// Returns the events of an instance that is back after its deletion.
+pub fn restoration_events(instance: &Instance) -> Vec<ActivityEvent> {
+    // The first event of an instance without an earlier state says how it came to be.
+    let mut events = instance_events(None, instance);
+    events[0] = ActivityEvent::for_instance(ActivityKind::InstanceRestored, instance);
+    events
+}
+
 /// Returns the event for an instance that has changed hosts, by migration or by failover.
 pub fn host_change_event(instance: &Instance) -> ActivityEvent {
     let kind = if instance.recovered.is_some() {

@@ -9,15 +9,15 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use api::client::{Backoff, ClientError, RequestContext};
-use api::{ApiError, DownloadStep, ErrorCode, ImageDownload, Mib, UploadChunk};
+use api::{ApiError, BatchAction, BatchStep, DownloadStep, ErrorCode, ImageDownload, Mib, UploadChunk};
 use catalogue::{Build, Catalogue, Downloader, FetchError, newest};
 use pool_ops::upload::{UploadError, check_file, upload_image};
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 use uuid::Uuid;
 
-use crate::app::App;
 use crate::app::image_relays::RelayKey;
+use crate::app::{App, batches};
 use crate::contract::{ConnectionState, HostAddress, PoolHost};
 use crate::error::AppError;
 use crate::user_path::expand_tilde;
@@ -44,6 +44,29 @@ pub(crate) async fn cancel_download(
     let client = app.hosts().client(host)?;
     let result = client.cancel_download(context, image).await;
     result.map_err(|err| app.agent_error(host, err))
+}
+
+/// Deletes an image from the pool of `host`, and from every connected host that has a copy.
+pub(crate) async fn delete_everywhere(
+    app: &App,
+    context: &RequestContext,
+    host: Uuid,
+    image: String,
+) -> Result<(), AppError> {
+    let holders = app.pool().read(|view| {
+        view.hosts()
+            .filter(|holder| matches!(holder.connection, ConnectionState::Connected { .. }))
+            .filter(|holder| holder.images.iter().any(|copy| copy.name == image))
+            .filter_map(|holder| Some(holder.info.as_ref()?.id))
+            .collect()
+    });
+
+    let step = BatchStep {
+        machine: app.agent_of_host(host)?,
+        name: image.clone(),
+        action: BatchAction::DeleteImage { image, holders },
+    };
+    batches::run_one(app, context, step).await
 }
 
 fn cancel_relay(app: &App, host: Uuid, image: &str) {

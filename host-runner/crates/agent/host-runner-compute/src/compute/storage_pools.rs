@@ -33,7 +33,13 @@ impl InstanceManager {
 
     /// Erases physical disks, and registers the result as a storage pool.
     pub async fn create_disk_storage(&self, request: CreateDiskStorage) -> Result<Storage, InstanceError> {
+        let make_default = request.make_default;
         let name = self.files.storages().create_on_disks(request).await?;
+
+        // The storage exists by now, and an error would invite a second erasure.
+        if make_default && let Err(error) = self.set_default_storage(&name).await {
+            tracing::warn!(storage = name, %error, "cannot make a new storage the default");
+        }
         self.storage_named(name).await
     }
 

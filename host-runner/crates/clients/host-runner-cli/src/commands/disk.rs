@@ -4,14 +4,14 @@ use std::process::ExitCode;
 
 use api::client::ClientError;
 use api::{
-    AttachDiskStorage, CreateDiskStorage, DetailValue, DiskToErase, MirrorMemberState, PhysicalDisk,
-    PhysicalDiskState, PhysicalDiskUse, ReplaceMirrorDisk, SetDefaultStorage,
+    AttachDiskStorage, CreateDiskStorage, DetailValue, DiskToErase, ErrorCode, MirrorMemberState,
+    PhysicalDisk, PhysicalDiskState, PhysicalDiskUse, ReplaceMirrorDisk,
 };
 
-use super::client::AgentClient;
+use super::client::{AgentClient, RequestError};
 use super::output::print_json;
 use super::table::{Align, Table};
-use super::{CommandError, print, print_notice};
+use super::{CommandError, print, print_notice, refusal};
 use crate::args::{CommonArgs, DiskCommand, EraseArgs, PoolQueryArgs};
 
 /// Runs a `disk` subcommand.
@@ -35,8 +35,20 @@ pub async fn run(common: &CommonArgs, command: DiskCommand) -> Result<ExitCode, 
             erase,
             ..
         } => {
+            if default {
+                let supported = agent
+                    .fetch_info()
+                    .await?
+                    .check_new_default_storage(agent.host_name());
+                supported.map_err(RequestError::Failed)?;
+            }
+
             let disks = disks.iter().map(|disk| to_erase(&known, disk, &erase)).collect();
-            let request = CreateDiskStorage { name, disks };
+            let request = CreateDiskStorage {
+                name,
+                disks,
+                make_default: default,
+            };
             let storage = client
                 .create_disk_storage(context, &request)
                 .await
@@ -46,14 +58,9 @@ pub async fn run(common: &CommonArgs, command: DiskCommand) -> Result<ExitCode, 
                 storage.name, storage.total_mib
             ));
 
-            if default {
-                let request = SetDefaultStorage {
-                    storage: storage.name,
-                };
-                client
-                    .set_default_storage(context, &request)
-                    .await
-                    .map_err(failed)?;
+            if default && !storage.is_default {
+                let message = "the host has not made it the default; run `millpondctl storage set-default`";
+                return Err(refusal(ErrorCode::WrongState, message).into());
             }
         }
         DiskCommand::Attach { disk, .. } => {

@@ -162,15 +162,17 @@ async fn delete_from_pool(
     confirmation: ConfirmArgs,
 ) -> Result<(), CommandError> {
     confirm(confirmation, &format!("delete image {name} from every host"))?;
-    let removed = agent.client.remove_pool_image(&agent.context, name).await;
-    removed.map_err(|err| agent.wrap_error(err))?;
 
-    // This reaches damaged copies too, and frees the space at once.
-    let remove = async |host: &AgentClient| match host.client.remove_image(&host.context, name).await {
-        Err(error) if error.to_api().code == ErrorCode::ImageNotFound => Ok(()),
-        removed => removed,
+    // A host that is off learns of the deletion from the pool.
+    let list = async |host: &AgentClient| host.client.images(&host.context).await;
+    let mut copies = agent.list_on_each_host(list).await?;
+    copies.retain(|(_, copy)| copy.name == name);
+
+    let action = BatchAction::DeleteImage {
+        image: name.to_owned(),
+        holders: copies.iter().map(|(host, _)| host.host_id()).collect(),
     };
-    agent.on_each_host(remove).await?;
+    agent.run_step(name, action).await?;
     print_notice(&format!("deleted image {name} from the pool"));
     Ok(())
 }

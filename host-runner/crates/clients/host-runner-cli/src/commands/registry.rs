@@ -5,7 +5,7 @@ use std::process::ExitCode;
 use api::Registry;
 
 use super::client::AgentClient;
-use super::hosts::{flatten, require_all};
+use super::hosts::flatten;
 use super::output::{OnHost, print_json};
 use super::table::{Align, Table};
 use super::{CommandError, edit, print, print_notice, text_file};
@@ -26,19 +26,16 @@ pub async fn run(common: &CommonArgs, command: RegistryCommand) -> Result<ExitCo
             let stored = agent.client.registries(&agent.context).await;
             let registry = edit_registry(&args, stored.map_err(|err| agent.wrap_error(err))?)?;
 
-            let set = async |host: &AgentClient| {
-                host.client
-                    .set_registry(&host.context, &registry.name, &registry)
-                    .await
-            };
-            require_all(agent.change_each_host(set).await?)?;
+            let saved = agent
+                .client
+                .set_registry(&agent.context, &registry.name, &registry);
+            saved.await.map_err(|err| agent.wrap_error(err))?;
             print_notice(&format!("saved the pool's settings for {}", registry.name));
         }
         RegistryCommand::Remove(args) => {
             let agent = AgentClient::connect(common, &args.target).await?;
-            let remove =
-                async |host: &AgentClient| host.client.remove_registry(&host.context, &args.name).await;
-            require_all(agent.change_each_host(remove).await?)?;
+            let removed = agent.client.remove_registry(&agent.context, &args.name).await;
+            removed.map_err(|err| agent.wrap_error(err))?;
         }
     }
     Ok(ExitCode::SUCCESS)

@@ -2,7 +2,7 @@
 
 use std::process::ExitCode;
 
-use api::{ErrorCode, Task, TaskState};
+use api::{ErrorCode, TASK_STEPS_MAX, Task, TaskKind, TaskState};
 
 use super::client::{AgentClient, RequestError};
 pub(super) use super::formatting::wire_name;
@@ -111,7 +111,10 @@ fn cells(task: &Task) -> [String; 6] {
     [
         task.id.to_string(),
         wire_name(task.kind),
-        task.target.name.clone(),
+        match task.kind {
+            TaskKind::Batch => describe_batch(task),
+            _ => task.target.name.clone(),
+        },
         match task.percent {
             Some(percent) => format!("{state} {percent} %"),
             None if task.dismissed => format!("{state}, dismissed"),
@@ -120,6 +123,28 @@ fn cells(task: &Task) -> [String; 6] {
         format!("{:.0}", task.started_at.0),
         task.started_by.clone().unwrap_or_else(|| "agent".to_owned()),
     ]
+}
+
+/// Says what a batch does, and to what: `force stop web-1`, or `delete (5): a, b, c, ...`.
+fn describe_batch(task: &Task) -> String {
+    const NAMES_MAX: usize = 3;
+
+    let action = task.target.name.replace('_', " ");
+    let subjects = task.steps.iter().filter_map(|step| step.subject.as_deref());
+    let mut names: Vec<&str> = subjects.filter(|name| !name.is_empty()).take(NAMES_MAX).collect();
+
+    let count = task.steps.len();
+    if count <= 1 {
+        names.insert(0, &action);
+        return names.join(" ");
+    }
+    if names.len() < count {
+        names.push("...");
+    }
+
+    // A task lists only the first steps of a large batch.
+    let or_more = if count >= TASK_STEPS_MAX { "+" } else { "" };
+    format!("{action} ({count}{or_more}): {}", names.join(", "))
 }
 
 fn format_table(tasks: &[(&AgentClient, &Task)]) -> String {

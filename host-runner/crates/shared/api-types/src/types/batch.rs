@@ -6,8 +6,8 @@ use utoipa::ToSchema;
 use uuid::Uuid;
 
 use super::{
-    CloneInstance, DownloadImage, ExecutePlan, InstanceSpec, ReplicationConfig, StopInstance, StopMode,
-    TaskState,
+    AppDefinition, CloneInstance, CreateInstance, DownloadImage, ExecutePlan, HardwareConfig, InstanceSpec,
+    ReplicationConfig, StopInstance, StopMode, TaskState,
 };
 use crate::{ApiError, ErrorCode};
 
@@ -33,6 +33,12 @@ impl StartBatch {
             steps: steps.into_iter().collect(),
             all_or_none: false,
         }
+    }
+
+    /// Returns whether a step has secrets. An agent keeps such a batch only in memory.
+    pub fn has_secrets(&self) -> bool {
+        let mut actions = self.steps.iter().map(|step| &step.action);
+        actions.any(|action| matches!(action, BatchAction::DeployApp { .. }))
     }
 
     /// Checks what does not depend on the state of the pool.
@@ -95,6 +101,8 @@ pub enum BatchAction {
         name: Option<String>,
         start: bool,
     },
+    /// Removes an instance from the recycle bin for good, unless it is gone already.
+    Purge { instance: Uuid },
     /// Enables or reconfigures an instance's replication.
     Replicate {
         instance: Uuid,
@@ -113,6 +121,17 @@ pub enum BatchAction {
         image: String,
         request: DownloadImage,
     },
+    /// Deletes an image from the pool, and then the copies of these hosts, which that may not reach.
+    DeleteImage { image: String, holders: Vec<Uuid> },
+    /// Fits an instance to a Compose project, and starts the deployment. A batch with this step is not stored, because
+    /// the project has secrets, and so does not resume.
+    DeployApp {
+        instance: Uuid,
+        update: Option<Box<CreateInstance>>,
+        hardware: Option<Box<HardwareConfig>>,
+        restart: bool,
+        definition: Box<AppDefinition>,
+    },
     /// Ends a user's access, deletes these instances, and removes the user. After a failure the user remains, so that
     /// the step can be repeated.
     RemoveUser {
@@ -123,6 +142,8 @@ pub enum BatchAction {
     EnterMaintenance { drain: Option<Box<DrainPlan>> },
     /// Cancels the plan that drains the host, and opens the host to new instances.
     ExitMaintenance { drain: Option<ObjectOnHost> },
+    /// Opens the host to new instances and starts the plan that brings its own back, or leaves the host as it was.
+    UndoDrain { plan: Box<DrainPlan> },
 }
 
 impl BatchAction {
@@ -137,13 +158,17 @@ impl BatchAction {
             Self::Delete { .. } => "delete",
             Self::Reinstall { .. } => "reinstall",
             Self::Restore { .. } => "restore",
+            Self::Purge { .. } => "purge",
             Self::Replicate { .. } => "replicate",
             Self::ResetLab { .. } => "reset_lab",
             Self::Clone { .. } => "clone",
             Self::SaveImage { .. } => "save_image",
+            Self::DeleteImage { .. } => "delete_image",
+            Self::DeployApp { .. } => "deploy_app",
             Self::RemoveUser { .. } => "remove_user",
             Self::EnterMaintenance { .. } => "enter_maintenance",
             Self::ExitMaintenance { .. } => "exit_maintenance",
+            Self::UndoDrain { .. } => "undo_drain",
         }
     }
 }
@@ -168,7 +193,7 @@ pub struct ObjectOnHost {
     pub id: Uuid,
 }
 
-/// The migrations that empty a host.
+/// The migrations that empty a host, or that undo that.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct DrainPlan {
     /// The ID that the plan gets, and the host that executes it.

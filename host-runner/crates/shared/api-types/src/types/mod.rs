@@ -219,7 +219,8 @@ pub use pool::{
     STORE_HOSTS_MAX, STORE_HOSTS_MIN, SetPoolAutomation, VirtualIpStatus,
 };
 pub use pool_image::{
-    IMAGE_CHUNK_BYTES, ImageVersion, OriginFetch, OriginFetchStage, PeerImage, PoolImage, ProxySettings,
+    IMAGE_CHUNK_BYTES, ImageVersion, OriginFetch, OriginFetchStage, PROXY_RECORD, PeerImage, PoolImage,
+    ProxySettings, REGISTRY_RECORDS,
 };
 pub use pool_move::{
     ARRIVAL_PROTOCOL, ArrivalState, CommitArrival, OpenArrival, PoolArrival, SshEndpoint, StartPoolMove,

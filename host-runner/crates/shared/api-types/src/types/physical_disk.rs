@@ -231,6 +231,11 @@ pub struct CreateDiskStorage {
     pub name: String,
     /// One disk, or two for a mirror.
     pub disks: Vec<DiskToErase>,
+    /// Whether it is to become the host's default storage. `is_default` in the response says whether it has.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    #[ts(as = "Option<bool>", optional)]
+    #[schema(required = false)]
+    pub make_default: bool,
 }
 
 /// Body of `POST /v1/disk-storages/attach`.

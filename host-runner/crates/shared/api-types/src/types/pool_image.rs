@@ -7,6 +7,11 @@ use uuid::Uuid;
 
 use super::{Architecture, Image, ImageOrigin, Mib};
 
+/// Prefix of the pool records that hold the settings of container registries.
+pub const REGISTRY_RECORDS: &str = "registries/";
+/// Key of the pool record that holds the proxy.
+pub const PROXY_RECORD: &str = "proxy";
+
 /// An image on another host.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema, TS)]
 pub struct PeerImage {

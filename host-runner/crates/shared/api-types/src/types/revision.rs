@@ -87,6 +87,18 @@ impl HostInfo {
         Err(version_mismatch(name, "edit", message))
     }
 
+    /// Refuses to make a new storage the default in the request that creates it, if the agent cannot do that.
+    pub fn check_new_default_storage(&self, name: &str) -> Result<(), ApiError> {
+        if self.revision() >= ApiRevision::V0_5 {
+            return Ok(());
+        }
+
+        let message = format!(
+            "cannot make a new storage the default; upgrade the agent on {name}, or set the default afterwards"
+        );
+        Err(version_mismatch(name, "storage", message))
+    }
+
     /// Refuses an upload or a replacement of an image, if the agent would overwrite one of that name unasked.
     pub fn check_image_write(&self, name: &str) -> Result<(), ApiError> {
         if self.revision() >= ApiRevision::V0_5 {

@@ -824,14 +824,14 @@ macro_rules! tables { ($expand:ident) => {
         ///
         /// The name in the body is ignored. An unchanged user keeps the password if none is given.
         SET_REGISTRY: PUT "/v1/registries/{name}" (name: &str = "Host name and optional port") body(&Registry) -> () {
-            client: set_registry "configure a registry" desktop;
+            client: set_registry "configure a registry";
             with: edit(), audit(AuditAction::RegistryChange);
             responses: 204 "The settings are stored", 400 "Malformed request";
         }
 
         /// Removes the pool's settings for a container registry.
         REMOVE_REGISTRY: DELETE "/v1/registries/{name}" (name: &str = "Host name and optional port") -> () {
-            client: remove_registry "remove a registry's settings" desktop;
+            client: remove_registry "remove a registry's settings";
             with: audit(AuditAction::RegistryChange);
             responses: 204 "The host has no settings for the registry";
         }
@@ -846,14 +846,14 @@ macro_rules! tables { ($expand:ident) => {
         ///
         /// An unchanged URL and user keep the password if none is given.
         SET_PROXY: PUT "/v1/proxy" () body(&ProxySettings) -> () {
-            client: set_proxy "set the proxy" desktop;
+            client: set_proxy "set the proxy";
             with: edit(), audit(AuditAction::ProxyChange);
             responses: 204 "The proxy is stored", 400 "Malformed request";
         }
 
         /// Removes the pool's proxy.
         REMOVE_PROXY: DELETE "/v1/proxy" () -> () {
-            client: remove_proxy "remove the proxy" desktop;
+            client: remove_proxy "remove the proxy";
             with: audit(AuditAction::ProxyChange);
             responses: 204 "The pool has no proxy";
         }
@@ -868,7 +868,7 @@ macro_rules! tables { ($expand:ident) => {
 
         /// Deletes an image from all hosts, also from those that are down. Instance disks are not affected.
         REMOVE_POOL_IMAGE: DELETE "/v1/pool-images/{name}" (name: &str = "Image name") -> () {
-            client: remove_pool_image "remove an image from the pool" desktop;
+            client: remove_pool_image "remove an image from the pool";
             with: audit(AuditAction::ImageRemove), timeout(SURVEY_TIMEOUT);
             responses: 204 "The image is deleted", 404 "No host has the image", 409 "Instances need the image to start";
         }

@@ -281,14 +281,25 @@ impl Pool {
         self.update_allocations(instance, host, AllocationChange::Release);
     }
 
-    /// Adds an unplaced instance.
+    /// Adds an unplaced instance that is to run.
     pub fn add_instance(&mut self, id: Uuid, name: &str, spec: RequestSpec) -> InstanceIndex {
+        self.add_instance_as(Activity::Running, id, name, spec)
+    }
+
+    /// Adds an unplaced instance that needs CPU and memory, or only disk space.
+    pub fn add_instance_as(
+        &mut self,
+        activity: Activity,
+        id: Uuid,
+        name: &str,
+        spec: RequestSpec,
+    ) -> InstanceIndex {
         let demand = Demand::assumed(spec.vcpus);
         self.push_instance(InstanceEntry {
             id,
             name: name.into(),
             asked: spec,
-            activity: Activity::Running,
+            activity,
             machine: None,
             demand,
             moved_at_s: None,

@@ -242,13 +242,17 @@ mod tests {
     }
 
     #[test]
-    fn resumed_batch_neither_restarts_a_guest_nor_resets_a_lab_twice() {
+    fn resumed_batch_repeats_no_restart_lab_reset_or_deletion_by_name() {
         use TaskState::{Failed, Pending, Succeeded};
         let (instance, user, request) = (Uuid::nil(), Uuid::nil(), StopInstance::graceful());
         let actions = [
             BatchAction::ResetLab { user },
             BatchAction::ResetLab { user },
             BatchAction::Restart { instance, request },
+            BatchAction::DeleteImage {
+                image: "golden".to_owned(),
+                holders: Vec::new(),
+            },
             BatchAction::Start { instance },
         ];
         let batch = StartBatch::of(actions.map(|action| BatchStep {
@@ -256,13 +260,13 @@ mod tests {
             name: String::new(),
             action,
         }));
-        let mut statuses = [Succeeded, Pending, Pending, Pending].map(BatchStepStatus::new);
+        let mut statuses = [Succeeded, Pending, Pending, Pending, Pending].map(BatchStepStatus::new);
 
         fail_unrepeatable_steps(&batch, &mut statuses);
 
         assert_eq!(
             statuses.map(|status| status.state),
-            [Succeeded, Failed, Failed, Pending]
+            [Succeeded, Failed, Failed, Failed, Pending]
         );
     }
 

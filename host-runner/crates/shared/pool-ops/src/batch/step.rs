@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use api::client::{Client, ClientError, RequestContext};
 use api::{
-    BatchAction, BatchStep, CreateInstance, DrainPlan, ErrorCode, Instance, LabAction, ObjectOnHost,
-    Presence, RestoreInstance, RunState,
+    AppDefinition, BatchAction, BatchStep, CreateInstance, DrainPlan, ErrorCode, HardwareConfig, Instance,
+    LabAction, ObjectOnHost, Presence, RestoreInstance, RunState, StopInstance,
 };
 use tokio::time::{Instant, sleep, timeout};
 use uuid::Uuid;
@@ -29,35 +29,57 @@ pub fn is_one_request(action: &BatchAction) -> bool {
         | BatchAction::Restart { .. }
         | BatchAction::Delete { .. }
         | BatchAction::Reinstall { .. }
+        | BatchAction::Purge { .. }
         | BatchAction::Replicate { .. }
         | BatchAction::ResetLab { .. } => true,
         BatchAction::Restore { start, .. } => !start,
         BatchAction::RemoveUser { instances, .. } => instances.is_empty(),
         BatchAction::EnterMaintenance { drain } => drain.is_none(),
         BatchAction::ExitMaintenance { drain } => drain.is_none(),
-        BatchAction::Clone { .. } | BatchAction::SaveImage { .. } => false,
+        BatchAction::DeployApp {
+            update,
+            hardware,
+            restart,
+            ..
+        } => update.is_none() && hardware.is_none() && !restart,
+        BatchAction::Clone { .. }
+        | BatchAction::SaveImage { .. }
+        | BatchAction::DeleteImage { .. }
+        | BatchAction::UndoDrain { .. } => false,
     }
 }
 
-/// Returns whether performing an action twice has the same effect as once. Each restart interrupts the guest, and each
-/// reset discards the student's work.
+/// Returns whether performing an action twice has the same effect as once. Each restart or deployment interrupts the
+/// guest, each reset discards the student's work, and the name of a deleted image may be another's by now.
 pub fn is_repeatable(action: &BatchAction) -> bool {
-    !matches!(action, BatchAction::Restart { .. } | BatchAction::ResetLab { .. })
+    !matches!(
+        action,
+        BatchAction::Restart { .. }
+            | BatchAction::DeployApp { .. }
+            | BatchAction::ResetLab { .. }
+            | BatchAction::DeleteImage { .. }
+    )
 }
 
 /// Returns the hosts to which a step sends requests.
 pub fn hosts_of(step: &BatchStep) -> Vec<Uuid> {
-    let others = match &step.action {
-        BatchAction::RemoveUser { instances, .. } => instances.as_slice(),
-        BatchAction::EnterMaintenance { drain: Some(drain) } => std::slice::from_ref(&drain.execution),
-        BatchAction::ExitMaintenance { drain } => drain.as_slice(),
-        _ => &[],
-    };
+    let mut hosts = vec![step.machine];
 
-    let others = others.iter().map(|object| object.machine);
-    [step.machine].into_iter().chain(others).collect()
+    match &step.action {
+        BatchAction::RemoveUser { instances, .. } => {
+            hosts.extend(instances.iter().map(|instance| instance.machine));
+        }
+        BatchAction::DeleteImage { holders, .. } => hosts.extend(holders),
+        BatchAction::EnterMaintenance { drain: Some(plan) } | BatchAction::UndoDrain { plan } => {
+            hosts.push(plan.execution.machine);
+        }
+        BatchAction::ExitMaintenance { drain: Some(drain) } => hosts.push(drain.machine),
+        _ => {}
+    }
+    hosts
 }
 
+#[expect(clippy::too_many_lines, reason = "one arm per action")]
 pub async fn perform(
     hosts: &impl Hosts,
     context: &RequestContext,
@@ -104,6 +126,10 @@ pub async fn perform(
             name,
             start,
         } => restore(&hosts.client(host)?, context, *instance, name.clone(), *start).await,
+        BatchAction::Purge { instance } => {
+            let purge = |client: Client| async move { client.remove_deleted(context, *instance).await };
+            send_repeatedly(hosts, host, purge).await
+        }
         BatchAction::Replicate { instance, request } => {
             let enable =
                 |client: Client| async move { client.enable_replication(context, *instance, request).await };
@@ -139,11 +165,32 @@ pub async fn perform(
             ))
             .await
         }
+        BatchAction::DeleteImage { image, holders } => {
+            delete_image(hosts, context, host, image, holders).await
+        }
+        BatchAction::DeployApp {
+            instance,
+            update,
+            hardware,
+            restart,
+            definition,
+        } => {
+            let client = hosts.client(host)?;
+            let fit = InstanceFit {
+                update: update.as_deref(),
+                hardware: hardware.as_deref(),
+                restart: *restart,
+            };
+            Box::pin(deploy_app(&client, context, *instance, fit, definition)).await
+        }
         BatchAction::RemoveUser { user, instances } => {
             remove_user(hosts, context, host, *user, instances).await
         }
         BatchAction::EnterMaintenance { drain } => {
-            enter_maintenance(hosts, context, host, drain.as_deref()).await
+            set_draining_and_execute(hosts, context, host, true, drain.as_deref()).await
+        }
+        BatchAction::UndoDrain { plan } => {
+            set_draining_and_execute(hosts, context, host, false, Some(plan.as_ref())).await
         }
         BatchAction::ExitMaintenance { drain } => {
             if let Some(drain) = drain {
@@ -244,6 +291,64 @@ async fn restore(
     Ok(())
 }
 
+async fn delete_image(
+    hosts: &impl Hosts,
+    context: &RequestContext,
+    host: Uuid,
+    image: &str,
+    holders: &[Uuid],
+) -> Result<(), ClientError> {
+    let is_absent = |error: &ClientError| error.to_api().code == ErrorCode::ImageNotFound;
+
+    // First, because it refuses while any instance needs the image, and keeps the hosts from copying it back.
+    let mut deleted = hosts.client(host)?.remove_pool_image(context, image).await;
+    if deleted.as_ref().is_err_and(|error| !is_absent(error)) {
+        return deleted;
+    }
+
+    // The pool's decision covers neither damaged copies nor the hosts outside the cluster network.
+    let mut failure = None;
+    for holder in holders {
+        let remove = async { hosts.client(*holder)?.remove_image(context, image).await };
+        match remove.await {
+            Ok(()) => deleted = Ok(()),
+            Err(error) if is_absent(&error) => {}
+            Err(error) => failure = failure.or(Some(error)),
+        }
+    }
+    failure.map_or(deleted, Err)
+}
+
+/// The changes that an instance needs for a Compose project.
+#[derive(Clone, Copy)]
+struct InstanceFit<'a> {
+    update: Option<&'a CreateInstance>,
+    hardware: Option<&'a HardwareConfig>,
+    restart: bool,
+}
+
+async fn deploy_app(
+    client: &Client,
+    context: &RequestContext,
+    id: Uuid,
+    fit: InstanceFit<'_>,
+    definition: &AppDefinition,
+) -> Result<(), ClientError> {
+    if let Some(update) = fit.update {
+        client.create(context, id, update).await?;
+    }
+    if let Some(hardware) = fit.hardware {
+        client.set_hardware(context, id, hardware).await?;
+    }
+    if fit.restart {
+        client.restart(context, id, &StopInstance::graceful()).await?;
+    }
+
+    // Last, because the deployment takes the ports and the devices from the instance.
+    client.deploy_app_definition(context, id, definition).await?;
+    Ok(())
+}
+
 async fn remove_user(
     hosts: &impl Hosts,
     context: &RequestContext,
@@ -265,28 +370,31 @@ async fn remove_user(
     client.remove_user(context, user).await
 }
 
-async fn enter_maintenance(
+/// Closes or opens a host to new instances, and starts a plan that relies on that. If the plan does not start, the host
+/// is as it was.
+async fn set_draining_and_execute(
     hosts: &impl Hosts,
     context: &RequestContext,
     host: Uuid,
-    drain: Option<&DrainPlan>,
+    draining: bool,
+    plan: Option<&DrainPlan>,
 ) -> Result<(), ClientError> {
     let client = hosts.client(host)?;
-    let Some(DrainPlan { execution, plan }) = drain else {
-        return client.set_draining(context, true).await.map(drop);
+    let Some(DrainPlan { execution, plan }) = plan else {
+        return client.set_draining(context, draining).await.map(drop);
     };
 
-    // First, so that nothing is placed on the host while it empties.
+    // First, so that nothing is placed on a host while it empties, and one that refills takes its instances.
     let was_draining = client.host(context).await?.draining == Some(true);
-    client.set_draining(context, true).await?;
+    client.set_draining(context, draining).await?;
 
     let execute = |executor: Client| async move { executor.execute_plan(context, execution.id, plan).await };
     let started = send_repeatedly(hosts, execution.machine, execute).await;
     if started.is_err()
-        && !was_draining
-        && let Err(error) = client.set_draining(context, false).await
+        && was_draining != draining
+        && let Err(error) = client.set_draining(context, was_draining).await
     {
-        tracing::warn!(%error, "cannot exit maintenance again");
+        tracing::warn!(%error, was_draining, "cannot restore the maintenance mode of a host");
     }
     started.map(drop)
 }

@@ -20,6 +20,8 @@ pub struct Submission<'a> {
     pub cancel: CancellationToken,
     /// First called once the batch is under way.
     pub on_progress: &'a (dyn Fn(&[BatchStepStatus]) + Sync),
+    /// Gets the ID of the batch's task once an agent has taken over, after which the batch needs no client.
+    pub on_hand_over: &'a (dyn Fn(Uuid) + Sync),
 }
 
 impl<'a> Submission<'a> {
@@ -30,6 +32,7 @@ impl<'a> Submission<'a> {
             batch,
             cancel: CancellationToken::new(),
             on_progress: &|_| {},
+            on_hand_over: &|_| {},
         }
     }
 }
@@ -131,6 +134,7 @@ async fn hand_over(
     let id = submission.id;
     let start = |client: Client| async move { client.start_batch(context, id, submission.batch).await };
     let task = send_repeatedly(hosts, coordinator, start).await?.task;
+    (submission.on_hand_over)(task);
 
     // The connection may be replaced while the batch runs, so each request asks for the current one.
     let read = || async move { hosts.client(coordinator)?.batch(context, id).await };

@@ -27,6 +27,8 @@ pub struct NewInstances {
     pub policy: Policy,
     /// The highest number that the prefix has ever had, so that no name is taken for that of a deleted instance.
     pub highest_number: u32,
+    /// Whether they start once they are created. Otherwise they need no memory yet.
+    pub start: bool,
 }
 
 impl NewInstances {
@@ -44,6 +46,7 @@ impl NewInstances {
             host: None,
             policy: Policy::default(),
             highest_number: 0,
+            start: true,
         }
     }
 }
@@ -117,7 +120,6 @@ pub async fn one(
     hosts: &impl Hosts,
     context: &RequestContext,
     request: &NewInstances,
-    start: bool,
     mut choose: impl FnMut(&Conflicts) -> Result<PlannedInstance, PlanError>,
 ) -> Result<(Uuid, Instance), CreateError> {
     let is_numbered = request.instances.iter().all(|instance| instance.name.is_none());
@@ -131,7 +133,7 @@ pub async fn one(
         let body = &CreateInstance {
             generation: 1,
             spec,
-            start,
+            start: request.start,
         };
         let create = |client: Client| async move { client.create(context, id, body).await };
         let error = match send_repeatedly(hosts, host, create).await {

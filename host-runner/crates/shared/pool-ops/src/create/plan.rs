@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use api::planner_input::needs_of;
 use api::{ApiError, ErrorCode, InstanceSpec};
-use planner::inventory::{HostState, Inventory};
+use planner::inventory::{Activity, HostState, Inventory};
 use planner::placement::{
     BatchFailure, NoValidHost, PlacementRequest, best_hosts, collect_refusals, diagnose_no_valid_host,
     place_batch,
@@ -98,10 +98,12 @@ pub fn plan(survey: &Survey, request: &NewInstances) -> Result<Vec<PlannedInstan
 
     let hosts = match request.host {
         Some(host) => {
-            check_pool_rules(survey, &specs, host)?;
+            check_pool_rules(survey, request, &specs, host)?;
             vec![host; specs.len()]
         }
-        None => place_together(survey, request, &specs)?,
+        None => place_for_start(request, |activity| {
+            place_together(survey, request, &specs, activity)
+        })?,
     };
 
     let planned = specs.into_iter().zip(hosts);
@@ -125,8 +127,10 @@ pub fn plan_one(
     };
 
     let host = match request.host {
-        Some(host) => check_pool_rules(survey, &specs, host).map(|()| host)?,
-        None => best_host(survey, request, (*id, spec), &conflicts.hosts)?,
+        Some(host) => check_pool_rules(survey, request, &specs, host).map(|()| host)?,
+        None => place_for_start(request, |activity| {
+            best_host(survey, request, (*id, spec), activity, &conflicts.hosts)
+        })?,
     };
     Ok(PlannedInstance {
         id: *id,
@@ -212,10 +216,22 @@ fn agent_id(host_ids: &BTreeMap<Uuid, Uuid>, host: Uuid) -> Result<Uuid, PlanErr
     found.map(|(agent, _)| *agent).ok_or(PlanError::UnknownHost(host))
 }
 
+/// Places instances where they can run. Those that are created stopped go elsewhere if there is no such place.
+fn place_for_start<T>(
+    request: &NewInstances,
+    place: impl Fn(Activity) -> Result<T, PlanError>,
+) -> Result<T, PlanError> {
+    match place(Activity::Running) {
+        Err(_) if !request.start => place(Activity::Stopped),
+        placed => placed,
+    }
+}
+
 fn best_host(
     survey: &Survey,
     request: &NewInstances,
     (id, spec): (Uuid, &InstanceSpec),
+    activity: Activity,
     excluded: &[Uuid],
 ) -> Result<Uuid, PlanError> {
     let mut pool = model(&survey.inventory)?;
@@ -227,7 +243,9 @@ fn best_host(
     }
 
     let needs = pool.resolve(&needs_of(spec, &survey.host_ids));
-    let placement = PlacementRequest::new(&pool, &needs).with_id(id);
+    let placement = PlacementRequest::new(&pool, &needs)
+        .with_id(id)
+        .with_activity(activity);
     for host in best_hosts(&placement, &request.policy, excluded.len() + 1) {
         let host = agent_id(&survey.host_ids, pool.host(host).id)?;
         if !excluded.contains(&host) {
@@ -255,6 +273,7 @@ fn place_together(
     survey: &Survey,
     request: &NewInstances,
     specs: &[(Uuid, InstanceSpec)],
+    activity: Activity,
 ) -> Result<Vec<Uuid>, PlanError> {
     let place = |inventory: &Inventory| {
         let mut pool = model(inventory)?;
@@ -263,7 +282,8 @@ fn place_together(
         let mut members = Vec::with_capacity(specs.len());
         for (id, spec) in specs {
             let existing = pool.instance_by_id(*id);
-            members.push(existing.unwrap_or_else(|| pool.add_instance(*id, &spec.name, needs.clone())));
+            let add = || pool.add_instance_as(activity, *id, &spec.name, needs.clone());
+            members.push(existing.unwrap_or_else(add));
         }
         place_batch(&mut pool, &members, &request.policy).map_err(PlanError::NoRoomForAll)?;
 
@@ -288,7 +308,17 @@ fn place_together(
 }
 
 /// Checks the rules of the pool, which a host cannot enforce itself. Its capacity is for the host to decide.
-fn check_pool_rules(survey: &Survey, specs: &[(Uuid, InstanceSpec)], host: Uuid) -> Result<(), PlanError> {
+fn check_pool_rules(
+    survey: &Survey,
+    request: &NewInstances,
+    specs: &[(Uuid, InstanceSpec)],
+    host: Uuid,
+) -> Result<(), PlanError> {
+    let activity = if request.start {
+        Activity::Running
+    } else {
+        Activity::Stopped
+    };
     let mut pool = model(&survey.inventory)?;
     let index = survey
         .host_ids
@@ -302,7 +332,10 @@ fn check_pool_rules(survey: &Survey, specs: &[(Uuid, InstanceSpec)], host: Uuid)
         }
 
         let needs = pool.resolve(&needs_of(spec, &survey.host_ids));
-        let refusals = collect_refusals(&PlacementRequest::new(&pool, &needs).with_id(*id).on(index));
+        let placement = PlacementRequest::new(&pool, &needs)
+            .with_id(*id)
+            .with_activity(activity);
+        let refusals = collect_refusals(&placement.on(index));
         if let Some(refusal) = refusals.into_iter().find(is_pool_rule) {
             return Err(PlanError::Rule {
                 name: spec.name.clone(),
@@ -312,7 +345,7 @@ fn check_pool_rules(survey: &Survey, specs: &[(Uuid, InstanceSpec)], host: Uuid)
         }
 
         // The next instance may have to stay apart from this one.
-        let added = pool.add_instance(*id, &spec.name, needs);
+        let added = pool.add_instance_as(activity, *id, &spec.name, needs);
         pool.assign(added, index);
     }
     Ok(())
@@ -353,6 +386,7 @@ fn is_pool_rule(refusal: &Refusal) -> bool {
 #[cfg(test)]
 mod tests {
     use api::Mib;
+    use planner::inventory::Host;
 
     use super::*;
     use crate::create::NamedInstance;
@@ -401,6 +435,33 @@ mod tests {
 
         let names = names_for(&survey_with(&["web-5"]), &unnamed, &["web-6".to_owned()]);
         assert_eq!(names.unwrap(), ["web-7", "web-5", "web-8"]);
+    }
+
+    #[test]
+    fn stopped_instances_go_where_they_can_start_but_need_no_memory() {
+        let hosts = [1, 2].map(Uuid::from_u128);
+        let mut survey = survey_with(&[]);
+        survey.inventory.machines = (hosts.iter().zip(["atlas", "boreas"]))
+            .map(|(id, name)| Host {
+                fetches: vec!["tiny-linux".to_owned()],
+                ..Host::new(*id, name, 8, Mib(8192))
+            })
+            .collect();
+        survey.host_ids = hosts.map(|id| (id, id)).into();
+
+        let place = |count: u128, start: bool| {
+            let names = (0..count).map(|number| (Uuid::from_u128(10 + number), format!("web-{number}")));
+            let request = NewInstances {
+                start,
+                ..NewInstances::named(InstanceSpec::new("web", "tiny-linux", 1, Mib(5000)), names)
+            };
+            plan(&survey, &request)
+        };
+
+        let two = place(2, false).unwrap();
+        assert_ne!(two[0].host, two[1].host);
+        assert!(matches!(place(3, true), Err(PlanError::NoRoomForAll(_))));
+        assert_eq!(place(3, false).unwrap().len(), 3);
     }
 
     #[test]

@@ -3,16 +3,13 @@
 //! A host keeps using `registries.json`, which follows the pool's records. What it had there before it shared them
 //! becomes the pool's setting for hosts that have none, and is overwritten only by a user's edit.
 
-use api::{ApiError, PoolRecord, ProxySettings, Registry};
+use api::{ApiError, PROXY_RECORD, PoolRecord, ProxySettings, REGISTRY_RECORDS, Registry};
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 
 use super::PoolImages;
 use crate::cluster::records::INHERITED_VERSION;
 use crate::images::proxy;
-
-const REGISTRIES_PREFIX: &str = "registries/";
-const PROXY_KEY: &str = "proxy";
 
 /// A removal stays on record, so that a host that was down does not bring its own copy back.
 #[derive(Debug, Serialize, Deserialize)]
@@ -35,7 +32,7 @@ impl PoolImages {
         });
         let settings = stored.await??.into_iter().find(|registry| registry.name == name);
 
-        let key = format!("{REGISTRIES_PREFIX}{name}");
+        let key = format!("{REGISTRY_RECORDS}{name}");
         self.mesh
             .publish(vec![
                 self.mesh.records.edit(&key, json!(RegistryRecord { settings })),
@@ -45,7 +42,7 @@ impl PoolImages {
 
     /// Returns the pool's proxy, with its password.
     pub fn proxy(&self) -> Option<ProxySettings> {
-        self.mesh.records.get(PROXY_KEY)
+        self.mesh.records.get(PROXY_RECORD)
     }
 
     /// Replaces or removes the pool's proxy.
@@ -60,7 +57,7 @@ impl PoolImages {
         }
 
         self.mesh
-            .publish(vec![self.mesh.records.edit(PROXY_KEY, json!(settings))])
+            .publish(vec![self.mesh.records.edit(PROXY_RECORD, json!(settings))])
             .await?;
         self.follow_sources().await
     }
@@ -74,7 +71,7 @@ impl PoolImages {
             .registries()
             .set_proxy(self.proxy());
 
-        let records = self.mesh.records.list(REGISTRIES_PREFIX);
+        let records = self.mesh.records.list(REGISTRY_RECORDS);
         let unshared = self.with_store(move |store| {
             let registries = store.registries();
             Ok(registries.list().and_then(|own| {
@@ -87,7 +84,7 @@ impl PoolImages {
         });
 
         let inherit = |registry: Registry| PoolRecord {
-            key: format!("{REGISTRIES_PREFIX}{}", registry.name),
+            key: format!("{REGISTRY_RECORDS}{}", registry.name),
             version: INHERITED_VERSION,
             value: json!(RegistryRecord {
                 settings: Some(registry)
@@ -107,7 +104,7 @@ fn compare(
 ) -> (Vec<(String, Option<Registry>)>, Vec<Registry>) {
     let mut changes = Vec::new();
     for record in records {
-        let name = record.key.strip_prefix(REGISTRIES_PREFIX);
+        let name = record.key.strip_prefix(REGISTRY_RECORDS);
         let Some((name, RegistryRecord { settings })) = name.zip(record.parse()) else {
             continue;
         };
@@ -138,7 +135,7 @@ mod tests {
     fn record(name: &str, version: i64, mirror: Option<&str>) -> PoolRecord {
         let settings = mirror.map(|mirror| registry(name, mirror));
         PoolRecord {
-            key: format!("{REGISTRIES_PREFIX}{name}"),
+            key: format!("{REGISTRY_RECORDS}{name}"),
             version,
             value: json!(RegistryRecord { settings }),
             expires_at: None,

@@ -201,10 +201,14 @@ async fn deploy(
 
     let mut progress = Progress::new();
     let on_upload = |percent| progress.show("upload the project's files", Some(percent));
-    let deployed = Box::pin(request.send(&agent.client, &agent.context, instance, on_upload)).await;
-    let deployed = deployed.map_err(|err| agent.wrap_error(err))?;
+    let action = Box::pin(request.prepare(&agent.client, &agent.context, instance, on_upload)).await;
+    let action = action.map_err(|err| agent.wrap_error(err))?;
+    agent.run_step(located.name(), action).await?;
 
     if let Some(seconds) = args.health_timeout {
+        let deployed = agent.client.instance(&agent.context, instance.id).await;
+        let deployed = deployed.map_err(|err| agent.wrap_error(err))?;
+
         let mut settings = app_of(&deployed)?.settings.clone();
         settings.health_timeout_s = seconds;
         let configured = agent

@@ -11,6 +11,7 @@ use api::{
     AfterImport, ApiError, ErrorCode, ImportEffect, ImportNote, ImportSource, ImportSourceKind, InstanceSpec,
     LanNetwork, SourceServer, SourceVm, StartImport, Task, TaskState, VmFormat,
 };
+use pool_ops::imports::{Import, start_all};
 use uuid::Uuid;
 use vm_formats::vhdx::{self, Generation};
 
@@ -241,7 +242,9 @@ async fn start(common: &CommonArgs, args: &ImportStartArgs) -> Result<ExitCode, 
         (_, true) => AfterImport::Start,
         _ => AfterImport::StayStopped,
     };
-    let mut tasks = Vec::new();
+
+    // All of them first, so that an option which does not fit one VM starts none.
+    let mut imports = Vec::new();
     for vm in &selected {
         let is_change =
             |note: &&ImportNote| matches!(note.effect, ImportEffect::Changed | ImportEffect::Dropped);
@@ -254,11 +257,17 @@ async fn start(common: &CommonArgs, args: &ImportStartArgs) -> Result<ExitCode, 
             spec: (adjusted_spec(vm, args).map(|spec| with_storages(spec, args))).transpose()?,
             then,
         };
-        match agent
-            .client
-            .start_import(&agent.context, Uuid::now_v7(), &request)
-            .await
-        {
+        imports.push(Import {
+            host: agent.host_id(),
+            id: Uuid::now_v7(),
+            request,
+        });
+    }
+
+    let mut tasks = Vec::new();
+    let started = Box::pin(start_all(&agent, &agent.context, &imports)).await;
+    for (vm, result) in selected.iter().zip(started) {
+        match result {
             Ok(task) => tasks.push(task),
             Err(err) => print_notice(&format!("{}: {}", vm.name, error_chain(&err))),
         }

@@ -29,12 +29,10 @@ pub(super) async fn run(common: &CommonArgs, args: InstanceCreateArgs) -> Result
     };
     let hosts = Box::pin(candidate_hosts(&asked, true)).await?;
 
-    // The planner counts memory, which stopped instances do not hold. A single host can decide by itself.
-    let policy = policy.filter(|_| start || hosts.len() > 1 || args.anti_affinity);
     let spec = Box::pin(build_spec(&agent, args, &hosts)).await?;
     let planned = plan(
         &survey(&agent, &hosts),
-        &new_instances(&agent, policy, spec, names),
+        &new_instances(&agent, policy, spec, names, start),
     );
     let planned = planned.map_err(|error| RequestError::Failed(error.to_api()))?;
 

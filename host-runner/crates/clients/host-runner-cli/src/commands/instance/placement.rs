@@ -37,12 +37,14 @@ pub(super) fn new_instances(
     policy: Option<Policy>,
     spec: InstanceSpec,
     names: Vec<String>,
+    start: bool,
 ) -> NewInstances {
     let named = names.into_iter().map(|name| (Uuid::now_v7(), name));
 
     NewInstances {
         host: policy.is_none().then(|| agent.host_id()),
         policy: policy.unwrap_or_default(),
+        start,
         ..NewInstances::named(spec, named)
     }
 }
@@ -56,11 +58,11 @@ pub(in crate::commands) async fn create_one(
     start: bool,
 ) -> Result<Located, RequestError> {
     let names = vec![spec.name.clone()];
-    let request = new_instances(agent, policy, spec, names);
+    let request = new_instances(agent, policy, spec, names, start);
     let survey = survey(agent, hosts);
 
     let choose = |conflicts: &Conflicts| plan_one(&survey, &request, conflicts);
-    match Box::pin(create::one(agent, &agent.context, &request, start, choose)).await {
+    match Box::pin(create::one(agent, &agent.context, &request, choose)).await {
         Ok((host, instance)) => Ok(Located {
             agent: agent.for_host(host),
             instance,
