@@ -13,8 +13,8 @@ mod file_system;
 use std::io;
 use std::path::{Path, PathBuf};
 
-use sqlx::SqlitePool;
-use sqlx::migrate::{MigrateError, Migrator};
+use sqlx::migrate::{MigrateError, Migration, MigrationType, Migrator};
+use sqlx::{SqlSafeStr as _, SqlitePool};
 
 pub use file_system::journal_mode;
 
@@ -105,6 +105,9 @@ fn schema_too_new_message(
 
 /// Migrates an open database to the newest schema, backing it up first if the schema will change.
 ///
+/// `migrations` has the SQL that leads to each schema version, from version 1. A database records the checksum of
+/// each text that it has run, so a released one must never change.
+///
 /// `program` is this program's name and version. It is recorded for the error message of older programs.
 ///
 /// # Errors
@@ -112,14 +115,12 @@ fn schema_too_new_message(
 pub async fn upgrade(
     path: &Path,
     pool: &SqlitePool,
-    migrations: &Migrator,
+    migrations: &[&'static str],
     program: &str,
 ) -> Result<(), UpgradeError> {
-    let supported = migrations
-        .iter()
-        .map(|migration| migration.version)
-        .max()
-        .unwrap_or(0);
+    let migrator = migrator(migrations);
+    let supported = migrator.iter().last().map_or(0, |migration| migration.version);
+
     let read_error = |err| UpgradeError::Read {
         path: path.to_owned(),
         err,
@@ -138,7 +139,7 @@ pub async fn upgrade(
         Some(found) if found < supported => backups::create(path, pool, found).await?,
         Some(_) | None => {}
     }
-    migrations.run(pool).await.map_err(|err| match err {
+    migrator.run(pool).await.map_err(|err| match err {
         MigrateError::Execute(err) | MigrateError::ExecuteMigration(err, _) if is_disk_full(&err, path) => {
             UpgradeError::DiskFull {
                 path: path.to_owned(),
@@ -154,6 +155,14 @@ pub async fn upgrade(
         let _best_effort = record_writer(pool, supported, program).await;
     }
     Ok(())
+}
+
+fn migrator(migrations: &[&'static str]) -> Migrator {
+    let numbered = (1..).zip(migrations).map(|(version, sql)| {
+        let description = format!("schema version {version}");
+        Migration::new(version, description.into(), MigrationType::Simple, sql.into_sql_str(), false)
+    });
+    Migrator::with_migrations(numbered.collect())
 }
 
 /// Returns the schema version, or `None` for a new database.

@@ -6,7 +6,6 @@ use std::path::Path;
 
 use database::{UpgradeError, upgrade};
 use sqlx::SqlitePool;
-use sqlx::migrate::{Migration, MigrationType, Migrator};
 use sqlx::sqlite::{SqliteConnectOptions, SqliteJournalMode};
 
 const STATEMENTS: [&str; 6] = [
@@ -17,22 +16,6 @@ const STATEMENTS: [&str; 6] = [
     "ALTER TABLE pets ADD COLUMN owner TEXT",
     "ALTER TABLE pets ADD COLUMN food TEXT",
 ];
-
-/// Returns the migrations of a program with this schema version.
-fn migrator(version: usize) -> Migrator {
-    let statements = (1..).zip(STATEMENTS).take(version);
-    let migrations = statements.map(|(version, sql)| {
-        let name = format!("change {version}");
-        Migration::new(
-            version,
-            name.into(),
-            MigrationType::Simple,
-            sqlx::SqlSafeStr::into_sql_str(sql),
-            false,
-        )
-    });
-    Migrator::with_migrations(migrations.collect())
-}
 
 async fn open(path: &Path) -> SqlitePool {
     let options = SqliteConnectOptions::new()
@@ -45,7 +28,7 @@ async fn open(path: &Path) -> SqlitePool {
 async fn open_and_upgrade(path: &Path, version: usize) -> Result<SqlitePool, UpgradeError> {
     let pool = open(path).await;
     let name = format!("pets 0.{version}");
-    upgrade(path, &pool, &migrator(version), &name).await?;
+    upgrade(path, &pool, &STATEMENTS[..version], &name).await?;
     Ok(pool)
 }
 

@@ -29,6 +29,21 @@ pub use usage::{USAGE_RETENTION, UsageSample};
 /// Name of the database file in the data directory.
 pub const FILE_NAME: &str = "millpond.sqlite";
 
+/// The SQL of each schema version, in order.
+const MIGRATIONS: &[&str] = &[
+    include_str!("migrations/0001_machines.sql"),
+    include_str!("migrations/0002_settings.sql"),
+    include_str!("migrations/0003_activity.sql"),
+    include_str!("migrations/0004_usage.sql"),
+    include_str!("migrations/0005_draining.sql"),
+    include_str!("migrations/0006_whereabouts.sql"),
+    include_str!("migrations/0007_last_seen.sql"),
+    include_str!("migrations/0008_templates.sql"),
+    include_str!("migrations/0009_service_changes.sql"),
+    include_str!("migrations/0010_import_requests.sql"),
+    include_str!("migrations/0011_shared_records.sql"),
+];
+
 /// Program name and version recorded in the database.
 const WRITER_NAME: &str = concat!("Millpond ", env!("CARGO_PKG_VERSION"));
 
@@ -114,7 +129,7 @@ impl History {
         upgrade(
             &path,
             &pool,
-            &sqlx::migrate!("src/history/migrations"),
+            MIGRATIONS,
             WRITER_NAME,
         )
         .await?;

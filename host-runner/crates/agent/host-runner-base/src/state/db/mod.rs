@@ -43,6 +43,13 @@ use self::row::read_row;
 use crate::sys::clock::now;
 
 const FILE_NAME: &str = "ledger.sqlite";
+/// The SQL of each schema version, in order.
+const MIGRATIONS: &[&str] = &[
+    include_str!("migrations/0001_instances.sql"),
+    include_str!("migrations/0002_kept_for_life.sql"),
+    include_str!("migrations/0003_snapshots.sql"),
+];
+
 /// Name and version of this program, recorded with schema upgrades.
 const PROGRAM: &str = concat!("host-runner ", env!("CARGO_PKG_VERSION"));
 
@@ -151,7 +158,7 @@ impl InstanceDb {
             .connect_with(options)
             .await
             .map_err(|err| Self::open_error(path, err))?;
-        upgrade(path, &pool, &sqlx::migrate!("./migrations"), PROGRAM)
+        upgrade(path, &pool, MIGRATIONS, PROGRAM)
             .await
             .map_err(InstanceDbError::Upgrade)?;
         Ok(Self {
