@@ -9,8 +9,6 @@ use api::{
 use host_runner_base::storage::disks::{Disk, DiskReader};
 use hyper::{Method, StatusCode};
 use serde_json::{Value, json};
-use sqlx::sqlite::SqliteConnectOptions;
-use sqlx::{Connection as _, SqliteConnection};
 use uuid::Uuid;
 
 use crate::console::Console;
@@ -165,22 +163,12 @@ impl Fixture {
         }
     }
 
-    async fn execute(&self, statement: String) {
-        let options = SqliteConnectOptions::new().filename(self.agent.state_dir().join("ledger.sqlite"));
-        let mut db = SqliteConnection::connect_with(&options).await.unwrap();
-        sqlx::query(sqlx::AssertSqlSafe(statement))
-            .execute(&mut db)
-            .await
-            .unwrap();
-        db.close().await.unwrap();
-    }
-
     /// Starts a move and returns when it has done the work of `phase`. The database then keeps the move from
     /// recording that, but not from being aborted.
     async fn start_move_and_hold(&self, storage: Option<&str>, phase: &str) {
         let phase_of = |row| format!("ifnull(json_extract({row}.intent, '$.disk_move.phase'), '')");
         let (old, new) = (phase_of("OLD"), phase_of("NEW"));
-        self.execute(format!(
+        self.agent.execute_sql(&format!(
             "CREATE TRIGGER hold BEFORE UPDATE ON instances WHEN {old} = '{phase}' AND {new} NOT IN ('{phase}', 'aborting') \
              BEGIN SELECT RAISE(ABORT, 'held'); END"
         ))
@@ -195,7 +183,7 @@ impl Fixture {
     }
 
     async fn proceed(&self) {
-        self.execute("DROP TRIGGER hold".to_owned()).await;
+        self.agent.execute_sql("DROP TRIGGER hold").await;
     }
 
     async fn nas_status(&self) -> Storage {

@@ -420,6 +420,42 @@ mod long {
         assert!(read_note(&agent, id).await.contains("second moment"));
     }
 
+    /// Otherwise a power cut just after the start would load the same memory over newer disks.
+    #[tokio::test]
+    async fn guest_runs_from_saved_memory_only_once_that_is_recorded_as_spent() {
+        let mut agent = TestAgent::start(AgentOptions::with_tiny_image()).await;
+        let (id, mut console) = boot_with_disk(&agent, "thinker").await;
+        console.run("echo in mind >/thought").await;
+        let snapshot = take_snapshot_with(&agent, id, json!({ "name": "then", "memory": true })).await;
+        drop(console);
+
+        let hold = "CREATE TRIGGER hold BEFORE UPDATE ON instances \
+                    WHEN json_extract(OLD.intent, '$.remember') IS NOT NULL \
+                    AND json_extract(NEW.intent, '$.remember') IS NULL \
+                    BEGIN SELECT RAISE(ABORT, 'held'); END";
+        agent.execute_sql(hold).await;
+        let log_start = agent.log().len();
+        let response = call_snapshot_api(&agent, Method::POST, id, snapshot.id, "/revert", "").await;
+        response.expect::<Instance>(StatusCode::ACCEPTED);
+        let log = eventually("the record is held", BOOT_TIMEOUT, async || {
+            let log = agent.log().split_off(log_start);
+            log.contains("reconcile step failed").then_some(log)
+        });
+        let log = log.await;
+        assert!(!log.contains("resumed the guest"), "{log}");
+
+        // An agent that dies between the record and the start leaves a paused guest, which the next one resumes.
+        agent.sigkill();
+        agent.execute_sql("DROP TRIGGER hold").await;
+        let spend = "UPDATE instances SET intent = json_remove(intent, '$.remember')";
+        agent.execute_sql(spend).await;
+        agent.launch().await;
+
+        agent.wait_until_ready(id).await;
+        let mut console = Console::open_shell(&agent, id).await;
+        assert!(console.run("cat /thought").await.contains("in mind"));
+    }
+
     #[tokio::test]
     async fn memory_snapshot_can_be_resumed_repeatedly() {
         let agent = TestAgent::start(AgentOptions::with_tiny_image()).await;

@@ -22,6 +22,8 @@ use hyper::client::conn::http1;
 use hyper::{Method, Request, Response, StatusCode};
 use hyper_util::rt::TokioIo;
 use serde::de::DeserializeOwned;
+use sqlx::sqlite::SqliteConnectOptions;
+use sqlx::{Connection as _, SqliteConnection};
 pub use support::guest_cgroups;
 use support::kill_guests;
 use tokio::net::UnixStream;
@@ -173,6 +175,15 @@ impl TestAgent {
 
     pub fn log(&self) -> String {
         std::fs::read_to_string(self.log_path()).unwrap_or_default()
+    }
+
+    /// Runs a statement on the instance database, behind the agent's back.
+    pub async fn execute_sql(&self, statement: &str) {
+        let options = SqliteConnectOptions::new().filename(self.state_dir().join("ledger.sqlite"));
+        let mut db = SqliteConnection::connect_with(&options).await.unwrap();
+        let query = sqlx::query(sqlx::AssertSqlSafe(statement));
+        query.execute(&mut db).await.unwrap();
+        db.close().await.unwrap();
     }
 
     pub fn pid(&self) -> u32 {

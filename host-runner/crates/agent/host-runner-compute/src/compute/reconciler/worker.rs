@@ -1075,12 +1075,8 @@ impl InstanceWorker {
                 "cannot connect the migrated instance to the network yet"
             );
         }
-        if record.intent.suspended_to.is_some() {
-            // Clear this first: the saved memory is stale as soon as the guest runs.
-            let clear_suspended = |record: &mut InstanceRecord| record.intent.suspended_to = None;
-            let cleared = self.context.registry.update(self.id, clear_suspended).await;
-            cleared.map_err(|error| error.to_api())?;
-        }
+
+        self.spend_saved_memory(record).await?;
 
         // The record changes after the guest has resumed. If the agent exits in between, the next pass
         // resumes it again.
@@ -1089,19 +1085,43 @@ impl InstanceWorker {
             guest.resume().await.map_err(|error| error.to_api())?;
         }
         tracing::info!(has_migrated, "resumed the guest");
-        if has_migrated || record.intent.resume_from.is_some() {
-            let finish_resume = |record: &mut InstanceRecord| {
-                (record.intent.incoming_migration, record.intent.resume_from) = (None, None);
+
+        if has_migrated {
+            let finish = |record: &mut InstanceRecord| {
+                record.intent.incoming_migration = None;
                 if let Some(launch) = &mut record.launch {
                     launch.started_at.get_or_insert_with(clock::now);
                 }
             };
-            let finished = self.context.registry.update(self.id, finish_resume).await;
+            let finished = self.context.registry.update(self.id, finish).await;
             finished.map_err(|error| error.to_api())?;
+        }
+        if has_migrated || record.intent.resume_from.is_some() {
             self.context.network.request_reconcile();
         }
+        Ok(())
+    }
 
-        if let Some(memory) = record.intent.resume_from.filter(|_| has_migrated) {
+    /// Records that no launch may load the guest's saved memory again.
+    ///
+    /// This must be on disk before the guest runs. From its first write the memory no longer matches the disks, and
+    /// loading it after a power cut would corrupt their file systems.
+    async fn spend_saved_memory(&self, record: &InstanceRecord) -> Result<(), ApiError> {
+        let intent = &record.intent;
+        if intent.suspended_to.is_none() && intent.resume_from.is_none() {
+            return Ok(());
+        }
+
+        let spend = |record: &mut InstanceRecord| {
+            (record.intent.suspended_to, record.intent.resume_from) = (None, None);
+            if let Some(launch) = &mut record.launch {
+                launch.started_at.get_or_insert_with(clock::now);
+            }
+        };
+        let spent = self.context.registry.update(self.id, spend).await;
+        spent.map_err(|error| error.to_api())?;
+
+        if let Some(memory) = intent.resume_from.filter(|_| intent.incoming_migration.is_some()) {
             // The memory file arrived with the migration and belongs to no snapshot.
             let (files, id) = (self.context.files.clone(), self.id);
             let removed = disk_steps::run_disk_io(move || files.remove_memory(id, memory)).await;

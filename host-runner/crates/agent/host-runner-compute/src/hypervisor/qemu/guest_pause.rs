@@ -19,8 +19,8 @@ const LOCK_RETRY: Retry = Retry::attempts(100, Duration::from_millis(10));
 /// Coordinates [`Qmp::with_guest_paused`] with the reconciler, which has its own QMP connection.
 #[derive(Debug)]
 pub struct PauseMarker {
-    /// Exists while the guest may be paused by `with_guest_paused`. Without the lock, that pause was abandoned,
-    /// for example by a killed agent, and the reconciler ends it.
+    /// Exists while the guest may be paused by `with_guest_paused`, or after its memory was restored. Without the
+    /// lock, no task will end that pause, for example because the agent was killed, so the reconciler does.
     marker: PathBuf,
     /// Locked while commands rely on a paused guest, and while the reconciler resumes one.
     lock: PathBuf,
@@ -64,6 +64,10 @@ impl PauseMarker {
         Ok(file)
     }
 
+    pub fn set(&self) -> Result<(), FileError> {
+        write_private(&self.marker, b"")
+    }
+
     pub fn clear(&self) -> Result<(), FileError> {
         remove_file_if_exists(&self.marker)
     }
@@ -82,7 +86,7 @@ impl Qmp {
         if self.status().await? != QemuRunState::Healthy(GuestStatus::Running) {
             return self.with_timeout(timeout, commands).await;
         }
-        write_private(&marker.marker, b"")?;
+        marker.set()?;
         tracing::info!(purpose, "pausing the guest briefly");
         let outcome = self.with_timeout(timeout, async |qmp| {
             // `stop` returns only after all requests in flight have completed.

@@ -876,6 +876,9 @@ impl Guest for QemuGuest {
     }
 
     async fn restore_memory(&mut self, memory: &Path) -> Result<(), HypervisorError> {
+        // The record forgets the memory before the guest runs. Only the marker then says that it is to be resumed.
+        self.pause_marker.set()?;
+
         let result = self.qmp().await?.restore_memory(memory).await;
         self.disconnect_on_timeout(result)
     }
