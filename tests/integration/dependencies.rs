@@ -233,6 +233,36 @@ fn workspace_crates_have_only_allowed_dependencies() {
 }
 
 #[test]
+fn crates_use_only_their_own_group_and_the_shared_one() {
+    let metadata = workspace_metadata();
+    let group_of = |name: &str| {
+        let package = metadata
+            .packages
+            .iter()
+            .find(|package| package.name.as_str() == name);
+        package?.manifest_path.ancestors().nth(2)?.file_name()
+    };
+
+    // The clients are not checked, because the CLI also inspects a host with the agent's code.
+    for group in ["agent", "guest", "shared"] {
+        let members: Vec<_> = (ALLOWED_DEPENDENCIES.iter())
+            .filter(|(name, _)| group_of(name) == Some(group))
+            .collect();
+        assert!(!members.is_empty(), "no crate is in the group {group}");
+
+        for (name, dependencies) in members {
+            for dependency in *dependencies {
+                let allowed = [Some(group), Some("shared")];
+                assert!(
+                    allowed.contains(&group_of(dependency)),
+                    "{name} must not depend on {dependency}"
+                );
+            }
+        }
+    }
+}
+
+#[test]
 fn large_libraries_stay_in_their_crates() {
     let metadata = workspace_metadata();
 
