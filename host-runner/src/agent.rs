@@ -75,6 +75,7 @@ use crate::sys::fs::FileError;
 use crate::sys::lockfile;
 use crate::sys::paths::AgentPaths;
 use crate::sys::runtime_dir::RuntimeDir;
+use crate::sys::spawn::SpawnBoxed as _;
 use crate::sys::steady_clock;
 use crate::sys::unsaved_state;
 use crate::updates::{HostUpdater, UpdateCoordinator};
@@ -209,8 +210,8 @@ async fn start(
 ) -> Result<(axum::Router, RunningAgent), AgentError> {
     let paths = &config.paths;
     let (tasks, boot_id) = (TaskTracker::new(), boot_id()?);
-    tasks.spawn(unsaved_state::open(&paths.state_dir, &paths.runtime_dir, stop));
-    tasks.spawn(steady_clock::open(&paths.state_dir, &boot_id, stop));
+    tasks.spawn_boxed(unsaved_state::open(&paths.state_dir, &paths.runtime_dir, stop));
+    tasks.spawn_boxed(steady_clock::open(&paths.state_dir, &boot_id, stop));
     let (storage_pools, files) = open_storage(paths).await?;
     let images = Arc::new(ImageStore::open(&paths.state_dir)?);
     host::load_kvm_module().await;
@@ -239,7 +240,7 @@ async fn start(
         neighbours: NeighbourMemory::default(),
         occupancy: Arc::default(),
     });
-    tasks.spawn(Arc::clone(&admission).bind_stored_instances());
+    tasks.spawn_boxed(Arc::clone(&admission).bind_stored_instances());
     let network = start_network(config, &registry, &storage_pools, &tasks, stop);
     let services = Arc::new(ServiceRegistry::open(&paths.state_dir, host_info.tombstones()));
     let mesh = ClusterNetwork::new(paths, &host_info, &registry, &events, &network, &services)?;
@@ -445,7 +446,7 @@ fn build_api_state(
 
     let network = Arc::clone(&api.cluster_network);
     let metrics = server::metrics_router(api.clone());
-    tasks.spawn(listener_task.run(metrics, move || network.lan(), stop.clone()));
+    tasks.spawn_boxed(listener_task.run(metrics, move || network.lan(), stop.clone()));
     Ok(api)
 }
 
@@ -458,15 +459,15 @@ fn spawn_background_tasks(
     recycle_bin: Arc<RecycleBin>,
 ) {
     let (tasks, stop, admission) = (&api.tasks, &api.cancel, &api.instances.admission);
-    tasks.spawn(Arc::clone(&api.instances.task_log).run(stop.clone()));
+    tasks.spawn_boxed(Arc::clone(&api.instances.task_log).run(stop.clone()));
     spawn_health_monitor(config, api, storage_pools);
     if config.manages_pool_network() {
-        tasks.spawn(crate::network::set_up_interfaces(
+        tasks.spawn_boxed(crate::network::set_up_interfaces(
             config.keeps_offloads,
             stop.clone(),
         ));
     }
-    tasks.spawn(Arc::clone(&api.history).run(stop.clone()));
+    tasks.spawn_boxed(Arc::clone(&api.history).run(stop.clone()));
     let incidents = IncidentRecorder {
         log: Arc::clone(&api.incidents),
         mesh: Arc::clone(&api.cluster_network),
@@ -475,70 +476,70 @@ fn spawn_background_tasks(
         backups: Arc::clone(&api.backups),
         notifier: Arc::clone(&api.notifier),
     };
-    tasks.spawn(incidents.run(stop.clone()));
-    tasks.spawn(Arc::clone(&api.pool_notifier).run(stop.clone()));
-    tasks.spawn(run_sampling_loop(
+    tasks.spawn_boxed(incidents.run(stop.clone()));
+    tasks.spawn_boxed(Arc::clone(&api.pool_notifier).run(stop.clone()));
+    tasks.spawn_boxed(run_sampling_loop(
         Arc::clone(&api.usage),
         Arc::clone(&api.instances),
         Arc::clone(&api.events),
         stop.clone(),
     ));
-    tasks.spawn(run_recorder(
+    tasks.spawn_boxed(run_recorder(
         Arc::clone(&api.instances),
         api.usage_counters.clone(),
         stop.clone(),
     ));
-    tasks.spawn(Arc::clone(&api.instances).run_snapshot_schedules(stop.clone()));
-    tasks.spawn(crate::apps::run(
+    tasks.spawn_boxed(Arc::clone(&api.instances).run_snapshot_schedules(stop.clone()));
+    tasks.spawn_boxed(crate::apps::run(
         Arc::clone(&api.instances),
         Arc::clone(&api.users),
         Arc::clone(api.cluster_network.network()),
         Arc::clone(&api.vm_imports),
         stop.clone(),
     ));
-    tasks.spawn(crate::apps::ImagePreparer::new(&config.paths, &api.instances).run(stop.clone()));
-    tasks.spawn(Arc::clone(&api.names).run(stop.clone()));
-    tasks.spawn(crate::apps::watch(Arc::clone(&api.instances), stop.clone()));
-    tasks.spawn(Arc::clone(&admission.facts).run(stop.clone()));
-    tasks.spawn(run_purge_loop(
+    tasks.spawn_boxed(crate::apps::ImagePreparer::new(&config.paths, &api.instances).run(stop.clone()));
+    tasks.spawn_boxed(Arc::clone(&api.names).run(stop.clone()));
+    tasks.spawn_boxed(crate::apps::watch(Arc::clone(&api.instances), stop.clone()));
+    tasks.spawn_boxed(Arc::clone(&admission.facts).run(stop.clone()));
+    tasks.spawn_boxed(run_purge_loop(
         recycle_bin,
         Arc::clone(&api.instances.task_log),
         stop.clone(),
     ));
-    tasks.spawn(run_rbd_upkeep(admission.files.clone(), stop.clone()));
-    tasks.spawn(SavedStateCache::new(&config.paths.state_dir).prune_periodically(stop.clone()));
-    tasks.spawn(Arc::clone(storage_pools).run(
+    tasks.spawn_boxed(run_rbd_upkeep(admission.files.clone(), stop.clone()));
+    tasks.spawn_boxed(SavedStateCache::new(&config.paths.state_dir).prune_periodically(stop.clone()));
+    tasks.spawn_boxed(Arc::clone(storage_pools).run(
         Arc::clone(&admission.registry),
         admission.facts.current().id,
         stop.clone(),
     ));
-    tasks.spawn(Arc::clone(&api.replication).run(stop.clone()));
-    tasks.spawn(Registrar::start(
+    tasks.spawn_boxed(Arc::clone(&api.replication).run(stop.clone()));
+    tasks.spawn_boxed(Registrar::start(
         Arc::clone(&api.replication),
         &api.events,
         stop.clone(),
     ));
-    tasks.spawn(Arc::clone(&api.replication).run_replica_gc(stop.clone()));
-    tasks.spawn(Arc::clone(&api.replication).run_image_gc(stop.clone()));
-    tasks.spawn(Arc::clone(&api.plan_executor).run(stop.clone()));
-    tasks.spawn(Arc::clone(&api.pool_images).run(stop.clone()));
-    tasks.spawn(Arc::clone(&api.evacuator).run(stop.clone()));
-    tasks.spawn(Arc::clone(&api.updates).run(stop.clone()));
-    tasks.spawn(Arc::clone(&api.replacements).run(stop.clone()));
-    tasks.spawn(Arc::clone(&api.self_tester).run(stop.clone()));
-    tasks.spawn(Arc::clone(&api.ups).run(stop.clone()));
-    tasks.spawn(Arc::clone(&api.power).run(stop.clone()));
-    tasks.spawn(Arc::clone(&api.services).run(stop.clone()));
-    tasks.spawn(Arc::clone(&api.backups).run(stop.clone()));
-    tasks.spawn(Arc::clone(&api.backups).run_restore_tests(stop.clone()));
-    tasks.spawn(Arc::clone(&api.users).run_expiry(stop.clone()));
-    tasks.spawn(Arc::clone(&api.certificates).run(stop.clone()));
-    tasks.spawn(Arc::clone(&api.web_console).run(config.paths.clone(), stop.clone()));
-    tasks.spawn(Arc::clone(&api.vm_imports).run());
-    tasks.spawn(Arc::clone(&api.auto_balancer).run(stop.clone()));
+    tasks.spawn_boxed(Arc::clone(&api.replication).run_replica_gc(stop.clone()));
+    tasks.spawn_boxed(Arc::clone(&api.replication).run_image_gc(stop.clone()));
+    tasks.spawn_boxed(Arc::clone(&api.plan_executor).run(stop.clone()));
+    tasks.spawn_boxed(Arc::clone(&api.pool_images).run(stop.clone()));
+    tasks.spawn_boxed(Arc::clone(&api.evacuator).run(stop.clone()));
+    tasks.spawn_boxed(Arc::clone(&api.updates).run(stop.clone()));
+    tasks.spawn_boxed(Arc::clone(&api.replacements).run(stop.clone()));
+    tasks.spawn_boxed(Arc::clone(&api.self_tester).run(stop.clone()));
+    tasks.spawn_boxed(Arc::clone(&api.ups).run(stop.clone()));
+    tasks.spawn_boxed(Arc::clone(&api.power).run(stop.clone()));
+    tasks.spawn_boxed(Arc::clone(&api.services).run(stop.clone()));
+    tasks.spawn_boxed(Arc::clone(&api.backups).run(stop.clone()));
+    tasks.spawn_boxed(Arc::clone(&api.backups).run_restore_tests(stop.clone()));
+    tasks.spawn_boxed(Arc::clone(&api.users).run_expiry(stop.clone()));
+    tasks.spawn_boxed(Arc::clone(&api.certificates).run(stop.clone()));
+    tasks.spawn_boxed(Arc::clone(&api.web_console).run(config.paths.clone(), stop.clone()));
+    tasks.spawn_boxed(Arc::clone(&api.vm_imports).run());
+    tasks.spawn_boxed(Arc::clone(&api.auto_balancer).run(stop.clone()));
     if config.manages_pool_network() || rustix::process::geteuid().is_root() {
         let path = config.paths.runtime_dir.join(POOL_SOCKET);
-        tasks.spawn(serve_pool_api(
+        tasks.spawn_boxed(serve_pool_api(
             path,
             server::pool_api_router(api.clone()),
             stop.clone(),
@@ -572,7 +573,7 @@ fn spawn_health_monitor(config: &AgentConfig, api: &server::ApiState, storage_po
     };
     let health = health.with_upgrade_notice(&api.upgrade_notice, affected, tasks, stop);
     let health = health.with_peer_clocks(&api.cluster_network, tasks, stop);
-    tasks.spawn(
+    tasks.spawn_boxed(
         health
             .with_images(&api.pool_images)
             .with_ups(&api.ups)
@@ -587,15 +588,15 @@ fn spawn_cluster_tasks(config: &AgentConfig, api: &server::ApiState) {
     let (tasks, stop, mesh) = (&api.tasks, &api.cancel, &api.cluster_network);
 
     // The stores also follow the pool and apply its deletions in their rounds, so a host without peers needs them too.
-    tasks.spawn(Arc::clone(mesh).run_gossip(stop.clone()));
-    tasks.spawn(Arc::clone(mesh).run_record_gossip(stop.clone()));
-    tasks.spawn(Arc::clone(&api.users).run_gossip(stop.clone()));
-    tasks.spawn(Arc::clone(&api.users).run_revocations(stop.clone()));
+    tasks.spawn_boxed(Arc::clone(mesh).run_gossip(stop.clone()));
+    tasks.spawn_boxed(Arc::clone(mesh).run_record_gossip(stop.clone()));
+    tasks.spawn_boxed(Arc::clone(&api.users).run_gossip(stop.clone()));
+    tasks.spawn_boxed(Arc::clone(&api.users).run_revocations(stop.clone()));
 
     if config.manages_pool_network() {
-        tasks.spawn(Arc::clone(mesh).run_firewall_gossip(stop.clone()));
-        tasks.spawn(Arc::clone(mesh).run_tombstone_gossip(stop.clone()));
-        tasks.spawn(Arc::clone(mesh).run(server::peer_routers(api), stop.clone()));
+        tasks.spawn_boxed(Arc::clone(mesh).run_firewall_gossip(stop.clone()));
+        tasks.spawn_boxed(Arc::clone(mesh).run_tombstone_gossip(stop.clone()));
+        tasks.spawn_boxed(Arc::clone(mesh).run(server::peer_routers(api), stop.clone()));
     }
 }
 
@@ -622,9 +623,9 @@ fn start_ha(
     let ha = Arc::new(HaManager::new(&store, replication, leases));
     replication.set_ha_coordinator(Arc::<HaManager>::downgrade(&ha));
     if config.wants_pool_network {
-        tasks.spawn(store.run(stop.clone()));
-        tasks.spawn(Arc::clone(&ha).run_heartbeat(stop.clone()));
-        tasks.spawn(Arc::clone(&ha).run(stop.clone()));
+        tasks.spawn_boxed(store.run(stop.clone()));
+        tasks.spawn_boxed(Arc::clone(&ha).run_heartbeat(stop.clone()));
+        tasks.spawn_boxed(Arc::clone(&ha).run(stop.clone()));
     } else {
         ha.skip_heartbeats();
     }
@@ -646,7 +647,7 @@ fn start_network(
             .with_allowed_interfaces(&config.allowed_interfaces),
     );
     if config.manages_pool_network() {
-        tasks.spawn(Arc::clone(&network).run(stop.clone()));
+        tasks.spawn_boxed(Arc::clone(&network).run(stop.clone()));
     }
     network
 }

@@ -25,6 +25,7 @@ pub use self::edits::EditRunner;
 use crate::cluster::mesh::ClusterNetwork;
 use crate::state::tasks::TaskLog;
 use crate::sys::paths::AgentPaths;
+use crate::sys::spawn::SpawnBoxed as _;
 
 /// What an operation needs of the agent.
 #[derive(Debug, Clone)]
@@ -57,7 +58,7 @@ impl Environment {
     /// Runs an operation until the agent stops. Its record then remains, so the next agent resumes it.
     fn spawn(&self, operation: impl Future<Output = ()> + Send + 'static) {
         let until_stop = self.stop.clone().run_until_cancelled_owned(Box::pin(operation));
-        self.tasks.spawn(until_stop);
+        self.tasks.spawn_boxed(until_stop);
     }
 
     fn local_id(&self) -> Uuid {

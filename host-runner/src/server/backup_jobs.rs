@@ -12,6 +12,7 @@ use super::changes::Changes;
 use super::error::ErrorResponse;
 use super::extract::{PathId, RawBody, parse_json};
 use crate::backup::BackupError;
+use crate::sys::spawn::SpawnBoxed as _;
 
 type StatusResult = Result<Json<BackupStatus>, ErrorResponse>;
 
@@ -20,7 +21,7 @@ async fn apply(
     api: &ApiState,
     change: impl Future<Output = Result<(), BackupError>> + Send + 'static,
 ) -> StatusResult {
-    let result = api.tasks.spawn(change).await;
+    let result = api.tasks.spawn_boxed(change).await;
     let result = result.map_err(|error| ApiError::new(ErrorCode::Internal, error.to_string()))?;
     result.map_err(|error| error.to_api())?;
     Ok(Json(api.backups.status().await))

@@ -16,6 +16,7 @@ use super::error::ErrorResponse;
 use super::extract::{JsonBody, RawBody};
 use crate::backup::{self, BackupError};
 use crate::sys::blocking::spawn_blocking_thread;
+use crate::sys::spawn::SpawnBoxed as _;
 
 fn error_response(error: &BackupError) -> ErrorResponse {
     error.to_api().into()
@@ -32,7 +33,10 @@ pub async fn enable(
     let config = changes.apply_to(api.backups.host_job())?;
 
     let backups = Arc::clone(&api.backups);
-    let result = api.tasks.spawn(async move { backups.enable(config).await }).await;
+    let result = api
+        .tasks
+        .spawn_boxed(async move { backups.enable(config).await })
+        .await;
     let result = result.map_err(|error| ApiError::new(ErrorCode::Internal, error.to_string()))?;
     result.map_err(|error| error_response(&error))?;
     Ok(Json(api.backups.status().await))

@@ -15,6 +15,7 @@ use crate::cluster::mesh::PeerIdentity;
 use crate::monitoring::backup_changes::{BackupSettings, describe_weakened_locks};
 use crate::notifications::sanitize;
 use crate::state::tasks::requester;
+use crate::sys::spawn::SpawnBoxed as _;
 
 /// What a request may change, besides the notification settings.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -67,7 +68,7 @@ pub async fn notify_of_changes(State(api): State<ApiState>, request: Request, ne
         requester::current(),
         Box::pin(watch(api.clone(), subject, request, next)),
     );
-    api.tasks.spawn(watched).await.unwrap_or_else(|error| {
+    api.tasks.spawn_boxed(watched).await.unwrap_or_else(|error| {
         ErrorResponse::from(ApiError::new(ErrorCode::Internal, error.to_string())).into_response()
     })
 }

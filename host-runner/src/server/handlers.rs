@@ -29,6 +29,7 @@ use crate::host::{HostError, MergeConfigError};
 use crate::images::ImageError;
 use crate::sys::blocking::spawn_blocking_thread;
 use crate::sys::fs::FileError;
+use crate::sys::spawn::SpawnBoxed as _;
 
 type JsonResult<T> = Result<Json<T>, ErrorResponse>;
 pub(super) type InstanceResult = Result<(StatusCode, Json<Instance>), ErrorResponse>;
@@ -69,7 +70,7 @@ where
         drop(permit);
         output
     };
-    tasks.spawn(task).await
+    tasks.spawn_boxed(task).await
 }
 
 impl From<HostError> for ErrorResponse {

@@ -14,6 +14,7 @@ use tokio_util::task::TaskTracker;
 use super::AgentSocket;
 use super::caller::Caller;
 use crate::sys::http_server::{self, WriteTimeout};
+use crate::sys::spawn::SpawnBoxed as _;
 
 /// Limit on concurrent connections. Further clients wait in the socket's backlog.
 const CONNECTIONS_MAX: usize = 512;
@@ -46,7 +47,7 @@ pub async fn serve(mut socket: AgentSocket, router: Router, cancel: Cancellation
         match accepted {
             Ok(stream) => {
                 let (router, cancel, abort) = (router.clone(), cancel.clone(), abort.clone());
-                tasks.spawn(async move {
+                tasks.spawn_boxed(async move {
                     tokio::select! {
                         () = abort.cancelled() => {}
                         () = serve_connection(stream, router, cancel) => {}

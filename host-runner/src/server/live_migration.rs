@@ -13,6 +13,7 @@ use super::error::ErrorResponse;
 use super::extract::{JsonBody, PathId};
 use super::replication::run_detached;
 use super::upgrade;
+use crate::sys::spawn::SpawnBoxed as _;
 
 /// Buffer size for each direction of a migration stream.
 const STREAM_BUFFER_BYTES: usize = 1 << 20;
@@ -40,7 +41,7 @@ pub async fn open_stream(
     .await?;
     let upgraded = hyper::upgrade::on(&mut request);
     let cancel = api.cancel.clone();
-    api.tasks.spawn(async move {
+    api.tasks.spawn_boxed(async move {
         let proxy = async {
             let mut source = TokioIo::new(upgraded.await.map_err(std::io::Error::other)?);
             copy_bidirectional_with_sizes(

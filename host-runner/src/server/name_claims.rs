@@ -25,6 +25,7 @@ use super::extract::{JsonBody, parse_canonical_uuid, parse_json, read_operation_
 use super::instance_change::InstanceChange;
 use crate::compute::error::InstanceError;
 use crate::state::tasks::requester;
+use crate::sys::spawn::SpawnBoxed as _;
 
 /// The operations that can give an instance a name.
 static NAMING_OPERATIONS: [&Operation; 5] = [
@@ -107,7 +108,7 @@ pub async fn enforce(
         Ok::<_, ErrorResponse>(response)
     };
     let claimed = requester::scope(requester::current(), claimed).in_current_span();
-    tasks.spawn(claimed).await.map_err(InstanceError::from)?
+    tasks.spawn_boxed(claimed).await.map_err(InstanceError::from)?
 }
 
 /// Returns the instance that gets a new name through a request, and that name.

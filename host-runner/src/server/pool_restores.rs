@@ -16,6 +16,7 @@ use super::error::ErrorResponse;
 use super::extract::{JsonBody, RawBody};
 use super::hosted_backups::{OptionalPeer, calling_host};
 use crate::backup::{BackupError, HostReadiness};
+use crate::sys::spawn::SpawnBoxed as _;
 
 type Accepted<T> = Result<(StatusCode, Json<T>), ErrorResponse>;
 
@@ -24,7 +25,7 @@ async fn complete<T: Send + 'static>(
     api: &ApiState,
     work: impl Future<Output = Result<T, BackupError>> + Send + 'static,
 ) -> Result<T, ApiError> {
-    let result = api.tasks.spawn(work).await;
+    let result = api.tasks.spawn_boxed(work).await;
     result
         .map_err(|error| ApiError::new(ErrorCode::Internal, error.to_string()))?
         .map_err(|error| error.to_api())

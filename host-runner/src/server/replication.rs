@@ -18,6 +18,7 @@ use super::extract::{JsonBody, PathId, QueryParams, RawBody};
 use super::handlers::InstanceResult;
 use crate::replication::{ReplicationError, ReplicationManager};
 use crate::state::tasks::requester;
+use crate::sys::spawn::SpawnBoxed as _;
 
 /// An offer lists up to a thousand files and contains a complete instance spec.
 const OFFER_BYTES_MAX: usize = 4 * BODY_BYTES_MAX;
@@ -31,7 +32,7 @@ where
     Work: Future<Output = Result<T, ReplicationError>> + Send + 'static,
 {
     let work = requester::scope(requester::current(), work(Arc::clone(&api.replication)));
-    let result = api.tasks.spawn(work).await;
+    let result = api.tasks.spawn_boxed(work).await;
     let result = result.map_err(|error| ApiError::new(ErrorCode::Internal, error.to_string()))?;
     result.map_err(|error| ErrorResponse::from(error.to_api()))
 }

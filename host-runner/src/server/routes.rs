@@ -1,8 +1,13 @@
 //! Gives each operation of [`api::operations`] its handler.
 
+use std::sync::Arc;
+
 use api::operations::{self, Operation};
+use axum::extract::{Request, State};
 use axum::handler::Handler;
+use axum::response::Response;
 use axum::routing::{MethodFilter, MethodRouter, on};
+use futures::future::BoxFuture;
 
 use super::{
     ApiState, apps, audit, backup_files, backup_jobs, backup_targets, backups, batches, cluster_network,
@@ -16,10 +21,22 @@ use super::{
 
 pub type Route = (&'static Operation, MethodRouter<ApiState>);
 
-fn route<T: 'static>(operation: &'static Operation, handler: impl Handler<T, ApiState>) -> Route {
+type ErasedHandler = Arc<dyn Fn(Request, ApiState) -> BoxFuture<'static, Response> + Send + Sync>;
+
+/// Erases the handler's type, so that axum's services are compiled once, and not for each of the routes.
+fn route<T: 'static>(
+    operation: &'static Operation,
+    handler: impl Handler<T, ApiState, Future = BoxFuture<'static, Response>>,
+) -> Route {
+    let call = move |request, api| handler.clone().call(request, api);
+    erased_route(operation, Arc::new(call))
+}
+
+fn erased_route(operation: &'static Operation, handler: ErasedHandler) -> Route {
     // Only an extension method has no filter, and the table has none.
     let method = MethodFilter::try_from(operation.method.clone()).unwrap_or(MethodFilter::TRACE);
-    (operation, on(method, handler))
+    let call = move |State(api): State<ApiState>, request: Request| handler(request, api);
+    (operation, on(method, call))
 }
 
 macro_rules! routes {

@@ -17,6 +17,7 @@ use tokio::net::UnixStream;
 use super::ApiState;
 use super::error::ErrorResponse;
 use super::listener::ConnectionStream;
+use crate::sys::spawn::SpawnBoxed as _;
 
 /// Rejects a request that is not an upgrade to `protocol`. `endpoint` names the endpoint in the error.
 pub fn require(headers: &HeaderMap, protocol: &str, endpoint: &str) -> Result<(), ErrorResponse> {
@@ -71,7 +72,7 @@ pub fn spawn_session<F: Future<Output = ()> + Send>(
     let access_end = request.extensions_mut().remove::<AccessEnd>();
     let access_end = access_end.unwrap_or_else(|| AccessEnd::new(std::future::pending()));
     let (upgraded, cancel) = (hyper::upgrade::on(request), api.cancel.clone());
-    api.tasks.spawn(async move {
+    api.tasks.spawn_boxed(async move {
         match upgraded.await {
             Ok(upgraded) => tokio::select! {
                 () = cancel.cancelled() => {}

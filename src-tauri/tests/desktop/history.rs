@@ -258,7 +258,9 @@ async fn templates_of_schemas_9_and_10_are_kept() {
         let old_database = SqlitePool::connect_with(options).await.expect("create database");
         // Read as the releases read them, so that the checksums are theirs.
         let folder = std::path::Path::new("crates/millpond-backend/src/history/migrations");
-        let mut schema = sqlx::migrate::Migrator::new(folder).await.expect("read migrations");
+        let mut schema = sqlx::migrate::Migrator::new(folder)
+            .await
+            .expect("read migrations");
         schema.migrations.to_mut().retain(|step| step.version <= version);
         schema.run(&old_database).await.expect("create the old schema");
         let template = r#"{"id":"own-1","title":"网站","name_prefix":"web","catalogue":null,"spec":{"name":"","image":"debian-13","vcpus":2,"memory_mib":512}}"#;

@@ -45,6 +45,7 @@ use crate::storage::pools::{StoragePools, StorageStatus};
 use crate::sys::clock::now;
 use crate::sys::log_buffer::errors_in_last_day;
 use crate::sys::periodic::Periodic;
+use crate::sys::spawn::SpawnBoxed as _;
 use crate::sys::state_file::set_aside_files;
 use crate::ups::UpsMonitor;
 use crate::users::UserManager;
@@ -174,7 +175,7 @@ impl HealthMonitor {
         cancel: &CancellationToken,
     ) -> Self {
         let (problems, clock) = watch::channel(Vec::new());
-        tasks.spawn(peer_clocks::run(Arc::clone(network), problems, cancel.clone()));
+        tasks.spawn_boxed(peer_clocks::run(Arc::clone(network), problems, cancel.clone()));
         Self {
             clock: Some(clock),
             ..self
@@ -185,7 +186,7 @@ impl HealthMonitor {
     #[must_use]
     pub fn with_disks(self, monitor: DiskMonitor, tasks: &TaskTracker, cancel: &CancellationToken) -> Self {
         let (problems, failing_disks) = watch::channel(Vec::new());
-        tasks.spawn(monitor.run(problems, cancel.clone()));
+        tasks.spawn_boxed(monitor.run(problems, cancel.clone()));
         Self {
             failing_disks: Some(failing_disks),
             ..self
@@ -202,7 +203,7 @@ impl HealthMonitor {
         cancel: &CancellationToken,
     ) -> Self {
         let (problems, upgrade_notice) = watch::channel(Vec::new());
-        tasks.spawn(Arc::clone(notice).run(objects, problems, cancel.clone()));
+        tasks.spawn_boxed(Arc::clone(notice).run(objects, problems, cancel.clone()));
         Self {
             upgrade_notice: Some(upgrade_notice),
             ..self

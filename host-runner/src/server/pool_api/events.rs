@@ -27,6 +27,7 @@ use super::{PoolApi, redaction};
 use crate::server::error::ErrorResponse;
 use crate::server::events::{KEEP_ALIVE_INTERVAL, acquire_stream_permit};
 use crate::sys::http_server;
+use crate::sys::spawn::SpawnBoxed as _;
 
 /// Interval for discovering new hosts and retrying unreachable ones.
 const POLL_INTERVAL: Duration = Duration::from_secs(2);
@@ -47,7 +48,7 @@ impl PoolApi {
         let permit = (own, acquire_stream_permit(&self.api)?);
         let (sender, mut receiver) = mpsc::channel(QUEUE_CAPACITY);
         let (pool_api, reader) = (self.clone(), principal.clone());
-        self.api.tasks.spawn(async move {
+        self.api.tasks.spawn_boxed(async move {
             tokio::select! {
                 () = pool_api.api.cancel.cancelled() => {}
                 () = sender.closed() => {}

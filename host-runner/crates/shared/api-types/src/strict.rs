@@ -2,7 +2,7 @@
 //! the instance database. Unknown fields are rejected by name, so that a caller never assumes that they took
 //! effect.
 
-use input::json::{LenientValue, ValueError};
+use input::json::{LenientValue, Mismatch, Path};
 use serde::de::DeserializeOwned;
 
 /// The input is not valid JSON of the expected shape.
@@ -20,43 +20,43 @@ pub struct Malformed {
 /// # Errors
 /// Fails on invalid JSON, and on a missing, mistyped, duplicate or unknown field.
 pub fn from_slice<T: DeserializeOwned>(text: &[u8]) -> Result<T, Malformed> {
+    let document = parse(text)?;
+    match document.read() {
+        Ok((value, None)) => Ok(value),
+        Ok((_, Some(ignored))) => Err(unknown_field(&ignored)),
+        Err(mismatch) => Err(mismatch.into()),
+    }
+}
+
+fn parse(text: &[u8]) -> Result<LenientValue, Malformed> {
     let without_field = |reason: String| Malformed { field: None, reason };
     let text = input::text::decode(text.to_vec()).map_err(|error| without_field(error.to_string()))?;
-    let document = LenientValue::parse(&text).map_err(|error| without_field(error.to_string()))?;
-    let mut track = serde_path_to_error::Track::new();
-    let mut unknown = None;
-    let tracked = serde_path_to_error::Deserializer::new(document, &mut track);
-    let result = serde_ignored::deserialize(tracked, |path| {
-        unknown.get_or_insert_with(|| path.to_string());
-    });
-    let value = result.map_err(|ValueError { field, message }| {
-        let path = track.path();
-        let is_nested = path.iter().next().is_some();
-        Malformed {
-            field: field.or_else(|| last_field(&path.to_string())),
-            reason: if is_nested {
-                format!("{path}: {message}")
-            } else {
-                message
-            },
-        }
-    })?;
-    match unknown {
-        None => Ok(value),
-        Some(path) => Err(Malformed {
-            field: last_field(&path),
-            reason: format!("unknown field `{path}`"),
-        }),
+    LenientValue::parse(&text).map_err(|error| without_field(error.to_string()))
+}
+
+fn unknown_field(path: &Path<'_>) -> Malformed {
+    Malformed {
+        field: last_field(path),
+        reason: format!("unknown field `{path}`"),
+    }
+}
+
+impl From<Mismatch<'_>> for Malformed {
+    fn from(Mismatch { path, error }: Mismatch<'_>) -> Self {
+        let reason = if path.is_root() {
+            error.message
+        } else {
+            format!("{path}: {}", error.message)
+        };
+        let field = error.field.or_else(|| last_field(&path));
+        Self { field, reason }
     }
 }
 
 /// Returns the last field name of a path such as `spec.ports[0].guest`, unless it is too long to report.
-fn last_field(path: &str) -> Option<String> {
-    let field = path
-        .rsplit('.')
-        .find(|part| !part.is_empty() && !part.starts_with(|c: char| c.is_ascii_digit() || c == '['))?;
-    let field = field.split('[').next()?;
-    (!field.is_empty() && field.len() <= 64).then(|| field.to_owned())
+fn last_field(path: &Path<'_>) -> Option<String> {
+    let field = path.last_name().filter(|field| (1..=64).contains(&field.len()));
+    field.map(str::to_owned)
 }
 
 #[cfg(test)]

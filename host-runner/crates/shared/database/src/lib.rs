@@ -160,7 +160,13 @@ pub async fn upgrade(
 fn migrator(migrations: &[&'static str]) -> Migrator {
     let numbered = (1..).zip(migrations).map(|(version, sql)| {
         let description = format!("schema version {version}");
-        Migration::new(version, description.into(), MigrationType::Simple, sql.into_sql_str(), false)
+        Migration::new(
+            version,
+            description.into(),
+            MigrationType::Simple,
+            sql.into_sql_str(),
+            false,
+        )
     });
     Migrator::with_migrations(numbered.collect())
 }

@@ -126,13 +126,7 @@ impl History {
                 path: path.clone(),
                 err,
             })?;
-        upgrade(
-            &path,
-            &pool,
-            MIGRATIONS,
-            WRITER_NAME,
-        )
-        .await?;
+        upgrade(&path, &pool, MIGRATIONS, WRITER_NAME).await?;
         Ok(Self { pool })
     }
 

@@ -26,17 +26,22 @@ pub fn spawn_blocking_thread<T: Send + 'static>(
     work: impl FnOnce() -> T + Send + 'static,
 ) -> BlockingTask<T> {
     let (sender, receiver) = oneshot::channel();
-    let span = tracing::Span::current();
-    let work = move || {
-        let _in_span = span.entered();
+    let thread = spawn_thread(Box::new(move || {
         // The caller may have dropped the receiver.
         let _sent = sender.send(work());
-    };
-    let thread = Builder::new().name("blocking".to_owned()).spawn(work);
-    let thread = thread
-        .inspect_err(|error| tracing::error!(%error, "cannot spawn a thread for a blocking task"))
-        .ok();
+    }));
     BlockingTask { receiver, thread }
+}
+
+/// Takes a box, so that the start of a thread is compiled once, and not for each of the hundreds of callers.
+fn spawn_thread(work: Box<dyn FnOnce() + Send>) -> Option<JoinHandle<()>> {
+    let span = tracing::Span::current();
+    let thread = Builder::new()
+        .name("blocking".to_owned())
+        .spawn(move || span.in_scope(work));
+    thread
+        .inspect_err(|error| tracing::error!(%error, "cannot spawn a thread for a blocking task"))
+        .ok()
 }
 
 impl<T> BlockingTask<T> {

@@ -22,6 +22,7 @@ pub mod process_stat;
 pub mod runtime_dir;
 pub mod socket;
 pub mod sparse;
+pub mod spawn;
 pub mod state_file;
 pub mod steady_clock;
 pub(crate) mod subprocess;

@@ -6,6 +6,7 @@
 
 mod lenient_value;
 mod location;
+mod reader;
 mod syntax;
 mod value_error;
 
@@ -14,6 +15,8 @@ use std::fmt;
 use serde::de::DeserializeOwned;
 
 pub use lenient_value::LenientValue;
+pub use location::Path;
+pub use reader::Mismatch;
 pub use syntax::SyntaxError;
 pub use value_error::ValueError;
 
@@ -72,15 +75,14 @@ pub fn from_str<T: DeserializeOwned>(text: &str) -> Result<T, JsonError> {
 
 fn parse_lenient<T: DeserializeOwned>(text: &str) -> Result<T, JsonError> {
     let document = LenientValue::parse(text)?;
-    serde_path_to_error::deserialize(document).map_err(|err| {
-        let segments = err.path().iter();
-        let path = location::format_path(segments);
-        JsonError::Value {
-            line: location::line_of(text, err.path()),
-            path,
-            error: err.into_inner(),
-        }
-    })
+    match document.read() {
+        Ok((value, _ignored)) => Ok(value),
+        Err(Mismatch { path, error }) => Err(JsonError::Value {
+            line: path.line_in(text),
+            path: path.to_string(),
+            error,
+        }),
+    }
 }
 
 #[cfg(test)]
@@ -237,7 +239,7 @@ mod tests {
                 "line 2, nmae: unknown field `nmae`; did you mean `name`?",
             ),
             ("\"awake\": true,", "", "line 1: missing field `awake`"),
-            ("\"awake\"", "\"name\"", "line 1: duplicate field `name`"),
+            ("\"awake\"", "\"name\"", "line 1, name: duplicate field `name`"),
             (
                 "\"threads\": 4",
                 "\"threads\": \"x\"",

@@ -33,9 +33,11 @@ impl ValueError {
     }
 
     /// Rewords a missing-field error if the field was present but `null`.
-    pub(super) fn with_null_fields(self, null_fields: &[String]) -> Self {
+    pub(super) fn with_null_fields(self, null_fields: &[&str]) -> Self {
         match self.field {
-            Some(field) if null_fields.contains(&field) && self.message == missing_field_message(&field) => {
+            Some(field)
+                if null_fields.contains(&field.as_str()) && self.message == missing_field_message(&field) =>
+            {
                 let message = format!("required field `{field}` is null");
                 Self::for_field(&field, message)
             }
