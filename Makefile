@@ -19,8 +19,13 @@ export MALLOC_CONF ?= thp:always,metadata_thp:always
 LINT_WHILE_BUILDING ?=
 # All debug builds select the same packages and features, so that each crate is compiled once. They omit the optimal
 # solver, which alone takes 15 minutes.
-DEBUG := --locked --workspace --no-default-features \
+DEBUG = --locked --workspace --no-default-features $(SYSTEM_TEST_PROFILE) \
 	--features millpond/window,millpond/web-console,millpond/dev-server$(if $(LINT_WHILE_BUILDING), --features tests/bench)
+# A newcomer's targets do without it, except in CI, which builds only once.
+SYSTEM_TEST_PROFILE = --config host-runner/tools/system-tests.toml
+ifeq ($(LINT_WHILE_BUILDING),)
+run dev demo test: SYSTEM_TEST_PROFILE =
+endif
 DEBUG_CARGO = env RUSTC_WORKSPACE_WRAPPER='$(CURDIR)/host-runner/tools/$(if $(LINT_WHILE_BUILDING),clippy,rustc)-wrapper' $(CARGO)
 # The example gives the dependencies the features that the tests need.
 BUILD_APP = $(DEBUG_CARGO) build $(DEBUG) --example test-features --bin host-runner --bin microvm --bin millpond-init --bin millpond
