@@ -17,10 +17,12 @@ export MALLOC_CONF ?= thp:always,metadata_thp:always
 
 # CI sets this, so that its one build is also the run of clippy. Elsewhere no lint fails a build.
 LINT_WHILE_BUILDING ?=
+# What only the checks need: the benchmarks, and the generator of the UI's types.
+CHECKED_FEATURES := --features tests/bench,millpond/typescript,practice/typescript
 # All debug builds select the same packages and features, so that each crate is compiled once. They omit the optimal
 # solver, which alone takes 15 minutes.
 DEBUG = --locked --workspace --no-default-features $(SYSTEM_TEST_PROFILE) \
-	--features millpond/window,millpond/web-console,millpond/dev-server$(if $(LINT_WHILE_BUILDING), --features tests/bench)
+	--features millpond/window,millpond/web-console,millpond/dev-server$(if $(LINT_WHILE_BUILDING), $(CHECKED_FEATURES))
 # A newcomer's targets do without it, except in CI, which builds only once.
 SYSTEM_TEST_PROFILE = --config host-runner/tools/system-tests.toml
 ifeq ($(LINT_WHILE_BUILDING),)
@@ -81,7 +83,7 @@ SECONDS ?= 60
 # For `make lab`: the command to run on the lab host.
 CMD ?= $(BUILT)/debug/host-runner --state-dir /run/state --runtime-dir /run/agent doctor
 
-.PHONY: help setup run practice manual package-local package package-windows opentofu-provider dev demo gallery test test-system test-long test-opentofu test-install test-arm-host test-real-hosts soak release-check check format chaos sequences lab bench fuzz clean
+.PHONY: help setup run practice manual package-local package package-windows opentofu-provider dev demo gallery test test-system test-long test-opentofu test-install test-arm-host test-real-hosts soak release-check check format generate chaos sequences lab bench fuzz clean
 
 # Runs tests, reports skipped ones, and fails on leaked processes. Most tests spend half their time waiting for guests and timeouts.
 RUN_TESTS = $(BUILT)/debug/run-tests
@@ -315,7 +317,7 @@ check: ## Check formatting, lints and types without running tests
 	} &
 	status=0
 	for targets in --all-targets '$(SYSTEM_TESTS)'; do
-		$(if $(LINT_WHILE_BUILDING),$(DEBUG_CARGO) build $(DEBUG) $$targets,$(CARGO) clippy $(DEBUG) --features tests/bench $$targets -- -D warnings) || status=$$?
+		$(if $(LINT_WHILE_BUILDING),$(DEBUG_CARGO) build $(DEBUG) $$targets,$(CARGO) clippy $(DEBUG) $(CHECKED_FEATURES) $$targets -- -D warnings) || status=$$?
 	done
 	wait $$!
 	[ $$status = 0 ]
@@ -324,6 +326,13 @@ format: ## Format the Rust and TypeScript code
 	$(CARGO) fmt --all
 	$(CARGO) fmt --manifest-path $(PROVIDER_DIR)/Cargo.toml
 	npm --prefix ui run --silent format
+
+generate: ## Write the generated files anew: the UI's types, the API's schemas and the command reference
+	host-runner/tools/setup.sh test
+	$(DEBUG_CARGO) build $(DEBUG) $(CHECKED_FEATURES) --bin host-runner --example test-features
+	$(BUILT)/debug/host-runner openapi >host-runner/docs/openapi.json
+	$(BUILT)/debug/host-runner pool schema >host-runner/docs/inventory.schema.json
+	UPDATE_GENERATED=1 $(NEXTEST) $(CHECKED_FEATURES) --tests -E 'test(committed_typescript_) | test(cli_reference_)'
 
 chaos: ## Fail the hosts of a real pool in turn and check that an instance never runs twice or loses a write: make chaos [SEEDS=10] [FROM=1] [JOBS=3]
 	host-runner/tools/setup.sh test-long

@@ -110,7 +110,7 @@ mod tests {
         let committed = std::fs::read_to_string(path).unwrap_or_default();
         assert!(
             committed == document().unwrap(),
-            "docs/openapi.json is out of date; run `cargo run -p host-runner -- openapi > host-runner/docs/openapi.json`"
+            "docs/openapi.json is out of date; run `make generate`"
         );
     }
 

@@ -38,6 +38,7 @@ mod session;
 mod snapshot_schedule;
 mod tasks;
 mod tls;
+#[cfg(feature = "typescript")]
 mod typescript;
 mod users;
 mod vm_import;

@@ -19,7 +19,7 @@ use self::bindings::{DeclarationCollector, assert_up_to_date};
 use millpond_backend::commands::{CommandRequest, CommandResults};
 
 const HEADER: &str = "// Generated from Rust: src-tauri/crates/millpond-backend/src/contract, host-runner/crates/shared/api and host-runner/crates/shared/planner. Do not edit.\n\
-    // To regenerate: UPDATE_GENERATED=1 cargo test -p millpond --test desktop typescript\n";
+    // To regenerate: make generate\n";
 
 fn constant(doc: &str, name_and_type: &str, value: &impl serde::Serialize) -> String {
     let value = serde_json::to_string_pretty(value).expect("serialize constant");

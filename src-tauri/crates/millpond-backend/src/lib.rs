@@ -1,6 +1,9 @@
 //! Backend of Millpond's console: connections to the hosts, the live view of the pool (cluster), and the commands
 //! that the UI calls. It knows neither the window nor the web server that carries them.
 
+#[cfg(not(feature = "typescript"))]
+extern crate inert_derive as ts_rs;
+
 pub mod app;
 pub mod assets;
 mod charts;

@@ -1,5 +1,5 @@
 // Generated from Rust: src-tauri/crates/millpond-backend/src/contract, host-runner/crates/shared/api and host-runner/crates/shared/planner. Do not edit.
-// To regenerate: UPDATE_GENERATED=1 cargo test -p millpond --test desktop typescript
+// To regenerate: make generate
 
 /**
  * Body of `POST /api/account`. The response has the new recovery codes, if there are any.

@@ -1,5 +1,5 @@
 // Generated from Rust: host-runner/crates/clients/practice and host-runner/crates/shared/planner. Do not edit.
-// To regenerate: UPDATE_GENERATED=1 cargo test -p practice typescript
+// To regenerate: make generate
 
 /**
  * A change to the pool.

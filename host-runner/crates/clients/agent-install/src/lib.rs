@@ -7,6 +7,9 @@
 //!
 //! The caller brings the connection: the app has its own SSH client, and the CLI runs `ssh` on the user's terminal.
 
+#[cfg(not(feature = "typescript"))]
+extern crate inert_derive as ts_rs;
+
 mod plan;
 mod probe;
 mod script;

@@ -6,6 +6,9 @@
 
 #![warn(missing_docs)]
 
+#[cfg(not(feature = "typescript"))]
+extern crate inert_derive as ts_rs;
+
 pub mod action;
 mod demo;
 pub mod event;

@@ -12,6 +12,9 @@
 
 #![warn(missing_docs)]
 
+#[cfg(not(feature = "typescript"))]
+extern crate inert_derive as ts_rs;
+
 pub mod admission;
 #[doc(hidden)]
 pub mod compatibility;

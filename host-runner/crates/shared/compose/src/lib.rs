@@ -5,6 +5,9 @@
 //!
 //! Source: the Compose Specification, compose-spec.io, and its loader compose-go.
 
+#[cfg(not(feature = "typescript"))]
+extern crate inert_derive as ts_rs;
+
 mod archive;
 mod built_in;
 mod deployment;

@@ -10,6 +10,9 @@
 
 #![warn(missing_docs)]
 
+#[cfg(not(feature = "typescript"))]
+extern crate inert_derive as ts_rs;
+
 pub mod automation;
 pub mod autoscaling;
 mod backoff;

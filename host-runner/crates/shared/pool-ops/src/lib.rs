@@ -7,6 +7,9 @@
 //!
 //! The caller brings the connections.
 
+#[cfg(not(feature = "typescript"))]
+extern crate inert_derive as ts_rs;
+
 pub mod batch;
 #[cfg(feature = "classes")]
 pub mod classes;

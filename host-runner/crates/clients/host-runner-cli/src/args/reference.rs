@@ -1,6 +1,6 @@
 //! Generates `docs/cli.md` from the clap definitions and checks the committed file for drift.
 //!
-//! Run with `UPDATE_GENERATED=1` to rewrite the file. The text comes from the definitions rather than from
+//! `make generate` rewrites the file. The text comes from the definitions rather than from
 //! `--help`, which depends on the terminal width and shows the current values of environment variables.
 
 use std::path::Path;
@@ -10,7 +10,7 @@ use clap::{Arg, Command};
 
 use super::Program;
 
-const REGENERATE_COMMAND: &str = "UPDATE_GENERATED=1 cargo test -p host-runner-cli args::reference";
+const REGENERATE_COMMAND: &str = "make generate";
 
 fn render_reference() -> String {
     let [mut program, mut agent] = [Program::Millpondctl, Program::HostRunner].map(Program::command);

@@ -112,6 +112,7 @@ fn kind_of(action: &Action) -> &'static str {
 }
 
 #[cfg(test)]
+#[cfg(feature = "typescript")]
 mod tests {
     use std::collections::BTreeSet;
 

@@ -51,7 +51,7 @@ pub fn assert_up_to_date(path: &Path, expected: &str) {
     let committed = std::fs::read_to_string(path).unwrap_or_default();
     assert!(
         committed == expected,
-        "{} is out of date; regenerate it with {UPDATE_ENV_VAR}=1",
+        "{} is out of date; run `make generate`",
         path.display()
     );
 }

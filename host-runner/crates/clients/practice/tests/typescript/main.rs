@@ -12,7 +12,7 @@ use ts_rs::TypeVisitor;
 use crate::bindings::{DeclarationCollector, assert_up_to_date};
 
 const HEADER: &str = "// Generated from Rust: host-runner/crates/clients/practice and host-runner/crates/shared/planner. Do not edit.\n\
-    // To regenerate: UPDATE_GENERATED=1 cargo test -p practice typescript\n";
+    // To regenerate: make generate\n";
 
 #[test]
 fn committed_typescript_matches_rust_types() {

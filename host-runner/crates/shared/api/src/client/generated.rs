@@ -6,6 +6,7 @@
 use futures::future::BoxFuture;
 use serde::Deserialize;
 use serde_json::Value;
+#[cfg(feature = "typescript")]
 use ts_rs::{Config, TS, TypeVisitor};
 use uuid::Uuid;
 
@@ -35,6 +36,7 @@ impl PartialEq for DesktopCall {
 }
 
 /// The TypeScript types of a [`DesktopCall`].
+#[cfg(feature = "typescript")]
 #[derive(Debug)]
 pub struct DesktopSignature {
     /// The operation.
@@ -45,6 +47,7 @@ pub struct DesktopSignature {
     pub result: String,
 }
 
+#[cfg(feature = "typescript")]
 fn type_name<T: TS + 'static>(visitor: &mut impl TypeVisitor) -> String {
     visitor.visit::<T>();
     T::name(&Config::new())
@@ -137,6 +140,7 @@ macro_rules! pass {
     };
 }
 
+#[cfg(feature = "typescript")]
 macro_rules! desktop_signature {
     ($signatures:ident $visitor:ident [$($client:ident)?] $($row:tt)*) => {};
     (
@@ -181,6 +185,7 @@ macro_rules! desktop {
         }
 
         /// Returns the signatures of the [`desktop_calls`], and shows `visitor` the types that they name.
+        #[cfg(feature = "typescript")]
         pub fn desktop_signatures(visitor: &mut impl TypeVisitor) -> Vec<DesktopSignature> {
             let mut signatures = Vec::new();
             $(desktop_signature!(signatures visitor $client $name $parameters $body $result);)*

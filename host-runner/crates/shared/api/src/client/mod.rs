@@ -36,7 +36,9 @@ pub use context::RequestContext;
 pub use error::{BrokenConnection, ClientError, TransportError};
 pub use events::EventStream;
 #[doc(hidden)]
-pub use generated::{DesktopCall, DesktopSignature, PreparedCall, desktop_calls, desktop_signatures};
+pub use generated::{DesktopCall, PreparedCall, desktop_calls};
+#[cfg(feature = "typescript")]
+pub use generated::{DesktopSignature, desktop_signatures};
 pub use http::GuestStream;
 pub use planner::Backoff;
 pub use retry::Retry;

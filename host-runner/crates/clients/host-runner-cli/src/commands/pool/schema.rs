@@ -64,7 +64,7 @@ mod tests {
         let committed = std::fs::read_to_string(path).unwrap_or_default();
         assert!(
             committed == document().unwrap(),
-            "docs/inventory.schema.json is out of date; run `cargo run -p host-runner -- pool schema > host-runner/docs/inventory.schema.json`"
+            "docs/inventory.schema.json is out of date; run `make generate`"
         );
     }
 
