@@ -1,7 +1,6 @@
 //! Opens a disk image, and probes its size, block sizes and direct I/O alignment.
 
 use std::fs::{File, Metadata};
-use std::os::unix::fs::FileTypeExt;
 
 use rustix::fs::StatxFlags;
 
