@@ -144,6 +144,7 @@ const REQUIRED_KEYS: Readonly<Record<string, ((value: string) => readonly string
   BackupAction: 'each variant is a button with its own label',
   BatchFailure: 'handled exhaustively in domain/batch',
   BatchOutcome: 'handled exhaustively in domain/batch',
+  ImportOutcome: 'handled case by case in the import store',
   BatchPreview: 'handled exhaustively in domain/batch',
   BootProgress: 'displayed as the phase of the instance',
   AppCommand: 'sent by the UI; not displayed',
