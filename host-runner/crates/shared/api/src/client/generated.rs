@@ -1,7 +1,6 @@
 //! Expands the [table of operations](crate::operations) to client methods, and to the desktop app's calls.
 
 #![allow(clippy::wildcard_imports, reason = "the table names most wire types")]
-#![expect(clippy::vec_init_then_push, reason = "most rows expand to nothing")]
 
 use futures::future::BoxFuture;
 use serde::Deserialize;
@@ -186,6 +185,7 @@ macro_rules! desktop {
 
         /// Returns the signatures of the [`desktop_calls`], and shows `visitor` the types that they name.
         #[cfg(feature = "typescript")]
+        #[expect(clippy::vec_init_then_push, reason = "most rows expand to nothing")]
         pub fn desktop_signatures(visitor: &mut impl TypeVisitor) -> Vec<DesktopSignature> {
             let mut signatures = Vec::new();
             $(desktop_signature!(signatures visitor $client $name $parameters $body $result);)*
