@@ -358,7 +358,6 @@ bench: ## Run the benchmarks; each result is a line `bench NAME VALUE UNIT`: mak
 	case '$(SUITE)' in
 		all) suites=(app backup containers density ha images import moves net pool practice machines microvm qemu scale services) ;;
 		app|backup|containers|density|ha|images|import|moves|net|pool|practice|machines|microvm|qemu|scale|services) suites=('$(SUITE)') ;;
-		vmm) suites=(microvm) ;; # former name of the suite
 		*) echo 'make bench: unknown suite $(SUITE); expected one of: app, backup, containers, density, ha, images, import, moves, net, pool, practice, machines, microvm, qemu, scale, services, all' >&2; exit 2 ;;
 	esac
 	[[ '$(SUITE)' == @(density|practice) ]] || $(CARGO) build --locked --release -p host-runner -p microvm -p millpond-init -p millpond -p tests --features tests/bench --bins --examples

@@ -3,6 +3,7 @@
 use api::{ErrorCode, EventBody, Firmware, HardwareConfig, Instance, Mib, NicHardware};
 use millpond_backend::commands::Command;
 use millpond_backend::contract::{SavedFile, Template};
+use serde_json::json;
 use uuid::Uuid;
 
 use crate::harness::{Fixture, create_command, setup, tiny_request_with};
@@ -44,16 +45,19 @@ async fn create_with_pending_change(fixture: &Fixture) -> (Uuid, Instance) {
 async fn pending_change_is_stored_and_discarded_on_the_agent() {
     let fixture = setup().await;
     let (host, changed) = create_with_pending_change(&fixture).await;
-    let discard = |instance| Command::HardwareDiscard { host, instance };
-    let restored: Instance = fixture
-        .desktop
-        .call(discard(changed.id))
+    let discard = async |id: Uuid| {
+        let args = json!({"host": host, "id": id});
+        (fixture
+            .desktop
+            .call_agent::<Instance>("discard_pending_hardware", args))
         .await
-        .expect("discard changes");
+    };
+
+    let restored = discard(changed.id).await.expect("discard changes");
     assert_eq!(restored.pending_hardware, None);
     assert_eq!(
-        fixture.desktop.call_err(discard(Uuid::from_u128(404))).await,
-        ErrorCode::InstanceNotFound
+        discard(Uuid::from_u128(404)).await,
+        Err(ErrorCode::InstanceNotFound)
     );
 }
 

@@ -192,6 +192,20 @@ impl TestDesktop {
         Ok(serde_json::from_value(response).expect("response has the type in the contract"))
     }
 
+    /// Sends one of the API's operations to a host, as the UI does.
+    pub async fn call_agent<T: DeserializeOwned>(
+        &self,
+        name: &str,
+        args: serde_json::Value,
+    ) -> Result<T, ErrorCode> {
+        let request = serde_json::json!({"request_id": "test-1", "command": {"name": name, "args": args}});
+        let request = serde_json::from_value(request).expect("deserialize request");
+        let response = dispatch(&self.app, request)
+            .await
+            .map_err(|error| error.error.code)?;
+        Ok(serde_json::from_value(response).expect("response has the type in the contract"))
+    }
+
     /// Sends a command that must fail, and returns its error code.
     pub async fn call_err(&self, command: Command) -> ErrorCode {
         match self.call::<serde_json::Value>(command).await {

@@ -1,7 +1,7 @@
-//! Tests of the command that sets and disables an instance's snapshot schedule.
+//! Tests of the commands that set and disable an instance's snapshot schedule.
 
 use api::{ErrorCode, Instance, Schedule, SnapshotPolicy};
-use millpond_backend::commands::Command;
+use serde_json::json;
 use uuid::Uuid;
 
 use crate::harness::{create_command, setup};
@@ -15,24 +15,36 @@ async fn schedule_is_set_and_disabled_on_the_agent() {
         .call(create_command(Some(host)))
         .await
         .expect("create instance");
-    let set = |instance, policy| Command::SnapshotScheduleSet {
-        host,
-        instance,
-        policy,
-    };
     let policy = SnapshotPolicy {
         schedule: Schedule::every_hours(6),
         keep: 3,
     };
-    for policy in [Some(policy), None] {
-        let updated: Instance = desktop
-            .call(set(created.id, policy.clone()))
-            .await
-            .expect("set schedule");
-        assert_eq!(updated.snapshot_schedule.map(|status| status.policy), policy);
-    }
+
+    let args = json!({"host": host, "id": created.id, "request": policy});
+    let scheduled: Instance = desktop
+        .call_agent("set_snapshot_schedule", args)
+        .await
+        .expect("set schedule");
     assert_eq!(
-        desktop.call_err(set(Uuid::from_u128(404), None)).await,
-        ErrorCode::InstanceNotFound
+        scheduled.snapshot_schedule.map(|status| status.policy),
+        Some(policy)
+    );
+
+    let disable = async |id: Uuid| {
+        let args = json!({"host": host, "id": id});
+        desktop
+            .call_agent::<Instance>("disable_snapshot_schedule", args)
+            .await
+    };
+    assert_eq!(
+        disable(created.id)
+            .await
+            .expect("disable schedule")
+            .snapshot_schedule,
+        None
+    );
+    assert_eq!(
+        disable(Uuid::from_u128(404)).await,
+        Err(ErrorCode::InstanceNotFound)
     );
 }

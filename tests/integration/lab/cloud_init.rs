@@ -348,7 +348,7 @@ async fn catalogue_image_boots_and_accepts_users_ssh_key() {
     login
         .check_disk_hotplug(&app, &host, storage_dir.path(), instance)
         .await;
-    let console: ConsoleLogin = app.call("console_login_get", json!({"machine": host, "instance": id}));
+    let console: ConsoleLogin = app.call("get_console_login", json!({"host": host, "id": id}));
     login.check_cloud_init_settings(&console.password);
 
     login.check_snapshot_rollback(&app, &host).await;

@@ -71,6 +71,6 @@ mod tests {
     fn commands_of_both_tables_are_parsed() {
         let args = json!({"machine": Uuid::nil()});
         assert!(parse_command(json!({"name": "ingress_enable", "args": args})).is_ok());
-        assert!(parse_command(json!({"name": "ups_get", "args": args})).is_ok());
+        assert!(parse_command(json!({"name": "get_ups", "args": {"host": Uuid::nil()}})).is_ok());
     }
 }

@@ -8,11 +8,10 @@ use std::sync::Arc;
 
 use api::client::RequestContext;
 use api::{
-    AppDefinition, AppProject, AuditPage, BackupInfo, BackupLocation, BatchStepStatus, ConsoleLogin,
-    CreateToken, CreatedToken, DownloadImage, FirewallStatus, GroupFirewall, HardwareConfig, ImageDownload,
-    IngressPort, Instance, LogLine, MetricsRange, PoolToken, PowerAction, Role, SavedGroupFirewall,
-    SavedUser, ScalingSchedule, ServiceBudget, ServiceScale, ServiceSpec, SetFirewall, SetPoolAutomation,
-    SetUsers, SnapshotPolicy, StackPlan, StackTemplate,
+    AppDefinition, AppProject, AuditPage, BackupInfo, BackupLocation, BatchStepStatus, CreateToken,
+    CreatedToken, DownloadImage, GroupFirewall, HardwareConfig, IngressPort, Instance, LogLine, MetricsRange,
+    PoolToken, PowerAction, Role, SavedGroupFirewall, SavedUser, ScalingSchedule, ServiceBudget,
+    ServiceScale, ServiceSpec, SetFirewall, SetPoolAutomation, SetUsers, StackPlan, StackTemplate,
 };
 use compose::{AppSize, NamedProject};
 use futures::future::BoxFuture;
@@ -52,7 +51,6 @@ macro_rules! commands {
     (|$app:ident, $context:ident| $(
         $(#[doc = $doc:literal])*
         $(#[serde($naming:ident = $wire_name:literal)])?
-        $(#[ts($skip:ident)])?
         $name:ident { $($(#[$attribute:meta])* $field:ident: $type:ty),* $(,)? } -> $result:ty, $subject:expr
             => $code:expr;
     )*) => {
@@ -68,7 +66,6 @@ macro_rules! commands {
             $(
                 $(#[doc = $doc])*
                 $(#[serde($naming = $wire_name)])?
-                $(#[ts($skip)])?
                 $name { $($(#[$attribute])* $field: $type),* },
             )*
             /// Only a [`CommandRequest`](super::CommandRequest) deserializes to this.
@@ -81,7 +78,7 @@ macro_rules! commands {
         #[ts(rename = "AppCommandResults", rename_all = "snake_case")]
         #[expect(dead_code, non_snake_case, reason = "only used to generate a TypeScript type")]
         pub struct CommandResults {
-            $($(#[ts($skip)])? $name: $result,)*
+            $($name: $result,)*
         }
 
         impl Command {
@@ -869,92 +866,4 @@ commands! { |app, context|
         range: MetricsRange,
         style: ChartStyle,
     } -> Vec<MetricsChart>, read().on(*host) => metrics::charts(app, context, host, instance, range, &style).await?;
-
-    // The UI sends these as agent calls. They are released, so `millpond serve` still accepts them.
-
-    #[ts(skip)]
-    FirewallGet { #[serde(rename = "machine")] host: Uuid, instance: Uuid } -> FirewallStatus, read()
-        => app.call(host, async |agent| agent.firewall(context, instance).await).await?;
-
-    #[ts(skip)]
-    FirewallSet { #[serde(rename = "machine")] host: Uuid, instance: Uuid, request: SetFirewall }
-        -> FirewallStatus, write().on(*host).about(*instance)
-        => app.call(host, async |agent| agent.set_firewall(context, instance, &request).await).await?;
-
-    #[ts(skip)]
-    SnapshotScheduleSet { #[serde(rename = "machine")] host: Uuid, instance: Uuid, policy: Option<SnapshotPolicy> }
-        -> Instance, write().on(*host).about(*instance)
-        => app.call(host, async |agent| match policy {
-            Some(policy) => agent.set_snapshot_schedule(context, instance, &policy).await,
-            None => agent.disable_snapshot_schedule(context, instance).await,
-        }).await?;
-
-    #[ts(skip)]
-    RollingUpdatePreview { #[serde(rename = "machine")] host: Uuid, options: api::RollingUpdateOptions }
-        -> api::UpdatePreview, read().on(*host)
-        => app.call(host, async |agent| agent.preview_rolling_update(context, &options).await).await?;
-
-    #[ts(skip)]
-    RollingUpdateStart { #[serde(rename = "machine")] host: Uuid, id: Uuid, options: api::RollingUpdateOptions }
-        -> api::RollingUpdate, write().on(*host)
-        => app.call(host, async |agent| agent.start_rolling_update(context, id, &options).await).await?;
-
-    #[ts(skip)]
-    RollingUpdateGet { #[serde(rename = "machine")] host: Uuid } -> Option<api::RollingUpdate>, read().on(*host)
-        => app.call(host, async |agent| agent.rolling_updates(context).await).await?.pop();
-
-    #[ts(skip)]
-    UpsGet { #[serde(rename = "machine")] host: Uuid } -> api::UpsStatus, read().on(*host)
-        => app.call(host, async |agent| agent.ups(context).await).await?;
-
-    #[ts(skip)]
-    UpsSet { #[serde(rename = "machine")] host: Uuid, ups: Option<api::SetUps> } -> (), write().on(*host)
-        => match ups {
-            Some(ups) => drop(app.call(host, async |agent| agent.set_ups(context, &ups).await).await?),
-            None => app.call(host, async |agent| agent.disable_ups(context).await).await?,
-        };
-
-    #[serde(rename = "service_end")]
-    #[ts(skip)]
-    ServiceDelete { #[serde(rename = "machine")] host: Uuid, service: Uuid } -> (), write()
-        => app.call(host, async |agent| agent.delete_service(context, service).await).await?;
-
-    #[serde(rename = "stack_end")]
-    #[ts(skip)]
-    StackDelete { #[serde(rename = "machine")] host: Uuid, stack: String } -> (), write()
-        => app.call(host, async |agent| agent.delete_stack(context, &stack).await).await?;
-
-    #[ts(skip)]
-    HardwareDiscard { #[serde(rename = "machine")] host: Uuid, instance: Uuid }
-        -> Instance, write().on(*host).about(*instance)
-        => app.call(host, async |agent| agent.discard_pending_hardware(context, instance).await).await?;
-
-    #[ts(skip)]
-    DiskMove { #[serde(rename = "machine")] host: Uuid, instance: Uuid, request: api::MoveDisk }
-        -> Instance, write().on(*host).about(*instance)
-        => app.call(host, async |agent| agent.move_disk(context, instance, &request).await).await?;
-
-    #[ts(skip)]
-    ImageDownload {
-        #[serde(rename = "machine")]
-        host: Uuid,
-        image: String,
-        #[serde(rename = "order")]
-        download: DownloadImage,
-    } -> ImageDownload, write().on(*host)
-        => app.call(host, async |agent| agent.download_image(context, &image, &download).await).await?;
-
-    #[ts(skip)]
-    ImageRemove { #[serde(rename = "machine")] host: Uuid, image: String } -> (), write().on(*host)
-        => app.call(host, async |agent| agent.remove_image(context, &image).await).await?;
-
-    #[ts(skip)]
-    ConsoleLoginGet { #[serde(rename = "machine")] host: Uuid, instance: Uuid }
-        -> Option<ConsoleLogin>, write().on(*host)
-        => app.call(host, async |agent| agent.console_login(context, instance).await).await?;
-
-    #[serde(rename = "deleted_remove")]
-    #[ts(skip)]
-    RecycleBinPurge { #[serde(rename = "machine")] host: Uuid, instance: Uuid } -> (), write().on(*host)
-        => app.call(host, async |agent| agent.remove_deleted(context, instance).await).await?;
 }
