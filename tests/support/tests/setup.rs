@@ -30,9 +30,10 @@ impl Computer {
             fs::create_dir_all(root.join(folder)).unwrap();
         }
 
-        let tests = Path::new(env!("CARGO_MANIFEST_DIR")).join("..");
+        let repository = Path::new(env!("CARGO_MANIFEST_DIR")).join("../..");
         for script in SCRIPTS {
-            fs::copy(tests.join(script), root.join("tests").join(script)).unwrap();
+            let script = Path::new("host-runner/tools").join(script);
+            fs::copy(repository.join(&script), root.join(&script)).unwrap();
         }
         fs::write(root.join("Cargo.toml"), "rust-version = \"1.94\"\n").unwrap();
 

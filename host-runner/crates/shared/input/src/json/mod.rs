@@ -239,7 +239,7 @@ mod tests {
                 "line 2, nmae: unknown field `nmae`; did you mean `name`?",
             ),
             ("\"awake\": true,", "", "line 1: missing field `awake`"),
-            ("\"awake\"", "\"name\"", "line 1, name: duplicate field `name`"),
+            ("\"awake\"", "\"name\"", "line 2, name: duplicate field `name`"),
             (
                 "\"threads\": 4",
                 "\"threads\": \"x\"",
