@@ -46,10 +46,10 @@ PROVIDER := --locked --manifest-path $(PROVIDER_DIR)/Cargo.toml --target-dir $(B
 
 # The scripts that ShellCheck checks. Add each new one.
 CHECKED_SCRIPTS := .ci/run host-runner/tools/setup.sh host-runner/tools/setup/apt-install tests/release-check tests/boot-guest host-runner/tools/*-wrapper tests/build-released-*.sh \
-	host-runner/src/apps/guest/boot.sh host-runner/src/labs/interface.sh host-runner/crates/agent/host-runner-base/src/images/tiny/root/lab* \
+	host-runner/crates/agent/host-runner-features/src/apps/guest/boot.sh host-runner/crates/agent/host-runner-features/src/labs/interface.sh host-runner/crates/agent/host-runner-base/src/images/tiny/root/lab* \
 	tests/write-release-fixture.sh
 # The parts of one script, which are checked together.
-APP_JOB_SCRIPT := $(addprefix host-runner/src/apps/guest/,base.sh setup.sh project.sh)
+APP_JOB_SCRIPT := $(addprefix host-runner/crates/agent/host-runner-features/src/apps/guest/,base.sh setup.sh project.sh)
 
 # The groups of `make test-long`, as filters of nextest. `main` and `pools` have what no other has, so no test is left out.
 GROUP ?= main

@@ -13,7 +13,7 @@ stage lab "$MAKE_AS_CI test-long GROUP=lab"
 stage hosts "$MAKE_AS_CI test-real-hosts STEPS=update,failover,restore && $MAKE_AS_CI soak DAYS=28"
 
 stage ui "$MAKE_AS_CI test-long GROUP=ui" ui/src tests/e2e
-stage pools-rest "$MAKE_AS_CI test-long GROUP=pools-rest" host-runner/src/self_test $CLUSTER/services \
+stage pools-rest "$MAKE_AS_CI test-long GROUP=pools-rest" $CRATES/agent/host-runner-features/src/self_test $CLUSTER/services \
   $CRATES/{clients/agent-install,agent/container-image,agent/host-runner-base/src/network,clients/host-runner-cli,shared/packages}
 stage solver "$MAKE_AS_CI test-long GROUP=solver" $CRATES/shared/planner
 stage provider "$MAKE_AS_CI test-long GROUP=provider && make opentofu-provider" host-runner/integrations/opentofu $CRATES/{shared/api,shared/api-types,shared/pool-ops}
@@ -22,8 +22,8 @@ stage install 'make test-install' Cargo.toml Cargo.lock src-tauri/build.rs
 stage windows 'make package-windows' src-tauri $CRATES/{shared/api,shared/ssh-client,shared/packages}
 stage arm 'make test-arm-host' $CRATES/{shared/packages,guest/millpond-init,agent/host-runner-compute/src/hypervisor/qemu}
 stage stacks "$MAKE_AS_CI test-long GROUP=stacks" $CRATES/shared/catalogue $CLUSTER/services
-stage debian "$MAKE_AS_CI test-long GROUP=debian" host-runner/src/apps $CRATES/{shared/compose,shared/vm-formats,agent/host-runner-compute}
+stage debian "$MAKE_AS_CI test-long GROUP=debian" $CRATES/agent/host-runner-features/src/apps $CRATES/{shared/compose,shared/vm-formats,agent/host-runner-compute}
 stage lab-rest "$MAKE_AS_CI test-long GROUP=lab-rest" tests/lab $CRATES/{agent/microvm,agent/microvm-api,agent/host-runner-compute/src/hypervisor}
 stage hosts-rest "$MAKE_AS_CI test-real-hosts STEPS=snapshot,migration,backup,ups,replacement" \
-  host-runner/src/replacement $CLUSTER/{replication,ups} $CRATES/{agent/host-runner-backup,agent/host-runner-base/src/storage}
+  $CRATES/agent/host-runner-features/src/replacement $CLUSTER/{replication,ups} $CRATES/{agent/host-runner-backup,agent/host-runner-base/src/storage}
 stage soak "$MAKE_AS_CI soak" $CRATES/{agent/host-runner-backup,agent/host-runner-base/src/state} $CLUSTER/cluster

@@ -11,20 +11,8 @@
 //! means the same in all.
 
 pub mod agent;
-mod apps;
-mod certificates;
 pub mod cli;
-mod firewall_authors;
-mod labs;
-mod monitoring;
-mod names;
-mod operations;
-mod power;
-mod protection;
-mod replacement;
-mod self_test;
 pub mod server;
-mod web_console;
 
 use host_runner_backup as backup;
 use host_runner_base::{images, network, state, storage, sys};
@@ -32,3 +20,7 @@ use host_runner_cluster::{
     cluster, ha, notifications, replication, scheduler, services, updates, ups, users,
 };
 use host_runner_compute::{compute, host, hypervisor, vm_import};
+use host_runner_features::{
+    apps, certificates, firewall_authors, labs, monitoring, names, operations, power, protection,
+    replacement, self_test, web_console,
+};

@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 use cargo_metadata::{DependencyKind, Metadata, MetadataCommand};
 
 /// Each product crate, with the workspace crates that it may use outside its tests.
-const ALLOWED_DEPENDENCIES: [(&str, &[&str]); 30] = [
+const ALLOWED_DEPENDENCIES: [(&str, &[&str]); 31] = [
     ("database", &[]),
     ("inert-derive", &[]),
     ("input", &[]),
@@ -100,19 +100,31 @@ const ALLOWED_DEPENDENCIES: [(&str, &[&str]); 30] = [
         ],
     ),
     (
-        "host-runner",
+        "host-runner-features",
         &[
             "api",
             "catalogue",
             "compose",
             "host-runner-backup",
             "host-runner-base",
-            "host-runner-cli",
             "host-runner-cluster",
             "host-runner-compute",
             "http-client",
             "pki",
             "planner",
+            "pool-ops",
+        ],
+    ),
+    (
+        "host-runner",
+        &[
+            "api",
+            "host-runner-backup",
+            "host-runner-base",
+            "host-runner-cli",
+            "host-runner-cluster",
+            "host-runner-compute",
+            "host-runner-features",
             "pool-ops",
         ],
     ),

@@ -13,7 +13,7 @@ const PRODUCT_DIRS: [&str; 2] = ["host-runner", "src-tauri"];
 
 /// The agent's crates that hold several domains, with their top-level modules. Each may import only those before it.
 /// The compiler enforces the order between crates.
-const DOMAINS: [(&str, &[&str]); 4] = [
+const DOMAINS: [(&str, &[&str]); 5] = [
     (
         "host-runner/crates/agent/host-runner-base",
         &["sys", "state", "storage", "images", "network"],
@@ -37,7 +37,7 @@ const DOMAINS: [(&str, &[&str]); 4] = [
         ],
     ),
     (
-        "host-runner",
+        "host-runner/crates/agent/host-runner-features",
         &[
             "firewall_authors",
             "apps",
@@ -51,11 +51,9 @@ const DOMAINS: [(&str, &[&str]); 4] = [
             "replacement",
             "self_test",
             "monitoring",
-            "server",
-            "agent",
-            "cli",
         ],
     ),
+    ("host-runner", &["server", "agent", "cli"]),
 ];
 
 /// The source text of a crate's modules, by module path. The crate root has an empty path.

@@ -5,7 +5,7 @@
 mod exposition;
 mod host;
 mod instances;
-pub(crate) mod listener;
+pub mod listener;
 mod pool;
 mod protection;
 mod tasks;

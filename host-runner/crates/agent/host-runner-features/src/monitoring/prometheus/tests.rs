@@ -201,9 +201,9 @@ fn mentioned_names(text: &str) -> BTreeSet<String> {
 fn rules_and_dashboard_use_only_exported_metrics() {
     let exported = exported_names();
     for text in [
-        include_str!("../../../integrations/prometheus/alerts.yml"),
-        include_str!("../../../integrations/prometheus/alerts_test.yml"),
-        include_str!("../../../integrations/prometheus/dashboard.json"),
+        include_str!("../../../../../../integrations/prometheus/alerts.yml"),
+        include_str!("../../../../../../integrations/prometheus/alerts_test.yml"),
+        include_str!("../../../../../../integrations/prometheus/dashboard.json"),
     ] {
         let used = mentioned_names(text);
         let missing: Vec<&String> = used.difference(&exported).collect();
@@ -216,7 +216,7 @@ fn rules_and_dashboard_use_only_exported_metrics() {
 
 #[test]
 fn manual_lists_exactly_the_exported_metrics() {
-    let documented = mentioned_names(include_str!("../../../docs/prometheus.md"));
+    let documented = mentioned_names(include_str!("../../../../../../docs/prometheus.md"));
     let exported = exported_names();
     let unmatched: Vec<&String> = documented.symmetric_difference(&exported).collect();
     assert!(unmatched.is_empty(), "update docs/prometheus.md: {unmatched:?}");

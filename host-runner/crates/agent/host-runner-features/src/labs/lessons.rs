@@ -41,7 +41,7 @@ mod tests {
 
     #[test]
     fn exactly_the_built_in_lessons_are_known() {
-        let directory = concat!(env!("CARGO_MANIFEST_DIR"), "/crates/clients/practice/lessons");
+        let directory = concat!(env!("CARGO_MANIFEST_DIR"), "/../../clients/practice/lessons");
         let ids: BTreeSet<String> = fs::read_dir(directory)
             .unwrap()
             .map(|entry| entry.unwrap())
