@@ -278,7 +278,11 @@ impl ReplicationManager {
                             reason: reason.unwrap_or_default(),
                         });
                     }
-                    _ => tokio::time::sleep(CHECKPOINT_POLL_INTERVAL).await,
+                    Some(_) => tokio::time::sleep(CHECKPOINT_POLL_INTERVAL).await,
+                    None => {
+                        let reason = "the instance changed in the meantime; try again".to_owned();
+                        return Err(ReplicationError::CheckpointFailed { reason });
+                    }
                 }
             }
         };

@@ -1,4 +1,4 @@
-//! When an instance's mirror may start, and when it must end. Pure.
+//! When an instance's mirror may start, when it must end, and what its end changes. Pure.
 
 use api::{HypervisorKind, MigrationPhase, RunState};
 
@@ -29,6 +29,29 @@ pub fn can_continue_mirror(record: &InstanceRecord, mirror: Mirror) -> bool {
         && record.runtime.mirror_phase != MirrorPhase::Inactive
         && job.is_some_and(|job| job.settings.machine == mirror.host)
         && suits_migration
+}
+
+/// Removes an ended mirror from its instance's record.
+pub fn end_mirror(record: &mut InstanceRecord) {
+    record.intent.mirror = None;
+    if let Some(job) = &mut record.intent.replication {
+        // Only a checkpoint can bring the replica up to date now.
+        job.is_due = true;
+    }
+
+    // A migration has its own progress, and may be about to send a checkpoint that it has just taken.
+    if record.active_migration().is_some() {
+        return;
+    }
+    record.runtime.sent_percent = None;
+
+    // An offer that names no mirror replaces the mirror's writes on the replica. A checkpoint that is still unsent is
+    // older than those, so it goes in the same change as the mirror.
+    for snapshot in &mut record.snapshots {
+        let is_taken = snapshot.info.consistency.is_some();
+        let is_for_replica = snapshot.is_internal && !snapshot.is_for_backup;
+        snapshot.deleting |= is_for_replica && is_taken && !snapshot.is_replicated;
+    }
 }
 
 fn is_mirror_wanted(record: &InstanceRecord) -> bool {
@@ -138,6 +161,42 @@ mod tests {
             assert!(!can_continue_mirror(&copying, MIRROR), "{name}");
             assert_eq!(can_continue_mirror(&in_sync, MIRROR), survives, "{name}");
         }
+    }
+
+    #[test]
+    fn checkpoint_that_a_mirror_has_overtaken_is_never_sent() {
+        let taken = || {
+            let mut snapshot = SnapshotRecord::for_checkpoint(Uuid::nil(), Timestamp::default());
+            snapshot.info.consistency = Some(api::Consistency::PowerCut);
+            snapshot
+        };
+        let mut record = running(Some(MirrorPhase::Inactive));
+        record.snapshots = vec![
+            taken(),
+            SnapshotRecord {
+                is_replicated: true,
+                ..taken()
+            },
+            SnapshotRecord {
+                is_for_backup: true,
+                ..taken()
+            },
+            SnapshotRecord {
+                is_internal: false,
+                ..taken()
+            },
+            SnapshotRecord::for_checkpoint(Uuid::nil(), Timestamp::default()),
+        ];
+
+        end_mirror(&mut record);
+
+        let released: Vec<bool> = record
+            .snapshots
+            .iter()
+            .map(|snapshot| snapshot.deleting)
+            .collect();
+        assert_eq!(released, [true, false, false, false, false]);
+        assert!(record.intent.mirror.is_none() && record.intent.replication.unwrap().is_due);
     }
 
     #[test]

@@ -16,7 +16,7 @@ use tracing::Instrument as _;
 use uuid::Uuid;
 
 use super::gate::{self, GateControl, GateFault};
-use super::rules::{can_continue_mirror, can_start_mirror};
+use super::rules::{can_continue_mirror, can_start_mirror, end_mirror};
 use crate::hypervisor::HypervisorError;
 use crate::hypervisor::qemu::{MirrorJobs, PhaseProgress};
 use crate::replication::guest_socket::GuestListener;
@@ -161,17 +161,7 @@ impl MirrorSession<'_> {
         // The mirror leaves the record last. Until then no guest is launched, and the next agent would end
         // the mirror again.
         self.remove_jobs(gates).await;
-        let finish = |record: &mut InstanceRecord| {
-            record.intent.mirror = None;
-            if record.active_migration().is_none() {
-                record.runtime.sent_percent = None;
-            }
-            if let Some(job) = &mut record.intent.replication {
-                // Only a checkpoint can bring the replica up to date now.
-                job.is_due = true;
-            }
-        };
-        self.update(finish).await;
+        self.update(end_mirror).await;
         self.manager.instances.reconciler.wake(self.id);
     }
 
