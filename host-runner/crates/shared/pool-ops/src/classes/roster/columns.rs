@@ -145,9 +145,10 @@ impl Layout {
             start += text[start..].find('\n').map_or(0, |end| end + 1);
         }
         let width = rows.iter().map(Vec::len).max().unwrap_or_default();
+        let common_width = majority_width(&rows);
         let most_cells =
             |column: usize, test: fn(&str) -> bool| is_majority(&rows, |row| test(cell(row, column)));
-        let identifiers: Vec<usize> = (0..width)
+        let identifiers: Vec<usize> = (0..common_width)
             .filter(|column| most_cells(*column, is_identifier))
             .collect();
         // Such as the name of the class or the role "Student".
@@ -157,7 +158,7 @@ impl Layout {
                     .windows(2)
                     .all(|pair| cell(&pair[0], column) == cell(&pair[1], column))
         };
-        let names: Vec<usize> = (0..width)
+        let names: Vec<usize> = (0..common_width)
             .filter(|column| {
                 most_cells(*column, is_name_like) && !most_cells(*column, is_gender) && !is_constant(*column)
             })
@@ -327,6 +328,14 @@ fn lines_with_offsets(text: &str) -> impl Iterator<Item = (usize, &str)> {
 
 fn cell(row: &Row, column: usize) -> &str {
     row.get(column).map_or("", String::as_str)
+}
+
+/// Returns the number of columns that most rows have. No later column can hold most rows' names, and searching those of
+/// one very long row would take time in the square of the file's size.
+fn majority_width(rows: &[Row]) -> usize {
+    let mut widths: Vec<usize> = rows.iter().map(Vec::len).collect();
+    widths.sort_unstable_by(|a, b| b.cmp(a));
+    widths.get(rows.len() / 2).copied().unwrap_or_default()
 }
 
 fn is_majority<T>(items: &[T], test: impl Fn(&T) -> bool) -> bool {

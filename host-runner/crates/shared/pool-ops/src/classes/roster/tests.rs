@@ -172,6 +172,21 @@ fn members_are_recognized_by_identifier_before_name() {
 }
 
 #[test]
+fn one_very_long_row_changes_nothing_for_the_others() {
+    let long_row = format!("Ada Lovelace,1001{}\n", ",".repeat(50_000));
+    let roster = format!("{long_row}Alan Turing,1002\nGrace Hopper,1003");
+    assert_eq!(
+        parse(&roster),
+        parse("Ada Lovelace,1001\nAlan Turing,1002\nGrace Hopper,1003")
+    );
+    assert_eq!(names(&roster).len(), 3);
+
+    let rows = (2000..12_000).map(|number| format!("N{},{number}\n", "a".repeat(1 + number % 3)));
+    let roster = long_row + &rows.collect::<Vec<_>>().concat();
+    assert_eq!(parse(&roster), Err(RosterProblem::TooManyStudents { max: 100 }));
+}
+
+#[test]
 fn unusable_rosters_are_rejected() {
     assert_eq!(parse(" \n---\n"), Err(RosterProblem::NoNames));
     assert_eq!(parse("First name,Last name\n"), Err(RosterProblem::NoNames));
