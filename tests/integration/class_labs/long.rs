@@ -1,6 +1,7 @@
 //! The other built-in labs, labs together with the pool's other operations, and the browser.
 
 use std::collections::BTreeSet;
+use std::process::Stdio;
 use std::time::Duration;
 
 use api::{DiskSpec, LabAction, LabCheckOutcome, LabInstanceState, Mib, NicHardware, StudentLab};
@@ -11,6 +12,7 @@ use crate::agent_host::{BOOT_TIMEOUT, write_marker};
 use crate::boot_sector::import_disk;
 use crate::browser_tutorial::{browser_command, set_up, start_hosts};
 use crate::lab::cloud_image::build_cloud_image;
+use crate::operations::command_line;
 use crate::updates::stand_ins::{cli_ok, restart_agent};
 
 use LabCheckOutcome::{Failed, Passed};
@@ -289,6 +291,31 @@ async fn interrupted_check_leaves_no_cable_pulled_but_the_students_own() {
 
     let is_repaired = |lab: &StudentLab| lab.activity.is_none() && cables(lab) == [true, false];
     assert_eq!(mei.wait_for("the cable is back", is_repaired).await.result, None);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn waiting_for_copies_fails_if_a_restart_of_the_agent_cuts_them_short() {
+    let students: Vec<String> = (0..12).map(|number| format!("student{number}")).collect();
+    let mut room = Room::<1>::with_students(&Vec::from_iter(students.iter().map(String::as_str))).await;
+    room.save_lab("solo", 128, "");
+
+    let host = &mut room.hosts[0];
+    let line = format!("lab assign solo --class {CLASS} --wait");
+    let mut command = command_line(host, &line);
+    let client = command.stderr(Stdio::piped()).spawn().expect("command starts");
+    let has_copy = async || host.client.instances(&host.context).await.ok()?.pop();
+    wait_until_async("the first copy exists", BOOT_TIMEOUT, has_copy)
+        .await
+        .expect("the work starts");
+    host.agent.kill();
+    restart_agent(host);
+
+    let output = client.wait_with_output().expect("command ends");
+    let notices = String::from_utf8_lossy(&output.stderr);
+    assert!(
+        !output.status.success() && notices.contains("has not been finished"),
+        "{notices}"
+    );
 }
 
 #[tokio::test(flavor = "multi_thread")]

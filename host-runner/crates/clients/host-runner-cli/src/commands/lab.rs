@@ -6,6 +6,7 @@ use api::{
     AssignLab, CaptureLab, ClassLab, ErrorCode, LAB_FILE_BYTES_MAX, Lab, LabAction, LabCapacity,
     LabCheckOutcome, LabCopyState, LabFile, LabStudent, StudentLab, WithdrawLab,
 };
+use uuid::Uuid;
 
 use super::client::{AgentClient, RequestError};
 use super::formatting::{format_list, pluralize, sanitize, sanitize_line, wire_name};
@@ -168,7 +169,19 @@ async fn assign(agent: &AgentClient, args: LabAssignArgs) -> Result<(), RequestE
     print_notice(&format!(
         "creating the copies of lab {lab}; `millpondctl lab results` shows them"
     ));
-    wait_for_class(agent, &request.class, args.wait).await
+    // A student whose access has ended gets no copy.
+    let now = crate::sys::clock::now();
+    let users = agent.users().await?.into_iter().map(|status| status.user);
+    let ended: Vec<Uuid> = users
+        .filter(|user| user.has_expired(now))
+        .map(|user| user.id)
+        .collect();
+
+    let lacks_copy = |student: &LabStudent| {
+        let is_lacking = matches!(student.state, LabCopyState::Missing | LabCopyState::Incomplete);
+        is_lacking && !ended.contains(&student.user)
+    };
+    wait_for_class(agent, &request.class, args.wait, lacks_copy).await
 }
 
 fn print_capacity(capacity: &LabCapacity) {
@@ -231,11 +244,18 @@ async fn withdraw(
         ));
     }
 
-    wait_for_class(agent, &request.class, wait).await
+    wait_for_class(agent, &request.class, wait, |student| student.lab.is_some()).await
 }
 
-/// Waits if asked to, and then fails if the work has failed for any student.
-async fn wait_for_class(agent: &AgentClient, class: &str, wait: WaitArgs) -> Result<(), RequestError> {
+/// Waits if asked to, and then fails if the work has failed for any student, or has left one `unfinished`.
+///
+/// The end of the work proves nothing: an agent that restarts, or cannot save a failure, leaves no trace of it.
+async fn wait_for_class(
+    agent: &AgentClient,
+    class: &str,
+    wait: WaitArgs,
+    unfinished: impl Fn(&LabStudent) -> bool,
+) -> Result<(), RequestError> {
     let Some(waiter) = Waiter::if_requested(wait) else {
         return Ok(());
     };
@@ -244,9 +264,15 @@ async fn wait_for_class(agent: &AgentClient, class: &str, wait: WaitArgs) -> Res
 
     let mut failure = None;
     for student in class.students {
-        if let Some(problem) = student.problem {
+        if let Some(problem) = &student.problem {
             print_notice(&format!("{}: {}", student.user_name, problem.message));
             failure = Some(problem.code);
+        } else if unfinished(&student) {
+            print_notice(&format!(
+                "{}: the work on this copy has not been finished",
+                student.user_name
+            ));
+            failure = failure.or(Some(ErrorCode::WrongState));
         }
     }
     failure.map_or(Ok(()), |code| {

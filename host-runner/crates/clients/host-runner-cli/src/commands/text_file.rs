@@ -17,7 +17,7 @@ pub enum TextFileError {
         #[source]
         err: io::Error,
     },
-    #[error("{} exceeds the size limit of {}", InputName(path), Mib::floor_from_bytes(*bytes_max))]
+    #[error("{} exceeds the size limit of {}", InputName(path), format_limit(*bytes_max))]
     TooLarge { path: PathBuf, bytes_max: u64 },
     /// The file is binary, or its encoding cannot be detected.
     #[error("cannot read {} as text", InputName(path))]
@@ -26,6 +26,14 @@ pub enum TextFileError {
         #[source]
         cause: DecodeError,
     },
+}
+
+fn format_limit(bytes: u64) -> String {
+    match Mib::floor_from_bytes(bytes) {
+        whole if whole.bytes() == bytes => whole.to_string(),
+        _ if bytes.is_multiple_of(1024) => format!("{} KiB", bytes / 1024),
+        _ => format!("{bytes} bytes"),
+    }
 }
 
 /// Displays a path in an error message, with `-` as "standard input".
@@ -74,4 +82,25 @@ pub(super) fn read_bytes(path: &Path, bytes_max: u64) -> Result<Vec<u8>, TextFil
 
 fn read_bounded(reader: impl Read, bytes_max: u64, buffer: &mut Vec<u8>) -> io::Result<usize> {
     reader.take(bytes_max + 1).read_to_end(buffer)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn endless_file_is_refused_with_the_exact_limit() {
+        for (bytes_max, limit) in [
+            (100, "100 bytes"),
+            (128 << 10, "128 KiB"),
+            (1536 << 10, "1536 KiB"),
+            (2 << 20, "2 MiB"),
+        ] {
+            let error = read(Path::new("/dev/zero"), bytes_max).unwrap_err();
+            assert_eq!(
+                error.to_string(),
+                format!("/dev/zero exceeds the size limit of {limit}")
+            );
+        }
+    }
 }
