@@ -125,7 +125,7 @@ mod long {
             let (client, context) = (&self.atlas.client, &self.atlas.context);
             let instance = client.instance(context, id).await.expect("instance exists");
             Box::pin(ssh_client::move_to_pool(
-                &client,
+                client,
                 context,
                 &instance,
                 &session,

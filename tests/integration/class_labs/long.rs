@@ -296,7 +296,8 @@ async fn interrupted_check_leaves_no_cable_pulled_but_the_students_own() {
 #[tokio::test(flavor = "multi_thread")]
 async fn waiting_for_copies_fails_if_a_restart_of_the_agent_cuts_them_short() {
     let students: Vec<String> = (0..12).map(|number| format!("student{number}")).collect();
-    let mut room = Room::<1>::with_students(&Vec::from_iter(students.iter().map(String::as_str))).await;
+    let names: Vec<&str> = students.iter().map(String::as_str).collect();
+    let mut room = Room::<1>::with_students(&names).await;
     room.save_lab("solo", 128, "");
 
     let host = &mut room.hosts[0];

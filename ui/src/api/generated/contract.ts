@@ -338,7 +338,7 @@ after: number, } } | { "name": "notifications_test", "args": Record<symbol, neve
 /**
  * Whether to leave out the resolved ones.
  */
-open: boolean, } } | { "name": "instance_history_get", "args": { machine: string, instance: string, } } | { "name": "task_control", "args": { machine: string, task: string, action: TaskAction, } } | { "name": "backup_session_open", "args": { session: BackupSessionRef, request: OpenBackup, } } | { "name": "backup_session_get", "args": { session: BackupSessionRef, } } | { "name": "backup_session_close", "args": { session: BackupSessionRef, } } | { "name": "backup_session_list", "args": { session: BackupSessionRef, query: BackupListingQuery, } } | { "name": "backup_download_start", "args": { session: BackupSessionRef, request: StartBackupDownload, } } | { "name": "backup_download_step", "args": { session: BackupSessionRef, download: BackupDownload, } } | { "name": "backup_download_discard", "args": { session: BackupSessionRef, download: BackupDownload, } } | { "name": "export_start", "args": { host: string, target: ExportTarget, request: StartExport, } } | { "name": "export_step", "args": { host: string, target: ExportTarget, } } | { "name": "export_discard", "args": { host: string, target: ExportTarget, } } | { "name": "export_prepare", "args": { host: string, id: string, export: string, request: StartExport, } } | { "name": "import_scan", "args": { host: string, source: ImportSource, } } | { "name": "import_key_get", "args": { host: string, } } | { "name": "import_files_list", "args": { path: string, } } | { "name": "import_upload", "args": { host: string, folder: string, files: Array<string>, } } | { "name": "import_upload_discard", "args": { host: string, upload: string, } } | { "name": "import_place", "args": { request: ImportPlacementRequest, } } | { "name": "import_start", "args": { host: string, id: string, request: StartImport, } } | { "name": "import_request_get", "args": { id: string, } } | { "name": "host_audit", "args": { machine: string, 
+open: boolean, } } | { "name": "instance_history_get", "args": { machine: string, instance: string, } } | { "name": "task_control", "args": { machine: string, task: string, action: TaskAction, } } | { "name": "backup_session_open", "args": { session: BackupSessionRef, request: OpenBackup, } } | { "name": "backup_session_get", "args": { session: BackupSessionRef, } } | { "name": "backup_session_close", "args": { session: BackupSessionRef, } } | { "name": "backup_session_list", "args": { session: BackupSessionRef, query: BackupListingQuery, } } | { "name": "backup_download_start", "args": { session: BackupSessionRef, request: StartBackupDownload, } } | { "name": "backup_download_step", "args": { session: BackupSessionRef, download: BackupDownload, } } | { "name": "backup_download_discard", "args": { session: BackupSessionRef, download: BackupDownload, } } | { "name": "export_start", "args": { host: string, target: ExportTarget, request: StartExport, } } | { "name": "export_step", "args": { host: string, target: ExportTarget, } } | { "name": "export_discard", "args": { host: string, target: ExportTarget, } } | { "name": "export_prepare", "args": { host: string, id: string, export: string, request: StartExport, } } | { "name": "import_scan", "args": { host: string, source: ImportSource, } } | { "name": "import_key_get", "args": { host: string, } } | { "name": "import_files_list", "args": { path: string, } } | { "name": "import_upload", "args": { host: string, folder: string, files: Array<string>, } } | { "name": "import_upload_discard", "args": { host: string, upload: string, } } | { "name": "import_place", "args": { request: ImportPlacementRequest, } } | { "name": "import_start", "args": { host: string, id: string, request: StartImport, } } | { "name": "imports_start", "args": { imports: Array<PlacedImport>, } } | { "name": "import_request_get", "args": { id: string, } } | { "name": "host_audit", "args": { machine: string, 
 /**
  * The `earlier` cursor of the next newer page; absent for the newest page.
  */
@@ -362,7 +362,7 @@ image: string, path: string,
 /**
  * Whether to replace the pool's image of this name.
  */
-replace?: boolean, } } | { "name": "image_download_cancel", "args": { machine: string, image: string, } } | { "name": "container_log", "args": { host: string, id: string, after: number, } } | { "name": "default_login_get", "args": Record<symbol, never> } | { "name": "imports_start", "args": { imports: Array<PlacedImport>, } } | { "name": "image_delete_everywhere", "args": { host: string, image: string, } } | { "name": "registry_save", "args": { host: string, name: string, registry: Registry | null, } } | { "name": "proxy_save", "args": { host: string, proxy: ProxySettings | null, } } | { "name": "instances_purge", "args": { batch: string, targets: Array<PurgeTarget>, } } | { "name": "instances_restore", "args": { batch: string, targets: Array<RestoreTarget>, } } | { "name": "activity_list", "args": { 
+replace?: boolean, } } | { "name": "image_download_cancel", "args": { machine: string, image: string, } } | { "name": "image_delete_everywhere", "args": { host: string, image: string, } } | { "name": "registry_save", "args": { host: string, name: string, registry: Registry | null, } } | { "name": "proxy_save", "args": { host: string, proxy: ProxySettings | null, } } | { "name": "container_log", "args": { host: string, id: string, after: number, } } | { "name": "default_login_get", "args": Record<symbol, never> } | { "name": "instances_restore", "args": { batch: string, targets: Array<RestoreTarget>, } } | { "name": "instances_purge", "args": { batch: string, targets: Array<PurgeTarget>, } } | { "name": "activity_list", "args": { 
 /**
  * Returns only entries older than the entry with this id.
  */
@@ -391,7 +391,7 @@ instance: string | null, range: MetricsRange, style: ChartStyle, } };
 /**
  * Result type of each command, keyed by the command's name. Used only to generate TypeScript.
  */
-export type AppCommandResults = { window_open: InitialState, pool_get: PoolSnapshot, templates_list: Array<Template>, template_save: Template, template_remove: null, template_export: SavedFile, template_file_get: TextFile, template_file_parse: Template, template_read: Template, placement_preview: PlacementPreview, placement_reserve: Array<ReserveViolation>, instance_create: Instance, batch_preview: BatchPreview, batch_create: BatchOutcome, instance_act: Instance | null, instances_act: Array<BatchStepStatus>, instances_replicate: Array<BatchStepStatus>, labs_reset: Array<BatchStepStatus>, batch_progress: Array<BatchStepStatus> | null, batch_cancel: null, image_save: null, instance_snapshot: Instance, group_firewalls_list: Array<GroupFirewall>, group_firewall_set: SavedGroupFirewall, host_storage: string | null, host_backups: BackupActionResult, backups_find: Array<BackupInfo>, host_add: AddHostOutcome, host_add_from_package: AddHostOutcome, host_remove: null, host_drain_set: PoolHost, maintenance_enter: null, maintenance_exit: null, host_reconnect: LoginChallenge | null, login_answer: AddHostOutcome | null, agent_install: AddHostOutcome | null, agent_install_cancel: boolean, agent_upgrade: AddHostOutcome | null, agent_upgrade_with_login: AddHostOutcome | null, agent_uninstall: UninstallOutcome, host_suggest: Array<HostSuggestion>, host_power_set: null, pool_members_list: Array<PoolMember>, quorum_recover: Task, unlisted_host_remove: null, host_wake: null, cluster_network_join: Array<HostOutcome>, service_set: null, service_scale: null, service_schedule_set: null, service_budget_set: null, service_public_set: null, service_roll_out: null, service_roll_back: null, compose_built_in: Array<NamedProject>, compose_catalog: Array<CatalogApp>, compose_read: NamedProject, compose_review: ComposeReview, compose_app_launch: Instance, compose_app_create: Instance, compose_app_definition: AppDefinition, compose_app_apply: Instance, compose_app_deploy: Instance, stack_templates: Array<StackTemplate>, stack_plan: StackPlan, stack_start: StackPlan, stack_kubeconfig: string, stack_secrets: Array<Role>, ingress_enable: null, ingress_ports_set: null, ingress_disable: null, ha_enable: null, ha_disable: null, automation_set: null, tokens_list: Array<PoolToken>, token_create: CreatedToken, token_revoke: null, users_list: UserDirectory, users_save: Array<SavedUser>, user_secret_issue: SavedUser, users_remove: Array<BatchStepStatus>, roster_decode: RosterFile, class_preview: ClassPreview, class_enroll: Array<Enrollment>, qr_encode: Array<QrSymbol>, instance_migrate: Instance, instance_migrate_to_storages: Instance, replica_promote: null, plan_apply: string, migrations_apply: string, plan_control: null, cluster_network_leave: null, host_log: Array<LogLine>, notifications_test: Array<HostOutcome>, tasks_list: TaskList, incidents_list: Array<Incident>, instance_history_get: InstanceHistory, task_control: null, backup_session_open: BackupSession, backup_session_get: BackupSession, backup_session_close: null, backup_session_list: BackupListing, backup_download_start: BackupDownload, backup_download_step: BackupSaveProgress, backup_download_discard: null, export_start: null, export_step: ExportProgress, export_discard: null, export_prepare: InstanceExport, import_scan: Array<SourceVm>, import_key_get: ImportKey, import_files_list: LocalVmFiles, import_upload: ImportUpload, import_upload_discard: null, import_place: Array<PlacementPreview>, import_start: Task, import_request_get: StartImport | null, host_audit: AuditPage, host_site_set: null, user_key_authorize: null, port_tunnel_open: PortTunnel, file_upload: FileUpload, file_upload_cancel: boolean, recycle_bin_list: Array<RecycleBinItem>, instance_update: Instance, hardware_set: Instance, image_upload: null, image_download_cancel: null, container_log: ContainerLog, default_login_get: DefaultLogin, instances_restore: Array<BatchStepStatus>, instances_purge: Array<BatchStepStatus>, imports_start: Array<ImportOutcome>, image_delete_everywhere: null, registry_save: null, proxy_save: null, activity_list: ActivityPage, plan_generate: GeneratedPlan, plan_check: PlanValidity, recovery_check: HostFailureReport, recovery_report: Array<HostRecovery>, checklist_get: Array<ChecklistItem>, checklist_dismiss: null, recovery_key_confirm: null, pools_list: Array<PoolSummary>, pools_place: Array<PoolPlacement>, pool_create: string, pool_rename: null, pool_forget: null, pool_move_start: Task, inventory_save: SavedFile, inventory_file_get: TextFile, settings_set: Settings, release_check: ReleaseInfo, metrics_listeners_list: MetricsListeners, metrics_listeners_set: Array<HostOutcome>, metrics_charts: Array<MetricsChart>, };
+export type AppCommandResults = { window_open: InitialState, pool_get: PoolSnapshot, templates_list: Array<Template>, template_save: Template, template_remove: null, template_export: SavedFile, template_file_get: TextFile, template_file_parse: Template, template_read: Template, placement_preview: PlacementPreview, placement_reserve: Array<ReserveViolation>, instance_create: Instance, batch_preview: BatchPreview, batch_create: BatchOutcome, instance_act: Instance | null, instances_act: Array<BatchStepStatus>, instances_replicate: Array<BatchStepStatus>, labs_reset: Array<BatchStepStatus>, batch_progress: Array<BatchStepStatus> | null, batch_cancel: null, image_save: null, instance_snapshot: Instance, group_firewalls_list: Array<GroupFirewall>, group_firewall_set: SavedGroupFirewall, host_storage: string | null, host_backups: BackupActionResult, backups_find: Array<BackupInfo>, host_add: AddHostOutcome, host_add_from_package: AddHostOutcome, host_remove: null, host_drain_set: PoolHost, maintenance_enter: null, maintenance_exit: null, host_reconnect: LoginChallenge | null, login_answer: AddHostOutcome | null, agent_install: AddHostOutcome | null, agent_install_cancel: boolean, agent_upgrade: AddHostOutcome | null, agent_upgrade_with_login: AddHostOutcome | null, agent_uninstall: UninstallOutcome, host_suggest: Array<HostSuggestion>, host_power_set: null, pool_members_list: Array<PoolMember>, quorum_recover: Task, unlisted_host_remove: null, host_wake: null, cluster_network_join: Array<HostOutcome>, service_set: null, service_scale: null, service_schedule_set: null, service_budget_set: null, service_public_set: null, service_roll_out: null, service_roll_back: null, compose_built_in: Array<NamedProject>, compose_catalog: Array<CatalogApp>, compose_read: NamedProject, compose_review: ComposeReview, compose_app_launch: Instance, compose_app_create: Instance, compose_app_definition: AppDefinition, compose_app_apply: Instance, compose_app_deploy: Instance, stack_templates: Array<StackTemplate>, stack_plan: StackPlan, stack_start: StackPlan, stack_kubeconfig: string, stack_secrets: Array<Role>, ingress_enable: null, ingress_ports_set: null, ingress_disable: null, ha_enable: null, ha_disable: null, automation_set: null, tokens_list: Array<PoolToken>, token_create: CreatedToken, token_revoke: null, users_list: UserDirectory, users_save: Array<SavedUser>, user_secret_issue: SavedUser, users_remove: Array<BatchStepStatus>, roster_decode: RosterFile, class_preview: ClassPreview, class_enroll: Array<Enrollment>, qr_encode: Array<QrSymbol>, instance_migrate: Instance, instance_migrate_to_storages: Instance, replica_promote: null, plan_apply: string, migrations_apply: string, plan_control: null, cluster_network_leave: null, host_log: Array<LogLine>, notifications_test: Array<HostOutcome>, tasks_list: TaskList, incidents_list: Array<Incident>, instance_history_get: InstanceHistory, task_control: null, backup_session_open: BackupSession, backup_session_get: BackupSession, backup_session_close: null, backup_session_list: BackupListing, backup_download_start: BackupDownload, backup_download_step: BackupSaveProgress, backup_download_discard: null, export_start: null, export_step: ExportProgress, export_discard: null, export_prepare: InstanceExport, import_scan: Array<SourceVm>, import_key_get: ImportKey, import_files_list: LocalVmFiles, import_upload: ImportUpload, import_upload_discard: null, import_place: Array<PlacementPreview>, import_start: Task, imports_start: Array<ImportOutcome>, import_request_get: StartImport | null, host_audit: AuditPage, host_site_set: null, user_key_authorize: null, port_tunnel_open: PortTunnel, file_upload: FileUpload, file_upload_cancel: boolean, recycle_bin_list: Array<RecycleBinItem>, instance_update: Instance, hardware_set: Instance, image_upload: null, image_download_cancel: null, image_delete_everywhere: null, registry_save: null, proxy_save: null, container_log: ContainerLog, default_login_get: DefaultLogin, instances_restore: Array<BatchStepStatus>, instances_purge: Array<BatchStepStatus>, activity_list: ActivityPage, plan_generate: GeneratedPlan, plan_check: PlanValidity, recovery_check: HostFailureReport, recovery_report: Array<HostRecovery>, checklist_get: Array<ChecklistItem>, checklist_dismiss: null, recovery_key_confirm: null, pools_list: Array<PoolSummary>, pools_place: Array<PoolPlacement>, pool_create: string, pool_rename: null, pool_forget: null, pool_move_start: Task, inventory_save: SavedFile, inventory_file_get: TextFile, settings_set: Settings, release_check: ReleaseInfo, metrics_listeners_list: MetricsListeners, metrics_listeners_set: Array<HostOutcome>, metrics_charts: Array<MetricsChart>, };
 
 /**
  * A container of an app, as the guest reports it.
@@ -2051,7 +2051,11 @@ name: string,
 /**
  * One disk, or two for a mirror.
  */
-disks: Array<DiskToErase>, make_default?: boolean, };
+disks: Array<DiskToErase>, 
+/**
+ * Whether it is to become the host's default storage. `is_default` in the response says whether it has.
+ */
+make_default?: boolean, };
 
 /**
  * Body of `POST /v1/tokens`.
@@ -4035,6 +4039,11 @@ subject: string,
  * The reason, and what the user can do about it.
  */
 message: string, };
+
+/**
+ * Whether an import has started.
+ */
+export type ImportOutcome = { "outcome": "started", task: Task, } | { "outcome": "failed", error: ApiError, };
 
 /**
  * A request to evaluate hosts for VMs that are not imported yet.
@@ -6628,6 +6637,15 @@ export type PhysicalDiskState = "healthy" | "warning" | "failing" | "unknown";
 export type PhysicalDiskUse = "empty" | "has_data" | "former_storage" | "storage" | "system" | "other" | "unknown";
 
 /**
+ * The import of a VM, and the host that is to get it.
+ */
+export type PlacedImport = { host: string, 
+/**
+ * ID of the future instance.
+ */
+id: string, request: StartImport, };
+
+/**
  * An instance and its host.
  */
 export type PlacedInstance = { 
@@ -8128,6 +8146,15 @@ target: NameTarget,
 is_public: boolean, };
 
 /**
+ * An instance to remove from a host's recycle bin for good.
+ */
+export type PurgeTarget = { host: string, instance: string, 
+/**
+ * What the task calls it.
+ */
+name: string, };
+
+/**
  * A QR code without its quiet zone.
  */
 export type QrSymbol = { 
@@ -8865,12 +8892,6 @@ export type RestoreTarget = { host: string, instance: string,
  * The name that it gets, which need not be its former one.
  */
 name: string, start: boolean, };
-
-export type PurgeTarget = { host: string, instance: string, name: string, };
-
-export type PlacedImport = { host: string, id: string, request: StartImport, };
-
-export type ImportOutcome = { "outcome": "started", task: Task, } | { "outcome": "failed", error: ApiError, };
 
 /**
  * The result of a restore test.
