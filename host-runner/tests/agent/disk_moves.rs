@@ -227,12 +227,12 @@ async fn check_round_trip_while_writing(has_limit: bool) {
     fixture.assert_no_record_lost(NAS).await;
     let rollback = call_snapshot_api(agent, Method::POST, id, snapshot.id, "/revert", "").await;
     rollback.expect::<Instance>(StatusCode::ACCEPTED);
+    // Not by reading a disk: while its top layer is replaced, a read can return what an older layer has.
     eventually("the disks are rolled back", BOOT_TIMEOUT, async || {
-        fixture
-            .read_number(None, ACKNOWLEDGED, 0)
-            .filter(|number| *number < last)
+        agent.log().contains("rolled the disks back").then_some(())
     })
     .await;
+    assert!(fixture.read_number(None, ACKNOWLEDGED, 0).unwrap() < last);
     assert_eq!(fixture.read_number(NAS, RECORDS, last), None);
     fixture.assert_no_record_lost(NAS).await;
 }
