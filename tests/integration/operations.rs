@@ -19,7 +19,7 @@ fn stopped(name: &str) -> CreateInstance {
     }
 }
 
-pub fn command_line(host: &AgentHost, line: &str) -> Command {
+fn command_line(host: &AgentHost, line: &str) -> Command {
     let mut command = Command::new(support::host_runner().expect("agent binary is built"));
     command
         .args(line.split(' '))

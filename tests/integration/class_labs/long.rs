@@ -12,8 +12,7 @@ use crate::agent_host::{BOOT_TIMEOUT, write_marker};
 use crate::boot_sector::import_disk;
 use crate::browser_tutorial::{browser_command, set_up, start_hosts};
 use crate::lab::cloud_image::build_cloud_image;
-use crate::operations::command_line;
-use crate::updates::stand_ins::{cli_ok, restart_agent};
+use crate::updates::stand_ins::{cli_command, cli_ok, restart_agent};
 
 use LabCheckOutcome::{Failed, Passed};
 
@@ -295,14 +294,12 @@ async fn interrupted_check_leaves_no_cable_pulled_but_the_students_own() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn waiting_for_copies_fails_if_a_restart_of_the_agent_cuts_them_short() {
-    let students: Vec<String> = (0..12).map(|number| format!("student{number}")).collect();
-    let names: Vec<&str> = students.iter().map(String::as_str).collect();
-    let mut room = Room::<1>::with_students(&names).await;
+    let mut room = Room::<1>::with_students(&["ada", "ben", "eva", "kim", "lin", "mei"]).await;
     room.save_lab("solo", 128, "");
+    room.teach(&["lab", "assign", "solo", "--class", CLASS, "--dry-run"]);
 
     let host = &mut room.hosts[0];
-    let line = format!("lab assign solo --class {CLASS} --wait");
-    let mut command = command_line(host, &line);
+    let mut command = cli_command(host, &["lab", "assign", "solo", "--class", CLASS, "--wait"]);
     let client = command.stderr(Stdio::piped()).spawn().expect("command starts");
     let has_copy = async || host.client.instances(&host.context).await.ok()?.pop();
     wait_until_async("the first copy exists", BOOT_TIMEOUT, has_copy)

@@ -161,6 +161,15 @@ async fn assign(agent: &AgentClient, args: LabAssignArgs) -> Result<(), RequestE
             &format!("move {instances} of the earlier lab to the recycle bin"),
         )?;
     }
+
+    // A student whose access has ended gets no copy.
+    let now = crate::sys::clock::now();
+    let users = agent.users().await?.into_iter().map(|status| status.user);
+    let ended: Vec<Uuid> = users
+        .filter(|user| user.has_expired(now))
+        .map(|user| user.id)
+        .collect();
+
     client
         .assign_lab(context, lab, &request)
         .await
@@ -169,13 +178,6 @@ async fn assign(agent: &AgentClient, args: LabAssignArgs) -> Result<(), RequestE
     print_notice(&format!(
         "creating the copies of lab {lab}; `millpondctl lab results` shows them"
     ));
-    // A student whose access has ended gets no copy.
-    let now = crate::sys::clock::now();
-    let users = agent.users().await?.into_iter().map(|status| status.user);
-    let ended: Vec<Uuid> = users
-        .filter(|user| user.has_expired(now))
-        .map(|user| user.id)
-        .collect();
 
     let lacks_copy = |student: &LabStudent| {
         let is_lacking = matches!(student.state, LabCopyState::Missing | LabCopyState::Incomplete);
