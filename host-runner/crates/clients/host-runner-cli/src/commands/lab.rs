@@ -6,7 +6,6 @@ use api::{
     AssignLab, CaptureLab, ClassLab, ErrorCode, LAB_FILE_BYTES_MAX, Lab, LabAction, LabCapacity,
     LabCheckOutcome, LabCopyState, LabFile, LabStudent, StudentLab, WithdrawLab,
 };
-use uuid::Uuid;
 
 use super::client::{AgentClient, RequestError};
 use super::formatting::{format_list, pluralize, sanitize, sanitize_line, wire_name};
@@ -162,14 +161,6 @@ async fn assign(agent: &AgentClient, args: LabAssignArgs) -> Result<(), RequestE
         )?;
     }
 
-    // A student whose access has ended gets no copy.
-    let now = crate::sys::clock::now();
-    let users = agent.users().await?.into_iter().map(|status| status.user);
-    let ended: Vec<Uuid> = users
-        .filter(|user| user.has_expired(now))
-        .map(|user| user.id)
-        .collect();
-
     client
         .assign_lab(context, lab, &request)
         .await
@@ -179,11 +170,18 @@ async fn assign(agent: &AgentClient, args: LabAssignArgs) -> Result<(), RequestE
         "creating the copies of lab {lab}; `millpondctl lab results` shows them"
     ));
 
-    let lacks_copy = |student: &LabStudent| {
-        let is_lacking = matches!(student.state, LabCopyState::Missing | LabCopyState::Incomplete);
-        is_lacking && !ended.contains(&student.user)
+    let Some(waiter) = Waiter::if_requested(args.wait) else {
+        return Ok(());
     };
-    wait_for_class(agent, &request.class, args.wait, lacks_copy).await
+    let students = wait_for_class(agent, &request.class, waiter).await?;
+
+    // A student whose access has ended gets no copy.
+    let users = agent.users().await?;
+    let now = crate::sys::clock::now();
+    let has_ended = |id| (users.iter()).any(|status| status.user.id == id && status.user.has_expired(now));
+    check_copies(&students, |student| {
+        matches!(student.state, LabCopyState::Missing | LabCopyState::Incomplete) && !has_ended(student.user)
+    })
 }
 
 fn print_capacity(capacity: &LabCapacity) {
@@ -246,30 +244,36 @@ async fn withdraw(
         ));
     }
 
-    wait_for_class(agent, &request.class, wait, |student| student.lab.is_some()).await
-}
-
-/// Waits if asked to, and then fails if the work has failed for any student, or has left one `unfinished`.
-///
-/// The end of the work proves nothing: an agent that restarts, or cannot save a failure, leaves no trace of it.
-async fn wait_for_class(
-    agent: &AgentClient,
-    class: &str,
-    wait: WaitArgs,
-    unfinished: impl Fn(&LabStudent) -> bool,
-) -> Result<(), RequestError> {
     let Some(waiter) = Waiter::if_requested(wait) else {
         return Ok(());
     };
-    let poll = async || Ok(Some(find_class(agent, class).await?).filter(|class| !class.is_updating));
-    let class = waiter.until("the students' copies", poll).await?;
+    let students = wait_for_class(agent, &request.class, waiter).await?;
+    check_copies(&students, |student| student.lab.is_some())
+}
 
+/// Waits until no host works on a class's copies, and returns its students.
+async fn wait_for_class(
+    agent: &AgentClient,
+    class: &str,
+    waiter: Waiter,
+) -> Result<Vec<LabStudent>, RequestError> {
+    let poll = async || Ok(Some(find_class(agent, class).await?).filter(|class| !class.is_updating));
+    Ok(waiter.until("the students' copies", poll).await?.students)
+}
+
+/// Fails if the work has failed for any student, or has left one `unfinished`.
+///
+/// The end of the work proves nothing: an agent that restarts, or cannot save a failure, leaves no trace of it.
+fn check_copies(
+    students: &[LabStudent],
+    unfinished: impl Fn(&LabStudent) -> bool,
+) -> Result<(), RequestError> {
     let mut failure = None;
-    for student in class.students {
+    for student in students {
         if let Some(problem) = &student.problem {
             print_notice(&format!("{}: {}", student.user_name, problem.message));
             failure = Some(problem.code);
-        } else if unfinished(&student) {
+        } else if unfinished(student) {
             print_notice(&format!(
                 "{}: the work on this copy has not been finished",
                 student.user_name
