@@ -1,6 +1,6 @@
 //! When an instance's mirror may start, when it must end, and what its end changes. Pure.
 
-use api::{Consistency, HypervisorKind, MigrationPhase, RunState};
+use api::{HypervisorKind, MigrationPhase, RunState};
 
 use crate::state::db::{InstanceRecord, Mirror, MirrorPhase};
 
@@ -44,14 +44,13 @@ pub fn end_mirror(record: &mut InstanceRecord) {
         record.runtime.sent_percent = None;
     }
 
-    // An offer that names no mirror replaces the mirror's writes on the replica. An unsent checkpoint that lacks some of
-    // them therefore goes in the same change as the mirror.
+    // An offer that names no mirror replaces the mirror's writes on the replica. A checkpoint that is still unsent is
+    // older than those, so it goes in the same change as the mirror. One that is only requested, such as a migration's
+    // last, has waited for this (`waits_for_mirror`), and will have them.
     for snapshot in &mut record.snapshots {
-        let is_unsent = snapshot.is_internal && !snapshot.is_for_backup && !snapshot.is_replicated;
-        // A migration's last checkpoint stays, because its guest has stopped or is suspended.
-        let was_running = (snapshot.info.consistency).is_some_and(|taken| taken != Consistency::AtRest);
-        let has_guest_run_on = was_running && !snapshot.with_memory;
-        snapshot.deleting |= is_unsent && has_guest_run_on;
+        let is_taken = snapshot.info.consistency.is_some();
+        let is_for_replica = snapshot.is_internal && !snapshot.is_for_backup;
+        snapshot.deleting |= is_for_replica && is_taken && !snapshot.is_replicated;
     }
 }
 
@@ -168,19 +167,12 @@ mod tests {
     fn checkpoint_that_a_mirror_has_overtaken_is_never_sent() {
         let taken = || {
             let mut snapshot = SnapshotRecord::for_checkpoint(Uuid::nil(), Timestamp::default());
-            snapshot.info.consistency = Some(Consistency::PowerCut);
+            snapshot.info.consistency = Some(api::Consistency::PowerCut);
             snapshot
         };
-        let mut at_rest = taken();
-        at_rest.info.consistency = Some(Consistency::AtRest);
         let mut record = running(Some(MirrorPhase::Inactive));
         record.snapshots = vec![
             taken(),
-            at_rest,
-            SnapshotRecord {
-                with_memory: true,
-                ..taken()
-            },
             SnapshotRecord {
                 is_replicated: true,
                 ..taken()
@@ -207,7 +199,7 @@ mod tests {
                 .iter()
                 .map(|snapshot| snapshot.deleting)
                 .collect();
-            assert_eq!(released, [true, false, false, false, false, false, false]);
+            assert_eq!(released, [true, false, false, false, false]);
             assert!(record.intent.mirror.is_none() && record.intent.replication.unwrap().is_due);
         }
     }
