@@ -63,7 +63,7 @@ impl AgentClient {
         let has_ended = CancellationToken::new();
         let _ends_on_return = has_ended.clone().drop_guard();
 
-        let on_hand_over = |task| explain_interruption(task, has_ended.clone());
+        let on_hand_over = |task| explain_interruption(task, batch.all_or_none, has_ended.clone());
         let submission = Submission {
             on_progress,
             on_hand_over: &on_hand_over,
@@ -82,7 +82,12 @@ impl AgentClient {
 }
 
 /// Makes Ctrl+C say that the batch of `task` goes on, unless it `has_ended`.
-fn explain_interruption(task: Uuid, has_ended: CancellationToken) {
+fn explain_interruption(task: Uuid, all_or_none: bool, has_ended: CancellationToken) {
+    let effect = if all_or_none {
+        "stops it, and moves the instances that it has created to the recycle bin"
+    } else {
+        "skips the steps that have not started"
+    };
     let Ok(mut interrupt) = signal(SignalKind::interrupt()) else {
         return;
     };
@@ -97,7 +102,7 @@ fn explain_interruption(task: Uuid, has_ended: CancellationToken) {
             eprintln!();
             print_notice(&format!(
                 "the host goes on without this command; `millpondctl task wait {task}` follows it, and \
-                 `millpondctl task cancel {task}` skips the steps that have not started"
+                 `millpondctl task cancel {task}` {effect}"
             ));
         }
         std::process::exit(INTERRUPTED_STATUS);
