@@ -62,7 +62,9 @@ it('adds a target for critical problems, changes its severity and removes it', a
   await user.click(screen.getByRole('button', { name: 'Save' }));
   await waitFor(() => expect(card.getByRole('listitem')).toHaveTextContent(/boss@example.org.*Warnings and critical problems/));
 
-  await user.dblClick(card.getByRole('button', { name: 'Remove boss@example.org' }));
+  const remove = card.getByRole('button', { name: 'Remove boss@example.org' });
+  await user.click(remove);
+  await user.click(remove);
   await waitFor(() => expect(card.queryByRole('listitem')).toBeNull());
 });
 

@@ -1,4 +1,4 @@
-import { useId, type ComponentProps, type ReactNode } from 'react';
+import { useId, type ComponentProps, type MouseEvent, type ReactNode } from 'react';
 
 import styles from './Button.module.css';
 import { Icon, type IconName } from './Icon';
@@ -17,9 +17,18 @@ interface ButtonProps extends Omit<ComponentProps<'button'>, 'children' | 'disab
   title?: string | undefined;
 }
 
-/** A button with a text label. */
+/**
+ * A button with a text label. A double click presses it once: by the second click it may have become its own
+ * confirmation, or the next row's button may have taken its place.
+ */
 export function Button({ children, icon, kind = 'plain', disabledReason, wide = false, small = false, title, onClick, ...rest }: ButtonProps) {
   const reasonId = useId();
+  const press = (event: MouseEvent<HTMLButtonElement>) => {
+    const isRepeated = event.detail > 1;
+    if (disabledReason !== undefined || isRepeated) event.preventDefault();
+    else onClick?.(event);
+  };
+
   return (
     <span className={styles.hold} data-wide={wide}>
       <button
@@ -32,7 +41,7 @@ export function Button({ children, icon, kind = 'plain', disabledReason, wide = 
         data-small={small}
         aria-disabled={disabledReason !== undefined}
         aria-describedby={disabledReason === undefined ? rest['aria-describedby'] : reasonId}
-        onClick={disabledReason === undefined ? onClick : (event) => event.preventDefault()}
+        onClick={press}
       >
         {icon && <Icon name={icon} />}
         <span>{children}</span>

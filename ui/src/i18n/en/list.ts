@@ -117,7 +117,7 @@ export const list = {
 
   'recycle_bin.title': 'Recycle bin',
   'recycle_bin.line': 'Deleted instances and their disks are kept for 7 days. To free their space sooner, delete them permanently.',
-  'recycle_bin.none': 'Nothing was deleted in the last 7 days.',
+  'recycle_bin.none': 'The recycle bin is empty.',
   'recycle_bin.facts': 'Deleted {{at}} · kept until {{until}} · {{size}}',
   'recycle_bin.restore': 'Restore',
   'recycle_bin.restore.all': 'Restore all {{count}}',

@@ -116,7 +116,7 @@ export const list: InWords<typeof english> = {
   'bulk.diskless_other': '{{names}} 没有磁盘，其全部数据将丢失。',
   'recycle_bin.title': '回收站',
   'recycle_bin.line': '已删除的实例及其磁盘将保留 7 天。如需提前释放空间，请将其永久删除。',
-  'recycle_bin.none': '最近 7 天内未删除任何实例。',
+  'recycle_bin.none': '回收站是空的。',
   'recycle_bin.facts': '删除于 {{at}} · 保留至 {{until}} · {{size}}',
   'recycle_bin.restore': '还原',
   'recycle_bin.restore.all': '全部还原（{{count}}）',
