@@ -63,7 +63,10 @@ it('adds a target for critical problems, changes its severity and removes it', a
   await waitFor(() => expect(card.getByRole('listitem')).toHaveTextContent(/boss@example.org.*Warnings and critical problems/));
 
   const remove = card.getByRole('button', { name: 'Remove boss@example.org' });
-  await user.click(remove);
+  // A double click only asks. The confirmation takes a click of its own.
+  await user.dblClick(remove);
+  expect(remove).toHaveAttribute('data-kind', 'danger');
+  expect(remove).toBeInTheDocument();
   await user.click(remove);
   await waitFor(() => expect(card.queryByRole('listitem')).toBeNull());
 });
