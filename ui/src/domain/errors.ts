@@ -194,7 +194,7 @@ export function describeError(error: ApiError, i18n: MessageLookup): ErrorDescri
   const isAboutLab = why.startsWith('lab.');
   const hasDetails = isAboutLab || REASONS_WITHOUT_DETAILS.includes(why) || REQUIRED_DETAILS[code].every((fact) => details[fact] !== undefined);
   // Some codes have a separate message, and possibly a remedy, for each reason, form field or resource.
-  const reasonKey = `error.${code}.${String(details['why'] ?? details['field'] ?? details['resource'])}`;
+  const reasonKey = `error.${code}.${String(reasonOf(error))}`;
   if (!hasDetails) {
     const remedy = i18n.find(`${reasonKey}.remedy`) ?? i18n.find(`error.${code}.remedy`);
     const genericCause = isEnglish ? undefined : i18n.find('error.untold');
@@ -215,6 +215,13 @@ export function describeError(error: ApiError, i18n: MessageLookup): ErrorDescri
       [showInline && extraMessage !== undefined ? toSentence(extraMessage) : undefined, remedy].filter((part) => part !== undefined).join(' ') || undefined,
     details: showInline ? undefined : extraMessage,
   };
+}
+
+/** The part of a message key that follows the code. */
+function reasonOf({ code, message, details }: ApiError) {
+  // This is the only refusal of a request's form that points to another version. Released agents give it no `why`.
+  if (code === 'malformed_request' && message.startsWith('invalid request body: unknown field')) return 'unknown_field';
+  return details['why'] ?? details['field'] ?? details['resource'];
 }
 
 /** Formats an error's cause, remedy and details as a single string. */

@@ -184,6 +184,15 @@ describe('describeError', () => {
     expect(describeError(portsError, english)).toMatchObject({ cause: en['error.malformed_request'], details: undefined });
   });
 
+  it('blames the agent’s version for an unknown field, and for no refused value', () => {
+    const remedyOf = (message: string, details = {}) => describeError({ code: 'malformed_request', message, details }, english).remedy ?? '';
+    const reasons = Object.keys(en).flatMap((key) => /^error\.malformed_request\.(.+)(?<!\.remedy)$/.exec(key)?.[1] ?? []);
+
+    expect(remedyOf('invalid request body: unknown field `force`', { field: 'force' })).toBe(en['error.malformed_request.unknown_field.remedy']);
+    expect(remedyOf('invalid source 192.0.2.7/24', { field: 'cidr' })).toBe('Invalid source 192.0.2.7/24.');
+    expect(reasons.filter((why) => /version|upgrade/i.test(remedyOf('no', { why })))).toEqual(['unknown_field']);
+  });
+
   it('names the owner of another user’s storage directory and suggests a remedy', () => {
     const details = { path: '/mnt/nas', why: 'anothers', owner: 'root', remedy: 'name another folder' };
     expect(describeError({ code: 'storage_unfit', message: 'no', details }, english)).toMatchObject({
