@@ -1,6 +1,6 @@
 import { expect, it } from 'vitest';
 
-import { createMailServerDraft, toMailServer } from './notifications';
+import { createMailServerDraft, keepsStoredSecrets, toMailServer } from './notifications';
 
 const EMPTY = createMailServerDraft(undefined);
 
@@ -37,4 +37,14 @@ it('reopens a provider’s short form only if it loses no setting', () => {
 it('sends no credentials without encryption', () => {
   const server = toMailServer({ ...EMPTY, encryption: 'none', username: 'pool', password: 'secret' });
   expect(server).toMatchObject({ username: '', password: '' });
+});
+
+it.each([
+  [{ port: '2525', sender: 'other@example.org' }, true],
+  [{ host: 'smtp.example.net' }, false],
+  [{ caCertificate: 'PEM' }, false],
+  [{ authentication: 'oauth2' }, false],
+] as const)('after the edit %o, promises the stored secret: %s', (edit, isKept) => {
+  const stored = { host: 'smtp.example.org', port: 587, encryption: 'starttls', sender: 'pool@example.org', username: 'pool', password: '' } as const;
+  expect(keepsStoredSecrets({ ...createMailServerDraft(stored), ...edit }, stored)).toBe(isKept);
 });

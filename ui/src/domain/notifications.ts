@@ -92,6 +92,15 @@ export function toMailServer(form: MailServerDraft): MailServer {
   };
 }
 
+/**
+ * Whether an empty secret in this form stands for the stored one. An agent keeps a secret only for the server that already
+ * gets it, and another CA could vouch for another server.
+ */
+export function keepsStoredSecrets(draft: MailServerDraft, stored: MailServer): boolean {
+  const recipientOf = ({ host, ca_certificate: ca, oauth2 }: MailServer) => ({ host, ca, tokenUrl: oauth2?.token_url });
+  return stored.username !== '' && isSameValue(recipientOf(toMailServer(draft)), recipientOf(stored));
+}
+
 /** Fills in the fields that a provider's short form hides. Both providers send as the account that authenticates. */
 function applyProvider(draft: MailServerDraft): MailServerDraft {
   const common = { ...draft, port: String(MAIL_PORTS.starttls), encryption: 'starttls', username: draft.sender, caCertificate: '' } as const;

@@ -5,6 +5,7 @@ import { EditDialog } from '../../components/EditDialog';
 import { formatError } from '../../domain/errors';
 import {
   createMailServerDraft,
+  keepsStoredSecrets,
   MAIL_AUTHENTICATIONS,
   MAIL_PORTS,
   MAIL_PROVIDERS,
@@ -37,7 +38,7 @@ export function MailServerDialog({ host, current, onSaved, onClose }: MailServer
   const { isBusy, error, run } = useRequest();
 
   const edit = (changes: Partial<MailServerDraft>) => setDraft((last) => ({ ...last, ...changes }));
-  const fields = { draft, edit, hasStoredSecrets: current !== undefined };
+  const fields = { draft, edit, stored: current };
 
   const save = async () => {
     if (isUsed) await platform.call('set_mail_server', { host, request: toMailServer(draft) });
@@ -88,7 +89,7 @@ export function MailServerDialog({ host, current, onSaved, onClose }: MailServer
 interface FieldsProps {
   draft: MailServerDraft;
   edit: (changes: Partial<MailServerDraft>) => void;
-  hasStoredSecrets: boolean;
+  stored: MailServer | undefined;
 }
 
 function ServerFields(fields: FieldsProps) {
@@ -171,15 +172,16 @@ function ClientFields(fields: FieldsProps) {
   );
 }
 
-function SecretField({ draft, edit, hasStoredSecrets, name, label }: FieldsProps & { name: 'password' | 'clientSecret' | 'refreshToken'; label: string }) {
+function SecretField({ draft, edit, stored, name, label }: FieldsProps & { name: 'password' | 'clientSecret' | 'refreshToken'; label: string }) {
   const i18n = useI18n();
+  const isKept = stored !== undefined && keepsStoredSecrets(draft, stored);
   return (
     <Field
       type="password"
       autoComplete="new-password"
-      required={!hasStoredSecrets}
+      required={!isKept}
       label={label}
-      hint={hasStoredSecrets ? i18n.t('notify.mail.secret.hint') : undefined}
+      hint={stored && i18n.t(isKept ? 'notify.mail.secret.hint' : 'notify.mail.secret.again')}
       value={draft[name]}
       onValue={(value) => edit({ [name]: value })}
     />
