@@ -5,6 +5,7 @@ import { listReplicationEntries } from '../../domain/replicas';
 import { PoolFailbackSections } from '../../features/ha/FailbackSection';
 import { HaActions } from '../../features/ha/HaActions';
 import { HaBadge, HaNotices, HaTiles } from '../../features/ha/HaStatus';
+import { OutageNotices } from '../../features/ha/OutageNotices';
 import { RecoveryReport } from '../../features/ha/RecoveryReport';
 import { ReplicationTable } from '../../features/ha/ReplicationTable';
 import { ReplacementCard } from '../../features/replacement/ReplacementCard';
@@ -20,6 +21,7 @@ export function HaPage() {
   return (
     <Page title={i18n.t('nav.ha')} summary={<HaBadge pool={pool} />} actions={<HaActions pool={pool} entries={entries} />}>
       <HaNotices pool={pool} />
+      <OutageNotices pool={pool} />
       <ReplacementCard />
       <HaTiles pool={pool} entries={entries} />
       <PoolFailbackSections />
