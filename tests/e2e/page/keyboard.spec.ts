@@ -39,7 +39,7 @@ test('the keyboard leads from the instance table to a form, and the focus return
   const addDisk = page.getByRole('button', { name: 'Add disk…' });
   await tabTo(addDisk);
   await page.keyboard.press('Enter');
-  await expect(page.getByRole('dialog').getByLabel('Size, GiB')).toBeFocused();
+  await expect(page.getByRole('dialog').getByLabel('Size', { exact: true })).toBeFocused();
   await page.keyboard.press('Escape');
   await expect(addDisk).toBeFocused();
 });

@@ -97,7 +97,8 @@ it('adds a disk, announces the restart that this needs, and grows the disk witho
   expect(await screen.findByText('web is restarting to apply the changes.')).toBeVisible();
   await user.click(await screen.findByRole('button', { name: 'Resize… (Disk 2)' }));
   const dialog = within(await screen.findByRole('dialog', { name: 'Resize disk 2 of web' }));
-  const size = dialog.getByLabelText('Size, GiB');
+  const size = dialog.getByLabelText('Size');
+  expect(size).toHaveValue('10 GiB');
   await user.clear(size);
   await user.type(size, '2');
   expect(size).toHaveAccessibleDescription(/^Enter a size from 10.GiB/);
@@ -167,7 +168,7 @@ it('edits tags and a description without a restart, and shows them as text', asy
   const change = { tags: ['Prod', '财务', 'web'], description: '<b>Shop</b>\nAsk Mei' };
   await waitFor(() => expect(argsOf('instance_update')).toMatchObject([{ change }]));
   become({ spec: { ...instance.spec, ...change } });
-  expect(await within(page).findByText('财务')).toBeVisible();
+  expect(await within(page).findByText('#财务')).toBeVisible();
   expect(within(page).getByText('<b>Shop</b> Ask Mei')).toBeVisible();
 });
 

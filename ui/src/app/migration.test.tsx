@@ -185,3 +185,13 @@ it('keeps the instance’s console open when its migration is confirmed', async 
   await screen.findByText(/^Migrating shop to /);
   expect(session.view.getState().route).toEqual(consoleSelection);
 });
+
+it('shows a migrating instance in its destination’s tank, until the migration fails', async () => {
+  const { platform, machine, instance } = await setupWithWebServer('replicated', 'mail');
+  const tank = document.querySelector('[data-machine-name="borea"]');
+  await waitFor(() => expect(tank).toHaveTextContent('mail'));
+
+  const failed = { ...instance, moving: { machine: instance.moving?.machine ?? '', step: 'failed' as const } };
+  act(() => platform.updatePool({ instances: [{ machine, instance: failed }] }));
+  await waitFor(() => expect(tank).not.toHaveTextContent('mail'));
+});

@@ -118,3 +118,12 @@ it('finds an instance by its note and its LAN address, and a short word only at 
   expect(await search('ace')).toEqual([]);
   expect(screen.getByText(/^No results/)).toBeVisible();
 });
+
+it('finds an instance by its tag, with or without the hash sign', async () => {
+  const pool = buildPool([{ number: 2, name: 'atlas', gib: 32 }], [{ number: 1, host: 2, name: 'shop', mib: 512 }]);
+  const instances = pool.instances.map(({ machine, instance }) => ({ machine, instance: { ...instance, spec: { ...instance.spec, tags: ['prod'] } } }));
+  const { search } = await openPalette({ pool: { ...pool, instances } });
+
+  expect(await search('#prod')).toEqual(['shop']);
+  expect(await search('prod')).toContain('shop');
+});

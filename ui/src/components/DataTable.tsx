@@ -1,25 +1,21 @@
 // The table used by every page: sortable, virtualized, and optionally with multi-selection.
 
-import { memo, useId, useMemo, useState, type CSSProperties, type KeyboardEvent, type MouseEvent, type ReactNode } from 'react';
+import { memo, useId, useMemo, useState, type KeyboardEvent, type MouseEvent, type ReactNode } from 'react';
 
 import { rowIndexAfterKey, selectAllRows, selectionModeFor, selectRow, type RowSelection } from '../domain/selection';
-import { nextSortOrder, sortRows, type SortableColumn, type SortOrder } from '../domain/table';
+import { fitColumns, minWidthOf, nextSortOrder, sortRows, type SizedColumn, type SortableColumn, type SortOrder } from '../domain/table';
 import { useI18n } from '../i18n/useI18n';
 import { Icon } from '../primitives/Icon';
 import styles from './DataTable.module.css';
 import { ROW_HEIGHT_PX, useVirtualRows } from './useVirtualRows';
 
 /** A table column. The first column names the row. */
-export interface Column<Row> extends SortableColumn<Row> {
+export interface Column<Row> extends SortableColumn<Row>, SizedColumn {
   readonly label: string;
   readonly cell: (row: Row) => ReactNode;
-  /** In CSS pixels. Columns without a width share the remaining space. */
-  readonly width?: number;
   readonly align?: 'end';
   /** Keeps the label for screen readers only, as for a column of buttons. */
   readonly hideLabel?: boolean;
-  /** Hidden in a narrow window, so that the other columns fit without scrolling. */
-  readonly optional?: boolean;
 }
 
 /** Multi-selection, with the mouse and keyboard conventions of a file manager. */
@@ -50,7 +46,6 @@ interface DataTableProps<Row> {
 }
 
 const CHECKBOX_COLUMN_PX = 38;
-const FLEXIBLE_COLUMN_MIN_PX = 130;
 
 /**
  * With `selection`, the table is an ARIA grid: focus stays on it and `aria-activedescendant` names the active row, so
@@ -61,7 +56,9 @@ export function DataTable<Row>({ label, rows: unsorted, rowId, columns, empty, i
   const idPrefix = useId();
   const [order, setOrder] = useState(initialSort);
   const rows = useMemo(() => sortRows(unsorted, columns, order, i18n.locale), [unsorted, columns, order, i18n.locale]);
-  const { scrollerRef, start, end, pageSize, scrollToRow } = useVirtualRows(rows.length);
+  const { scrollerRef, width, start, end, pageSize, scrollToRow } = useVirtualRows(rows.length);
+  const checkboxWidth = selection ? CHECKBOX_COLUMN_PX : 0;
+  const shownColumns = useMemo(() => fitColumns(columns, width - checkboxWidth), [columns, width, checkboxWidth]);
 
   const sortBy = (column: Column<Row>) => {
     const next = nextSortOrder(order, column);
@@ -104,15 +101,12 @@ export function DataTable<Row>({ label, rows: unsorted, rowId, columns, empty, i
 
   const isAllSelected = rows.length > 0 && selection?.value.ids.size === rows.length;
   const activeId = selection?.value.focused;
-  const minWidthOf = (shown: readonly Column<Row>[]) =>
-    `${String(shown.reduce((sum, { width }) => sum + (width ?? FLEXIBLE_COLUMN_MIN_PX), selection ? CHECKBOX_COLUMN_PX : 0))}px`;
-  const minWidths = { '--min-width': minWidthOf(columns), '--narrow-min-width': minWidthOf(columns.filter(({ optional }) => !optional)) } as CSSProperties;
   return (
     <div ref={scrollerRef} className={styles.scroller}>
       {/* oxlint-disable-next-line jsx-a11y/no-noninteractive-element-interactions */}
       <table
         className={styles.table}
-        style={minWidths}
+        style={{ minWidth: checkboxWidth + minWidthOf(shownColumns) }}
         aria-label={label}
         aria-rowcount={rows.length + 1}
         // Keyboard users need a focus stop to scroll the table, even if it contains no control.
@@ -136,7 +130,7 @@ export function DataTable<Row>({ label, rows: unsorted, rowId, columns, empty, i
                 />
               </th>
             )}
-            {columns.map((column) => (
+            {shownColumns.map((column) => (
               <HeaderCell key={column.id} column={column} order={order} onSort={() => sortBy(column)} />
             ))}
           </tr>
@@ -151,7 +145,7 @@ export function DataTable<Row>({ label, rows: unsorted, rowId, columns, empty, i
                 elementId={`${idPrefix}-${id}`}
                 row={row}
                 index={start + offset}
-                columns={columns}
+                columns={shownColumns}
                 checkboxLabel={selection?.rowName(row)}
                 isSelected={selection?.value.ids.has(id)}
                 isActive={activeId === id}
@@ -170,7 +164,7 @@ export function DataTable<Row>({ label, rows: unsorted, rowId, columns, empty, i
 function HeaderCell<Row>({ column, order, onSort }: { column: Column<Row>; order: SortOrder | undefined; onSort: () => void }) {
   const direction = order?.column !== column.id ? undefined : order.descending ? 'descending' : 'ascending';
   return (
-    <th scope="col" style={{ width: column.width }} data-align={column.align} data-optional={column.optional} aria-sort={direction}>
+    <th scope="col" style={{ width: column.width }} data-align={column.align} aria-sort={direction}>
       {column.sortKey ? (
         <button type="button" onClick={onSort}>
           {column.label}
@@ -207,13 +201,13 @@ function UnmemoizedRow<Row>({ elementId, row, index, columns, checkboxLabel, isS
           <input type="checkbox" tabIndex={-1} aria-label={checkboxLabel} checked={isSelected} readOnly />
         </td>
       )}
-      {columns.map(({ id, cell, align, optional }, position) =>
+      {columns.map(({ id, cell, align }, position) =>
         position === 0 ? (
           <th key={id} scope="row">
             {cell(row)}
           </th>
         ) : (
-          <td key={id} data-align={align} data-optional={optional}>
+          <td key={id} data-align={align}>
             {cell(row)}
           </td>
         ),

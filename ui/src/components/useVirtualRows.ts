@@ -1,6 +1,6 @@
 // Row virtualization for long tables.
 
-import { useCallback, useEffect, useRef, useState, type RefObject } from 'react';
+import { useCallback, useLayoutEffect, useRef, useState, type RefObject } from 'react';
 
 /** Row and header heights in CSS pixels. Must match DataTable.module.css. */
 export const ROW_HEIGHT_PX = 38;
@@ -13,6 +13,8 @@ const INITIAL_HEIGHT_PX = 720;
 /** The rendered range of a long table. */
 export interface VirtualRows {
   readonly scrollerRef: RefObject<HTMLDivElement | null>;
+  /** The viewport's width in CSS pixels. Unlimited until it has been measured. */
+  readonly width: number;
   /** The rendered rows are `start` (inclusive) to `end` (exclusive). */
   readonly start: number;
   readonly end: number;
@@ -26,12 +28,19 @@ export function useVirtualRows(count: number): VirtualRows {
   const scrollerRef = useRef<HTMLDivElement>(null);
   const [topRow, setTopRow] = useState(0);
   const [height, setHeight] = useState(INITIAL_HEIGHT_PX);
-  useEffect(() => {
+  const [width, setWidth] = useState(Infinity);
+  useLayoutEffect(() => {
     const element = scrollerRef.current;
     if (!element) return;
     // Round down to a multiple of the overscan, so that smaller scrolls do not re-render.
     const onScroll = () => setTopRow(Math.floor(element.scrollTop / ROW_HEIGHT_PX / OVERSCAN_ROWS) * OVERSCAN_ROWS);
+    const measureWidth = () => {
+      if (element.clientWidth > 0) setWidth(element.clientWidth);
+    };
+    // The width decides which columns are shown, so it is needed before the first paint.
+    measureWidth();
     const observer = new ResizeObserver(() => {
+      measureWidth();
       if (element.clientHeight > 0) setHeight(element.clientHeight);
     });
     observer.observe(element);
@@ -51,5 +60,5 @@ export function useVirtualRows(count: number): VirtualRows {
     else if (rowTop + ROW_HEIGHT_PX > element.scrollTop + viewportHeight) element.scrollTop = rowTop + ROW_HEIGHT_PX - viewportHeight;
   }, []);
   const start = Math.min(Math.max(0, topRow - OVERSCAN_ROWS), Math.max(0, count - 1));
-  return { scrollerRef, start, end: Math.min(count, topRow + pageSize + 2 * OVERSCAN_ROWS), pageSize, scrollToRow };
+  return { scrollerRef, width, start, end: Math.min(count, topRow + pageSize + 2 * OVERSCAN_ROWS), pageSize, scrollToRow };
 }

@@ -12,6 +12,19 @@ import { syncStateOf } from './synchronousReplication';
 export const PROTECTIONS = ['none', 'replica', 'stale', 'resynchronizing', 'pending', 'ha', 'in_sync'] as const;
 export type Protection = (typeof PROTECTIONS)[number];
 
+/** What the user has chosen to see of the table. */
+export interface InstanceFilter {
+  readonly query: string;
+  readonly state: StateFilter;
+}
+
+export const NO_FILTER: InstanceFilter = { query: '', state: 'all' };
+
+/** Formats a tag as it is shown and searched for. */
+export function formatTag(tag: string): string {
+  return `#${tag}`;
+}
+
 /** An instance, with the values that the table displays and sorts by. */
 export interface InstanceRowData {
   readonly id: string;
@@ -103,20 +116,9 @@ function protectionOf(instance: Instance): Protection {
 /** Returns the text that the filter searches. */
 export function searchableText({ name, note, group, hostName, state, ports, instance }: InstanceRowData): string {
   const { image, description, tags = [] } = instance.spec;
-  return [
-    name,
-    note,
-    description,
-    ...tags.map((tag) => `#${tag}`),
-    group,
-    hostName,
-    state,
-    ports,
-    image,
-    instance.address,
-    instance.ipv6,
-    instance.lan_address,
-  ].join(' ');
+  return [name, note, description, ...tags.map(formatTag), group, hostName, state, ports, image, instance.address, instance.ipv6, instance.lan_address].join(
+    ' ',
+  );
 }
 
 /** A choice of the state filter. */

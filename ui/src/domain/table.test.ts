@@ -1,6 +1,6 @@
 import { expect, it } from 'vitest';
 
-import { nextSortOrder, sortRows, type SortableColumn } from './table';
+import { fitColumns, nextSortOrder, sortRows, type SortableColumn } from './table';
 
 type Row = readonly [name: string, size: number];
 const NAME: SortableColumn<Row> = { id: 'name', sortKey: ([name]) => name };
@@ -30,4 +30,13 @@ it('starts a size column descending and reverses it on a second click', () => {
   expect(first).toEqual({ column: 'size', descending: true });
   expect(nextSortOrder(first, SIZE)).toEqual({ column: 'size', descending: false });
   expect(nextSortOrder(first, NAME)).toEqual({ column: 'name', descending: false });
+});
+
+it.each([
+  [430, ['name', 'ip', 'disk', 'backup']],
+  [429, ['name', 'ip', 'backup']],
+  [100, ['name', 'backup']],
+])('leaves out optional columns, from the last, until the others fit %d px', (width, shown) => {
+  const columns = [{ id: 'name' }, { id: 'ip', width: 100, optional: true }, { id: 'disk', width: 100, optional: true }, { id: 'backup', width: 100 }];
+  expect(fitColumns(columns, width).map(({ id }) => id)).toEqual(shown);
 });

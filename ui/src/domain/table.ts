@@ -41,3 +41,28 @@ export function filterRows<Row>(rows: readonly Row[], query: string, textOf: (ro
     return words.every((word) => text.includes(word));
   });
 }
+
+/** The part of a table column that determines whether it fits. */
+export interface SizedColumn {
+  /** In CSS pixels. Columns without a width share the remaining space. */
+  readonly width?: number;
+  /** Left out if the table would have to scroll sideways, beginning with the last such column. */
+  readonly optional?: boolean;
+}
+
+const FLEXIBLE_COLUMN_MIN_PX = 130;
+
+export function minWidthOf(columns: readonly SizedColumn[]): number {
+  return columns.reduce((sum, { width }) => sum + (width ?? FLEXIBLE_COLUMN_MIN_PX), 0);
+}
+
+/** Returns the columns to show in this width. */
+export function fitColumns<Column extends SizedColumn>(columns: readonly Column[], width: number): readonly Column[] {
+  const lastOptional = columns.findLast(({ optional }) => optional);
+  if (!lastOptional || minWidthOf(columns) <= width) return columns;
+
+  return fitColumns(
+    columns.filter((column) => column !== lastOptional),
+    width,
+  );
+}

@@ -28,6 +28,6 @@ export function parseSizeMib(text: string): Mib | undefined {
  * decimal point.
  */
 function parseLocalizedNumber(numeral: string): number | undefined {
-  if (/^\d{1,3}([.,' \u202f])\d{3}(?:\1\d{3})*$/.test(numeral)) return Number(numeral.replace(/\D/g, ''));
+  if (/^[1-9]\d{0,2}([.,' \u202f])\d{3}(?:\1\d{3})*$/.test(numeral)) return Number(numeral.replace(/\D/g, ''));
   return /^\d+(?:[.,]\d+)?$/.test(numeral) ? Number(numeral.replace(',', '.')) : undefined;
 }

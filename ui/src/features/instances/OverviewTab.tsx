@@ -3,10 +3,10 @@ import type { ReactNode } from 'react';
 import { IfSupported } from '../../components/IfSupported';
 import { formatElapsed, formatMib, formatPercent, formatTimestamp } from '../../domain/format';
 import { hasPoolNic } from '../../domain/hardware';
+import { formatTag } from '../../domain/instanceTable';
 import { totalDiskMib } from '../../domain/limits';
 import { accessModeOf } from '../../domain/ports';
 import { useI18n } from '../../i18n/useI18n';
-import { Badge } from '../../primitives/Badge';
 import { Card, Columns, Meter, Tile, Tiles } from '../../primitives/Page';
 import { Fact, Facts } from '../../primitives/Panel';
 import { useNow } from '../../primitives/useNow';
@@ -114,7 +114,7 @@ function DetailsCard({ host, instance }: InstanceProps) {
           <Fact name={i18n.t('change.tags')}>
             <span className={styles.tags}>
               {spec.tags.map((tag) => (
-                <Badge key={tag}>{tag}</Badge>
+                <span key={tag}>{formatTag(tag)}</span>
               ))}
             </span>
           </Fact>

@@ -9,6 +9,7 @@ const spec = { ...buildInstance({ number: 1, host: 1, name: 'web-1', mib: 128 })
 it.each([
   ['20', 20_480],
   ['0,5', 512],
+  ['0.125', 128],
   ['64 MiB', 64],
   ['2 TB', 2_097_152],
   ['', undefined],

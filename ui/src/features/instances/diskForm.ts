@@ -13,9 +13,9 @@ export function parseDiskSize(text: string): Mib | undefined {
   return parseSizeMib(/\p{Letter}/u.test(text) ? text : `${text} GiB`);
 }
 
-/** Formats a size without rounding, so that `parseDiskSize` returns it unchanged. */
+/** Formats a size with its unit and without rounding, so that `parseDiskSize` returns it unchanged. */
 export function formatDiskSize(size: Mib): string {
-  return size % MIB_PER_GIB === 0 ? String(size / MIB_PER_GIB) : `${String(size)} MiB`;
+  return size % MIB_PER_GIB === 0 ? `${String(size / MIB_PER_GIB)} GiB` : `${String(size)} MiB`;
 }
 
 /** The valid sizes of the disk at `index`, which is past the end for a new disk. Disks cannot shrink. */

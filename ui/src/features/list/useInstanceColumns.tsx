@@ -5,7 +5,7 @@ import { Link } from '../../components/Link';
 import { BACKUP_STATES, backupCoverageOf, type BackupCoverage } from '../../domain/backupCoverage';
 import { createHostNamer, splitNameSuffix } from '../../domain/displayNames';
 import { formatAge, formatDuration, formatMib, formatPercent } from '../../domain/format';
-import { isExposed, matchesState, PROTECTIONS, type InstanceRowData } from '../../domain/instanceTable';
+import { formatTag, isExposed, matchesState, PROTECTIONS, type InstanceRowData } from '../../domain/instanceTable';
 import { cpuLoadLevel, isTransitional } from '../../domain/lifecycle';
 import { totalDiskMib } from '../../domain/limits';
 import { osHintOf } from '../../domain/hardware';
@@ -41,7 +41,7 @@ export function useInstanceColumns(rows: readonly InstanceRowData[], showsHost: 
       label: t(`list.column.${id}`),
       width: 84,
       align: 'end',
-      optional: id === 'disk',
+      optional: true,
       sortKey: mibOf,
       descendingFirst: true,
       cell: (row) => mibOf(row) > 0 && formatMib(mibOf(row), locale),
@@ -68,18 +68,26 @@ export function useInstanceColumns(rows: readonly InstanceRowData[], showsHost: 
           </div>
         ),
       },
-      hasIps && { id: 'ip', label: t('list.column.ip'), width: 130, sortKey: ({ ip }) => ip, cell: ({ ip }) => <code>{ip}</code> },
+      hasIps && { id: 'ip', label: t('list.column.ip'), width: 130, optional: true, sortKey: ({ ip }) => ip, cell: ({ ip }) => <code>{ip}</code> },
       hasGroups && {
         id: 'group',
         label: t('list.column.group'),
         width: 88,
+        optional: true,
         sortKey: ({ group }) => group,
         cell: ({ group }) => <span data-tip={group}>{group}</span>,
       },
-      { id: 'cpu', label: t('list.column.cpu'), width: 110, sortKey: ({ cpuShare }) => cpuShare, descendingFirst: true, cell: (row) => <CpuCell row={row} /> },
+      {
+        id: 'cpu',
+        label: t('list.column.cpu'),
+        width: 110,
+        optional: true,
+        sortKey: ({ cpuShare }) => cpuShare,
+        descendingFirst: true,
+        cell: (row) => <CpuCell row={row} />,
+      },
       size('memory', ({ instance }) => instance.spec.memory_mib),
-      // With all of these, the table would not fit a window of the default size.
-      !(hasGroups && hasReplicas && hasBackups) && size('disk', ({ instance }) => totalDiskMib(instance.spec)),
+      size('disk', ({ instance }) => totalDiskMib(instance.spec)),
       hasReplicas && {
         id: 'ha',
         label: t('list.column.ha'),
@@ -99,8 +107,7 @@ export function useInstanceColumns(rows: readonly InstanceRowData[], showsHost: 
         sortKey: (row) => BACKUP_STATES.indexOf(coverageOf(row).state),
         cell: (row) => <BackupCell coverage={coverageOf(row)} now={now} />,
       },
-      // There is room for only one of the two, and the last backup matters more.
-      !hasBackups && {
+      {
         id: 'age',
         label: t('list.column.age'),
         width: 88,
@@ -132,7 +139,7 @@ function NameCell({ row: { id, name, note, instance } }: { row: InstanceRowData 
         <Link to={{ page: 'instance', id }} kind="name" tabIndex={-1}>
           <TruncatedName parts={splitInstanceName(name)} />
         </Link>
-        {(note !== '' || tags.length > 0) && <small>{[note, ...tags.map((tag) => `#${tag}`)].join(' ').trim()}</small>}
+        {(note !== '' || tags.length > 0) && <small>{[note, ...tags.map(formatTag)].join(' ').trim()}</small>}
       </div>
     </div>
   );

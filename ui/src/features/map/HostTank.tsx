@@ -20,6 +20,7 @@ import { useSession } from '../../session';
 import { selectDraggedMemoryMib, selectNewSpec } from '../../session/dragStore';
 import { useRestrictions } from '../../session/usePractice';
 import { InstanceBlocks } from './InstanceBlocks';
+import { useIncomingInstances } from './useIncomingInstances';
 import { useStackPreview, type HostStackPreview } from './useStackPreview';
 import { usePlannedChanges } from './usePlannedChanges';
 import styles from './HostTank.module.css';
@@ -179,9 +180,10 @@ function DropHint({ host, scale, height }: { host: PoolHost; scale: MapScale; he
   const isDragging = session.drag((state) => state.lifted !== undefined || state.landings.length > 0);
   const isSimulating = session.simulation.store((state) => state.on);
   const { arriving } = usePlannedChanges(host.id);
+  const incoming = useIncomingInstances(host.id);
   const isCreationForbidden = useRestrictions()('create_instance') !== undefined;
   // The ghost of an incoming instance occupies the space of the hint.
-  if (arriving.length > 0 || isCreationForbidden) return null;
+  if (arriving.length + incoming.length > 0 || isCreationForbidden) return null;
   if (!template || host.link.state !== 'connected' || host.draining || isDragging || isSimulating) return null;
   if (scale.name === 'snug' || scale.name === 'dense' || height < DROP_HINT_MIN_HEIGHT_PX) return null;
   return (

@@ -26,6 +26,7 @@ import { useRestrictions } from '../../session/usePractice';
 import styles from './InstanceBlocks.module.css';
 import { trackInstanceDrag } from './instanceDrag';
 import { sortByLabel, buildBlockLabel, type BlockLabel } from './label';
+import { useIncomingInstances } from './useIncomingInstances';
 import { useStackPreview } from './useStackPreview';
 import { usePlannedChanges } from './usePlannedChanges';
 
@@ -69,17 +70,21 @@ export const InstanceBlocks = memo(function InstanceBlocks(props: InstanceBlocks
   );
   const { arriving: plannedArrivals, departing, stranded, isSimulated } = usePlannedChanges(hostId);
   const { members: stackMembers } = useStackPreview(hostId);
+  const incoming = useIncomingInstances(hostId);
   const arriving = useMemo(() => {
-    // Omit stack members during a simulation: ghosts are buttons then, and a stack cannot be started.
+    const migrating = incoming
+      .filter(({ id }) => !plannedArrivals.some((planned) => planned.id === id))
+      .map((instance) => ({ id: instance.id, name: instance.spec.name, memoryMib: reservedMib(instance), holdsMemory: holdsMemory(phaseOf(instance)) }));
+    // During a simulation, ghosts are buttons that can be dragged again, so only the simulated ones are drawn.
     const arrivals = isSimulated
       ? plannedArrivals
-      : [...plannedArrivals, ...stackMembers.map(({ name, memory_mib: memoryMib }) => ({ id: name, name, memoryMib, holdsMemory: true }))];
+      : [...migrating, ...plannedArrivals, ...stackMembers.map(({ name, memory_mib: memoryMib }) => ({ id: name, name, memoryMib, holdsMemory: true }))];
     const labelledArrivals = arrivals.map((item) => {
       const found = findInstance(session.pool.getState().pool, item.id);
       return { ...item, label: found ? buildBlockLabel(found.instance, duplicateNotes, i18n) : { beginning: item.name, ending: '', isNamesake: false } };
     });
     return sortByLabel(labelledArrivals, i18n.locale).map((item, index) => ({ ...item, rank: labelled.length + index }));
-  }, [plannedArrivals, stackMembers, isSimulated, session, duplicateNotes, i18n, labelled.length]);
+  }, [incoming, plannedArrivals, stackMembers, isSimulated, session, duplicateNotes, i18n, labelled.length]);
   const [blockLayout, ghosts] = useMemo(() => {
     const items = labelled.map(({ instance }, rank) => ({
       id: instance.id,
@@ -150,7 +155,7 @@ function GhostBlock({ rect: { id, left, bottom, width, height }, name, label, ho
   const i18n = useI18n();
   const style = { left, bottom, width, height };
   const text = width >= LABEL_MIN_SIZE_PX.width && height >= LABEL_MIN_SIZE_PX.height && <BlockLabelText {...label} height={height} />;
-  // Decorative in a plan preview, because the plan panel already lists every migration.
+  // Otherwise decorative: the plan panel or the instance's own block already names the migration.
   if (!isSimulated) {
     return (
       <span className={styles.ghost} style={style} data-namesake={label.isNamesake} aria-hidden="true">

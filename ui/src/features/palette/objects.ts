@@ -1,6 +1,7 @@
 // The pool's objects, found by name, address, note or tag.
 
 import { createHostNamer, formatNameWithNote, hostLanAddress } from '../../domain/displayNames';
+import { formatTag } from '../../domain/instanceTable';
 import { NO_INSTANCES } from '../../domain/pool';
 import { listServices } from '../../domain/services';
 import { activeVirtualIp } from '../../domain/virtualIp';
@@ -28,7 +29,7 @@ function listInstances({ pool: poolStore, view }: Session, i18n: I18n): Command[
       icon: 'instance',
       title: formatNameWithNote(spec),
       detail: [lanAddress, address, location].filter(Boolean).join(' · '),
-      keywords: [lanAddress, address, ipv6, spec.placement?.group, ...(spec.tags ?? []), inEveryLanguage('palette.also.instance')].join(' '),
+      keywords: [lanAddress, address, ipv6, spec.placement?.group, ...(spec.tags ?? []).map(formatTag), inEveryLanguage('palette.also.instance')].join(' '),
       run: () => view.getState().navigate({ page: 'instance', id }),
     }));
   });

@@ -68,7 +68,7 @@ export const instancePage = {
   'disk.add': 'Add disk…',
   'disk.add.title': 'Add a disk to {{name}}',
   'disk.add.submit': 'Add disk',
-  'disk.add.hint': 'The disk is empty; format it in the guest. It cannot be removed later.',
+  'disk.add.hint': 'The disk is empty; format it in the guest.',
   'disk.resize': 'Resize…',
   'disk.resize.title': 'Resize disk {{number}} of {{name}}',
   'disk.detach': 'Detach',
@@ -85,7 +85,7 @@ export const instancePage = {
   'disk.delete.snapshots': 'Delete the instance’s snapshots first, because they include this disk.',
   'disk.resize.submit': 'Resize disk',
   'disk.resize.hint': 'Disks can only grow. Most cloud images expand into the new space automatically.',
-  'disk.size': 'Size, GiB',
+  'disk.size': 'Size',
   'disk.size.bad': 'Enter a size from {{min, mib}} to {{max, mib}}.',
   'disk.full': 'The instance has the maximum number of disks.',
 

@@ -71,7 +71,7 @@ export const instancePage: InWords<typeof english> = {
   'disk.add': '添加磁盘…',
   'disk.add.title': '为 {{name}} 添加磁盘',
   'disk.add.submit': '添加磁盘',
-  'disk.add.hint': '新磁盘为空盘，请在客户机中格式化。添加后无法移除。',
+  'disk.add.hint': '新磁盘为空盘，请在客户机中格式化。',
   'disk.resize': '扩容…',
   'disk.resize.title': '扩容 {{name}} 的磁盘 {{number}}',
   'disk.detach': '分离',
@@ -88,7 +88,7 @@ export const instancePage: InWords<typeof english> = {
   'disk.delete.snapshots': '实例的快照包含此磁盘，请先删除快照。',
   'disk.resize.submit': '扩容磁盘',
   'disk.resize.hint': '磁盘只能扩容。大多数云镜像会自动扩展到新增空间。',
-  'disk.size': '容量（GiB）',
+  'disk.size': '容量',
   'disk.size.bad': '请输入 {{min, mib}} 至 {{max, mib}} 之间的容量。',
   'disk.full': '实例的磁盘数量已达上限。',
 
