@@ -255,6 +255,44 @@ async fn export_can_be_cancelled_and_fails_if_the_disk_changes() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn direct_export_writes_no_disk_and_only_a_stored_one_outlasts_a_change() {
+    let agent = TestAgent::start(AgentOptions::default()).await;
+    let id = create(&agent).await;
+    let folder = tempfile::tempdir().unwrap();
+
+    for is_direct in [true, false] {
+        let path = format!("/v1/instances/{id}/exports/{}", Uuid::now_v7());
+        let request = json!({"format": "libvirt", "direct": is_direct}).to_string();
+        let started = agent.call(Method::PUT, &path, request).await;
+        started.expect::<InstanceExport>(StatusCode::ACCEPTED);
+        eventually("the export is ready", DEFAULT_TIMEOUT, async || {
+            let export: InstanceExport = agent.get(&path).await;
+            (export.task.state == TaskState::Succeeded).then_some(())
+        })
+        .await;
+
+        let expected = read_guest_disk(&agent, id);
+        let content = format!("{path}/content?file=shop-disk1.qcow2&at=0");
+        let download = async || agent.call(Method::GET, &content, "").await;
+        let before = download().await;
+        fs::write(folder.path().join("disk"), &before.body).unwrap();
+        assert_disk(folder.path(), "disk", "qcow2", &expected);
+
+        write_to_disk(&agent, id, 0, path.as_bytes());
+        let after = download().await;
+        if is_direct {
+            assert_eq!(
+                run(&agent.state_dir(), &["find", "exports", "-name", "*.qcow2"]),
+                ""
+            );
+            after.expect_error(StatusCode::CONFLICT, ErrorCode::ExportFailed);
+        } else {
+            assert!(after.body == before.body);
+        }
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn kernel_image_is_exported_only_for_libvirt_and_only_while_stopped() {
     let agent = TestAgent::start(AgentOptions::with_tiny_image()).await;
     let id = agent.create_stopped("shop").await;

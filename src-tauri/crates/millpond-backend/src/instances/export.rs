@@ -20,8 +20,12 @@ pub(crate) async fn start(
     request: &StartExport,
 ) -> Result<(), AppError> {
     let client = app.hosts().client(host)?;
+    let request = StartExport {
+        direct: true,
+        ..request.clone()
+    };
     download(target)?
-        .start(&client, context, request)
+        .start(&client, context, &request)
         .await
         .map_err(AppError::Export)
 }

@@ -38,6 +38,7 @@ pub async fn run(common: &CommonArgs, args: InstanceExportArgs) -> Result<ExitCo
         libvirt_dir: args
             .libvirt_dir
             .or_else(|| download.folder.to_str().map(str::to_owned)),
+        direct: true,
     };
     download
         .start(&agent.client, &agent.context, &request)

@@ -42,6 +42,12 @@ pub struct StartExport {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[ts(optional)]
     pub libvirt_dir: Option<String>,
+    /// Whether the files are downloaded at once. The host then writes no qcow2 files, but reads the instance's disks
+    /// during the download, and ends the export after an hour without one. Absent means false.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    #[ts(as = "Option<bool>", optional)]
+    #[schema(required = false)]
+    pub direct: bool,
 }
 
 /// An export on a host.

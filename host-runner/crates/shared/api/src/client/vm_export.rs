@@ -1,12 +1,13 @@
 //! Client methods for exporting instances.
 
-use std::io;
+use std::io::{self, Write as _};
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
 use tokio::fs;
-use tokio::io::AsyncWriteExt as _;
+use tokio::task::{JoinHandle, spawn_blocking};
 use tokio::time::Instant;
 use uuid::Uuid;
 
@@ -17,7 +18,7 @@ use crate::{
     TaskState, operations,
 };
 
-const POLL_INTERVAL: Duration = Duration::from_millis(250);
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// Time after which a step of a download starts no further chunk.
 pub(super) const STEP_DURATION: Duration = Duration::from_secs(1);
 const ATTEMPTS: u32 = 5;
@@ -178,34 +179,94 @@ impl ExportDownload {
         deadline: Instant,
     ) -> Result<u64, ApiError> {
         let path = self.partial_dir().join(&file.name);
+        let mut local = PartialFile::open(&path).await.map_err(local_error(&path))?;
+        let mut chunk = ExportChunk {
+            file: file.name.clone(),
+            at: local.length,
+        };
+
+        let receive = async {
+            while chunk.at < file.size_bytes && Instant::now() < deadline {
+                let fetch = || client.export_chunk(context, self.instance, self.export, &chunk);
+                let bytes = retry().run(fetch, is_transient).await?;
+                if !(1..=file.size_bytes - chunk.at).contains(&(bytes.len() as u64)) {
+                    return Err(ApiError::new(
+                        ErrorCode::ProtocolViolation,
+                        "the host sent a file of the wrong size",
+                    ));
+                }
+
+                local.append(bytes).await.map_err(local_error(&path))?;
+                chunk.at = local.length;
+            }
+            Ok(())
+        };
+        let received = receive.await;
+
+        // Also after a failure: the next step continues at the file's length.
+        let is_complete = chunk.at == file.size_bytes;
+        local.close(is_complete).await.map_err(local_error(&path))?;
+        received.map(|()| chunk.at)
+    }
+}
+
+/// A file that is written and flushed in the background, while its next chunk arrives.
+struct PartialFile {
+    file: Arc<std::fs::File>,
+    /// Includes the chunk that is being written.
+    length: u64,
+    write: Option<JoinHandle<io::Result<()>>>,
+    flush: Option<JoinHandle<io::Result<()>>>,
+}
+
+impl PartialFile {
+    async fn open(path: &Path) -> io::Result<Self> {
         let mut options = fs::OpenOptions::new();
         options.append(true).create(true);
         // The files contain the guest's secrets.
         #[cfg(unix)]
         options.mode(0o600);
-        let mut local = options.open(&path).await.map_err(local_error(&path))?;
-        let start = local.metadata().await.map_err(local_error(&path))?.len();
-        let mut chunk = ExportChunk {
-            file: file.name.clone(),
-            at: start,
-        };
-        while chunk.at < file.size_bytes && Instant::now() < deadline {
-            let fetch = || client.export_chunk(context, self.instance, self.export, &chunk);
-            let bytes = retry().run(fetch, is_transient).await?;
-            if !(1..=file.size_bytes - chunk.at).contains(&(bytes.len() as u64)) {
-                return Err(ApiError::new(
-                    ErrorCode::ProtocolViolation,
-                    "the host sent a file of the wrong size",
-                ));
-            }
-            local.write_all(&bytes).await.map_err(local_error(&path))?;
-            chunk.at += bytes.len() as u64;
+        let file = options.open(path).await?;
+
+        Ok(Self {
+            length: file.metadata().await?.len(),
+            file: Arc::new(file.into_std().await),
+            write: None,
+            flush: None,
+        })
+    }
+
+    async fn append(&mut self, bytes: Bytes) -> io::Result<()> {
+        finish(self.write.take()).await?;
+
+        if self.flush.as_ref().is_none_or(JoinHandle::is_finished) {
+            finish(self.flush.take()).await?;
+            let file = Arc::clone(&self.file);
+            self.flush = Some(spawn_blocking(move || file.sync_data()));
         }
-        local.flush().await.map_err(local_error(&path))?;
-        if chunk.at > start && chunk.at == file.size_bytes {
-            local.sync_all().await.map_err(local_error(&path))?;
+
+        self.length += bytes.len() as u64;
+        let file = Arc::clone(&self.file);
+        self.write = Some(spawn_blocking(move || file.as_ref().write_all(&bytes)));
+        Ok(())
+    }
+
+    /// Waits for the background work, whose errors the system reports only once. A complete file becomes durable.
+    async fn close(self, is_complete: bool) -> io::Result<()> {
+        let has_grown = self.write.is_some();
+        finish(self.write).await.and(finish(self.flush).await)?;
+
+        if has_grown && is_complete {
+            spawn_blocking(move || self.file.sync_all()).await??;
         }
-        Ok(chunk.at)
+        Ok(())
+    }
+}
+
+async fn finish(work: Option<JoinHandle<io::Result<()>>>) -> io::Result<()> {
+    match work {
+        Some(work) => work.await?,
+        None => Ok(()),
     }
 }
 

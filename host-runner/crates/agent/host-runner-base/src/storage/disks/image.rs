@@ -170,40 +170,6 @@ impl HoleFinder {
     }
 }
 
-/// Writes a qcow2 file without a backing file, for use by other hypervisors.
-#[derive(Debug)]
-pub struct Qcow2Writer(Image);
-
-impl Qcow2Writer {
-    /// QEMU's default.
-    const CLUSTER_SIZE: usize = 64 << 10;
-
-    /// Creates a disk of `size` bytes that reads as zeroes.
-    pub fn create(path: &Path, size: u64) -> io::Result<Self> {
-        let file = File::options()
-            .read(true)
-            .write(true)
-            .create_new(true)
-            .mode(0o600)
-            .open(path)?;
-        Qcow2::<Storage>::create_builder(Storage::try_from(file.try_clone()?)?)
-            .size(size)
-            .cluster_size(Self::CLUSTER_SIZE)
-            .create()?;
-        let image = Qcow2::<Storage>::open_image(Storage::try_from(file)?, true)?;
-        Ok(Self(Image::new(without_external_files(image))))
-    }
-
-    pub fn write_at(&self, data: &[u8], offset: u64) -> io::Result<()> {
-        self.0.write(data, offset)
-    }
-
-    /// Writes the cached tables to the file.
-    pub fn finish(self) -> io::Result<()> {
-        self.0.flush()
-    }
-}
-
 /// Writes the guest-visible contents of `chain` to an empty raw file.
 pub fn flatten(
     chain: &[DiskFile],

@@ -30,6 +30,7 @@ mod header;
 mod image;
 mod merge_policy;
 mod mirror;
+mod qcow2_view;
 mod relocate;
 mod removal;
 
@@ -44,8 +45,9 @@ use api::Mib;
 use uuid::Uuid;
 
 use self::header::Qcow2Header;
-pub use self::image::{DiskReader, HoleFinder, Qcow2Writer};
+pub use self::image::{DiskReader, HoleFinder};
 use self::merge_policy::Urgency;
+pub use self::qcow2_view::Qcow2View;
 pub use self::relocate::has_pins;
 use crate::state::device_name::device_name;
 use crate::sys::fs::{FileError, file_error, remove_file_if_exists, rename, sync_dir};

@@ -5,30 +5,30 @@
 //! ```
 //!
 //! An instance has at most one export. Its files are a copy that can be made again, so nothing is persisted, and
-//! a restarted agent deletes them.
+//! a restarted agent deletes them. A direct export has no qcow2 files there: it reads them from the instance's disks.
 
 mod error;
 mod libvirt;
+mod output;
 mod ova;
 mod source;
 
 use std::collections::HashMap;
-use std::fs::File;
-use std::io::{Read as _, Seek as _, SeekFrom};
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 use std::time::Duration;
 
 use api::{
-    EXPORT_CHUNK_BYTES, EXPORT_RETENTION_HOURS, ExportCaveat, ExportChunk, ExportFile, ExportFormat,
-    InstanceExport, StartExport, TaskKind, TaskStepKind,
+    EXPORT_RETENTION_HOURS, ExportCaveat, ExportChunk, ExportFormat, InstanceExport, StartExport, TaskKind,
+    TaskStepKind,
 };
-use tempfile::TempDir;
+use tokio::sync::Notify;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 use uuid::Uuid;
 
 pub use self::error::ExportError;
+use self::output::{Content, ExportOutput};
 use self::source::{ExportSource, ProgressFn};
 use crate::compute::manager::InstanceManager;
 use crate::images::ImageStore;
@@ -38,7 +38,8 @@ use crate::sys::blocking::spawn_blocking_thread;
 use crate::sys::fs::{create_private_dir, file_error};
 
 const RETENTION: Duration = Duration::from_secs(EXPORT_RETENTION_HOURS * 60 * 60);
-const DEFAULT_LIBVIRT_DIR: &str = "/var/lib/libvirt/images";
+/// Pinned disks can be neither compacted nor moved, so an export whose client has gone must let go of them soon.
+const PINNED_RETENTION: Duration = Duration::from_secs(60 * 60);
 
 /// Runs exports and serves their files.
 #[derive(Debug)]
@@ -61,12 +62,7 @@ struct Export {
     output: OnceLock<Option<ExportOutput>>,
     /// Fires when the export is deleted or replaced, or the agent stops.
     discarded: CancellationToken,
-}
-
-#[derive(Debug)]
-struct ExportOutput {
-    dir: TempDir,
-    files: Vec<ExportFile>,
+    was_read: Notify,
 }
 
 impl Export {
@@ -76,6 +72,20 @@ impl Export {
 
     fn output(&self) -> Option<&ExportOutput> {
         self.output.get()?.as_ref()
+    }
+
+    /// Waits until the export is discarded, or has not been read for too long.
+    async fn ended(&self) {
+        let pins_disks = self.output().is_some_and(ExportOutput::pins_disks);
+        let retention = if pins_disks { PINNED_RETENTION } else { RETENTION };
+
+        let unused = async {
+            while tokio::time::timeout(retention, self.was_read.notified())
+                .await
+                .is_ok()
+            {}
+        };
+        self.discarded.run_until_cancelled(unused).await;
     }
 }
 
@@ -130,6 +140,7 @@ impl ExportManager {
             caveats,
             output: OnceLock::new(),
             discarded: self.stop.child_token(),
+            was_read: Notify::new(),
         });
         let cancelled = self.register(&export, &source.spec.name)?;
         self.tasks
@@ -144,10 +155,7 @@ impl ExportManager {
         let task = self.instances.task_log.latest(&export.task_key());
         Ok(InstanceExport {
             task: task.ok_or(ExportError::NotFound { id })?,
-            files: export
-                .output()
-                .map(|output| output.files.clone())
-                .unwrap_or_default(),
+            files: export.output().map(ExportOutput::files).unwrap_or_default(),
             caveats: export.caveats.clone(),
         })
     }
@@ -155,23 +163,9 @@ impl ExportManager {
     /// Returns a chunk of a file. It is empty at the file's end.
     pub async fn read(&self, instance: Uuid, id: Uuid, chunk: ExportChunk) -> Result<Vec<u8>, ExportError> {
         let export = self.find(instance, id)?;
-        let read = move || -> Result<Vec<u8>, ExportError> {
-            let output = export.output().ok_or(ExportError::NoSuchFile)?;
-            let file = output
-                .files
-                .iter()
-                .find(|file| file.name == chunk.file)
-                .ok_or(ExportError::NoSuchFile)?;
-            let path = output.dir.path().join(&file.name);
-            let mut bytes = Vec::with_capacity(EXPORT_CHUNK_BYTES);
-            File::open(&path)
-                .and_then(|mut opened| {
-                    opened.seek(SeekFrom::Start(chunk.at.min(file.size_bytes)))?;
-                    opened.take(EXPORT_CHUNK_BYTES as u64).read_to_end(&mut bytes)
-                })
-                .map_err(file_error("read", &path))?;
-            Ok(bytes)
-        };
+        export.was_read.notify_one();
+
+        let read = move || export.output().ok_or(ExportError::NoSuchFile)?.read(&chunk);
         spawn_blocking_thread(read).await?
     }
 
@@ -226,11 +220,11 @@ impl ExportManager {
                     .progress(&key, TaskStepKind::CopyDisks, Some(percent), None);
                 Ok(())
             };
-            write_files(&manager.dir, &source, &request, &mut on_progress)
+            write_files(&manager.dir, source, &request, &mut on_progress)
         });
         let converted = converted.await.unwrap_or_else(|error| Err(error.into()));
         self.finish(&export, converted);
-        let _expired = tokio::time::timeout(RETENTION, export.discarded.cancelled()).await;
+        export.ended().await;
         self.exports().retain(|_, other| !Arc::ptr_eq(other, &export));
         // Dropping the last reference deletes the files, which can take seconds.
         let _deleted = spawn_blocking_thread(move || drop(export)).await;
@@ -265,7 +259,7 @@ fn check_request(request: &StartExport) -> Result<(), ExportError> {
 /// Writes an export to a new directory below `parent`.
 fn write_files(
     parent: &Path,
-    source: &ExportSource,
+    source: ExportSource,
     request: &StartExport,
     on_progress: ProgressFn<'_>,
 ) -> Result<ExportOutput, ExportError> {
@@ -276,18 +270,14 @@ fn write_files(
         let rest = u16::from(percent) * u16::from(100 - done) / 100;
         on_progress(done.saturating_add(u8::try_from(rest).unwrap_or(100)))
     };
-    let names = if request.format == ExportFormat::Ova {
-        ova::write(source, dir.path(), on_progress)?
+
+    let contents = if request.format == ExportFormat::Ova {
+        let names = ova::write(&source, dir.path(), on_progress)?;
+        names.into_iter().map(|name| (name, Content::Written)).collect()
     } else {
-        let libvirt_dir = request.libvirt_dir.as_deref().unwrap_or(DEFAULT_LIBVIRT_DIR);
-        libvirt::write(source, dir.path(), libvirt_dir, on_progress)?
+        libvirt::write(&source, dir.path(), request, on_progress)?
     };
     source.check_unchanged()?;
-    let mut files = Vec::new();
-    for name in names {
-        let path = dir.path().join(&name);
-        let size_bytes = path.metadata().map_err(file_error("read", &path))?.len();
-        files.push(ExportFile { name, size_bytes });
-    }
-    Ok(ExportOutput { dir, files })
+
+    ExportOutput::new(dir, contents, source)
 }

@@ -15,7 +15,7 @@ use crate::hypervisor::firmware_state::FirmwareState;
 use crate::hypervisor::instance_dir::InstanceFiles;
 use crate::images::{BootFiles, ImageStore, KernelFiles, check_free_space};
 use crate::state::db::{InstanceRecord, SnapshotRecord};
-use crate::storage::disks::{DiskReader, HoleFinder};
+use crate::storage::disks::{DiskReader, HoleFinder, Qcow2View};
 use crate::storage::volume::PinnedVolume;
 use crate::sys::architecture::is_arm;
 use crate::sys::blocking::spawn_blocking_thread;
@@ -153,8 +153,38 @@ impl ExportSource {
         Ok(if copies.is_empty() { 0 } else { FETCH_SHARE_PERCENT })
     }
 
-    /// Fails if a disk was written to since it was pinned.
+    /// Converts the progress of one disk to that of all disks.
+    pub fn overall_percent(&self, index: usize, percent: u64) -> u8 {
+        let before: u64 = self.disk_sizes().take(index).sum();
+        let size = self.disk_sizes().nth(index).unwrap_or(0);
+        let total: u64 = self.disk_sizes().sum();
+        u8::try_from((before * 100 + size * percent) / total.max(1)).unwrap_or(100)
+    }
+
+    /// Finds the data of a disk.
+    pub fn as_qcow2(
+        &self,
+        index: usize,
+        mut on_percent: impl FnMut(u64) -> Result<(), ExportError>,
+    ) -> Result<Qcow2View, ExportError> {
+        let Some(chain @ [top, ..]) = self.disks.get(index).map(|chain| chain.files.as_slice()) else {
+            return Err(ExportError::NoSuchFile);
+        };
+
+        Qcow2View::scan(
+            chain,
+            |err| file_error("read", &top.path)(err).into(),
+            |offset| on_percent(offset * 100 / top.virtual_size),
+        )
+    }
+
+    /// Fails if a disk was written to since it was pinned, or is no longer pinned, as after a deletion or a migration.
     pub fn check_unchanged(&self) -> Result<(), ExportError> {
+        let mut layers = self.disks.iter().flat_map(|disk| &disk.files);
+        if layers.any(|layer| matches!(layer.path.try_exists(), Ok(false))) {
+            return Err(ExportError::DiskChanged);
+        }
+
         for (path, pinned_at) in &self.top_layers {
             if modified(path)? != *pinned_at {
                 return Err(ExportError::DiskChanged);
@@ -177,11 +207,10 @@ impl ExportSource {
         };
         let reader = DiskReader::open(chain).map_err(file_error("read", &top.path))?;
         let holes = HoleFinder::open(chain).map_err(file_error("read", &top.path))?;
-        let (before, total): (u64, u64) = (self.disk_sizes().take(index).sum(), self.disk_sizes().sum());
         let (mut buffer, zeros) = (vec![0; STEP_BYTES], vec![0; GRAIN_BYTES]);
         let mut offset = 0;
         while offset < top.virtual_size {
-            on_progress(u8::try_from((before + offset) * 100 / total).unwrap_or(100))?;
+            on_progress(self.overall_percent(index, offset * 100 / top.virtual_size))?;
             self.check_unchanged()?;
             let searched = offset..top.virtual_size.min(offset + HOLE_SEARCH_BYTES);
             let hole = holes.next_data(searched).map_err(file_error("read", &top.path))? - offset;
