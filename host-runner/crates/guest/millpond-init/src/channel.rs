@@ -1,7 +1,7 @@
 //! Answers the agent: one JSON command per line, as `qemu-guest-agent` does.
 
 use std::fs::File;
-use std::io::{self, BufRead as _, BufReader, Write as _};
+use std::io::{self, BufRead, BufReader, Read as _, Write as _};
 use std::os::fd::AsRawFd as _;
 use std::thread;
 use std::time::{Duration, SystemTime};
@@ -9,6 +9,7 @@ use std::time::{Duration, SystemTime};
 use api_types::container_init::{self as protocol, LogChunk};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
+use bytes::Bytes;
 use nix::sys::socket::{VsockAddr, bind};
 use rustix::net::{AddressFamily, SocketFlags, SocketType};
 use rustix::time::{ClockId, Timespec};
@@ -78,8 +79,8 @@ impl Server {
     }
 
     fn serve_client(&mut self, mut client: &File) -> io::Result<()> {
-        for line in BufReader::with_capacity(64 << 10, client).split(b'\n') {
-            let line = line?;
+        let mut reader = BufReader::new(client);
+        while let Some(line) = (&mut reader).split(b'\n').next().transpose()? {
             let after_delimiter = || {
                 line.rsplit(|byte| *byte == SYNC_DELIMITER)
                     .next()
@@ -90,18 +91,40 @@ impl Server {
             let Ok(Value::Object(mut request)) = request else {
                 continue;
             };
+
             let arguments = request.remove("arguments").unwrap_or_default();
             let command = request.get("execute").and_then(Value::as_str).unwrap_or_default();
-            let response = match self.execute(command, arguments) {
-                Ok(result) => json!({ "return": result }),
-                Err(error) => json!({ "error": { "desc": error.to_string() } }),
+            let attached_bytes = request.get(protocol::ATTACHMENT).and_then(Value::as_u64);
+            // The client has gone. The port stays open, because closing it would cut into the next client's data.
+            let Some(attachment) = read_attachment(&mut reader, attached_bytes.unwrap_or(0))? else {
+                break;
             };
+
+            let (response, attachment) = self.respond(command, arguments, attachment);
             let mut bytes = Vec::from_iter((command == "guest-sync-delimited").then_some(SYNC_DELIMITER));
             serde_json::to_writer(&mut bytes, &response)?;
             bytes.push(b'\n');
             client.write_all(&bytes)?;
+            attachment.iter().try_for_each(|part| client.write_all(part))?;
         }
         Ok(())
+    }
+
+    /// Returns the response to a command, and its attachment.
+    fn respond(&mut self, command: &str, arguments: Value, attachment: Vec<u8>) -> (Value, Vec<Bytes>) {
+        let result = if command == protocol::SESSION_BATCH {
+            self.poll_batch(arguments, attachment)
+        } else {
+            let result = self.execute(command, arguments);
+            result.map(|result| (json!({ "return": result }), Vec::new()))
+        };
+        result.unwrap_or_else(|error| (json!({ "error": { "desc": error.to_string() } }), Vec::new()))
+    }
+
+    fn poll_batch(&mut self, arguments: Value, input: Vec<u8>) -> io::Result<(Value, Vec<Bytes>)> {
+        let (reply, output) = self.sessions.poll_batch(&from_value(arguments)?, input)?;
+        let length: usize = output.iter().map(Bytes::len).sum();
+        Ok((json!({ "return": reply, protocol::ATTACHMENT: length }), output))
     }
 
     fn execute(&mut self, command: &str, arguments: Value) -> io::Result<Value> {
@@ -147,4 +170,12 @@ impl Server {
                 Timespec::try_from(host).map(|time| rustix::time::clock_settime(ClockId::Realtime, time));
         }
     }
+}
+
+/// Returns `None` if the input ends within the attachment.
+fn read_attachment(reader: &mut impl BufRead, length: u64) -> io::Result<Option<Vec<u8>>> {
+    let capacity = usize::try_from(length).unwrap_or(usize::MAX);
+    let mut attachment = Vec::with_capacity(capacity.min(protocol::ATTACHMENT_BYTES_MAX));
+    let count = reader.take(length).read_to_end(&mut attachment)?;
+    Ok((count == capacity).then_some(attachment))
 }

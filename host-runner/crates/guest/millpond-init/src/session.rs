@@ -1,8 +1,9 @@
 //! The guest's side of [guest sessions](api_types::guest_session). They need no shell or other program in the image.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, VecDeque};
 use std::fs::File;
-use std::io::{self, Read as _, Write as _};
+use std::hash::Hasher as _;
+use std::io::{self, Write as _};
 use std::os::fd::OwnedFd;
 use std::process::Stdio;
 use std::sync::mpsc::{Receiver, SyncSender, TryRecvError, TrySendError, sync_channel};
@@ -10,14 +11,19 @@ use std::sync::{Arc, Weak};
 use std::thread::{self, JoinHandle};
 use std::time::{Duration, Instant};
 
-use api_types::container_init::{SessionPoll, SessionReply};
-use api_types::guest_session::{Frame, GuestCommand, GuestRequest, TerminalSize};
+use api_types::container_init::{
+    BATCH_FRAMES_MAX, BatchPoll, BatchReply, SessionPoll, SessionReply, decode_batch, encode_batch,
+};
+use api_types::guest_session::{Frame, GuestCommand, GuestRequest, PAYLOAD_BYTES_MAX, TerminalSize};
 use api_types::stream_digest::StreamDigest;
 use api_types::{ApiError, ErrorCode};
+use bytes::Bytes;
 use nix::sys::signal::Signal;
+use rustix::buffer::spare_capacity;
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use rustix::pty::OpenptFlags;
 use rustix::termios::Winsize;
+use twox_hash::XxHash64;
 
 use crate::files;
 use crate::namespaces::with_mounts;
@@ -33,7 +39,6 @@ const DRAIN_TIMEOUT: Timespec = Timespec {
     tv_sec: 1,
     tv_nsec: 0,
 };
-const CHUNK_BYTES: usize = 64 << 10;
 const END_OF_TRANSMISSION: u8 = 4;
 
 #[derive(Default)]
@@ -42,10 +47,12 @@ pub struct Sessions(BTreeMap<u64, Session>);
 struct Session {
     input: SyncSender<Frame>,
     /// Input that the job is not ready for.
-    waiting: Option<Frame>,
+    waiting: VecDeque<Frame>,
     output: Receiver<Frame>,
     received: StreamDigest,
     sent: StreamDigest,
+    received_batches: XxHash64,
+    sent_batches: XxHash64,
     polled_at: Instant,
     /// The job hangs up on its command when this is dropped.
     _client: Arc<()>,
@@ -57,9 +64,7 @@ impl Sessions {
         if let Some(Frame::Request(request)) = input.take_if(|frame| matches!(frame, Frame::Request(_))) {
             self.0.insert(poll.id, Session::start(container, request)?);
         }
-        let ended = || io::Error::other("the session has ended");
-        let session = self.0.get_mut(&poll.id).ok_or_else(ended)?;
-        session.polled_at = Instant::now();
+        let session = self.renew(poll.id)?;
 
         // The job never sees a damaged frame, so a push leaves the existing file alone.
         if let Some(Frame::Stdin(data)) = &input {
@@ -68,22 +73,10 @@ impl Sessions {
         if let Some(digest) = &poll.input_digest
             && !session.received.matches(digest)
         {
-            return Err(io::Error::other(
-                "the input was damaged on its way; send it again",
-            ));
+            return Err(damaged_input());
         }
 
-        if let Some(frame) = session.waiting.take().or(input)
-            && let Err(TrySendError::Full(frame)) = session.input.try_send(frame)
-        {
-            session.waiting = Some(frame);
-        }
-
-        let output = match poll.wants_output.then(|| session.output.try_recv()) {
-            Some(Ok(frame)) => Some(frame),
-            Some(Err(TryRecvError::Disconnected)) => return Err(ended()),
-            Some(Err(TryRecvError::Empty)) | None => None,
-        };
+        let output = session.exchange(input, poll.wants_output.into())?.pop();
         if let Some(Frame::Stdout(data) | Frame::Stderr(data)) = &output {
             session.sent.update(data);
         }
@@ -91,8 +84,37 @@ impl Sessions {
         Ok(SessionReply {
             output: output.map(Frame::into_base64).transpose()?,
             output_digest: Some(session.sent.to_string()),
-            wants_input: session.waiting.is_none(),
+            wants_input: session.waiting.is_empty(),
+            takes_batches: true,
         })
+    }
+
+    /// Takes a poll and its attachment, and returns the reply and its attachment.
+    pub fn poll_batch(&mut self, poll: &BatchPoll, input: Vec<u8>) -> io::Result<(BatchReply, Vec<Bytes>)> {
+        let session = self.renew(poll.id)?;
+
+        session.received_batches.write(&input);
+        if session.received_batches.finish() != poll.checksum {
+            return Err(damaged_input());
+        }
+
+        let output = session.exchange(decode_batch(input)?, poll.room.min(BATCH_FRAMES_MAX))?;
+        let output = encode_batch(output)?;
+        for part in &output {
+            session.sent_batches.write(part);
+        }
+
+        let reply = BatchReply {
+            checksum: session.sent_batches.finish(),
+            room: BATCH_FRAMES_MAX.saturating_sub(session.waiting.len()),
+        };
+        Ok((reply, output))
+    }
+
+    fn renew(&mut self, id: u64) -> io::Result<&mut Session> {
+        let session = self.0.get_mut(&id).ok_or_else(ended)?;
+        session.polled_at = Instant::now();
+        Ok(session)
     }
 
     pub fn close(&mut self, id: u64) {
@@ -104,10 +126,19 @@ impl Sessions {
     }
 }
 
+fn ended() -> io::Error {
+    io::Error::other("the session has ended")
+}
+
+fn damaged_input() -> io::Error {
+    io::Error::other("the input was damaged on its way; send it again")
+}
+
 impl Session {
     fn start(container: &'static Container, request: GuestRequest) -> io::Result<Self> {
-        let ((input, from_host), (to_host, output), client) =
-            (sync_channel(1), sync_channel(1), Arc::new(()));
+        let (input, from_host) = sync_channel(BATCH_FRAMES_MAX);
+        let (to_host, output) = sync_channel(BATCH_FRAMES_MAX);
+        let client = Arc::new(());
         let presence = Arc::downgrade(&client);
         thread::Builder::new().spawn(move || {
             let result = match request {
@@ -119,7 +150,7 @@ impl Session {
                     with_mounts(container, move || files::replace(&path, mode, &from_host)).map(|()| 0)
                 }
                 GuestRequest::Pull { path } => with_mounts(container, || files::open(&path))
-                    .and_then(|file| send_all(file, false, &to_host, &presence))
+                    .and_then(|file| send_all(&file, false, &to_host, &presence))
                     .map(|()| 0),
             };
             let failure = |error: io::Error| {
@@ -129,13 +160,36 @@ impl Session {
         })?;
         Ok(Self {
             input,
-            waiting: None,
+            waiting: VecDeque::new(),
             output,
             received: StreamDigest::default(),
             sent: StreamDigest::default(),
+            received_batches: XxHash64::default(),
+            sent_batches: XxHash64::default(),
             polled_at: Instant::now(),
             _client: client,
         })
+    }
+
+    /// Gives the job as much input as it takes, and returns up to `room` frames of its output. Never blocks.
+    fn exchange(&mut self, input: impl IntoIterator<Item = Frame>, room: usize) -> io::Result<Vec<Frame>> {
+        self.waiting.extend(input);
+        while let Some(frame) = self.waiting.pop_front() {
+            if let Err(TrySendError::Full(frame)) = self.input.try_send(frame) {
+                self.waiting.push_front(frame);
+                break;
+            }
+        }
+
+        let mut output = Vec::new();
+        while output.len() < room {
+            match self.output.try_recv() {
+                Ok(frame) => output.push(frame),
+                Err(TryRecvError::Disconnected) if output.is_empty() => return Err(ended()),
+                Err(_) => break,
+            }
+        }
+        Ok(output)
     }
 }
 
@@ -159,7 +213,7 @@ fn exec(
             output.clone(),
             running.as_ref().map(Arc::downgrade).unwrap_or_default(),
         );
-        thread::Builder::new().spawn(move || send_all(source, is_stderr, &output, &writer))
+        thread::Builder::new().spawn(move || send_all(&source, is_stderr, &output, &writer))
     });
     let senders: Vec<_> = senders.collect::<Result<_, _>>()?;
 
@@ -234,25 +288,18 @@ fn resize(terminal: &File, size: TerminalSize) -> io::Result<()> {
 }
 
 /// Sends until the end, or until a pause after `writer` is gone: a background process may keep a pipe open forever.
-fn send_all(
-    mut source: File,
-    is_stderr: bool,
-    output: &SyncSender<Frame>,
-    writer: &Weak<()>,
-) -> io::Result<()> {
-    let (frame, mut buffer) = (
-        if is_stderr { Frame::Stderr } else { Frame::Stdout },
-        vec![0; CHUNK_BYTES],
-    );
+fn send_all(source: &File, is_stderr: bool, output: &SyncSender<Frame>, writer: &Weak<()>) -> io::Result<()> {
+    let frame = if is_stderr { Frame::Stderr } else { Frame::Stdout };
     loop {
         let is_gone = writer.strong_count() == 0;
-        let is_readable = poll(&mut [PollFd::new(&source, PollFlags::IN)], Some(&DRAIN_TIMEOUT))? > 0;
-        match is_readable.then(|| source.read(&mut buffer)).transpose()? {
+        let is_readable = poll(&mut [PollFd::new(source, PollFlags::IN)], Some(&DRAIN_TIMEOUT))? > 0;
+
+        let mut data = Vec::with_capacity(PAYLOAD_BYTES_MAX);
+        let read = || rustix::io::read(source, spare_capacity(&mut data));
+        match is_readable.then(read).transpose()? {
             None if !is_gone => {}
             None | Some(0) => return Ok(()),
-            Some(count) => output
-                .send(frame(buffer[..count].to_vec().into()))
-                .map_err(io::Error::other)?,
+            Some(_) => output.send(frame(data.into())).map_err(io::Error::other)?,
         }
     }
 }
@@ -278,14 +325,52 @@ mod tests {
 
     use super::*;
 
-    #[test]
-    fn input_after_a_lost_frame_is_refused() {
-        let container = Container::new(InitConfig {
+    fn container() -> &'static Container {
+        Container::new(InitConfig {
             hostname: String::new(),
             image_digest: String::new(),
             disk_count: 0,
             settings: api_types::ContainerSettings::default(),
-        });
+        })
+    }
+
+    #[test]
+    fn batches_keep_their_order_hold_back_the_sender_and_notice_a_loss() {
+        let mut session = Session::start(container(), GuestRequest::Exec(GuestCommand::default())).unwrap();
+        let job;
+        (session.input, job) = sync_channel(1);
+        let mut sessions = Sessions(BTreeMap::from([(1, session)]));
+
+        let frames =
+            |text: &str| -> Vec<Frame> { text.bytes().map(|byte| Frame::Stdin(vec![byte].into())).collect() };
+        let attachment = |text| encode_batch(frames(text)).unwrap().concat();
+        let mut send = |text, so_far: &[&'static str]| {
+            let all: Vec<u8> = so_far.iter().copied().flat_map(attachment).collect();
+            let poll = BatchPoll {
+                id: 1,
+                checksum: XxHash64::oneshot(0, &all),
+                room: 0,
+            };
+            sessions
+                .poll_batch(&poll, attachment(text))
+                .map(|(reply, _)| reply.room)
+        };
+
+        assert_eq!(send("abcd", &["abcd"]).unwrap(), 1);
+        assert_eq!(send("e", &["abcd", "e"]).unwrap(), 0);
+        for (room, expected) in (1..).zip(frames("abcd")) {
+            assert_eq!(job.try_recv().unwrap(), expected);
+            assert_eq!(send("", &["abcd", "e"]).unwrap(), room);
+        }
+
+        let error = send("g", &["abcd", "e", "f", "g"]).unwrap_err();
+        assert!(error.to_string().contains("damaged"), "{error}");
+        assert_eq!(job.try_iter().collect::<Vec<_>>(), frames("e"));
+    }
+
+    #[test]
+    fn input_after_a_lost_frame_is_refused() {
+        let container = container();
         let mut sessions = Sessions::default();
         let mut send = |frame: Frame, so_far: Option<&str>| {
             let poll = SessionPoll {

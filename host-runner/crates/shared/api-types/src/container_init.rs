@@ -2,10 +2,17 @@
 //!
 //! The init speaks the wire protocol of `qemu-guest-agent`, with the commands below. An image keeps the init that it
 //! was built with, also in backups, so an agent must work with every earlier one.
+//!
+//! The line of a [`SESSION_BATCH`] and that of its response are each followed by an attachment: raw bytes, whose number
+//! is in the line's member [`ATTACHMENT`]. In a guest, JSON and base64 would take most of the time of a copy.
 
+use std::io;
+
+use bytes::{Bytes, BytesMut};
 use serde::{Deserialize, Serialize};
 
 use crate::ContainerSettings;
+use crate::guest_session::{Frame, HEADER_BYTES, PAYLOAD_BYTES_MAX};
 
 /// File name of the program, which is installed next to the agent.
 pub const PROGRAM: &str = "millpond-init";
@@ -29,8 +36,42 @@ pub const LOG: &str = "millpond-log";
 pub const RELEASE: &str = "millpond-release";
 /// Takes a [`SessionPoll`], and returns a [`SessionReply`].
 pub const SESSION: &str = "millpond-session";
+/// Takes a [`BatchPoll`], and returns a [`BatchReply`]. Both have frames attached.
+pub const SESSION_BATCH: &str = "millpond-session-batch";
 /// Takes a session's ID, and hangs up on its command.
 pub const CLOSE_SESSION: &str = "millpond-close-session";
+
+/// The member of a command or a response that has the length of its attachment.
+pub const ATTACHMENT: &str = "attachment";
+/// Maximum number of frames in an attachment.
+pub const BATCH_FRAMES_MAX: usize = 4;
+/// Size limit of an attachment.
+pub const ATTACHMENT_BYTES_MAX: usize = BATCH_FRAMES_MAX * (HEADER_BYTES + PAYLOAD_BYTES_MAX);
+
+/// Returns the attachment that carries `frames`, in pieces.
+pub fn encode_batch(frames: Vec<Frame>) -> io::Result<Vec<Bytes>> {
+    let parts: io::Result<Vec<_>> = frames.into_iter().map(Frame::into_parts).collect();
+    Ok(parts?.into_flattened())
+}
+
+/// Returns the frames in an attachment.
+pub fn decode_batch(attachment: Vec<u8>) -> io::Result<Vec<Frame>> {
+    let mut rest = BytesMut::from(Bytes::from(attachment));
+
+    let mut frames = Vec::new();
+    while frames.len() < BATCH_FRAMES_MAX
+        && let Some(frame) = Frame::decode(&mut rest)?
+    {
+        frames.push(frame);
+    }
+
+    if !rest.is_empty() {
+        return Err(io::Error::other(
+            "a batch has too many frames, or a truncated one",
+        ));
+    }
+    Ok(frames)
+}
 
 /// Returns the name in [`VOLUMES_DIRECTORY`] of the volume at this path in the container.
 #[doc(hidden)]
@@ -66,7 +107,8 @@ pub struct LogChunk {
     pub next: u64,
 }
 
-/// One turn of a [guest session](crate::guest_session). Each side holds back at most one frame.
+/// One turn of a [guest session](crate::guest_session). It opens the session, and is the only kind of turn that the
+/// agent and the init of release 0.4.0 know.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub struct SessionPoll {
     /// Random. A request frame opens the session.
@@ -88,4 +130,27 @@ pub struct SessionReply {
     pub output_digest: Option<String>,
     /// Whether the next poll may have a frame.
     pub wants_input: bool,
+    /// Whether the init knows [`SESSION_BATCH`].
+    #[serde(default)]
+    pub takes_batches: bool,
+}
+
+/// A later turn of a session.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub struct BatchPoll {
+    /// The session's ID.
+    pub id: u64,
+    /// The XXH64 of the attachments of all polls up to and including this one.
+    pub checksum: u64,
+    /// How many frames the reply may have.
+    pub room: usize,
+}
+
+/// The response to a [`BatchPoll`].
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub struct BatchReply {
+    /// The XXH64 of the attachments of all replies up to and including this one.
+    pub checksum: u64,
+    /// How many frames the next poll may have.
+    pub room: usize,
 }

@@ -19,7 +19,7 @@ pub use crate::types::{GUEST_SESSION_PROTOCOL as PROTOCOL, is_variable_name};
 pub const PAYLOAD_BYTES_MAX: usize = 256 * 1024;
 /// The host sends an empty [`Frame::Stdout`] after this long without output.
 pub const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(10);
-const HEADER_BYTES: usize = 5;
+pub(crate) const HEADER_BYTES: usize = 5;
 
 /// Size of a terminal, in characters.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
@@ -112,6 +112,12 @@ pub enum Frame {
 impl Frame {
     /// Appends the frame to `buffer`.
     pub fn encode(self, buffer: &mut BytesMut) -> io::Result<()> {
+        buffer.extend(self.into_parts()?);
+        Ok(())
+    }
+
+    /// Returns the frame's header and its payload, which is not copied.
+    pub fn into_parts(self) -> io::Result<[Bytes; 2]> {
         let (kind, payload) = match self {
             Self::Stdin(data) => (0, data),
             Self::Stdout(data) => (1, data),
@@ -123,10 +129,10 @@ impl Frame {
         };
         let length = check_length(payload.len())?;
 
-        buffer.put_u8(kind);
-        buffer.put_u32(length);
-        buffer.put(payload);
-        Ok(())
+        let mut header = BytesMut::with_capacity(HEADER_BYTES);
+        header.put_u8(kind);
+        header.put_u32(length);
+        Ok([header.freeze(), payload])
     }
 
     /// Takes the first frame out of `buffer`. Returns `None` until all of it has arrived.

@@ -5,6 +5,9 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 use std::time::Duration;
 
+use api::container_init::{ATTACHMENT, ATTACHMENT_BYTES_MAX};
+use bytes::Bytes;
+use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 use tokio::io::{AsyncBufReadExt as _, AsyncReadExt as _, AsyncWriteExt as _, BufReader};
 use tokio::net::UnixStream;
@@ -77,14 +80,37 @@ impl GuestAgent {
         command: &'static str,
         arguments: Value,
     ) -> Result<Value, GuestAgentError> {
+        self.call_for(command, arguments).await
+    }
+
+    /// Like [`call`](Self::call), for a result of a known type.
+    pub(super) async fn call_for<T: DeserializeOwned>(
+        &self,
+        command: &'static str,
+        arguments: Value,
+    ) -> Result<T, GuestAgentError> {
+        Ok(self.call_with_attachment(command, arguments, Vec::new()).await?.0)
+    }
+
+    /// Returns the result and the response's attachment. Only the [init](api::container_init) knows attachments.
+    pub(super) async fn call_with_attachment<T: DeserializeOwned>(
+        &self,
+        command: &'static str,
+        arguments: Value,
+        attachment: Vec<Bytes>,
+    ) -> Result<(T, Vec<u8>), GuestAgentError> {
         let mut turn = within(TURN_TIMEOUT, self.take_turn(SYNC_TIMEOUT)).await?;
         // Completes even if the caller is cancelled, so that the guest never sees half a command or an unread response.
         let exchange = tokio::spawn(async move {
-            let response = within(RESPONSE_TIMEOUT, turn.connection.exchange(command, arguments)).await?;
+            let exchange = turn.connection.exchange(command, arguments, &attachment);
+            let response = within(RESPONSE_TIMEOUT, exchange).await?;
             turn.pass_on();
-            result_of(command, response)
+            Ok(response)
         });
-        exchange.await.unwrap_or(Err(GuestAgentError::Disconnected))
+        let (response, attachment) = exchange.await.unwrap_or(Err(GuestAgentError::Disconnected))?;
+
+        let result = serde_json::from_value(result_of(command, response)?);
+        Ok((result.map_err(|_| GuestAgentError::BadResponse)?, attachment))
     }
 
     /// Waits for exclusive use of the connection.
@@ -119,7 +145,10 @@ impl Turn {
     }
 
     pub(super) async fn call(&mut self, command: &'static str) -> Result<Value, GuestAgentError> {
-        result_of(command, self.connection.exchange(command, json!({})).await?)
+        result_of(
+            command,
+            self.connection.exchange(command, json!({}), &[]).await?.0,
+        )
     }
 
     pub(super) fn socket(&self) -> &UnixStream {
@@ -148,7 +177,7 @@ impl Connection {
         let id: u32 = rand::random();
         connection.0.write_u8(SYNC_DELIMITER).await?;
         connection
-            .send("guest-sync-delimited", json!({ "id": id }))
+            .send("guest-sync-delimited", json!({ "id": id }), &[])
             .await?;
         loop {
             let line = connection.read_line().await?;
@@ -162,14 +191,40 @@ impl Connection {
         }
     }
 
-    async fn exchange(&mut self, command: &str, arguments: Value) -> Result<Value, GuestAgentError> {
-        self.send(command, arguments).await?;
-        parse(&self.read_line().await?)
+    /// Returns the response and its attachment.
+    async fn exchange(
+        &mut self,
+        command: &str,
+        arguments: Value,
+        attachment: &[Bytes],
+    ) -> Result<(Value, Vec<u8>), GuestAgentError> {
+        self.send(command, arguments, attachment).await?;
+        let response = parse(&self.read_line().await?)?;
+
+        let length = usize::try_from(response[ATTACHMENT].as_u64().unwrap_or(0)).ok();
+        let length = length.filter(|length| *length <= ATTACHMENT_BYTES_MAX);
+        let mut attachment = vec![0; length.ok_or(GuestAgentError::BadResponse)?];
+        self.0.read_exact(&mut attachment).await?;
+        Ok((response, attachment))
     }
 
-    async fn send(&mut self, command: &str, arguments: Value) -> Result<(), GuestAgentError> {
-        let line = format!("{{\"execute\": \"{command}\", \"arguments\": {arguments}}}\n");
-        Ok(self.0.write_all(line.as_bytes()).await?)
+    async fn send(
+        &mut self,
+        command: &str,
+        arguments: Value,
+        attachment: &[Bytes],
+    ) -> Result<(), GuestAgentError> {
+        let announcement = match attachment.iter().map(Bytes::len).sum::<usize>() {
+            0 => String::new(),
+            length => format!(", \"{ATTACHMENT}\": {length}"),
+        };
+        let line = format!("{{\"execute\": \"{command}\", \"arguments\": {arguments}{announcement}}}\n");
+
+        self.0.write_all(line.as_bytes()).await?;
+        for part in attachment {
+            self.0.write_all(part).await?;
+        }
+        Ok(())
     }
 
     async fn read_line(&mut self) -> Result<Vec<u8>, GuestAgentError> {

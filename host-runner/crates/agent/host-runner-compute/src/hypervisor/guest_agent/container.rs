@@ -1,17 +1,16 @@
 //! The commands that the [init of a container](api::container_init) adds to those of a guest agent.
 
-use std::time::Duration;
+use std::iter;
 
-use api::container_init::{self as protocol, LOG_BYTES_MAX, LogChunk, SessionPoll, SessionReply};
+use api::container_init::{self as protocol, LOG_BYTES_MAX, LogChunk};
 use api::guest_session::{Frame, GuestRequest};
-use api::stream_digest::StreamDigest;
 use api::{ContainerStatus, GUEST_STATUS_CHARS_MAX};
-use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 use tokio::sync::mpsc::{Receiver, Sender};
 
 use super::commands::decode;
 use super::connection::{GuestAgent, refusal};
+use super::container_channel::ContainerChannel;
 use super::error::GuestAgentError;
 use super::relay::{POLL_INTERVAL_MAX, POLL_INTERVAL_MIN};
 use crate::hypervisor::process::sanitize;
@@ -76,63 +75,47 @@ impl GuestAgent {
         input: &mut Receiver<Frame>,
         output: &Sender<Frame>,
     ) -> Result<u8, GuestAgentError> {
-        let (mut next, mut delay) = (Some(Frame::Request(request)), Duration::ZERO);
-        let mut sent = StreamDigest::default();
-        let mut received = StreamDigest::default();
+        let mut channel = ContainerChannel::new(self, id);
+        let mut next = vec![Frame::Request(request)];
+        let mut delay = POLL_INTERVAL_MIN;
 
         loop {
-            if let Some(Frame::Stdin(data)) = &next {
-                sent.update(data);
-            }
             // Polls continue while the client does not read, which keeps the session alive.
-            let poll = SessionPoll {
-                id,
-                input: next.take().map(Frame::into_base64).transpose()?,
-                input_digest: Some(sent.to_string()),
-                wants_output: output.capacity() > 0,
-            };
-            let reply: SessionReply = self.call_for(protocol::SESSION, json!(poll)).await?;
+            let output_room = output.capacity();
+            let has_sent = !next.is_empty();
+            let frames = channel.exchange(next, output_room).await?;
+            let has_received = !frames.is_empty();
 
-            let frame = reply.output.as_deref().map(Frame::from_base64);
-            if let Some(Ok(Frame::Stdout(data) | Frame::Stderr(data))) = &frame {
-                received.update(data);
-            }
-            if reply
-                .output_digest
-                .is_some_and(|digest| !received.matches(&digest))
-            {
-                return Err(GuestAgentError::DamagedOutput);
+            for frame in frames {
+                match frame {
+                    Frame::Stdout(_) | Frame::Stderr(_) => output.send(frame).await?,
+                    Frame::Exit(status) => return Ok(status),
+                    Frame::Error(error) => return Err(refusal(error.message.as_bytes())),
+                    _ => return Err(GuestAgentError::BadResponse),
+                }
             }
 
-            match frame {
-                None => {}
-                Some(Ok(frame @ (Frame::Stdout(_) | Frame::Stderr(_)))) => output.send(frame).await?,
-                Some(Ok(Frame::Exit(status))) => return Ok(status),
-                Some(Ok(Frame::Error(error))) => return Err(refusal(error.message.as_bytes())),
-                Some(_) => return Err(GuestAgentError::BadResponse),
-            }
-
-            let is_idle = poll.input.is_none() && reply.output.is_none();
-            delay = if is_idle {
-                (delay * 3 / 2).min(POLL_INTERVAL_MAX)
-            } else {
+            delay = if has_sent || has_received {
                 POLL_INTERVAL_MIN
+            } else {
+                (delay * 3 / 2).min(POLL_INTERVAL_MAX)
             };
-            tokio::select! {
-                frame = input.recv(), if reply.wants_input => match frame.ok_or(GuestAgentError::ClientGone)? {
-                    frame @ (Frame::Stdin(_) | Frame::Resize(_)) => next = Some(frame),
-                    _ => return Err(GuestAgentError::InvalidRequest("unexpected frame")),
-                },
-                () = tokio::time::sleep(delay) => {}
+            let may_have_output = has_received || output_room == 0;
+            let first = tokio::select! {
+                biased;
+                frame = input.recv(), if channel.input_room() > 0 => Some(frame.ok_or(GuestAgentError::ClientGone)?),
+                _ = output.reserve(), if may_have_output => None,
+                () = tokio::time::sleep(delay) => None,
+            };
+
+            let waiting = first.into_iter().chain(iter::from_fn(|| input.try_recv().ok()));
+            next = waiting.take(channel.input_room()).collect();
+            if !next
+                .iter()
+                .all(|frame| matches!(frame, Frame::Stdin(_) | Frame::Resize(_)))
+            {
+                return Err(GuestAgentError::InvalidRequest("unexpected frame"));
             }
         }
-    }
-
-    async fn call_for<T: DeserializeOwned>(
-        &self,
-        command: &'static str,
-        arguments: Value,
-    ) -> Result<T, GuestAgentError> {
-        serde_json::from_value(self.call(command, arguments).await?).map_err(|_| GuestAgentError::BadResponse)
     }
 }

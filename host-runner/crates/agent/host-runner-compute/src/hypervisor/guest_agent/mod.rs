@@ -8,6 +8,7 @@
 mod commands;
 mod connection;
 mod container;
+mod container_channel;
 mod error;
 mod freeze;
 mod relay;

@@ -4,6 +4,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use api::client::BoxedStream;
+use api::container_init::BATCH_FRAMES_MAX;
 use api::guest_session::{
     Frame, FrameCodec, GuestCommand, GuestRequest, KEEPALIVE_INTERVAL, PAYLOAD_BYTES_MAX, is_variable_name,
 };
@@ -46,7 +47,9 @@ impl GuestSession {
 
     /// Serves one client. Dropping the future hangs up on the command.
     pub fn serve(self, client: BoxedStream) -> BoxFuture<'static, ()> {
-        let ((to_guest, input), (output, mut from_guest)) = (mpsc::channel(1), mpsc::channel(1));
+        let capacity = if self.is_container { BATCH_FRAMES_MAX } else { 1 };
+        let (to_guest, input) = mpsc::channel(capacity);
+        let (output, mut from_guest) = mpsc::channel(capacity);
         // A task of its own can clean up in the guest after the client is gone.
         tokio::spawn(async move {
             let mut job = Job {

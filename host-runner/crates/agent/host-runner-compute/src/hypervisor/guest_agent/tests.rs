@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use api::ApiError;
 use api::client::BoxedStream;
+use api::container_init::BATCH_FRAMES_MAX;
 use api::guest_session::TerminalSize;
 use api::guest_session::{self, Frame, FrameCodec, GuestCommand, GuestRequest, input_frames};
 use api::stream_digest::StreamDigest;
@@ -514,6 +515,41 @@ async fn output_of_a_container_is_verified_unless_its_init_is_older() {
         let (result, _) = tokio::join!(
             agent.run_container_session(GuestRequest::Exec(shell("true")), &mut input, &output),
             fake_agent(listener, vec![&reply, r#"{"return": {}}"#])
+        );
+        assert_eq!(result, expected);
+    }
+}
+
+#[tokio::test]
+async fn batches_of_a_container_are_verified_and_limited() {
+    // The fake ends each response with a line break, which completes the attachment.
+    let exit = "\x05\0\0\0\x027\n";
+    let too_many = "\x01\0\0\0\x01\n".repeat(BATCH_FRAMES_MAX + 1);
+    let checksum = |text: &str| twox_hash::XxHash64::oneshot(0, text.as_bytes());
+
+    for (attachment, length, checksum, expected) in [
+        (exit, exit.len(), checksum(exit), Ok(7)),
+        (exit, exit.len(), 0, Err(GuestAgentError::DamagedOutput)),
+        (
+            &too_many,
+            too_many.len(),
+            checksum(&too_many),
+            Err(GuestAgentError::BadResponse),
+        ),
+        (exit, usize::MAX, 0, Err(GuestAgentError::BadResponse)),
+    ] {
+        let opened = r#"{"return": {"wants_input": false, "takes_batches": true}}"#;
+        let line = json!({"return": {"checksum": checksum, "room": 0}, "attachment": length});
+        let batch = format!("{line}\n{}", attachment.strip_suffix('\n').unwrap());
+
+        let dir = tempfile::tempdir().unwrap();
+        let socket = dir.path().join("socket");
+        let listener = tokio::net::UnixListener::bind(&socket).unwrap();
+        let agent = GuestAgent::at(&socket);
+        let (output, mut input) = tokio::sync::mpsc::channel(1);
+        let (result, _) = tokio::join!(
+            agent.run_container_session(GuestRequest::Exec(shell("true")), &mut input, &output),
+            fake_agent(listener, vec![opened, &batch, r#"{"return": {}}"#])
         );
         assert_eq!(result, expected);
     }
