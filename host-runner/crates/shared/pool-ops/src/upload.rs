@@ -1,12 +1,14 @@
 //! Uploads a file of the client's computer as an image.
 
-use std::io;
+use std::fs::File;
+use std::io::{self, Read as _};
 use std::path::Path;
+use std::sync::Arc;
 use std::time::Duration;
 
 use api::client::{Client, ClientError, RequestContext, Retry};
 use api::{ImageDownload, UploadChunk};
-use tokio::io::AsyncReadExt as _;
+use bytes::Bytes;
 use uuid::Uuid;
 
 /// Large enough for throughput on a fast connection, and small enough not to time out on a slow one.
@@ -52,31 +54,46 @@ pub async fn upload_image<C: Future<Output = Result<Client, ClientError>>>(
         upload: Some(Uuid::now_v7()),
         ..description
     };
-    let mut file = tokio::fs::File::open(path).await.map_err(UploadError::File)?;
+    let file = tokio::fs::File::open(path).await.map_err(UploadError::File)?;
+    let file = Arc::new(file.into_std().await);
+    let mut next = read_chunk(&file, chunk.total).await;
 
     loop {
-        let length = CHUNK_BYTES.min(chunk.total - chunk.at);
-        let mut bytes = Vec::new();
-        let read = (&mut file).take(length).read_to_end(&mut bytes).await;
-        if (read.map_err(UploadError::File)? as u64) < length {
-            return Err(UploadError::File(io::Error::other(
-                "it was truncated during the upload",
-            )));
-        }
+        let bytes = next.map_err(UploadError::File)?;
+        let end = chunk.at + bytes.len() as u64;
 
         let send = || async {
             let client = connect().await?;
             client
-                .upload_image_chunk(context, image, &chunk, bytes.clone().into())
+                .upload_image_chunk(context, image, &chunk, bytes.clone())
                 .await
         };
-        let sent = CHUNK_RETRY.run(send, ClientError::is_connection_error).await;
+        let sent;
+        (next, sent) = futures::join!(
+            read_chunk(&file, chunk.total - end),
+            CHUNK_RETRY.run(send, ClientError::is_connection_error)
+        );
         let state = sent.map_err(UploadError::Host)?;
 
-        chunk.at += length;
+        chunk.at = end;
         on_progress(u8::try_from(chunk.at * 100 / chunk.total).unwrap_or(100));
         if chunk.at == chunk.total {
             return Ok(state);
         }
     }
+}
+
+/// Reads the next chunk of a file that has `remaining` bytes left.
+async fn read_chunk(file: &Arc<File>, remaining: u64) -> io::Result<Bytes> {
+    let file = Arc::clone(file);
+    let length = CHUNK_BYTES.min(remaining);
+
+    let read = move || {
+        let mut bytes = Vec::with_capacity(length.try_into().unwrap_or_default());
+        if (file.as_ref().take(length).read_to_end(&mut bytes)? as u64) < length {
+            return Err(io::Error::other("it was truncated during the upload"));
+        }
+        Ok(bytes.into())
+    };
+    tokio::task::spawn_blocking(read).await?
 }

@@ -60,13 +60,21 @@ pub(super) fn resolve(entry: PathBuf) -> PathBuf {
     fs::read_link(&entry).ok().filter(is_blob).unwrap_or(entry)
 }
 
+/// Moves a file, or copies it across file systems, with its holes.
+pub(super) fn move_or_copy(from: &Path, to: &Path) -> io::Result<()> {
+    fs::rename(from, to).or_else(|_| copy_sparse(from, File::create(to)?))
+}
+
 /// Hard-links a file, or copies it across file systems. A copy preserves holes, which make up most of a disk image.
 pub(super) fn link_or_copy(from: &Path, to: &Path) -> io::Result<()> {
     if fs::hard_link(from, to).is_ok() {
         return Ok(());
     }
 
+    copy_sparse(from, File::create_new(to)?)
+}
+
+fn copy_sparse(from: &Path, mut to: File) -> io::Result<()> {
     let mut from = File::open(from)?;
-    let mut to = File::create_new(to)?;
     sparse::copy(&mut from, &mut to, &mut |_| ControlFlow::Continue(())).map_err(into_io_error)
 }

@@ -5,7 +5,9 @@ use std::fs::{self, File, Permissions};
 use std::io::{self, Write as _};
 use std::ops::ControlFlow;
 use std::os::unix::fs::PermissionsExt as _;
+use std::panic::resume_unwind;
 use std::path::{Path, PathBuf};
+use std::thread;
 
 use tempfile::TempDir;
 
@@ -118,10 +120,17 @@ impl StagingArea {
         let io_error = |operation| move |err| ImageError::io(operation, staged, err);
         fs::set_permissions(staged, Permissions::from_mode(0o444)).map_err(io_error("set permissions on"))?;
         let file = File::open(staged).map_err(io_error("open"))?;
-        file.sync_all().map_err(io_error("flush"))?;
         let size = file.metadata().map_err(io_error("stat"))?.len();
-        let digest = BlobDigest::compute(&file, algorithm, on_progress)
-            .map_err(|err| io_error("read")(into_io_error(err)))?;
+
+        // One waits for the disk and the other for the CPU, for about equally long.
+        let (flushed, digest) = thread::scope(|scope| {
+            let flush = scope.spawn(|| file.sync_all());
+            let digest = BlobDigest::compute(&file, algorithm, on_progress);
+            (flush.join().unwrap_or_else(|panic| resume_unwind(panic)), digest)
+        });
+        flushed.map_err(io_error("flush"))?;
+        let digest = digest.map_err(|err| io_error("read")(into_io_error(err)))?;
+
         let blob = BlobRef { digest, size };
         // Replaces any blob of the same name, which may be corrupt.
         let target = self.location.blobs().join(blob.digest.blob_name());

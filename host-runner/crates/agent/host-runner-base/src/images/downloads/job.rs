@@ -115,6 +115,8 @@ pub(super) struct DownloadJob {
 /// A completely fetched or uploaded file, ready for import.
 struct ReceivedFile {
     file: PathBuf,
+    /// A fetched file stays, so that an interrupted import need not fetch it again. An uploaded one is disposable.
+    as_source: fn(PathBuf) -> DiskSource,
     /// The distributor's version string; empty if unknown.
     version: String,
     /// Lets other hosts fetch the same file. Set only for a URL supplied by the user.
@@ -294,6 +296,7 @@ impl DownloadJob {
         }
         let ReceivedFile {
             file,
+            as_source,
             version,
             origin,
         } = tokio::select! {
@@ -305,7 +308,8 @@ impl DownloadJob {
             remove_temp_file(&file);
             return imported;
         }
-        let result = self.import(|| self.file_import_request(&file, &version)).await;
+        let request = || self.file_import_request(as_source(file.clone()), &version);
+        let result = self.import(request).await;
         if let (Ok(()), Some(origin)) = (&result, origin) {
             self.downloads.images.record_origin(&self.image, origin);
         }
@@ -339,7 +343,7 @@ impl DownloadJob {
     }
 
     /// Returns the import request for a received file.
-    fn file_import_request(&self, file: &Path, version: &str) -> ImportRequest {
+    fn file_import_request(&self, source: DiskSource, version: &str) -> ImportRequest {
         ImportRequest {
             name: self.image.clone(),
             title: self.title.clone(),
@@ -351,7 +355,7 @@ impl DownloadJob {
             kernel: None,
             initrd: None,
             disk: Some(DiskImport {
-                source: DiskSource::File(file.to_owned()),
+                source,
                 format: DiskFormat::Auto,
                 extra_files: Vec::new(),
             }),
@@ -373,8 +377,11 @@ impl DownloadJob {
         if raw_layer.is_none() {
             self.flatten(chain.clone(), &flattened).await?;
         }
-        let path = raw_layer.map_or(&flattened, |file| &file.path);
-        let copied = self.import(|| self.disk_import_request(path, boot)).await;
+        let source = || match raw_layer {
+            Some(layer) => DiskSource::File(layer.path.clone()),
+            None => DiskSource::Disposable(flattened.clone()),
+        };
+        let copied = self.import(|| self.disk_import_request(source(), boot)).await;
         remove_temp_file(&flattened);
         copied.map_err(|failure| failure.error)
     }
@@ -444,9 +451,9 @@ impl DownloadJob {
 
     /// Returns the import request for an instance's disk. The content is guest-controlled, so it is declared
     /// raw and never converted.
-    fn disk_import_request(&self, path: &Path, boot: &BootFiles) -> ImportRequest {
+    fn disk_import_request(&self, source: DiskSource, boot: &BootFiles) -> ImportRequest {
         let kernel = boot.kernel.as_ref();
-        let received = self.file_import_request(path, "");
+        let received = self.file_import_request(source, "");
         ImportRequest {
             kernel: kernel.map(|kernel| kernel.path.clone()),
             initrd: kernel.and_then(|kernel| kernel.initrd.clone()),
@@ -497,6 +504,7 @@ impl DownloadJob {
         }
         Ok(ReceivedFile {
             file,
+            as_source: DiskSource::Disposable,
             version: build.unwrap_or_default(),
             origin: None,
         })
@@ -528,6 +536,7 @@ impl DownloadJob {
                     let version = if is_foreign { String::new() } else { build.version };
                     return Ok(ReceivedFile {
                         file,
+                        as_source: DiskSource::File,
                         version,
                         origin,
                     });

@@ -37,7 +37,7 @@ pub use self::peers::ImagePeers;
 pub use self::pinned_file::fetch_pinned;
 use self::status::DownloadStatus;
 use self::upload::{ChunkRole, UploadSession, UploadState};
-use crate::images::locations::{Location, work_space};
+use crate::images::locations::{Location, move_or_copy, work_space};
 use crate::images::manifest::to_file_stem;
 use crate::images::{ImageStore, tiny};
 use crate::state::events::EventLog;
@@ -279,17 +279,16 @@ impl DownloadManager {
         let file = self.temporary_path(image, "handed", work_space(Some(chunk.total)))?;
 
         let _writer = self.upload_writer.lock().unwrap_or_else(PoisonError::into_inner);
-        let role = self.accept_chunk(image, chunk)?;
+        let role = self.accept_chunk(image, chunk, bytes)?;
         let received = upload::write_chunk(&file, chunk, bytes, role)?;
 
         let mut entries = self.lock_entries();
         let download = entries.get_mut(image).ok_or_else(cancelled_error)?;
-        download.session = Some(UploadSession::after(chunk));
-        // The last chunk may be repeated while the job is already reading the file.
-        if *download.upload.borrow() == UploadState::Complete {
+        if role == ChunkRole::RepeatsEnd {
             return Ok(download.status.to_api());
         }
 
+        download.session = Some(UploadSession::after(chunk, bytes));
         if chunk.at == 0 {
             download.status.set_step(DownloadStep::Receiving);
         }
@@ -306,13 +305,18 @@ impl DownloadManager {
     }
 
     /// Finds or starts the download that a chunk belongs to.
-    fn accept_chunk(self: &Arc<Self>, image: &str, chunk: &UploadChunk) -> Result<ChunkRole, ApiError> {
+    fn accept_chunk(
+        self: &Arc<Self>,
+        image: &str,
+        chunk: &UploadChunk,
+        bytes: &[u8],
+    ) -> Result<ChunkRole, ApiError> {
         let mut entries = self.lock_entries();
         let active = entries.get(image).filter(|entry| entry.is_active());
         let session = active.and_then(|entry| entry.session.as_ref());
 
-        let role = upload::classify(chunk, session)?;
-        if role == ChunkRole::Continues {
+        let role = upload::classify(chunk, bytes, session)?;
+        if role != ChunkRole::Begins {
             return Ok(role);
         }
 
@@ -364,7 +368,7 @@ impl DownloadManager {
             download.upload.clone()
         };
         // The images can be on a file system of their own.
-        if let Err(err) = std::fs::rename(file, &target).or_else(|_| std::fs::copy(file, &target).map(drop)) {
+        if let Err(err) = move_or_copy(file, &target) {
             self.cancel(image);
             return Err(io_api_error(&target, err));
         }

@@ -13,6 +13,8 @@ use tokio::sync::watch;
 
 use super::io_api_error;
 use crate::images::check_free_space;
+use crate::images::digest::Sha256Hex;
+use crate::sys::sparse;
 
 /// An upload is abandoned if no chunk arrives for this long.
 const STALL_TIMEOUT: Duration = Duration::from_secs(60);
@@ -35,13 +37,17 @@ pub(super) struct UploadSession {
     /// Its last chunk.
     pub(super) chunk: UploadChunk,
     received_at: Instant,
+    /// The digest of that chunk, if it has completed the file. The import then takes the file away.
+    end: Option<Sha256Hex>,
 }
 
 impl UploadSession {
-    pub(super) fn after(chunk: &UploadChunk) -> Self {
+    pub(super) fn after(chunk: &UploadChunk, bytes: &[u8]) -> Self {
+        let is_complete = chunk.at + bytes.len() as u64 == chunk.total;
         Self {
             chunk: chunk.clone(),
             received_at: Instant::now(),
+            end: is_complete.then(|| Sha256Hex::compute(bytes)),
         }
     }
 }
@@ -52,13 +58,20 @@ pub(super) enum ChunkRole {
     /// It discards whatever has been received.
     Begins,
     Continues,
+    /// It is sent again after it has completed the file.
+    RepeatsEnd,
 }
 
 /// Decides whether a chunk belongs to the upload in progress, or may begin another.
-pub(super) fn classify(chunk: &UploadChunk, session: Option<&UploadSession>) -> Result<ChunkRole, ApiError> {
+pub(super) fn classify(
+    chunk: &UploadChunk,
+    bytes: &[u8],
+    session: Option<&UploadSession>,
+) -> Result<ChunkRole, ApiError> {
     let Some(UploadSession {
         chunk: last,
         received_at,
+        end,
     }) = session
     else {
         let message = "the upload is no longer in progress; restart it from the beginning";
@@ -72,10 +85,13 @@ pub(super) fn classify(chunk: &UploadChunk, session: Option<&UploadSession>) -> 
     if chunk.at == 0 && can_tell_apart {
         return Ok(ChunkRole::Begins);
     }
-    if chunk.upload == last.upload && chunk.total == last.total {
-        return Ok(ChunkRole::Continues);
+
+    let is_same_upload = chunk.upload == last.upload && chunk.total == last.total;
+    match end {
+        None if is_same_upload => Ok(ChunkRole::Continues),
+        Some(end) if chunk == last && *end == Sha256Hex::compute(bytes) => Ok(ChunkRole::RepeatsEnd),
+        _ => Err(other_upload_error()),
     }
-    Err(other_upload_error())
 }
 
 fn other_upload_error() -> ApiError {
@@ -123,12 +139,18 @@ pub(super) fn check_chunk(chunk: &UploadChunk, bytes: &[u8]) -> Result<(), ApiEr
 }
 
 /// Writes a [checked](check_chunk) chunk at its offset. Chunks must arrive in order, but may be repeated.
+///
+/// Zeroes become holes, so that a raw disk can enter the store as it is.
 pub(super) fn write_chunk(
     path: &Path,
     chunk: &UploadChunk,
     bytes: &[u8],
     role: ChunkRole,
 ) -> Result<UploadState, ApiError> {
+    if role == ChunkRole::RepeatsEnd {
+        return Ok(UploadState::Complete);
+    }
+
     let end = chunk.at + bytes.len() as u64;
     let io_error = |err| io_api_error(path, err);
     let mut options = File::options();
@@ -158,7 +180,8 @@ pub(super) fn write_chunk(
         return Err(other_upload_error());
     }
 
-    file.write_all_at(fresh, received).map_err(io_error)?;
+    sparse::write_data(&file, fresh, received).map_err(io_error)?;
+    file.set_len(end.max(received)).map_err(io_error)?;
     Ok(if end == chunk.total {
         UploadState::Complete
     } else {
@@ -209,9 +232,9 @@ mod tests {
                 &file,
                 &chunk,
                 bytes.as_bytes(),
-                classify(&chunk, session.as_ref())?,
+                classify(&chunk, bytes.as_bytes(), session.as_ref())?,
             )?;
-            session = Some(UploadSession::after(&chunk));
+            session = Some(UploadSession::after(&chunk, bytes.as_bytes()));
             Ok::<_, ApiError>(())
         };
         let accepted = chunks.iter().map(|chunk| accept(chunk).is_ok()).collect();
@@ -225,6 +248,40 @@ mod tests {
 
         assert_eq!(accepted, [true, false, true, true, false, true]);
         assert_eq!(file, "abcdef");
+    }
+
+    #[test]
+    fn complete_upload_accepts_only_its_last_chunk_again() {
+        let chunks = [
+            (0, "aa"),
+            (2, "aaaa"),
+            (2, "aaaa"),
+            (2, "bbbb"),
+            (4, "aa"),
+            (2, "aaaa"),
+        ];
+        let (accepted, file) = receive(&chunks.map(|(offset, bytes)| (None, offset, bytes)));
+
+        assert_eq!(accepted, [true, true, true, false, false, true]);
+        assert_eq!(file, "aaaaaa");
+    }
+
+    #[test]
+    fn zeroes_take_no_space_but_count_as_received() {
+        let dir = tempfile::tempdir().unwrap();
+        let file = dir.path().join("file");
+        let zeroes = vec![0; 1 << 20];
+
+        for (at, role) in [(0, ChunkRole::Begins), (1 << 20, ChunkRole::Continues)] {
+            let chunk = UploadChunk {
+                total: 2 << 20,
+                ..chunk(at, None)
+            };
+            write_chunk(&file, &chunk, &zeroes, role).unwrap();
+        }
+
+        assert_eq!(file.metadata().unwrap().len(), 2 << 20);
+        assert_eq!(crate::images::locations::data_bytes(&file), 0);
     }
 
     #[test]

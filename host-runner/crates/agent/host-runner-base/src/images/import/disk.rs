@@ -4,7 +4,7 @@
 use std::fs;
 use std::io::{BufRead as _, Read};
 use std::os::unix::fs::MetadataExt as _;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::atomic::Ordering;
 
 use super::archive::ArchiveExtractor;
@@ -55,11 +55,12 @@ pub(super) fn stage_raw(
     };
     let watched = request.extra_files.iter().chain(match &request.source {
         DiskSource::File(path) => Some(path),
-        DiskSource::Stream { .. } => None,
+        DiskSource::Disposable(_) | DiskSource::Stream { .. } => None,
     });
     let guards: Vec<ChangeGuard> = watched.map(ChangeGuard::new).collect::<Result<_, _>>()?;
     let first = match request.source {
         DiskSource::File(path) => DiskInput::Borrowed(open_input(&path)?),
+        DiskSource::Disposable(path) => converter.take(&path)?,
         DiskSource::Stream { name, reader, length } => {
             converter.receive(name, reader, length, on_progress)?
         }
@@ -82,9 +83,23 @@ struct DiskConverter<'a> {
 }
 
 impl DiskConverter<'_> {
-    fn create_staging_file(&mut self) -> Result<StagingFile, ImportError> {
+    fn next_staging_path(&mut self) -> PathBuf {
         self.file_count += 1;
-        StagingFile::new(self.staging.dir().join(format!("disk-{}", self.file_count)))
+        self.staging.dir().join(format!("disk-{}", self.file_count))
+    }
+
+    fn create_staging_file(&mut self) -> Result<StagingFile, ImportError> {
+        StagingFile::new(self.next_staging_path())
+    }
+
+    /// Moves a file into the staging area. One on another file system is read where it is.
+    fn take(&mut self, path: &Path) -> Result<DiskInput, ImportError> {
+        let staged = self.next_staging_path();
+        if fs::rename(path, &staged).is_err() {
+            return Ok(DiskInput::Borrowed(open_input(path)?));
+        }
+
+        staged_input(StagingFile::existing(staged)?, path.display().to_string())
     }
 
     fn convert_to_raw(

@@ -77,6 +77,8 @@ pub enum DiskFormat {
 pub enum DiskSource {
     /// A file on this host.
     File(PathBuf),
+    /// A sparse file that the import may take away. If it is a raw disk, it becomes the image without being copied.
+    Disposable(PathBuf),
     /// A stream, which is read to its end.
     Stream {
         /// Name to use in messages.
@@ -91,6 +93,7 @@ impl fmt::Debug for DiskSource {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::File(path) => f.debug_tuple("File").field(path).finish(),
+            Self::Disposable(path) => f.debug_tuple("Disposable").field(path).finish(),
             Self::Stream { name, .. } => f.debug_tuple("Stream").field(name).finish(),
         }
     }
@@ -156,7 +159,7 @@ pub fn import(
     let initrd = request.initrd.as_deref().map(open_boot_file).transpose()?;
     let has_kernel = kernel.is_some();
     let size = match request.disk.as_ref().map(|disk| &disk.source) {
-        Some(DiskSource::File(path)) => Some(data_bytes(path)),
+        Some(DiskSource::File(path) | DiskSource::Disposable(path)) => Some(data_bytes(path)),
         Some(DiskSource::Stream { length, .. }) => *length,
         None => Some(0),
     };

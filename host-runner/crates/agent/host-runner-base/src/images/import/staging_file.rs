@@ -63,6 +63,10 @@ impl StagingFile {
         Self::from_opened(created, path)
     }
 
+    pub(super) fn existing(path: PathBuf) -> Result<Self, ImportError> {
+        Self::from_opened(File::options().read(true).write(true).open(&path), path)
+    }
+
     /// Creates a file of `length` bytes, or opens the one that an interrupted import has partly written.
     pub fn open(path: PathBuf, length: u64) -> Result<Self, ImportError> {
         let opened = File::options()

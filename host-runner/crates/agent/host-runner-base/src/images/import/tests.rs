@@ -154,6 +154,29 @@ fn import_is_deterministic_and_replaces_existing_image() {
 }
 
 #[test]
+fn disposable_raw_disk_becomes_the_image_without_a_copy() {
+    let fixture = ImportFixture::new();
+    let import = |path: PathBuf| {
+        let disk = DiskImport {
+            source: DiskSource::Disposable(path),
+            ..disk_file("")
+        };
+        fixture.import(disk_request(disk)).unwrap().digest
+    };
+    let raw = fixture.file("disk", &bios_disk());
+    let inode = raw.metadata().unwrap().ino();
+    fixture.run("qemu-img", &["convert", "-O", "qcow2", "disk", "disk.qcow2"]);
+
+    let digest = import(raw.clone());
+    let (boot, _) = fixture.store.lookup_blocking("mine").unwrap();
+    assert_eq!(boot.disk.unwrap().path.metadata().unwrap().ino(), inode);
+    assert!(!raw.exists(), "no other name may lead to the blob");
+    assert!(fixture.imported_disk() == bios_disk());
+
+    assert_eq!(import(fixture.path("disk.qcow2")), digest);
+}
+
+#[test]
 fn unbootable_image_is_rejected() {
     let fixture = ImportFixture::new();
     let blank = || Some(disk_file(fixture.file("disk", &[0; 512])));
