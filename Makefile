@@ -74,6 +74,8 @@ STAGES ?=
 SCENE ?=
 # For `make bench`: one suite, or all.
 SUITE ?= all
+# For `make bench SUITE=everyday`: some of its rows, or all if empty.
+ROWS ?=
 # For `make chaos` and `make sequences`: the number of seeds and the first seed.
 SEEDS ?=
 FROM ?=
@@ -342,23 +344,23 @@ chaos: ## Fail the hosts of a real pool in turn and check that an instance never
 	SEEDS='$(or $(SEEDS),10)' FROM='$(or $(FROM),1)' $(DEBUG_CARGO) test $(DEBUG) --test integration -- --nocapture --test-threads 1 \
 		chaos::writes::long::
 
-sequences: ## Run random sequences of migrations, failures and restores on real agents, checked against a model: make sequences [SEEDS=200] [FROM=1] [STEPS=12] [JOBS=N]
+sequences: ## Run random sequences of edits, migrations, failures and restores on real agents, checked against a model: make sequences [SEEDS=200] [FROM=1] [STEPS=12] [JOBS=N]
 	host-runner/tools/setup.sh test-system
 	$(BUILD_SYSTEM_TESTS)
 	SEEDS='$(or $(SEEDS),200)' FROM='$(or $(FROM),1)' STEPS='$(or $(STEPS),12)' JOBS=$(or $(JOBS),$$((4 * $$(nproc)))) $(DEBUG_CARGO) test $(DEBUG) --test integration -- --exact --nocapture \
-		data_safety::sequences::random_sequences_preserve_the_invariants
+		data_safety::sequences::random_sequences_preserve_the_invariants confirmed_changes::every_confirmed_change_holds_or_is_reported --test-threads 1
 
 lab: ## Run a command on the lab host, which emulates hardware virtualization: make lab CMD='…'
 	host-runner/tools/setup.sh test-system
 	$(BUILD_APP)
 	exec tests/lab/run-in-lab -- $(CMD)
 
-bench: ## Run the benchmarks; each result is a line `bench NAME VALUE UNIT`: make bench [SUITE=app|backup|containers|density|ha|images|import|moves|net|pool|practice|machines|microvm|qemu|scale|services]
+bench: ## Run the benchmarks; each result is a line `bench NAME VALUE UNIT`: make bench [SUITE=app|backup|containers|density|everyday|ha|images|import|moves|net|pool|practice|machines|microvm|qemu|scale|services]
 	host-runner/tools/setup.sh bench
 	case '$(SUITE)' in
-		all) suites=(app backup containers density ha images import moves net pool practice machines microvm qemu scale services) ;;
-		app|backup|containers|density|ha|images|import|moves|net|pool|practice|machines|microvm|qemu|scale|services) suites=('$(SUITE)') ;;
-		*) echo 'make bench: unknown suite $(SUITE); expected one of: app, backup, containers, density, ha, images, import, moves, net, pool, practice, machines, microvm, qemu, scale, services, all' >&2; exit 2 ;;
+		all) suites=(app backup containers density everyday ha images import moves net pool practice machines microvm qemu scale services) ;;
+		app|backup|containers|density|everyday|ha|images|import|moves|net|pool|practice|machines|microvm|qemu|scale|services) suites=('$(SUITE)') ;;
+		*) echo 'make bench: unknown suite $(SUITE); expected one of: app, backup, containers, density, everyday, ha, images, import, moves, net, pool, practice, machines, microvm, qemu, scale, services, all' >&2; exit 2 ;;
 	esac
 	[[ '$(SUITE)' == @(density|practice) ]] || $(CARGO) build --locked --release -p host-runner -p microvm -p millpond-init -p millpond -p tests --features tests/bench --bins --examples
 	for suite in "$${suites[@]}"; do
@@ -373,6 +375,7 @@ bench: ## Run the benchmarks; each result is a line `bench NAME VALUE UNIT`: mak
 			done ;;
 			containers) tests/containers/bench $(BUILT)/release/host-runner $(BUILT)/bench-containers ;;
 			density) (host-runner/tools/setup.sh test-long && $(BUILD_SYSTEM_TESTS) && $(DEBUG_CARGO) test $(DEBUG) --test integration -- --nocapture elastic::long::debian_guests | grep '^bench ') ;;
+			everyday) $(BUILT)/release/bench-everyday $(ROWS) ;;
 			net)
 				# The lab's kernel has WireGuard, but no network from which to build Tiny Linux.
 				$(BUILT)/release/host-runner image build-tiny --state-dir $(BUILT)/tests/tiny-image

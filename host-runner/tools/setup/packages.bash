@@ -168,6 +168,7 @@ missing_long_tests() {
 missing_benchmarks() {
   has fio || echo fio
   has iperf3 || echo iperf3
+  has virt-clone || echo virtinst
 }
 
 missing_cross() {
