@@ -102,6 +102,16 @@ describe('images', () => {
     expect(platform.commands.at(-1)).toMatchObject({ name: 'remove_image', args: { name: 'debian-12' } });
   });
 
+  it('show a rejected upload without calling it a download', async () => {
+    const problem: ApiError = { code: 'download_failed', message: 'checksum mismatch', details: { why: 'upload_checksum' } };
+    const { user } = setup({ downloads: [{ ...DOWNLOAD, step: 'failed', problem }] });
+    await openPage(user);
+    const item = within(await screen.findByRole('region', { name: 'Downloads and imports' })).getByRole('listitem');
+    expect(item).toHaveTextContent('The image could not be added.');
+    expect(item).toHaveTextContent('upload it again');
+    expect(item).not.toHaveTextContent(/download/i);
+  });
+
   it('show their downloads, which can be cancelled', async () => {
     const { user, platform } = setup({ downloads: [DOWNLOAD] });
     await openPage(user);

@@ -3,6 +3,8 @@ export const images = {
   'images.line':
     'Add an image once: the other hosts in the cluster network copy it when they need it. Images for the built-in templates are downloaded on demand.',
   'images.none': 'No host has an image yet. Add one, or create an instance from a template.',
+  'images.used_by_template': 'Template {{title}}',
+  'images.no_instance': 'No instance',
   'images.unused': 'Not in use',
   'images.lacking':
     'Not on {{hosts}}. Copying it takes a host that has it and is up, and the cluster network on both. Otherwise, add its file again with the name {{name}}.',
@@ -65,7 +67,7 @@ export const images = {
   'download.receiving.some': '{{received, mib}} received',
   'download.checking': 'Verifying checksum',
   'download.importing': 'Importing',
-  'download.failed': 'Download failed.',
+  'download.failed': 'The image could not be added.',
   'download.unknown': 'In progress',
   'download.helped': 'If this computer can reach the source, it downloads the image for the host.',
   'download.cancel': 'Cancel',

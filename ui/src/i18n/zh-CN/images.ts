@@ -5,6 +5,8 @@ import type { InWords } from '../en';
 export const images: InWords<typeof english> = {
   'images.line': '镜像只需添加一次：集群网络中的其他主机会在需要时自动复制。内置模板的镜像按需下载。',
   'images.none': '所有主机均暂无镜像。请添加镜像，或使用模板创建实例。',
+  'images.used_by_template': '模板 {{title}}',
+  'images.no_instance': '无实例',
   'images.unused': '未使用',
   'images.lacking': '{{hosts}} 上没有此镜像。复制镜像要求有存放该镜像的主机在线，且双方均已加入集群网络；否则请以名称 {{name}} 再次添加镜像文件。',
   'images.lacking.fetched': '{{hosts}} 上没有此镜像。',
@@ -65,7 +67,7 @@ export const images: InWords<typeof english> = {
   'download.receiving.some': '已接收 {{received, mib}}',
   'download.checking': '正在验证校验和',
   'download.importing': '正在导入',
-  'download.failed': '下载失败。',
+  'download.failed': '未能添加镜像。',
   'download.unknown': '进行中',
   'download.helped': '如果本机可以访问下载源，将代主机下载镜像。',
   'download.cancel': '取消',
