@@ -21,6 +21,7 @@ use crate::cluster::service_registry::ServiceRegistry;
 use crate::cluster::view::PoolView;
 use crate::compute::export::ExportManager;
 use crate::compute::fencing::{LeaseManager, watchdog};
+use crate::compute::image_watch::watch_images;
 use crate::compute::lending::MemoryLender;
 use crate::compute::manager::{CONCURRENT_WRITES_MAX, InstanceManager};
 use crate::compute::metrics::{UsageMonitor, run_sampling_loop};
@@ -61,6 +62,7 @@ use crate::scheduler::auto_balance::AutoBalancer;
 use crate::scheduler::evacuation::StorageEvacuator;
 use crate::scheduler::executor::PlanExecutor;
 use crate::self_test::SelfTester;
+use crate::server::audit_copies::{self, AuditCopies};
 use crate::server::audit_log::AuditLog;
 use crate::server::{self, AgentSocket, SocketAccess};
 use crate::services::ServiceManager;
@@ -395,6 +397,7 @@ fn build_api_state(
         batches: BatchRunner::open(state_dir, operations.clone()),
         edits: EditRunner::open(state_dir, operations),
         audit: AuditLog::new(state_dir),
+        audit_copies: AuditCopies::new(state_dir),
         power: PowerManager::new(runtime_dir, &mesh, &ha, &updates, &events),
         updates,
         replacements: ReplacementCoordinator::open(
@@ -429,6 +432,7 @@ fn build_api_state(
         history: HistoryKeeper::new(&replication),
         services: Arc::new(services),
         name_claims: Arc::default(),
+        edit_locks: Arc::default(),
         stream_permits: Arc::new(Semaphore::new(usize::from(server::EVENT_STREAMS_MAX))),
         tasks: tasks.clone(),
         cancel: stop.clone(),
@@ -468,6 +472,12 @@ fn spawn_background_tasks(
         ));
     }
     tasks.spawn_boxed(Arc::clone(&api.history).run(stop.clone()));
+    tasks.spawn_boxed(audit_copies::run(
+        api.audit.clone(),
+        Arc::clone(&api.audit_copies),
+        Arc::clone(&api.cluster_network),
+        stop.clone(),
+    ));
     let incidents = IncidentRecorder {
         log: Arc::clone(&api.incidents),
         mesh: Arc::clone(&api.cluster_network),
@@ -481,6 +491,11 @@ fn spawn_background_tasks(
     tasks.spawn_boxed(run_sampling_loop(
         Arc::clone(&api.usage),
         Arc::clone(&api.instances),
+        Arc::clone(&api.events),
+        stop.clone(),
+    ));
+    tasks.spawn_boxed(watch_images(
+        Arc::clone(&api.images),
         Arc::clone(&api.events),
         stop.clone(),
     ));
@@ -499,6 +514,7 @@ fn spawn_background_tasks(
     ));
     tasks.spawn_boxed(crate::apps::ImagePreparer::new(&config.paths, &api.instances).run(stop.clone()));
     tasks.spawn_boxed(Arc::clone(&api.names).run(stop.clone()));
+    tasks.spawn_boxed(Arc::clone(&api.labs).run(stop.clone()));
     tasks.spawn_boxed(crate::apps::watch(Arc::clone(&api.instances), stop.clone()));
     tasks.spawn_boxed(Arc::clone(&admission.facts).run(stop.clone()));
     tasks.spawn_boxed(run_purge_loop(
@@ -572,6 +588,7 @@ fn spawn_health_monitor(config: &AgentConfig, api: &server::ApiState, storage_po
         },
     };
     let health = health.with_upgrade_notice(&api.upgrade_notice, affected, tasks, stop);
+    let health = health.with_overruled_changes(api.edited_stores(), tasks, stop);
     let health = health.with_peer_clocks(&api.cluster_network, tasks, stop);
     tasks.spawn_boxed(
         health

@@ -46,6 +46,7 @@ pub fn with_missed_run(spec: BackupJobSpec, recovery_key: String) -> BackupJobSe
         changed_at: Timestamp::default(),
         scheduled_since: Timestamp::default(),
         requested_at: None,
+        field_versions: None,
     };
     BackupJobSet {
         jobs: vec![job],

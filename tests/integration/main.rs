@@ -31,6 +31,7 @@ mod clocks;
 mod cluster_network;
 mod cluster_setup;
 mod computer_room;
+mod confirmed_changes;
 mod containers;
 mod data_safety;
 mod dependencies;

@@ -1,5 +1,6 @@
 //! Request bodies that change stored settings, by the rule in [`api::edit`].
 
+use std::collections::BTreeSet;
 use std::marker::PhantomData;
 
 use api::edit::{self, Editable};
@@ -58,6 +59,16 @@ impl<T: Editable> Changes<T> {
 }
 
 impl Changes<SetUsers> {
+    /// Returns the names of the users that the request adds or changes.
+    pub fn user_names(&self) -> Result<BTreeSet<String>, ErrorResponse> {
+        let request: Value = parse_json(&self.body)?;
+        let users = request["users"].as_array().into_iter().flatten();
+
+        Ok(users
+            .map(|user| user["name"].as_str().unwrap_or_default().to_owned())
+            .collect())
+    }
+
     /// Returns the request with each of its users completed by the `stored` one of that name.
     pub fn apply_to_users(self, stored: &[UserSpec]) -> Result<SetUsers, ErrorResponse> {
         let mut request: Value = parse_json(&self.body)?;

@@ -16,7 +16,6 @@ use super::handlers::{apply_firewall, run_write};
 use super::instance_change::edit_firewall;
 use crate::compute::manager::{InstanceError, InstanceManager};
 use crate::firewall_authors::{Author, restore_marks};
-use crate::sys::steady_clock::trusted_now;
 
 pub async fn show(
     State(api): State<ApiState>,
@@ -76,7 +75,9 @@ pub async fn set_group(
     let stored = cluster.group_firewalls.get(&group);
     let request = edit_firewall(changes, stored.as_ref().map(|stored| &stored.firewall))?;
 
-    let saved = cluster.group_firewalls.set(&group, request, trusted_now())?;
+    let saved = cluster
+        .group_firewalls
+        .set(&group, request, cluster.host_info().person())?;
     let (unconfirmed_hosts, ()) = tokio::join!(cluster.announce_group_firewall(&saved), apply_firewall(&api));
     Ok(Json(SavedGroupFirewall {
         saved,

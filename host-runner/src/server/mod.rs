@@ -12,6 +12,7 @@
 
 mod apps;
 mod audit;
+pub(crate) mod audit_copies;
 pub(crate) mod audit_log;
 mod backup_files;
 mod backup_jobs;
@@ -26,6 +27,7 @@ mod console;
 mod containers;
 mod contract;
 mod downloads;
+mod edit_locks;
 mod error;
 mod events;
 mod exports;
@@ -54,6 +56,7 @@ mod notifications;
 mod openapi;
 mod overcommit;
 mod ownership;
+mod peer_json;
 mod physical_disks;
 mod plans;
 mod pool_api;
@@ -119,6 +122,7 @@ use crate::labs::LabManager;
 use crate::monitoring::history::HistoryKeeper;
 use crate::monitoring::incidents::IncidentLog;
 use crate::monitoring::metrics::UsageCounters;
+use crate::monitoring::overruled_changes::EditedStores;
 use crate::monitoring::prometheus::listener::MetricsListener;
 use crate::monitoring::upgrade_notice::UpgradeNotice;
 use crate::names::NameManager;
@@ -164,6 +168,7 @@ pub struct ApiState {
     pub events: Arc<EventLog>,
     pub exports: Arc<ExportManager>,
     pub audit: AuditLog,
+    pub audit_copies: Arc<audit_copies::AuditCopies>,
     pub cluster_network: Arc<ClusterNetwork>,
     pub replication: Arc<ReplicationManager>,
     pub ha: Arc<HaManager>,
@@ -199,6 +204,7 @@ pub struct ApiState {
     pub usage_counters: watch::Sender<Arc<UsageCounters>>,
     pub metrics_listener: MetricsListener,
     pub name_claims: Arc<NameClaims>,
+    pub edit_locks: Arc<edit_locks::EditLocks>,
     /// One permit per open event stream, [`EVENT_STREAMS_MAX`] in total.
     pub stream_permits: Arc<Semaphore>,
     /// Tasks that outlive their request: console sessions, and writes whose clients have disconnected.
@@ -208,6 +214,14 @@ pub struct ApiState {
 }
 
 impl ApiState {
+    pub fn edited_stores(&self) -> EditedStores {
+        EditedStores {
+            network: Arc::clone(&self.cluster_network),
+            users: Arc::clone(&self.users),
+            backups: Arc::clone(&self.backups),
+        }
+    }
+
     /// Returns a clone with its own event stream limit, so that peers and token holders cannot starve
     /// administrators.
     fn with_separate_stream_limit(&self) -> Self {
@@ -267,7 +281,8 @@ fn with_middleware(routes: Vec<Route>, enforces_pool_rules: bool, api: ApiState)
         routes.iter().map(|(operation, _)| *operation),
     ));
     let add = |router: Router<ApiState>, (operation, handler): Route| router.route(operation.path, handler);
-    let mut router = routes.into_iter().fold(Router::new(), add);
+    let router = routes.into_iter().fold(Router::new(), add);
+    let mut router = router.route_layer(from_fn_with_state(api.clone(), edit_locks::take_turns));
     if enforces_pool_rules {
         router = router
             .route_layer(from_fn_with_state(api.clone(), quotas::enforce))

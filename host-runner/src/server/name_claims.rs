@@ -1,13 +1,14 @@
-//! Keeps the names of instances unique in the pool, whichever client and host a request comes through.
+//! Keeps names unique in the pool, whichever client and host a request comes through.
 //!
 //! A request claims the name at the reachable host with the lowest ID, then looks for it among the instances of all hosts,
 //! and releases it once its own instance exists. Hosts that cannot reach each other can still give a name twice.
+//! Users, services and published names are few, and a request [claims all of their kind](Namespace).
 
 use std::collections::HashMap;
 use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
-use api::client::{ClientError, RequestContext};
+use api::client::{ClientError, RequestContext, Retry};
 use api::operations::{self, Operation};
 use api::{ApiError, ErrorCode, NameClaim, Presence, RestoreInstance, RestoreOptions, RunState, StartImport};
 use axum::body::{Body, Bytes};
@@ -40,6 +41,9 @@ static NAMING_OPERATIONS: [&Operation; 5] = [
 const PEER_TIMEOUT: Duration = Duration::from_secs(5);
 /// How long a claim lasts if the outcome of its request is unknown. It exceeds the time that a write can take.
 const CLAIM_TIMEOUT: Duration = Duration::from_secs(90);
+
+/// Waits for the requests that have claimed a namespace before, which take a few round trips each.
+const NAMESPACE_RETRY: Retry = Retry::attempts(400, Duration::from_millis(25));
 
 /// The claimed names, each with its instance and the time of the claim.
 #[derive(Debug, Default)]
@@ -167,6 +171,63 @@ pub async fn acquire(api: &ApiState, instance: Uuid, name: String) -> Result<Nam
     Ok(claim)
 }
 
+/// The names of one kind of object.
+#[derive(Debug, Clone, Copy)]
+pub enum Namespace {
+    Users,
+    Services,
+    PublishedNames,
+}
+
+/// While this exists, no other request to a reachable host gives out a name in the namespace.
+#[derive(Debug)]
+pub struct NamespaceClaim {
+    api: ApiState,
+    claim: NameClaim,
+}
+
+impl Namespace {
+    /// Waits for this request's turn. It must see what the one before has stored: either that one has sent it to
+    /// all peers, or this one fetches it.
+    pub async fn claim(self, api: &ApiState) -> Result<NamespaceClaim, ApiError> {
+        let (kind, object) = match self {
+            Self::Users => ("users", "user"),
+            Self::Services => ("services", "service"),
+            Self::PublishedNames => ("names", "published name"),
+        };
+
+        // It exists before it is sent, so that a request which is cancelled meanwhile releases it too.
+        let held = NamespaceClaim {
+            api: api.clone(),
+            claim: NameClaim {
+                // No instance has such a name.
+                name: format!("/{kind}"),
+                instance: Uuid::now_v7(),
+                is_released: false,
+            },
+        };
+
+        let claimed = NAMESPACE_RETRY.run(|| send(api, &held.claim), |_| true).await;
+        claimed.map_err(|_| {
+            let message = format!(
+                "cannot add the {object}: another request that adds one has not ended; try again in {} seconds",
+                CLAIM_TIMEOUT.as_secs()
+            );
+            ApiError::new(ErrorCode::WrongState, message)
+        })?;
+        Ok(held)
+    }
+}
+
+impl Drop for NamespaceClaim {
+    fn drop(&mut self) {
+        let (api, claim) = (self.api.clone(), self.claim.clone());
+        self.api
+            .tasks
+            .spawn_boxed(async move { release(&api, claim).await });
+    }
+}
+
 pub async fn release(api: &ApiState, claim: NameClaim) {
     let released = NameClaim {
         is_released: true,
@@ -206,10 +267,13 @@ async fn check_unused_on_peers(api: &ApiState, claim: &NameClaim) -> Result<(), 
 
     // The register speaks only for the hosts that cannot. For the others it may be a moment behind.
     let is_silent_peer = |host| !answered.contains(&host) && network.client(host).is_some();
-    let holder = network.registered_instances().into_iter().find(|other| {
-        let is_namesake = other.name == claim.name && other.id != claim.instance;
-        is_namesake && other.presence == Presence::Existing && is_silent_peer(other.host)
-    });
+    let holder = network
+        .instance_register
+        .named(&claim.name)
+        .into_iter()
+        .find(|other| {
+            other.id != claim.instance && other.presence == Presence::Existing && is_silent_peer(other.host)
+        });
     holder.map_or(Ok(()), |holder| {
         Err(taken_on(holder.host, ", which does not respond"))
     })

@@ -9,6 +9,7 @@ use super::ApiState;
 use super::changes::Changes;
 use super::error::ErrorResponse;
 use super::extract::PathText;
+use super::name_claims::Namespace;
 
 type StatusResult = Result<Json<DomainStatus>, ErrorResponse>;
 
@@ -32,13 +33,21 @@ pub async fn publish(
     PathText(label): PathText,
     changes: Changes<PublishedName>,
 ) -> StatusResult {
-    let stored = api
-        .names
-        .status()
-        .names
-        .into_iter()
-        .find(|name| name.name == label);
-    let name = changes.apply_to(stored.map(|stored| PublishedName {
+    let stored = || {
+        api.names
+            .status()
+            .names
+            .into_iter()
+            .find(|name| name.name == label)
+    };
+
+    // Withdrawing a name from the Internet waits for no other host.
+    let _claim = match stored() {
+        Some(_) => None,
+        None => Some(Namespace::PublishedNames.claim(&api).await?),
+    };
+
+    let name = changes.apply_to(stored().map(|stored| PublishedName {
         target: stored.target,
         is_public: stored.is_public,
     }))?;

@@ -56,6 +56,11 @@ pub async fn merge(
     Ok(StatusCode::NO_CONTENT)
 }
 
+pub async fn dismiss_overruled(State(api): State<ApiState>) -> Result<StatusCode, ErrorResponse> {
+    api.edited_stores().dismiss_overruled()?;
+    Ok(StatusCode::NO_CONTENT)
+}
+
 fn stored_order(api: &ApiState, id: uuid::Uuid) -> Option<SetCertificate> {
     let status = api
         .certificates
@@ -64,7 +69,7 @@ fn stored_order(api: &ApiState, id: uuid::Uuid) -> Option<SetCertificate> {
         .find(|status| status.id == id)?;
     Some(SetCertificate {
         acme: status.acme,
-        pem: None,
+        ..SetCertificate::default()
     })
 }
 

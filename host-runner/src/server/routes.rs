@@ -10,13 +10,13 @@ use axum::routing::{MethodFilter, MethodRouter, on};
 use futures::future::BoxFuture;
 
 use super::{
-    ApiState, apps, audit, backup_files, backup_jobs, backup_targets, backups, batches, cluster_network,
-    console, containers, downloads, events, exports, firewall, guest_session, ha, handlers, hardware,
-    history, host_replacement, hosted_backups, instance_register, labs, live_migration, log, membership,
-    metrics, mirrors, name_claims, names, notifications, openapi, overcommit, ownership, physical_disks,
-    plans, pool_images, pool_moves, pool_restores, power, prometheus, protection, records, replication,
-    restore_points, restore_tests, revocations, screen, self_test, services, snapshots, stacks,
-    storage_pools, tasks, tokens, updates, ups, users, vm_imports, web_console,
+    ApiState, apps, audit, audit_copies, backup_files, backup_jobs, backup_targets, backups, batches,
+    cluster_network, console, containers, downloads, events, exports, firewall, guest_session, ha, handlers,
+    hardware, history, host_replacement, hosted_backups, instance_register, labs, live_migration, log,
+    membership, metrics, mirrors, name_claims, names, notifications, openapi, overcommit, ownership,
+    physical_disks, plans, pool_images, pool_moves, pool_restores, power, prometheus, protection, quotas,
+    records, replication, restore_points, restore_tests, revocations, screen, self_test, services, snapshots,
+    stacks, storage_pools, tasks, tokens, updates, ups, users, vm_imports, web_console,
 };
 
 pub type Route = (&'static Operation, MethodRouter<ApiState>);
@@ -57,10 +57,12 @@ pub fn for_administrators() -> Vec<Route> {
         GET_OPENAPI => openapi::serve,
         LIST_LOG_LINES => log::lines,
         GET_AUDIT_PAGE => audit::page,
+        GET_AUDIT_COPY_PAGE => audit_copies::page,
         SET_HOST_POWER => power::set_power,
         ENABLE_WITNESS => handlers::enable_witness,
         DISABLE_WITNESS => handlers::disable_witness,
         ALLOW_GUEST_TRAFFIC => handlers::allow_guest_traffic,
+        DISMISS_OVERRULED_CHANGES => records::dismiss_overruled,
         DISMISS_UPGRADE_NOTICE => handlers::dismiss_upgrade_notice,
         GET_POOL_POWER => power::pool_status,
         SET_POWER_SCHEDULE => power::set_schedule,
@@ -344,6 +346,7 @@ pub fn for_members() -> Vec<Route> {
         COMPARE_GOSSIP_DIGESTS => cluster_network::gossip_digests,
         NOTIFY_OF_GOSSIP => cluster_network::notify_of_gossip,
         CONFIRM_REVOCATIONS => revocations::confirm,
+        GET_ANNOUNCEMENT_CHANGES => cluster_network::announcement_changes,
         WATCH_ANNOUNCEMENT => cluster_network::watch_announcement,
         GET_TOMBSTONES => cluster_network::tombstones,
         LIST_REGISTER_ENTRIES => instance_register::changed_entries,
@@ -351,8 +354,10 @@ pub fn for_members() -> Vec<Route> {
         LIST_REPOSITORIES_IN_REACH => restore_points::repositories_in_reach,
         LIST_CHANGED_INCIDENTS => history::changed_incidents,
         SEND_HISTORY => history::receive_history,
+        GET_KEPT_AUDIT_PAGE => audit_copies::kept_page,
+        APPEND_KEPT_AUDIT => audit_copies::append,
         CLAIM_NAME => name_claims::receive,
-        GET_QUOTA_CHARGES => users::quota_charges,
+        GET_QUOTA_CHARGES => quotas::charges,
         RELEASE_REPLICA => replication::release,
         OFFER_REPLICA => replication::handle_offer,
         UPLOAD_REPLICA_CHUNK => replication::write_chunk,

@@ -12,6 +12,7 @@ use super::changes::Changes;
 use super::error::ErrorResponse;
 use super::extract::{JsonBody, PathId, PathParts};
 use super::handlers::InstanceResult;
+use super::name_claims::{Namespace, NamespaceClaim};
 
 pub async fn list(State(api): State<ApiState>) -> Json<Vec<Service>> {
     Json(api.services.list())
@@ -22,7 +23,13 @@ pub async fn set(
     PathId(id): PathId,
     changes: Changes<SetService>,
 ) -> Result<Json<Service>, ErrorResponse> {
-    let current = api.services.list().into_iter().find(|service| service.id == id);
+    let stored = || api.services.list().into_iter().find(|service| service.id == id);
+    let _claim = match stored() {
+        Some(_) => None,
+        None => Some(claim_names(&api).await?),
+    };
+
+    let current = stored();
     let request = changes.apply_to(current.as_ref().map(|current| SetService {
         generation: current.generation,
         spec: current.spec.clone(),
@@ -33,6 +40,13 @@ pub async fn set(
     service
         .map(Json)
         .map_err(|error| ErrorResponse::from(error.to_api()))
+}
+
+/// Waits until this host alone may give a service its name and port, and knows those that are taken.
+pub async fn claim_names(api: &ApiState) -> Result<NamespaceClaim, ApiError> {
+    let claim = Namespace::Services.claim(api).await?;
+    Box::pin(api.cluster_network.fetch_services()).await;
+    Ok(claim)
 }
 
 /// Refuses new settings of the members that an agent of the pool would drop. Every agent has a copy of the service,
@@ -92,6 +106,8 @@ pub async fn delete(State(api): State<ApiState>, PathId(id): PathId) -> Result<S
     api.services
         .delete(id)
         .map_err(|error| ErrorResponse::from(error.to_api()))?;
+
+    api.names.unpublish_deleted_services().await?;
     Ok(StatusCode::NO_CONTENT)
 }
 

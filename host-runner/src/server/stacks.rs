@@ -8,12 +8,14 @@ use axum::http::StatusCode;
 use super::ApiState;
 use super::error::ErrorResponse;
 use super::extract::{JsonBody, PathText};
+use super::services::claim_names;
 
 pub async fn set(
     State(api): State<ApiState>,
     PathText(name): PathText,
     JsonBody(request): JsonBody<SetStack>,
 ) -> Result<Json<StackPlan>, ErrorResponse> {
+    let _claim = claim_names(&api).await?;
     let plan = api.services.set_stack(&name, &request).await;
     plan.map(Json)
         .map_err(|error| ErrorResponse::from(error.to_api()))
@@ -35,5 +37,7 @@ pub async fn delete(
 ) -> Result<StatusCode, ErrorResponse> {
     let result = api.services.delete_stack(&name);
     result.map_err(|error| ErrorResponse::from(error.to_api()))?;
+
+    api.names.unpublish_deleted_services().await?;
     Ok(StatusCode::NO_CONTENT)
 }

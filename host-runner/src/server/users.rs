@@ -1,6 +1,8 @@
 //! Endpoints for managing the pool's users, and for the hosts' exchange of them.
 
-use api::{HostCharges, SavedUser, SetUsers, UserSet, UserSpec, UserStatus};
+use std::collections::BTreeSet;
+
+use api::{SavedUser, SetUsers, UserSet, UserSpec, UserStatus};
 use axum::Json;
 use axum::extract::State;
 use axum::http::StatusCode;
@@ -9,6 +11,7 @@ use super::ApiState;
 use super::changes::Changes;
 use super::error::ErrorResponse;
 use super::extract::{PathId, RawBody, parse_json};
+use super::name_claims::Namespace;
 use crate::sys::steady_clock::trusted_now;
 
 pub async fn list(State(api): State<ApiState>) -> Json<Vec<UserStatus>> {
@@ -23,18 +26,32 @@ pub async fn set(
 ) -> Result<Json<Vec<SavedUser>>, ErrorResponse> {
     // New users must not be mistaken for those of a pool that this host has just left.
     api.users.follow_pool();
-    let users = api.users.registry.user_set().users;
-    let stored: Vec<UserSpec> = users.into_iter().map(|record| record.user.spec).collect();
-    let request = changes.apply_to_users(&stored)?;
+    let stored = || -> Vec<UserSpec> {
+        let users = api.users.registry.filter(|_| true);
+        users.into_iter().map(|user| user.spec).collect()
+    };
 
-    let saved = api.users.registry.save(request, trusted_now())?;
-    api.users.announce().await;
+    // A change of existing users, such as a demotion, waits for no other host.
+    let known: BTreeSet<String> = stored().into_iter().map(|spec| spec.name).collect();
+    let _claim = if changes.user_names()?.is_subset(&known) {
+        None
+    } else {
+        Some(Namespace::Users.claim(&api).await?)
+    };
+
+    let request = changes.apply_to_users(&stored())?;
+    let saved = api
+        .users
+        .registry
+        .save(request, api.cluster_network.host_info().person())?;
+    let ids = saved.iter().map(|saved| saved.user.id).collect();
+    api.users.announce(&ids).await;
     Ok(Json(saved))
 }
 
 pub async fn remove(State(api): State<ApiState>, PathId(id): PathId) -> Result<StatusCode, ErrorResponse> {
     api.users.registry.remove(id, trusted_now())?;
-    api.users.announce().await;
+    api.users.announce(&[id].into()).await;
     api.users.delete_credentials(id).await;
     api.labs.forget_user(id).await?;
     Ok(StatusCode::NO_CONTENT)
@@ -45,7 +62,7 @@ pub async fn issue_secret(
     PathId(id): PathId,
 ) -> Result<Json<SavedUser>, ErrorResponse> {
     let saved = api.users.registry.issue_secret(id, trusted_now())?;
-    api.users.announce().await;
+    api.users.announce(&[id].into()).await;
     api.users.delete_credentials(id).await;
     Ok(Json(saved))
 }
@@ -58,8 +75,4 @@ pub async fn merge(State(api): State<ApiState>, body: RawBody) -> Result<StatusC
     // A pool's users can exceed the size limit of an ordinary request.
     api.users.registry.merge(parse_json(&body.0)?)?;
     Ok(StatusCode::NO_CONTENT)
-}
-
-pub async fn quota_charges(State(api): State<ApiState>) -> Json<HostCharges> {
-    Json(api.users.host_charges().await)
 }

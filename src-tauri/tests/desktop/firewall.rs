@@ -42,6 +42,7 @@ async fn set(
         group,
         firewall: request.firewall,
         changed_at: now(),
+        field_versions: None,
     };
     merge(groups, Json(saved.clone())).await;
     Json(SavedGroupFirewall {

@@ -82,6 +82,7 @@ fn job_with_target(agent: Uuid) -> api::BackupJobSet {
         changed_at: now(),
         scheduled_since: now(),
         requested_at: None,
+        field_versions: None,
     };
     api::BackupJobSet {
         jobs: vec![job],

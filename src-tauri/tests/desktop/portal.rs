@@ -69,11 +69,11 @@ fn add_user(agent: &MockAgent, name: &str, role: UserRole) -> Uuid {
         start: true,
     };
     let (id, mut state) = (Uuid::now_v7(), agent.state());
-    state
-        .users
-        .get_or_insert_default()
-        .users
-        .push(UserRecord { user, digest });
+    state.users.get_or_insert_default().users.push(UserRecord {
+        user,
+        digest,
+        field_versions: None,
+    });
     state.instances.insert(id, new_instance(id, create));
     id
 }

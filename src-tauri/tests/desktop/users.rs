@@ -23,7 +23,11 @@ fn user_set(name: &str) -> UserSet {
         sha256: "0".repeat(64),
     };
     UserSet {
-        users: vec![UserRecord { user, digest }],
+        users: vec![UserRecord {
+            user,
+            digest,
+            field_versions: None,
+        }],
         removed: Vec::new(),
     }
 }

@@ -71,7 +71,9 @@ function resolveRemedy(remedy: Remedy, session: Session, i18n: I18n): readonly [
     case 'allow_guest_traffic':
       return [i18n.t('capability.network.allow'), () => allowGuestTraffic(session, remedy.host)];
     case 'dismiss_upgrade_notice':
-      return [i18n.t('problem.defaults_changed.dismiss'), () => dismissUpgradeNotice(session, remedy.host)];
+      return [i18n.t('problem.defaults_changed.dismiss'), () => dismiss(session, remedy.kind, remedy.host)];
+    case 'dismiss_overruled_changes':
+      return [i18n.t('problem.changes_overruled.dismiss'), () => dismiss(session, remedy.kind, remedy.host)];
     case 'set_up_backups':
       return [i18n.t('attention.set_up_backups'), () => openDialog({ kind: 'backup_job' })];
   }
@@ -86,8 +88,8 @@ async function allowGuestTraffic({ platform, toasts }: Session, host: string): P
   }
 }
 
-async function dismissUpgradeNotice({ platform, toasts }: Session, host: string): Promise<void> {
-  await platform.call('dismiss_upgrade_notice', { host }).catch((thrown: unknown) => showCommandError(toasts, thrown));
+async function dismiss({ platform, toasts }: Session, command: 'dismiss_upgrade_notice' | 'dismiss_overruled_changes', host: string): Promise<void> {
+  await platform.call(command, { host }).catch((thrown: unknown) => showCommandError(toasts, thrown));
 }
 
 function planFailback({ simulation }: Session, hostId: string, instanceIds: readonly string[]): void {

@@ -7,7 +7,7 @@ import { listBackupCoverage, type BackupReports } from './backupCoverage';
 import { unaddedPeerNames } from './clusterNetwork';
 import { createHostNamer, formatNameList, formatNameWithNote } from './displayNames';
 import { describeError } from './errors';
-import { findFailoverCleanups } from './failoverCleanup';
+import { describeCleanup, findFailoverCleanups } from './failoverCleanup';
 import { formatList } from './format';
 import { formatProblemDetail, isResolved, isUnexpectedlyDown, listHostProblems, listLostInstanceNames, urgentProblems, type HostProblem } from './health';
 import { summarizeHa } from './highAvailability';
@@ -34,7 +34,7 @@ export type RemedyPage = 'storage' | 'network' | 'backups' | 'ha' | 'settings';
 export type Remedy =
   | { readonly kind: 'open_page'; readonly page: RemedyPage }
   | { readonly kind: 'open_host' | 'replace_host' | 'fail_over' | 'simulate_failure' | 'open_disks' | 'enter_maintenance'; readonly host: string }
-  | { readonly kind: 'dismiss_upgrade_notice' | 'allow_guest_traffic'; readonly host: string }
+  | { readonly kind: 'dismiss_upgrade_notice' | 'dismiss_overruled_changes' | 'allow_guest_traffic'; readonly host: string }
   | { readonly kind: 'evacuate_disk'; readonly host: string; readonly storage: string }
   | { readonly kind: 'set_up_backups' | 'review_lost_instances' }
   | { readonly kind: 'open_instance' | 'migrate'; readonly instance: string }
@@ -409,6 +409,7 @@ function hostProblemRemedies(problem: HostProblem, host: PoolHost): readonly Rem
 
 /** Returns the actions that are also offered on the host's own page. */
 export function directRemedies(problem: HostProblem, host: PoolHost): readonly Remedy[] {
+  if (problem.kind === 'changes_overruled') return [{ kind: 'dismiss_overruled_changes', host: host.id }];
   if (problem.kind === 'defaults_changed') return [{ kind: 'dismiss_upgrade_notice', host: host.id }];
   if (problem.id === 'lacks network' && host.host?.blocking_firewall) return [{ kind: 'allow_guest_traffic', host: host.id }];
   return diskRemedies(problem, host);
@@ -459,21 +460,24 @@ function serviceAlerts(pool: Pool, nowMs: number, i18n: I18n): Alert[] {
 }
 
 function failbackAlerts(pool: Pool, nowMs: number, i18n: I18n): Alert[] {
-  return findFailoverCleanups(pool, nowMs).map(({ host, displaced, plan, orphans }) => ({
-    id: `failback ${host.id}`,
-    kind: 'failback_pending',
-    tone: 'warn',
-    title: i18n.t('ha.failback.title', { host: createHostNamer(i18n).title(host) }),
-    detail: i18n.join(
-      displaced.length > 0 ? i18n.t('ha.failback.displaced', { count: displaced.length }) : undefined,
-      orphans.length > 0 ? i18n.t('ha.failback.orphans', { count: orphans.length }) : undefined,
-    ),
-    progress: plan && { text: i18n.t('ha.failback.moving', { progress: describePlanProgress(pool, plan, i18n) }), percent: planProgressPercent(pool, plan) },
-    remedies: [
-      ...(displaced.length > 0 ? [{ kind: 'fail_back', host: host.id, ids: displaced } as const] : []),
-      ...(orphans.length > 0 ? [{ kind: 'delete_orphans', ids: orphans } as const] : []),
-    ],
-  }));
+  return findFailoverCleanups(pool, nowMs).map((cleanup) => {
+    const { host, displaced, plan, orphans } = cleanup;
+    return {
+      id: `failback ${host.id}`,
+      kind: 'failback_pending',
+      tone: 'warn',
+      title: i18n.format(describeCleanup(cleanup, createHostNamer(i18n).title(host))),
+      detail: i18n.join(
+        displaced.length > 0 ? i18n.t('ha.failback.displaced', { count: displaced.length }) : undefined,
+        orphans.length > 0 ? i18n.t('ha.failback.orphans', { count: orphans.length }) : undefined,
+      ),
+      progress: plan && { text: i18n.t('ha.failback.moving', { progress: describePlanProgress(pool, plan, i18n) }), percent: planProgressPercent(pool, plan) },
+      remedies: [
+        ...(displaced.length > 0 ? [{ kind: 'fail_back', host: host.id, ids: displaced } as const] : []),
+        ...(orphans.length > 0 ? [{ kind: 'delete_orphans', ids: orphans } as const] : []),
+      ],
+    };
+  });
 }
 
 function missingHostAlerts(hosts: readonly PoolHost[], i18n: I18n): Alert[] {

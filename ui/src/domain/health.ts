@@ -229,6 +229,11 @@ function describeProblem(problem: OwnProblem, locale: string): ProblemDescriptio
       const title: Message = { key: 'problem.revocation_unconfirmed', values: { hosts: formatList(problem.hosts, locale) } };
       return createProblem(`${kind} ${cause}`, title, { key: `problem.revocation_unconfirmed.${cause}` });
     }
+    case 'changes_overruled':
+      return {
+        ...createProblem(kind, { key: 'problem.changes_overruled' }, { key: 'problem.changes_overruled.line' }),
+        lines: problem.changes.map(({ object, name, field }) => ({ key: `problem.changes_overruled.${object}`, values: { name: field ? `${name} (${field})` : name } })),
+      };
     case 'defaults_changed':
       return {
         ...createProblem(kind, { key: 'problem.defaults_changed' }, { key: 'problem.defaults_changed.line' }),

@@ -139,6 +139,7 @@ export const MANUAL_BY_PROBLEM: AddressTable<ProblemKind> = {
   duplicate_instance: 'hosts.html#problems-that-the-app-detects',
   service_degraded: 'troubleshooting.html#services',
   ledger_damaged: 'formats.html#instance-database',
+  changes_overruled: 'hosts.html#simultaneous-changes',
   defaults_changed: 'CHANGELOG.html#changed-defaults',
   revocation_unconfirmed: 'users.html#hosts-that-have-not-confirmed',
   state_file_damaged: 'formats.html#state-files',

@@ -100,6 +100,7 @@ const REQUIRED_KEYS: Readonly<Record<string, ((value: string) => readonly string
   RemainingStepKind: (kind) => [`incident.step.${kind}`],
   RemoteTargetFault: (fault) => [`backup_targets.fault.${fault}`, `backup_targets.fault.${fault}.remedy`],
   ChangedDefault: (change) => [`problem.defaults_changed.${change}`],
+  ChangedObject: (object) => [`problem.changes_overruled.${object}`],
   CheckKind: (kind) => [`self_test.check.${kind}`, `self_test.remedy.${kind}`],
   ContainerState: (state) => [`container.state.${state}`],
   RestartPolicy: (policy) => (policy === 'unknown' ? [] : [`container.restart.${policy}`]),
@@ -110,6 +111,7 @@ const REQUIRED_KEYS: Readonly<Record<string, ((value: string) => readonly string
   SignInMethod: (method) => [`account.method.${method}`],
   SkipReason: (reason) => [`self_test.skipped.${reason}`],
   RestoreTestOutcome: (outcome) => [`restore_tests.state.${outcome}`, `restore_tests.note.${outcome}`],
+  RestorationSource: (source) => [`activity.restoration.${source}`, `history.restoration.${source}`],
   RetentionReason: (reason) => [`restore_points.kept.${reason}`],
   // `running` is displayed as either the `booting` or the `ready` phase and has no message of its own.
   RunState: (state) => (state === 'running' ? ['phase.booting', 'phase.ready'] : [`phase.${state}`, `blocked.${state}`]),
@@ -165,6 +167,7 @@ const REQUIRED_KEYS: Readonly<Record<string, ((value: string) => readonly string
   PlanValidity: 'a stale plan is described by what changed',
   PoolEdit: 'built by the form, which has its own labels',
   PortalAction: 'each variant is a button with its own label',
+  Presence: 'only determines whether an instance is listed',
   Problem: 'handled exhaustively in domain/health',
   RecoveryStatus: 'handled exhaustively in domain/plans',
   RosterFile: 'handled case by case in the roster field',

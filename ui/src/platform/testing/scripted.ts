@@ -434,12 +434,15 @@ export class ScriptedPlatform implements Platform {
       case 'service_schedule_set':
       case 'service_budget_set':
       case 'service_public_set':
+      case 'service_check_path_set':
       case 'service_roll_out':
       case 'service_roll_back':
       case 'ingress_enable':
       case 'ingress_ports_set':
       case 'ingress_disable':
         return null;
+      case 'service_check_path':
+        return '/health';
       case 'tokens_list':
         return this.tokens;
       case 'token_create':
@@ -690,6 +693,7 @@ export class ScriptedPlatform implements Platform {
       case 'create_image_from_upload':
       case 'allow_guest_traffic':
       case 'dismiss_upgrade_notice':
+      case 'dismiss_overruled_changes':
       case 'enable_witness':
       case 'disable_witness':
         return null;

@@ -4,7 +4,7 @@
 use std::io;
 
 use api::{
-    BACKUP_INTERVAL_HOURS_MAX, BACKUP_JOB_NAME_CHARS_MAX, BackupConfig, BackupJob, BackupJobSet,
+    Author, BACKUP_INTERVAL_HOURS_MAX, BACKUP_JOB_NAME_CHARS_MAX, BackupConfig, BackupJob, BackupJobSet,
     BackupJobSpec, Schedule, SetBackupJob, Timestamp,
 };
 use uuid::Uuid;
@@ -98,7 +98,7 @@ fn to_job(
         spec,
         recovery_key: config.recovery_key,
     };
-    let changed = job_rules::edit(current, id, request, now)?.pop();
+    let changed = job_rules::edit(current, id, request, Author::person(host.id, now))?.pop();
     let mut job = changed.ok_or(BackupError::NoSuchJob { id })?;
 
     // Every interval has a start time, so a job that was scheduled one interval ago has an open run.

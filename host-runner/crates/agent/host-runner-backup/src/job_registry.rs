@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use api::{BACKUP_JOBS_MAX, BackupJob, BackupJobSet};
+use api::{BACKUP_JOBS_MAX, BackupJob, BackupJobSet, MergedByField as _, OverruledChange};
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
@@ -79,6 +79,18 @@ impl ReplicatedState for StoredJobs {
         self.set.jobs.retain(|job| !tombstones.contains(job.id));
         apply_limits(&mut self.set.jobs);
         Ok(())
+    }
+
+    fn overruled_changes(&self) -> Vec<OverruledChange> {
+        self.set
+            .jobs
+            .iter()
+            .flat_map(BackupJob::overruled_changes)
+            .collect()
+    }
+
+    fn dismiss_overruled(&mut self) {
+        self.set.jobs.iter_mut().for_each(BackupJob::dismiss_overruled);
     }
 
     /// A host that has left a pool keeps its jobs while it is alone, so that its instances are still backed up.

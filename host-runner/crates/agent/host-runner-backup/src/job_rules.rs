@@ -1,8 +1,8 @@
 //! Pure rules of backup jobs: validation, edits, which target a host uses, and which runs are open.
 
 use api::{
-    BACKUP_JOB_NAME_CHARS_MAX, BACKUP_JOBS_MAX, BackupJob, BackupJobSet, BackupJobSpec, SetBackupJob,
-    Timestamp,
+    Author, BACKUP_JOB_NAME_CHARS_MAX, BACKUP_JOBS_MAX, BackupJob, BackupJobSet, BackupJobSpec,
+    MergedByField as _, SetBackupJob, Timestamp,
 };
 use uuid::Uuid;
 
@@ -107,7 +107,7 @@ pub fn edit(
     current: &BackupJobSet,
     id: Uuid,
     request: SetBackupJob,
-    now: Timestamp,
+    author: Author,
 ) -> Result<Vec<BackupJob>, BackupError> {
     if current.deleted.iter().any(|deleted| deleted.id == id) {
         return Err(BackupError::NoSuchJob { id });
@@ -116,9 +116,10 @@ pub fn edit(
         id,
         spec: request.spec,
         recovery_key: request.recovery_key,
-        changed_at: now,
-        scheduled_since: now,
+        changed_at: author.now,
+        scheduled_since: author.now,
         requested_at: None,
+        field_versions: None,
     };
     let Some(old) = current.jobs.iter().find(|old| old.id == id) else {
         // A host can always have its job, so that the limit loses no settings of an earlier release.
@@ -147,7 +148,10 @@ pub fn edit(
     }
     changed.push(job);
     for job in &mut changed {
-        job.mark_changed(now);
+        job.mark_changed(author.now);
+        if let Some(previous) = current.jobs.iter().find(|previous| previous.id == job.id) {
+            job.record_edit(previous, author);
+        }
     }
     Ok(changed)
 }
@@ -269,6 +273,7 @@ pub(super) mod tests {
             changed_at: hour(1),
             scheduled_since: hour(1),
             requested_at: None,
+            field_versions: None,
         }
     }
 
@@ -291,7 +296,13 @@ pub(super) mod tests {
             jobs,
             ..BackupJobSet::default()
         };
-        edit(&current, id, SetBackupJob { spec, recovery_key }, now).unwrap()
+        edit(
+            &current,
+            id,
+            SetBackupJob { spec, recovery_key },
+            Author::person(Uuid::nil(), now),
+        )
+        .unwrap()
     }
 
     #[test]
@@ -417,7 +428,12 @@ pub(super) mod tests {
             deleted,
             ..BackupJobSet::default()
         };
-        let result = edit(&current, id, SetBackupJob { spec, recovery_key }, hour(3));
+        let result = edit(
+            &current,
+            id,
+            SetBackupJob { spec, recovery_key },
+            Author::person(Uuid::nil(), hour(3)),
+        );
         assert!(matches!(result, Err(BackupError::NoSuchJob { .. })));
     }
 
@@ -452,7 +468,12 @@ pub(super) mod tests {
                 recovery_key,
                 ..
             } = job(id, "/a");
-            edit(set, id, SetBackupJob { spec, recovery_key }, hour(2))
+            edit(
+                set,
+                id,
+                SetBackupJob { spec, recovery_key },
+                Author::person(Uuid::nil(), hour(2)),
+            )
         };
         assert!(matches!(save(&set, 99), Err(BackupError::TooManyJobs)) && save(&set, 0).is_ok());
         set.jobs.pop();

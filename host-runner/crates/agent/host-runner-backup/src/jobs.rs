@@ -7,7 +7,10 @@ use std::collections::BTreeSet;
 use std::time::Instant;
 
 use api::client::{Client, ClientError, RequestContext};
-use api::{ApiError, BackupJob, BackupJobSet, BackupJobStatus, BackupRun, ClusterConfig, SetBackupJob};
+use api::{
+    ApiError, Author, BackupJob, BackupJobSet, BackupJobStatus, BackupRun, ClusterConfig, MergedByField as _,
+    OverruledChange, SetBackupJob,
+};
 use futures::future::join_all;
 use tokio_util::sync::CancellationToken;
 use uuid::Uuid;
@@ -51,7 +54,12 @@ impl BackupManager {
         let mut jobs = self.jobs();
         job_rules::check_host(&jobs, id, &request.spec, self.replication.host_id())?;
         let is_known_target = jobs.jobs.iter().any(|job| job.spec.target == request.spec.target);
-        let changed = BackupJobSet::from(job_rules::edit(&jobs, id, request, now())?);
+        let changed = BackupJobSet::from(job_rules::edit(
+            &jobs,
+            id,
+            request,
+            Author::person(self.replication.host_id(), now()),
+        )?);
         for job in &changed.jobs {
             self.ensure_target_is_not_copy(job)?;
         }
@@ -144,10 +152,33 @@ impl BackupManager {
         }
     }
 
+    /// Lists the changes of jobs and targets that simultaneous ones have overruled.
+    pub fn overruled_changes(&self) -> Vec<OverruledChange> {
+        let mut changes = self.job_registry.overruled_changes();
+        changes.extend(self.targets.overruled_changes());
+        changes.extend(self.restore_tests.schedules.overruled_changes());
+
+        // An off-site copy and a schedule of tests know only the ID of their job.
+        let jobs = self.jobs().jobs;
+        for change in &mut changes {
+            if let Some(job) = jobs.iter().find(|job| job.id.to_string() == change.name) {
+                change.name.clone_from(&job.spec.name);
+            }
+        }
+        changes
+    }
+
+    pub fn dismiss_overruled(&self) -> Result<(), ApiError> {
+        self.job_registry.dismiss_overruled()?;
+        self.targets.dismiss_overruled()?;
+        self.restore_tests.schedules.dismiss_overruled()
+    }
+
     /// Replaces instance `old_id` with `new_id` in the selections of all jobs.
     pub fn replace_in_selection(&self, old_id: Uuid, new_id: Uuid) {
         let mut jobs = self.jobs().jobs;
         for job in &mut jobs {
+            let previous = job.clone();
             let mut selected = job
                 .spec
                 .selection
@@ -156,6 +187,7 @@ impl BackupManager {
             if let Some(id) = selected.find(|id| **id == old_id) {
                 *id = new_id;
                 job.mark_changed(now());
+                job.record_edit(&previous, self.host_info.automatic());
             }
         }
         if let Err(error) = self.job_registry.merge(jobs.into()) {
@@ -191,7 +223,10 @@ impl BackupManager {
             restore_tests: self.job_restore_tests(&job),
             problem: self.target_problem(&job),
             offsite: self.offsite_status(job.id),
-            job,
+            job: BackupJob {
+                field_versions: None,
+                ..job
+            },
         };
         self.jobs().jobs.into_iter().map(status).collect()
     }

@@ -1,16 +1,16 @@
 //! Pool membership: merges the cluster configuration that hosts and desktop apps gossip, without a leader.
 //!
-//! Entries are totally ordered and the greater one wins, so all copies converge regardless of who merges them
-//! in which order. The functions are pure: the caller supplies IDs, addresses and times.
+//! What people edit is [merged by field](MergedByField). Of other entries the greater one wins, in a total order, so all
+//! copies converge regardless of who merges them. The functions are pure: the caller supplies IDs, addresses and times.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use uuid::Uuid;
 
 use crate::{
-    ClusterConfig, HOST_NUMBER_MAX, HostSuspension, MEMBER_ADDRESSES_MAX, POOL_MEMBERS_MAX,
-    POOL_TEXT_CHARS_MAX, PeerConfig, PoolMember, PoolToken, STORE_HOSTS_MAX, TOKEN_GROUPS_MAX, TOKENS_MAX,
-    Timestamp, ingress,
+    Author, ClusterConfig, HOST_NUMBER_MAX, HostSuspension, MEMBER_ADDRESSES_MAX, MergedByField,
+    OverruledChange, POOL_MEMBERS_MAX, POOL_TEXT_CHARS_MAX, PeerConfig, PoolAutomation, PoolMember,
+    PoolToken, STORE_HOSTS_MAX, TOKEN_GROUPS_MAX, TOKENS_MAX, Timestamp, ingress, merge_copies,
 };
 
 /// Maximum length of a member's etcd certificate, in characters.
@@ -73,6 +73,7 @@ impl ClusterConfig {
             link: None,
             asleep: None,
             replaced_at: None,
+            field_versions: None,
         };
         self.with_member(joined)
     }
@@ -136,6 +137,51 @@ impl ClusterConfig {
         }
     }
 
+    /// [Records](MergedByField::record_edit) how each member has changed since `before`.
+    #[must_use]
+    pub fn with_member_edits(mut self, before: &Self, author: Author) -> Self {
+        for member in &mut self.members {
+            let previous = before.member(member.machine);
+            let is_unrecorded = |previous: &&PoolMember| {
+                previous.generation < member.generation && previous.field_versions == member.field_versions
+            };
+            if let Some(previous) = previous.filter(is_unrecorded) {
+                member.record_edit(previous, author);
+            }
+        }
+        self
+    }
+
+    /// Lists the changes of the automation and of members that simultaneous ones have overruled.
+    pub fn overruled_changes(&self) -> Vec<OverruledChange> {
+        let of_automation = self.upkeep.iter().flat_map(PoolAutomation::overruled_changes);
+        let of_members = self.active_members().flat_map(PoolMember::overruled_changes);
+        of_automation.chain(of_members).collect()
+    }
+
+    /// Returns a copy without the [overruled changes](Self::overruled_changes).
+    #[must_use]
+    pub fn without_overruled(&self) -> Self {
+        let mut pool = self.clone();
+        pool.upkeep.iter_mut().for_each(PoolAutomation::dismiss_overruled);
+        pool.members.iter_mut().for_each(PoolMember::dismiss_overruled);
+        pool
+    }
+
+    /// Returns a copy as the previous release stores it.
+    fn without_field_versions(&self) -> Self {
+        let mut pool = self.clone();
+        let of_automation = pool
+            .upkeep
+            .iter_mut()
+            .map(|automation| &mut automation.field_versions);
+        let of_members = pool.members.iter_mut().map(|member| &mut member.field_versions);
+        of_automation
+            .chain(of_members)
+            .for_each(|versions| *versions = None);
+        pool
+    }
+
     /// Merges two versions of the same pool's configuration.
     #[must_use]
     pub fn merged(&self, other: &Self) -> Self {
@@ -148,18 +194,13 @@ impl ClusterConfig {
             )
         };
         let newer = if header(other) > header(self) { other } else { self };
-        let mut members: BTreeMap<Uuid, &PoolMember> = BTreeMap::new();
-        for member in self.members.iter().chain(&other.members) {
-            let winner = members.entry(member.machine).or_insert(member);
-            if winner.rank() < member.rank() {
-                *winner = member;
-            }
-        }
+        let members = self.members.iter().chain(&other.members).cloned();
+        let automation = self.upkeep.iter().chain(&other.upkeep).cloned();
         Self {
-            members: members.into_values().cloned().collect(),
+            members: merge_copies(members, |member| member.machine, PoolMember::merged),
             store: self.store.clone().max(other.store.clone()),
             doors: ingress::merge(&self.doors, &other.doors),
-            upkeep: self.upkeep.max(other.upkeep),
+            upkeep: automation.reduce(PoolAutomation::merged),
             tokens: merge_tokens(&self.tokens, &other.tokens),
             ..newer.clone()
         }
@@ -291,14 +332,6 @@ fn merge_tokens(ours: &[PoolToken], theirs: &[PoolToken]) -> Vec<PoolToken> {
     tokens.into_values().cloned().collect()
 }
 
-impl PoolMember {
-    /// Returns the sort key for merging; the greater entry wins. `left` outranks `generation`, so a removed
-    /// host can return only by joining again, not by updating its own entry.
-    fn rank(&self) -> (Timestamp, bool, u32, &Self) {
-        (self.joined_at, self.left, self.generation, self)
-    }
-}
-
 /// Returns the configuration to send to each host, so that all hosts of one desktop app converge on one pool.
 /// `reports` holds the current configuration of each reachable host. A host whose pool has other members is
 /// left there, because someone else manages them and the user must decide.
@@ -337,7 +370,7 @@ fn join_largest_pool(reports: &[(JoiningHost, ClusterConfig)], now: Timestamp) -
     });
     members
         .iter()
-        .filter(|(_, pool)| *pool != combined)
+        .filter(|(_, pool)| pool.without_field_versions() != combined.without_field_versions())
         .map(|(joining, _)| (joining.machine, combined.clone()))
         .collect()
 }
@@ -393,6 +426,7 @@ mod tests {
                 addresses: Vec::new(),
                 link: None,
                 replaced_at: None,
+                field_versions: None,
                 asleep: (number == 1).then(|| HostSuspension {
                     since: at(joined),
                     wakes_on: Vec::new(),

@@ -10,7 +10,7 @@ use crate::{ExecutePlan, HostInfo, MigrationReason, PlanStep, PlannedMigration, 
 /// Returns whether a host must stay awake regardless of its instances, because it could not be woken again or
 /// the pool depends on it. Considers only what the host itself reports.
 pub fn must_stay_awake(host: &HostInfo) -> bool {
-    let automation = host.pool.as_ref().and_then(|pool| pool.upkeep);
+    let automation = host.pool.as_ref().and_then(|pool| pool.upkeep.as_ref());
     // Without a virtual IP, clients reach services at each host's own address.
     let serves_clients =
         !host.services.is_empty() && automation.is_none_or(|automation| automation.address.is_none());

@@ -6,7 +6,7 @@
 
 use api::client::RequestContext;
 use api::membership::{JoiningHost, converge};
-use api::{ClusterConfig, HostInfo, POOL_TEXT_CHARS_MAX, PoolMember, PoolMembership};
+use api::{Author, ClusterConfig, HostInfo, POOL_TEXT_CHARS_MAX, PoolMember, PoolMembership};
 use pool_ops::membership::change_member;
 use uuid::Uuid;
 
@@ -136,7 +136,10 @@ async fn update_member(app: &App, id: Uuid, update: impl FnOnce(&mut PoolMember)
         view.host(id)
             .and_then(|host| host.info.as_ref().map(|agent| agent.id))
     });
-    let changed = agent.and_then(|agent| change_member(&config, agent, update));
+    let changed = agent.and_then(|agent| {
+        let author = Author::person(agent, clock::now());
+        Some(change_member(&config, agent, update)?.with_member_edits(&config, author))
+    });
     push_cluster_config(app, id, changed.ok_or(AppError::UnknownHost { id })?)
         .await
         .map(drop)

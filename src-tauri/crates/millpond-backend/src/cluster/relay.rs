@@ -7,7 +7,10 @@ use std::collections::BTreeMap;
 use std::marker::PhantomData;
 
 use api::client::{Client, ClientError, RequestContext};
-use api::{BackupJobSet, GroupFirewall, PoolRecord, RestoreTestScheduleSet, UserSet};
+use api::{
+    BackupJobSet, GroupFirewall, MergedByField as _, PoolRecord, RestoreTestScheduleSet, UserSet,
+    merge_copies,
+};
 use futures::future::{BoxFuture, join_all};
 use uuid::Uuid;
 
@@ -164,9 +167,8 @@ impl Relayed for BackupJobSet {
 
 impl Relayed for Vec<GroupFirewall> {
     fn merge(&mut self, other: Self) {
-        self.extend(other);
-        self.sort_by(|a, b| (&a.group, b.changed_at).cmp(&(&b.group, a.changed_at)));
-        self.dedup_by(|older, newest| older.group == newest.group);
+        let copies = self.drain(..).chain(other);
+        *self = merge_copies(copies, |group| group.group.clone(), GroupFirewall::merged);
     }
 
     fn fetch<'a>(agent: &'a Client, context: &'a RequestContext) -> Response<'a, Self> {
@@ -202,9 +204,11 @@ pub(crate) struct Records<P>(BTreeMap<String, PoolRecord>, PhantomData<P>);
 impl<P: RecordPrefix> Relayed for Records<P> {
     fn merge(&mut self, other: Self) {
         for (key, record) in other.0 {
-            if self.0.get(&key).is_none_or(|known| record.supersedes(known)) {
-                self.0.insert(key, record);
-            }
+            let merged = match self.0.remove(&key) {
+                Some(known) => known.merged(record),
+                None => record,
+            };
+            self.0.insert(key, merged);
         }
     }
 

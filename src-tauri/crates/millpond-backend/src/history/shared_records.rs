@@ -21,6 +21,7 @@ impl History {
                 version,
                 value: serde_json::from_str(&value).ok()?,
                 expires_at: None,
+                field_versions: None,
             })
         };
         Ok(rows.into_iter().filter_map(parse).collect())

@@ -4,8 +4,9 @@ use std::time::Duration;
 
 use api::client::{Client, RequestContext};
 use api::{
-    BackupDestination, OffsiteCopy, OffsiteCopyRecord, REMOTE_TARGETS_MAX, RemoteTarget, RemoteTargetKey,
-    RemoteTargetList, RemoteTargetRecord, RemoteTargetSet, RemoteTargetTest, SetRemoteTarget, Timestamp,
+    BackupDestination, MergedByField as _, OffsiteCopy, OffsiteCopyRecord, REMOTE_TARGETS_MAX, RemoteTarget,
+    RemoteTargetKey, RemoteTargetList, RemoteTargetRecord, RemoteTargetSet, RemoteTargetTest,
+    SetRemoteTarget, Timestamp,
 };
 use uuid::Uuid;
 
@@ -44,11 +45,8 @@ impl BackupManager {
         if self.targets.was_deleted(id) {
             return Err(BackupError::NoSuchTarget { id });
         }
-        let old = current
-            .targets
-            .iter()
-            .map(|record| &record.target)
-            .find(|old| old.id == id);
+        let previous = current.targets.iter().find(|record| record.target.id == id);
+        let old = previous.map(|record| &record.target);
         match old {
             None if current.targets.len() >= REMOTE_TARGETS_MAX => return Err(BackupError::TooManyTargets),
             Some(old) if !rules::has_same_folder(&old.spec, &spec) => {
@@ -57,9 +55,17 @@ impl BackupManager {
             _ => {}
         }
         let changed_at = after(old.map(|old| old.changed_at));
-        let target = RemoteTarget { id, spec, changed_at };
+        let mut record = RemoteTargetRecord {
+            target: RemoteTarget { id, spec, changed_at },
+            secret,
+            field_versions: None,
+        };
+        if let Some(previous) = previous {
+            record.record_edit(previous, self.host_info.person());
+        }
+
         self.store_targets(RemoteTargetSet {
-            targets: vec![RemoteTargetRecord { target, secret }],
+            targets: vec![record],
             ..RemoteTargetSet::default()
         })
     }
@@ -162,13 +168,21 @@ impl BackupManager {
             .offsite_copies
             .into_iter()
             .find(|record| record.job == job);
-        let changed_at = after(previous.map(|record| record.changed_at));
+        let previous = previous.unwrap_or(OffsiteCopyRecord {
+            job,
+            copy: None,
+            changed_at: Timestamp::default(),
+            field_versions: None,
+        });
+
+        let mut record = OffsiteCopyRecord {
+            copy,
+            changed_at: after(Some(previous.changed_at)),
+            ..previous.clone()
+        };
+        record.record_edit(&previous, self.host_info.person());
         self.store_targets(RemoteTargetSet {
-            offsite_copies: vec![OffsiteCopyRecord {
-                job,
-                copy,
-                changed_at,
-            }],
+            offsite_copies: vec![record],
             ..RemoteTargetSet::default()
         })
     }
@@ -192,15 +206,8 @@ impl BackupManager {
         Ok(())
     }
 
-    /// Exchanges the targets with a peer if they differ. A peer that is unreachable is skipped.
+    /// Exchanges the targets with a peer. A peer that is unreachable is skipped.
     pub(crate) async fn gossip_targets(&self, client: &Client, context: &RequestContext) {
-        let theirs = client.remote_targets(context).await;
-        if theirs
-            .ok()
-            .is_none_or(|theirs| theirs.revision == self.targets.list().revision)
-        {
-            return;
-        }
         self.follow_pool();
         let ours = self.targets.set();
         if let Ok(merged) = client.exchange_remote_targets(context, &ours).await

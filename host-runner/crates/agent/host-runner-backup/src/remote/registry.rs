@@ -3,7 +3,10 @@
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use api::{DeletedBackupJob, OffsiteCopy, RemoteTargetList, RemoteTargetRecord, RemoteTargetSet};
+use api::{
+    ApiError, DeletedBackupJob, MergedByField as _, OffsiteCopy, OffsiteCopyRecord, OverruledChange,
+    RemoteTargetList, RemoteTargetRecord, RemoteTargetSet,
+};
 use serde::{Deserialize, Serialize};
 use sha2::{Digest as _, Sha256};
 use uuid::Uuid;
@@ -52,6 +55,31 @@ impl ReplicatedState for StoredTargets {
         (self.set.targets).retain(|record| !tombstones.contains(record.target.id));
         (self.set.offsite_copies).retain(|record| !tombstones.contains(record.job));
         Ok(())
+    }
+
+    fn overruled_changes(&self) -> Vec<OverruledChange> {
+        let of_targets = self
+            .set
+            .targets
+            .iter()
+            .flat_map(RemoteTargetRecord::overruled_changes);
+        let of_copies = self
+            .set
+            .offsite_copies
+            .iter()
+            .flat_map(OffsiteCopyRecord::overruled_changes);
+        of_targets.chain(of_copies).collect()
+    }
+
+    fn dismiss_overruled(&mut self) {
+        self.set
+            .targets
+            .iter_mut()
+            .for_each(RemoteTargetRecord::dismiss_overruled);
+        self.set
+            .offsite_copies
+            .iter_mut()
+            .for_each(OffsiteCopyRecord::dismiss_overruled);
     }
 
     fn follow_pool(&mut self, pool: Uuid, is_alone: bool) {
@@ -180,6 +208,14 @@ impl TargetRegistry {
         })
     }
 
+    pub fn overruled_changes(&self) -> Vec<OverruledChange> {
+        self.store.overruled_changes()
+    }
+
+    pub fn dismiss_overruled(&self) -> Result<(), ApiError> {
+        self.store.dismiss_overruled()
+    }
+
     /// Records the host's current pool. Like the jobs, the targets of a pool that the host has left are discarded
     /// before they can spread to another one.
     pub fn follow_pool(&self, pool: Uuid, is_alone: bool) -> Result<bool, FileError> {
@@ -206,7 +242,11 @@ mod tests {
             let changed_at = time_of(version);
             let (target, secret) = (RemoteTarget { id, spec, changed_at }, "secret".to_owned());
             RemoteTargetSet {
-                targets: vec![RemoteTargetRecord { target, secret }],
+                targets: vec![RemoteTargetRecord {
+                    target,
+                    secret,
+                    field_versions: None,
+                }],
                 ..RemoteTargetSet::default()
             }
         }

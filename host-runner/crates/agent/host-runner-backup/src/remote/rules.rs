@@ -6,11 +6,10 @@ use std::cmp::Reverse;
 use std::net::IpAddr;
 
 use api::{
-    BACKUP_JOB_NAME_CHARS_MAX, BACKUP_JOBS_MAX, DeletedRemoteTarget, OffsiteCopy, REMOTE_TARGETS_MAX,
-    RemoteTargetSet, RemoteTargetSpec, S3Bucket, SftpFolder, Timestamp,
+    BACKUP_JOB_NAME_CHARS_MAX, BACKUP_JOBS_MAX, DeletedRemoteTarget, MergedByField, OffsiteCopy,
+    REMOTE_TARGETS_MAX, RemoteTargetSet, RemoteTargetSpec, S3Bucket, SftpFolder, Timestamp, merge_copies,
 };
 use http_client::ServerTrust;
-use serde::Serialize;
 use url::{Host, Url};
 use uuid::Uuid;
 
@@ -187,12 +186,7 @@ pub fn deletion(set: &RemoteTargetSet, id: Uuid, now: Timestamp) -> DeletedRemot
     }
 }
 
-/// Breaks the tie between simultaneous edits, so that all hosts choose the same one.
-fn as_text(record: &impl Serialize) -> String {
-    serde_json::to_string(record).unwrap_or_default()
-}
-
-/// Merges the valid parts of `other` into `set`. The later edit wins, and a deletion wins over every edit.
+/// Merges the valid parts of `other` into `set`. A deletion wins over every edit.
 pub fn merge(set: &mut RemoteTargetSet, mut other: RemoteTargetSet) {
     set.deleted.extend(other.deleted);
     set.deleted
@@ -209,13 +203,11 @@ pub fn merge(set: &mut RemoteTargetSet, mut other: RemoteTargetSet) {
     }));
     let deleted = &set.deleted;
     (set.targets).retain(|record| deleted.iter().all(|deleted| deleted.id != record.target.id));
-    (set.targets).sort_by_cached_key(|record| {
-        (
-            record.target.id,
-            Reverse((record.target.changed_at, as_text(record))),
-        )
-    });
-    set.targets.dedup_by_key(|record| record.target.id);
+    set.targets = merge_copies(
+        set.targets.drain(..),
+        |record| record.target.id,
+        MergedByField::merged,
+    );
     set.targets.truncate(STORED_TARGETS_MAX);
     set.deleted
         .sort_by_key(|deleted| (Reverse(deleted.deleted_at), deleted.id));
@@ -225,10 +217,8 @@ pub fn merge(set: &mut RemoteTargetSet, mut other: RemoteTargetSet) {
     other
         .offsite_copies
         .retain(|record| record.copy.as_ref().is_none_or(is_valid));
-    set.offsite_copies.extend(other.offsite_copies);
-    (set.offsite_copies)
-        .sort_by_cached_key(|record| (record.job, Reverse((record.changed_at, as_text(record)))));
-    set.offsite_copies.dedup_by_key(|record| record.job);
+    let copies = set.offsite_copies.drain(..).chain(other.offsite_copies);
+    set.offsite_copies = merge_copies(copies, |record| record.job, MergedByField::merged);
     set.offsite_copies.truncate(STORED_COPIES_MAX);
 }
 
@@ -327,7 +317,11 @@ pub(super) mod tests {
         };
         let secret = secret.to_owned();
         RemoteTargetSet {
-            targets: vec![RemoteTargetRecord { target, secret }],
+            targets: vec![RemoteTargetRecord {
+                target,
+                secret,
+                field_versions: None,
+            }],
             ..RemoteTargetSet::default()
         }
     }

@@ -2,8 +2,8 @@
 
 use api::client::Client;
 use api::{
-    BACKUP_JOBS_MAX, BackupJob, BackupJobSet, JobRestoreTests, RestoreTestSchedule, RestoreTestScheduleSet,
-    Schedule, Timestamp,
+    Author, BACKUP_JOBS_MAX, BackupJob, BackupJobSet, JobRestoreTests, MergedByField as _, OverruledChange,
+    RestoreTestSchedule, RestoreTestScheduleSet, Schedule, Timestamp,
 };
 use serde::{Deserialize, Serialize};
 use tokio_util::sync::CancellationToken;
@@ -49,6 +49,21 @@ impl ReplicatedState for StoredSchedules {
         Ok(())
     }
 
+    fn overruled_changes(&self) -> Vec<OverruledChange> {
+        self.set
+            .schedules
+            .iter()
+            .flat_map(RestoreTestSchedule::overruled_changes)
+            .collect()
+    }
+
+    fn dismiss_overruled(&mut self) {
+        self.set
+            .schedules
+            .iter_mut()
+            .for_each(RestoreTestSchedule::dismiss_overruled);
+    }
+
     fn follow_pool(&mut self, pool: Uuid, is_alone: bool) {
         if self.scope.follow(pool, is_alone) {
             self.set = RestoreTestScheduleSet::default();
@@ -61,10 +76,11 @@ fn set_schedule(
     jobs: &BackupJobSet,
     job: Uuid,
     schedule: Option<Schedule>,
+    author: Author,
 ) -> Result<bool, FileError> {
     store.update(|stored| {
         drop_deleted(&mut stored.set, jobs);
-        stored.set.set(job, schedule, now());
+        stored.set.set(job, schedule, author);
         Ok(())
     })
 }
@@ -110,7 +126,13 @@ impl BackupManager {
         if self.jobs().jobs.iter().all(|known| known.id != job) {
             return Err(BackupError::NoSuchJob { id: job });
         }
-        set_schedule(&self.restore_tests.schedules, &self.jobs(), job, schedule)?;
+        set_schedule(
+            &self.restore_tests.schedules,
+            &self.jobs(),
+            job,
+            schedule,
+            Author::person(self.replication.host_id(), now()),
+        )?;
         Ok(())
     }
 
@@ -180,6 +202,7 @@ mod tests {
             job: Uuid::nil(),
             schedule: Some(Schedule::every_hours(24)),
             changed_at: hour(hours),
+            field_versions: None,
         }
     }
 
@@ -214,7 +237,14 @@ mod tests {
         registry
             .merge(RestoreTestScheduleSet { schedules: full })
             .unwrap();
-        set_schedule(&registry, &jobs, Uuid::max(), daily_since(4).schedule).unwrap();
+        set_schedule(
+            &registry,
+            &jobs,
+            Uuid::max(),
+            daily_since(4).schedule,
+            Author::person(Uuid::nil(), hour(4)),
+        )
+        .unwrap();
         assert_eq!(registry.shared().get(Uuid::nil()), Some(&daily_since(1)));
     }
 
@@ -229,6 +259,7 @@ mod tests {
                     job,
                     schedule,
                     changed_at,
+                    field_versions: None,
                 }],
             }
         }
@@ -238,6 +269,7 @@ mod tests {
                 job,
                 schedule: None,
                 changed_at: time_of(version),
+                field_versions: None,
             };
             RestoreTestScheduleSet {
                 schedules: jobs.iter().map(disable).collect(),

@@ -20,9 +20,11 @@ impl PoolNetwork {
     /// Replaces the rules of all groups.
     pub fn set_group_firewalls(&self, groups: &[GroupFirewall]) {
         let with_rules = groups.iter().filter(|group| !group.firewall.is_default());
-        *self.group_firewalls() = with_rules
-            .map(|group| (group.group.clone(), group.clone()))
-            .collect();
+        let in_effect = with_rules.map(|group| GroupFirewall {
+            field_versions: None,
+            ..group.clone()
+        });
+        *self.group_firewalls() = in_effect.map(|group| (group.group.clone(), group)).collect();
         self.request_reconcile();
     }
 

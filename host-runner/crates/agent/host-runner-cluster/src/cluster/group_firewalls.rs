@@ -1,13 +1,15 @@
 //! This host's persistent copy of the groups' firewall rules.
 //!
-//! Of two versions of a group's rules, the later one wins. Removed rules stay as an empty version, so that a host
-//! that was offline cannot bring them back.
+//! A group whose rules were removed stays without any, so that a host that was offline cannot bring them back.
 
 use std::collections::BTreeSet;
 use std::path::Path;
 use std::sync::Arc;
 
-use api::{ApiError, ErrorCode, FIREWALL_GROUPS_MAX, Firewall, GroupFirewall, SetFirewall, Timestamp};
+use api::{
+    ApiError, Author, ErrorCode, FIREWALL_GROUPS_MAX, Firewall, GroupFirewall, MergedByField as _,
+    OverruledChange, SetFirewall, Timestamp, merge_copies,
+};
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
@@ -34,32 +36,52 @@ impl StoredGroups {
         self.groups.iter().find(|stored| stored.group == group)
     }
 
-    fn set(&mut self, group: &str, request: SetFirewall, now: Timestamp) -> Result<GroupFirewall, ApiError> {
-        let current = self.find(group);
-        let no_rules = Firewall::default();
-        let current_rules = current.map_or(&no_rules, |current| &current.firewall);
-        if !request.may_replace(current_rules) {
+    /// Returns a group's entry, or one without rules that stands for its dropped removal or its absence.
+    fn latest(&self, group: &str, tombstones: &Tombstones) -> GroupFirewall {
+        self.find(group).cloned().unwrap_or_else(|| {
+            let removal = tombstones.version(key_for_name(self.scope.pool(), group));
+            GroupFirewall {
+                group: group.to_owned(),
+                firewall: Firewall::default(),
+                changed_at: removal.map(to_timestamp).unwrap_or_default(),
+                field_versions: None,
+            }
+        })
+    }
+
+    fn set(
+        &mut self,
+        group: &str,
+        request: SetFirewall,
+        author: Author,
+        tombstones: &Tombstones,
+    ) -> Result<GroupFirewall, ApiError> {
+        let current = self.latest(group, tombstones);
+        if !request.may_replace(&current.firewall) {
             let message = format!(
                 "cannot change the firewall rules of group {group}: someone else has changed them; read them again"
             );
             return Err(ApiError::new(ErrorCode::ConflictingSpec, message).with("field", "firewall"));
         }
-        if let Some(unchanged) = current.filter(|current| current.firewall == request.firewall) {
-            return Ok(unchanged.clone());
+        if current.firewall == request.firewall {
+            return Ok(current);
         }
+
         let with_rules = self.groups.iter().filter(|stored| !stored.firewall.is_default());
-        if current_rules.is_default() && with_rules.count() >= FIREWALL_GROUPS_MAX {
+        if current.firewall.is_default() && with_rules.count() >= FIREWALL_GROUPS_MAX {
             let message = format!(
                 "cannot set firewall rules for group {group}: at most {FIREWALL_GROUPS_MAX} groups can have rules; remove those of another"
             );
             return Err(ApiError::new(ErrorCode::MalformedRequest, message).with("field", "group"));
         }
-        let saved = GroupFirewall {
-            group: group.to_owned(),
+
+        let mut saved = GroupFirewall {
             firewall: request.firewall,
-            // This version must win even if the clock is behind.
-            changed_at: current.map_or(now, |current| now.max(current.changed_at.next())),
+            // This version must be the later one even if the clock is behind.
+            changed_at: author.now.max(current.changed_at.next()),
+            ..current.clone()
         };
+        saved.record_edit(&current, author);
         self.add_versions(vec![saved.clone()]);
         Ok(saved)
     }
@@ -75,26 +97,13 @@ impl StoredGroups {
         for stored in &mut self.groups {
             // Any version that the new pool has is later.
             stored.changed_at = Timestamp::default();
+            stored.field_versions = None;
         }
     }
 
     fn add_versions(&mut self, incoming: Vec<GroupFirewall>) {
-        // The contents break a tie, so that all hosts choose the same version.
-        let rank = |group: &GroupFirewall| (group.changed_at, serde_json::to_string(&group.firewall).ok());
-        for group in incoming {
-            match self.groups.iter_mut().find(|stored| stored.group == group.group) {
-                Some(stored) if *stored != group && rank(stored) < rank(&group) => *stored = group,
-                Some(_) => {}
-                None => self.groups.push(group),
-            }
-        }
-        self.groups.sort_by(|a, b| a.group.cmp(&b.group));
-    }
-
-    /// Returns `now`, or a time after the group's dropped removal if the clock is behind that.
-    fn after_removal(&self, group: &str, now: Timestamp, tombstones: &Tombstones) -> Timestamp {
-        let removal = tombstones.version(key_for_name(self.scope.pool(), group));
-        removal.map_or(now, |version| now.max(to_timestamp(version).next()))
+        let copies = self.groups.drain(..).chain(incoming);
+        self.groups = merge_copies(copies, |stored| stored.group.clone(), GroupFirewall::merged);
     }
 }
 
@@ -115,6 +124,17 @@ impl ReplicatedState for StoredGroups {
     fn merge(&mut self, incoming: Self::Shared, _: &Tombstones) -> Result<(), FileError> {
         self.add_versions(incoming);
         Ok(())
+    }
+
+    fn overruled_changes(&self) -> Vec<OverruledChange> {
+        self.groups
+            .iter()
+            .flat_map(GroupFirewall::overruled_changes)
+            .collect()
+    }
+
+    fn dismiss_overruled(&mut self) {
+        self.groups.iter_mut().for_each(GroupFirewall::dismiss_overruled);
     }
 
     /// Applies the recorded removals after a change, and drops removed versions from a full list.
@@ -162,15 +182,10 @@ impl GroupFirewalls {
     }
 
     /// Replaces a group's rules.
-    pub fn set(&self, group: &str, request: SetFirewall, now: Timestamp) -> Result<GroupFirewall, ApiError> {
+    pub fn set(&self, group: &str, request: SetFirewall, author: Author) -> Result<GroupFirewall, ApiError> {
         check_group(group, &request.firewall).map_err(|error| error.to_api())?;
-        self.0.edit(|stored| {
-            stored.set(
-                group,
-                request,
-                stored.after_removal(group, now, self.0.tombstones()),
-            )
-        })
+        self.0
+            .edit(|stored| stored.set(group, request, author, self.0.tombstones()))
     }
 
     /// Merges other hosts' versions. Invalid ones are reported after the others are stored.
@@ -183,6 +198,14 @@ impl GroupFirewalls {
         });
         self.0.merge(incoming).map_err(|error| error.to_api())?;
         invalid.map_or(Ok(()), Err)
+    }
+
+    pub fn overruled_changes(&self) -> Vec<OverruledChange> {
+        self.0.overruled_changes()
+    }
+
+    pub fn dismiss_overruled(&self) -> Result<(), ApiError> {
+        self.0.dismiss_overruled()
     }
 
     /// Records the host's current pool. When it joins another one, it discards the rules of the pool that it has
@@ -213,6 +236,18 @@ mod tests {
         Timestamp::from_unix_ms(ms).unwrap()
     }
 
+    impl StoredGroups {
+        fn set_at(&mut self, group: &str, request: SetFirewall, ms: i64) -> Result<GroupFirewall, ApiError> {
+            let no_tombstones = Tombstones::open(Path::new("/nonexistent"));
+            self.set(
+                group,
+                request,
+                Author::person(Uuid::now_v7(), at(ms)),
+                &no_tombstones,
+            )
+        }
+    }
+
     fn request(inbound_policy: FirewallAction) -> SetFirewall {
         SetFirewall {
             firewall: Firewall {
@@ -226,8 +261,8 @@ mod tests {
     #[test]
     fn removal_wins_over_a_stale_copy_even_if_the_clock_is_behind() {
         let mut stored = StoredGroups::default();
-        let stale = stored.set("web", request(FirewallAction::Drop), at(900)).unwrap();
-        stored.set("web", SetFirewall::default(), at(100)).unwrap();
+        let stale = stored.set_at("web", request(FirewallAction::Drop), 900).unwrap();
+        stored.set_at("web", SetFirewall::default(), 100).unwrap();
         stored.add_versions(vec![stale]);
         assert!(stored.find("web").unwrap().firewall.is_default());
     }
@@ -236,13 +271,13 @@ mod tests {
     fn instances_keep_their_groups_rules_when_their_host_changes_pools() {
         let mut stored = StoredGroups::default();
         for group in ["db", "unused", "web"] {
-            stored.set(group, request(FirewallAction::Drop), at(900)).unwrap();
+            stored.set_at(group, request(FirewallAction::Drop), 900).unwrap();
         }
         let in_use = ["db", "web"].map(str::to_owned).into();
         for (pool, is_alone) in [(1, false), (2, true), (3, false)] {
             stored.keep_in_pool(Uuid::from_u128(pool), is_alone, &in_use);
         }
-        let of_new_pool = StoredGroups::default().set("web", request(FirewallAction::Reject), at(100));
+        let of_new_pool = StoredGroups::default().set_at("web", request(FirewallAction::Reject), 100);
         stored.add_versions(vec![of_new_pool.unwrap()]);
         let policies = ["db", "unused", "web"].map(|group| Some(stored.find(group)?.firewall.inbound_policy));
         assert_eq!(
@@ -260,6 +295,7 @@ mod tests {
                 group: id.to_string(),
                 firewall: request(policy).firewall,
                 changed_at: time_of(version),
+                field_versions: None,
             }]
         }
 
@@ -302,11 +338,11 @@ mod tests {
             ..request(policy)
         };
         let saved = stored
-            .set("web", from_no_rules(FirewallAction::Drop), at(1))
+            .set_at("web", from_no_rules(FirewallAction::Drop), 1)
             .unwrap();
-        let repeated = stored.set("web", from_no_rules(FirewallAction::Drop), at(2));
+        let repeated = stored.set_at("web", from_no_rules(FirewallAction::Drop), 2);
         assert_eq!(repeated.unwrap(), saved);
-        let outdated = stored.set("web", from_no_rules(FirewallAction::Reject), at(3));
+        let outdated = stored.set_at("web", from_no_rules(FirewallAction::Reject), 3);
         assert_eq!(outdated.unwrap_err().code, ErrorCode::ConflictingSpec);
     }
 
@@ -316,8 +352,8 @@ mod tests {
         let (tombstones, mut stored) = (Tombstones::open(dir.path()), StoredGroups::default());
         let settle = |stored: &mut StoredGroups| stored.settle(&stored.clone(), &tombstones).unwrap();
         let has_rules = |stored: &StoredGroups| stored.find("db").is_some_and(|group| !group.is_deleted());
-        let stale = stored.set("db", request(FirewallAction::Drop), at(800)).unwrap();
-        let removal = stored.set("db", SetFirewall::default(), at(900)).unwrap();
+        let stale = stored.set_at("db", request(FirewallAction::Drop), 800).unwrap();
+        let removal = stored.set_at("db", SetFirewall::default(), 900).unwrap();
         let other = |number| GroupFirewall {
             group: format!("web-{number}"),
             ..removal.clone()
@@ -331,8 +367,10 @@ mod tests {
 
         let [mut returned, mut renewed, mut elsewhere] = [(); 3].map(|()| stored.clone());
         returned.add_versions(vec![stale.clone()]);
-        let now = renewed.after_removal("db", at(1), &tombstones);
-        renewed.set("db", request(FirewallAction::Drop), now).unwrap();
+        let author = Author::person(Uuid::nil(), at(1));
+        renewed
+            .set("db", request(FirewallAction::Drop), author, &tombstones)
+            .unwrap();
         elsewhere.keep_in_pool(Uuid::from_u128(2), false, &BTreeSet::new());
         elsewhere.add_versions(vec![stale]);
         let kept = [returned, renewed, elsewhere].map(|mut stored| {
@@ -345,7 +383,7 @@ mod tests {
     #[test]
     fn only_groups_with_rules_count_towards_the_limit() {
         let mut stored = StoredGroups::default();
-        let mut set = |number: usize, request| stored.set(&format!("web-{number}"), request, at(1)).is_ok();
+        let mut set = |number: usize, request| stored.set_at(&format!("web-{number}"), request, 1).is_ok();
         assert!((0..FIREWALL_GROUPS_MAX).all(|number| set(number, request(FirewallAction::Drop))));
         assert!(!set(FIREWALL_GROUPS_MAX, request(FirewallAction::Drop)));
         assert!(set(0, SetFirewall::default()) && set(FIREWALL_GROUPS_MAX, request(FirewallAction::Drop)));

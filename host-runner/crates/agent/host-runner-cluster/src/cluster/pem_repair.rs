@@ -51,7 +51,11 @@ mod tests {
     #[test]
     fn order_and_its_certificate_are_repaired_alike_and_once() {
         let dir = tempfile::tempdir().unwrap();
-        let records = RecordStore::open(dir.path(), &Arc::new(Tombstones::open(dir.path())));
+        let records = RecordStore::open(
+            dir.path(),
+            &Arc::new(Tombstones::open(dir.path())),
+            uuid::Uuid::nil(),
+        );
         let clean = self_signed::generate(vec!["authority.example".to_owned()], 0).unwrap();
         let order = json!({"directory_ca": clean.replace('\n', "\\n")});
         let stored = vec![

@@ -17,6 +17,7 @@
 //! | `power/schedule`, `power/request`, `power/hosts/HOST` | The power schedule, the last request to wake or shut down hosts, and how each can be woken |
 //! | `labs/files/NAME`, `labs/classes/DIGEST` | The saved labs, and the lab of each class |
 //! | `labs/students/USER/…`, `labs/activities/ID` | A student's copy and results, and the work on a copy or a class that is under way |
+//! | `labs/updates/ID` | A request to create or delete the copies of a class, until it is done |
 //! | `backup-locks/TARGET` | For how long an S3 target locks its backups |
 //! | `setup-administrators/HOST` | The users that `millpondctl setup` has created on a host that was alone |
 //! | `unconfirmed-hosts/HOST` | That a host has not confirmed a revocation |
@@ -25,7 +26,9 @@
 use std::path::Path;
 use std::sync::Arc;
 
-use api::{ApiError, ErrorCode, PoolRecord, RECORD_BYTES_MAX, RecordSet};
+use api::{
+    ApiError, Author, ErrorCode, MergedByField as _, OverruledChange, PoolRecord, RECORD_BYTES_MAX, RecordSet,
+};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
@@ -87,8 +90,8 @@ impl ReplicatedState for StoredRecords {
     fn merge(&mut self, incoming: Vec<PoolRecord>, _: &Tombstones) -> Result<(), FileError> {
         for record in incoming {
             match self.position(&record.key) {
-                Ok(index) if record.supersedes(&self.records[index]) => self.records[index] = record,
-                Ok(_) => {}
+                Ok(index) if record == self.records[index] => {}
+                Ok(index) => self.records[index] = record.merged(self.records[index].clone()),
                 Err(index) => self.records.insert(index, record),
             }
         }
@@ -106,6 +109,17 @@ impl ReplicatedState for StoredRecords {
             live + LISTED_DELETIONS_MAX,
             |record| key_for_name(pool, &record.key),
         )
+    }
+
+    fn overruled_changes(&self) -> Vec<OverruledChange> {
+        self.records
+            .iter()
+            .flat_map(PoolRecord::overruled_changes)
+            .collect()
+    }
+
+    fn dismiss_overruled(&mut self) {
+        self.records.iter_mut().for_each(PoolRecord::dismiss_overruled);
     }
 
     /// A host that has left must neither keep the pool's private keys nor let its users in.
@@ -135,6 +149,7 @@ impl ReplicatedState for StoredRecords {
             };
             for record in self.records.iter_mut().filter(is_setting) {
                 record.version = INHERITED_VERSION;
+                record.field_versions = None;
             }
         }
     }
@@ -142,29 +157,35 @@ impl ReplicatedState for StoredRecords {
 
 /// Read records here, and write them with [`ClusterNetwork::publish`](super::mesh::ClusterNetwork::publish).
 #[derive(Debug)]
-pub struct RecordStore(Replicated<StoredRecords>);
+pub struct RecordStore {
+    store: Replicated<StoredRecords>,
+    host: Uuid,
+}
 
 impl RecordStore {
-    pub fn open(state_dir: &Path, tombstones: &Arc<Tombstones>) -> Self {
-        Self(Replicated::open(state_dir, tombstones))
+    pub fn open(state_dir: &Path, tombstones: &Arc<Tombstones>, host: Uuid) -> Self {
+        Self {
+            store: Replicated::open(state_dir, tombstones),
+            host,
+        }
     }
 
     pub fn get<T: DeserializeOwned>(&self, key: &str) -> Option<T> {
-        self.0.state().get(key)?.parse()
+        self.store.state().get(key)?.parse()
     }
 
     /// Returns the records whose key starts with `prefix`, including deletions.
     pub fn list(&self, prefix: &str) -> Vec<PoolRecord> {
-        self.0.state().below(prefix).to_vec()
+        self.store.state().below(prefix).to_vec()
     }
 
     /// Returns the [`revision`](Self::revision) of all records.
     pub fn digest(&self) -> String {
-        self.0.digest()
+        self.store.digest()
     }
 
     pub fn revision(&self, prefix: &str) -> String {
-        revision(&self.0.state().below(prefix)).unwrap_or_default()
+        revision(&self.store.state().below(prefix)).unwrap_or_default()
     }
 
     /// Like [`list`](Self::list), but without the records if the caller has their revision.
@@ -180,33 +201,43 @@ impl RecordStore {
 
     /// Returns the record that would replace the stored one. A `null` deletes it.
     pub fn edit(&self, key: &str, value: Value) -> PoolRecord {
-        let expires_at = self.0.state().get(key).and_then(|record| record.expires_at);
-        PoolRecord {
-            expires_at,
-            ..PoolRecord::edited(key, value, self.version(key), trusted_now())
+        let (previous, now) = (self.latest(key), trusted_now());
+        let mut record = PoolRecord {
+            expires_at: previous.expires_at,
+            ..PoolRecord::edited(key, value, Some(previous.version), now)
+        };
+
+        if !record.fields().is_empty() {
+            record.record_edit(&previous, Author::person(self.host, now));
         }
+        record
     }
 
     /// Returns a record that an agent writes by itself. It replaces the version that this host knows, but no
     /// [edit](Self::edit) that it has yet to hear of. Of two hosts' successors to one version, the higher `rank` wins.
     pub fn successor(&self, key: &str, value: Value, rank: u32) -> PoolRecord {
-        let known = self.version(key).unwrap_or(INHERITED_VERSION);
+        let known = self.latest(key).version.max(INHERITED_VERSION);
         PoolRecord {
-            key: key.to_owned(),
-            version: known.saturating_add(1 + i64::from(rank)),
             value,
-            expires_at: None,
+            ..PoolRecord::absent(key, known.saturating_add(1 + i64::from(rank)))
         }
     }
 
-    /// Returns the version of a record, or of its deletion.
-    fn version(&self, key: &str) -> Option<i64> {
-        let state = self.0.state();
-        let deleted_at = || {
-            let tombstone = key_for_name(state.scope.pool(), key);
-            self.0.tombstones().version(tombstone)?.try_into().ok()
-        };
-        state.get(key).map(|record| record.version).or_else(deleted_at)
+    /// Returns a record, or one that stands for its deletion or absence.
+    fn latest(&self, key: &str) -> PoolRecord {
+        let state = self.store.state();
+        state.get(key).cloned().unwrap_or_else(|| {
+            let deleted_at = self
+                .store
+                .tombstones()
+                .version(key_for_name(state.scope.pool(), key));
+            PoolRecord::absent(
+                key,
+                deleted_at
+                    .and_then(|version| version.try_into().ok())
+                    .unwrap_or(0),
+            )
+        })
     }
 
     /// Returns the records that would delete all whose key starts with `prefix`.
@@ -220,7 +251,7 @@ impl RecordStore {
 
     /// Checks records that do not come from another host against the limits.
     pub fn admit(&self, records: &[PoolRecord]) -> Result<(), ApiError> {
-        let state = self.0.state();
+        let state = self.store.state();
         let added = records
             .iter()
             .filter(|record| {
@@ -240,13 +271,21 @@ impl RecordStore {
         Ok(())
     }
 
+    pub fn overruled_changes(&self) -> Vec<OverruledChange> {
+        self.store.overruled_changes()
+    }
+
+    pub fn dismiss_overruled(&self) -> Result<(), ApiError> {
+        self.store.dismiss_overruled()
+    }
+
     /// Returns whether anything changed.
     pub(crate) fn merge(&self, records: Vec<PoolRecord>) -> Result<bool, FileError> {
-        self.0.merge(records)
+        self.store.merge(records)
     }
 
     pub(super) fn follow_pool(&self, pool: Uuid, is_alone: bool) -> Result<bool, FileError> {
-        self.0.follow_pool(pool, is_alone)
+        self.store.follow_pool(pool, is_alone)
     }
 }
 
@@ -290,7 +329,7 @@ mod tests {
     fn expiring_records_leave_no_tombstones() {
         let dir = tempfile::tempdir().unwrap();
         let tombstones = Arc::new(Tombstones::open(dir.path()));
-        let store = RecordStore::open(dir.path(), &tombstones);
+        let store = RecordStore::open(dir.path(), &tombstones, Uuid::nil());
         let ended = |number: i64| PoolRecord {
             // Every other one has expired.
             expires_at: api::Timestamp::from_unix_ms(number % 2 * (trusted_now().unix_ms() + 3_600_000)),
@@ -309,7 +348,7 @@ mod tests {
     #[test]
     fn settings_of_a_joining_host_lose_against_older_ones_of_the_pool() {
         let dir = tempfile::tempdir().unwrap();
-        let store = RecordStore::open(dir.path(), &Arc::new(Tombstones::open(dir.path())));
+        let store = RecordStore::open(dir.path(), &Arc::new(Tombstones::open(dir.path())), Uuid::nil());
         store.follow_pool(Uuid::from_u128(1), true).unwrap();
         store
             .merge(vec![store.edit(WEB_CONSOLE_SETTINGS, json!(1))])
@@ -329,7 +368,7 @@ mod tests {
     #[test]
     fn edit_wins_over_one_from_a_clock_that_was_ahead() {
         let dir = tempfile::tempdir().unwrap();
-        let store = RecordStore::open(dir.path(), &Arc::new(Tombstones::open(dir.path())));
+        let store = RecordStore::open(dir.path(), &Arc::new(Tombstones::open(dir.path())), Uuid::nil());
         store
             .merge(vec![PoolRecord {
                 version: 1 << 50,

@@ -36,6 +36,7 @@ pub fn inherited_records(own: &NotificationTarget) -> Vec<PoolRecord> {
         version: INHERITED_VERSION + i64::from(own.generation),
         value,
         expires_at: None,
+        field_versions: None,
     };
 
     let target = own.target.as_deref().map(default_target);

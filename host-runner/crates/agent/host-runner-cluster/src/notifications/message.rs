@@ -237,6 +237,7 @@ fn summary(problem: &Problem) -> String {
         Problem::StateFileDamaged { .. } => "a state file is damaged".to_owned(),
         Problem::LedgerDamaged { .. } => "the instance database is damaged".to_owned(),
         Problem::RevocationUnconfirmed { .. } => "a revocation is not confirmed".to_owned(),
+        Problem::ChangesOverruled { .. } => "confirmed changes are not in effect".to_owned(),
         Problem::DefaultsChanged { .. } => "the upgrade has changed defaults".to_owned(),
         Problem::AgentErrors { .. } => "the agent has logged errors".to_owned(),
         Problem::MachineSilent { machine: host } => format!("{} is unreachable", sanitize(host)),
@@ -382,6 +383,7 @@ fn details(problem: &Problem) -> String {
             )
         }
         Problem::RevocationUnconfirmed { hosts, cause } => format!("{}: {}.", list_names(hosts), cause.explanation()),
+        Problem::ChangesOverruled { changes } => format!("Changes that were made through another host at the same time have overruled these: {}. Check the settings, then run `millpondctl pool dismiss-overruled`.", list_names(&changes.iter().map(ToString::to_string).collect::<Vec<_>>())),
         Problem::DefaultsChanged { changes } => super::upgrade_text::describe(changes),
         Problem::AgentErrors { errors } => format!("{errors} in the last 24 hours. See the agent's log for details."),
         Problem::MachineSilent { .. } => {

@@ -572,7 +572,7 @@ pub(super) mod tests {
     impl Pool {
         fn new() -> Self {
             let dir = tempfile::tempdir().unwrap();
-            let records = RecordStore::open(dir.path(), &Arc::new(Tombstones::open(dir.path())));
+            let records = RecordStore::open(dir.path(), &Arc::new(Tombstones::open(dir.path())), Uuid::nil());
             Self { records, _dir: dir }
         }
 

@@ -60,6 +60,7 @@ pub(super) fn severity_of(problem: &Problem) -> NotificationSeverity {
             cause: UnconfirmedCause::NotSaved,
             ..
         }
+        | Problem::ChangesOverruled { .. }
         | Problem::DefaultsChanged { .. }
         | Problem::ReplicationFailing { .. }
         | Problem::ReplicationLate { .. }

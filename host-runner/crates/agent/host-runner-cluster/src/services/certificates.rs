@@ -169,7 +169,7 @@ mod tests {
     impl Host {
         fn new() -> Self {
             let dir = tempfile::tempdir().unwrap();
-            let records = RecordStore::open(dir.path(), &Arc::new(Tombstones::open(dir.path())));
+            let records = RecordStore::open(dir.path(), &Arc::new(Tombstones::open(dir.path())), Uuid::nil());
             Self { records, _dir: dir }
         }
 

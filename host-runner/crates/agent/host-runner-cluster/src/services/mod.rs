@@ -35,8 +35,9 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
 use api::{
-    ApiError, ClusterConfig, IngressPortStatus, InstanceSpec, PeerState, SERVICES_MAX, ScalingEvent, Service,
-    ServiceRevision, ServiceScale, ServiceSpec, ServiceState, SetService, VirtualIpStatus,
+    ApiError, ClusterConfig, IngressPortStatus, InstanceSpec, MergedByField as _, PeerState, SERVICES_MAX,
+    ScalingEvent, Service, ServiceRevision, ServiceScale, ServiceSpec, ServiceState, SetService,
+    VirtualIpStatus,
 };
 use jiff::tz::TimeZone;
 use tokio_util::sync::CancellationToken;
@@ -144,7 +145,8 @@ impl ServiceManager {
         self.registry.get(id).map(|service| self.for_client(service))
     }
 
-    fn for_client(&self, service: Service) -> Service {
+    fn for_client(&self, mut service: Service) -> Service {
+        service.field_versions = None;
         with_declared_certificate(service, &self.mesh.records)
     }
 
@@ -177,7 +179,10 @@ impl ServiceManager {
         if service.spec.certificate != previous {
             self.declare_certificate(&service)?;
         }
-        Ok(service)
+        Ok(Service {
+            field_versions: None,
+            ..service
+        })
     }
 
     /// Validates and stores a request. The caller holds the update lock.
@@ -189,7 +194,9 @@ impl ServiceManager {
 
     /// Validates a request against the existing services and returns the definition to store.
     fn prepare(&self, id: Uuid, request: SetService, services: &[Service]) -> Result<Service, ServiceError> {
-        let (SetService { generation, mut spec }, current) = (request, self.get(id));
+        let SetService { generation, mut spec } = request;
+        let stored = self.registry.get(id);
+        let current = stored.clone().map(|stored| self.for_client(stored));
         // Before the comparison below: validation also normalizes, and a repeated request must match what was stored.
         if let Some(settings) = &mut spec.member.first_boot {
             let previous = current
@@ -216,14 +223,25 @@ impl ServiceManager {
         {
             return Err(ServiceError::ImmutableField);
         }
-        let service = match &current {
+        let mut service = match &current {
             Some(current) => with_new_spec(current, generation, spec),
             None => Service::new(id, generation, spec),
         };
+        if let Some(stored) = &stored {
+            service.record_edit(stored, self.host_info.person());
+        }
         if current.is_none() && is_reserved_id(id) {
             return Err(ServiceError::InvalidSpec {
                 field: "id",
                 rule: "this ID stands for one of the pool's own certificates; choose a random UUID",
+            });
+        }
+        let takes_name = current
+            .as_ref()
+            .is_none_or(|current| current.spec.name != service.spec.name);
+        if takes_name && services.iter().any(|other| other.spec.name == service.spec.name) {
+            return Err(ServiceError::NameTaken {
+                name: service.spec.name,
             });
         }
         if current.is_none() && services.len() >= SERVICES_MAX {
@@ -309,15 +327,16 @@ impl ServiceManager {
         }
 
         let generation = current.generation.saturating_add(1);
-        let service = Service {
+        let mut service = Service {
             revision: generation,
             before: Some(Box::new(ServiceRevision {
                 revision: current.revision,
                 member: current.spec.member.clone(),
             })),
             members_made: current.members_made,
-            ..Service::new(id, generation, current.spec)
+            ..Service::new(id, generation, current.spec.clone())
         };
+        service.record_edit(&current, self.host_info.person());
         self.registry.merge(vec![service.clone()])?;
         Ok(self.for_client(service))
     }
@@ -325,10 +344,14 @@ impl ServiceManager {
     /// Deletes a service; its members are then removed. Succeeds if the service does not exist.
     pub fn delete(&self, id: Uuid) -> Result<(), ServiceError> {
         let _guard = self.lock_updates();
-        let current = self.registry.get(id).filter(|current| !current.ended);
-        self.registry
-            .merge(current.map(tombstone).into_iter().collect())?;
+        self.registry.merge(self.deletion(id).into_iter().collect())?;
         Ok(())
+    }
+
+    /// Returns the entry that deletes a service, if that exists.
+    fn deletion(&self, id: Uuid) -> Option<Service> {
+        let current = self.registry.get(id).filter(|current| !current.ended)?;
+        Some(tombstone(&current, self.host_info.person()))
     }
 
     /// Runs the load balancer, the member reconciler and the activator until `cancel` is triggered. HAProxy
@@ -505,7 +528,10 @@ impl ServiceManager {
     async fn reconcile_virtual_ip(&self, balancer_error: Option<&ServiceError>) {
         let balancer_error = balancer_error.filter(|_| self.mesh.virtual_ip_ports().is_empty());
         let host_info = self.host_info.current();
-        let address = host_info.pool.as_ref().and_then(|pool| pool.upkeep?.address);
+        let address = host_info
+            .pool
+            .as_ref()
+            .and_then(|pool| pool.upkeep.as_ref()?.address);
         let vrrp = address.and_then(|address| {
             vrrp_config(
                 address,

@@ -55,7 +55,11 @@ pub fn web_console_backend(
     local: Uuid,
     lan: Lan,
 ) -> Option<Backend> {
-    let virtual_ip = pool.upkeep?.address.filter(|_| !settings.includes(local))?;
+    let virtual_ip = pool
+        .upkeep
+        .as_ref()?
+        .address
+        .filter(|_| !settings.includes(local))?;
     let hosts = pool
         .active_members()
         .filter(|member| settings.includes(member.machine));

@@ -11,12 +11,13 @@ mod registry;
 mod revocations;
 mod sessions;
 
+use std::collections::BTreeSet;
 use std::path::Path;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use api::client::Client;
-use api::{ApiError, ClusterConfig};
+use api::{ApiError, ClusterConfig, Quota};
 use tokio_util::sync::CancellationToken;
 use uuid::Uuid;
 
@@ -107,9 +108,24 @@ impl UserManager {
         }
     }
 
-    /// Sends the users to all reachable peers, so that a change takes effect at once. The others fetch it later.
-    pub async fn announce(&self) {
-        let users = &self.registry.user_set();
+    /// Changes quotas on the pool's own account, so that what a person changes at the same time holds.
+    pub async fn set_quotas(&self, quotas: &[(Uuid, Quota)]) -> Result<(), ApiError> {
+        let author = self.cluster_network.host_info().automatic();
+        let changed = self
+            .registry
+            .set_quotas(&quotas.iter().copied().collect(), author)?;
+
+        self.announce(&changed).await;
+        Ok(())
+    }
+
+    /// Sends users to all reachable peers, so that their change takes effect at once. The others fetch it later.
+    pub async fn announce(&self, changed: &BTreeSet<Uuid>) {
+        if changed.is_empty() {
+            return;
+        }
+
+        let users = &self.registry.subset(changed);
         let send = |client: Client, context| async move { client.merge_users(&context, users).await };
         self.cluster_network.announce(PEER_TIMEOUT, send).await;
     }

@@ -5,8 +5,8 @@ use std::path::Path;
 use std::sync::Arc;
 
 use api::{
-    ApiError, ErrorCode, RemovedUser, SavedUser, SecretDigest, SetUsers, Timestamp, USERS_MAX, User,
-    UserRecord, UserRole, UserSet, UserSpec,
+    ApiError, Author, ErrorCode, MergedByField as _, OverruledChange, Quota, RemovedUser, SavedUser,
+    SecretDigest, SetUsers, Timestamp, USERS_MAX, User, UserRecord, UserRole, UserSet, UserSpec,
 };
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
@@ -75,6 +75,18 @@ impl ReplicatedState for StoredUsers {
         Ok(())
     }
 
+    fn overruled_changes(&self) -> Vec<OverruledChange> {
+        self.set
+            .users
+            .iter()
+            .flat_map(UserRecord::overruled_changes)
+            .collect()
+    }
+
+    fn dismiss_overruled(&mut self) {
+        self.set.users.iter_mut().for_each(UserRecord::dismiss_overruled);
+    }
+
     fn follow_pool(&mut self, pool: Uuid, is_alone: bool) {
         let had_left = self.scope.has_left();
         if self.scope.follow(pool, is_alone) {
@@ -103,6 +115,17 @@ impl UserRegistry {
     /// Returns the copy that hosts exchange.
     pub fn user_set(&self) -> UserSet {
         self.0.shared()
+    }
+
+    /// Returns the part of that copy which concerns some users.
+    pub(super) fn subset(&self, ids: &BTreeSet<Uuid>) -> UserSet {
+        let set = &self.0.state().set;
+        let users = set.users.iter().filter(|record| ids.contains(&record.user.id));
+        let removed = set.removed.iter().filter(|removed| ids.contains(&removed.id));
+        UserSet {
+            users: users.cloned().collect(),
+            removed: removed.copied().collect(),
+        }
     }
 
     pub(super) fn digest(&self) -> String {
@@ -139,7 +162,7 @@ impl UserRegistry {
     }
 
     /// Creates or updates users by name, all or none.
-    pub fn save(&self, request: SetUsers, now: Timestamp) -> Result<Vec<SavedUser>, ApiError> {
+    pub fn save(&self, request: SetUsers, author: Author) -> Result<Vec<SavedUser>, ApiError> {
         let mut names = BTreeSet::new();
         for spec in &request.users {
             spec.validate()?;
@@ -169,9 +192,15 @@ impl UserRegistry {
                     Some(_) if !request.update_existing => {
                         return Err(name_taken(&spec.name, "another user has this name"));
                     }
-                    Some(record) => saved.push(update_user(&mut record.user, spec, now)),
+                    Some(record) => {
+                        update_user(record, spec, author);
+                        saved.push(SavedUser {
+                            user: record.user.clone(),
+                            secret: None,
+                        });
+                    }
                     None => {
-                        let (record, created) = create_user(spec, now);
+                        let (record, created) = create_user(spec, author.now);
                         records.push(record);
                         saved.push(created);
                     }
@@ -184,6 +213,32 @@ impl UserRegistry {
             }
             records.sort_by_key(|record| record.user.id);
             Ok(saved)
+        })
+    }
+
+    /// Changes the quotas of those users who still exist. Returns the IDs of the ones that had another.
+    pub(super) fn set_quotas(
+        &self,
+        quotas: &BTreeMap<Uuid, Quota>,
+        author: Author,
+    ) -> Result<BTreeSet<Uuid>, ApiError> {
+        self.0.edit(|stored| {
+            let mut changed = BTreeSet::new();
+            for record in &mut stored.set.users {
+                let User { id, spec, .. } = &record.user;
+                if let Some(&quota) = quotas.get(id).filter(|quota| **quota != spec.quota) {
+                    changed.insert(*id);
+                    update_user(
+                        record,
+                        UserSpec {
+                            quota,
+                            ..spec.clone()
+                        },
+                        author,
+                    );
+                }
+            }
+            Ok(changed)
         })
     }
 
@@ -223,6 +278,14 @@ impl UserRegistry {
         followed.map(drop).map_err(|error| error.to_api())
     }
 
+    pub fn overruled_changes(&self) -> Vec<OverruledChange> {
+        self.0.overruled_changes()
+    }
+
+    pub fn dismiss_overruled(&self) -> Result<(), ApiError> {
+        self.0.dismiss_overruled()
+    }
+
     pub fn expired_instances(&self) -> ExpiredInstances {
         self.0.state().expired_instances.clone()
     }
@@ -248,19 +311,26 @@ fn create_user(spec: UserSpec, now: Timestamp) -> (UserRecord, SavedUser) {
         user: user.clone(),
         secret: Some(secret),
     };
-    (UserRecord { user, digest }, saved)
+    (
+        UserRecord {
+            user,
+            digest,
+            field_versions: None,
+        },
+        saved,
+    )
 }
 
-fn update_user(user: &mut User, spec: UserSpec, now: Timestamp) -> SavedUser {
-    if user.spec != spec {
-        user.spec = spec;
-        // This version must win even if the clock is behind.
-        user.changed_at = now.max(user.changed_at.next());
+fn update_user(record: &mut UserRecord, spec: UserSpec, author: Author) {
+    if record.user.spec == spec {
+        return;
     }
-    SavedUser {
-        user: user.clone(),
-        secret: None,
-    }
+
+    let previous = record.clone();
+    record.user.spec = spec;
+    // This version must be the later one even if the clock is behind.
+    record.user.changed_at = author.now.max(previous.user.changed_at.next());
+    record.record_edit(&previous, author);
 }
 
 fn new_secret(issued_at: Timestamp) -> (String, SecretDigest) {
@@ -293,7 +363,7 @@ mod tests {
             update_existing: false,
         };
         registry
-            .save(request, Timestamp::default())
+            .save(request, Author::person(Uuid::nil(), Timestamp::default()))
             .map_err(|error| error.code)
     }
 
@@ -358,7 +428,9 @@ mod tests {
             users: vec![UserSpec::new("mei", UserRole::Admin)],
             update_existing: true,
         };
-        let error = registry.save(request, Timestamp::default()).unwrap_err();
+        let error = registry
+            .save(request, Author::person(Uuid::nil(), Timestamp::default()))
+            .unwrap_err();
         assert_eq!(error.code, ErrorCode::NameTaken);
     }
 

@@ -10,7 +10,8 @@ use std::sync::{Mutex, PoisonError};
 
 use api::membership::JoiningHost;
 use api::{
-    ApiError, ClusterConfig, ErrorCode, POOL_MEMBERS_MAX, PoolMember, PoolMembership, TOKENS_MAX, Timestamp,
+    ApiError, ClusterConfig, ErrorCode, POOL_MEMBERS_MAX, PoolAutomation, PoolMember, PoolMembership,
+    TOKENS_MAX, Timestamp,
 };
 use serde::Serialize;
 use sha2::{Digest as _, Sha256};
@@ -97,7 +98,10 @@ pub(super) fn membership(config: &ClusterConfig, host_id: Uuid) -> Option<PoolMe
         number: own_entry.number,
         site: own_entry.site.clone(),
         doors: config.enabled_gateways().cloned().collect(),
-        upkeep: config.upkeep,
+        upkeep: config.upkeep.as_ref().map(|automation| PoolAutomation {
+            field_versions: None,
+            ..*automation
+        }),
         asleep: config
             .active_members()
             .filter(|member| member.asleep.is_some())

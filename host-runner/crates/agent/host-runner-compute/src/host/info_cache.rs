@@ -7,7 +7,7 @@ use std::sync::{Arc, Mutex, PoisonError, RwLock};
 use std::time::{Duration, Instant};
 
 use api::{
-    ApiError, ClusterConfig, ClusterNetworkStatus, ErrorCode, EventBody, HaStatus, Health, HostInfo,
+    ApiError, Author, ClusterConfig, ClusterNetworkStatus, ErrorCode, EventBody, HaStatus, Health, HostInfo,
     IngressStatus, Notifications, Overcommit, PoolMember, ServiceState, VirtualIpStatus,
 };
 use tokio_util::sync::CancellationToken;
@@ -20,6 +20,7 @@ use crate::network::{self, NetworkStatus};
 use crate::state::events::EventLog;
 use crate::state::tombstones::Tombstones;
 use crate::sys::periodic::Periodic;
+use crate::sys::steady_clock::trusted_now;
 
 /// Interval for refreshing the facts that are cheap to read.
 const REFRESH_INTERVAL: Duration = Duration::from_secs(3);
@@ -101,6 +102,16 @@ impl HostInfoCache {
         self.probe.set_draining(draining)?;
         self.refresh()?;
         Ok(self.current())
+    }
+
+    /// Persists whether the replicas that this host stores move to other hosts, until its drain ends.
+    pub fn set_moves_replicas(&self, moves_replicas: bool) -> Result<(), HostError> {
+        self.probe.set_moves_replicas(moves_replicas)
+    }
+
+    /// Returns whether this host asks the owners of its replicas to move them.
+    pub fn moves_replicas(&self) -> bool {
+        self.probe.moves_replicas()
     }
 
     /// Persists whether the host is a witness, and returns the updated facts.
@@ -204,6 +215,16 @@ impl HostInfoCache {
         self.peer_cpu_models.record(host, models);
     }
 
+    /// Returns the author of a change that someone makes through this host now.
+    pub fn person(&self) -> Author {
+        Author::person(self.current().id, trusted_now())
+    }
+
+    /// Returns the author of a change that this host makes by itself now.
+    pub fn automatic(&self) -> Author {
+        Author::pool(self.current().id, trusted_now())
+    }
+
     /// Returns the CPU models of each other host of the pool that has announced any.
     pub fn peer_cpu_models(&self) -> Vec<Vec<String>> {
         let config = self.cluster_config().ok();
@@ -271,7 +292,8 @@ impl HostInfoCache {
         let _guard = self.config_lock.lock().unwrap_or_else(PoisonError::into_inner);
         let facts = self.current();
         let config = self.probe.cluster_config(&facts)?;
-        let changed = cluster_config::settle(change(&config), &config, &self.tombstones)?;
+        let changed = change(&config).with_member_edits(&config, self.automatic());
+        let changed = cluster_config::settle(changed, &config, &self.tombstones)?;
         if changed != config {
             self.probe.save_cluster_config(&changed)?;
             self.refresh()?;

@@ -1,13 +1,17 @@
-//! Creates and deletes one student's copy of a lab.
+//! Creates and deletes students' copies of a lab.
+//!
+//! A survey of the hosts, and a write of the users or the records, costs more the larger the pool is. So each step is
+//! taken for all students together, and one whose step has failed is left out of the later ones.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use api::{
-    ApiError, CreateInstance, DownloadImage, DownloadStep, ErrorCode, Image, InstanceSpec, Quota, SetUsers,
-    StopInstance, User, UserSpec,
+    ApiError, CreateInstance, DownloadImage, DownloadStep, ErrorCode, Image, InstanceSpec, StopInstance, User,
 };
-use futures::future::try_join_all;
+use futures::future::BoxFuture;
+use futures::{FutureExt as _, StreamExt as _};
+use sha2::{Digest as _, Sha256};
 use uuid::Uuid;
 
 use super::error::LabError;
@@ -15,11 +19,12 @@ use super::node_spec::CopyBlueprint;
 use super::placement::{CopyPlacer, without_instances};
 use super::store::CopyRecord;
 use super::survey::{Located, Survey, images_named};
-use super::{LabManager, Participant, context, quota, wait_for};
+use super::{Failures, LabManager, Participant, context, quota, wait_for};
 use crate::images::tiny;
-use crate::sys::steady_clock::trusted_now;
 use crate::users::quota::Earmark;
 
+/// As many requests as a client sends to one host at a time.
+const CONCURRENT_STEPS_MAX: usize = 4;
 const DELETION_TIMEOUT: Duration = Duration::from_secs(120);
 const IMAGE_BUILD_TIMEOUT: Duration = Duration::from_secs(600);
 
@@ -46,6 +51,70 @@ impl CopyChanges<'_> {
     }
 }
 
+/// A student's copy whose new instances have their hosts.
+#[derive(Debug)]
+struct PlacedCopy<'a> {
+    participant: &'a Participant,
+    changes: CopyChanges<'a>,
+    hosts: Vec<Uuid>,
+}
+
+impl PlacedCopy<'_> {
+    fn student(&self) -> Uuid {
+        self.participant.student.id
+    }
+
+    fn new_instances(&self) -> impl Iterator<Item = (Uuid, &InstanceSpec)> {
+        self.hosts.iter().copied().zip(&self.changes.created)
+    }
+}
+
+/// Yields the IDs of new instances.
+#[derive(Debug, Clone, Copy)]
+pub struct IdSource([Uuid; 2]);
+
+impl IdSource {
+    pub fn random() -> Self {
+        Self([Uuid::now_v7(), Uuid::nil()])
+    }
+
+    /// Yields the same IDs when `host` resumes the update, because a create that was cut short still holds the name
+    /// for its ID. Another host gets other IDs: it may be unable to see what the first has created.
+    pub fn resumable(update: Uuid, host: Uuid) -> Self {
+        Self([update, host])
+    }
+
+    fn id_of(self, name: &str) -> Uuid {
+        let [first, second] = self.0;
+        let digest = Sha256::new()
+            .chain_update(first)
+            .chain_update(second)
+            .chain_update(name)
+            .finalize();
+
+        uuid::Builder::from_custom_bytes(std::array::from_fn(|index| digest[index])).into_uuid()
+    }
+}
+
+/// Work for the student with this ID.
+type Step<'a> = (Uuid, BoxFuture<'a, Result<(), ApiError>>);
+
+async fn run_steps(steps: Vec<Step<'_>>) -> Failures {
+    let mut attempts = Vec::new();
+    for (student, step) in steps {
+        attempts.push(async move { Some((student, step.await.err()?)) }.boxed());
+    }
+
+    let attempts = futures::stream::iter(attempts).buffer_unordered(CONCURRENT_STEPS_MAX);
+    attempts.collect::<Vec<_>>().await.into_iter().flatten().collect()
+}
+
+/// Returns the failures of students who have shared one step.
+fn shared_outcome(students: impl Iterator<Item = Uuid>, outcome: &Result<(), ApiError>) -> Failures {
+    let failure = |student| Some((student, outcome.clone().err()?));
+    students.filter_map(failure).collect()
+}
+
 /// Fails if one of these nodes is on a host that is off, where it can neither be deleted nor give up its name.
 pub fn check_reachable(survey: &Survey, student: &User, nodes: &[String]) -> Result<(), LabError> {
     let out_of_reach = nodes
@@ -59,11 +128,7 @@ impl LabManager {
     pub(super) fn plan_copy<'a>(
         &self,
         survey: &'a Survey,
-        Participant {
-            student,
-            lab,
-            assignment,
-        }: &Participant,
+        Participant { student, lab, .. }: &Participant,
         existing: ExistingInstances,
     ) -> Result<CopyChanges<'a>, LabError> {
         let earlier = self.store.copy(student.id).unwrap_or_default();
@@ -80,17 +145,19 @@ impl LabManager {
         deleted.retain(|(_, instance)| !is_same_lab || instance.spec.lab() == Some(lab.name()));
         deleted.retain(|(_, instance)| !kept.iter().any(|(_, other)| other.id == instance.id));
 
-        let allowance = quota::allowance(lab, assignment.extra_instances);
-        let grant = Some(quota::grant(student.spec.quota, earlier.grant, allowance));
         let mut record = if kept.is_empty() || !is_same_lab {
             CopyRecord {
                 lab: lab.name().to_owned(),
                 seed: Uuid::from_u128(rand::random()),
-                grant,
+                earlier_check: self
+                    .store
+                    .result(student.id, lab.name())
+                    .map(|result| result.checked_at),
+                grant: earlier.grant,
                 ..CopyRecord::default()
             }
         } else {
-            CopyRecord { grant, ..earlier }
+            earlier
         };
         record.class.clone_from(&student.spec.class);
         record.nodes.retain(|name| lab.node(name).is_none());
@@ -132,32 +199,138 @@ impl LabManager {
         participant: &Participant,
         existing: ExistingInstances,
     ) -> Result<(), ApiError> {
-        let student = &participant.student;
+        let built = self.build_copies(std::slice::from_ref(participant), existing, IdSource::random());
+        built.await.into_values().next().map_or(Ok(()), Err)
+    }
+
+    /// Gives each student a complete copy.
+    pub(super) async fn build_copies(
+        &self,
+        participants: &[Participant],
+        existing: ExistingInstances,
+        ids: IdSource,
+    ) -> Failures {
         let survey = self.survey().await;
-        let changes = self.plan_copy(&survey, participant, existing)?;
 
         // Nothing is deleted unless its replacement has a place and an image.
-        let remaining = without_instances(&survey.snapshots, &changes.deleted_ids());
-        let hosts = CopyPlacer::new(&remaining)?.place(&changes.created, changes.home)?;
-        let placed: Vec<(Uuid, &InstanceSpec)> = hosts.into_iter().zip(&changes.created).collect();
+        let (mut copies, mut failures) = self.place_copies(&survey, participants, existing);
+        failures.extend(self.prepare_images(&survey, &copies).await);
+        copies.retain(|copy| !failures.contains_key(&copy.student()));
 
-        let images: BTreeSet<(Uuid, &str)> = placed
+        let deleted = copies
             .iter()
-            .map(|(host, spec)| (*host, spec.image.as_str()))
+            .map(|copy| (copy.student(), copy.changes.deleted.clone()));
+        let deleted: Vec<_> = deleted.collect();
+        failures.extend(self.delete_instances(&deleted).await);
+        copies.retain(|copy| !failures.contains_key(&copy.student()));
+
+        let granted = self.grant_quotas(&copies).await;
+        failures.extend(shared_outcome(copies.iter().map(PlacedCopy::student), &granted));
+        copies.retain(|copy| !failures.contains_key(&copy.student()));
+
+        let creations = copies
+            .iter()
+            .map(|copy| (copy.student(), self.create_copy(copy, ids).boxed()));
+        let creations = creations.collect();
+        failures.extend(run_steps(creations).await);
+        failures
+    }
+
+    /// Plans the copies, and places them on one model of the pool, so that each placement sees the earlier ones.
+    fn place_copies<'a>(
+        &self,
+        survey: &'a Survey,
+        participants: &'a [Participant],
+        existing: ExistingInstances,
+    ) -> (Vec<PlacedCopy<'a>>, Failures) {
+        let mut failures = Failures::new();
+
+        let mut plans = Vec::new();
+        for participant in participants {
+            match self.plan_copy(survey, participant, existing) {
+                Ok(changes) => plans.push((participant, changes)),
+                Err(error) => failures.extend([(participant.student.id, error.into())]),
+            }
+        }
+
+        let deleted: Vec<Uuid> = plans
+            .iter()
+            .flat_map(|(_, changes)| changes.deleted_ids())
             .collect();
-        for (host, image) in images {
-            self.prepare_image(&survey, host, image).await?;
+        let remaining = without_instances(&survey.snapshots, &deleted);
+        let mut placer = CopyPlacer::new(&remaining);
+
+        let mut copies = Vec::new();
+        for (participant, changes) in plans {
+            let placer = placer.as_mut().map_err(|error| error.clone());
+            match placer.and_then(|placer| placer.place(&changes.created, changes.home)) {
+                Ok(hosts) => copies.push(PlacedCopy {
+                    participant,
+                    changes,
+                    hosts,
+                }),
+                Err(error) => failures.extend([(participant.student.id, error)]),
+            }
+        }
+        (copies, failures)
+    }
+
+    async fn prepare_images(&self, survey: &Survey, copies: &[PlacedCopy<'_>]) -> Failures {
+        let mut students_by_image = BTreeMap::<(Uuid, &str), BTreeSet<Uuid>>::new();
+        for copy in copies {
+            for (host, spec) in copy.new_instances() {
+                students_by_image
+                    .entry((host, &spec.image))
+                    .or_default()
+                    .insert(copy.student());
+            }
         }
 
-        self.delete_instances(&changes.deleted).await?;
+        let mut failures = Failures::new();
+        for ((host, image), students) in students_by_image {
+            let prepared = self.prepare_image(survey, host, image).await;
+            failures.extend(shared_outcome(students.into_iter(), &prepared));
+        }
+        failures
+    }
 
-        self.store.set_copy(student.id, Some(&changes.record)).await?;
-        if let Some(grant) = changes.record.grant {
-            self.set_quota(student.id, grant.raised).await?;
+    /// Records the copies, and then raises the quotas. A failure in between leaves a grant that was never applied,
+    /// which is not taken back either.
+    async fn grant_quotas(&self, copies: &[PlacedCopy<'_>]) -> Result<(), ApiError> {
+        let mut records = Vec::new();
+        let mut quotas = Vec::new();
+        for copy in copies {
+            // Read again, because an administrator may have changed or removed the student since the plan.
+            let Ok(student) = self.user(copy.student()) else {
+                continue;
+            };
+
+            let Participant { lab, assignment, .. } = copy.participant;
+            let allowance = quota::allowance(lab, assignment.extra_instances);
+            let grant = quota::grant(student.spec.quota, copy.changes.record.grant, allowance);
+
+            let record = CopyRecord {
+                grant: Some(grant),
+                ..copy.changes.record.clone()
+            };
+            records.push((student.id, Some(record)));
+            quotas.push((student.id, grant.raised));
         }
 
-        for (host, spec) in placed {
-            self.create_instance(host, spec).await?;
+        self.store.set_copies(&records).await?;
+        self.users.set_quotas(&quotas).await
+    }
+
+    async fn create_copy(&self, copy: &PlacedCopy<'_>, ids: IdSource) -> Result<(), ApiError> {
+        // A teacher who changes their mind need not wait for the rest of the class.
+        let class = self.user(copy.student())?.spec.class;
+        let assignment = class.and_then(|class| self.store.assignment(&class));
+        if assignment.is_none_or(|assignment| assignment.lab != copy.participant.assignment.lab) {
+            return Ok(());
+        }
+
+        for (host, spec) in copy.hosts.iter().zip(&copy.changes.created) {
+            self.create_instance(*host, ids.id_of(&spec.name), spec).await?;
         }
         Ok(())
     }
@@ -180,50 +353,94 @@ impl LabManager {
         })
     }
 
-    /// Deletes a student's instances of any lab, and takes back the quota for them.
-    pub(super) async fn remove_copy(&self, student: &User) -> Result<(), ApiError> {
+    /// Deletes the students' instances of any lab, and takes back the quotas for them.
+    pub(super) async fn remove_copies(&self, students: &[User]) -> Failures {
         let survey = self.survey().await;
-        let record = self.store.copy(student.id).unwrap_or_default();
+        let instances = students
+            .iter()
+            .map(|student| (student.id, survey.lab_instances(student)));
+        let instances: Vec<_> = instances.collect();
+        let mut failures = self.delete_instances(&instances).await;
 
-        self.delete_instances(&survey.lab_instances(student)).await?;
-        check_reachable(&survey, student, &record.nodes)?;
+        let mut removed = Vec::new();
+        for student in students {
+            let record = self.store.copy(student.id).unwrap_or_default();
+            if let Err(error) = check_reachable(&survey, student, &record.nodes) {
+                failures.entry(student.id).or_insert_with(|| error.into());
+            }
+            if !failures.contains_key(&student.id) {
+                removed.push(student.id);
+            }
+        }
 
-        self.set_quota(student.id, quota::without_grant(student.spec.quota, record.grant))
-            .await?;
-        self.store.set_copy(student.id, None).await
+        let revoked = self.revoke_quotas(&removed).await;
+        failures.extend(shared_outcome(removed.into_iter(), &revoked));
+        failures
     }
 
-    pub(super) async fn create_instance(&self, host: Uuid, spec: &InstanceSpec) -> Result<(), ApiError> {
+    /// Lowers the quotas, and then forgets the copies, whose records say by how much.
+    async fn revoke_quotas(&self, students: &[Uuid]) -> Result<(), ApiError> {
+        let without_lab = |student: &Uuid| {
+            let current = self.user(*student).ok()?.spec.quota;
+            Some((
+                *student,
+                quota::without_grant(current, self.store.copy(*student)?.grant),
+            ))
+        };
+        let quotas: Vec<_> = students.iter().filter_map(without_lab).collect();
+        self.users.set_quotas(&quotas).await?;
+
+        let records: Vec<_> = students.iter().map(|student| (*student, None)).collect();
+        self.store.set_copies(&records).await
+    }
+
+    pub(super) async fn create_instance(
+        &self,
+        host: Uuid,
+        id: Uuid,
+        spec: &InstanceSpec,
+    ) -> Result<(), ApiError> {
         let request = CreateInstance {
             generation: 1,
             spec: spec.clone(),
             start: true,
         };
 
-        self.client(host)?
-            .create(&context(), Uuid::now_v7(), &request)
-            .await?;
+        self.client(host)?.create(&context(), id, &request).await?;
         Ok(())
     }
 
-    /// Moves instances to the recycle bin, and waits until their names and their share of the quota are free.
-    async fn delete_instances(&self, instances: &[Located<'_>]) -> Result<(), ApiError> {
-        let mut deletions = Vec::new();
-        for (host, instance) in instances {
-            deletions.push(self.delete_instance(*host, instance.id));
+    /// Moves each student's instances to the recycle bin, and waits until their names and their share of the quota are
+    /// free. All are asked first, so that they go at the same time.
+    async fn delete_instances(&self, instances: &[(Uuid, Vec<Located<'_>>)]) -> Failures {
+        let mut requests: Vec<Step<'_>> = Vec::new();
+        let mut waits: Vec<Step<'_>> = Vec::new();
+        for (student, instances) in instances {
+            for (host, instance) in instances {
+                requests.push((*student, self.request_deletion(*host, instance.id).boxed()));
+                waits.push((*student, self.wait_for_deletion(*host, instance.id).boxed()));
+            }
         }
-        try_join_all(deletions).await.map(drop)
+
+        let mut failures = run_steps(requests).await;
+        waits.retain(|(student, _)| !failures.contains_key(student));
+        failures.extend(run_steps(waits).await);
+        failures
     }
 
-    async fn delete_instance(&self, host: Uuid, id: Uuid) -> Result<(), ApiError> {
+    async fn request_deletion(&self, host: Uuid, id: Uuid) -> Result<(), ApiError> {
         let client = &self.client(host)?;
 
         // A guest that a student has broken may ignore the power button.
         let _may_be_stopped = client.stop(&context(), id, &StopInstance::force()).await;
         match client.delete(&context(), id).await.map_err(ApiError::from) {
-            Err(error) if error.code != ErrorCode::InstanceNotFound => return Err(error),
-            _ => {}
+            Err(error) if error.code != ErrorCode::InstanceNotFound => Err(error),
+            _ => Ok(()),
         }
+    }
+
+    async fn wait_for_deletion(&self, host: Uuid, id: Uuid) -> Result<(), ApiError> {
+        let client = &self.client(host)?;
 
         wait_for("an instance to be deleted", DELETION_TIMEOUT, || async move {
             match client.instance(&context(), id).await.map_err(ApiError::from) {
@@ -232,22 +449,6 @@ impl LabManager {
             }
         })
         .await
-    }
-
-    async fn set_quota(&self, student: Uuid, quota: Quota) -> Result<(), ApiError> {
-        // The user is read again, so that a change of their end date or role during the work is not undone.
-        let spec = self.user(student)?.spec;
-        if spec.quota == quota {
-            return Ok(());
-        }
-
-        let request = SetUsers {
-            users: vec![UserSpec { quota, ..spec }],
-            update_existing: true,
-        };
-        self.users.registry.save(request, trusted_now())?;
-        self.users.announce().await;
-        Ok(())
     }
 
     /// Makes sure that the image which a host would use can run a lab's scripts. An earlier release's Tiny Linux
@@ -308,4 +509,29 @@ fn is_fit(image: &Image) -> bool {
 /// Returns whether the host has, or would copy, a version of the image that is unfit for labs.
 pub fn has_unfit_image(survey: &Survey, host: Uuid, name: &str) -> bool {
     images_named(&survey.snapshots, host, name).any(|image| !is_fit(image))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_the_same_host_resuming_the_same_update_repeats_an_id() {
+        let [one, other] = [1, 2].map(Uuid::from_u128);
+        let id = |update, host, name| IdSource::resumable(update, host).id_of(name);
+        let first = id(one, one, "mei-pc");
+
+        assert_eq!(id(one, one, "mei-pc"), first);
+        for different in [
+            id(other, one, "mei-pc"),
+            id(one, other, "mei-pc"),
+            id(one, one, "ada-pc"),
+        ] {
+            assert_ne!(different, first);
+        }
+        assert_ne!(
+            IdSource::random().id_of("mei-pc"),
+            IdSource::random().id_of("mei-pc")
+        );
+    }
 }

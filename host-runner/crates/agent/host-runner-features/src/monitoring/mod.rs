@@ -6,5 +6,6 @@ pub mod health;
 pub mod history;
 pub mod incidents;
 pub mod metrics;
+pub mod overruled_changes;
 pub mod prometheus;
 pub mod upgrade_notice;

@@ -37,16 +37,29 @@ impl AddressRecord {
     }
 }
 
-/// Returns the address at which clients find the names: the virtual IP, or that of the only host.
-pub(super) fn wanted(mesh: &ClusterNetwork) -> Option<Ipv4Addr> {
-    let pool = mesh.host_info().cluster_config().ok()?;
-    if let Some(virtual_ip) = pool.upkeep.and_then(|settings| settings.address) {
-        return Some(virtual_ip);
-    }
-    if pool.active_members().count() > 1 {
-        return None;
-    }
-    own_address(None)
+fn virtual_ip(mesh: &ClusterNetwork) -> Option<Ipv4Addr> {
+    mesh.host_info().cluster_config().ok()?.upkeep.as_ref()?.address
+}
+
+/// Returns whether the names fail with one host although the pool has others.
+pub(super) fn needs_virtual_ip(mesh: &ClusterNetwork) -> bool {
+    let pool = mesh.host_info().cluster_config();
+    virtual_ip(mesh).is_none() && pool.is_ok_and(|pool| pool.active_members().count() > 1)
+}
+
+/// Returns the address at which clients find the names. Every host serves them, so without a virtual IP that is the
+/// host that the pool has put into the zone, or else this one.
+pub(super) fn current(mesh: &ClusterNetwork, settings: Option<&DomainSettings>) -> Option<Ipv4Addr> {
+    let is_kept = |settings: &&DomainSettings| settings.dns.as_ref().is_some_and(|dns| dns.sets_address);
+    let record = settings
+        .filter(is_kept)
+        .map(|settings| AddressRecord::read(&mesh.records, &settings.name))
+        .unwrap_or_default();
+
+    let in_zone = record.written.filter(|_| record.failure.is_none());
+    virtual_ip(mesh)
+        .or(in_zone)
+        .or_else(|| own_address(record.written))
 }
 
 /// Returns one of this host's addresses. Clients that have reached `former` reach its subnet, so that is preferred.
@@ -96,7 +109,7 @@ impl AddressKeeper {
         let dns = settings.dns.as_ref().filter(|dns| dns.sets_address)?;
         let record = AddressRecord::read(&mesh.records, &settings.name);
         // Without a virtual IP, any host that is up serves the names better than an address that is gone.
-        let address = wanted(mesh).or_else(|| own_address(record.written))?;
+        let address = virtual_ip(mesh).or_else(|| own_address(record.written))?;
 
         let has_just_failed = record.failure.is_some()
             && self

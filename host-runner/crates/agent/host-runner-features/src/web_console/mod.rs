@@ -246,7 +246,14 @@ impl WebConsole {
     }
 
     fn virtual_ip(&self) -> Option<Ipv4Addr> {
-        self.mesh.host_info().current().pool.as_ref()?.upkeep?.address
+        self.mesh
+            .host_info()
+            .current()
+            .pool
+            .as_ref()?
+            .upkeep
+            .as_ref()?
+            .address
     }
 
     fn set_state(&self, state: Result<bool, String>) {

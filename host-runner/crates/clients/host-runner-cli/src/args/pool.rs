@@ -15,6 +15,10 @@ use super::{JsonArgs, TargetArgs};
 pub enum PoolCommand {
     /// Show the state and the settings of the pool
     Status(PoolQueryArgs),
+    /// List the problems of all hosts
+    Problems(PoolQueryArgs),
+    /// Dismiss the reports of changes that simultaneous ones have overruled
+    DismissOverruled(TargetArgs),
     /// Change automatic rebalancing, power saving or the virtual IP
     Set(PoolSetArgs),
     /// Manage the cluster network (WireGuard) between the hosts

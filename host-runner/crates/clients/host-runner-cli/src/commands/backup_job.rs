@@ -4,14 +4,14 @@ use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
 use api::{
-    BackupDestination, BackupJob, BackupJobSet, BackupJobSpec, BackupRetention, BackupRun, BackupRunResult,
-    BackupSelection, BackupStatus, ErrorCode, PoolChange, SetBackupJob,
+    BackupDestination, BackupJob, BackupJobSet, BackupJobSpec, BackupJobStatus, BackupRetention, BackupRun,
+    BackupRunResult, BackupSelection, BackupStatus, ErrorCode, Instance, PoolChange, SetBackupJob,
 };
 use uuid::Uuid;
 
 use super::backup_jobs::{fetch_jobs, publish_jobs};
 use super::client::{AgentClient, RequestError};
-use super::formatting::pluralize;
+use super::formatting::{format_list, pluralize};
 use super::lookup::find_by_name_or_id;
 use super::output::{OnHost, confirm, print_json};
 use super::protection::Announcement;
@@ -23,6 +23,8 @@ use crate::args::{
 };
 use crate::schedule::describe;
 
+const NAMES_SHOWN_MAX: usize = 5;
+
 /// Runs a `backup job` subcommand.
 pub async fn run(common: &CommonArgs, command: BackupJobCommand) -> Result<(), CommandError> {
     match command {
@@ -33,7 +35,10 @@ pub async fn run(common: &CommonArgs, command: BackupJobCommand) -> Result<(), C
             if output.json {
                 return print_json(&status.jobs.unwrap_or_default());
             }
-            print(&format_jobs(&agent, &status))?;
+
+            let statuses = agent.on_each_host(async |host| host.client.backups(&host.context).await);
+            let obstacles = find_obstacles(Box::pin(statuses).await?).await?;
+            print(&format_jobs(&agent, &status, &obstacles))?;
         }
         BackupJobCommand::Set(args) => Box::pin(set(common, *args)).await?,
         BackupJobCommand::Run { job, wait } => {
@@ -195,8 +200,9 @@ async fn set(common: &CommonArgs, args: BackupJobSetArgs) -> Result<(), CommandE
         announcement = Some(Announcement::print(&agent, &change).await?).filter(|_| is_verifiable);
     }
 
+    let stored = existing.map(|job| job.spec.clone());
     let previous_jobs = jobs;
-    let jobs = save(&agent, id, &request).await?;
+    let (jobs, obstacles) = Box::pin(save(&agent, id, &request, stored.as_ref())).await?;
     let verb = if exists { "updated" } else { "created" };
     print_notice(&format!(
         "{verb} backup job {name}: {}; keeps {}",
@@ -225,29 +231,95 @@ async fn set(common: &CommonArgs, args: BackupJobSetArgs) -> Result<(), CommandE
     if let Some(announcement) = announcement {
         announcement.verify().await?;
     }
-    Ok(())
+    Ok(ensure_can_run(&name, &obstacles)?)
 }
 
-/// Saves a job on every host, and reports the hosts that cannot use its target.
-async fn save(agent: &AgentClient, id: Uuid, request: &SetBackupJob) -> Result<BackupJobSet, RequestError> {
-    let saved = agent.client.set_backup_job(&agent.context, id, request).await;
-    saved.map_err(|err| agent.wrap_error(err))?;
-    let jobs = fetch_jobs(agent).await?;
-    for (host, status) in publish_jobs(agent, &jobs).await? {
-        let job = status
-            .jobs
-            .into_iter()
-            .flatten()
-            .find(|status| status.job.id == id);
-        if let Some(problem) = job.and_then(|status| status.problem) {
-            print_notice(&format!(
-                "{} cannot run the job: {}",
-                host.host_name(),
-                problem.message
-            ));
+/// Why a host cannot run a job.
+struct Obstacle {
+    job: Uuid,
+    host: String,
+    /// The instances on that host that the job selects.
+    instances: Vec<String>,
+    cause: String,
+}
+
+/// Returns what keeps the unpaused jobs from running.
+async fn find_obstacles(statuses: Vec<(AgentClient, BackupStatus)>) -> Result<Vec<Obstacle>, RequestError> {
+    let mut obstacles = Vec::new();
+
+    for (host, status) in statuses {
+        let jobs = status.jobs.into_iter().flatten();
+        let failing: Vec<_> = jobs
+            .filter(|status| !status.job.spec.is_paused)
+            .filter_map(|status| Some((status.job, status.problem?)))
+            .collect();
+        if failing.is_empty() {
+            continue;
+        }
+
+        let instances = host.client.instances(&host.context).await;
+        let instances = instances.map_err(|err| host.wrap_error(err))?;
+        for (job, problem) in failing {
+            let is_selected = |instance: &&Instance| {
+                let group = instance.spec.placement.group.as_ref();
+                let selection = job.spec.selection.as_ref();
+                !instance.spec.disks.is_empty()
+                    && selection.is_none_or(|only| only.includes(instance.id, group))
+            };
+            let selected = instances.iter().filter(is_selected);
+            obstacles.push(Obstacle {
+                job: job.id,
+                host: host.host_name().to_owned(),
+                instances: selected.map(|instance| instance.spec.name.clone()).collect(),
+                cause: problem.message,
+            });
         }
     }
-    Ok(jobs)
+    Ok(obstacles)
+}
+
+/// Fails if a job that was just saved would fail for any instance. Only warns of a host that has none for it.
+fn ensure_can_run(job: &str, obstacles: &[Obstacle]) -> Result<(), RequestError> {
+    let mut failures = Vec::new();
+    for Obstacle {
+        host,
+        instances,
+        cause,
+        ..
+    } in obstacles
+    {
+        if instances.is_empty() {
+            print_notice(&format!("{host} cannot run the job: {cause}"));
+        } else {
+            let instances = format_list(instances, NAMES_SHOWN_MAX);
+            failures.push(format!("{host} cannot back up {instances}: {cause}"));
+        }
+    }
+
+    if failures.is_empty() {
+        return Ok(());
+    }
+    let message = format!("backup job {job} is saved, but {}", failures.join("; "));
+    Err(refusal(ErrorCode::WrongState, message))
+}
+
+/// Saves a job on every host. Returns all jobs, and what keeps this one from running.
+async fn save(
+    agent: &AgentClient,
+    id: Uuid,
+    request: &SetBackupJob,
+    stored: Option<&BackupJobSpec>,
+) -> Result<(BackupJobSet, Vec<Obstacle>), RequestError> {
+    let saved = agent
+        .client
+        .set_backup_job(&agent.editing("/spec", stored), id, request)
+        .await;
+    saved.map_err(|err| agent.wrap_error(err))?;
+
+    let jobs = fetch_jobs(agent).await?;
+    let mut obstacles = find_obstacles(publish_jobs(agent, &jobs).await?).await?;
+    obstacles.retain(|obstacle| obstacle.job == id);
+    Ok((jobs, obstacles))
 }
 
 async fn set_paused(common: &CommonArgs, args: &BackupJobArgs, is_paused: bool) -> Result<(), CommandError> {
@@ -255,14 +327,14 @@ async fn set_paused(common: &CommonArgs, args: &BackupJobArgs, is_paused: bool) 
     let request = SetBackupJob {
         spec: BackupJobSpec {
             is_paused,
-            ..job.spec
+            ..job.spec.clone()
         },
         recovery_key: job.recovery_key,
     };
-    save(&agent, job.id, &request).await?;
+    let (_, obstacles) = Box::pin(save(&agent, job.id, &request, Some(&job.spec))).await?;
     let verb = if is_paused { "paused" } else { "resumed" };
     print_notice(&format!("{verb} backup job {}", request.spec.name));
-    Ok(())
+    Ok(ensure_can_run(&request.spec.name, &obstacles)?)
 }
 
 async fn run_now(
@@ -326,7 +398,7 @@ fn describe_instances(agent: &AgentClient, spec: &BackupJobSpec) -> String {
     }
 }
 
-fn format_jobs(agent: &AgentClient, status: &BackupStatus) -> String {
+fn format_jobs(agent: &AgentClient, status: &BackupStatus, obstacles: &[Obstacle]) -> String {
     let jobs = status.jobs.as_deref().unwrap_or_default();
     if jobs.is_empty() {
         return "no backup jobs; create one with `millpondctl backup job set`".to_owned();
@@ -347,10 +419,31 @@ fn format_jobs(agent: &AgentClient, status: &BackupStatus) -> String {
             },
             describe_instances(agent, spec),
             describe_retention(spec.retention),
-            (job.next_run_at).map_or_else(|| "paused".to_owned(), |at| format!("{:.0}", at.0)),
+            describe_next_run(job, obstacles),
         ]);
     }
     table.to_string()
+}
+
+fn describe_next_run(status: &BackupJobStatus, obstacles: &[Obstacle]) -> String {
+    let Some(at) = status.next_run_at else {
+        return "paused".to_owned();
+    };
+
+    let hosts: Vec<String> = obstacles
+        .iter()
+        .filter(|obstacle| obstacle.job == status.job.id && !obstacle.instances.is_empty())
+        .map(|obstacle| obstacle.host.clone())
+        .collect();
+    if hosts.is_empty() {
+        format!("{:.0}", at.0)
+    } else {
+        format!(
+            "{:.0} (will fail on {})",
+            at.0,
+            format_list(&hosts, NAMES_SHOWN_MAX)
+        )
+    }
 }
 
 /// Interleaves the hosts' runs by time, but keeps each host's own order, which does not depend on its clock.
@@ -365,26 +458,40 @@ fn sort_runs(runs: &mut [(AgentClient, BackupRun)]) {
     runs.sort_by_key(|entry| Reverse(dates.get(&key(entry)).copied()));
 }
 
+fn describe_trigger(run: &BackupRun, result: &BackupRunResult) -> &'static str {
+    match (run.is_manual, result.is_added_later) {
+        (true, _) => "manual",
+        (false, true) => "added later",
+        (false, false) => "scheduled",
+    }
+}
+
+fn describe_outcome(result: &BackupRunResult) -> String {
+    match (&result.problem, result.finished_at, &result.earlier_problem) {
+        (Some(problem), ..) => format!("failed: {}", problem.message),
+        (None, None, _) => "running".to_owned(),
+        (None, Some(_), None) => "succeeded".to_owned(),
+        (None, Some(at), Some(earlier)) => {
+            format!("succeeded in a retry at {:.0}, after: {}", at.0, earlier.message)
+        }
+    }
+}
+
 fn format_runs(runs: &[(AgentClient, BackupRun)]) -> String {
     if runs.iter().all(|(_, run)| run.results.is_empty()) {
         return "no instance was backed up".to_owned();
     }
-    let outcome = |result: &BackupRunResult| match (&result.problem, result.finished_at) {
-        (Some(problem), _) => format!("failed: {}", problem.message),
-        (None, Some(_)) => "succeeded".to_owned(),
-        (None, None) => "running".to_owned(),
-    };
     let mut table = Table::new(0, &[Align::Left; 6]);
     table.row(["RUN", "KIND", "INSTANCE", "HOST", "ADDED", "RESULT"]);
     for (host, run) in runs {
         for result in &run.results {
             table.row([
                 format!("{:.0}", run.scheduled_at.0),
-                (if run.is_manual { "manual" } else { "scheduled" }).to_owned(),
+                describe_trigger(run, result).to_owned(),
                 result.name.clone(),
                 host.host_name().to_owned(),
                 result.added_mib.to_string(),
-                outcome(result),
+                describe_outcome(result),
             ]);
         }
     }

@@ -65,10 +65,11 @@ pub(super) async fn fetch(agent: &AgentClient) -> Result<DomainStatus, RequestEr
 
 async fn set(common: &CommonArgs, args: DomainSetArgs) -> Result<(), CommandError> {
     let agent = AgentClient::connect(common, &args.target).await?;
-    let current = fetch(&agent).await?.settings.unwrap_or_default();
-    let settings = edit(current, &args)?;
+    let current = fetch(&agent).await?.settings;
+    let context = agent.editing("", current.as_ref());
+    let settings = edit(current.unwrap_or_default(), &args)?;
 
-    let stored = agent.client.set_domain(&agent.context, &settings).await;
+    let stored = agent.client.set_domain(&context, &settings).await;
     let mut status = stored.map_err(|err| agent.wrap_error(err))?;
 
     if let Some(waiter) = Waiter::if_requested(args.wait) {
@@ -166,10 +167,7 @@ fn describe(status: &DomainStatus) -> String {
     let sets_address = settings.dns.as_ref().is_some_and(|dns| dns.sets_address);
 
     let record = match (status.address, &status.address_problem) {
-        (None, _) => {
-            "the names depend on one host until the pool has a virtual IP; run `millpondctl pool set --virtual-ip`"
-                .to_owned()
-        }
+        (None, _) => format!("point {wildcard} at any host in your router or DNS server"),
         (Some(address), _) if status.has_set_address => format!("{wildcard} points at {address}"),
         (Some(address), Some(problem)) => format!("cannot point {wildcard} at {address}: {problem}"),
         (Some(address), None) if sets_address => format!("pointing {wildcard} at {address}"),
@@ -201,6 +199,10 @@ fn describe(status: &DomainStatus) -> String {
             .map(|dns| format!("DNS provider: {}", wire_name(dns.provider))),
     );
     lines.push(format!("DNS record:   {record}"));
+    if status.needs_virtual_ip {
+        let warning = "the names depend on that host until you run `millpondctl pool set --virtual-ip`";
+        lines.push(format!("Warning:      {warning}"));
+    }
     let lan = ["private addresses", "the virtual IP's subnet"].into_iter();
     let lan: Vec<_> = lan
         .chain(settings.lan_networks.iter().map(String::as_str))

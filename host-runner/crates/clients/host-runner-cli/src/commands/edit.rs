@@ -3,11 +3,28 @@
 
 use std::path::PathBuf;
 
-use api::ErrorCode;
+use api::client::RequestContext;
+use api::edit::Baseline;
+use api::{ApiRevision, ErrorCode};
+use serde::Serialize;
 
-use super::client::RequestError;
+use super::client::{AgentClient, RequestError};
 use super::{refusal, text_file};
 use crate::args::{Clearable, NONE};
+
+impl AgentClient {
+    /// Returns the context for an edit of `stored`, which the request has at a JSON pointer. What the command has not
+    /// changed is then left out, so that it cannot undo what someone else changes in the same moment.
+    pub(super) fn editing<T: Serialize>(&self, pointer: &str, stored: Option<&T>) -> RequestContext {
+        let keeps_omitted =
+            self.host_id() == self.entry_info().id && self.entry_info().revision() >= ApiRevision::V0_5;
+
+        match stored.filter(|_| keeps_omitted) {
+            Some(stored) => self.context.clone().with_baseline(Baseline::at(pointer, stored)),
+            None => self.context.clone(),
+        }
+    }
+}
 
 /// Applies an option that `none` clears.
 pub(super) fn optional<T>(given: Option<Clearable<T>>, stored: Option<T>) -> Option<T> {

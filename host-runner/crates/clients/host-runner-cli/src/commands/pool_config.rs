@@ -1,11 +1,12 @@
 //! Changes to the cluster configuration that several commands make.
 
-use api::{ApiError, ClusterConfig, ErrorCode, PoolMember};
+use api::{ApiError, Author, ClusterConfig, ErrorCode, PoolMember};
 use pool_ops::membership::{change_member, join_cluster_network};
 use uuid::Uuid;
 
 use super::client::{AgentClient, RequestError};
 use crate::args::SshAddress;
+use crate::sys::clock::now;
 
 impl AgentClient {
     /// Merges a cluster configuration into this host's copy, and returns the result.
@@ -21,7 +22,9 @@ impl AgentClient {
         change: impl FnOnce(&mut PoolMember),
     ) -> Result<(), RequestError> {
         let pool = self.fetch_pool().await?;
-        let Some(changed) = change_member(&pool, host, change) else {
+        let author = Author::person(self.host_id(), now());
+        let changed = change_member(&pool, host, change);
+        let Some(changed) = changed.map(|changed| changed.with_member_edits(&pool, author)) else {
             let message = format!("host {} has left the pool", self.name_of(host));
             return Err(RequestError::Failed(ApiError::new(
                 ErrorCode::MachineNotFound,

@@ -104,7 +104,7 @@ async fn invite_administrator(agent: &AgentClient, name: &str) -> Result<String,
     let saved = match existing.map(|status| status.user) {
         None => {
             let spec = UserSpec::new(name, UserRole::Admin);
-            let saved = agent.save_user(spec, false).await?.pop();
+            let saved = agent.save_user(spec, None).await?.pop();
             if let Some(saved) = &saved {
                 tie_to_this_pool(agent, saved.user.id).await?;
             }
@@ -117,7 +117,7 @@ async fn invite_administrator(agent: &AgentClient, name: &str) -> Result<String,
                 ..user.spec.clone()
             };
             if spec != user.spec {
-                agent.save_user(spec, true).await?;
+                agent.save_user(spec, Some(user.spec.clone())).await?;
                 print_notice(&format!("{name} is now an administrator without an end date"));
             }
 

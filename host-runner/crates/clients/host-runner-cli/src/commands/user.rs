@@ -34,7 +34,7 @@ pub async fn run(common: &CommonArgs, command: UserCommand) -> Result<ExitCode, 
         }
         UserCommand::Add(args) => {
             let spec = with_settings(UserSpec::new(&args.name, UserRole::Owner), args);
-            for saved in agent.save_user(spec, false).await? {
+            for saved in agent.save_user(spec, None).await? {
                 let User { spec, group, .. } = &saved.user;
                 print_notice(&format!(
                     "added user {}, who owns the instances of group {group}",
@@ -45,8 +45,9 @@ pub async fn run(common: &CommonArgs, command: UserCommand) -> Result<ExitCode, 
             }
         }
         UserCommand::Set(args) => {
-            let spec = with_settings(agent.find_user(&args.name).await?.spec, args);
-            for saved in agent.save_user(spec, true).await? {
+            let stored = agent.find_user(&args.name).await?.spec;
+            let spec = with_settings(stored.clone(), args);
+            for saved in agent.save_user(spec, Some(stored)).await? {
                 print_notice(&format!("changed user {}", saved.user.spec.name));
                 print_saved(&saved, is_json)?;
             }
@@ -195,16 +196,24 @@ impl AgentClient {
         found.cloned().map_err(RequestError::Name)
     }
 
+    /// Adds a user, or changes the settings that were read as `stored`.
     pub(super) async fn save_user(
         &self,
         spec: UserSpec,
-        update_existing: bool,
+        stored: Option<UserSpec>,
     ) -> Result<Vec<SavedUser>, RequestError> {
         let request = SetUsers {
             users: vec![spec],
-            update_existing,
+            update_existing: stored.is_some(),
         };
-        let saved = self.client.set_users(&self.context, &request).await;
+
+        // The name selects the user, so the request must not omit it.
+        let stored = stored.map(|stored| UserSpec {
+            name: String::new(),
+            ..stored
+        });
+        let context = self.editing("/users/0", stored.as_ref());
+        let saved = self.client.set_users(&context, &request).await;
         saved.map_err(|err| self.wrap_error(err))
     }
 }

@@ -33,15 +33,11 @@ pub async fn run(common: &CommonArgs, command: WebConsoleCommand) -> Result<Exit
     match command {
         WebConsoleCommand::Status(args) => print_status(&agent, args.output.json).await?,
         WebConsoleCommand::Enable(args) => {
-            let mut settings = client
-                .web_console(context)
-                .await
-                .map_err(wrap)?
-                .settings
-                .unwrap_or_default();
+            let stored = client.web_console(context).await.map_err(wrap)?.settings;
+            let mut settings = stored.clone().unwrap_or_default();
             apply_options(&agent, &args, &mut settings)?;
             client
-                .enable_web_console(context, &settings)
+                .enable_web_console(&agent.editing("", stored.as_ref()), &settings)
                 .await
                 .map_err(wrap)?;
             print_status(&agent, args.query.output.json).await?;

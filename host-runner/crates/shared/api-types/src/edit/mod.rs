@@ -80,6 +80,53 @@ pub fn to_request<T: Serialize>(settings: &T) -> serde_json::Result<Value> {
     Setting::of(settings).map(Setting::into_request)
 }
 
+/// The settings as a client has read them before it changes some. An edit that omits the others cannot undo what
+/// someone else has changed since.
+#[derive(Clone, Default, PartialEq, Eq)]
+pub struct Baseline(Vec<(String, Value)>);
+
+impl std::fmt::Debug for Baseline {
+    /// Omits the settings, which may have secrets.
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_tuple("Baseline").finish_non_exhaustive()
+    }
+}
+
+impl Baseline {
+    /// Describes the settings that a request has at a JSON pointer.
+    pub fn at<T: Serialize>(pointer: &str, stored: &T) -> Self {
+        let mut members = Vec::new();
+        if let Ok(stored) = Setting::of(stored) {
+            stored.collect_members(pointer.to_owned(), &mut members);
+        }
+        Self(members)
+    }
+
+    /// Removes from a [request](to_request) what it does not change.
+    pub fn omit_from(&self, request: &mut Value) {
+        for (pointer, stored) in &self.0 {
+            if request.pointer(pointer) == Some(stored) {
+                omit(request, pointer);
+            }
+        }
+    }
+}
+
+fn omit(request: &mut Value, pointer: &str) {
+    let Some((parent, name)) = pointer.rsplit_once('/') else {
+        return;
+    };
+    let Some(section) = request.pointer_mut(parent).and_then(Value::as_object_mut) else {
+        return;
+    };
+
+    // An empty section would remove the stored one.
+    section.remove(name);
+    if section.is_empty() {
+        omit(request, parent);
+    }
+}
+
 /// Serializes a list whose items are edits of their own, each as by [`to_request`].
 pub(crate) fn serialize_each<T: Serialize, S: Serializer>(
     items: &[T],

@@ -7,11 +7,12 @@ use serde_json::{Map, Value};
 
 /// Members that an agent of the previous release refuses even as `null`, each with its struct. A request omits them
 /// while they are unset, so a client turns one off with an explicit value, such as `false`.
-pub(super) const NEW_MEMBERS: [(&str, &str); 5] = [
+pub(super) const NEW_MEMBERS: [(&str, &str); 6] = [
     ("BackupJobSpec", "host"),
     ("EnableMetricsListener", "public"),
     ("Firewall", "owner_policies"),
     ("ServiceSpec", "public"),
+    ("SetCertificate", "force"),
     ("WebConsoleSettings", "public"),
 ];
 
@@ -77,6 +78,20 @@ impl Setting {
                 Value::Object(section.merge(changes))
             }
             (_, replacement) => replacement,
+        }
+    }
+
+    /// Adds each setting that an edit can omit by itself, with its JSON pointer below `pointer`, as a request has it.
+    pub fn collect_members(self, pointer: String, found: &mut Vec<(String, Value)>) {
+        match self {
+            Self::Optional(inner) => inner.collect_members(pointer, found),
+            // The members of an enum's variant go only together with its tag.
+            Self::Section(Section { members, .. }) if !members.contains_key(TAG) => {
+                for (name, member) in members {
+                    member.collect_members(format!("{pointer}/{name}"), found);
+                }
+            }
+            setting => found.push((pointer, setting.into_request())),
         }
     }
 

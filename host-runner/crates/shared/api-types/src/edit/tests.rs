@@ -356,3 +356,22 @@ fn each_user_of_a_request_names_what_is_unset() {
     assert_eq!(request.pointer("/users/0/class"), Some(&Value::Null));
     assert_eq!(request.pointer("/users/0/quota/vcpus"), Some(&Value::Null));
 }
+
+#[test]
+fn edit_from_a_baseline_keeps_what_someone_else_has_changed() {
+    let mut read = crate::UserSpec::new("mei", crate::UserRole::Admin);
+    (read.class, read.quota.vcpus) = (Some("7b".to_owned()), Some(2));
+    let mut meanwhile = read.clone();
+    (meanwhile.role, meanwhile.quota.instances) = (crate::UserRole::Viewer, Some(1));
+    let mut edited = read.clone();
+    (edited.display_name, edited.class) = ("Mei".to_owned(), None);
+
+    let mut request = super::to_request(&edited).unwrap();
+    super::Baseline::at("", &read).omit_from(&mut request);
+
+    assert_eq!(request, json!({"display_name": "Mei", "class": null}));
+    assert_eq!(
+        super::merge(meanwhile, request).unwrap(),
+        json!({"name": "mei", "display_name": "Mei", "role": "viewer", "quota": {"vcpus": 2, "instances": 1}})
+    );
+}

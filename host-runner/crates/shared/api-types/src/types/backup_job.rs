@@ -3,12 +3,13 @@
 use std::cmp::Reverse;
 
 use serde::{Deserialize, Serialize};
+use serde_json::Value;
 use ts_rs::TS;
 use utoipa::openapi::{RefOr, Schema};
 use utoipa::{PartialSchema, ToSchema};
 use uuid::Uuid;
 
-use super::{Mib, Timestamp};
+use super::{ChangedObject, Field, FieldVersions, MergedByField, Mib, Timestamp, merge_copies};
 use crate::{ApiError, Schedule};
 
 /// Maximum number of backup jobs that can be created in a pool, besides the job of each single host.
@@ -122,7 +123,7 @@ pub struct BackupJob {
     pub spec: BackupJobSpec,
     /// Public recovery key of the pool.
     pub recovery_key: String,
-    /// Time of the last change. Of two versions of a job, the later one wins.
+    /// Time of the last change.
     pub changed_at: Timestamp,
     /// When the job was created, resumed or rescheduled. Earlier start times are not caught up.
     pub scheduled_since: Timestamp,
@@ -130,20 +131,87 @@ pub struct BackupJob {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[ts(optional)]
     pub requested_at: Option<Timestamp>,
+    /// What hosts need to merge simultaneous changes. Clients leave it as it is.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[ts(skip)]
+    #[schema(value_type = Option<Object>)]
+    pub field_versions: Option<FieldVersions>,
+}
+
+impl MergedByField for BackupJob {
+    type Settings = BackupJobSpec;
+
+    fn fields(&self) -> &'static [Field] {
+        const FIELDS: &[Field] = &[
+            Field::REST,
+            Field::at("/name"),
+            Field::at("/schedule"),
+            Field::list("/selection/instances"),
+            Field::list("/selection/groups"),
+            Field::at("/retention/daily").ranked_by(retained),
+            Field::at("/retention/weekly").ranked_by(retained),
+            Field::at("/retention/monthly").ranked_by(retained),
+            Field::at("/target"),
+            Field::at("/is_paused"),
+        ];
+        FIELDS
+    }
+
+    fn settings(&self) -> Self::Settings {
+        self.spec.clone()
+    }
+
+    fn set_settings(&mut self, settings: Self::Settings) {
+        self.spec = settings;
+    }
+
+    fn subject(&self) -> (ChangedObject, String) {
+        (ChangedObject::BackupJob, self.spec.name.clone())
+    }
+
+    fn whole_version(&self) -> i64 {
+        self.changed_at.unix_ms()
+    }
+
+    fn raise_version(&mut self) {
+        self.changed_at = self.changed_at.next();
+    }
+
+    fn rank(&self) -> impl Ord {
+        // The host comes first, so that a program that has dropped it cannot extend the job to all hosts.
+        let settings = serde_json::to_string(&(&self.spec, &self.recovery_key)).ok();
+        (self.spec.host, self.changed_at, self.scheduled_since, settings)
+    }
+
+    fn field_versions(&self) -> Option<&FieldVersions> {
+        self.field_versions.as_ref()
+    }
+
+    fn set_field_versions(&mut self, versions: FieldVersions) {
+        self.field_versions = Some(versions);
+    }
+
+    fn is_within_limits(&self) -> bool {
+        let selection = self.spec.selection.as_ref();
+        selection.is_none_or(|selected| {
+            selected.instances.len().max(selected.groups.len()) <= BACKUP_SELECTION_MAX
+        })
+    }
+
+    fn absorb(&mut self, earlier: &Self) {
+        self.requested_at = self.requested_at.max(earlier.requested_at);
+    }
+}
+
+/// Of two retentions the longer wins, because what the shorter one prunes is gone.
+pub(super) fn retained(count: &Value) -> i64 {
+    count.as_i64().unwrap_or(0)
 }
 
 impl BackupJob {
     /// Makes this version win over the one that it was derived from, even if the clock is behind.
     pub fn mark_changed(&mut self, now: Timestamp) {
         self.changed_at = now.max(self.changed_at.next());
-    }
-
-    /// Orders the versions of a job. The order is total, so that hosts converge after simultaneous edits.
-    ///
-    /// The host comes first, so that a program that has dropped it cannot extend the job to all hosts.
-    fn merge_rank(&self) -> (Option<Uuid>, Timestamp, Timestamp, String) {
-        let settings = serde_json::to_string(&(&self.spec, &self.recovery_key)).unwrap_or_default();
-        (self.spec.host, self.changed_at, self.scheduled_since, settings)
     }
 }
 
@@ -318,8 +386,7 @@ impl BackupJobSet {
         self.key_rotation = Some(rotation);
     }
 
-    /// Merges another copy into this one. The result does not depend on the order of merges, and a deletion wins
-    /// over every edit.
+    /// Merges another copy into this one. A deletion wins over every edit.
     pub fn merge(&mut self, other: Self) {
         self.deleted.extend(other.deleted);
         self.deleted
@@ -333,15 +400,7 @@ impl BackupJobSet {
                 .binary_search_by_key(&job.id, |deleted| deleted.id)
                 .is_err()
         });
-        self.jobs
-            .sort_by_cached_key(|job| (job.id, Reverse(job.merge_rank())));
-        self.jobs.dedup_by(|loser, winner| {
-            let is_same_job = loser.id == winner.id;
-            if is_same_job {
-                winner.requested_at = winner.requested_at.max(loser.requested_at);
-            }
-            is_same_job
-        });
+        self.jobs = merge_copies(self.jobs.drain(..), |job| job.id, BackupJob::merged);
 
         self.deleted
             .sort_by_key(|deleted| (Reverse(deleted.deleted_at), deleted.id));
@@ -406,6 +465,15 @@ pub struct BackupRunResult {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[ts(optional)]
     pub problem: Option<ApiError>,
+    /// Why the run had failed for the instance, if a retry has succeeded since.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[ts(optional)]
+    pub earlier_problem: Option<ApiError>,
+    /// Whether the instance was created, selected or moved to this host only after the run had started.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    #[ts(as = "Option<bool>", optional)]
+    #[schema(required = false)]
+    pub is_added_later: bool,
 }
 
 impl BackupRunResult {
@@ -447,6 +515,7 @@ mod tests {
             changed_at: at(changed_ms),
             scheduled_since: at(0),
             requested_at: requested_ms.map(at),
+            field_versions: None,
         };
         BackupJobSet {
             jobs: vec![job],

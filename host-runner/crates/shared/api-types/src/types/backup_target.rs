@@ -9,8 +9,8 @@ use ts_rs::TS;
 use utoipa::ToSchema;
 use uuid::Uuid;
 
-use super::Timestamp;
-use super::backup_job::{BackupDestination, BackupRetention};
+use super::backup_job::{BackupDestination, BackupRetention, retained};
+use super::{ChangedObject, Field, FieldVersions, MergedByField, Timestamp};
 use crate::ApiError;
 
 /// Maximum number of remote targets that can be created in a pool.
@@ -245,6 +245,67 @@ pub struct RemoteTargetRecord {
     pub target: RemoteTarget,
     /// The secret access key of an S3 target, or the private key of an SFTP target.
     pub secret: String,
+    /// What hosts need to merge simultaneous changes. Clients leave it as it is.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schema(value_type = Option<Object>)]
+    pub field_versions: Option<FieldVersions>,
+}
+
+/// What people edit of a [`RemoteTargetRecord`].
+#[doc(hidden)]
+#[derive(Serialize, Deserialize)]
+#[allow(missing_debug_implementations, reason = "it has the secret")]
+pub struct RemoteTargetSettings {
+    #[serde(flatten)]
+    spec: RemoteTargetSpec,
+    secret: String,
+}
+
+impl MergedByField for RemoteTargetRecord {
+    type Settings = RemoteTargetSettings;
+
+    fn fields(&self) -> &'static [Field] {
+        const FIELDS: &[Field] = &[Field::REST, Field::at("/name")];
+        FIELDS
+    }
+
+    fn settings(&self) -> Self::Settings {
+        RemoteTargetSettings {
+            spec: self.target.spec.clone(),
+            secret: self.secret.clone(),
+        }
+    }
+
+    fn set_settings(&mut self, settings: Self::Settings) {
+        (self.target.spec, self.secret) = (settings.spec, settings.secret);
+    }
+
+    fn subject(&self) -> (ChangedObject, String) {
+        (ChangedObject::BackupTarget, self.target.spec.name.clone())
+    }
+
+    fn whole_version(&self) -> i64 {
+        self.target.changed_at.unix_ms()
+    }
+
+    fn raise_version(&mut self) {
+        self.target.changed_at = self.target.changed_at.next();
+    }
+
+    fn rank(&self) -> impl Ord {
+        (
+            self.target.changed_at,
+            serde_json::to_string(&(&self.target, &self.secret)).ok(),
+        )
+    }
+
+    fn field_versions(&self) -> Option<&FieldVersions> {
+        self.field_versions.as_ref()
+    }
+
+    fn set_field_versions(&mut self, versions: FieldVersions) {
+        self.field_versions = Some(versions);
+    }
 }
 
 impl fmt::Debug for RemoteTargetRecord {
@@ -272,8 +333,63 @@ pub struct OffsiteCopyRecord {
     /// Absent if the copy was disabled.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub copy: Option<OffsiteCopy>,
-    /// Time of the change. Of two changes, the later one wins.
+    /// Time of the last change.
     pub changed_at: Timestamp,
+    /// What hosts need to merge simultaneous changes. Clients leave it as it is.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schema(value_type = Option<Object>)]
+    pub field_versions: Option<FieldVersions>,
+}
+
+impl MergedByField for OffsiteCopyRecord {
+    type Settings = Option<OffsiteCopy>;
+
+    fn fields(&self) -> &'static [Field] {
+        const FIELDS: &[Field] = &[
+            Field::REST,
+            Field::at("/retention/daily").ranked_by(retained),
+            Field::at("/retention/weekly").ranked_by(retained),
+            Field::at("/retention/monthly").ranked_by(retained),
+            Field::at("/upload_mbit_per_s"),
+        ];
+        FIELDS
+    }
+
+    fn settings(&self) -> Self::Settings {
+        self.copy.clone()
+    }
+
+    fn set_settings(&mut self, settings: Self::Settings) {
+        self.copy = settings;
+    }
+
+    fn subject(&self) -> (ChangedObject, String) {
+        (ChangedObject::OffsiteCopy, self.job.to_string())
+    }
+
+    fn whole_version(&self) -> i64 {
+        self.changed_at.unix_ms()
+    }
+
+    fn raise_version(&mut self) {
+        self.changed_at = self.changed_at.next();
+    }
+
+    fn rank(&self) -> impl Ord {
+        (
+            self.changed_at,
+            self.copy.is_some(),
+            serde_json::to_string(&self.copy).ok(),
+        )
+    }
+
+    fn field_versions(&self) -> Option<&FieldVersions> {
+        self.field_versions.as_ref()
+    }
+
+    fn set_field_versions(&mut self, versions: FieldVersions) {
+        self.field_versions = Some(versions);
+    }
 }
 
 /// One host's copy of the remote targets, with their secrets, and of the off-site copies. Body and response of

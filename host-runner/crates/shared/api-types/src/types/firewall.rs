@@ -10,10 +10,11 @@ use std::ops::RangeInclusive;
 use std::str::FromStr;
 
 use serde::{Deserialize, Serialize};
+use serde_json::Value;
 use ts_rs::TS;
 use utoipa::ToSchema;
 
-use super::{InstanceSpec, Timestamp};
+use super::{ChangedObject, Field, FieldVersions, InstanceSpec, MergedByField, Timestamp};
 
 /// Maximum number of rules of one instance or one group.
 pub const FIREWALL_RULES_MAX: usize = 64;
@@ -368,8 +369,76 @@ pub struct GroupFirewall {
     pub group: String,
     /// The rules and policies. They are the defaults if the group's rules were removed.
     pub firewall: Firewall,
-    /// When they last changed. If hosts disagree, the later version wins.
+    /// When they last changed.
     pub changed_at: Timestamp,
+    /// What hosts need to merge simultaneous changes. Clients leave it as it is.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[ts(skip)]
+    #[schema(value_type = Option<Object>)]
+    pub field_versions: Option<FieldVersions>,
+}
+
+impl MergedByField for GroupFirewall {
+    type Settings = Firewall;
+
+    fn fields(&self) -> &'static [Field] {
+        const FIELDS: &[Field] = &[
+            Field::REST,
+            Field::at("/inbound_policy").ranked_by(policy_strictness),
+            Field::at("/outbound_policy").ranked_by(policy_strictness),
+            Field::list("/rules").ranked_by(rule_strictness),
+        ];
+        FIELDS
+    }
+
+    fn settings(&self) -> Self::Settings {
+        self.firewall.clone()
+    }
+
+    fn set_settings(&mut self, settings: Self::Settings) {
+        self.firewall = settings;
+    }
+
+    fn subject(&self) -> (ChangedObject, String) {
+        (ChangedObject::GroupFirewall, self.group.clone())
+    }
+
+    fn whole_version(&self) -> i64 {
+        self.changed_at.unix_ms()
+    }
+
+    fn raise_version(&mut self) {
+        self.changed_at = self.changed_at.next();
+    }
+
+    fn rank(&self) -> impl Ord {
+        (self.changed_at, serde_json::to_string(&self.firewall).ok())
+    }
+
+    fn field_versions(&self) -> Option<&FieldVersions> {
+        self.field_versions.as_ref()
+    }
+
+    fn set_field_versions(&mut self, versions: FieldVersions) {
+        self.field_versions = Some(versions);
+    }
+
+    fn is_within_limits(&self) -> bool {
+        self.firewall.rules.len() <= FIREWALL_RULES_MAX
+    }
+}
+
+fn policy_strictness(action: &Value) -> i64 {
+    i64::from(*action != "accept")
+}
+
+/// A rule that is removed or disabled admits less than one that accepts, and more than one that refuses.
+fn rule_strictness(rule: &Value) -> i64 {
+    match FirewallRule::deserialize(rule).ok().filter(|rule| rule.enabled) {
+        Some(rule) if rule.action == FirewallAction::Accept => 0,
+        None => 1,
+        Some(_) => 2,
+    }
 }
 
 /// Response of `PUT /v1/firewall-groups/{group}`.

@@ -5,7 +5,9 @@ use ts_rs::TS;
 use utoipa::ToSchema;
 use uuid::Uuid;
 
-use super::{AppFault, CapabilityName, DiskFinding, HaObstacle, Timestamp, UnconfirmedCause};
+use super::{
+    AppFault, CapabilityName, DiskFinding, HaObstacle, OverruledChange, Timestamp, UnconfirmedCause,
+};
 
 /// Maximum length of a notification target, in characters.
 pub const NOTIFICATION_TARGET_CHARS_MAX: usize = 1000;
@@ -297,6 +299,11 @@ pub enum Problem {
         /// Why they have not confirmed.
         cause: UnconfirmedCause,
     },
+    /// Changes that this host has confirmed are not in effect. `DELETE /v1/overruled-changes` dismisses them.
+    ChangesOverruled {
+        /// The changes, oldest first.
+        changes: Vec<OverruledChange>,
+    },
     /// An upgrade has changed defaults that existing objects relied on. `DELETE /v1/upgrade-notice` dismisses it.
     DefaultsChanged {
         /// The changes that affect something on this host.
@@ -455,6 +462,7 @@ impl Problem {
             | Self::InstancesLost { .. }
             | Self::RestoreTestsOverdue { .. }
             | Self::LedgerDamaged { .. }
+            | Self::ChangesOverruled { .. }
             | Self::DefaultsChanged { .. }
             | Self::AgentErrors { .. }
             | Self::Unknown => String::new(),
@@ -485,6 +493,15 @@ pub struct Notifications {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[ts(optional)]
     pub failure: Option<String>,
+    /// Whether the host has the means to reach a target, and did not fail at its last attempt. Absent without targets.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[ts(optional)]
+    pub can_deliver: Option<bool>,
+    /// Whether a monitor outside the pool expects the pool's heartbeat.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    #[ts(as = "Option<bool>", optional)]
+    #[schema(required = false)]
+    pub has_heartbeat: bool,
 }
 
 /// The pool's default notification target, with its full address. Body of `PUT /v1/notifications`.

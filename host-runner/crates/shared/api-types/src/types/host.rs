@@ -268,7 +268,7 @@ impl HostInfo {
     pub fn has_fast_failover(&self) -> bool {
         self.pool
             .as_ref()
-            .and_then(|pool| pool.upkeep)
+            .and_then(|pool| pool.upkeep.as_ref())
             .is_some_and(|settings| settings.fast_failover)
     }
 

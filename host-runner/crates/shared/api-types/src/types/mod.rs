@@ -3,6 +3,7 @@
 //! Responses are forward compatible: readers ignore unknown fields, and enums have a catch-all variant.
 //! Requests are parsed with [`strict`](crate::strict), which rejects unknown fields.
 
+mod announcement_changes;
 mod app;
 mod app_resources;
 mod audit;
@@ -23,6 +24,7 @@ mod domain;
 mod download;
 mod elastic;
 mod event;
+mod field_versions;
 mod firewall;
 mod forward_compat;
 mod ha;
@@ -76,6 +78,7 @@ mod vm_import;
 mod web_console;
 mod windows;
 
+pub use announcement_changes::AnnouncementChanges;
 pub use app::{
     APP_PROJECT_BYTES_MAX, AppContainer, AppFault, AppFaultKind, AppProject, AppSettings, AppStatus,
     DeploymentReport, is_variable_name,
@@ -109,8 +112,8 @@ pub use backup_target::{
     SetRemoteTarget, SftpFolder,
 };
 pub use batch::{
-    BATCH_STEPS_MAX, Batch, BatchAction, BatchStep, BatchStepStatus, DrainPlan, ObjectOnHost, StartBatch,
-    TemporarySnapshot,
+    BATCH_STEPS_MAX, Batch, BatchAction, BatchStep, BatchStepStatus, DeployApp, DrainPlan, ObjectOnHost,
+    StartBatch, TemporarySnapshot,
 };
 pub use bounds::{Bounds, SPEC_BOUNDS, STOP_DEADLINE_MS, SpecBounds};
 pub use certificate::{
@@ -141,6 +144,9 @@ pub use download::{
 };
 pub use elastic::{Hotplug, MemoryLoan, Overcommit, SizingAdvice, ThinProvisioning};
 pub use event::{Event, EventBody, EventCursor, HostSnapshot};
+pub use field_versions::{
+    Author, ChangedObject, Field, FieldVersions, MergedByField, OverruledChange, merge_copies,
+};
 pub use firewall::{
     FIREWALL_COMMENT_CHARS_MAX, FIREWALL_GROUPS_MAX, FIREWALL_PORT_RANGES_MAX, FIREWALL_RULES_MAX, Firewall,
     FirewallAction, FirewallDirection, FirewallHits, FirewallInterface, FirewallProtocol, FirewallRule,
@@ -157,7 +163,10 @@ pub use health::{
     ChangedDefault, DefaultChange, Health, NOTIFICATION_TARGET_CHARS_MAX, NotificationTarget, Notifications,
     Problem,
 };
-pub use history::{HistoryTransfer, InstanceEvent, InstanceEventKind, InstanceHistory, InstanceTask};
+pub use history::{
+    HistoryTransfer, InstanceEvent, InstanceEventKind, InstanceHistory, InstanceTask, Restoration,
+    RestorationSource,
+};
 pub use host::{
     Capability, CapabilityName, CapabilityState, HardwareVirtualization, HostFirewall, HostInfo, HostUsage,
     NetworkMode, PowerAction, SetHostPower, SetMemoryLimit, UpdateHost,
@@ -289,9 +298,9 @@ pub use update::{
 };
 pub use ups::{NUT_PORT, SetUps, UpsSettings, UpsState, UpsStatus};
 pub use user::{
-    HostCharges, POOL_API_PREFIX, Quota, QuotaCharge, QuotaUsage, RemovedUser, SavedUser, SecretDigest,
-    SetUsers, USER_NAME_CHARS_MAX, USER_TEXT_CHARS_MAX, USERS_MAX, User, UserRecord, UserRole, UserSet,
-    UserSpec, UserStatus,
+    CHARGED_GROUP_HEADER, HostCharges, POOL_API_PREFIX, Quota, QuotaCharge, QuotaUsage, RemovedUser,
+    SavedUser, SecretDigest, SetUsers, USER_NAME_CHARS_MAX, USER_TEXT_CHARS_MAX, USERS_MAX, User, UserRecord,
+    UserRole, UserSet, UserSpec, UserStatus,
 };
 pub use vm_export::{
     EXPORT_CHUNK_BYTES, EXPORT_RETENTION_HOURS, ExportCaveat, ExportChunk, ExportFile, ExportFormat,

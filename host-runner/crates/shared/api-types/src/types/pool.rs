@@ -8,7 +8,7 @@ use ts_rs::TS;
 use utoipa::ToSchema;
 use uuid::Uuid;
 
-use super::{IngressGateway, PoolToken, Timestamp};
+use super::{ChangedObject, Field, FieldVersions, IngressGateway, MergedByField, PoolToken, Timestamp};
 
 /// Highest host number in a pool. The number is an octet of the addresses that the host assigns.
 pub const HOST_NUMBER_MAX: u32 = 254;
@@ -63,12 +63,10 @@ pub struct ClusterConfig {
 
 /// Automatic rebalancing, power saving and virtual IP of a pool. The agents apply these settings even if the
 /// UI is closed.
-#[derive(
-    Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, ToSchema, TS,
-)]
+#[derive(Debug, Clone, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, ToSchema, TS)]
 #[schema(as = PoolUpkeep)]
 pub struct PoolAutomation {
-    /// Incremented on every change. The higher generation wins a merge.
+    /// Incremented on every change.
     pub generation: u32,
     /// Whether running instances are migrated automatically to balance the load.
     pub balance: bool,
@@ -86,6 +84,66 @@ pub struct PoolAutomation {
     #[ts(as = "Option<bool>", optional)]
     #[schema(required = false)]
     pub fast_failover: bool,
+    /// What hosts need to merge simultaneous changes. Clients leave it as it is.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[ts(skip)]
+    #[schema(value_type = Option<Object>)]
+    pub field_versions: Option<FieldVersions>,
+}
+
+impl MergedByField for PoolAutomation {
+    type Settings = Self;
+
+    fn fields(&self) -> &'static [Field] {
+        const FIELDS: &[Field] = &[
+            Field::REST,
+            Field::at("/balance"),
+            Field::at("/save_power"),
+            Field::at("/address"),
+            Field::at("/fast_failover"),
+        ];
+        FIELDS
+    }
+
+    fn settings(&self) -> Self::Settings {
+        Self {
+            generation: 0,
+            field_versions: None,
+            ..*self
+        }
+    }
+
+    fn set_settings(&mut self, settings: Self::Settings) {
+        *self = Self {
+            generation: self.generation,
+            field_versions: self.field_versions.take(),
+            ..settings
+        };
+    }
+
+    fn subject(&self) -> (ChangedObject, String) {
+        (ChangedObject::PoolSetting, "automation".to_owned())
+    }
+
+    fn whole_version(&self) -> i64 {
+        self.generation.into()
+    }
+
+    fn raise_version(&mut self) {
+        self.generation = self.generation.saturating_add(1);
+    }
+
+    fn rank(&self) -> impl Ord {
+        self
+    }
+
+    fn field_versions(&self) -> Option<&FieldVersions> {
+        self.field_versions.as_ref()
+    }
+
+    fn set_field_versions(&mut self, versions: FieldVersions) {
+        self.field_versions = Some(versions);
+    }
 }
 
 /// Status of the pool's virtual IP on a host.
@@ -191,6 +249,62 @@ pub struct PoolMember {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[ts(optional)]
     pub replaced_at: Option<Timestamp>,
+    /// What hosts need to merge simultaneous changes. Clients leave it as it is.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[ts(skip)]
+    #[schema(value_type = Option<Object>)]
+    pub field_versions: Option<FieldVersions>,
+}
+
+/// What people edit of a [`PoolMember`]. The rest is state, of which the later copy counts.
+#[doc(hidden)]
+#[derive(Debug, Serialize, Deserialize)]
+pub struct MemberSettings {
+    site: Option<String>,
+}
+
+impl MergedByField for PoolMember {
+    type Settings = MemberSettings;
+
+    fn fields(&self) -> &'static [Field] {
+        const FIELDS: &[Field] = &[Field::REST, Field::at("/site")];
+        FIELDS
+    }
+
+    fn settings(&self) -> Self::Settings {
+        MemberSettings {
+            site: self.site.clone(),
+        }
+    }
+
+    fn set_settings(&mut self, settings: Self::Settings) {
+        self.site = settings.site;
+    }
+
+    fn subject(&self) -> (ChangedObject, String) {
+        (ChangedObject::Host, self.name.clone())
+    }
+
+    fn whole_version(&self) -> i64 {
+        self.generation.into()
+    }
+
+    fn raise_version(&mut self) {
+        self.generation = self.generation.saturating_add(1);
+    }
+
+    fn rank(&self) -> impl Ord {
+        // `left` outranks `generation`, so a removed host can return only by joining again, not by updating its own entry.
+        (self.joined_at, self.left, self.generation, self)
+    }
+
+    fn field_versions(&self) -> Option<&FieldVersions> {
+        self.field_versions.as_ref()
+    }
+
+    fn set_field_versions(&mut self, versions: FieldVersions) {
+        self.field_versions = Some(versions);
+    }
 }
 
 /// Wake-on-LAN state of a host that a plan has suspended.

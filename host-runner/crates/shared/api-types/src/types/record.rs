@@ -5,17 +5,62 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use utoipa::{IntoParams, ToSchema};
 
-use super::Timestamp;
+use super::{ChangedObject, Field, FieldVersions, MergedByField, Timestamp};
 
 /// Maximum size of a record's key and value together.
 pub const RECORD_BYTES_MAX: usize = 256 << 10;
+
+/// The records that people edit, by the start of their keys. Any other is a fact that an agent has noted, or belongs to one
+/// client, and its later version replaces it.
+const SETTINGS: &[(&str, &[Field])] = &[
+    (
+        "backup-locks/",
+        &[Field::REST.ranked_by(|lock| lock["days"].as_i64().unwrap_or(0))],
+    ),
+    ("domain/names/", &[Field::REST, Field::permission("/is_public")]),
+    (
+        "domain/settings",
+        &[Field::REST, Field::at("/port"), Field::admitted("/lan_networks")],
+    ),
+    (
+        "image-shares/",
+        &[Field::REST.ranked_by(|share| i64::from(share["is_withheld"] == true))],
+    ),
+    ("labs/classes/", &[Field::REST]),
+    ("labs/files/", &[Field::REST]),
+    ("notifications/heartbeat", &[Field::REST]),
+    ("notifications/mail-server", &[Field::REST, Field::at("/sender")]),
+    (
+        "notifications/targets/",
+        &[Field::REST, Field::at("/min_severity")],
+    ),
+    (
+        "power/schedule",
+        &[Field::REST, Field::at("/wake"), Field::at("/shutdown")],
+    ),
+    ("proxy", &[Field::REST, Field::list("/exceptions")]),
+    ("registries/", &[Field::REST, Field::list("/settings/mirrors")]),
+    ("web-console/proxy", &[Field::REST, Field::admitted("/addresses")]),
+    (
+        "web-console/settings",
+        &[
+            Field::REST,
+            Field::at("/hosts"),
+            Field::at("/port"),
+            Field::permission("/public"),
+            Field::limit("/session_hours"),
+            Field::admitted("/ssh_keys"),
+            Field::at("/oidc"),
+        ],
+    ),
+];
 
 /// One version of a document.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct PoolRecord {
     /// A path such as `shared/templates/ID`.
     pub key: String,
-    /// Of two records with the same key, the one with the higher version wins.
+    /// Every edit raises it. A record without `field_versions` replaces any of a lower version.
     pub version: i64,
     /// The document, or `null` if it has been deleted.
     #[schema(value_type = Object)]
@@ -23,6 +68,52 @@ pub struct PoolRecord {
     /// When every host forgets the record.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub expires_at: Option<Timestamp>,
+    /// What hosts need to merge simultaneous changes. Clients leave it as it is.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schema(value_type = Option<Object>)]
+    pub field_versions: Option<FieldVersions>,
+}
+
+impl MergedByField for PoolRecord {
+    type Settings = Value;
+
+    fn fields(&self) -> &'static [Field] {
+        let found = SETTINGS.iter().find(|(prefix, _)| self.key.starts_with(prefix));
+        found.map_or(&[], |(_, fields)| fields)
+    }
+
+    fn settings(&self) -> Self::Settings {
+        self.value.clone()
+    }
+
+    fn set_settings(&mut self, settings: Self::Settings) {
+        self.value = settings;
+    }
+
+    fn subject(&self) -> (ChangedObject, String) {
+        (ChangedObject::PoolSetting, self.key.clone())
+    }
+
+    fn whole_version(&self) -> i64 {
+        self.version
+    }
+
+    fn raise_version(&mut self) {
+        self.version = self.version.saturating_add(1);
+    }
+
+    fn rank(&self) -> impl Ord {
+        // Among equal versions a deletion wins.
+        (self.version, self.value.is_null(), self.value.to_string())
+    }
+
+    fn field_versions(&self) -> Option<&FieldVersions> {
+        self.field_versions.as_ref()
+    }
+
+    fn set_field_versions(&mut self, versions: FieldVersions) {
+        self.field_versions = Some(versions);
+    }
 }
 
 impl PoolRecord {
@@ -34,15 +125,24 @@ impl PoolRecord {
             version,
             value,
             expires_at: None,
+            field_versions: None,
         }
     }
 
-    /// Returns whether this record replaces `other`. Among equal versions a deletion wins, and otherwise the text
-    /// decides, so that all copies converge.
+    /// Creates the record of a document that does not exist, or was deleted at `version`.
+    pub fn absent(key: &str, version: i64) -> Self {
+        Self {
+            key: key.to_owned(),
+            version,
+            value: Value::Null,
+            expires_at: None,
+            field_versions: None,
+        }
+    }
+
+    /// Returns whether this record is later than `other`.
     pub fn supersedes(&self, other: &Self) -> bool {
-        let rank = |record: &Self| (record.value.is_null(), record.value.to_string());
-        self.version > other.version
-            || (self.version == other.version && self != other && rank(self) > rank(other))
+        self != other && self.rank() > other.rank()
     }
 
     /// Returns the document, unless it is deleted or has another shape.

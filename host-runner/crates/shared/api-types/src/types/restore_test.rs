@@ -7,7 +7,7 @@ use ts_rs::TS;
 use utoipa::ToSchema;
 use uuid::Uuid;
 
-use super::Timestamp;
+use super::{Author, ChangedObject, Field, FieldVersions, MergedByField, Timestamp, merge_copies};
 use crate::{ApiError, Schedule};
 
 /// Maximum time limit for the boot of a restore test, in seconds.
@@ -25,8 +25,53 @@ pub struct RestoreTestSchedule {
     /// Absent if the job's restore tests were disabled.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub schedule: Option<Schedule>,
-    /// Time of the last change. Of two versions, the later one wins. Earlier start times are not caught up.
+    /// Time of the last change. Earlier start times are not caught up.
     pub changed_at: Timestamp,
+    /// What hosts need to merge simultaneous changes. Clients leave it as it is.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schema(value_type = Option<Object>)]
+    pub field_versions: Option<FieldVersions>,
+}
+
+impl MergedByField for RestoreTestSchedule {
+    type Settings = Option<Schedule>;
+
+    fn fields(&self) -> &'static [Field] {
+        const FIELDS: &[Field] = &[Field::REST];
+        FIELDS
+    }
+
+    fn settings(&self) -> Self::Settings {
+        self.schedule.clone()
+    }
+
+    fn set_settings(&mut self, settings: Self::Settings) {
+        self.schedule = settings;
+    }
+
+    fn subject(&self) -> (ChangedObject, String) {
+        (ChangedObject::RestoreTests, self.job.to_string())
+    }
+
+    fn whole_version(&self) -> i64 {
+        self.changed_at.unix_ms()
+    }
+
+    fn raise_version(&mut self) {
+        self.changed_at = self.changed_at.next();
+    }
+
+    fn rank(&self) -> impl Ord {
+        (self.changed_at, serde_json::to_string(&self.schedule).ok())
+    }
+
+    fn field_versions(&self) -> Option<&FieldVersions> {
+        self.field_versions.as_ref()
+    }
+
+    fn set_field_versions(&mut self, versions: FieldVersions) {
+        self.field_versions = Some(versions);
+    }
 }
 
 /// One host's copy of the pool's restore test schedules. Body of `PATCH /v1/restore-test-schedules`.
@@ -43,29 +88,33 @@ impl RestoreTestScheduleSet {
     }
 
     /// Sets or disables the schedule of a job. The change wins over the previous one, even if the clock is behind.
-    pub fn set(&mut self, job: Uuid, schedule: Option<Schedule>, now: Timestamp) {
-        let changed_at = match self.get(job) {
+    pub fn set(&mut self, job: Uuid, schedule: Option<Schedule>, author: Author) {
+        let previous = match self.get(job) {
             Some(previous) if previous.schedule == schedule => return,
-            Some(previous) => now.max(previous.changed_at.next()),
-            None => now,
+            Some(previous) => previous.clone(),
+            None => RestoreTestSchedule {
+                job,
+                schedule: None,
+                changed_at: Timestamp::default(),
+                field_versions: None,
+            },
         };
-        let schedules = vec![RestoreTestSchedule {
-            job,
+
+        let mut entry = RestoreTestSchedule {
             schedule,
-            changed_at,
-        }];
-        self.merge(Self { schedules });
+            changed_at: author.now.max(previous.changed_at.next()),
+            ..previous.clone()
+        };
+        entry.record_edit(&previous, author);
+        self.merge(Self {
+            schedules: vec![entry],
+        });
     }
 
-    /// Merges another copy into this one. The result does not depend on the order of merges.
+    /// Merges another copy into this one.
     pub fn merge(&mut self, other: Self) {
-        self.schedules.extend(other.schedules);
-        self.schedules.sort_by_cached_key(|entry| {
-            // Makes the order total, so that hosts converge after simultaneous edits.
-            let settings = serde_json::to_string(&entry.schedule).unwrap_or_default();
-            (entry.job, Reverse((entry.changed_at, settings)))
-        });
-        self.schedules.dedup_by_key(|entry| entry.job);
+        let copies = self.schedules.drain(..).chain(other.schedules);
+        self.schedules = merge_copies(copies, |entry| entry.job, RestoreTestSchedule::merged);
         self.schedules
             .sort_by_key(|entry| (Reverse(entry.changed_at), entry.job));
         self.schedules.truncate(SCHEDULES_MAX);
@@ -175,7 +224,11 @@ mod tests {
 
     fn edited(mut set: RestoreTestScheduleSet, hours: Option<u32>, unix_ms: i64) -> RestoreTestScheduleSet {
         let now = Timestamp::from_unix_ms(unix_ms).unwrap();
-        set.set(Uuid::nil(), hours.map(Schedule::every_hours), now);
+        set.set(
+            Uuid::nil(),
+            hours.map(Schedule::every_hours),
+            Author::person(Uuid::nil(), now),
+        );
         set
     }
 

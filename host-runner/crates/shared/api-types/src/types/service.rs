@@ -9,7 +9,9 @@ use utoipa::ToSchema;
 use uuid::Uuid;
 
 use super::instance::is_zero;
-use super::{Bounds, InstanceSpec, Role, RoleState, Timestamp};
+use super::{
+    Bounds, ChangedObject, Field, FieldVersions, InstanceSpec, MergedByField, Role, RoleState, Timestamp,
+};
 use crate::ApiError;
 
 /// Maximum number of services per pool.
@@ -247,7 +249,7 @@ pub struct SetService {
 pub struct Service {
     /// Service ID.
     pub id: Uuid,
-    /// Version of the spec. The higher generation wins a merge.
+    /// Version of the spec. Every change raises it.
     pub generation: u32,
     /// Desired configuration.
     pub spec: ServiceSpec,
@@ -271,6 +273,96 @@ pub struct Service {
     #[serde(default, skip_serializing_if = "is_zero")]
     #[schema(required = false)]
     pub members_made: u32,
+    /// What hosts need to merge simultaneous changes. Clients leave it as it is.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schema(value_type = Option<Object>)]
+    pub field_versions: Option<FieldVersions>,
+}
+
+impl MergedByField for Service {
+    type Settings = Self;
+
+    fn fields(&self) -> &'static [Field] {
+        const FIELDS: &[Field] = &[
+            // The member spec changes together with the revisions. A deletion wins over that.
+            Field::REST.ranked_by(|rest| i64::from(rest["ended"] == true)),
+            Field::at("/spec/name"),
+            Field::at("/spec/port"),
+            Field::permission("/spec/public"),
+            Field::at("/spec/check_path"),
+            Field::at("/spec/sticky"),
+            Field::at("/spec/sites"),
+            Field::at("/spec/rent"),
+            Field::at("/spec/scale"),
+            Field::at("/spec/hours"),
+        ];
+        FIELDS
+    }
+
+    fn settings(&self) -> Self::Settings {
+        let mut settings = Self {
+            generation: 0,
+            members_made: 0,
+            field_versions: None,
+            ..self.clone()
+        };
+        // The pool's records keep the certificate.
+        settings.spec.certificate = None;
+        settings
+    }
+
+    fn set_settings(&mut self, settings: Self::Settings) {
+        let certificate = self.spec.certificate.take();
+        *self = Self {
+            generation: self.generation,
+            members_made: self.members_made,
+            field_versions: self.field_versions.take(),
+            ..settings
+        };
+        self.spec.certificate = certificate;
+    }
+
+    fn subject(&self) -> (ChangedObject, String) {
+        (ChangedObject::Service, self.spec.name.clone())
+    }
+
+    fn whole_version(&self) -> i64 {
+        self.generation.into()
+    }
+
+    fn raise_version(&mut self) {
+        self.generation = self.generation.saturating_add(1);
+    }
+
+    fn rank(&self) -> impl Ord {
+        // An older agent gossips a version back without these settings. Ranking them last makes that copy lose, and keeps the
+        // order in which that agent ranks the rest.
+        let mut rest = Self {
+            members_made: 0,
+            field_versions: None,
+            ..self.clone()
+        };
+        let newer_settings = [rest.spec.disposable_volumes.take(), rest.spec.public.take()];
+
+        (
+            self.generation,
+            self.ended,
+            serde_json::to_string(&rest).ok(),
+            newer_settings,
+        )
+    }
+
+    fn field_versions(&self) -> Option<&FieldVersions> {
+        self.field_versions.as_ref()
+    }
+
+    fn set_field_versions(&mut self, versions: FieldVersions) {
+        self.field_versions = Some(versions);
+    }
+
+    fn absorb(&mut self, earlier: &Self) {
+        self.members_made = self.members_made.max(earlier.members_made);
+    }
 }
 
 impl Service {
@@ -285,6 +377,7 @@ impl Service {
             before: None,
             went_back: None,
             members_made: 0,
+            field_versions: None,
         }
     }
 

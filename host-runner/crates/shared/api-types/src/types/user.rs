@@ -3,11 +3,12 @@
 use std::cmp::Reverse;
 
 use serde::{Deserialize, Serialize};
+use serde_json::Value;
 use ts_rs::TS;
 use utoipa::ToSchema;
 use uuid::Uuid;
 
-use super::{Mib, Timestamp};
+use super::{ChangedObject, Field, FieldVersions, MergedByField, Mib, Timestamp, merge_copies};
 use crate::{ApiError, ErrorCode};
 
 /// Maximum number of users that can be created in a pool.
@@ -169,7 +170,7 @@ pub struct User {
     pub group: String,
     /// When the user was created.
     pub created_at: Timestamp,
-    /// When the settings last changed. Of two versions, the later one wins.
+    /// When the settings last changed.
     pub changed_at: Timestamp,
 }
 
@@ -228,6 +229,82 @@ pub struct UserRecord {
     pub user: User,
     /// The user's secret. It is merged apart from the settings, so that no edit revives a replaced secret.
     pub digest: SecretDigest,
+    /// What hosts need to merge simultaneous changes. Clients leave it as it is.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schema(value_type = Option<Object>)]
+    pub field_versions: Option<FieldVersions>,
+}
+
+impl MergedByField for UserRecord {
+    type Settings = UserSpec;
+
+    fn fields(&self) -> &'static [Field] {
+        const FIELDS: &[Field] = &[
+            Field::REST,
+            Field::at("/display_name"),
+            Field::at("/class"),
+            Field::at("/role").ranked_by(role_strictness),
+            Field::at("/ends_at").ranked_by(end_strictness),
+            Field::limit("/quota/instances"),
+            Field::limit("/quota/vcpus"),
+            Field::limit("/quota/memory_mib"),
+            Field::limit("/quota/disk_mib"),
+            Field::limit("/quota/snapshots"),
+        ];
+        FIELDS
+    }
+
+    fn settings(&self) -> Self::Settings {
+        self.user.spec.clone()
+    }
+
+    fn set_settings(&mut self, settings: Self::Settings) {
+        self.user.spec = settings;
+    }
+
+    fn subject(&self) -> (ChangedObject, String) {
+        (ChangedObject::User, self.user.spec.name.clone())
+    }
+
+    fn whole_version(&self) -> i64 {
+        self.user.changed_at.unix_ms()
+    }
+
+    fn raise_version(&mut self) {
+        self.user.changed_at = self.user.changed_at.next();
+    }
+
+    fn rank(&self) -> impl Ord {
+        (self.user.changed_at, serde_json::to_string(&self.user).ok())
+    }
+
+    fn field_versions(&self) -> Option<&FieldVersions> {
+        self.field_versions.as_ref()
+    }
+
+    fn set_field_versions(&mut self, versions: FieldVersions) {
+        self.field_versions = Some(versions);
+    }
+
+    fn absorb(&mut self, earlier: &Self) {
+        if earlier.digest > self.digest {
+            self.digest.clone_from(&earlier.digest);
+        }
+    }
+}
+
+fn role_strictness(role: &Value) -> i64 {
+    match UserRole::deserialize(role) {
+        Ok(UserRole::Admin) => 0,
+        Ok(UserRole::Operator) => 1,
+        Ok(UserRole::Owner) => 2,
+        Ok(UserRole::Viewer) => 3,
+        Ok(UserRole::Unknown) | Err(_) => 4,
+    }
+}
+
+fn end_strictness(ends_at: &Value) -> i64 {
+    Timestamp::deserialize(ends_at).map_or(i64::MIN, |end| -end.unix_ms())
 }
 
 #[doc(hidden)]
@@ -272,32 +349,20 @@ pub struct UserSet {
 }
 
 impl UserSet {
-    /// Merges another copy into this one. The result does not depend on the order of merges, and a removal wins
-    /// over every edit.
+    /// Merges another copy into this one. A removal wins over every edit.
     pub fn merge(&mut self, other: Self) {
         self.removed.extend(other.removed);
         self.removed
             .sort_by_key(|removed| (removed.id, removed.removed_at));
         self.removed.dedup_by_key(|removed| removed.id);
 
-        self.users.extend(other.users);
+        let copies = self.users.drain(..).chain(other.users);
+        self.users = merge_copies(copies, |record| record.user.id, UserRecord::merged);
         self.users.retain(|record| {
             let position = self
                 .removed
                 .binary_search_by_key(&record.user.id, |removed| removed.id);
             position.is_err()
-        });
-        // The text makes the order total, so that hosts converge after simultaneous edits.
-        self.users.sort_by_cached_key(|UserRecord { user, .. }| {
-            let text = serde_json::to_string(user).unwrap_or_default();
-            (user.id, Reverse((user.changed_at, text)))
-        });
-        self.users.dedup_by(|loser, winner| {
-            let is_same_user = loser.user.id == winner.user.id;
-            if is_same_user && loser.digest > winner.digest {
-                winner.digest.clone_from(&loser.digest);
-            }
-            is_same_user
         });
 
         self.removed
@@ -322,6 +387,10 @@ pub struct QuotaCharge {
     /// IDs of the snapshots that count.
     pub snapshots: Vec<Uuid>,
 }
+
+/// Names the only group whose [`HostCharges`] the caller needs. It is a header because release 0.4.0 refuses an unknown
+/// query parameter, so the response may have other groups too.
+pub const CHARGED_GROUP_HEADER: &str = "millpond-charged-group";
 
 /// What one host contributes to the usage of all users.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
@@ -353,7 +422,11 @@ mod tests {
             sha256: issued_ms.to_string(),
         };
         UserSet {
-            users: vec![UserRecord { user, digest }],
+            users: vec![UserRecord {
+                user,
+                digest,
+                field_versions: None,
+            }],
             removed: Vec::new(),
         }
     }

@@ -7,6 +7,7 @@ use bytes::Bytes;
 use hyper::Method;
 use hyper::header::{CONTENT_TYPE, HeaderName, HeaderValue};
 use serde::Serialize;
+use serde_json::Value;
 
 use super::{ClientError, invalid_response};
 use crate::edit;
@@ -68,10 +69,32 @@ impl ApiCall {
         Ok(self)
     }
 
+    /// Changes the JSON body.
+    pub fn rewrite(&mut self, change: impl FnOnce(&mut Value)) -> Result<(), ClientError> {
+        let body = serde_json::from_slice(&self.body);
+        let mut body = body.map_err(|err| invalid_response(self.operation, &err))?;
+
+        change(&mut body);
+        self.body = body.to_string().into();
+        Ok(())
+    }
+
     pub fn with_bytes(mut self, body: Bytes) -> Self {
         (self.headers).push((CONTENT_TYPE, HeaderValue::from_static("application/octet-stream")));
         self.body = body;
         self
+    }
+}
+
+/// Removes the members of this name, at any depth.
+pub(super) fn omit_member(json: &mut Value, name: &str) {
+    match json {
+        Value::Object(members) => {
+            members.remove(name);
+            members.values_mut().for_each(|member| omit_member(member, name));
+        }
+        Value::Array(items) => items.iter_mut().for_each(|item| omit_member(item, name)),
+        _ => {}
     }
 }
 

@@ -1,12 +1,17 @@
 //! Per-request context.
 
+use std::sync::Arc;
+
 use uuid::Uuid;
+
+use crate::edit::Baseline;
 
 /// Carries the request id that correlates a user action with the agent's log lines.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct RequestContext {
     request_id: String,
     on_behalf_of: Option<String>,
+    baseline: Option<Arc<Baseline>>,
 }
 
 impl RequestContext {
@@ -22,6 +27,7 @@ impl RequestContext {
             Self {
                 request_id,
                 on_behalf_of: None,
+                baseline: None,
             }
         } else {
             Self::generate()
@@ -33,6 +39,7 @@ impl RequestContext {
         Self {
             request_id: Uuid::now_v7().to_string(),
             on_behalf_of: None,
+            baseline: None,
         }
     }
 
@@ -56,6 +63,20 @@ impl RequestContext {
             on_behalf_of: login.map(|login| login.chars().filter(is_printable).collect()),
             ..self
         }
+    }
+
+    /// Makes an edit omit the settings that are still as in `baseline`. Only for an agent of
+    /// [`V0_5`](crate::ApiRevision::V0_5) or later, because an older one would reset them.
+    #[must_use]
+    pub fn with_baseline(self, baseline: Baseline) -> Self {
+        Self {
+            baseline: Some(Arc::new(baseline)),
+            ..self
+        }
+    }
+
+    pub(crate) fn baseline(&self) -> Option<&Baseline> {
+        self.baseline.as_deref()
     }
 
     /// Returns whether the client acts for this user of the pool.

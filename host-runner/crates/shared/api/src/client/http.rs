@@ -23,11 +23,12 @@ use tokio_util::task::AbortOnDropHandle;
 use uuid::Uuid;
 
 use super::TransportError;
-use super::call::ApiCall;
+use super::call::{ApiCall, omit_member};
 use super::error_text::sanitize;
 use super::{BoxedStream, BrokenConnection, ClientError, Connector, RequestContext};
 use crate::{
-    ApiError, CONTRACT, CONTRACT_HEADER, ErrorCode, HOSTS_PREFIX, POOL_API_PREFIX, REQUEST_ID_HEADER,
+    ApiError, CONTRACT, CONTRACT_HEADER, ErrorCode, FieldVersions, HOSTS_PREFIX, POOL_API_PREFIX,
+    REQUEST_ID_HEADER,
 };
 
 /// Further calls are queued. Event streams and consoles do not count towards this limit.
@@ -128,7 +129,28 @@ impl HttpTransport {
     }
 
     /// Performs a call and returns the response body. An error status becomes an error.
-    pub(super) async fn call(&self, context: &RequestContext, call: ApiCall) -> Result<Bytes, ClientError> {
+    pub(super) async fn call(
+        &self,
+        context: &RequestContext,
+        mut call: ApiCall,
+    ) -> Result<Bytes, ClientError> {
+        if let Some(baseline) = context.baseline().filter(|_| call.is_edit) {
+            call.rewrite(|body| baseline.omit_from(body))?;
+        }
+
+        match self.call_once(context, &call).await {
+            // The previous release merges entries as a whole, and refuses what it does not know.
+            Err(ClientError::Refused { error, .. })
+                if error.details.get("field") == Some(&FieldVersions::MEMBER.into()) =>
+            {
+                call.rewrite(|body| omit_member(body, FieldVersions::MEMBER))?;
+                self.call_once(context, &call).await
+            }
+            outcome => outcome,
+        }
+    }
+
+    async fn call_once(&self, context: &RequestContext, call: &ApiCall) -> Result<Bytes, ClientError> {
         let (operation, timeout) = (call.operation, call.timeout);
         with_timeout(operation, timeout, async {
             let _permit = self
@@ -137,7 +159,7 @@ impl HttpTransport {
                 .await
                 .map_err(|_| shutdown_error(operation))?;
             let limit_bytes = call.response_bytes_max;
-            let (response, connection) = self.send(context, &call, true).await?;
+            let (response, connection) = self.send(context, call, true).await?;
             if !response.status().is_success() {
                 let error = error_from_response(operation, response).await;
                 self.release(connection);

@@ -49,6 +49,15 @@ macro_rules! tables { ($expand:ident) => {
             responses: 204 "The host has no notice";
         }
 
+        /// Dismisses the pool's reports of confirmed changes that simultaneous ones have overruled. Idempotent.
+        ///
+        /// The settings stay as they are. Each host lists the changes that it had confirmed as a problem.
+        DISMISS_OVERRULED_CHANGES: DELETE "/v1/overruled-changes" () -> () {
+            client: dismiss_overruled_changes "dismiss the overruled changes" desktop;
+            with: audit(AuditAction::HostChange);
+            responses: 204 "The changes are dismissed";
+        }
+
         /// Replaces the host's settings for page sharing and thin provisioning.
         SET_OVERCOMMIT: PUT "/v1/overcommit" () body(&Overcommit) -> HostInfo {
             client: set_overcommit "change page sharing or thin provisioning" desktop;
@@ -108,6 +117,13 @@ macro_rules! tables { ($expand:ident) => {
         /// Returns a page of the host's audit log, newest entries first.
         GET_AUDIT_PAGE: GET "/v1/audit" () -> AuditPage {
             with: id("page"), parameters::<AuditQuery>(), large();
+            responses: 200;
+        }
+
+        /// Returns a page of another host's audit log, from the most recent copy that a reachable host keeps. That host may
+        /// be down, or have been removed. The page is empty if there is no copy.
+        GET_AUDIT_COPY_PAGE: GET "/v1/audit-copies/{id}" (id: Uuid = "Host ID") -> AuditPage {
+            with: id("copy_page"), parameters::<AuditQuery>(), large();
             responses: 200;
         }
 
@@ -422,7 +438,7 @@ macro_rules! tables { ($expand:ident) => {
         ///
         /// Every host on the cluster network has the whole register. It lists the 1,000 latest deletions.
         LIST_REGISTERED_INSTANCES: GET "/v1/instance-register" () -> [RegisteredInstance] {
-            client: registered_instances "read the instance register";
+            client: registered_instances "read the instance register" desktop;
             responses: 200;
         }
 
@@ -634,7 +650,7 @@ macro_rules! tables { ($expand:ident) => {
         /// A group whose rules were removed is listed with none.
         LIST_GROUP_FIREWALLS: GET "/v1/firewall-groups" () -> [GroupFirewall] {
             client: group_firewalls "list the groups' firewalls";
-            with: peers(), id("group_firewalls");
+            with: peers(), id("group_firewalls"), large();
             responses: 200;
         }
 
@@ -651,7 +667,7 @@ macro_rules! tables { ($expand:ident) => {
 
         /// Merges another host's version of a group's firewall rules.
         ///
-        /// Hosts on the cluster network do this among themselves. The later version wins. Idempotent.
+        /// Hosts on the cluster network do this among themselves. Idempotent.
         MERGE_GROUP_FIREWALL: PATCH "/v1/firewall-groups" () body(&GroupFirewall) -> () {
             client: merge_group_firewall "send a group's firewall";
             with: audit(AuditAction::FirewallMerge), peers();
@@ -832,7 +848,7 @@ macro_rules! tables { ($expand:ident) => {
         /// Removes the pool's settings for a container registry.
         REMOVE_REGISTRY: DELETE "/v1/registries/{name}" (name: &str = "Host name and optional port") -> () {
             client: remove_registry "remove a registry's settings";
-            with: audit(AuditAction::RegistryChange);
+            with: audit(AuditAction::RegistryRemove);
             responses: 204 "The host has no settings for the registry";
         }
 
@@ -1440,7 +1456,7 @@ macro_rules! tables { ($expand:ident) => {
 
         /// Merges another host's copy of the users into this one.
         ///
-        /// Hosts on the cluster network do this among themselves. The later settings and the later secret win, a removal
+        /// Hosts on the cluster network do this among themselves. Settings merge by field, the later secret wins, a removal
         /// wins over both, and invalid users are ignored. Idempotent.
         MERGE_USERS: PATCH "/v1/user-set" () body(&UserSet) -> () {
             client: merge_users "merge users";
@@ -1580,7 +1596,7 @@ macro_rules! tables { ($expand:ident) => {
             body(&SetCertificate) -> () {
             client: set_certificate "set a certificate" desktop;
             with: edit(), audit(AuditAction::CertificateSet);
-            responses: 204 "The certificate or the order is stored", 400 "A setting is invalid";
+            responses: 204 "The certificate or the order is stored", 400 "A setting is invalid, or browsers would reject the certificate";
         }
 
         /// Checks a certificate as an upload would, without storing it, and says why browsers would not accept it.
@@ -1604,7 +1620,7 @@ macro_rules! tables { ($expand:ident) => {
             responses: 200;
         }
 
-        /// Merges pool records into the copies of all hosts. For each key, the higher version wins. Idempotent.
+        /// Merges pool records into the copies of all hosts. Idempotent.
         MERGE_RECORDS: PATCH "/v1/records" () body(&RecordSet) -> () {
             client: merge_records "store pool records";
             with: peers();
@@ -2045,7 +2061,7 @@ macro_rules! tables { ($expand:ident) => {
 
         /// Merges another host's copy of the backup jobs into this one.
         ///
-        /// Hosts on the cluster network do this among themselves. The later version of a job wins, a deletion wins over
+        /// Hosts on the cluster network do this among themselves. Jobs merge by field, a deletion wins over
         /// every version, and invalid jobs are ignored. Idempotent.
         MERGE_BACKUP_JOBS: PATCH "/v1/backup-jobs" () body(&BackupJobSet) -> BackupStatus {
             client: merge_backup_jobs "merge backup jobs";
@@ -2281,7 +2297,7 @@ macro_rules! tables { ($expand:ident) => {
 
         /// Merges another host's copy of the restore test schedules into this one.
         ///
-        /// The later version of a schedule wins, and invalid ones are ignored. Idempotent.
+        /// Invalid ones are ignored. Idempotent.
         MERGE_RESTORE_TEST_SCHEDULES: PATCH "/v1/restore-test-schedules"
             () body(&RestoreTestScheduleSet) -> RestoreTestScheduleSet {
             client: merge_restore_test_schedules "merge restore test schedules";
@@ -2432,6 +2448,12 @@ macro_rules! tables { ($expand:ident) => {
             with: timeout(LONG_POLL_TIMEOUT);
         }
 
+        /// Returns how the host's announcement differs from a revision, or `null` if it no longer has that one.
+        GET_ANNOUNCEMENT_CHANGES: GET "/v1/neighbours/changes/{known}" (known: &str) -> (Option<AnnouncementChanges>) {
+            client: announcement_changes "get the changes of the peer announcement";
+            with: large();
+        }
+
         /// Returns the recorded deletions, unless the caller already has their revision.
         GET_TOMBSTONES: GET "/v1/tombstones" () -> TombstoneSet {
             with: parameters::<PeerAnnouncementQuery>(), large();
@@ -2463,6 +2485,16 @@ macro_rules! tables { ($expand:ident) => {
             client: send_history "send an instance's history";
         }
 
+        /// Returns a page of a peer's own copy of a host's audit log.
+        GET_KEPT_AUDIT_PAGE: GET "/v1/kept-audit/{id}" (id: Uuid) -> AuditPage {
+            with: parameters::<AuditQuery>(), large();
+        }
+
+        /// Appends entries, oldest first, to a peer's copy of the caller's audit log.
+        APPEND_KEPT_AUDIT: POST "/v1/kept-audit" () body(&[AuditEntry]) -> () {
+            client: append_kept_audit "copy the audit log";
+        }
+
         /// Reserves an instance name for a request to the pool API, or releases it.
         CLAIM_NAME: POST "/v1/name-claims" () body(&NameClaim) -> () {
             client: claim_name "claim a name";
@@ -2471,7 +2503,6 @@ macro_rules! tables { ($expand:ident) => {
 
         /// Returns what this host contributes to the users' usage.
         GET_QUOTA_CHARGES: GET "/v1/quota-charges" () -> HostCharges {
-            client: quota_charges "read quota charges";
             with: large();
         }
 
@@ -2651,7 +2682,7 @@ macro_rules! tables { ($expand:ident) => {
             responses: 200;
         }
 
-        /// Lists the instances of all reachable hosts, oldest first.
+        /// Lists the instances of all hosts, oldest first. Those of a host that does not respond have the state `unreachable`.
         LIST_POOL_INSTANCES: GET "/v1/instances" () -> [PooledInstance] {
             client: pool_instances "list instances";
             with: roles(EVERYONE), id("instances"), parameters::<InstanceFilter>();

@@ -72,6 +72,7 @@ impl Deletable for GroupFirewall {
 
     fn mark_deleted(&mut self, version: u64) {
         self.firewall = Firewall::default();
+        self.field_versions = None;
         self.changed_at = to_timestamp(version).max(self.changed_at.next());
     }
 }
@@ -87,10 +88,10 @@ impl Deletable for PoolRecord {
     }
 
     fn mark_deleted(&mut self, version: u64) {
-        (self.version, self.value) = (
-            i64::try_from(version).unwrap_or(i64::MAX),
-            serde_json::Value::Null,
-        );
+        *self = Self {
+            expires_at: self.expires_at,
+            ..Self::absent(&self.key, i64::try_from(version).unwrap_or(i64::MAX))
+        };
     }
 }
 

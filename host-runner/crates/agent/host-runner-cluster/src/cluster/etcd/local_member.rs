@@ -124,7 +124,10 @@ impl ClusterStore {
                 credentials: &credentials,
                 number: member.number,
                 trusted_certificates: pool.active_members().filter_map(decode_certificate).collect(),
-                elects_quickly: pool.upkeep.is_some_and(|settings| settings.fast_failover),
+                elects_quickly: pool
+                    .upkeep
+                    .as_ref()
+                    .is_some_and(|settings| settings.fast_failover),
             };
             let (store, pool, client, history) = (self, &pool, &*client, &mut *history);
             let pass = LocalMember {

@@ -90,6 +90,7 @@ impl PoolImages {
                 settings: Some(registry)
             }),
             expires_at: None,
+            field_versions: None,
         };
         self.mesh
             .publish(unshared.await??.into_iter().map(inherit).collect())
@@ -139,6 +140,7 @@ mod tests {
             version,
             value: json!(RegistryRecord { settings }),
             expires_at: None,
+            field_versions: None,
         }
     }
 

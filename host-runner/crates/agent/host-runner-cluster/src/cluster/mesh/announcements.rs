@@ -2,15 +2,17 @@
 //! the address reservations.
 //!
 //! A host watches each peer's digest, and fetches the announcement only if that shows something new. The announcement
-//! grows with the pool and the digest does not, which matters because every pair of hosts exchanges it.
+//! grows with the pool and the digest does not, which matters because every pair of hosts exchanges it. While
+//! changes follow each other, as when a class starts, only the difference from the previous announcement is fetched.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
 use api::client::{Backoff, Client, ClientError, RequestContext};
 use api::{
-    AnnouncementDigest, ApiError, ClusterConfig, ErrorCode, PeerAnnouncement, RemoteInstance, Timestamp,
+    AnnouncementChanges, AnnouncementDigest, ApiError, ClusterConfig, ErrorCode, PeerAnnouncement,
+    RemoteInstance, Timestamp,
 };
 use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
@@ -27,8 +29,12 @@ use crate::sys::clock::now;
 
 /// Longest time that a peer's request waits for a change.
 const LONG_POLL_TIMEOUT: Duration = Duration::from_secs(20);
+/// Time limit for a peer to send its services, while a request waits.
+const SERVICES_TIMEOUT: Duration = Duration::from_secs(2);
 /// Changes within this interval are combined into one announcement.
 const ANNOUNCEMENT_DEBOUNCE: Duration = Duration::from_millis(300);
+/// How many announcements a peer may have skipped, and still get only the difference.
+const RECENT_ANNOUNCEMENTS_MAX: usize = 16;
 /// Joins the two halves of a revision: the digest of what belongs to the host, and that of its copy of the pool's state.
 const REVISION_SEPARATOR: char = '-';
 
@@ -41,6 +47,8 @@ pub(super) struct Announcements {
     /// `None` until this host has joined.
     pub(super) own: watch::Sender<Option<PeerAnnouncement>>,
     own_digest: watch::Sender<AnnouncementDigest>,
+    /// The latest of its own, oldest first.
+    recent: Mutex<VecDeque<PeerAnnouncement>>,
     peers: Mutex<BTreeMap<Uuid, LastResponse>>,
     /// The revision of the announcement that was merged last, whichever peer sent it.
     last_merged: Mutex<String>,
@@ -60,6 +68,36 @@ struct Follower {
     fetched: Option<String>,
     /// The last digest on the current connection.
     seen: AnnouncementDigest,
+    /// The last announcement, until the peer has been quiet for one long poll.
+    latest: Option<PeerAnnouncement>,
+}
+
+impl Follower {
+    async fn fetch(
+        &mut self,
+        client: &Client,
+        context: &RequestContext,
+    ) -> Result<PeerAnnouncement, ClientError> {
+        let announcement = match self.fetch_changes(client, context).await {
+            Some(announcement) => announcement,
+            None => client.peer_announcement(context, self.fetched.as_deref()).await?,
+        };
+        Ok(self.latest.insert(announcement).clone())
+    }
+
+    /// Returns `None` unless the peer tells what has changed. The request for the whole announcement then waits for a
+    /// change, or reports why the peer does not answer.
+    async fn fetch_changes(&self, client: &Client, context: &RequestContext) -> Option<PeerAnnouncement> {
+        let earlier = self.latest.as_ref()?;
+        let changes = client
+            .announcement_changes(context, &earlier.revision)
+            .await
+            .ok()??;
+
+        changes
+            .apply(earlier)
+            .filter(|later| later.revision != earlier.revision)
+    }
 }
 
 fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
@@ -127,6 +165,14 @@ impl ClusterNetwork {
         updates.borrow().clone()
     }
 
+    /// Returns how this host's announcement differs from the revision `known`, if that is a recent one.
+    pub fn announcement_changes(&self, known: &str) -> Option<AnnouncementChanges> {
+        let recent = lock(&self.announcements.recent);
+        let earlier = recent.iter().find(|earlier| earlier.revision == known)?;
+
+        Some(AnnouncementChanges::between(earlier, recent.back()?.clone()))
+    }
+
     /// Tells the peers the digest of this host's quota charges.
     pub fn announce_charges(&self, charges: String) {
         let replace = |digest: &mut AnnouncementDigest| {
@@ -181,6 +227,13 @@ impl ClusterNetwork {
         if self.announcements.own_digest.borrow().revision == revision {
             return;
         }
+
+        let mut recent = lock(&self.announcements.recent);
+        if recent.len() == RECENT_ANNOUNCEMENTS_MAX {
+            recent.pop_front();
+        }
+        recent.push_back(current.clone());
+        drop(recent);
 
         // The announcement comes first, because a peer that sees the digest fetches it.
         self.announcements.own.send_replace(Some(current));
@@ -274,6 +327,9 @@ impl ClusterNetwork {
                 Ok(digest) => {
                     self.record_response(host, &digest.charges);
                     let is_wanted = self.wants_announcement(&digest.revision, follower);
+                    if follower.seen == digest {
+                        follower.latest = None;
+                    }
                     follower.seen = digest;
                     if !is_wanted {
                         return Ok(());
@@ -285,9 +341,7 @@ impl ClusterNetwork {
             }
         }
 
-        let announcement = client
-            .peer_announcement(&context, follower.fetched.as_deref())
-            .await?;
+        let announcement = follower.fetch(client, &context).await?;
         self.record_response(host, &follower.seen.charges);
         follower.seen.revision.clone_from(&announcement.revision);
 
@@ -311,6 +365,18 @@ impl ClusterNetwork {
         } else {
             has_news(offered, fetched, &[&own, &last_merged])
         }
+    }
+
+    /// Merges the services of the peers that answer at once, without waiting for their announcements.
+    pub async fn fetch_services(&self) {
+        let fetch = |client: Client, context| async move {
+            let services = client.peer_announcement(&context, None).await?.services;
+            if let Err(error) = self.services.merge_gossip(services) {
+                tracing::warn!(%error, "cannot persist the services of a peer");
+            }
+            Ok(())
+        };
+        self.announce(SERVICES_TIMEOUT, fetch).await;
     }
 
     fn record_response(&self, host: Uuid, charges: &str) {

@@ -27,7 +27,7 @@ impl ClusterNetwork {
         let declared = domain.map(|domain| domain.lan_networks).unwrap_or_default();
 
         let pool = self.host_info.cluster_config().ok();
-        let virtual_ip = pool.and_then(|pool| pool.upkeep?.address);
+        let virtual_ip = pool.and_then(|pool| pool.upkeep.as_ref()?.address);
 
         find_lan(&declared, virtual_ip, &own_addresses())
     }

@@ -22,6 +22,7 @@ mod ingress;
 mod isolated_networks;
 mod keys;
 mod lan;
+mod overruled;
 mod peer_api;
 mod peers;
 mod record_gossip;
@@ -153,7 +154,7 @@ impl ClusterNetwork {
             network: Arc::clone(network),
             services: Arc::clone(services),
             instance_register: InstanceRegister::open(&paths.state_dir, host_info.tombstones()),
-            records: RecordStore::open(&paths.state_dir, host_info.tombstones()),
+            records: RecordStore::open(&paths.state_dir, host_info.tombstones(), host_info.current().id),
             group_firewalls: GroupFirewalls::open(&paths.state_dir, network, host_info.tombstones())?,
             is_enabled: false,
             announced: Mutex::new(announced),
@@ -513,7 +514,9 @@ impl MeshReconciler {
         (self.cluster_network.network).retain_peer_storage_servers(|host| pool.member(host).is_some());
         let local_addrs = local_addresses();
         let host_addresses = remote_host_addresses(&pool, host_info.id, &local_addrs);
+        let domain = PoolDomain::read(&self.cluster_network.records);
         let topology = ClusterTopology {
+            published_ports: domain.iter().flat_map(PoolDomain::instance_ports).collect(),
             host_prefixes6: ipv6_prefixes(&host_addresses),
             host_addresses: host_addresses.iter().copied().filter_map(as_ipv4).collect(),
             lan: self.cluster_network.lan(),
@@ -552,7 +555,6 @@ impl MeshReconciler {
         self.cluster_network.reconcile_addresses(&pool).await;
         let remote_instances = self.cluster_network.remote_instances_by_host();
         let removed = removed_hosts(&pool, host_info.id);
-        let domain = PoolDomain::read(&self.cluster_network.records);
         self.mesh = Some(mesh);
         // Load the firewall before the interface can receive traffic.
         let topology = ClusterTopology {
@@ -560,11 +562,7 @@ impl MeshReconciler {
             remote_instances: remote_instances.values().flatten().cloned().collect(),
             removed_hosts: removed.iter().map(|host| host.address).collect(),
             ingress_routes: self.cluster_network.ingress_routes(&pool, domain.as_ref()),
-            published_ports: domain
-                .as_ref()
-                .map(PoolDomain::instance_ports)
-                .unwrap_or_default(),
-            virtual_ip: pool.upkeep.and_then(|settings| settings.address),
+            virtual_ip: pool.upkeep.as_ref().and_then(|settings| settings.address),
             isolated_networks: self.cluster_network.peer_networks.hosts_by_network(&pool),
             ..topology
         };

@@ -1,6 +1,6 @@
 //! State of which every host keeps a copy, and which the hosts merge by gossip. It needs no leader and no quorum.
 //!
-//! A [`ReplicatedState`] has the merge rule, and [`Replicated`] stores it. The store joins the
+//! A [`ReplicatedState`] merges its entries [by field](api::MergedByField), and [`Replicated`] stores it. The store joins the
 //! [gossip](super::mesh::gossip) to fetch the other hosts' copies, and the desktop app relays them to hosts outside the
 //! cluster network.
 
@@ -12,7 +12,7 @@ use std::ops::Deref;
 use std::path::Path;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use api::ApiError;
+use api::{ApiError, OverruledChange};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use uuid::Uuid;
@@ -38,12 +38,20 @@ pub trait ReplicatedState: Clone + Default + PartialEq + Serialize + Deserialize
 
     fn shared(&self) -> Self::Shared;
 
-    /// Merges another copy. The result must not depend on the order of merges. A deletion that there is no room
+    /// Merges another copy. Hosts that go on doing so must end with the same. A deletion that there is no room
     /// to list goes to `tombstones`, here or in [`settle`](Self::settle).
     fn merge(&mut self, incoming: Self::Shared, tombstones: &Tombstones) -> Result<(), FileError>;
 
     /// Completes every change, by applying the recorded deletions.
     fn settle(&mut self, before: &Self, tombstones: &Tombstones) -> Result<(), FileError>;
+
+    /// Lists the confirmed changes that simultaneous ones have overruled. Only state that people edit has any.
+    fn overruled_changes(&self) -> Vec<OverruledChange> {
+        Vec::new()
+    }
+
+    /// Forgets the [overruled changes](Self::overruled_changes).
+    fn dismiss_overruled(&mut self) {}
 
     /// Records the host's current pool, and discards what must not spread from the one that it has left.
     fn follow_pool(&mut self, _pool: Uuid, _is_alone: bool) {}
@@ -151,6 +159,17 @@ impl<T: ReplicatedState> Replicated<T> {
     pub fn follow_pool(&self, pool: Uuid, is_alone: bool) -> Result<bool, FileError> {
         self.update(|state| {
             state.follow_pool(pool, is_alone);
+            Ok(())
+        })
+    }
+
+    pub fn overruled_changes(&self) -> Vec<OverruledChange> {
+        self.state().overruled_changes()
+    }
+
+    pub fn dismiss_overruled(&self) -> Result<(), ApiError> {
+        self.edit(|state| {
+            state.dismiss_overruled();
             Ok(())
         })
     }

@@ -39,10 +39,8 @@ pub enum ServiceError {
     /// A role of a stack is invalid.
     #[error("invalid role {role}: {rule}")]
     InvalidRole { role: String, rule: &'static str },
-    /// The name of a stack, or of one of its services, is in use.
-    #[error(
-        "the name {name} is already used by a service or an instance group; choose another name for the stack"
-    )]
+    /// The name of a service or a stack is in use.
+    #[error("the name {name} is already used by a service or an instance group; choose another name")]
     NameTaken { name: String },
     #[error(
         "cannot deploy a stack: instances on this host have no addresses of their own, so its members could not reach each other"

@@ -6,11 +6,10 @@
 mod error;
 mod validation;
 
-use std::collections::BTreeMap;
 use std::path::Path;
 use std::sync::Arc;
 
-use api::{SERVICES_MAX, Service};
+use api::{ApiError, Author, MergedByField as _, OverruledChange, SERVICES_MAX, Service, merge_copies};
 use serde::{Deserialize, Serialize};
 use tokio::sync::watch;
 use uuid::Uuid;
@@ -44,24 +43,25 @@ impl ReplicatedState for StoredServices {
         self.services.clone()
     }
 
-    /// Of two versions, the one with the higher [`merge_rank`] wins.
     fn merge(&mut self, incoming: Self::Shared, _: &Tombstones) -> Result<(), FileError> {
-        let mut merged: BTreeMap<Uuid, Service> = BTreeMap::new();
-        for mut service in self.services.drain(..).chain(incoming) {
-            if let Some(existing) = merged.get_mut(&service.id) {
-                // `members_made` never decreases, whichever version wins.
-                existing.members_made = existing.members_made.max(service.members_made);
-                service.members_made = existing.members_made;
-            }
-            let is_newer = merged
-                .get(&service.id)
-                .is_none_or(|existing| merge_rank(existing) < merge_rank(&service));
-            if is_newer {
-                merged.insert(service.id, service);
-            }
-        }
-        self.services = merged.into_values().collect();
+        let merge = |known: Service, other| known.merged_if(other, |merged| validate_service(merged).is_ok());
+        self.services = merge_copies(
+            self.services.drain(..).chain(incoming),
+            |service| service.id,
+            merge,
+        );
         Ok(())
+    }
+
+    fn overruled_changes(&self) -> Vec<OverruledChange> {
+        self.services
+            .iter()
+            .flat_map(Service::overruled_changes)
+            .collect()
+    }
+
+    fn dismiss_overruled(&mut self) {
+        self.services.iter_mut().for_each(Service::dismiss_overruled);
     }
 
     fn settle(&mut self, before: &Self, tombstones: &Tombstones) -> Result<(), FileError> {
@@ -115,7 +115,7 @@ impl ServiceRegistry {
     /// Stores this version of a service without its certificate, which the pool's records have taken over.
     ///
     /// The generation stays, so that this cannot undo an edit on another host. The shorter version still wins, also on
-    /// a 0.4.0 agent, because of its [`merge_rank`].
+    /// a 0.4.0 agent, because of its [rank](api::MergedByField::rank).
     pub fn remove_certificate(&self, mut service: Service) -> Result<(), FileError> {
         service.spec.certificate = None;
         self.merge(vec![service]).map(drop)
@@ -144,6 +144,14 @@ impl ServiceRegistry {
         Ok(())
     }
 
+    pub fn overruled_changes(&self) -> Vec<OverruledChange> {
+        self.store.overruled_changes()
+    }
+
+    pub fn dismiss_overruled(&self) -> Result<(), ApiError> {
+        self.store.dismiss_overruled()
+    }
+
     /// Returns a receiver that is notified of every change.
     pub fn subscribe(&self) -> watch::Receiver<()> {
         self.changed.subscribe()
@@ -151,21 +159,11 @@ impl ServiceRegistry {
 }
 
 /// Returns the entry that deletes a service.
-pub fn tombstone(mut current: Service) -> Service {
-    current.mark_deleted(current.version() + 1);
-    current
-}
-
-/// Orders the versions of a service. The order is total, so that hosts converge even if two clients change a
-/// service concurrently.
-fn merge_rank(service: &Service) -> (u32, bool, String, [Option<bool>; 2]) {
-    // An older agent gossips a version back without these settings. Ranking them last makes that copy lose, and keeps the
-    // order in which that agent ranks the rest.
-    let mut rest = service.clone();
-    let newer_settings = [rest.spec.disposable_volumes.take(), rest.spec.public.take()];
-
-    let json = serde_json::to_string(&rest).unwrap_or_default();
-    (service.generation, service.ended, json, newer_settings)
+pub fn tombstone(current: &Service, author: Author) -> Service {
+    let mut deleted = current.clone();
+    deleted.mark_deleted(current.version() + 1);
+    deleted.record_edit(current, author);
+    deleted
 }
 
 #[cfg(test)]
@@ -174,6 +172,10 @@ mod tests {
 
     use super::*;
     use crate::cluster::replicated::testing::{Sample, check_replication};
+
+    fn author() -> Author {
+        Author::person(Uuid::nil(), api::Timestamp::default())
+    }
 
     fn open(dir: &Path) -> ServiceRegistry {
         ServiceRegistry::open(dir, &Arc::new(Tombstones::open(dir)))
@@ -345,7 +347,7 @@ mod tests {
         };
         registry.merge(vec![old.clone()]).unwrap();
         registry.merge((2..500).map(trial).collect()).unwrap();
-        registry.merge(vec![tombstone(old.clone())]).unwrap();
+        registry.merge(vec![tombstone(&old, author())]).unwrap();
         assert!(registry.get(old.id).unwrap().ended, "peers must see the deletion");
         registry.merge(vec![trial(500)]).unwrap();
         assert_eq!(
@@ -360,7 +362,7 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let (old, registry) = deleted_long_ago(dir.path());
         registry.merge_gossip(vec![old.clone()]).unwrap();
-        assert_eq!(registry.get(old.id), Some(tombstone(old.clone())));
+        assert_eq!(registry.get(old.id), Some(tombstone(&old, author())));
         registry.merge(vec![service(3, 80, false)]).unwrap();
         assert!(
             !registry.get(old.id).unwrap().ended,
@@ -395,7 +397,7 @@ mod tests {
 
         fn deletions(ids: &[Uuid], generation: u32) -> Self::Shared {
             let services = ids.iter().flat_map(|id| Self::entry(*id, generation - 1, 0));
-            services.map(tombstone).collect()
+            services.map(|service| tombstone(&service, author())).collect()
         }
 
         fn has_entry(&self, id: Uuid) -> bool {

@@ -33,7 +33,7 @@ pub async fn validate_virtual_ip(text: &str, pool: &ClusterConfig) -> Result<Ipv
             "the virtual IP must be an unused IPv4 address in your network, such as 192.168.1.200".to_owned(),
         )
     })?;
-    if pool.upkeep.and_then(|automation| automation.address) == Some(address) {
+    if pool.upkeep.as_ref().and_then(|automation| automation.address) == Some(address) {
         return Ok(address);
     }
     let belongs_to_host = pool

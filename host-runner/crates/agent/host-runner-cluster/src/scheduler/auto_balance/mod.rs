@@ -15,8 +15,8 @@ use std::sync::Arc;
 
 use api::plan_execution::execution_request;
 use api::{
-    ApiError, ClusterConfig, ErrorCode, ExecutePlan, HostSnapshot, Instance, PlanExecutionState,
-    PoolAutomation, SetPoolAutomation,
+    ApiError, ClusterConfig, ErrorCode, ExecutePlan, HostSnapshot, Instance, MergedByField as _,
+    PlanExecutionState, PoolAutomation, SetPoolAutomation,
 };
 use planner::automation::{
     self, EVALUATION_INTERVAL, HostLoad, InstanceLoad, LoadHistory, PowerSavingAction, is_cooling_down,
@@ -70,22 +70,22 @@ impl AutoBalancer {
             )),
         };
         let updated = self.host_info.update_cluster_config(|config| {
-            let previous = config.upkeep.unwrap_or_default();
-            let settings = PoolAutomation {
-                generation: previous.generation,
+            let previous = config.upkeep.clone().unwrap_or_default();
+            let mut settings = PoolAutomation {
                 balance: request.balance.unwrap_or(previous.balance),
                 save_power: request.save_power.unwrap_or(previous.save_power),
                 address: address.unwrap_or(previous.address),
                 fast_failover: request.fast_failover.unwrap_or(previous.fast_failover),
+                ..previous.clone()
             };
             if settings == previous {
                 return config.clone();
             }
+
+            settings.raise_version();
+            settings.record_edit(&previous, self.host_info.person());
             ClusterConfig {
-                upkeep: Some(PoolAutomation {
-                    generation: previous.generation.saturating_add(1),
-                    ..settings
-                }),
+                upkeep: Some(settings),
                 ..config.clone()
             }
         });
@@ -110,6 +110,7 @@ impl AutoBalancer {
         };
         let enabled = pool
             .upkeep
+            .clone()
             .filter(|settings| settings.balance || settings.save_power)
             .unwrap_or_default();
         if enabled == PoolAutomation::default() || !self.view.is_leader().await {

@@ -12,8 +12,8 @@ use std::time::{Duration, Instant};
 
 use api::client::RequestContext;
 use api::{
-    ApiError, CreateInstance, ErrorCode, HostSnapshot, Instance, MigrationPhase, RunState, ScalingEvent,
-    ScalingReason, Service, Timestamp,
+    ApiError, CreateInstance, ErrorCode, HostSnapshot, Instance, MergedByField as _, MigrationPhase,
+    RunState, ScalingEvent, ScalingReason, Service, Timestamp,
 };
 use planner::autoscaling::{
     AutoscalerState, DownReason, ObservedMember, ScalingAction, ScalingInput, SizeChange, members_needed,
@@ -336,6 +336,7 @@ impl ServiceManager {
         rolled_back.generation = rolled_back.generation.saturating_add(1);
         (rolled_back.revision, rolled_back.spec.member) = (previous.revision, previous.member);
         (rolled_back.before, rolled_back.went_back) = (None, Some(reason.clone()));
+        rolled_back.record_edit(service, self.host_info.automatic());
         self.registry.merge(vec![rolled_back]).is_ok()
     }
 

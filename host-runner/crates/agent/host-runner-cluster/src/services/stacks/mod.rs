@@ -12,8 +12,8 @@ use api::{HostSnapshot, NetworkMode, PlannedMember, RoleTemplate, Service, SetSe
 use uuid::Uuid;
 
 use self::roles::role_in_stack;
+use super::ServiceManager;
 use super::placement::{member_spec, place_member};
-use super::{ServiceManager, tombstone};
 use crate::cluster::service_registry::ServiceError;
 use crate::cluster::view::Placer;
 use crate::network::PortReservation;
@@ -54,7 +54,11 @@ impl ServiceManager {
         let _guard = self.lock_updates();
         let stack_services = self.list().into_iter();
         let stack_services = stack_services.filter(|service| role_in_stack(service, name).is_some());
-        self.registry.merge(stack_services.map(tombstone).collect())?;
+        self.registry.merge(
+            stack_services
+                .filter_map(|service| self.deletion(service.id))
+                .collect(),
+        )?;
         Ok(())
     }
 
@@ -79,7 +83,7 @@ impl ServiceManager {
                     .iter()
                     .any(|requested| requested.name == *role)
             })
-            .map(|(role, service)| (role, tombstone(service.clone())))
+            .filter_map(|(role, service)| Some((role, self.deletion(service.id)?)))
             .unzip();
         existing.retain(|service| !services.iter().any(|deleted| deleted.id == service.id));
         let mut new_roles = Vec::new();

@@ -28,6 +28,7 @@ use self::disks::DiskUsageTracker;
 pub use self::failing_disks::DiskMonitor;
 use self::interface_hangs::InterfaceHangs;
 use self::problems::{HealthObservations, ceph_problem, evaluate};
+use super::overruled_changes::EditedStores;
 use super::upgrade_notice::{AffectedObjects, UpgradeNotice};
 use crate::backup::BackupManager;
 use crate::certificates::CertificateManager;
@@ -74,6 +75,7 @@ pub struct HealthMonitor {
     clock: Option<watch::Receiver<Vec<Problem>>>,
     failing_disks: Option<watch::Receiver<Vec<Problem>>>,
     upgrade_notice: Option<watch::Receiver<Vec<Problem>>>,
+    overruled_changes: Option<watch::Receiver<Vec<Problem>>>,
     state_dir: PathBuf,
 }
 
@@ -101,6 +103,7 @@ impl HealthMonitor {
             clock: None,
             failing_disks: None,
             upgrade_notice: None,
+            overruled_changes: None,
             state_dir: state_dir.to_owned(),
         }
     }
@@ -210,6 +213,23 @@ impl HealthMonitor {
         }
     }
 
+    /// Also reports the confirmed changes that are not in effect. Spawns the task that finds them.
+    #[must_use]
+    pub fn with_overruled_changes(
+        self,
+        stores: EditedStores,
+        tasks: &TaskTracker,
+        cancel: &CancellationToken,
+    ) -> Self {
+        let (problems, overruled_changes) = watch::channel(Vec::new());
+        let reporting = cancel.clone().run_until_cancelled_owned(stores.report(problems));
+        tasks.spawn_boxed(reporting);
+        Self {
+            overruled_changes: Some(overruled_changes),
+            ..self
+        }
+    }
+
     /// Runs health checks until `cancel` is triggered.
     pub async fn run(self, cancel: CancellationToken) {
         let started_at = Instant::now();
@@ -228,6 +248,7 @@ impl HealthMonitor {
         let mut clock = self.clock.clone();
         let mut failing_disks = self.failing_disks.clone();
         let mut upgrade_notice = self.upgrade_notice.clone();
+        let mut overruled_changes = self.overruled_changes.clone();
         let mut schedule = Periodic::fixed_rate(CHECK_INTERVAL, &cancel);
         loop {
             let source_changed = async {
@@ -242,6 +263,7 @@ impl HealthMonitor {
                     () = changed(&mut clock) => {}
                     () = changed(&mut failing_disks) => {}
                     () = changed(&mut upgrade_notice) => {}
+                    () = changed(&mut overruled_changes) => {}
                 }
             };
             if !schedule.next_pass_or(source_changed).await {
@@ -295,7 +317,7 @@ impl HealthMonitor {
                     .flat_map(|manager| manager.problems())
                     .collect(),
                 clock: latest(&mut clock),
-                upgrade_notice: latest(&mut upgrade_notice),
+                notices: [latest(&mut overruled_changes), latest(&mut upgrade_notice)].concat(),
                 unreadable_instances: self.registry.quarantined_rows().len(),
                 damaged_state_files,
                 agent_errors: errors_in_last_day(),

@@ -38,7 +38,7 @@ pub(super) struct HealthObservations<'a> {
     pub(super) revocations: Vec<Problem>,
     pub(super) certificates: Vec<Problem>,
     pub(super) clock: Vec<Problem>,
-    pub(super) upgrade_notice: Vec<Problem>,
+    pub(super) notices: Vec<Problem>,
     pub(super) unreadable_instances: usize,
     /// State files that were set aside as unreadable.
     pub(super) damaged_state_files: Vec<PathBuf>,
@@ -96,7 +96,7 @@ pub(super) fn evaluate(observations: &HealthObservations<'_>) -> Vec<Problem> {
     problems.extend(observations.backups.iter().cloned());
     problems.extend(observations.images.clone());
     problems.extend(observations.certificates.iter().cloned());
-    problems.extend(observations.upgrade_notice.iter().cloned());
+    problems.extend(observations.notices.iter().cloned());
     if kernel.stalled_percent >= STALLED_PERCENT_MIN {
         problems.push(Problem::MemoryPressure {
             stalled_percent: round_to_tens(kernel.stalled_percent),
@@ -189,7 +189,7 @@ mod tests {
             revocations: Vec::new(),
             certificates: Vec::new(),
             clock: Vec::new(),
-            upgrade_notice: Vec::new(),
+            notices: Vec::new(),
             unreadable_instances: 0,
             damaged_state_files: Vec::new(),
             agent_errors: 0,

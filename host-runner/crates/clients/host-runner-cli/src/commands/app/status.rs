@@ -92,6 +92,7 @@ pub(super) async fn show(located: &Located, is_json: bool) -> Result<(), Command
         .fetch_pool()
         .await?
         .upkeep
+        .as_ref()
         .and_then(|settings| settings.address);
     let address = |port: &u16| {
         let forward = instance.ports.iter().find(|forward| forward.guest == *port)?;

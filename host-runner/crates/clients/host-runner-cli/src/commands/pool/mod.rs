@@ -6,6 +6,7 @@ mod gateway;
 mod history;
 mod notifications;
 pub(super) mod power;
+mod problems;
 mod schema;
 mod self_test;
 mod settings;
@@ -20,6 +21,10 @@ use crate::args::{CommonArgs, PoolCommand};
 pub async fn run(common: &CommonArgs, command: PoolCommand) -> Result<ExitCode, CommandError> {
     match command {
         PoolCommand::Status(args) => Box::pin(settings::status(common, &args)).await?,
+        PoolCommand::Problems(args) => Box::pin(problems::list(common, &args)).await?,
+        PoolCommand::DismissOverruled(target) => {
+            Box::pin(problems::dismiss_overruled(common, &target)).await?
+        }
         PoolCommand::Set(args) => Box::pin(settings::set(common, args)).await?,
         PoolCommand::Network { command } => Box::pin(settings::network(common, command)).await?,
         PoolCommand::Gateway { command } => Box::pin(gateway::run(common, command)).await?,

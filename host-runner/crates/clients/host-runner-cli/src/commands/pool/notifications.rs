@@ -171,7 +171,10 @@ async fn set_mail_server(common: &CommonArgs, args: MailServerArgs) -> Result<()
 
     let stored = fetch_settings(&agent).await?.mail_server;
     let server = edit_mail_server(args, stored.as_ref())?;
-    let saved = agent.client.set_mail_server(&agent.context, &server).await;
+    let saved = agent
+        .client
+        .set_mail_server(&agent.editing("", stored.as_ref()), &server)
+        .await;
     saved.map_err(|err| agent.wrap_error(err))?;
     print_notice(&format!(
         "set the mail server to {}, port {}; {TEST_HINT}",

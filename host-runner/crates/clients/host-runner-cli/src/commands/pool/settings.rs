@@ -33,7 +33,7 @@ pub(super) async fn status(common: &CommonArgs, args: &PoolQueryArgs) -> Result<
             status.trouble.clone().unwrap_or(connected)
         },
     );
-    let automation = pool.upkeep.unwrap_or_default();
+    let automation = pool.upkeep.clone().unwrap_or_default();
     let holder =
         (hosts.iter()).find(|(_, info)| info.pool_address.as_ref().is_some_and(|status| status.is_here));
     let virtual_ip = match (automation.address, holder) {
@@ -42,14 +42,15 @@ pub(super) async fn status(common: &CommonArgs, args: &PoolQueryArgs) -> Result<
         (Some(address), None) => format!("{address}, on no host"),
     };
     let on_or_off = |is_on| if is_on { "on" } else { "off" };
-    let problems = hosts
-        .iter()
-        .filter_map(|(_, info)| Some(info.health.as_ref()?.problems.len()));
+    let problems = match super::problems::of_hosts(&hosts).len() {
+        0 => "0".to_owned(),
+        count => format!("{count}; see `millpondctl pool problems`"),
+    };
     let mut table = Table::new(0, &[Align::Left; 2]);
     table.row(["Name", pool.name.as_str()]);
     table.row(["ID".to_owned(), pool.id.to_string()]);
     table.row(["Hosts".to_owned(), pool.active_members().count().to_string()]);
-    table.row(["Problems".to_owned(), problems.sum::<usize>().to_string()]);
+    table.row(["Problems".to_owned(), problems]);
     table.row(["Subnets".to_owned(), format!("{}, {}", pool.ipv4, pool.ipv6)]);
     table.row(["Cluster network", network.as_str()]);
     table.row([
