@@ -22,7 +22,7 @@ const ALLOWED_DEPENDENCIES: [(&str, &[&str]); 31] = [
     ("ssh-client", &["api"]),
     ("vm-formats", &["api-types", "input"]),
     ("catalogue", &["api-types", "http-client", "input"]),
-    ("compose", &["api", "input"]),
+    ("compose", &["api", "input", "pool-ops"]),
     ("container-image", &["api-types", "http-client", "pki"]),
     ("millpond-init", &["api-types"]),
     ("agent-install", &["api-types", "packages"]),

@@ -3,8 +3,9 @@
 use std::process::Stdio;
 
 use api::{
-    AppDefinition, AppProject, Batch, BatchAction, BatchStep, CreateInstance, DeletedInstance, DiskSpec,
-    ErrorCode, Firmware, HostInfo, Image, Instance, Mib, RunState, StartBatch, Task, TaskKind, TaskState,
+    AppDefinition, AppProject, Batch, BatchAction, BatchStep, CreateInstance, DeletedInstance, DeployApp,
+    DiskSpec, ErrorCode, Firmware, HostInfo, Image, Instance, Mib, NameTarget, PublishedName, RunState,
+    StartBatch, Task, TaskKind, TaskState,
 };
 use hyper::{Method, StatusCode};
 use rustix::process::Signal;
@@ -361,16 +362,15 @@ async fn app_is_fitted_and_deployed_by_a_batch_that_is_never_stored() {
         .into(),
         secrets: [("PASSWORD".to_owned(), PASSWORD.to_owned())].into(),
     };
-    let deploy = BatchAction::DeployApp {
+    let deploy = BatchAction::DeployApp(Box::new(DeployApp {
         instance: shop.id,
-        update: None,
-        hardware: Some(Box::new(hardware)),
-        restart: false,
-        definition: Box::new(AppDefinition {
+        hardware: Some(hardware),
+        definition: AppDefinition {
             project,
             ..AppDefinition::default()
-        }),
-    };
+        },
+        ..DeployApp::default()
+    }));
     let ended = run_batch(&agent, &batch_of(&agent, [deploy]).await).await;
 
     assert_eq!(ended.state, TaskState::Succeeded, "{ended:?}");
@@ -383,6 +383,63 @@ async fn app_is_fitted_and_deployed_by_a_batch_that_is_never_stored() {
         let text = agent.get::<serde_json::Value>(listing).await.to_string();
         assert!(!text.contains(PASSWORD), "{listing}");
     }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn new_app_gets_its_instance_and_its_project_from_one_batch_or_leaves_nothing() {
+    const PROJECT: &str = "services: {web: {image: web}}";
+    let agent = TestAgent::start(AgentOptions::with_tiny_image()).await;
+    let launch = async |app: &DeployApp| {
+        let batch = batch_of(&agent, [BatchAction::DeployApp(Box::new(app.clone()))]).await;
+        run_batch(&agent, &batch).await.state
+    };
+
+    let mut spec = tiny_request("shop").spec;
+    spec.disks = vec![DiskSpec::new(Mib(16)); 2];
+    let mut app = DeployApp {
+        instance: Uuid::now_v7(),
+        create: Some(spec),
+        ..DeployApp::default()
+    };
+    let empty = app.clone();
+    app.definition.project.files = [("compose.yaml".to_owned(), PROJECT.to_owned())].into();
+
+    // The pool has no domain.
+    let name = PublishedName {
+        target: NameTarget::WebConsole,
+        is_public: false,
+    };
+    let published = DeployApp {
+        publish: [("shop".to_owned(), name)].into(),
+        ..app.clone()
+    };
+    for refused in [&published, &empty] {
+        assert_eq!(launch(refused).await, TaskState::Failed);
+        assert_eq!(agent.get::<Vec<Instance>>("/v1/instances").await, []);
+        assert_eq!(
+            agent.get::<Vec<DeletedInstance>>("/v1/deleted-instances").await,
+            []
+        );
+    }
+
+    // A form keeps its ID for the next attempt. Once that has succeeded, no failure removes the app.
+    assert_eq!(launch(&app).await, TaskState::Succeeded);
+    assert_eq!(launch(&published).await, TaskState::Failed);
+    assert!(agent.instance(app.instance).await.app.is_some());
+
+    let folder = tempfile::tempdir().unwrap();
+    std::fs::write(folder.path().join("compose.yaml"), PROJECT).unwrap();
+    let options = "--name wiki --image tiny-linux --vcpus 1 --memory 128MiB --data-disk 16MiB --health-timeout 45 --timeout 0";
+    let mut command = vec!["app", "apply", folder.path().to_str().unwrap()];
+    command.extend(options.split(' '));
+    let (_, _, stderr) = run_cli(&agent, &command).await;
+
+    let instances: Vec<Instance> = agent.get("/v1/instances").await;
+    let wiki = instances
+        .into_iter()
+        .find(|instance| instance.spec.name == "wiki");
+    let settings = wiki.and_then(|wiki| wiki.app).expect(&stderr).settings;
+    assert_eq!(settings.health_timeout_s, 45);
 }
 
 /// Returns whether a process has a handler for `SIGINT`.

@@ -141,7 +141,8 @@ impl Resource for InstanceResource {
         let placement = survey.for_placement();
         let choose = |conflicts: &Conflicts| plan_one(&placement, &request, conflicts);
         let context = pool.entry().context;
-        let (host, created) = match create::one(&survey, &context, &request, choose).await {
+        let send = |planned: create::PlannedInstance| planned.create(&survey, &context, request.start);
+        let (host, created) = match create::one(&request, choose, send).await {
             Ok((host, _)) => (host, Ok(())),
             Err(CreateError::Host(host, error)) => (host, Err(error)),
             Err(CreateError::Plan(error)) => return Err(self.plan_error(error)),

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use api::client::RequestContext;
 use api::{
     ApiError, AppDefinition, AppProject, AppResources, BatchStep, CloudInitSettings, ErrorCode, Instance,
-    InstanceSpec, NameTarget, PublishedName,
+    InstanceSpec,
 };
 use compose::{AppPlacement, AppSize, ComposeReview, DeploymentRequest, LocalProject, NamedProject};
 use serde::{Deserialize, Serialize};
@@ -94,35 +94,17 @@ pub(crate) async fn launch(
         name_prefix: "app".to_owned(),
         spec,
     };
-    let created = super::create::create(app, context, id, host, &request).await?;
-
-    let chosen = app
-        .pool()
-        .read(|view| view.instance(id).map(|placed| placed.host));
-    let host = chosen.or(host).unwrap_or_default();
-
-    // The deployment tells the project its name, so that comes first.
-    let mut published = Ok(());
-    if let Some(port) = review.web_port.filter(|_| launch.is_published) {
-        let name = PublishedName {
-            target: NameTarget::Instance {
-                id,
-                port,
-                uses_tls: false,
-            },
-            is_public: false,
-        };
-        published = app
-            .call(host, async |agent| {
-                agent.publish_name(context, &created.spec.name, &name).await
-            })
-            .await
-            .map(drop);
-    }
-
-    // The instance exists by now, so it gets its project in any case.
-    let deployed = apply(app, context, host, id, launch.definition).await?;
-    published.map(|()| deployed)
+    let archive = app.opened_archive().get();
+    let deployment = DeploymentRequest {
+        definition: &launch.definition,
+        archive: archive.as_deref(),
+        adds_lan_address: launch.placement.has_lan_address,
+        is_published: launch.is_published,
+        health_timeout_s: None,
+        on_upload: &|_| {},
+    };
+    let send = |planned| deployment.launch(app, context, planned);
+    super::create::create_with(app, context, id, host, &request, send).await
 }
 
 fn choose_image(app: &App, id: Uuid, host: Option<Uuid>, spec: &mut InstanceSpec) {
@@ -181,12 +163,15 @@ pub(crate) async fn apply(
         definition: &definition,
         archive: archive.as_deref(),
         adds_lan_address: false,
+        is_published: false,
+        health_timeout_s: None,
+        on_upload: &|_| {},
     };
     let client = app.hosts().client(host)?;
     let failed = |err| app.agent_error(host, err);
 
     let instance = client.instance(context, id).await.map_err(failed)?;
-    let action = Box::pin(request.prepare(&client, context, &instance, |_| {})).await;
+    let action = Box::pin(request.prepare(&client, context, &instance)).await;
     let step = BatchStep {
         machine: app.agent_of_host(host)?,
         name: instance.spec.name,

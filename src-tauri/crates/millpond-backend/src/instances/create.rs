@@ -3,7 +3,7 @@
 use api::client::{ClientError, RequestContext};
 use api::{Instance, InstanceSpec};
 use pool_ops::create::{
-    self, Conflicts, CreateError, NewInstance, NewInstances, PlanError, Survey, plan_one,
+    self, Conflicts, CreateError, NewInstance, NewInstances, PlanError, PlannedInstance, Survey, plan_one,
 };
 use uuid::Uuid;
 
@@ -55,14 +55,27 @@ pub(super) async fn new_instances(
 }
 
 /// Creates and starts an instance on `host`, or on the best host if none is given.
-///
-/// Idempotent for the same ID, even if the first attempt got no response, because its name and host are remembered.
 pub(crate) async fn create(
     app: &App,
     context: &RequestContext,
     id: Uuid,
     host: Option<Uuid>,
     request: &InstanceRequest,
+) -> Result<Instance, AppError> {
+    let send = |planned: PlannedInstance| planned.create(app, context, true);
+    create_with(app, context, id, host, request, send).await
+}
+
+/// Chooses an instance's name and host, and has `send` create it there.
+///
+/// Idempotent for the same ID, even if the first attempt got no response, because its name and host are remembered.
+pub(super) async fn create_with<F: Future<Output = Result<Instance, ClientError>>>(
+    app: &App,
+    context: &RequestContext,
+    id: Uuid,
+    host: Option<Uuid>,
+    request: &InstanceRequest,
+    send: impl Fn(PlannedInstance) -> F,
 ) -> Result<Instance, AppError> {
     let request = &default_login::apply(app, request).await?;
     let instance = NewInstance {
@@ -85,7 +98,7 @@ pub(crate) async fn create(
     power::ensure_awake(app, app.host_of_agent(first.host)?).await?;
 
     app.recorder().track_request(id, context.request_id());
-    match Box::pin(create::one(app, context, &new, choose)).await {
+    match Box::pin(create::one(&new, choose, send)).await {
         Ok((agent, instance)) => {
             app.add_created_instance(app.host_of_agent(agent)?, &instance)
                 .await;

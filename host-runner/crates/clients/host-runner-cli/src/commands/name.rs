@@ -149,11 +149,7 @@ fn only_port(instance: &Instance) -> Result<u16, RequestError> {
 }
 
 /// Publishes a name for the LAN, or keeps its access if it exists. Returns its URL.
-pub(super) async fn publish(
-    agent: &AgentClient,
-    label: &str,
-    target: NameTarget,
-) -> Result<String, RequestError> {
+async fn publish(agent: &AgentClient, label: &str, target: NameTarget) -> Result<String, RequestError> {
     let status = fetch(agent).await?;
     let label = label_of(&status, label);
 

@@ -19,7 +19,7 @@ const POLL_INTERVAL_MAX: Duration = Duration::from_millis(500);
 const RECONNECT_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// The tasks of a host that had already finished at some time.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(super) struct KnownTasks(BTreeMap<Uuid, Task>);
 
 impl KnownTasks {

@@ -1,5 +1,7 @@
 //! Batches: changes to several instances, users or hosts, which an agent carries out for a client.
 
+use std::collections::BTreeMap;
+
 use serde::{Deserialize, Serialize};
 use ts_rs::TS;
 use utoipa::ToSchema;
@@ -7,7 +9,7 @@ use uuid::Uuid;
 
 use super::{
     AppDefinition, CloneInstance, CreateInstance, DownloadImage, ExecutePlan, HardwareConfig, InstanceSpec,
-    ReplicationConfig, StopInstance, StopMode, TaskState,
+    PublishedName, ReplicationConfig, StopInstance, StopMode, TaskState,
 };
 use crate::{ApiError, ErrorCode};
 
@@ -38,7 +40,7 @@ impl StartBatch {
     /// Returns whether a step has secrets. An agent keeps such a batch only in memory.
     pub fn has_secrets(&self) -> bool {
         let mut actions = self.steps.iter().map(|step| &step.action);
-        actions.any(|action| matches!(action, BatchAction::DeployApp { .. }))
+        actions.any(|action| matches!(action, BatchAction::DeployApp(_)))
     }
 
     /// Checks what does not depend on the state of the pool.
@@ -123,15 +125,9 @@ pub enum BatchAction {
     },
     /// Deletes an image from the pool, and then the copies of these hosts, which that may not reach.
     DeleteImage { image: String, holders: Vec<Uuid> },
-    /// Fits an instance to a Compose project, and starts the deployment. A batch with this step is not stored, because
-    /// the project has secrets, and so does not resume.
-    DeployApp {
-        instance: Uuid,
-        update: Option<Box<CreateInstance>>,
-        hardware: Option<Box<HardwareConfig>>,
-        restart: bool,
-        definition: Box<AppDefinition>,
-    },
+    /// Creates an instance for a Compose project or fits one to it, and starts the deployment. A batch with this step is
+    /// not stored, because the project has secrets, and so does not resume.
+    DeployApp(Box<DeployApp>),
     /// Ends a user's access, deletes these instances, and removes the user. After a failure the user remains, so that
     /// the step can be repeated.
     RemoveUser {
@@ -164,13 +160,36 @@ impl BatchAction {
             Self::Clone { .. } => "clone",
             Self::SaveImage { .. } => "save_image",
             Self::DeleteImage { .. } => "delete_image",
-            Self::DeployApp { .. } => "deploy_app",
+            Self::DeployApp(_) => "deploy_app",
             Self::RemoveUser { .. } => "remove_user",
             Self::EnterMaintenance { .. } => "enter_maintenance",
             Self::ExitMaintenance { .. } => "exit_maintenance",
             Self::UndoDrain { .. } => "undo_drain",
         }
     }
+}
+
+/// A Compose project, and what is to be done for it, in this order.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct DeployApp {
+    /// Instance ID.
+    pub instance: Uuid,
+    /// Creates and starts the instance. It is removed again if it does not get the project.
+    pub create: Option<InstanceSpec>,
+    /// Names to publish in the pool's domain, by their part before it.
+    #[serde(default)]
+    #[schema(required = false)]
+    pub publish: BTreeMap<String, PublishedName>,
+    /// Changes the instance's port forwards.
+    pub update: Option<CreateInstance>,
+    /// Changes its devices, shared folders and network interfaces.
+    pub hardware: Option<HardwareConfig>,
+    /// Whether it restarts for those.
+    pub restart: bool,
+    /// What is deployed.
+    pub definition: AppDefinition,
+    /// Replaces the app's time for its containers to become healthy.
+    pub health_timeout_s: Option<u32>,
 }
 
 /// A snapshot that exists only for one step of a batch.

@@ -389,6 +389,18 @@ fn app_learns_the_name_of_its_web_port() {
         gitea.secrets,
         [("MILLPOND_URL".into(), "https://git.millpond.internal".into())].into()
     );
+
+    // A name that the same batch publishes counts too. It stays exposed only for the instance that had it.
+    for (instance, is_public) in [(id, true), (uuid::Uuid::from_u128(8), false)] {
+        let mut domain = domain.clone();
+        domain.names[1].is_public = true;
+        let published = crate::published_name::add_name(&mut domain, "git", instance, 3000);
+        assert_eq!(published.is_public, is_public);
+
+        gitea.secrets.clear();
+        crate::published_name::set_name_variables(&mut gitea, &domain, instance);
+        assert_eq!(gitea.secrets["MILLPOND_URL"], "https://git.millpond.internal");
+    }
 }
 
 #[test]

@@ -11,7 +11,7 @@ use api::client::{Client, ClientError};
 use uuid::Uuid;
 
 pub use self::run::{Journal, fail_unrepeatable_steps, outcome, run};
-pub(crate) use self::step::send_repeatedly;
+pub(crate) use self::step::{create, send_repeatedly};
 pub use self::submit::{Submission, involved_hosts, submit, submit_one};
 
 /// The connections of a client or an agent to the hosts of a pool.

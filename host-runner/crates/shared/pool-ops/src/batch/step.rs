@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use api::client::{Client, ClientError, RequestContext};
 use api::{
-    AppDefinition, BatchAction, BatchStep, CreateInstance, DrainPlan, ErrorCode, HardwareConfig, Instance,
-    LabAction, ObjectOnHost, Presence, RestoreInstance, RunState, StopInstance,
+    AppSettings, BatchAction, BatchStep, CreateInstance, DeployApp, DrainPlan, ErrorCode, Instance,
+    InstanceSpec, LabAction, ObjectOnHost, Presence, RestoreInstance, RunState, StopInstance,
 };
 use tokio::time::{Instant, sleep, timeout};
 use uuid::Uuid;
@@ -36,15 +36,10 @@ pub fn is_one_request(action: &BatchAction) -> bool {
         BatchAction::RemoveUser { instances, .. } => instances.is_empty(),
         BatchAction::EnterMaintenance { drain } => drain.is_none(),
         BatchAction::ExitMaintenance { drain } => drain.is_none(),
-        BatchAction::DeployApp {
-            update,
-            hardware,
-            restart,
-            ..
-        } => update.is_none() && hardware.is_none() && !restart,
         BatchAction::Clone { .. }
         | BatchAction::SaveImage { .. }
         | BatchAction::DeleteImage { .. }
+        | BatchAction::DeployApp(_)
         | BatchAction::UndoDrain { .. } => false,
     }
 }
@@ -55,7 +50,7 @@ pub fn is_repeatable(action: &BatchAction) -> bool {
     !matches!(
         action,
         BatchAction::Restart { .. }
-            | BatchAction::DeployApp { .. }
+            | BatchAction::DeployApp(_)
             | BatchAction::ResetLab { .. }
             | BatchAction::DeleteImage { .. }
     )
@@ -79,7 +74,6 @@ pub fn hosts_of(step: &BatchStep) -> Vec<Uuid> {
     hosts
 }
 
-#[expect(clippy::too_many_lines, reason = "one arm per action")]
 pub async fn perform(
     hosts: &impl Hosts,
     context: &RequestContext,
@@ -92,15 +86,9 @@ pub async fn perform(
             instance,
             spec,
             start,
-        } => {
-            let request = &CreateInstance {
-                generation: 1,
-                spec: spec.as_ref().clone(),
-                start: *start,
-            };
-            let create = |client: Client| async move { client.create(context, *instance, request).await };
-            send_repeatedly(hosts, host, create).await.map(drop)
-        }
+        } => create(hosts, context, host, *instance, spec, *start)
+            .await
+            .map(drop),
         BatchAction::Start { instance } => {
             let start = |client: Client| async move { client.start(context, *instance).await };
             send_repeatedly(hosts, host, start).await.map(drop)
@@ -126,10 +114,7 @@ pub async fn perform(
             name,
             start,
         } => restore(&hosts.client(host)?, context, *instance, name.clone(), *start).await,
-        BatchAction::Purge { instance } => {
-            let purge = |client: Client| async move { client.remove_deleted(context, *instance).await };
-            send_repeatedly(hosts, host, purge).await
-        }
+        BatchAction::Purge { instance } => purge(hosts, context, host, *instance).await,
         BatchAction::Replicate { instance, request } => {
             let enable =
                 |client: Client| async move { client.enable_replication(context, *instance, request).await };
@@ -168,21 +153,7 @@ pub async fn perform(
         BatchAction::DeleteImage { image, holders } => {
             delete_image(hosts, context, host, image, holders).await
         }
-        BatchAction::DeployApp {
-            instance,
-            update,
-            hardware,
-            restart,
-            definition,
-        } => {
-            let client = hosts.client(host)?;
-            let fit = InstanceFit {
-                update: update.as_deref(),
-                hardware: hardware.as_deref(),
-                restart: *restart,
-            };
-            Box::pin(deploy_app(&client, context, *instance, fit, definition)).await
-        }
+        BatchAction::DeployApp(app) => Box::pin(deploy_app(hosts, context, host, app)).await,
         BatchAction::RemoveUser { user, instances } => {
             remove_user(hosts, context, host, *user, instances).await
         }
@@ -209,16 +180,7 @@ pub async fn undo(hosts: &impl Hosts, context: &RequestContext, step: &BatchStep
     let BatchAction::Create { instance, .. } = step.action else {
         return Ok(());
     };
-    delete(hosts, context, step.machine, instance).await?;
-
-    // The poll ends with the error that the instance is not found. If it is slow, it is deleted nevertheless.
-    let client = hosts.client(step.machine)?;
-    let _gone = timeout(
-        RELEASE_TIMEOUT,
-        poll(|| client.instance(context, instance), |_| false),
-    )
-    .await;
-    Ok(())
+    delete_and_wait(hosts, context, step.machine, instance).await
 }
 
 /// Sends an idempotent request, and repeats it for a while if the connection fails.
@@ -238,6 +200,25 @@ pub async fn send_repeatedly<T, F: Future<Output = Result<T, ClientError>>>(
         }
     }
     result
+}
+
+/// Sends the request that creates an instance.
+pub async fn create(
+    hosts: &impl Hosts,
+    context: &RequestContext,
+    host: Uuid,
+    id: Uuid,
+    spec: &InstanceSpec,
+    start: bool,
+) -> Result<Instance, ClientError> {
+    let request = &CreateInstance {
+        generation: 1,
+        spec: spec.clone(),
+        start,
+    };
+
+    let create = |client: Client| async move { client.create(context, id, request).await };
+    send_repeatedly(hosts, host, create).await
 }
 
 async fn delete(
@@ -264,6 +245,30 @@ async fn delete(
         .iter()
         .any(|entry| entry.id == id && entry.host != host && entry.presence == Presence::Existing);
     if lives_elsewhere { Err(error) } else { Ok(()) }
+}
+
+async fn delete_and_wait(
+    hosts: &impl Hosts,
+    context: &RequestContext,
+    host: Uuid,
+    id: Uuid,
+) -> Result<(), ClientError> {
+    delete(hosts, context, host, id).await?;
+
+    // The poll ends with the error that the instance is not found. If it is slow, it is deleted nevertheless.
+    let client = hosts.client(host)?;
+    let _gone = timeout(RELEASE_TIMEOUT, poll(|| client.instance(context, id), |_| false)).await;
+    Ok(())
+}
+
+async fn purge(
+    hosts: &impl Hosts,
+    context: &RequestContext,
+    host: Uuid,
+    id: Uuid,
+) -> Result<(), ClientError> {
+    let purge = |client: Client| async move { client.remove_deleted(context, id).await };
+    send_repeatedly(hosts, host, purge).await
 }
 
 async fn restore(
@@ -319,34 +324,74 @@ async fn delete_image(
     failure.map_or(deleted, Err)
 }
 
-/// The changes that an instance needs for a Compose project.
-#[derive(Clone, Copy)]
-struct InstanceFit<'a> {
-    update: Option<&'a CreateInstance>,
-    hardware: Option<&'a HardwareConfig>,
-    restart: bool,
+async fn deploy_app(
+    hosts: &impl Hosts,
+    context: &RequestContext,
+    host: Uuid,
+    app: &DeployApp,
+) -> Result<(), ClientError> {
+    let client = hosts.client(host)?;
+    let Some(spec) = &app.create else {
+        return fit_and_deploy(&client, context, app).await;
+    };
+
+    create(hosts, context, host, app.instance, spec, true).await?;
+    let deployed = fit_and_deploy(&client, context, app).await;
+    if deployed.is_err()
+        && let Err(error) = discard_unless_app(hosts, context, host, app.instance).await
+    {
+        tracing::warn!(instance = %app.instance, %error, "cannot remove an instance that did not get its project");
+    }
+    deployed
 }
 
-async fn deploy_app(
+async fn fit_and_deploy(
     client: &Client,
     context: &RequestContext,
-    id: Uuid,
-    fit: InstanceFit<'_>,
-    definition: &AppDefinition,
+    app: &DeployApp,
 ) -> Result<(), ClientError> {
-    if let Some(update) = fit.update {
+    let id = app.instance;
+
+    // First, because the project has been told these names, and a refusal must leave the instance as it was.
+    for (label, name) in &app.publish {
+        client.publish_name(context, label, name).await?;
+    }
+
+    if let Some(update) = &app.update {
         client.create(context, id, update).await?;
     }
-    if let Some(hardware) = fit.hardware {
+    if let Some(hardware) = &app.hardware {
         client.set_hardware(context, id, hardware).await?;
     }
-    if fit.restart {
+    if app.restart {
         client.restart(context, id, &StopInstance::graceful()).await?;
     }
 
-    // Last, because the deployment takes the ports and the devices from the instance.
-    client.deploy_app_definition(context, id, definition).await?;
+    // The deployment takes the ports and the devices from the instance, and only an app has settings.
+    let deployed = client.deploy_app_definition(context, id, &app.definition).await?;
+    if let Some((health_timeout_s, status)) = app.health_timeout_s.zip(deployed.app) {
+        let settings = AppSettings {
+            health_timeout_s,
+            ..status.settings
+        };
+        client.configure_app(context, id, &settings).await?;
+    }
     Ok(())
+}
+
+/// Removes a new instance for good, unless an earlier attempt or an unanswered request has given it a project.
+async fn discard_unless_app(
+    hosts: &impl Hosts,
+    context: &RequestContext,
+    host: Uuid,
+    id: Uuid,
+) -> Result<(), ClientError> {
+    if hosts.client(host)?.instance(context, id).await?.app.is_some() {
+        return Ok(());
+    }
+
+    delete_and_wait(hosts, context, host, id).await?;
+    purge(hosts, context, host, id).await
 }
 
 async fn remove_user(

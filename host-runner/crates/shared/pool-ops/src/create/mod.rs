@@ -4,14 +4,14 @@
 mod plan;
 mod survey;
 
-use api::client::{Client, ClientError, RequestContext};
-use api::{BatchAction, BatchStep, CreateInstance, ErrorCode, Instance, InstanceSpec, StartBatch};
+use api::client::{ClientError, RequestContext};
+use api::{BatchAction, BatchStep, ErrorCode, Instance, InstanceSpec, StartBatch};
 use planner::placement::Policy;
 use uuid::Uuid;
 
 pub use self::plan::{PlanError, next_name, plan, plan_one, split_numbered_name};
 pub use self::survey::{NamedInstance, Survey};
-use crate::batch::{Hosts, send_repeatedly};
+use crate::batch::{self, Hosts};
 
 /// Attempts to choose a name and a host if other clients take them first.
 const PLACEMENT_ATTEMPTS_MAX: u32 = 8;
@@ -72,6 +72,16 @@ pub struct PlannedInstance {
 }
 
 impl PlannedInstance {
+    /// Sends the request that creates the instance.
+    pub async fn create(
+        self,
+        hosts: &impl Hosts,
+        context: &RequestContext,
+        start: bool,
+    ) -> Result<Instance, ClientError> {
+        batch::create(hosts, context, self.host, self.id, &self.spec, start).await
+    }
+
     /// Returns the step of a batch that creates the instance.
     pub fn into_step(self, start: bool) -> BatchStep {
         BatchStep {
@@ -114,13 +124,13 @@ pub enum CreateError {
 
 /// Creates the only instance of `request`, and returns it with the agent ID of its host.
 ///
-/// `choose` is [`plan_one`] with the caller's survey. The hosts have the final say: if one refuses a name or a place
-/// that the user has left open, the next is tried.
-pub async fn one(
-    hosts: &impl Hosts,
-    context: &RequestContext,
+/// `choose` is [`plan_one`] with the caller's survey, and `create` is [`PlannedInstance::create`] or a batch that begins
+/// with that. The hosts have the final say: if one refuses a name or a place that the user has left open, the next is
+/// tried.
+pub async fn one<F: Future<Output = Result<Instance, ClientError>>>(
     request: &NewInstances,
     mut choose: impl FnMut(&Conflicts) -> Result<PlannedInstance, PlanError>,
+    create: impl Fn(PlannedInstance) -> F,
 ) -> Result<(Uuid, Instance), CreateError> {
     let is_numbered = request.instances.iter().all(|instance| instance.name.is_none());
     let mut conflicts = Conflicts::default();
@@ -129,21 +139,16 @@ pub async fn one(
     let mut attempts = 0;
     loop {
         attempts += 1;
-        let PlannedInstance { id, host, spec } = planned;
-        let body = &CreateInstance {
-            generation: 1,
-            spec,
-            start: request.start,
-        };
-        let create = |client: Client| async move { client.create(context, id, body).await };
-        let error = match send_repeatedly(hosts, host, create).await {
+        let host = planned.host;
+        let name = planned.spec.name.clone();
+        let error = match create(planned).await {
             Ok(instance) => return Ok((host, instance)),
             Err(error) => error,
         };
 
         // After any other error the instance may exist, so that another attempt could create it twice.
         match error.to_api().code {
-            ErrorCode::NameTaken if is_numbered => conflicts.names.push(body.spec.name.clone()),
+            ErrorCode::NameTaken if is_numbered => conflicts.names.push(name),
             ErrorCode::InsufficientMemory | ErrorCode::InsufficientDisk if request.host.is_none() => {
                 conflicts.hosts.push(host);
             }

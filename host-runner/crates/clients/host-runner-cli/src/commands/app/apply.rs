@@ -1,6 +1,8 @@
 //! `app check` and `app apply`: read a Compose project, review it, and deploy it.
 
-use api::{AppDefinition, AppResources, ErrorCode, NameTarget};
+use std::sync::Mutex;
+
+use api::{AppDefinition, AppResources, DomainSettings, ErrorCode};
 use compose::{
     AppPlacement, AppSize, ComposePort, ComposeReview, DeploymentRequest, LocalProject, NamedProject,
     ProjectIdentity,
@@ -9,7 +11,7 @@ use planner::placement::PolicyName;
 use ssh_client::{SshOptions, default_login};
 
 use super::resources::{self, stored_definition};
-use super::status::{app_of, follow_deployment};
+use super::status::follow_deployment;
 use crate::args::{AppApplyArgs, CommonArgs, ProjectArgs};
 use crate::commands::client::{AgentClient, RequestError};
 use crate::commands::instance::{USER_DATA_BYTES_MAX, candidate_hosts, create_one};
@@ -18,7 +20,7 @@ use crate::commands::output::{confirm, print_json};
 use crate::commands::progress::Progress;
 use crate::commands::table::{Align, Table};
 use crate::commands::wait::KnownTasks;
-use crate::commands::{CommandError, domain, name, print, print_notice, refusal, text_file};
+use crate::commands::{CommandError, domain, print, print_notice, refusal, text_file};
 use crate::hypervisor::cloud_init::generate_password;
 
 /// A project with the options applied, and its review.
@@ -95,7 +97,7 @@ pub(super) async fn apply(common: &CommonArgs, args: AppApplyArgs) -> Result<(),
     accept(&args.project, &review, &resources)?;
     confirm_replacement(&args, &name, &local.app, &previous)?;
 
-    let web_port = if args.publish {
+    let domain = if args.publish {
         Some(check_publishable(&entry, &review).await?)
     } else {
         None
@@ -108,41 +110,36 @@ pub(super) async fn apply(common: &CommonArgs, args: AppApplyArgs) -> Result<(),
     }
 
     let (NamedProject { project, .. }, archive) = local.pack().map_err(RequestError::Failed)?;
-    let located = match instances.pop() {
-        Some(existing) => {
-            let vcpus = existing.instance.spec.vcpus;
-            review.check_vcpus(vcpus).map_err(RequestError::Failed)?;
-            existing
-        }
-        None => Box::pin(create(&entry, &args, name, &review, &resources)).await?,
-    };
-
-    // The deployment tells the project its name, so that comes first.
-    if let Some(port) = web_port {
-        let target = NameTarget::Instance {
-            id: located.instance.id,
-            port,
-            uses_tls: false,
-        };
-
-        // The instance exists by now, so it gets its project in any case.
-        match name::publish(&located.agent, located.name(), target).await {
-            Ok(url) => print_notice(&format!("published {url}")),
-            Err(error) => print_notice(&format!(
-                "warning: the app has no name: {error}; run `millpondctl name publish` with another, and apply it again"
-            )),
-        }
-    }
-
+    let progress = Mutex::new(Progress::new());
     let request = DeploymentRequest {
         definition: &AppDefinition { project, resources },
         archive: archive.as_ref(),
         adds_lan_address: args.lan,
+        is_published: args.publish,
+        health_timeout_s: args.health_timeout,
+        on_upload: &|percent| {
+            if let Ok(mut progress) = progress.lock() {
+                progress.show("upload the project's files", Some(percent));
+            }
+        },
     };
-    let known = KnownTasks::fetch(&located.agent).await?;
-    Box::pin(deploy(&located, &args, &request)).await?;
+
+    let (located, known) = if let Some(existing) = instances.pop() {
+        let known = KnownTasks::fetch(&existing.agent).await?;
+        Box::pin(deploy(&existing, &request)).await?;
+        drop(progress);
+        (existing, known)
+    } else {
+        let created = Box::pin(launch(&entry, &args, &name, &review, &request)).await?;
+        drop(progress);
+        print_notice(&format!("created {name} on {}", created.agent.host_name()));
+        (created, KnownTasks::default())
+    };
     drop(archive);
 
+    if let Some(domain) = domain {
+        print_notice(&format!("published {}", domain.url(&name.to_ascii_lowercase())));
+    }
     if args.project.generate_passwords {
         print_notice(&format!(
             "`millpondctl app secrets {}` prints the passwords",
@@ -152,19 +149,23 @@ pub(super) async fn apply(common: &CommonArgs, args: AppApplyArgs) -> Result<(),
     Box::pin(follow_deployment(located, &known, args.limit)).await
 }
 
-/// Returns the port to publish, before anything is created.
-async fn check_publishable(agent: &AgentClient, review: &ComposeReview) -> Result<u16, RequestError> {
-    if domain::fetch(agent).await?.settings.is_none() {
+/// Returns the domain in which the app gets its name.
+async fn check_publishable(
+    agent: &AgentClient,
+    review: &ComposeReview,
+) -> Result<DomainSettings, RequestError> {
+    let Some(settings) = domain::fetch(agent).await?.settings else {
         return Err(refusal(
             ErrorCode::WrongState,
             "the pool has no domain; run `millpondctl domain set` first",
         ));
-    }
+    };
 
-    let message = "the project has no single web port; name a published one in it, as in `x-millpond: {web_port: 8080}`, or run `millpondctl name publish` later";
-    review
-        .web_port
-        .ok_or_else(|| refusal(ErrorCode::MalformedRequest, message))
+    if review.web_port.is_none() {
+        let message = "the project has no single web port; name a published one in it, as in `x-millpond: {web_port: 8080}`, or run `millpondctl name publish` later";
+        return Err(refusal(ErrorCode::MalformedRequest, message));
+    }
+    Ok(settings)
 }
 
 /// Asks before another project gets the app's volumes.
@@ -189,35 +190,15 @@ fn confirm_replacement(
     )
 }
 
-async fn deploy(
-    located: &Located,
-    args: &AppApplyArgs,
-    request: &DeploymentRequest<'_>,
-) -> Result<(), RequestError> {
+async fn deploy(located: &Located, request: &DeploymentRequest<'_>) -> Result<(), RequestError> {
     let Located { agent, instance } = located;
     if compose::needs_restart(instance, request) {
         print_notice(&format!("{} restarts to get its new hardware", located.name()));
     }
 
-    let mut progress = Progress::new();
-    let on_upload = |percent| progress.show("upload the project's files", Some(percent));
-    let action = Box::pin(request.prepare(&agent.client, &agent.context, instance, on_upload)).await;
+    let action = Box::pin(request.prepare(&agent.client, &agent.context, instance)).await;
     let action = action.map_err(|err| agent.wrap_error(err))?;
-    agent.run_step(located.name(), action).await?;
-
-    if let Some(seconds) = args.health_timeout {
-        let deployed = agent.client.instance(&agent.context, instance.id).await;
-        let deployed = deployed.map_err(|err| agent.wrap_error(err))?;
-
-        let mut settings = app_of(&deployed)?.settings.clone();
-        settings.health_timeout_s = seconds;
-        let configured = agent
-            .client
-            .configure_app(&agent.context, instance.id, &settings)
-            .await;
-        configured.map_err(|err| agent.wrap_error(err))?;
-    }
-    Ok(())
+    agent.run_step(located.name(), action).await
 }
 
 /// Returns the name of the instance that a project belongs in.
@@ -254,12 +235,12 @@ async fn default_name(args: &ProjectArgs, instances: &[Located]) -> Result<Strin
     Ok(name)
 }
 
-async fn create(
+async fn launch(
     entry: &AgentClient,
     args: &AppApplyArgs,
-    name: String,
+    name: &str,
     review: &ComposeReview,
-    resources: &AppResources,
+    request: &DeploymentRequest<'_>,
 ) -> Result<Located, RequestError> {
     let options = SshOptions::from_environment();
     let mut login = default_login(&options.home.clone().unwrap_or_default(), &options).await?;
@@ -282,13 +263,13 @@ async fn create(
     };
     review.check_vcpus(size.vcpus).map_err(RequestError::Failed)?;
 
-    let mut spec = compose::instance_spec(&name, review, size, login);
+    let mut spec = compose::instance_spec(name, review, size, login);
     spec.image.clone_from(&args.image);
     let placement = AppPlacement {
         storage: args.storage.clone(),
         has_lan_address: args.lan,
     };
-    placement.apply(&mut spec, resources);
+    placement.apply(&mut spec, &request.definition.resources);
 
     let hosts = candidate_hosts(entry, !entry.is_pinned()).await?;
     let is_prepared: Vec<_> = hosts
@@ -299,13 +280,8 @@ async fn create(
     compose::prefer_prepared_image(&mut spec, &is_prepared);
 
     let policy = (hosts.len() > 1).then(|| PolicyName::Spread.into());
-    let created = create_one(entry, &hosts, policy, spec, true).await?;
-    print_notice(&format!(
-        "created {} on {}",
-        created.name(),
-        created.agent.host_name()
-    ));
-    Ok(created)
+    let launch = |planned| request.launch(entry, &entry.context, planned);
+    create_one(entry, &hosts, policy, spec, true, launch).await
 }
 
 /// Reads and reviews a project. It keeps the variables and the resources of its `previous` deployment.

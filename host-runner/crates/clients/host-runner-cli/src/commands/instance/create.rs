@@ -7,6 +7,7 @@ use api::{
     HostSnapshot, HypervisorRequest, Image, InstanceSpec, Mib, VIRTIO_WIN_IMAGE, WindowsSetup,
 };
 use planner::placement::{Policy, PolicyName};
+use pool_ops::create::PlannedInstance;
 use pool_ops::template_file;
 use ssh_client::{SshOptions, default_login};
 
@@ -95,7 +96,8 @@ async fn place_and_create(agent: &AgentClient, args: InstanceCreateArgs) -> Resu
     let start = !args.stopped;
 
     let spec = Box::pin(build_spec(agent, args, &hosts)).await?;
-    create_one(agent, &hosts, policy, spec, start).await
+    let create = |planned: PlannedInstance| planned.create(agent, &agent.context, start);
+    create_one(agent, &hosts, policy, spec, start, create).await
 }
 
 /// Builds the first instance's spec from the arguments, with the image's defaults for omitted options.

@@ -1,8 +1,9 @@
 //! The hosts on which a command can create instances.
 
-use api::{HostSnapshot, InstanceSpec};
+use api::client::ClientError;
+use api::{HostSnapshot, Instance, InstanceSpec};
 use planner::placement::Policy;
-use pool_ops::create::{self, Conflicts, CreateError, NewInstances, Survey, plan_one};
+use pool_ops::create::{self, Conflicts, CreateError, NewInstances, PlannedInstance, Survey, plan_one};
 use uuid::Uuid;
 
 use crate::commands::client::{AgentClient, RequestError};
@@ -49,20 +50,22 @@ pub(super) fn new_instances(
     }
 }
 
-/// Creates an instance on the best of `hosts`, or without a `policy` on the host of `agent`.
-pub(in crate::commands) async fn create_one(
+/// Creates an instance on the best of `hosts`, or without a `policy` on the host of `agent`. For `create`, see
+/// [`create::one`].
+pub(in crate::commands) async fn create_one<F: Future<Output = Result<Instance, ClientError>>>(
     agent: &AgentClient,
     hosts: &[(AgentClient, HostSnapshot)],
     policy: Option<Policy>,
     spec: InstanceSpec,
     start: bool,
+    create: impl Fn(PlannedInstance) -> F,
 ) -> Result<Located, RequestError> {
     let names = vec![spec.name.clone()];
     let request = new_instances(agent, policy, spec, names, start);
     let survey = survey(agent, hosts);
 
     let choose = |conflicts: &Conflicts| plan_one(&survey, &request, conflicts);
-    match Box::pin(create::one(agent, &agent.context, &request, choose)).await {
+    match Box::pin(create::one(&request, choose, create)).await {
         Ok((host, instance)) => Ok(Located {
             agent: agent.for_host(host),
             instance,
