@@ -71,6 +71,8 @@ pub enum BatchPreview {
     },
     /// At least one instance cannot be placed.
     Refused { failure: BatchFailure },
+    /// Several instances would need this port of one host.
+    PortRepeated { port: u16 },
 }
 
 /// Outcome of creating a batch. If one instance fails, the others are deleted again where possible.

@@ -4,7 +4,6 @@ use std::collections::HashSet;
 
 use api::client::RequestContext;
 use api::{Affinity, AffinityKind, AffinityTarget, BatchStepStatus, Instance, TaskState};
-use planner::placement::BatchFailure;
 use pool_ops::create::{NewInstance, PlanError, PlannedInstance, all_or_none, plan};
 use uuid::Uuid;
 
@@ -25,15 +24,17 @@ const GROUP_PREFIX_MAX: usize = 40;
 pub(crate) async fn preview(app: &App, batch: &InstanceBatch) -> Result<BatchPreview, AppError> {
     validate(batch)?;
 
-    Ok(match plan_batch(app, batch, &common_request(batch)).await? {
+    match plan_batch(app, batch, &common_request(batch)).await? {
         Ok(planned) => {
             let hosts = planned.iter().map(|instance| app.host_of_agent(instance.host));
-            BatchPreview::Placed {
+            Ok(BatchPreview::Placed {
                 hosts: hosts.collect::<Result<_, _>>()?,
-            }
+            })
         }
-        Err(failure) => BatchPreview::Refused { failure },
-    })
+        Err(PlanError::NoRoomForAll(failure)) => Ok(BatchPreview::Refused { failure: *failure }),
+        Err(PlanError::PortRepeated { port }) => Ok(BatchPreview::PortRepeated { port }),
+        Err(error) => Err(error.into()),
+    }
 }
 
 /// Creates and starts all instances of a batch, or none.
@@ -50,7 +51,8 @@ pub(crate) async fn create(
     let request = default_login::apply(app, &common_request(batch)).await?;
     let planned = match plan_batch(app, batch, &request).await? {
         Ok(planned) => planned,
-        Err(failure) => return Ok(BatchOutcome::Refused { failure }),
+        Err(PlanError::NoRoomForAll(failure)) => return Ok(BatchOutcome::Refused { failure: *failure }),
+        Err(error) => return Err(error.into()),
     };
     for instance in &planned {
         power::ensure_awake(app, app.host_of_agent(instance.host)?).await?;
@@ -77,7 +79,7 @@ async fn plan_batch(
     app: &App,
     batch: &InstanceBatch,
     request: &InstanceRequest,
-) -> Result<Result<Vec<PlannedInstance>, BatchFailure>, AppError> {
+) -> Result<Result<Vec<PlannedInstance>, PlanError>, AppError> {
     let instances = batch.ids.iter().enumerate().map(|(index, id)| {
         let note = batch.notes.get(index).map(|note| note.trim().to_owned());
         NewInstance {
@@ -89,11 +91,7 @@ async fn plan_batch(
     let new = new_instances(app, &request.spec, &request.name_prefix, instances.collect()).await?;
 
     let survey = survey(app);
-    match tokio::task::spawn_blocking(move || plan(&survey, &new)).await? {
-        Ok(planned) => Ok(Ok(planned)),
-        Err(PlanError::NoRoomForAll(failure)) => Ok(Err(*failure)),
-        Err(error) => Err(error.into()),
-    }
+    Ok(tokio::task::spawn_blocking(move || plan(&survey, &new)).await?)
 }
 
 /// Returns the outcome of a batch that has not succeeded.

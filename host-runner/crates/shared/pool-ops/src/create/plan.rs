@@ -42,6 +42,10 @@ pub enum PlanError {
     },
     #[error("{}", describe_batch_failure(.0))]
     NoRoomForAll(Box<BatchFailure>),
+    #[error(
+        "several of the instances would need port {port} of one host; leave out the host port, or keep them on different hosts"
+    )]
+    PortRepeated { port: u16 },
     #[error("cannot choose a host: {0}")]
     Inventory(String),
 }
@@ -55,6 +59,10 @@ impl PlanError {
                 return ApiError::new(ErrorCode::NameTaken, message).with("name", name.as_str());
             }
             Self::NameRepeated(_) => return ApiError::new(ErrorCode::MalformedRequest, message),
+            Self::PortRepeated { port } => {
+                let error = ApiError::new(ErrorCode::PortTaken, message).with("port", u32::from(*port));
+                return error.with("why", "repeated");
+            }
             Self::UnknownHost(_) => return ApiError::new(ErrorCode::Unreachable, message),
             Self::Inventory(_) => return ApiError::new(ErrorCode::Internal, message),
             Self::Rule { refusal, .. } => Some(refusal.as_ref()),
@@ -105,6 +113,8 @@ pub fn plan(survey: &Survey, request: &NewInstances) -> Result<Vec<PlannedInstan
             place_together(survey, request, &specs, activity)
         })?,
     };
+
+    check_fixed_ports(request, &hosts)?;
 
     let planned = specs.into_iter().zip(hosts);
     Ok(planned
@@ -307,6 +317,18 @@ fn place_together(
     place(&survey.inventory)
 }
 
+/// Checks that no two of the instances need the same port of a host, which only refuses the second.
+fn check_fixed_ports(request: &NewInstances, hosts: &[Uuid]) -> Result<(), PlanError> {
+    let mut forwards = request.spec.ports.iter().chain(request.spec.udp_ports());
+    let shares_host = hosts.iter().collect::<BTreeSet<_>>().len() < hosts.len();
+
+    // A stopped instance holds no port.
+    match forwards.find_map(|forward| forward.host) {
+        Some(port) if shares_host && request.start => Err(PlanError::PortRepeated { port }),
+        _ => Ok(()),
+    }
+}
+
 /// Checks the rules of the pool, which a host cannot enforce itself. Its capacity is for the host to decide.
 fn check_pool_rules(
     survey: &Survey,
@@ -437,8 +459,7 @@ mod tests {
         assert_eq!(names.unwrap(), ["web-7", "web-5", "web-8"]);
     }
 
-    #[test]
-    fn stopped_instances_go_where_they_can_start_but_need_no_memory() {
+    fn two_hosts() -> Survey {
         let hosts = [1, 2].map(Uuid::from_u128);
         let mut survey = survey_with(&[]);
         survey.inventory.machines = (hosts.iter().zip(["atlas", "boreas"]))
@@ -448,7 +469,33 @@ mod tests {
             })
             .collect();
         survey.host_ids = hosts.map(|id| (id, id)).into();
+        survey
+    }
 
+    #[test]
+    fn fixed_port_is_planned_for_one_running_instance_per_host() {
+        let place = |count: u128, memory: u32, start: bool| {
+            let mut spec = InstanceSpec::new("web", "tiny-linux", 1, Mib(memory));
+            spec.ports = serde_json::from_str(r#"[{"guest": 22}, {"guest": 80, "host": 8080}]"#).unwrap();
+            let names = (0..count).map(|number| (Uuid::from_u128(10 + number), format!("web-{number}")));
+            let request = NewInstances {
+                start,
+                ..NewInstances::named(spec, names)
+            };
+            plan(&two_hosts(), &request)
+        };
+
+        assert!(matches!(
+            place(3, 128, true),
+            Err(PlanError::PortRepeated { port: 8080 })
+        ));
+        place(3, 128, false).unwrap();
+        place(2, 5000, true).unwrap();
+    }
+
+    #[test]
+    fn stopped_instances_go_where_they_can_start_but_need_no_memory() {
+        let survey = two_hosts();
         let place = |count: u128, start: bool| {
             let names = (0..count).map(|number| (Uuid::from_u128(10 + number), format!("web-{number}")));
             let request = NewInstances {
