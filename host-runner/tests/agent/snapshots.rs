@@ -367,14 +367,13 @@ mod long {
         let (id, mut console) = boot_with_disk(&agent, "traveller").await;
         let mut snapshots = Vec::new();
         for word in ["first", "second"] {
-            console
-                .run(&format!("echo {word} moment >/data/note; sync"))
-                .await;
+            // Without `sync`: Tiny Linux keeps no writes in its cache.
+            console.run(&format!("echo {word} moment >/data/note")).await;
             snapshots.push(take_snapshot(&agent, id, word).await);
             assert_eq!(snapshots.last().unwrap().consistency, Some(Consistency::PowerCut));
         }
         let written = console
-            .run("echo a third moment >/data/note; sync; cat /data/note")
+            .run("echo a third moment >/data/note; cat /data/note")
             .await;
         assert!(
             written.contains("a third moment"),
