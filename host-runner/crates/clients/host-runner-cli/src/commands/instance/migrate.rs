@@ -20,6 +20,16 @@ pub(super) async fn start(common: &CommonArgs, args: InstanceMigrateArgs) -> Res
     }
 
     Box::pin(announce_lost_backups(&instance, &destination)).await;
+    for snapshot in instance
+        .snapshots
+        .iter()
+        .filter(|snapshot| snapshot.memory_mib.is_some())
+    {
+        print_notice(&format!(
+            "warning: snapshot {} loses its saved memory; a rollback to it then boots, as after a power failure",
+            snapshot.name
+        ));
+    }
 
     let before = KnownTasks::fetch(&agent).await?;
     let request = MigrationRequest {
