@@ -28,3 +28,12 @@ function formatCell(cell: CsvCell): string {
 export function keepAsText(text: string): string {
   return NUMBER_LIKE.test(text) ? `'${text}` : text;
 }
+
+/** Formats a time in the browser's time zone, as the pages show it, and so that a spreadsheet reads it as a time. */
+export function localTimeCell(time: string | null | undefined): CsvCell {
+  if (time === null || time === undefined) return null;
+
+  const date = new Date(time);
+  const shifted = new Date(date.getTime() - date.getTimezoneOffset() * 60_000);
+  return shifted.toISOString().slice(0, 19).replace('T', ' ');
+}

@@ -1,4 +1,4 @@
-import { expect, it } from 'vitest';
+import { expect, it, onTestFinished, vi } from 'vitest';
 
 import type { LabStudent } from '../api/generated/contract';
 import { buildLabResult, buildStudentLab, SAMPLE_LAB } from '../platform/testing/labs';
@@ -19,6 +19,14 @@ it('exports 1 or 0 for each check, and nothing for a student who has not checked
   expect(header).toBe('"Student","User","Both web servers get requests","The site answers while web-1 is off","Passed","Completed","Checked"');
   expect(checked).toMatch(/^"李梅","mei",1,0,1,,"\d{4}-/);
   expect(unchecked).toBe('"Ada","mei",,,,,');
+});
+
+it('exports times in the time zone of the grid', () => {
+  const inShanghai = vi.spyOn(Date.prototype, 'getTimezoneOffset').mockReturnValue(-480);
+  onTestFinished(() => inShanghai.mockRestore());
+
+  const result = { ...buildLabResult('passed', 'passed'), completed_at: '2027-03-01T18:30:00Z', checked_at: '2027-03-02T01:00:05Z' };
+  expect(csvLines(student('Ada', [result]))[1]).toBe('"Ada","mei",1,1,2,"2027-03-02 02:30:00","2027-03-02 09:00:05"');
 });
 
 it.each(['=1+1', '+49 30', '-2', '@mei', '2024017', '007', '1/2'])('exports the name %s so that a spreadsheet does not evaluate it', (name) => {

@@ -1,7 +1,7 @@
 // Labs: their text, and the students' results.
 
 import type { Instance, Lab, LabCheckOutcome, LabResult, LabStudent, LabText } from '../api/generated/contract';
-import { formatCsv, keepAsText } from './csvExport';
+import { formatCsv, keepAsText, localTimeCell } from './csvExport';
 
 /** As `LAB_SCRIPT_HEADER` in the API's types. */
 const SCRIPT_HEADER = '#!/bin/sh\n# millpond-lab: ';
@@ -62,8 +62,8 @@ export function formatLabCsv(lab: Lab, students: readonly LabStudent[], headers:
       keepAsText(student.user_name),
       ...outcomes.map((outcome) => (outcome === undefined ? null : Number(outcome === 'passed'))),
       result ? countPassed(result, lab) : null,
-      result?.completed_at ?? null,
-      result?.checked_at ?? null,
+      localTimeCell(result?.completed_at),
+      localTimeCell(result?.checked_at),
     ];
   });
   return formatCsv([[headers.student, headers.user, ...titles, headers.passed, headers.completed, headers.checked], ...rows]);

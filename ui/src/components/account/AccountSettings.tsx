@@ -13,9 +13,13 @@ import { ConfirmButton } from '../../primitives/ConfirmButton';
 import { Dialog } from '../../primitives/Dialog';
 import { Card, Item, Items } from '../../primitives/Page';
 import { Actions, Notice, Stack } from '../../primitives/Panel';
+import { readStored, writeStored } from '../../session/browserStorage';
 import { useRequest } from '../../session/useRequest';
 import { PasswordDialog } from './PasswordDialog';
 import { SessionItem } from './SessionItem';
+
+/** The ID of the session in which the user has last closed the dialog. */
+const DISMISSED_KEY = 'millpond.account-dismissed';
 
 type Overview = Awaited<ReturnType<AccountClient['overview']>>;
 
@@ -25,7 +29,7 @@ function hasOnlyAccessKey({ passkeys, recovery_codes: codes, current_session: se
 
 interface AccountSettingsProps {
   client: AccountClient;
-  /** Opens by itself for a user who has no credentials of their own yet. */
+  /** Opens by itself for a user who has no credentials of their own yet, until they close it in this session. */
   invites?: boolean;
   renderButton: (open: () => void) => ReactNode;
 }
@@ -39,7 +43,7 @@ export function AccountSettings({ client, invites = false, renderButton }: Accou
   useEffect(() => {
     const invite = (loaded: Overview) => {
       setOverview(loaded);
-      if (hasOnlyAccessKey(loaded)) setOpen(true);
+      if (hasOnlyAccessKey(loaded) && readStored(DISMISSED_KEY, 'sessionStorage') !== loaded.current_session.id) setOpen(true);
     };
     // The dialog reports a failure when the user opens it.
     if (invites) client.overview().then(invite, () => undefined);
@@ -50,18 +54,16 @@ export function AccountSettings({ client, invites = false, renderButton }: Accou
       setOverview(await client.overview());
     });
   const change = (request: AccountChange) => reloadAfter(() => client.change(request));
+  const close = () => {
+    if (overview) writeStored(DISMISSED_KEY, overview.current_session.id, 'sessionStorage');
+    setOpen(false);
+  };
   return (
     <>
       {renderButton(() => reloadAfter(() => setOpen(true)))}
       {totp && <PasswordDialog client={client} totp={totp} onClose={() => reloadAfter(() => setTotp(undefined))} />}
       {isOpen && !totp && (
-        <Dialog
-          sheet
-          title={i18n.t('account.title')}
-          subtitle={overview?.current_session.user_name ?? ''}
-          closeLabel={i18n.t('dialog.close')}
-          onClose={() => setOpen(false)}
-        >
+        <Dialog sheet title={i18n.t('account.title')} subtitle={overview?.current_session.user_name ?? ''} closeLabel={i18n.t('dialog.close')} onClose={close}>
           <Stack>
             <div role="alert">{error && <Notice tone="no">{describeError(error, i18n).cause}</Notice>}</div>
             {overview && (

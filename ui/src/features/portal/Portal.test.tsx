@@ -153,6 +153,19 @@ it('shows a failed check’s hint, and takes no action while the checks run', as
   expect(client.actOnLab.mock.calls).toEqual([[{ kind: 'check' }]]);
 });
 
+it('shows a lab as unchecked after a reset', async () => {
+  await openLab({ result: { ...buildLabResult(), checks: [], completed_at: AT } });
+  expect(within(screen.getByRole('region', { name: 'Checks' })).getByRole('status')).toHaveTextContent('Not checked yet');
+});
+
+it('does not invite a student with a quota of 0 to create an instance', async () => {
+  const { user, ...rest } = overviewOf('owner', []);
+  await openPortal({ ...rest, user: { ...user, spec: { ...user.spec, quota: { instances: 0 } } } });
+
+  expect(button('Create instance')).toHaveAttribute('aria-disabled', 'true');
+  expect(screen.queryByText(/Create one/)).toBeNull();
+});
+
 it('asks before it resets a lab, and says why nothing more can be added', async () => {
   const client = await openLab({ added_networks: ['dmz'] });
   fireEvent.click(button('Change lab'));

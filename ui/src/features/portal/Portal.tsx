@@ -38,7 +38,7 @@ export function Portal(services: PortalServices) {
           </Button>
         )}
         {overview?.user.spec.role === 'owner' && !shownLab && (
-          <Button icon="plus" onClick={() => setCreating(true)}>
+          <Button icon="plus" disabledReason={mayCreate(overview.user) ? undefined : i18n.t('portal.blocked.no_quota')} onClick={() => setCreating(true)}>
             {i18n.t('portal.action.create')}
           </Button>
         )}
@@ -96,6 +96,11 @@ export function Portal(services: PortalServices) {
   );
 }
 
+/** A class that has only labs gives its students a quota of 0. */
+function mayCreate({ spec: { role, quota } }: PortalOverview['user']): boolean {
+  return role === 'owner' && ![quota.instances, quota.vcpus, quota.memory_mib].includes(0);
+}
+
 interface InstancesProps {
   /** The instance that the user has just created, which is shown as soon as it is listed. */
   createdId: string | undefined;
@@ -123,7 +128,7 @@ function Instances({ createdId, services, overview, isUnreachable, onChanged }: 
     return (
       <Card>
         <EmptyState icon="instance" title={i18n.t('portal.empty')}>
-          {i18n.t(overview.user.spec.role === 'owner' ? 'portal.empty.owner' : 'portal.empty.remedy')}
+          {i18n.t(mayCreate(overview.user) ? 'portal.empty.owner' : 'portal.empty.remedy')}
         </EmptyState>
       </Card>
     );

@@ -97,6 +97,7 @@ export function UserDialog({ user }: { user: User | undefined }) {
       <EndDateField day={form.endDay} isInvalid={isEndInvalid} onDay={(endDay) => change({ endDay })} />
       <fieldset className={styles.quota}>
         <legend>{i18n.t('users.quota')}</legend>
+        <p>{i18n.t('users.quota.hint')}</p>
         {QUOTA_LIMITS.map((limit) => (
           <Field
             key={limit}

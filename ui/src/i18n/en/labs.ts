@@ -180,5 +180,7 @@ export const labs = {
   'error.out_of_range.lab.role_too_small': 'The image {{name}} needs {{memory_mib}} MiB of memory and a disk of {{disk_mib}} MiB.',
   'error.out_of_range.lab.role_too_small.remedy': 'Raise memory_mib or disk_mib in the lab’s file.',
   'error.out_of_range.lab.no_network': 'This network or interface no longer exists.',
+  'error.instance_not_found.lab.no_node': 'An instance of this lab is missing.',
+  'error.instance_not_found.lab.no_node.remedy': 'Create the missing instances first.',
   'error.quota_exceeded.lab.too_many_extras': 'You have added as many as this lab allows.',
 } as const;

@@ -6,7 +6,8 @@ export const portal = {
   'sign_in.invalid_link': 'This login link has expired or was already used.',
   'sign_in.invalid_link.remedy': 'Create a new one with the command below.',
   'sign_in.unknown_key': 'This link or access key does not work.',
-  'sign_in.unknown_key.remedy': 'Check it for typing mistakes. If it is correct, it has been replaced: ask your teacher or administrator for the new one.',
+  'sign_in.unknown_key.remedy':
+    'It may have been replaced, or your account removed: ask your teacher or administrator. If you typed it, compare it with your slip.',
   'sign_in.expired': 'Your access has ended.',
   'sign_in.expired.remedy': 'If you need more time, ask your teacher or administrator to change your end date. The same link then works again.',
   'sign_in.throttled': 'Too many wrong keys were entered from this network.',
@@ -80,6 +81,7 @@ export const portal = {
   'portal.loss.delete_snapshot': 'You will no longer be able to roll back to “{{snapshot}}” from {{at}}. Your current files stay as they are.',
   'portal.blocked.viewer': 'A viewer cannot use or change instances.',
   'portal.blocked.operator': 'Only the instance’s owner or an administrator can do this.',
+  'portal.blocked.no_quota': 'Your quota allows no instances of your own.',
   'portal.blocked.no_disk': 'This instance has no disk, so there is nothing to save.',
   'portal.error.unreachable': 'There was no answer. Check whether the instance’s state changes, then try again.',
   'portal.error.not_found': 'This instance no longer exists. It may have been reinstalled or deleted.',

@@ -35,6 +35,8 @@ export const users = {
   'users.role.admin.hint': 'Manages all instances and all users.',
   'users.role.unknown': 'Unknown role',
   'users.quota': 'Quota',
+  'users.quota.hint':
+    'Counts only the instances that this user owns. A change to another user’s instance, such as a snapshot, counts towards that user’s quota.',
   'users.quota.instances': 'Instances',
   'users.quota.vcpus': 'vCPUs',
   'users.quota.memory_mib': 'Memory (GiB)',

@@ -182,5 +182,7 @@ export const labs: InWords<typeof english> = {
   'error.out_of_range.lab.role_too_small': '镜像 {{name}} 需要 {{memory_mib}} MiB 内存和 {{disk_mib}} MiB 的磁盘。',
   'error.out_of_range.lab.role_too_small.remedy': '请调高实验文件中的 memory_mib 或 disk_mib。',
   'error.out_of_range.lab.no_network': '该网络或接口已不存在。',
+  'error.instance_not_found.lab.no_node': '本实验缺少实例。',
+  'error.instance_not_found.lab.no_node.remedy': '请先创建缺少的实例。',
   'error.quota_exceeded.lab.too_many_extras': '你添加的数量已达到本实验的上限。',
 };

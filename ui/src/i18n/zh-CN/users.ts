@@ -38,6 +38,7 @@ export const users: InWords<typeof english> = {
   'users.role.admin.hint': '可管理所有实例和所有用户。',
   'users.role.unknown': '未知角色',
   'users.quota': '配额',
+  'users.quota.hint': '仅统计此用户拥有的实例。对其他用户实例的更改（例如创建快照）计入该实例所有者的配额。',
   'users.quota.instances': '实例数',
   'users.quota.vcpus': 'vCPU',
   'users.quota.memory_mib': '内存（GiB）',

@@ -13,7 +13,8 @@ export function Checks({ copy: { lab, result, activity }, blocker, onCheck }: { 
   const i18n = useI18n();
   const now = useNow(60_000);
   const isChecking = activity === 'checking';
-  const shown = isChecking ? null : result;
+  // After a reset, the result has no checks.
+  const shown = isChecking || result?.checks.length === 0 ? null : result;
 
   const passed = countPassed(shown, lab);
   const total = lab.checks.length;
