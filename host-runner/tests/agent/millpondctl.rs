@@ -147,6 +147,7 @@ async fn class_is_created_from_a_roster_once() {
         again[1]["secret"].is_null() && again[1]["instance"].is_null(),
         "{again}"
     );
+    assert!(shell.run(line).await.2.contains("`millpondctl user secret NAME`"));
     assert_eq!(shell.names("ls 7b").await, ["annamuller-7b", "zhangwei-7b"]);
     assert_eq!(shell.names("ls --owner zhangwei").await, ["zhangwei-7b"]);
 

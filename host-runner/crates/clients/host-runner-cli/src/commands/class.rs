@@ -8,6 +8,7 @@ use api::{BatchStep, ErrorCode, HostSnapshot, InstanceSpec, StartBatch, User};
 use planner::placement::Policy;
 use pool_ops::classes::{self, ClassSettings, Roster, RosterFile, RosterProblem, Student};
 use serde::Serialize;
+use tokio::signal::unix::{SignalKind, signal};
 use uuid::Uuid;
 
 use super::client::{AgentClient, RequestError};
@@ -19,6 +20,8 @@ use super::{CommandError, error_chain, print, print_notice, refusal, text_file};
 use crate::args::{ClassCommand, CommonArgs};
 
 const ROSTER_BYTES_MAX: u64 = 128 << 10;
+/// What a shell reports for a command that Ctrl+C has ended.
+const INTERRUPTED_STATUS: u8 = 130;
 
 #[derive(Serialize)]
 struct Enrolled {
@@ -26,7 +29,6 @@ struct Enrolled {
     student: Student,
     /// Only if this command has created the user.
     secret: Option<String>,
-    error: Option<String>,
 }
 
 /// What the pool's instances already use.
@@ -95,31 +97,55 @@ pub async fn run(
     classes::place_students(&survey(&agent, &hosts), Policy::default(), &spec, &mut students)
         .map_err(|error| RequestError::Failed(error.to_api()))?;
 
-    let unchanged = students.iter().map(|student| Enrolled {
-        student: student.clone(),
-        secret: None,
-        error: None,
-    });
-    let mut rows: Vec<Enrolled> = unchanged.collect();
-    let mut failure = None;
-    if !args.dry_run {
-        let saved =
-            classes::create_users(&agent.client, &agent.context, &class, &spec, &students, &users).await;
-        let saved = saved.map_err(|err| agent.wrap_error(err))?;
-        for (row, saved) in rows.iter_mut().zip(&saved) {
-            row.secret.clone_from(&saved.secret);
-        }
-
-        // The secrets must be printed whatever becomes of the instances.
-        let steps = classes::create_steps(&spec, &students, &saved);
-        failure = create_instances(&agent, steps, &mut rows).await.err();
+    let mut rows: Vec<Enrolled> = students
+        .iter()
+        .cloned()
+        .map(|student| Enrolled {
+            student,
+            secret: None,
+        })
+        .collect();
+    if args.dry_run {
+        print_rows(&agent, &rows, args.output.json)?;
+        return Ok(ExitCode::SUCCESS);
     }
-    if args.output.json {
+
+    // The secrets exist only in the response. So Ctrl+C waits for it, and they are printed before anything else is done.
+    let mut interrupt = signal(SignalKind::interrupt())?;
+    let saved = classes::create_users(&agent.client, &agent.context, &class, &spec, &students, &users).await;
+    let saved = saved.map_err(|err| agent.wrap_error(err))?;
+    for (row, saved) in rows.iter_mut().zip(&saved) {
+        row.secret.clone_from(&saved.secret);
+    }
+    print_rows(&agent, &rows, args.output.json)?;
+
+    let steps: Vec<BatchStep> = classes::create_steps(&spec, &students, &saved)
+        .into_iter()
+        .flatten()
+        .collect();
+    tokio::select! {
+        biased;
+        _ = interrupt.recv() => {
+            print_notice("interrupted; the users exist, and repeating the command creates any missing instances");
+            Ok(ExitCode::from(INTERRUPTED_STATUS))
+        }
+        created = Box::pin(create_instances(&agent, &steps)) => Ok(created.map(|()| ExitCode::SUCCESS)?),
+    }
+}
+
+fn print_rows(agent: &AgentClient, rows: &[Enrolled], is_json: bool) -> Result<(), CommandError> {
+    if is_json {
         print_json(&rows)?;
     } else {
-        print(&format_table(&agent, &rows))?;
+        print(&format_table(agent, rows))?;
     }
-    failure.map_or(Ok(ExitCode::SUCCESS), |error| Err(error.into()))
+
+    if rows.iter().any(|row| row.student.is_member) {
+        print_notice(
+            "students who were in the class already keep their secrets; `millpondctl user secret NAME` replaces a lost one",
+        );
+    }
+    Ok(())
 }
 
 /// The pool's register speaks for the hosts that are not among `hosts`, such as those that are off.
@@ -190,24 +216,16 @@ fn read_roster(path: &Path) -> Result<Roster, RequestError> {
     Ok(roster)
 }
 
-/// Runs the step of each row that has one, and notes its error there. Fails with the last of them.
-async fn create_instances(
-    agent: &AgentClient,
-    steps: Vec<Option<BatchStep>>,
-    rows: &mut [Enrolled],
-) -> Result<(), RequestError> {
-    let batch = StartBatch::of(steps.iter().flatten().cloned());
+/// Runs the steps, and reports each that fails. Fails with the last of them.
+async fn create_instances(agent: &AgentClient, steps: &[BatchStep]) -> Result<(), RequestError> {
+    let batch = StartBatch::of(steps.iter().cloned());
     let ended = agent.run_batch("creating instances", &batch).await?;
 
     let mut result = Ok(());
-    let with_steps = rows
-        .iter_mut()
-        .zip(steps)
-        .filter_map(|(row, step)| Some((row, step?)));
-    for ((row, step), status) in with_steps.zip(ended) {
+    for (step, status) in steps.iter().zip(ended) {
         if let Err(error) = status.to_result() {
-            let error = agent.step_error(&step, error);
-            row.error = Some(error_chain(&error));
+            let error = agent.step_error(step, error);
+            print_notice(&format!("{}: {}", step.name, error_chain(&error)));
             result = Err(error);
         }
     }
@@ -215,26 +233,15 @@ async fn create_instances(
 }
 
 fn format_table(agent: &AgentClient, rows: &[Enrolled]) -> String {
-    let mut table = Table::new(0, &[Align::Left; 5]);
-    table.row(["STUDENT", "USER", "NEW INSTANCE", "SECRET", ""]);
-    for Enrolled {
-        student,
-        secret,
-        error,
-    } in rows
-    {
+    let mut table = Table::new(0, &[Align::Left; 4]);
+    table.row(["STUDENT", "USER", "NEW INSTANCE", "SECRET"]);
+    for Enrolled { student, secret } in rows {
         let instance = student
             .instance
             .as_ref()
             .and_then(|instance| Some(format!("{} on {}", instance.name, agent.name_of(instance.host?))));
         let [instance, secret] = [&instance, secret].map(|cell| cell.as_deref().unwrap_or("-"));
-        table.row([
-            &student.display_name,
-            &student.user_name,
-            instance,
-            secret,
-            error.as_deref().unwrap_or_default(),
-        ]);
+        table.row([&student.display_name, &student.user_name, instance, secret]);
     }
     table.to_string()
 }

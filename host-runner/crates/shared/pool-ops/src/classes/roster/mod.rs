@@ -21,6 +21,9 @@ use crate::classes::RosterProblem;
 /// Maximum number of students in one roster, which is placed as one batch.
 const STUDENTS_MAX: u32 = 100;
 
+/// A higher number is taken for a student number.
+const ROW_NUMBER_MAX: u32 = 999;
+
 /// Leaves room in a display name for the suffix that tells namesakes apart.
 const NAME_CHARS_MAX: usize = 60;
 
@@ -36,6 +39,7 @@ pub struct Roster {
 pub(super) struct RosterEntry {
     /// The name as listed.
     pub(super) name: String,
+    identifier: Option<String>,
     /// The name, followed by the student's identifier, or else by a count if an earlier student has the same name.
     pub(super) display_name: String,
     /// Whether an earlier student has the same name.
@@ -73,6 +77,7 @@ pub fn parse(text: &str) -> Result<Roster, RosterProblem> {
         let is_namesake = !names.insert(normalize(&name));
         roster.students.push(RosterEntry {
             name,
+            identifier,
             display_name,
             is_namesake,
         });
@@ -135,10 +140,7 @@ fn list_items(text: &str) -> Vec<&str> {
 /// can tell a student from a namesake.
 fn unique_display_name(name: &str, identifier: Option<&str>, taken: &mut HashSet<String>) -> String {
     let preferred = match identifier.filter(|identifier| *identifier != name) {
-        Some(identifier) => {
-            let shortened: String = identifier.chars().take(NAME_CHARS_MAX / 2).collect();
-            format!("{name} ({shortened})")
-        }
+        Some(identifier) => format!("{name} ({})", shorten(identifier)),
         None => name.to_owned(),
     };
     let numbered = (2..=STUDENTS_MAX + 1).map(|count| format!("{name} ({count})"));
@@ -148,9 +150,25 @@ fn unique_display_name(name: &str, identifier: Option<&str>, taken: &mut HashSet
         .unwrap_or_else(|| name.to_owned())
 }
 
+/// Returns as much of an identifier as a display name has.
+fn shorten(identifier: &str) -> String {
+    identifier.chars().take(NAME_CHARS_MAX / 2).collect()
+}
+
+/// Returns whether a display name has this identifier, behind the name or instead of one.
+fn has_identifier(display_name: &str, identifier: &str) -> bool {
+    let suffix = display_name
+        .strip_suffix(')')
+        .and_then(|rest| rest.rsplit_once(" ("));
+    match suffix {
+        Some((_, suffix)) => suffix.eq_ignore_ascii_case(&shorten(identifier)),
+        None => display_name.eq_ignore_ascii_case(identifier),
+    }
+}
+
 impl Roster {
-    /// Returns which of a class's display names belongs to `entry`. If only one side has an identifier, the name
-    /// decides; two different identifiers are two students.
+    /// Returns which of a class's display names belongs to `entry`. The identifier decides, however the name is
+    /// spelt. If only one side has one, the name decides; two different identifiers are two students.
     pub(super) fn recognize<'a>(&self, entry: &RosterEntry, members: &[&'a str]) -> Option<&'a str> {
         let is_same = |a: &str, b: &str| normalize(a) == normalize(b);
         if let Some(member) = members.iter().find(|member| is_same(member, &entry.display_name)) {
@@ -161,6 +179,10 @@ impl Roster {
                 .iter()
                 .any(|other| is_same(member, &other.display_name))
         };
+        if let Some(member) = self.identify(entry, members).filter(|member| !is_listed(member)) {
+            return Some(member);
+        }
+
         let has_name = |member: &str| {
             let name = member.rsplit_once(" (").map_or(member, |(name, _)| name);
             is_same(member, &entry.name) || is_same(name, &entry.display_name)
@@ -169,5 +191,27 @@ impl Roster {
             .iter()
             .copied()
             .find(|member| !entry.is_namesake && has_name(member) && !is_listed(member))
+    }
+
+    /// Returns the member with the entry's identifier. One that several share, such as the number of a course, and one
+    /// that may be the number of a row, identify nobody.
+    fn identify<'a>(&self, entry: &RosterEntry, members: &[&'a str]) -> Option<&'a str> {
+        let identifier = entry.identifier.as_deref()?;
+        let is_row_number = identifier
+            .parse::<u32>()
+            .is_ok_and(|number| number <= ROW_NUMBER_MAX);
+        let rows = self
+            .students
+            .iter()
+            .filter(|other| other.identifier == entry.identifier);
+        if is_row_number || rows.count() > 1 {
+            return None;
+        }
+
+        let mut holders = members
+            .iter()
+            .copied()
+            .filter(|member| has_identifier(member, identifier));
+        holders.next().filter(|_| holders.next().is_none())
     }
 }

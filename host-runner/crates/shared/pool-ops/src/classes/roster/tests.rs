@@ -172,6 +172,31 @@ fn members_are_recognized_by_identifier_before_name() {
 }
 
 #[test]
+fn identifier_names_the_same_student_under_another_spelling_unless_it_is_shared() {
+    let members = [
+        "张伟 (2024017)",
+        "ada@example.org",
+        "Kim (3)",
+        "Lin (88001)",
+        "Mei (88001)",
+    ];
+    for (text, expected) in [
+        ("2024017,张玮", Some(members[0])),
+        ("Name,Email\nAda Lovelace,Ada@example.org", Some(members[1])),
+        ("Name,ID\nEva,3", None),
+        ("Name,ID\nEva,88001", None),
+        ("Name,ID\nEva,2024017\nBen,2024017", None),
+    ] {
+        let roster = parse(text).unwrap();
+        assert_eq!(
+            roster.recognize(&roster.students[0], &members),
+            expected,
+            "{text}"
+        );
+    }
+}
+
+#[test]
 fn one_very_long_row_changes_nothing_for_the_others() {
     let long_row = format!("Ada Lovelace,1001{}\n", ",".repeat(50_000));
     let roster = format!("{long_row}Alan Turing,1002\nGrace Hopper,1003");
