@@ -2,8 +2,8 @@
 //! gateway role.
 
 use api::{
-    AnnouncementDigest, ClockReading, ClusterConfig, GossipDigests, IngressConfig, IngressStatus,
-    JoinClusterNetwork, NamedHost, PeerAnnouncement, PeerAnnouncementQuery, TombstoneSet,
+    AnnouncementChanges, AnnouncementDigest, ClockReading, ClusterConfig, GossipDigests, IngressConfig,
+    IngressStatus, JoinClusterNetwork, NamedHost, PeerAnnouncement, PeerAnnouncementQuery, TombstoneSet,
 };
 use axum::extract::State;
 use axum::http::StatusCode;
@@ -71,6 +71,13 @@ pub async fn watch_announcement(
     PathText(known): PathText,
 ) -> Json<AnnouncementDigest> {
     Json(api.cluster_network.watch_announcement(&known).await)
+}
+
+pub async fn announcement_changes(
+    State(api): State<ApiState>,
+    PathText(known): PathText,
+) -> Json<Option<AnnouncementChanges>> {
+    Json(api.cluster_network.announcement_changes(&known))
 }
 
 pub async fn clock() -> Json<ClockReading> {

@@ -203,7 +203,11 @@ pub async fn image(State(api): State<ApiState>, PathText(name): PathText) -> Jso
 }
 
 pub async fn instances(State(api): State<ApiState>, Filter(filter): Filter) -> Json<Vec<Instance>> {
-    let (mut instances, _) = api.instances.registry.snapshot().await;
+    let mut instances = api
+        .instances
+        .registry
+        .filter(|spec| filter.matches_spec(spec))
+        .await;
     instances.retain(|instance| filter.matches(instance));
     Json(instances)
 }

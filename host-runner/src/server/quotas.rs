@@ -1,10 +1,11 @@
 //! Applies users' quotas to requests, on the host that receives them. A request that a peer forwards has already
 //! been checked there.
 
-use api::{ApiError, Instance, InstanceSpec, QuotaCharge};
+use api::{ApiError, CHARGED_GROUP_HEADER, HostCharges, Instance, InstanceSpec, QuotaCharge};
+use axum::Json;
 use axum::body::Body;
 use axum::extract::{Request, State};
-use axum::http::Method;
+use axum::http::{HeaderMap, Method};
 use axum::middleware::Next;
 use axum::response::Response;
 use uuid::Uuid;
@@ -15,6 +16,13 @@ use super::extract::{parse_canonical_uuid, parse_json, read_body};
 use super::instance_change::InstanceChange;
 use crate::users::Reservation;
 use crate::users::quota::{charge_for_instance, charge_for_manifest, charge_for_spec};
+
+pub async fn charges(State(api): State<ApiState>, headers: HeaderMap) -> Json<HostCharges> {
+    let group = headers
+        .get(CHARGED_GROUP_HEADER)
+        .and_then(|group| group.to_str().ok());
+    Json(api.users.host_charges(group).await)
+}
 
 /// Checks a change to the instance `id` against the quota of its owner, and reserves what it needs.
 pub async fn admit(

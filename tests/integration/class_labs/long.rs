@@ -293,26 +293,39 @@ async fn interrupted_check_leaves_no_cable_pulled_but_the_students_own() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn waiting_for_copies_fails_if_a_restart_of_the_agent_cuts_them_short() {
-    let mut room = Room::<1>::with_students(&["ada", "ben", "eva", "kim", "lin", "mei"]).await;
-    room.save_lab("solo", 128, "");
-    room.teach(&["lab", "assign", "solo", "--class", CLASS, "--dry-run"]);
+async fn assignment_resumes_after_a_restart_of_the_agent() {
+    let mut room = Room::<1>::with_students(&["ada", "mei"]).await;
+    let check = "[[checks]]\nname = 'slow'\ntitle = 'Slow'\nfrom = 'box'\nscript = 'sleep 29'";
+    room.save_lab("first", 128, check);
+    room.save_lab("second", 128, "");
+    room.teach(&["lab", "assign", "first", "--class", CLASS, "--wait"]);
 
-    let host = &mut room.hosts[0];
-    let mut command = cli_command(host, &["lab", "assign", "solo", "--class", CLASS, "--wait"]);
-    let client = command.stderr(Stdio::piped()).spawn().expect("command starts");
-    let has_copy = async || host.client.instances(&host.context).await.ok()?.pop();
-    wait_until_async("the first copy exists", BOOT_TIMEOUT, has_copy)
+    // The check holds up mei's copy, so the restart comes in the middle of the class.
+    room.students[1].wait_until_running().await;
+    room.students[1]
+        .act(LabAction::Check)
         .await
-        .expect("the work starts");
-    host.agent.kill();
-    restart_agent(host);
+        .expect("checks start");
+    let arguments = ["lab", "assign", "second", "--class", CLASS, "--yes", "--wait"];
+    let mut command = cli_command(&room.hosts[0], &arguments);
+    let client = command.stderr(Stdio::piped()).spawn().expect("command starts");
+
+    let has_second = |lab: &StudentLab| lab.lab.name == "second" && lab.instances[0].id.is_some();
+    let ada_before = room.students[0].wait_for("ada has her copy", has_second).await;
+    assert!(!has_second(&room.students[1].lab().await));
+    room.hosts[0].agent.kill();
+    restart_agent(&mut room.hosts[0]);
 
     let output = client.wait_with_output().expect("command ends");
-    let notices = String::from_utf8_lossy(&output.stderr);
     assert!(
-        !output.status.success() && notices.contains("has not been finished"),
-        "{notices}"
+        output.status.success(),
+        "{}",
+        String::from_utf8_lossy(&output.stderr)
+    );
+    assert!(has_second(&room.students[1].lab().await));
+    assert_eq!(
+        room.students[0].lab().await.instances[0].id,
+        ada_before.instances[0].id
     );
 }
 

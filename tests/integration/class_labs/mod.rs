@@ -141,7 +141,22 @@ async fn student_extends_a_lab_within_its_limits_and_resets_it() {
     );
     assert_ne!(after.instances[0].id, before.instances[0].id);
     assert_ne!(after.instances[0].state, LabInstanceState::Missing);
-    assert!(after.result.is_some_and(|result| result.completed_at.is_some()));
+
+    // The new copy is unchecked, but the teacher still has the result.
+    assert!(
+        after
+            .result
+            .is_some_and(|result| result.completed_at.is_some() && result.checks.is_empty())
+    );
+    let results = room.class().await.students.remove(0).results;
+    assert_eq!(results[0].checks[0].outcome, LabCheckOutcome::Passed);
+
+    // Nor does a check without a copy replace it.
+    mei.cut_power("box").await;
+    room.teach(&["instance", "delete", "mei-box", "--wait"]);
+    let refusal = room.refusal(&["lab", "check", "mei"]);
+    assert!(refusal.contains("create the missing instances"), "{refusal}");
+    assert_eq!(room.class().await.students[0].results, results);
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -5,7 +5,7 @@
 use std::collections::BTreeMap;
 use std::sync::{Arc, OnceLock};
 
-use api::{EventBody, EventCursor, Instance, InstanceUsage};
+use api::{EventBody, EventCursor, Instance, InstanceSpec, InstanceUsage};
 use tokio::sync::{Mutex, mpsc};
 use uuid::Uuid;
 
@@ -37,6 +37,14 @@ fn prepare_loaded(mut record: InstanceRecord) -> (Uuid, InstanceRecord) {
 /// Returns the API view of an instance, or `None` for an incoming migration that is not committed yet.
 fn visible_instance(record: &InstanceRecord) -> Option<Instance> {
     (!record.is_incoming()).then(|| record.to_api())
+}
+
+/// Returns the API views of instances, oldest first.
+fn visible_instances<'a>(records: impl Iterator<Item = &'a InstanceRecord>) -> Vec<Instance> {
+    let mut instances: Vec<Instance> = records.filter_map(visible_instance).collect();
+    // UUIDv7 ids sort by creation time, but clients may use other UUID versions.
+    instances.sort_by_key(|instance| (instance.created_at, instance.id));
+    instances
 }
 
 /// Owns the host's instance records. All changes go through it.
@@ -101,10 +109,13 @@ impl InstanceRegistry {
     /// Returns all instances, oldest first, and the event cursor that matches this state.
     pub async fn snapshot(&self) -> (Vec<Instance>, EventCursor) {
         let records = self.records.lock().await;
-        let mut instances: Vec<Instance> = records.values().filter_map(visible_instance).collect();
-        // UUIDv7 ids sort by creation time, but clients may use other UUID versions.
-        instances.sort_by_key(|instance| (instance.created_at, instance.id));
-        (instances, self.events.cursor())
+        (visible_instances(records.values()), self.events.cursor())
+    }
+
+    /// Returns the instances whose spec satisfies `predicate`, oldest first.
+    pub async fn filter(&self, predicate: impl Fn(&InstanceSpec) -> bool) -> Vec<Instance> {
+        let records = self.records.lock().await;
+        visible_instances(records.values().filter(|record| predicate(&record.spec)))
     }
 
     /// Atomically updates or inserts one instance and returns its resulting record. `decide` sees all records

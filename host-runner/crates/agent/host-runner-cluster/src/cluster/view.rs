@@ -44,28 +44,39 @@ impl PoolView {
         }
     }
 
-    /// Returns whether this host is the cluster leader, which it is if no agent with a lower host ID
-    /// responds.
-    pub async fn is_leader(&self) -> bool {
+    /// Returns whether this agent knows which of its peers are up. One that has just started does not.
+    pub fn has_tried_peers(&self) -> bool {
         let host_info = self.host_info.current();
         let Ok(pool) = self.host_info.cluster_config() else {
             return false;
         };
+
         let is_peer = |member: &PoolMember| member.link.is_some() && member.machine != host_info.id;
-        let has_peers = pool.active_members().any(is_peer);
-        let Some(status) = host_info.links.as_ref().filter(|_| has_peers) else {
-            // An agent that has just started has not contacted its peers yet.
-            return !has_peers;
-        };
-        if status
-            .machines
-            .iter()
-            .any(|peer| peer.state == PeerState::Connecting)
-        {
+        if !pool.active_members().any(is_peer) {
+            return true;
+        }
+        let status = host_info.links.as_ref();
+        status.is_some_and(|status| {
+            status
+                .machines
+                .iter()
+                .all(|peer| peer.state != PeerState::Connecting)
+        })
+    }
+
+    /// Returns whether this host is the cluster leader, which it is if no agent with a lower host ID
+    /// responds.
+    pub async fn is_leader(&self) -> bool {
+        if !self.has_tried_peers() {
             return false;
         }
-        let lower_ids = status.machines.iter().filter(|peer| peer.machine < host_info.id);
-        for peer in lower_ids.filter(|peer| peer.state == PeerState::Up) {
+
+        let host_info = self.host_info.current();
+        let peers = host_info.links.iter().flat_map(|status| &status.machines);
+        let lower_ids: Vec<_> = peers
+            .filter(|peer| peer.machine < host_info.id && peer.state == PeerState::Up)
+            .collect();
+        for peer in lower_ids {
             let Some(client) = self.cluster_network.client(peer.machine) else {
                 continue;
             };

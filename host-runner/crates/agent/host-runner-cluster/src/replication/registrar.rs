@@ -30,6 +30,10 @@ const REPORT_DEBOUNCE_MAX: Duration = Duration::from_secs(1);
 /// How long an instance may be missing before it counts as lost. It is missing for a moment during a restore, and
 /// after a migration until the news of its destination arrives.
 const ABSENCE_GRACE: Duration = Duration::from_secs(120);
+/// For how long the register must have been unchanged before a copy that differs is fetched.
+const SETTLING_TIME: Duration = Duration::from_secs(1);
+/// A register that never settles is still repaired this often.
+const DEFERRAL_MAX: Duration = Duration::from_secs(30);
 /// Limit on the removals between two reports. Any further deletion is found in the recycle bin.
 const QUEUED_REMOVALS_MAX: usize = 1000;
 
@@ -61,6 +65,42 @@ impl Absences {
             }
         }
         overdue
+    }
+}
+
+/// Follows the changes of this host's register from one round of gossip to the next.
+///
+/// Every change is sent to all hosts. While many are under way, the copies differ by those alone, and fetching the whole
+/// register each time would make a large batch cost the square of its size.
+#[derive(Debug)]
+struct Churn {
+    digest: String,
+    changed_at: Option<Instant>,
+    fetched_at: Instant,
+}
+
+impl Churn {
+    fn new(digest: String, now: Instant) -> Self {
+        Self {
+            digest,
+            changed_at: None,
+            fetched_at: now,
+        }
+    }
+
+    fn defers_fetch(&mut self, digest: String, now: Instant) -> bool {
+        if std::mem::replace(&mut self.digest, digest) != self.digest {
+            self.changed_at = Some(now);
+        }
+
+        let is_changing = self
+            .changed_at
+            .is_some_and(|at| now.duration_since(at) < SETTLING_TIME);
+        let is_deferred = is_changing && now.duration_since(self.fetched_at) < DEFERRAL_MAX;
+        if !is_deferred {
+            self.fetched_at = now;
+        }
+        is_deferred
     }
 }
 
@@ -219,7 +259,11 @@ impl Registrar {
         let mut gossip = mesh
             .gossip
             .join("register", || mesh.instance_register.digest(), cancel);
+        let mut churn = Churn::new(mesh.instance_register.digest(), Instant::now());
         while let Some(round) = gossip.next_round().await {
+            if churn.defers_fetch(mesh.instance_register.digest(), Instant::now()) {
+                continue;
+            }
             if let Err(error) = mesh.merge_register(round.fetch(fetch).await.concat()) {
                 tracing::warn!(%error, "cannot store the instance register");
             }
@@ -244,6 +288,19 @@ fn is_deletion(record: &InstanceRecord) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn register_is_fetched_once_it_has_settled_or_has_changed_for_long() {
+        let start = Instant::now();
+        let mut churn = Churn::new("a".to_owned(), start);
+        let mut defers = |digest: &str, after| churn.defers_fetch(digest.to_owned(), start + after);
+
+        assert!(!defers("a", Duration::ZERO));
+        assert!(defers("b", Duration::ZERO) && defers("b", SETTLING_TIME / 2));
+        assert!(!defers("b", SETTLING_TIME));
+        assert!(defers("c", DEFERRAL_MAX));
+        assert!(!defers("d", SETTLING_TIME + DEFERRAL_MAX));
+    }
 
     #[test]
     fn only_an_unbroken_absence_becomes_overdue() {

@@ -40,12 +40,14 @@ impl UserManager {
         users.into_iter().map(status).collect()
     }
 
-    /// Returns what this host reports to its peers.
-    pub async fn host_charges(&self) -> HostCharges {
+    /// Returns what this host reports to its peers: the charges of one group, or of all.
+    pub async fn host_charges(&self, group: Option<&str>) -> HostCharges {
         // A request moves from the reservations to the instances, so this order cannot miss it.
-        let reservations = self.ledger.reserved(Instant::now());
+        let mut reservations = self.ledger.reserved(Instant::now());
+        reservations.retain(|charge| group.is_none_or(|group| group == charge.group));
+
         HostCharges {
-            instances: self.local_charges(None).await,
+            instances: self.local_charges(group).await,
             reservations,
         }
     }
@@ -86,7 +88,8 @@ impl UserManager {
         };
         let (reservation, mut concurrent) = self.ledger.reserve(charge.clone(), Instant::now());
         // Two rounds, because a reservation on one host can turn into an instance on another in between.
-        let reports = fetch_charges(self.cluster_network.reachable_peers())
+        let reports = self
+            .fetch_charges(self.cluster_network.reachable_peers(), Some(&user.group))
             .await
             .into_values();
         concurrent.extend(reports.flat_map(|report| report.reservations));
@@ -145,9 +148,11 @@ impl UserManager {
     /// Collects the charges of all hosts. An unreachable host counts as it last reported. With a `group`, other
     /// groups may be left out.
     async fn pool_charges(&self, group: Option<&str>) -> PoolCharges {
-        let fresh = fetch_instance_charges(self.cluster_network.reachable_peers()).await;
+        let fresh = self
+            .fetch_instance_charges(self.cluster_network.reachable_peers(), group)
+            .await;
         let peers = self.peers();
-        let known = self.ledger.record_reports(&peers, &fresh);
+        let known = self.ledger.record_reports(&peers, &fresh, group);
         let unknown_host = peers.into_iter().find(|host| !known.contains_key(host));
         let mut instances = self.local_charges(group).await;
         instances.extend(fresh.into_values().flatten());
@@ -177,24 +182,31 @@ impl UserManager {
             announced.is_none() || announced != self.ledger.report_digest(*host)
         });
 
-        let fresh = fetch_instance_charges(outdated).await;
-        self.ledger.record_reports(&self.peers(), &fresh);
+        let fresh = self.fetch_instance_charges(outdated, None).await;
+        self.ledger.record_reports(&self.peers(), &fresh, None);
     }
-}
 
-/// Returns the reports of the peers that respond.
-async fn fetch_charges(peers: Vec<(Uuid, Client)>) -> BTreeMap<Uuid, HostCharges> {
-    let requests = peers.into_iter().map(|(host, client)| async move {
-        let context = RequestContext::generate();
-        let report = tokio::time::timeout(PEER_TIMEOUT, client.quota_charges(&context)).await;
-        Some((host, report.ok()?.ok()?))
-    });
-    join_all(requests).await.into_iter().flatten().collect()
-}
+    /// Returns the reports of the peers that respond. With a `group`, other groups are left out, except from a peer's
+    /// first report, which must stand in for all of them.
+    async fn fetch_charges(
+        &self,
+        peers: Vec<(Uuid, Client)>,
+        group: Option<&str>,
+    ) -> BTreeMap<Uuid, HostCharges> {
+        let requests = peers.into_iter().map(|(host, client)| async move {
+            let context = RequestContext::generate();
+            let group = group.filter(|_| self.ledger.has_report(host));
 
-async fn fetch_instance_charges(peers: Vec<(Uuid, Client)>) -> ChargesByHost {
-    let reports = fetch_charges(peers).await.into_iter();
-    reports.map(|(host, report)| (host, report.instances)).collect()
+            let report = tokio::time::timeout(PEER_TIMEOUT, client.quota_charges(&context, group)).await;
+            Some((host, report.ok()?.ok()?))
+        });
+        join_all(requests).await.into_iter().flatten().collect()
+    }
+
+    async fn fetch_instance_charges(&self, peers: Vec<(Uuid, Client)>, group: Option<&str>) -> ChargesByHost {
+        let reports = self.fetch_charges(peers, group).await.into_iter();
+        reports.map(|(host, report)| (host, report.instances)).collect()
+    }
 }
 
 fn unknown_usage(user: &User, host: Uuid) -> ApiError {

@@ -115,18 +115,54 @@ impl QuotaLedger {
         Some(digest(lock(&self.reports).hosts.get(&host)?))
     }
 
+    pub fn has_report(&self, host: Uuid) -> bool {
+        lock(&self.reports).hosts.contains_key(&host)
+    }
+
     /// Stores the `fresh` reports, forgets hosts that are not `peers`, and returns the last report of each peer
     /// that has ever sent one.
-    pub fn record_reports(&self, peers: &[Uuid], fresh: &ChargesByHost) -> ChargesByHost {
+    ///
+    /// With a `group`, a fresh report replaces only that group's part of an earlier one, and only that part is returned.
+    pub fn record_reports(
+        &self,
+        peers: &[Uuid],
+        fresh: &ChargesByHost,
+        group: Option<&str>,
+    ) -> ChargesByHost {
+        let is_covered = |charge: &QuotaCharge| group.is_none_or(|group| group == charge.group);
+        let covered = |charges: &[QuotaCharge]| -> Vec<QuotaCharge> {
+            charges
+                .iter()
+                .filter(|charge| is_covered(charge))
+                .cloned()
+                .collect()
+        };
+
         let mut reports = lock(&self.reports);
-        let mut hosts = reports.hosts.clone();
-        hosts.extend(fresh.clone());
-        hosts.retain(|host, _| peers.contains(host));
-        if hosts != reports.hosts {
-            (reports.version, reports.hosts) = (VERSION, hosts.clone());
+        let mut has_changed = reports.hosts.keys().any(|host| !peers.contains(host));
+        reports.hosts.retain(|host, _| peers.contains(host));
+
+        for (host, charges) in fresh.iter().filter(|(host, _)| peers.contains(host)) {
+            match reports.hosts.get_mut(host) {
+                Some(stored) if covered(stored) == covered(charges) => continue,
+                Some(stored) => {
+                    stored.retain(|charge| !is_covered(charge));
+                    stored.extend(covered(charges));
+                }
+                None => drop(reports.hosts.insert(*host, charges.clone())),
+            }
+            has_changed = true;
+        }
+
+        if has_changed {
+            reports.version = VERSION;
             self.save(&reports);
         }
-        hosts
+        reports
+            .hosts
+            .iter()
+            .map(|(host, charges)| (*host, covered(charges)))
+            .collect()
     }
 }
 
@@ -164,16 +200,38 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let (ledger, host) = (QuotaLedger::open(dir.path()), Uuid::max());
         let empty = ChargesByHost::from([(host, Vec::new())]);
-        ledger.record_reports(&[host], &empty);
+        ledger.record_reports(&[host], &empty, None);
         let (reservation, _) = ledger.reserve(charge(), Instant::now());
         ledger.add_to_report(reservation, host);
         ledger.release(reservation);
         assert_eq!(ledger.report_digest(host), Some(digest(&[charge()])));
         assert_eq!(
-            ledger.record_reports(&[host], &ChargesByHost::new())[&host],
+            ledger.record_reports(&[host], &ChargesByHost::new(), None)[&host],
             [charge()]
         );
-        assert_eq!(ledger.record_reports(&[host], &empty), empty);
+        assert_eq!(ledger.record_reports(&[host], &empty, None), empty);
+    }
+
+    #[test]
+    fn report_on_one_group_leaves_the_others_as_they_were() {
+        let dir = tempfile::tempdir().unwrap();
+        let (ledger, host) = (QuotaLedger::open(dir.path()), Uuid::max());
+        let record = |charges, group| {
+            let fresh = ChargesByHost::from([(host, charges)]);
+            ledger
+                .record_reports(&[host], &fresh, group)
+                .remove(&host)
+                .unwrap()
+        };
+        let of_ada = QuotaCharge {
+            instance: Uuid::max(),
+            group: "ada-1".to_owned(),
+            ..charge()
+        };
+
+        assert_eq!(record(vec![charge(), of_ada.clone()], Some("mei-1")), [charge()]);
+        assert_eq!(record(Vec::new(), Some("mei-1")), []);
+        assert_eq!(ledger.report_digest(host), Some(digest(&[of_ada])));
     }
 
     #[test]
@@ -182,8 +240,8 @@ mod tests {
         let open = || QuotaLedger::open(dir.path());
         let (peers, none) = ([Uuid::max()], ChargesByHost::new());
         let reports = ChargesByHost::from([(Uuid::max(), vec![charge()])]);
-        open().record_reports(&peers, &reports);
-        assert_eq!(open().record_reports(&peers, &none), reports);
-        assert_eq!(open().record_reports(&[], &none), none);
+        open().record_reports(&peers, &reports, None);
+        assert_eq!(open().record_reports(&peers, &none, None), reports);
+        assert_eq!(open().record_reports(&[], &none, None), none);
     }
 }

@@ -59,18 +59,26 @@ pub struct RecycleBin {
     root: PathBuf,
     /// Held while an entry is renamed, so that a restore cannot race with a purge.
     /// It has the summary of the entries, unless one was added or changed since.
-    rename_lock: Mutex<Option<Survey>>,
+    rename_lock: Mutex<Option<Arc<Survey>>>,
 }
 
-/// What an idle pass needs to know of the entries, so that it does not read them.
-#[derive(Debug, Clone, Copy)]
+/// What an idle pass and a quota check need to know of the entries, so that they do not read them.
+#[derive(Debug)]
 struct Survey {
     taken_at: Instant,
     /// `None` if there are no entries.
     first_expiry: Option<Timestamp>,
     last_deletion: Option<Timestamp>,
     has_undated: bool,
-    has_full_group: bool,
+    entries_by_group: BTreeMap<String, Vec<Uuid>>,
+}
+
+impl Survey {
+    fn has_full_group(&self) -> bool {
+        self.entries_by_group
+            .values()
+            .any(|entries| entries.len() > GROUP_ENTRIES_MAX)
+    }
 }
 
 impl RecycleBin {
@@ -95,32 +103,40 @@ impl RecycleBin {
         Ok(bin)
     }
 
-    fn lock_renames(&self) -> MutexGuard<'_, Option<Survey>> {
+    fn lock_renames(&self) -> MutexGuard<'_, Option<Arc<Survey>>> {
         let mut guard = self.rename_lock.lock().unwrap_or_else(PoisonError::into_inner);
         *guard = None;
         guard
     }
 
-    fn survey(&self) -> Result<Survey, FileError> {
+    fn survey(&self) -> Result<Arc<Survey>, FileError> {
         let mut cached = self.rename_lock.lock().unwrap_or_else(PoisonError::into_inner);
-        if let Some(survey) = cached.filter(|survey| survey.taken_at.elapsed() < SURVEY_LIFETIME) {
+        if let Some(survey) = cached
+            .clone()
+            .filter(|survey| survey.taken_at.elapsed() < SURVEY_LIFETIME)
+        {
             return Ok(survey);
         }
+
         let manifests = self.manifests()?;
-        let mut counts = BTreeMap::<&str, usize>::new();
-        for group in manifests
-            .iter()
-            .filter_map(|manifest| manifest.spec.placement.group.as_deref())
-        {
-            *counts.entry(group).or_default() += 1;
+        let mut entries_by_group = BTreeMap::<String, Vec<Uuid>>::new();
+        for manifest in &manifests {
+            if let Some(group) = &manifest.spec.placement.group {
+                entries_by_group
+                    .entry(group.clone())
+                    .or_default()
+                    .push(manifest.id);
+            }
         }
-        Ok(*cached.insert(Survey {
+
+        let survey = Arc::new(Survey {
             taken_at: Instant::now(),
             first_expiry: manifests.iter().map(expires_at).min(),
             last_deletion: manifests.iter().filter_map(|manifest| manifest.deleted_at).max(),
             has_undated: manifests.iter().any(|manifest| manifest.deleted_at.is_none()),
-            has_full_group: counts.values().any(|count| *count > GROUP_ENTRIES_MAX),
-        }))
+            entries_by_group,
+        });
+        Ok(Arc::clone(cached.insert(survey)))
     }
 
     fn entries(&self) -> Result<Vec<PathBuf>, FileError> {
@@ -247,12 +263,12 @@ impl RecycleBin {
 
     /// Returns the space that the entries of a placement group occupy, on all storages of this host. Blocks.
     pub fn occupied_by_group(&self, group: &str) -> Result<Mib, FileError> {
-        let mut manifests = self.manifests()?;
-        manifests.retain(|manifest| manifest.spec.placement.group.as_deref() == Some(group));
+        let survey = self.survey()?;
+        let entries = survey.entries_by_group.get(group).into_iter().flatten();
 
-        let occupied = manifests.iter().flat_map(|manifest| {
-            let local = InstanceFiles::occupied_in(&self.entry_dir(manifest.id));
-            self.occupied_on_pools(manifest.id).into_values().chain([local])
+        let occupied = entries.flat_map(|id| {
+            let local = InstanceFiles::occupied_in(&self.entry_dir(*id));
+            self.occupied_on_pools(*id).into_values().chain([local])
         });
         Ok(occupied.sum())
     }
@@ -288,7 +304,7 @@ impl RecycleBin {
         on_early_purge: &mut dyn FnMut(&DeletedInstance),
     ) -> Result<(), FileError> {
         let survey = self.survey()?;
-        if !survey.has_full_group && survey.first_expiry.is_none_or(|first| first > now) {
+        if !survey.has_full_group() && survey.first_expiry.is_none_or(|first| first > now) {
             return Ok(());
         }
 

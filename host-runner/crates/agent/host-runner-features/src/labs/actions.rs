@@ -200,13 +200,13 @@ impl LabManager {
             exists || lab.node(node).is_some() || survey.node_out_of_reach(student, node).is_some()
         });
         record.nodes.push(name.to_owned());
-        self.store.set_copy(student.id, Some(&record)).await?;
+        self.store.set_copy(student.id, &record).await?;
 
         let home = instances.first().map(|(host, _)| *host);
         let hosts = CopyPlacer::new(&survey.snapshots)?.place(std::slice::from_ref(&spec), home)?;
         for host in hosts {
             self.prepare_image(&survey, host, &spec.image).await?;
-            self.create_instance(host, &spec).await?;
+            self.create_instance(host, Uuid::now_v7(), &spec).await?;
         }
         Ok(())
     }
@@ -230,7 +230,7 @@ impl LabManager {
         }
 
         record.added_networks.push(network);
-        self.store.set_copy(participant.student.id, Some(&record)).await
+        self.store.set_copy(participant.student.id, &record).await
     }
 
     async fn remove_network(&self, participant: &Participant, network: &str) -> Result<(), ApiError> {
@@ -247,7 +247,7 @@ impl LabManager {
         }
 
         record.added_networks.retain(|added| added != network);
-        self.store.set_copy(student.id, Some(&record)).await
+        self.store.set_copy(student.id, &record).await
     }
 
     /// Returns the record of a student's copy of their class's lab, which exists once that has been built.

@@ -17,7 +17,8 @@ use crate::cluster::mesh::ClusterNetwork;
 use crate::sys::steady_clock::trusted_now;
 
 const RENEWAL_INTERVAL: Duration = Duration::from_secs(15);
-const LIFETIME_MS: i64 = 45_000;
+/// How long other hosts respect a claim that is not renewed.
+pub const CLAIM_LIFETIME_MS: i64 = 45_000;
 
 #[derive(Debug, Serialize, Deserialize)]
 struct ActivityRecord {
@@ -32,11 +33,11 @@ pub struct Activities {
     local: Mutex<BTreeMap<Uuid, LabActivity>>,
 }
 
-/// The right to work on one subject. Dropping it ends the work for this host.
+/// The right to work on some subjects. Dropping it ends the work for this host.
 #[derive(Debug)]
 pub struct Claim {
     activities: Arc<Activities>,
-    subject: Uuid,
+    subjects: Vec<Uuid>,
     activity: LabActivity,
 }
 
@@ -59,17 +60,21 @@ impl Activities {
 
     /// Claims a subject. The other hosts learn of it once the claim [runs](Claim::run).
     pub fn claim(self: &Arc<Self>, subject: Uuid, activity: LabActivity) -> Result<Claim, LabError> {
-        let is_busy_elsewhere = self.on_other_host(subject).is_some();
+        self.claim_idle(&[subject], activity).ok_or(LabError::Busy)
+    }
+
+    /// Claims those of the subjects that nobody works on, if there are any.
+    pub fn claim_idle(self: &Arc<Self>, subjects: &[Uuid], activity: LabActivity) -> Option<Claim> {
+        let mut subjects = subjects.to_vec();
+        subjects.retain(|subject| self.on_other_host(*subject).is_none());
 
         let mut local = self.local();
-        if is_busy_elsewhere || local.contains_key(&subject) {
-            return Err(LabError::Busy);
-        }
-        local.insert(subject, activity);
+        subjects.retain(|subject| !local.contains_key(subject));
+        local.extend(subjects.iter().map(|subject| (*subject, activity)));
 
-        Ok(Claim {
+        (!subjects.is_empty()).then(|| Claim {
             activities: Arc::clone(self),
-            subject,
+            subjects,
             activity,
         })
     }
@@ -83,18 +88,19 @@ impl Activities {
         (is_live && record.host != self.host()).then_some(record.activity)
     }
 
-    async fn publish(&self, subject: Uuid, activity: Option<LabActivity>) {
+    async fn publish(&self, subjects: &[Uuid], activity: Option<LabActivity>) {
         let value = activity.map(|activity| ActivityRecord {
             activity,
             host: self.host(),
         });
-        let record = PoolRecord {
-            expires_at: Timestamp::from_unix_ms(trusted_now().unix_ms() + LIFETIME_MS),
-            ..self.mesh.records.edit(&key(subject), json!(value))
+        let record = |subject: &Uuid| PoolRecord {
+            expires_at: Timestamp::from_unix_ms(trusted_now().unix_ms() + CLAIM_LIFETIME_MS),
+            ..self.mesh.records.edit(&key(*subject), json!(value))
         };
+        let records = subjects.iter().map(record).collect();
 
         // A full disk must not keep a teacher from deleting the copies.
-        if let Err(error) = self.mesh.publish(vec![record]).await {
+        if let Err(error) = self.mesh.publish(records).await {
             tracing::warn!(%error, "cannot tell the other hosts about work on a lab");
         }
     }
@@ -109,26 +115,33 @@ impl Activities {
 }
 
 impl Claim {
+    pub fn subjects(&self) -> &[Uuid] {
+        &self.subjects
+    }
+
     /// Does the work, and keeps the claim alive on the other hosts meanwhile.
     pub async fn run<T>(self, work: impl Future<Output = T>) -> T {
         let activities = &self.activities;
-        activities.publish(self.subject, Some(self.activity)).await;
+        activities.publish(&self.subjects, Some(self.activity)).await;
 
         let mut work = Box::pin(work);
         let outcome = loop {
             match tokio::time::timeout(RENEWAL_INTERVAL, &mut work).await {
                 Ok(outcome) => break outcome,
-                Err(_) => activities.publish(self.subject, Some(self.activity)).await,
+                Err(_) => activities.publish(&self.subjects, Some(self.activity)).await,
             }
         };
 
-        activities.publish(self.subject, None).await;
+        activities.publish(&self.subjects, None).await;
         outcome
     }
 }
 
 impl Drop for Claim {
     fn drop(&mut self) {
-        self.activities.local().remove(&self.subject);
+        let mut local = self.activities.local();
+        for subject in &self.subjects {
+            local.remove(subject);
+        }
     }
 }

@@ -19,13 +19,21 @@ const CHECK_TIMEOUT_S: u32 = 30;
 const SCRIPT_TIMEOUT: Duration = Duration::from_secs(45);
 const OUTPUT_BYTES_MAX: usize = 400;
 
+/// Stands for the exit status of a check that has used up its time.
+const TIMED_OUT: &str = "timeout";
+
 /// Returns a script that prints a check's exit status on one line, followed by the end of its output.
-fn wrap(check: &Check) -> String {
-    // A file rather than a pipe, which a process that the check leaves behind would keep open.
+fn wrap(check: &Check, timeout_s: u32) -> String {
+    // A file rather than a pipe, which a process that the check leaves behind would keep open. Only the uptime tells a
+    // timeout, because a check that runs `timeout` itself ends with the same status.
     format!(
         "output=$(mktemp)\n\
-         timeout {CHECK_TIMEOUT_S} sh -c {} </dev/null >\"$output\" 2>&1\n\
-         echo $?\n\
+         read -r began _ </proc/uptime\n\
+         timeout {timeout_s} sh -c {} </dev/null >\"$output\" 2>&1\n\
+         status=$?\n\
+         read -r ended _ </proc/uptime\n\
+         [ $status = 0 ] || [ $((${{ended%.*}} - ${{began%.*}})) -lt {timeout_s} ] || status={TIMED_OUT}\n\
+         echo $status\n\
          tail -c {OUTPUT_BYTES_MAX} \"$output\"\n\
          rm -f \"$output\"\n",
         shell_quote(&check.script)
@@ -39,8 +47,7 @@ fn interpret(printed: &str) -> (LabCheckOutcome, String) {
         return (LabCheckOutcome::Passed, String::new());
     }
 
-    // The status of `timeout`: that of GNU coreutils, and that of BusyBox.
-    if matches!(status, "124" | "143") {
+    if status == TIMED_OUT {
         return (LabCheckOutcome::TimedOut, String::new());
     }
 
@@ -59,9 +66,12 @@ impl LabManager {
         let Participant { student, lab, .. } = participant;
         let survey = self.survey().await;
 
-        // A PC that is off must not turn the student's earlier result into a failure.
+        // Neither a PC that is off nor a copy that is missing must give the student a failure.
         let nodes: Vec<String> = lab.nodes.iter().map(|node| node.name.clone()).collect();
         check_reachable(&survey, student, &nodes)?;
+        if survey.copy(student, lab.name()).is_empty() {
+            return Err(LabError::NoSuchNode(nodes.into_iter().next().unwrap_or_default()).into());
+        }
 
         let mut checks = Vec::new();
         for check in &lab.template.checks {
@@ -108,7 +118,8 @@ impl LabManager {
 
         let printed = async {
             self.pull_cables(student.id, &cut_off).await?;
-            self.run_script_on(host, instance.id, &wrap(check)).await
+            self.run_script_on(host, instance.id, &wrap(check, CHECK_TIMEOUT_S))
+                .await
         };
         let printed = printed.await;
 
@@ -161,6 +172,10 @@ mod tests {
     use super::*;
 
     fn outcome_of(script: &str) -> (LabCheckOutcome, String) {
+        outcome_within(CHECK_TIMEOUT_S, script)
+    }
+
+    fn outcome_within(timeout_s: u32, script: &str) -> (LabCheckOutcome, String) {
         let check = Check {
             name: "test".to_owned(),
             title: "Test".to_owned(),
@@ -169,7 +184,10 @@ mod tests {
             without: Vec::new(),
             script: script.to_owned(),
         };
-        let printed = Command::new("sh").args(["-c", &wrap(&check)]).output().unwrap();
+        let printed = Command::new("sh")
+            .args(["-c", &wrap(&check, timeout_s)])
+            .output()
+            .unwrap();
         interpret(&String::from_utf8_lossy(&printed.stdout))
     }
 
@@ -183,8 +201,15 @@ mod tests {
             outcome_of("echo 0; echo no >&2; exit 3"),
             (LabCheckOutcome::Failed, "0\nno".to_owned())
         );
-        assert_eq!(outcome_of("timeout 0.01 sleep 9").0, LabCheckOutcome::TimedOut);
         assert_eq!(interpret("").0, LabCheckOutcome::Failed);
+    }
+
+    #[test]
+    fn check_times_out_only_at_the_limit_and_not_by_its_own_status() {
+        assert_eq!(outcome_within(1, "sleep 9").0, LabCheckOutcome::TimedOut);
+        for script in ["timeout 0.01 sleep 9", "exit 143"] {
+            assert_eq!(outcome_of(script).0, LabCheckOutcome::Failed, "{script}");
+        }
     }
 
     #[test]

@@ -2,27 +2,18 @@
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
-use std::time::Duration;
 
-use api::{
-    ApiError, AssignLab, ErrorCode, LAB_EXTRAS_MAX, LabActivity, LabAssignment, LabCapacity, SkippedStudent,
-    User,
-};
+use api::{ApiError, AssignLab, ErrorCode, LAB_EXTRAS_MAX, LabAssignment, LabCapacity, SkippedStudent};
 use uuid::Uuid;
 
-use super::activity::Claim;
 use super::copies::{CopyChanges, ExistingInstances, has_unfit_image};
 use super::error::LabError;
 use super::node_spec::CopyBlueprint;
 use super::placement::{CopyPlacer, without_instances};
-use super::store::{CopyRecord, class_id};
 use super::survey::{Survey, can_run_labs};
-use super::{LabManager, Participant, is_student_of, wait_for};
+use super::{LabManager, Participant};
 use crate::images::tiny;
 use crate::sys::steady_clock::trusted_now;
-
-/// Outlasts a run of the checks, and a pass through a large class.
-const CLAIM_TIMEOUT: Duration = Duration::from_secs(1800);
 
 fn count(number: usize) -> u32 {
     u32::try_from(number).unwrap_or(u32::MAX)
@@ -84,11 +75,8 @@ impl LabManager {
             return Err(refusal);
         }
 
-        self.store
-            .set_assignment(&request.class, Some(assignment_of(lab, request)?))
-            .await?;
-        self.start_update(&request.class);
-        Ok(())
+        self.request_update(&request.class, Some(assignment_of(lab, request)?))
+            .await
     }
 
     pub async fn withdraw(self: &Arc<Self>, lab: &str, class: &str) -> Result<(), ApiError> {
@@ -104,68 +92,7 @@ impl LabManager {
             return Err(LabError::NoSuchClass(class.to_owned()).into());
         }
 
-        self.store.set_assignment(class, None).await?;
-        self.start_update(class);
-        Ok(())
-    }
-
-    /// Brings the copies of a class in line with its lab, in the background.
-    fn start_update(self: &Arc<Self>, class: &str) {
-        // Claimed before the response if possible, so that the caller's next look at the class shows the work.
-        let claim = self.activities.claim(class_id(class), LabActivity::Building).ok();
-
-        let labs = Arc::clone(self);
-        let class = class.to_owned();
-        tokio::spawn(async move {
-            let claim = match claim {
-                Some(claim) => Ok(claim),
-                None => labs.wait_for_claim(class_id(&class)).await,
-            };
-            match claim {
-                Ok(claim) => claim.run(labs.update_class(&class)).await,
-                Err(error) => tracing::warn!(class, %error, "cannot update a class's labs"),
-            }
-        });
-    }
-
-    /// Takes the students in turn, so that each placement sees the earlier ones, and guests do not all boot at once.
-    async fn update_class(&self, class: &str) {
-        for student in self
-            .former_students(class)
-            .into_iter()
-            .chain(self.students(class))
-        {
-            let work = self.record_outcome(student.id, self.update_student(student.id));
-
-            match self.wait_for_claim(student.id).await {
-                Ok(claim) => claim.run(work).await,
-                Err(error) => tracing::warn!(%student.id, %error, "cannot update a student's lab"),
-            }
-        }
-    }
-
-    /// Returns the users who have left the class with a copy of a lab that the class no longer has.
-    fn former_students(&self, class: &str) -> Vec<User> {
-        let current = self.store.assignment(class).map(|assignment| assignment.lab);
-        let has_ended = |copy: CopyRecord| copy.class.as_deref() == Some(class) && Some(copy.lab) != current;
-
-        let mut users = self.users.registry.filter(|user| !is_student_of(user, class));
-        users.retain(|user| self.store.copy(user.id).is_some_and(has_ended));
-        users
-    }
-
-    /// The class's lab is read for each student, so a teacher who changes their mind need not wait for the rest.
-    async fn update_student(&self, student: Uuid) -> Result<(), ApiError> {
-        match self.participant(student)? {
-            Some(participant) if participant.student.has_expired(trusted_now()) => Ok(()),
-            Some(participant) => Box::pin(self.build_copy(&participant, ExistingInstances::Keep)).await,
-            None => Box::pin(self.remove_copy(&self.user(student)?)).await,
-        }
-    }
-
-    async fn wait_for_claim(&self, subject: Uuid) -> Result<Claim, ApiError> {
-        let claim = || async move { Ok(self.activities.claim(subject, LabActivity::Building).ok()) };
-        wait_for("earlier work on the lab", CLAIM_TIMEOUT, claim).await
+        self.request_update(class, None).await
     }
 }
 

@@ -1,8 +1,8 @@
 //! Labs: every student of a class gets an isolated copy of a few instances and networks, and checks their work.
 //!
 //! A copy is ordinary instances in the student's group, which this module creates through the hosts' API as a client
-//! would. Nothing heals them, because breaking them is the exercise. Work that a failure interrupts is not resumed
-//! either: every step first looks at what exists, so repeating the request completes it.
+//! would. Nothing heals them, because breaking them is the exercise. Every step first looks at what exists, so
+//! repeating a request completes it.
 
 mod actions;
 mod activity;
@@ -21,7 +21,9 @@ mod quota;
 mod status;
 mod store;
 mod survey;
+mod updates;
 
+use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
@@ -53,6 +55,8 @@ const SURVEY_REUSE_PERIOD: Duration = Duration::from_secs(1);
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
 
 type SharedSurvey = Shared<BoxFuture<'static, Arc<Survey>>>;
+/// Why the work on a copy has failed, by the ID of its student.
+type Failures = BTreeMap<Uuid, ApiError>;
 
 /// Keeps the pool's labs, and builds and checks the students' copies.
 #[derive(Debug)]
@@ -188,7 +192,7 @@ impl LabManager {
 
         for (class, _) in self.store.assignments() {
             if self.students(&class).is_empty() {
-                self.store.set_assignment(&class, None).await?;
+                self.store.remove_class(&class).await?;
             }
         }
         Ok(())
@@ -230,8 +234,12 @@ impl LabManager {
         }))
     }
 
+    fn host_id(&self) -> Uuid {
+        self.mesh.host_info().current().id
+    }
+
     fn is_local(&self, host: Uuid) -> bool {
-        host == self.mesh.host_info().current().id
+        host == self.host_id()
     }
 
     /// Returns a client with an administrator's rights.
@@ -243,16 +251,26 @@ impl LabManager {
     }
 
     /// Asks all hosts. Decisions use this, and only displays use a [recent](Self::recent_survey) one.
+    ///
+    /// All who ask while a survey is under way share the next one, as when a whole class resets its copies.
     async fn survey(&self) -> Arc<Survey> {
-        self.discard_survey();
-        self.recent_survey().await
+        let asked_at = Instant::now();
+
+        let under_way = self.latest_survey().as_ref().map(|(_, survey)| survey.clone());
+        if let Some(survey) = under_way {
+            survey.await;
+        }
+        self.shared_survey(|began| began > asked_at).await
     }
 
     fn recent_survey(&self) -> SharedSurvey {
+        self.shared_survey(|began| began.elapsed() < SURVEY_REUSE_PERIOD)
+    }
+
+    /// Returns the latest survey if it began recently enough, and otherwise a new one.
+    fn shared_survey(&self, is_recent: impl Fn(Instant) -> bool) -> SharedSurvey {
         let mut latest = self.latest_survey();
-        let recent = latest
-            .as_ref()
-            .filter(|(began, _)| began.elapsed() < SURVEY_REUSE_PERIOD);
+        let recent = latest.as_ref().filter(|(began, _)| is_recent(*began));
         if let Some((_, survey)) = recent {
             return survey.clone();
         }
@@ -286,16 +304,23 @@ impl LabManager {
 
     /// Does background work for a student, and keeps its error for them and the teacher to see.
     async fn record_outcome(&self, student: Uuid, work: impl Future<Output = Result<(), ApiError>>) {
-        let problem = Box::pin(work).await.err();
-        self.discard_survey();
+        let failure = Box::pin(work).await.err().map(|error| (student, error));
+        self.record_outcomes(&[student], failure.into_iter().collect())
+            .await;
+    }
 
-        if let Some(error) = &problem {
+    async fn record_outcomes(&self, students: &[Uuid], mut failures: Failures) {
+        self.discard_survey();
+        for (student, error) in &failures {
             tracing::warn!(%student, %error, "cannot complete the work on a student's lab");
         }
-        if self.user(student).is_ok()
-            && let Err(error) = self.store.set_problem(student, problem.as_ref()).await
-        {
-            tracing::warn!(%student, %error, "cannot store the outcome of the work on a student's lab");
+
+        let remaining = students.iter().filter(|student| self.user(**student).is_ok());
+        let problems: Vec<_> = remaining
+            .map(|student| (*student, failures.remove(student)))
+            .collect();
+        if let Err(error) = self.store.set_problems(&problems).await {
+            tracing::warn!(%error, "cannot store the outcome of the work on students' labs");
         }
     }
 }

@@ -13,7 +13,6 @@ use super::actions::requested_hardware;
 use super::definition::{LabDefinition, Node};
 use super::error::LabError;
 use super::node_spec::node_name;
-use super::store::class_id;
 use super::survey::Survey;
 use super::{LabManager, Participant, built_in_file, error};
 
@@ -34,6 +33,16 @@ impl LabManager {
         let record = self.store.copy(user).filter(|record| record.lab == lab.name());
         self.repair_cables(&survey, &student);
 
+        // The teacher keeps the result from before a reset, but the student's new copy has not been checked.
+        let earlier_check = record.as_ref().and_then(|record| record.earlier_check);
+        let mut result = self.store.result(user, lab.name());
+        if let Some(result) = result
+            .as_mut()
+            .filter(|result| Some(result.checked_at) == earlier_check)
+        {
+            result.checks.clear();
+        }
+
         Ok(Some(StudentLab {
             lab: lab.describe(built_in_file(lab.name()).is_some()),
             extra_instances: assignment.extra_instances,
@@ -42,7 +51,7 @@ impl LabManager {
             added_networks: record.map(|record| record.added_networks).unwrap_or_default(),
             activity,
             problem: self.current_problem(&survey, &student),
-            result: self.store.result(user, lab.name()),
+            result,
         }))
     }
 
@@ -52,10 +61,9 @@ impl LabManager {
             .registry
             .filter(|user| user.spec.role == UserRole::Owner);
         let classes: BTreeSet<String> = owners.into_iter().filter_map(|user| user.spec.class).collect();
-        let is_updating = |class: &String| self.activities.current(class_id(class)).is_some();
         let updating: BTreeSet<String> = classes
             .iter()
-            .filter(|class| is_updating(class))
+            .filter(|class| self.is_updating(class))
             .cloned()
             .collect();
 

@@ -5,7 +5,7 @@ use utoipa::openapi::Ref;
 use utoipa::openapi::path::{Parameter, ParameterBuilder, ParameterIn};
 use utoipa::{IntoParams, ToSchema as _};
 
-use crate::{EventCursor, Instance, RunState};
+use crate::{EventCursor, Instance, InstanceSpec, RunState};
 
 /// Filter for listing instances. Absent parameters match every instance.
 #[derive(Debug, Default, Deserialize, IntoParams)]
@@ -22,9 +22,12 @@ pub struct InstanceFilter {
 impl InstanceFilter {
     /// Returns whether an instance passes the filter.
     pub fn matches(&self, instance: &Instance) -> bool {
-        let spec = &instance.spec;
+        self.matches_spec(&instance.spec) && self.state.is_none_or(|state| state == instance.state)
+    }
+
+    /// Returns whether an instance with this spec passes the filter, its state aside.
+    pub fn matches_spec(&self, spec: &InstanceSpec) -> bool {
         self.name.as_ref().is_none_or(|name| *name == spec.name)
-            && self.state.is_none_or(|state| state == instance.state)
             && (self.group.is_none() || self.group == spec.placement.group)
     }
 }

@@ -144,6 +144,13 @@ impl InstanceRegister {
             .collect()
     }
 
+    /// Returns the [shared](Self::shared) entries that have this name.
+    pub fn named(&self, name: &str) -> Vec<RegisteredInstance> {
+        let state = self.store.state();
+        let entries = state.instances.iter().map(|entry| &entry.0);
+        entries.filter(|entry| entry.name == name).cloned().collect()
+    }
+
     /// Returns an instance's entry, given the pool's members.
     pub fn get(&self, id: Uuid, pool: &ClusterConfig) -> Option<RegisteredInstance> {
         let entry = self.store.state().get(id)?.clone();
