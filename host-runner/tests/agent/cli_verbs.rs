@@ -195,6 +195,25 @@ mod long {
         assert!(!copy.spec.is_disconnected());
     }
 
+    async fn job_with_a_second_target_fails(agent: &TestAgent, dir: &Path) {
+        let set = format!("backup job set hourly --to {}/other", dir.display());
+        succeed(agent, &format!("{set} --group empty")).await;
+        assert!(!succeed(agent, "backup job list").await.contains("will fail"));
+
+        fail(
+            agent,
+            &format!("{set} --instance web"),
+            REFUSED,
+            "cannot back up web",
+        )
+        .await;
+        assert!(succeed(agent, "backup job list").await.contains("will fail"));
+
+        succeed(agent, "backup job pause hourly").await;
+        fail(agent, "backup job resume hourly", REFUSED, "cannot back up web").await;
+        succeed(agent, "backup job delete hourly --yes").await;
+    }
+
     /// Replaces the key `old` in `dir` with `new`, after the job has left its backups behind in `target`.
     async fn replace_key_after_a_change_of_target(agent: &TestAgent, dir: &Path) {
         let root = dir.display();
@@ -254,6 +273,7 @@ mod long {
         let jobs: BackupJobSet = agent.get("/v1/backup-jobs").await;
         assert!(matches!(&jobs.jobs[..], [job] if job.spec.is_paused), "{jobs:?}");
         succeed(&agent, "backup job resume nightly").await;
+        job_with_a_second_target_fails(&agent, dir.path()).await;
 
         let results = succeed(&agent, "backup job run nightly --timeout 120").await;
         assert!(results.contains("succeeded"), "{results}");

@@ -110,7 +110,8 @@ impl RunHistory {
             self.runs
                 .retain(|recorded| RunKey::from_run(&recorded.run) != key);
         }
-        if self.get(key).is_none() {
+        let has_started = self.get(key).is_some();
+        if !has_started {
             if self.runs().filter(|run| is_same_kind(run)).count() >= RUNS_MAX
                 && let Some(oldest) = self.runs.iter().position(|recorded| is_same_kind(&recorded.run))
             {
@@ -136,6 +137,9 @@ impl RunHistory {
                     finished_at: None,
                     added_mib: Mib::ZERO,
                     problem: None,
+                    earlier_problem: None,
+                    // A host opens a scheduled run when it first has an instance for it, which may be hours late.
+                    is_added_later: has_started || (!key.is_manual && record.created_at > key.scheduled_at),
                 });
             }
         }
@@ -155,10 +159,19 @@ impl RunHistory {
         let mut results = self.get_mut(key).into_iter().flat_map(|run| &mut run.results);
         if let Some(result) = results.find(|result| result.instance == instance) {
             result.finished_at = Some(now);
-            (result.added_mib, result.problem) = match outcome {
-                Ok(added) => (added, None),
-                Err(error) => (Mib::ZERO, Some(error)),
-            };
+            match outcome {
+                Ok(added) => {
+                    result.added_mib = added;
+                    if let Some(problem) = result.problem.take() {
+                        result.earlier_problem = Some(problem);
+                    }
+                }
+                Err(error) => {
+                    result.added_mib = Mib::ZERO;
+                    result.problem = Some(error);
+                    result.earlier_problem = None;
+                }
+            }
         }
     }
 
@@ -255,6 +268,32 @@ mod tests {
         }
         assert_eq!(history.of_job(Uuid::nil()).len(), RUNS_MAX + 1);
         assert!(history.get(key(0, false)).is_some() && history.get(key(100, true)).is_some());
+    }
+
+    #[test]
+    fn run_remembers_what_joined_it_later_and_what_needed_a_retry() {
+        let created = |ms| InstanceRecord {
+            created_at: at(ms),
+            ..record(512, 0)
+        };
+        let (present, newer, selected_later) = (created(5), created(15), created(5));
+        let error = ApiError::new(ErrorCode::BackupFailed, "the share is gone");
+        let run = key(10, false);
+
+        let mut history = RunHistory::default();
+        history.enqueue(run, [&present, &newer]);
+        history.finish(run, present.id, Err(error.clone()), at(20));
+        history.enqueue(run, [&present, &newer, &selected_later]);
+        for instance in [&present, &newer, &selected_later] {
+            history.finish(run, instance.id, Ok(Mib(1)), at(30));
+        }
+
+        let results = history.get(run).unwrap().results.iter();
+        let facts: Vec<_> = results
+            .map(|result| (result.is_added_later, result.earlier_problem.as_ref()))
+            .collect();
+        assert_eq!(facts, [(false, Some(&error)), (true, None), (true, None)]);
+        assert_eq!(history.unfinished(run).count(), 0);
     }
 
     #[test]
