@@ -222,10 +222,48 @@ mod long {
             (register.iter().filter(|entry| entry.name == "twin").count() == 2).then_some(())
         });
         registered.await.unwrap();
+        assert!(desktop.run("storage list").2.contains("showing only"));
+        assert!(desktop.succeed("storage list -A").contains("borea"));
+
+        let borea_id = borea.info().await.id;
+        let logged = borea.client.audit(&borea.context, None).await.unwrap().entries;
+        let copied = wait_until_async("the audit log is copied", CLUSTER_TIMEOUT, async || {
+            let copy = atlas
+                .client
+                .audit_copy(&atlas.context, borea_id, None)
+                .await
+                .ok()?;
+            copy.entries.ends_with(&logged).then_some(())
+        });
+        copied.await.unwrap();
+        let token = create_token(atlas, &[TokenRight::Look], &[]).await;
+
         desktop.hosts[1].agent.kill();
         desktop.fail("instance reinstall twin --yes", 6, "another host may also have");
         desktop.fail("instance start other", 6, "not on any host that responds");
-        assert_eq!(desktop.column("instance list -A", "/spec/name"), ["twin", "web"]);
+
+        let states = ["stopped", "unreachable", "stopped"];
+        assert_eq!(
+            desktop.column("instance list -A", "/spec/name"),
+            ["twin", "twin", "web"]
+        );
+        assert_eq!(desktop.column("instance list -A", "/state"), states);
+        assert_eq!(desktop.column("backup status", "/state")[1], "unreachable");
+        let path = "/v1/instances?state=unreachable";
+        let (_, listed) = pool_request(&desktop.hosts[0], Some(&token.secret), "GET", path, "");
+        let listed: Vec<api::PooledInstance> = serde_json::from_str(&listed).unwrap();
+        assert_eq!(
+            listed.iter().map(|found| found.machine).collect::<Vec<_>>(),
+            [borea_id]
+        );
+
+        let has_creation = |desktop: &Desktop<2>| {
+            desktop
+                .column("host audit borea", "/subject")
+                .contains(&"twin".into())
+        };
+        assert!(has_creation(&desktop));
+
         // The released meaning of `--on` is an SSH address.
         let line = format!("instance list --on {}", ssh(&desktop.hosts[0]));
         let output = desktop
@@ -236,6 +274,7 @@ mod long {
         assert!(output.status.success() && output.stderr.is_empty(), "{output:?}");
         desktop.fail("host remove borea --yes", 5, "cannot be reached");
         desktop.succeed("host remove borea --yes --force");
+        assert!(has_creation(&desktop));
         desktop.succeed(&format!("instance delete twin --on {atlas_id}"));
 
         // The removed host returns, unaware of its removal.

@@ -77,6 +77,7 @@ mod long {
                 "generation",
                 "first_boot",
                 "moves",
+                "restored",
                 "started_at",
                 "boot_ms",
                 "usage",

@@ -5,7 +5,8 @@ use api::operations::Operation;
 use api::{ApiError, AuditAction, AuditEntry, AuditPage, AuditQuery, ErrorCode, ON_BEHALF_HEADER, TaskKind};
 use axum::Json;
 use axum::body::Body;
-use axum::extract::{Request, State};
+use axum::extract::rejection::RawPathParamsRejection;
+use axum::extract::{RawPathParams, Request, State};
 use axum::middleware::Next;
 use axum::response::{IntoResponse as _, Response};
 use serde_json::Value;
@@ -27,22 +28,31 @@ pub async fn page(
     State(api): State<ApiState>,
     QueryParams(query): QueryParams<AuditQuery>,
 ) -> Result<Json<AuditPage>, ErrorResponse> {
-    let before = query
-        .before
-        .map(|before| before.parse::<u64>())
-        .transpose()
-        .map_err(|_| {
-            let message = "`before` must be the `earlier` value of a previous page";
-            ApiError::new(ErrorCode::MalformedRequest, message).with("field", "before")
-        })?;
-    let log = api.audit.clone();
-    let page = tokio::task::spawn_blocking(move || log.read_page(before)).await;
-    let page = page.map_err(std::io::Error::other).and_then(|page| page);
-    page.map(Json).map_err(|err| {
-        ErrorResponse::from(ApiError::new(
+    let before = query.before.as_deref().map(parse_position).transpose()?;
+    Ok(Json(with_log(move || api.audit.read_page(before)).await?))
+}
+
+pub(super) fn parse_position(cursor: &str) -> Result<u64, ApiError> {
+    cursor.parse().map_err(|_| malformed_cursor())
+}
+
+pub(super) fn malformed_cursor() -> ApiError {
+    let message = "`before` must be the `earlier` value of a previous page";
+    ApiError::new(ErrorCode::MalformedRequest, message).with("field", "before")
+}
+
+/// Runs `access`, which blocks on the files of an audit log.
+pub(super) async fn with_log<T: Send + 'static>(
+    access: impl FnOnce() -> std::io::Result<T> + Send + 'static,
+) -> Result<T, ApiError> {
+    let finished = tokio::task::spawn_blocking(access)
+        .await
+        .map_err(std::io::Error::other);
+    finished.and_then(|result| result).map_err(|error| {
+        ApiError::new(
             ErrorCode::Internal,
-            format!("cannot read the audit log: {err}"),
-        ))
+            format!("cannot access the audit log: {error}"),
+        )
     })
 }
 
@@ -76,11 +86,13 @@ fn shorten(name: &str) -> String {
 pub async fn record_refusal(
     api: &ApiState,
     login: String,
-    action: AuditAction,
+    (route, action): (&str, AuditAction),
     path: &str,
     request_id: String,
 ) {
-    let segment = shorten(path.split('/').nth(subject_segment(action)).unwrap_or_default());
+    let mut segments = route.split('/').zip(path.split('/'));
+    let parameter = segments.find_map(|(pattern, segment)| pattern.starts_with('{').then_some(segment));
+    let segment = shorten(parameter.unwrap_or_default());
     let subject = subject_name(api, &segment).await;
     let entry = AuditEntry {
         at: now(),
@@ -93,9 +105,25 @@ pub async fn record_refusal(
     write(&api.audit, entry).await;
 }
 
-/// Returns the names in the body of a request whose path has no subject. Users are named with their roles.
-fn names_in_body(body: &[u8]) -> Option<String> {
+/// Returns the subject of a request whose path names none.
+async fn subject_in_body(api: &ApiState, action: AuditAction, body: &[u8]) -> Option<String> {
     let body: Value = serde_json::from_slice(body).ok()?;
+    if action != AuditAction::BackupsRestore {
+        return names_in_body(&body);
+    }
+
+    if let Some(new_name) = body["new_name"].as_str() {
+        return Some(shorten(new_name));
+    }
+    let instance = body["instance"].as_str()?;
+    match subject_name(api, instance).await {
+        Some(name) => Some(name),
+        None => absent_instance_name(api, instance),
+    }
+}
+
+/// Returns the names in a request's body. Users are named with their roles.
+fn names_in_body(body: &Value) -> Option<String> {
     let describe = |item: &Value| {
         let name = item.get("name").or(item.pointer("/spec/name"))?.as_str()?;
         Some(match item.get("role").and_then(Value::as_str) {
@@ -106,7 +134,7 @@ fn names_in_body(body: &[u8]) -> Option<String> {
     let items = body
         .get("users")
         .and_then(Value::as_array)
-        .map_or(std::slice::from_ref(&body), Vec::as_slice);
+        .map_or(std::slice::from_ref(body), Vec::as_slice);
     let names: Vec<String> = items.iter().filter_map(describe).collect();
     let count = if names.len() > 1 {
         format!("{} users: ", names.len())
@@ -116,8 +144,13 @@ fn names_in_body(body: &[u8]) -> Option<String> {
     (!names.is_empty()).then(|| shorten(&format!("{count}{}", names.join(", "))))
 }
 
-/// Middleware that records audited requests after they complete.
-pub async fn record_request(State(api): State<ApiState>, request: Request, next: Next) -> Response {
+/// Middleware that records audited requests after they complete. The first parameter of the path names the subject.
+pub async fn record_request(
+    State(api): State<ApiState>,
+    parameters: Result<RawPathParams, RawPathParamsRejection>,
+    request: Request,
+    next: Next,
+) -> Response {
     let operation = request.extensions().get::<&Operation>();
     let Some((action, body_bytes_max)) =
         operation.and_then(|operation| Some((operation.audit?, operation.body_bytes_max)))
@@ -131,24 +164,16 @@ pub async fn record_request(State(api): State<ApiState>, request: Request, next:
         .get::<RequestId>()
         .map(|id| id.0.clone())
         .unwrap_or_default();
-    let name_or_id = request
-        .uri()
-        .path()
-        .split('/')
-        .nth(subject_segment(action))
-        .filter(|_| {
-            !matches!(
-                action,
-                AuditAction::ImportScan
-                    | AuditAction::BackupTargetsExchange
-                    | AuditAction::HostUpdate
-                    | AuditAction::QuorumRecover
-                    | AuditAction::FailoverDrill
-            )
-        })
-        .unwrap_or_default()
-        .to_owned();
+
+    let first_parameter = parameters
+        .ok()
+        .and_then(|all| all.iter().next().map(|(_, value)| shorten(value)));
+    let name_or_id = first_parameter.unwrap_or_default();
     let name_before = subject_name(&api, &name_or_id).await;
+    let absent_name = name_before
+        .is_none()
+        .then(|| absent_instance_name(&api, &name_or_id));
+
     let login = match (on_behalf, caller) {
         (Some(OnBehalfOf(name_or_id)), _) => name_or_id,
         (None, Some(caller)) => caller.login().await,
@@ -157,14 +182,18 @@ pub async fn record_request(State(api): State<ApiState>, request: Request, next:
     let started_by = Some(login.clone()).filter(|login| !login.is_empty());
     let names_its_subject = matches!(
         action,
-        AuditAction::UsersSet | AuditAction::TokenCreate | AuditAction::StorageAdd | AuditAction::InstanceSet
+        AuditAction::UsersSet
+            | AuditAction::TokenCreate
+            | AuditAction::StorageAdd
+            | AuditAction::InstanceSet
+            | AuditAction::BackupsRestore
     );
     let mut name_in_body = None;
     let response = if name_before.is_none() && names_its_subject {
         let (parts, body) = request.into_parts();
         match read_body(Request::from_parts(parts.clone(), body), body_bytes_max).await {
             Ok(body) => {
-                name_in_body = names_in_body(&body);
+                name_in_body = subject_in_body(&api, action, &body).await;
                 requester::scope(started_by, next.run(Request::from_parts(parts, Body::from(body)))).await
             }
             Err(refusal) => refusal.into_response(),
@@ -175,7 +204,10 @@ pub async fn record_request(State(api): State<ApiState>, request: Request, next:
     let subject = match name_before {
         Some(name) => Some(name),
         // A newly created object has a name only after the request.
-        None => subject_name(&api, &name_or_id).await.or(name_in_body),
+        None => subject_name(&api, &name_or_id)
+            .await
+            .or(name_in_body)
+            .or(absent_name.flatten()),
     };
     let entry = AuditEntry {
         at: now(),
@@ -189,21 +221,23 @@ pub async fn record_request(State(api): State<ApiState>, request: Request, next:
     response
 }
 
-/// Returns the position of the segment that names the subject, as in `/v1/instances/{id}`.
-fn subject_segment(action: AuditAction) -> usize {
-    match action {
-        AuditAction::PoolJoin | AuditAction::MemberAdd | AuditAction::MemberRemove => 4,
-        _ => 3,
-    }
-}
-
 async fn write(log: &AuditLog, entry: AuditEntry) {
     let log = log.clone();
-    let written = tokio::task::spawn_blocking(move || log.append(&entry)).await;
-    if let Err(error) = written.map_err(std::io::Error::other).and_then(|written| written) {
+    if let Err(error) = with_log(move || log.append(&entry)).await {
         // The request has already taken effect, and a full disk must not block deletions.
         tracing::warn!(%error, "cannot write an audit log entry");
     }
+}
+
+/// Returns the name of an instance that is deleted, lost, or on another host.
+fn absent_instance_name(api: &ApiState, id: &str) -> Option<String> {
+    let id = Uuid::parse_str(id).ok()?;
+    if let Some(deleted) = api.instances.recycle_bin.get(id) {
+        return Some(deleted.spec.name);
+    }
+
+    let pool = api.instances.admission.facts.cluster_config().ok()?;
+    Some(api.cluster_network.instance_register.get(id, &pool)?.name)
 }
 
 /// Returns the name of the instance, task target, service, user, host or token that a path segment refers to. A segment

@@ -10,23 +10,41 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, PoisonError};
 
 use api::{AuditEntry, AuditPage};
+use tokio::sync::watch;
 
 /// File name in the state directory.
 const FILE_NAME: &str = "audit.log";
 /// Bytes read per page: about 400 entries.
 const PAGE_BYTES: u64 = 64 * 1024;
-/// Size at which the file is rotated: about 100,000 entries.
-const FILE_BYTES_MAX: u64 = 16 << 20;
-const ROTATED_FILES_MAX: usize = 9;
+/// A host's own log. A file has about 100,000 entries.
+const OWN_LIMITS: LogLimits = LogLimits {
+    file_bytes: 16 << 20,
+    rotated_files: 9,
+};
+/// The copy of another host's log, which has about its last 6,000 to 12,000 entries.
+const COPY_LIMITS: LogLimits = LogLimits {
+    file_bytes: 1 << 20,
+    rotated_files: 1,
+};
 /// A position is a file's number times this, plus a byte offset in that file.
 const POSITIONS_PER_FILE: u64 = 1 << 40;
 
-/// The audit log of this host.
+#[derive(Debug, Clone, Copy)]
+struct LogLimits {
+    /// Size at which the file is rotated.
+    file_bytes: u64,
+    rotated_files: usize,
+}
+
+/// The audit log of this host, or the copy of another's.
 #[derive(Debug, Clone)]
 pub struct AuditLog {
     path: PathBuf,
     /// Keeps the log from being rotated during another access.
     lock: Arc<Mutex<()>>,
+    limits: LogLimits,
+    /// The number of appends since the agent started.
+    appends: watch::Sender<u64>,
 }
 
 impl AuditLog {
@@ -35,7 +53,22 @@ impl AuditLog {
         Self {
             path: state_dir.join(FILE_NAME),
             lock: Arc::default(),
+            limits: OWN_LIMITS,
+            appends: watch::Sender::default(),
         }
+    }
+
+    /// Like [`new`](Self::new), for the copy of another host's log in `dir`.
+    pub fn copy_in(dir: &Path) -> Self {
+        Self {
+            limits: COPY_LIMITS,
+            ..Self::new(dir)
+        }
+    }
+
+    /// Returns a number that grows with every append.
+    pub fn subscribe(&self) -> watch::Receiver<u64> {
+        self.appends.subscribe()
     }
 
     fn rotated_path(&self, number: u64) -> PathBuf {
@@ -57,12 +90,12 @@ impl AuditLog {
     }
 
     fn rotate_if_full(&self) -> io::Result<()> {
-        if !fs::metadata(&self.path).is_ok_and(|metadata| metadata.len() >= FILE_BYTES_MAX) {
+        if !fs::metadata(&self.path).is_ok_and(|metadata| metadata.len() >= self.limits.file_bytes) {
             return Ok(());
         }
         let (rotated, current) = self.file_numbers()?;
         fs::rename(&self.path, self.rotated_path(current))?;
-        let mut obsolete = rotated.into_iter().rev().skip(ROTATED_FILES_MAX - 1);
+        let mut obsolete = rotated.into_iter().rev().skip(self.limits.rotated_files - 1);
         obsolete.try_for_each(|number| fs::remove_file(self.rotated_path(number)))
     }
 
@@ -84,7 +117,35 @@ impl AuditLog {
         }
         serde_json::to_writer(&mut line, entry)?;
         line.push(b'\n');
-        file.write_all(&line)
+        file.write_all(&line)?;
+
+        self.appends.send_modify(|count| *count += 1);
+        Ok(())
+    }
+
+    /// Returns the entries that follow the newest one that is among `known`, oldest first. Of more than `limit`, it
+    /// returns the latest.
+    pub fn entries_after(&self, known: &[AuditEntry], limit: usize) -> io::Result<Vec<AuditEntry>> {
+        let mut entries = Vec::new();
+        let mut before = None;
+
+        'pages: loop {
+            let page = self.read_page(before)?;
+            for entry in page.entries {
+                if known.contains(&entry) || entries.len() == limit {
+                    break 'pages;
+                }
+                entries.push(entry);
+            }
+
+            before = page.earlier.and_then(|position| position.parse().ok());
+            if before.is_none() {
+                break;
+            }
+        }
+
+        entries.reverse();
+        Ok(entries)
     }
 
     /// Returns the entries before the position `before`, or the latest ones, newest first.
@@ -199,6 +260,22 @@ mod tests {
     }
 
     #[test]
+    fn copy_continues_after_the_last_entry_that_both_have() {
+        let dir = tempfile::tempdir().unwrap();
+        let log = AuditLog::new(dir.path());
+        (0..1000).for_each(|number| log.append(&entry(number)).unwrap());
+        let entries = |numbers: std::ops::Range<usize>| numbers.map(entry).collect::<Vec<_>>();
+
+        assert_eq!(log.entries_after(&[], 2000).unwrap(), entries(0..1000));
+        assert_eq!(log.entries_after(&[], 600).unwrap(), entries(400..1000));
+        assert_eq!(log.entries_after(&[entry(999)], 600).unwrap(), []);
+
+        // A power failure has cost the log an entry that the copy has.
+        let copied = [entry(5000), entry(100), entry(99)];
+        assert_eq!(log.entries_after(&copied, 2000).unwrap(), entries(101..1000));
+    }
+
+    #[test]
     fn partial_line_does_not_corrupt_next_entry() {
         let dir = tempfile::tempdir().unwrap();
         let log = AuditLog::new(dir.path());
@@ -224,7 +301,7 @@ mod tests {
         let append_and_fill = |number| {
             log.append(&entry(number)).unwrap();
             let file = File::options().write(true).open(&log.path).unwrap();
-            file.set_len(FILE_BYTES_MAX).unwrap();
+            file.set_len(OWN_LIMITS.file_bytes).unwrap();
         };
         let entries_before = |mut before: Option<u64>| {
             let mut entries = Vec::new();
@@ -243,7 +320,10 @@ mod tests {
         let position = log.read_page(None).unwrap().earlier.unwrap().parse().ok();
         (5..12).for_each(append_and_fill);
         log.append(&entry(12)).unwrap();
-        assert_eq!(fs::read_dir(dir.path()).unwrap().count(), ROTATED_FILES_MAX + 1);
+        assert_eq!(
+            fs::read_dir(dir.path()).unwrap().count(),
+            OWN_LIMITS.rotated_files + 1
+        );
         assert_eq!(
             entries_before(None),
             (3..=12).rev().map(entry).collect::<Vec<_>>()

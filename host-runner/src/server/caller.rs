@@ -15,6 +15,8 @@ use crate::sys::users;
 const USER_LOOKUP_TIMEOUT: Duration = Duration::from_secs(2);
 /// The user `nobody`.
 const NOBODY_UID: u32 = 65_534;
+/// The name that systemd gives the web console's user.
+const WEB_CONSOLE_LOGIN: &str = "millpond-web";
 
 /// Request extension that names the original caller of a forwarded request, for the audit log.
 #[derive(Debug, Clone)]
@@ -47,6 +49,11 @@ impl Caller {
 
     /// Returns the user's name as the audit log records it.
     pub async fn login(self) -> String {
+        // Without systemd the web console has no account of its own. No other process of `nobody` can open the socket.
+        if self.uid == NOBODY_UID {
+            return WEB_CONSOLE_LOGIN.to_owned();
+        }
+
         let user = self.resolve_user().await;
         user.name.unwrap_or_else(|| format!("user {}", user.uid))
     }
@@ -61,5 +68,16 @@ impl Caller {
             uid,
             name: name.ok().and_then(Result::ok).flatten(),
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn web_console_is_logged_by_its_name_and_not_as_nobody() {
+        assert_eq!(Caller { uid: NOBODY_UID }.login().await, "millpond-web");
+        assert_eq!(Caller::root().login().await, "root");
     }
 }

@@ -204,7 +204,8 @@ impl<S: Send + Sync> FromRequestParts<S> for Filter {
         let Query(filter) = Query::<InstanceFilter>::try_from_uri(&parts.uri)
             .map_err(|rejection| malformed(rejection.body_text()))?;
         if filter.state == Some(RunState::Unknown) {
-            let states = "creating, stopped, starting, running, paused, stopping, failed, deleting";
+            let states =
+                "creating, stopped, starting, running, paused, stopping, failed, deleting, unreachable";
             let message = format!("unknown state; valid states: {states}");
             return Err(malformed(message).with("field", "state").into());
         }

@@ -459,6 +459,8 @@ async fn failed_backup_is_one_task_until_a_retry_succeeds() {
     let restored = host.restore("restored", None).await.unwrap();
     let restore = agent.wait_for_task(TaskKind::Restore, TaskState::Succeeded).await;
     assert_eq!(restore.target.instance, Some(restored.id));
+    let source = restored.restored.map(|restoration| restoration.source);
+    assert_eq!(source, Some(api::RestorationSource::Backup));
     assert!(
         !agent
             .get::<Vec<Task>>("/v1/tasks")

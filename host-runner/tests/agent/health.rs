@@ -11,6 +11,7 @@ use tokio::net::TcpListener;
 use uuid::Uuid;
 
 use crate::events::EventReader;
+use crate::management_cli::run_cli;
 use crate::support::{AgentOptions, DEFAULT_TIMEOUT, TestAgent, eventually, tiny_request};
 
 /// Accepts the next webhook request, responds with 200 and returns its JSON body.
@@ -83,6 +84,9 @@ async fn new_webhook_receives_existing_problems_and_url_is_redacted() {
     let host: HostInfo = agent.get("/v1/host").await;
     let health = host.health.expect("the host reports no health");
     assert!(health.problems.contains(&shop_failed), "{health:?}");
+    let (_, listed, _) = run_cli(&agent, &["pool", "problems"]).await;
+    assert!(listed.contains("shop has failed."), "{listed}");
+
     let redacted = health
         .notifications
         .target

@@ -9,6 +9,8 @@ use serde_json::json;
 use uuid::Uuid;
 
 use crate::full_disk::{agent_on_small_disk, fill_disk};
+use crate::management_cli::run_cli;
+use crate::snapshots::{roll_back, take_snapshot};
 use crate::support::{AgentOptions, ApiResponse, DEFAULT_TIMEOUT, TestAgent, eventually, tiny_request};
 
 const RECYCLE_BIN: &str = "/v1/deleted-instances";
@@ -33,6 +35,38 @@ async fn delete_and_wait(agent: &TestAgent, id: Uuid) {
 
 fn disk_path(agent: &TestAgent, id: Uuid) -> std::path::PathBuf {
     agent.state_dir().join(format!("instances/{id}/disk.raw"))
+}
+
+#[tokio::test]
+async fn history_shows_a_rollback_a_deletion_and_a_restore() {
+    let agent = TestAgent::start(AgentOptions::with_tiny_image()).await;
+    let id = create_with_disk(&agent, "shop").await;
+    let history_with = async |text: &str| {
+        eventually(text, DEFAULT_TIMEOUT, async || {
+            let (_, history, _) = run_cli(&agent, &["instance", "history", "shop"]).await;
+            history.contains(text).then_some(history)
+        })
+        .await
+    };
+
+    roll_back(&agent, id, &take_snapshot(&agent, id, "clean").await).await;
+    history_with("to snapshot clean of").await;
+
+    delete_and_wait(&agent, id).await;
+    let restored = agent
+        .call(Method::POST, &format!("{RECYCLE_BIN}/{id}/restore"), "{}")
+        .await;
+    restored.expect::<Instance>(StatusCode::ACCEPTED);
+
+    let history = history_with("from the recycle bin").await;
+    let events = history
+        .lines()
+        .skip(1)
+        .map_while(|line| line.split_whitespace().nth(1));
+    assert_eq!(
+        events.collect::<Vec<_>>(),
+        ["restored", "deleted", "rolled_back", "created"]
+    );
 }
 
 #[tokio::test]

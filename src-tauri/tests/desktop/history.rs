@@ -26,6 +26,12 @@ fn entry(number: u32) -> NewActivityEntry {
         instance: None,
         instance_id: Some(Uuid::from_u128(u128::from(number))),
         duration_ms: Some(number),
+        restoration: Some(api::Restoration {
+            at: at(1),
+            source: api::RestorationSource::Snapshot,
+            name: Some("before-upgrade".to_owned()),
+            data_at: at(0),
+        }),
         scaling: Some(api::ScalingEvent {
             at: at(0),
             from: 1,

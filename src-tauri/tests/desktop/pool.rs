@@ -487,24 +487,46 @@ fn reinstall_is_logged_once_whether_observed_or_missed() {
 }
 
 #[test]
-fn instance_that_returns_after_its_deletion_is_reported_as_restored() {
+fn rollbacks_and_restores_are_reported_once_with_their_source() {
+    use api::RestorationSource::{Backup, RecycleBin, Snapshot};
     let id = pool_host(1).id;
     let mut view = LivePoolView::default();
     view.add_host(pool_host(1));
 
-    let mut kinds = Vec::new();
-    for is_present in [false, true, false, true] {
-        let instances = Vec::from_iter(is_present.then(|| instance(10, RunState::Stopped)));
+    let at = now();
+    let restored = |source, state| api::Instance {
+        restored: Some(Box::new(api::Restoration {
+            at,
+            source,
+            name: None,
+            data_at: at,
+        })),
+        ..instance(10, state)
+    };
+
+    let mut reported = Vec::new();
+    for instances in [
+        vec![],
+        vec![instance(10, RunState::Stopped)],
+        vec![restored(Snapshot, RunState::Stopped)],
+        vec![restored(Snapshot, RunState::Deleting)],
+        vec![],
+        vec![restored(RecycleBin, RunState::Stopped)],
+        vec![restored(Backup, RunState::Stopped)],
+    ] {
         let observed = view.apply_snapshot(id, snapshot(1, instances), connected_state(), now());
-        kinds.extend(observed.expect("apply snapshot").iter().map(|entry| entry.kind));
+        let observed = observed.expect("apply snapshot").into_iter();
+        reported.extend(observed.map(|entry| (entry.kind, entry.restoration.map(|new| new.source))));
     }
 
     let expected = [
-        ActivityKind::InstanceCreated,
-        ActivityKind::InstanceDeleted,
-        ActivityKind::InstanceRestored,
+        (ActivityKind::InstanceCreated, None),
+        (ActivityKind::InstanceRolledBack, Some(Snapshot)),
+        (ActivityKind::InstanceDeleted, None),
+        (ActivityKind::InstanceRestored, Some(RecycleBin)),
+        (ActivityKind::InstanceRestored, Some(Backup)),
     ];
-    assert_eq!(kinds, expected);
+    assert_eq!(reported, expected);
 }
 
 #[test]

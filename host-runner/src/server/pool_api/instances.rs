@@ -70,7 +70,10 @@ impl PoolApi {
     }
 
     /// Returns the registered instances of the peers that have not `answered`.
-    fn instances_out_of_reach(&self, answered: &[Uuid]) -> impl Iterator<Item = RegisteredInstance> {
+    pub(super) fn instances_out_of_reach(
+        &self,
+        answered: &[Uuid],
+    ) -> impl Iterator<Item = RegisteredInstance> {
         let network = &self.api.cluster_network;
         let is_silent_peer = move |host| !answered.contains(&host) && network.client(host).is_some();
 

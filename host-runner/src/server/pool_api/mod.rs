@@ -130,14 +130,15 @@ async fn handle_request(State(pool_api): State<PoolApi>, request: Request) -> Re
     let response = Box::pin(pool_api.dispatch(&principal, request)).await;
     // A request that reaches a host is recorded there.
     let segments: Vec<&str> = path.trim_matches('/').split('/').collect();
-    let action = access::matching_operations(&method, &segments).find_map(|operation| operation.audit);
-    if let (Err(_), Some(action)) = (&response, action)
+    let audited = access::matching_operations(&method, &segments)
+        .find_map(|operation| Some((operation.path, operation.audit?)));
+    if let (Err(_), Some(audited)) = (&response, audited)
         && pool_api.fair_share.count_refusal(principal.id(), Instant::now())
     {
         audit::record_refusal(
             &pool_api.api,
             principal.audit_name(),
-            action,
+            audited,
             &path,
             request_id.unwrap_or_default(),
         )
@@ -269,18 +270,25 @@ impl PoolApi {
             let member = pool.as_ref()?.member(host)?;
             Some(member.name.clone())
         };
+        let hostname = self.api.instances.admission.facts.current().hostname.clone();
+
         let snapshots = self.api.pool_view.prompt_snapshots().await;
-        let reported = (snapshots.iter()).flat_map(|snapshot| {
-            snapshot
-                .instances
-                .iter()
-                .map(|instance| (&snapshot.host, instance))
+        let answered: Vec<Uuid> = snapshots.iter().map(|snapshot| snapshot.host.id).collect();
+        let unreachable: Vec<_> = (self.instances_out_of_reach(&answered))
+            .map(|entry| (entry.host, entry.to_unreachable()))
+            .collect();
+
+        let reported = snapshots.iter().flat_map(|snapshot| {
+            let instances = snapshot.instances.iter();
+            instances.map(|instance| (snapshot.host.id, instance))
         });
-        let mut instances: Vec<_> = deduplicate_instances(reported)
+        let listed = reported.chain(unreachable.iter().map(|(host, instance)| (*host, instance)));
+
+        let mut instances: Vec<_> = deduplicate_instances(listed)
             .filter(|(_, instance)| principal.covers(instance) && filter.matches(instance))
             .map(|(host, instance)| PooledInstance {
-                machine: host.id,
-                machine_name: name(host.id).unwrap_or_else(|| host.hostname.clone()),
+                machine: host,
+                machine_name: name(host).unwrap_or_else(|| hostname.clone()),
                 instance: instance.clone(),
             })
             .collect();

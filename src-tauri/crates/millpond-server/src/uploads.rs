@@ -13,15 +13,17 @@ use millpond_backend::commands::command_error;
 use uuid::Uuid;
 
 use super::call::error_response;
+use super::sessions::Session;
 
 /// `POST /api/uploads/{host}/{upload}/{file}`: responds with how much of the file the host has.
 pub(super) async fn upload_chunk(
     Extension(app): Extension<Arc<App>>,
+    Extension(session): Extension<Session>,
     Path((host, upload, file)): Path<(Uuid, Uuid, String)>,
     Query(chunk): Query<ImportChunk>,
     bytes: Bytes,
 ) -> Response {
-    let context = &RequestContext::generate();
+    let context = &RequestContext::generate().for_user(session.user_name.as_deref());
     match app
         .call(host, async |agent| {
             agent

@@ -7,7 +7,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use api::client::{Client, ClientError, GuestStream, RequestContext};
-use api::{ApiError, ErrorCode, Mib, PeerState, PoolImage, QuotaUsage, StudentLab, User};
+use api::{ApiError, ErrorCode, Mib, PeerState, PoolImage, QuotaUsage, RunState, StudentLab, User};
 use futures::future::join_all;
 use millpond_backend::app::App;
 use millpond_backend::connected_memberships;
@@ -149,15 +149,22 @@ impl UserPool {
             is_partial: self.has_disconnected_host()
                 || (answers.iter()).any(|answer| matches!(answer, Err(UserError::Unreachable))),
         };
-        let mut seen = BTreeSet::new();
+        let mut listed = Vec::new();
         for (status, instances) in answers.into_iter().flatten() {
             add_usage(&mut overview.usage, status.usage);
-            let unseen = (instances.into_iter()).filter(|pooled| seen.insert(pooled.instance.id));
-            overview.instances.extend(unseen.map(|pooled| PlacedInstance {
-                host: pooled.machine,
-                instance: pooled.instance,
-            }));
+            listed.extend(instances);
         }
+
+        // One group may reach an instance that another cannot.
+        listed.sort_by_key(|pooled| pooled.instance.state == RunState::Unreachable);
+        let mut seen = BTreeSet::new();
+        let unseen = listed
+            .into_iter()
+            .filter(|pooled| seen.insert(pooled.instance.id));
+        overview.instances.extend(unseen.map(|pooled| PlacedInstance {
+            host: pooled.machine,
+            instance: pooled.instance,
+        }));
         (overview.instances).sort_by_key(|placed| (placed.instance.created_at, placed.instance.id));
         Ok(overview)
     }

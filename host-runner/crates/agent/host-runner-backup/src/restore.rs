@@ -334,8 +334,9 @@ impl BackupManager {
             restore.new_name.clone(),
             self.replication.local_image_files().await?,
         );
+        let backup = backup.clone();
         let stored = spawn_blocking_thread(move || {
-            store.import_backup(id, offer, storages, new_name.as_deref(), &bases)
+            store.import_backup(id, &backup, offer, storages, new_name.as_deref(), &bases)
         });
         stored.await??;
         self.upload_to_ceph(id, on_ceph).await?;

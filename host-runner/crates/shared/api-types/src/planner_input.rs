@@ -350,6 +350,7 @@ fn activity(instance: &Instance) -> Activity {
         | RunState::Stopped
         | RunState::Failed
         | RunState::Deleting
+        | RunState::Unreachable
         | RunState::Unknown => false,
     };
     if alive || instance.wanted_running {

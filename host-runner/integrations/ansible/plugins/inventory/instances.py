@@ -67,7 +67,7 @@ class InventoryModule(BaseInventoryPlugin, Constructable):
         self.inventory.add_group("millpond")
         taken = {*self.inventory.hosts, *self.inventory.groups}
         for instance in instances:
-            if instance["state"] == "deleting":
+            if instance["state"] in ("deleting", "unreachable"):
                 continue
             # The list is oldest first, and the oldest instance keeps a shared name, as in the pool's DNS.
             name = inventory_name(instance, taken)

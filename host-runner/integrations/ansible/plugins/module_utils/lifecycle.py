@@ -46,6 +46,7 @@ class Lifecycle:
 
     def _find(self) -> Json | None:
         named: list[Json] = self._client.request("GET", "/v1/instances?" + urlencode({"name": self._options["name"]}))
+        named = [instance for instance in named if instance["state"] != "unreachable"]
         instances = [instance for instance in named if instance["state"] != "deleting"]
         if len(instances) > 1:
             hosts = ", ".join(instance["machine_name"] for instance in instances)

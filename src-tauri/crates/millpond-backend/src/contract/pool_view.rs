@@ -3,7 +3,7 @@
 
 use api::{
     ApiError, CatalogueImage, HostInfo, HostUsage, Image, ImageDownload, ImageOrigin, Instance, InstanceSpec,
-    PlanExecution, ScalingEvent, Timestamp,
+    PlanExecution, Restoration, ScalingEvent, Timestamp,
 };
 use planner::placement::PolicyName;
 use serde::{Deserialize, Serialize};
@@ -208,7 +208,9 @@ pub enum ActivityKind {
     InstanceReinstalled,
     /// An instance was deleted.
     InstanceDeleted,
-    /// A deleted instance is back.
+    /// An instance was rolled back to a snapshot.
+    InstanceRolledBack,
+    /// An instance was restored from a backup or from the recycle bin.
     InstanceRestored,
     /// An instance migrated away, and its new host has not reported it.
     #[serde(rename = "instance_left")]
@@ -252,6 +254,10 @@ pub struct ActivityEntry {
     #[serde(rename = "change", default, skip_serializing_if = "Option::is_none")]
     #[ts(optional)]
     pub scaling: Option<ScalingEvent>,
+    /// For a rollback or a restore: where the data came from.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[ts(optional)]
+    pub restoration: Option<Restoration>,
     /// Set for failed instances, connections and commands.
     pub error: Option<ApiError>,
     /// Identifies the request in the agent's log.

@@ -1,6 +1,6 @@
 //! Storage for the activity log.
 
-use api::{ApiError, ScalingEvent, Timestamp};
+use api::{ApiError, Restoration, ScalingEvent, Timestamp};
 use sqlx::Row as _;
 use sqlx::sqlite::SqliteRow;
 use uuid::Uuid;
@@ -24,6 +24,7 @@ pub struct NewActivityEntry {
     pub instance_id: Option<Uuid>,
     pub duration_ms: Option<u32>,
     pub scaling: Option<ScalingEvent>,
+    pub restoration: Option<Restoration>,
     /// Set for failed instances, connections and commands.
     pub error: Option<ApiError>,
     /// Identifies the request in the agent's log.
@@ -46,9 +47,11 @@ impl History {
             .map_err(encode_error)?;
         let scaling = entry.scaling.as_ref().map(serde_json::to_string);
         let scaling = scaling.transpose().map_err(encode_error)?;
+        let restoration = entry.restoration.as_ref().map(serde_json::to_string);
+        let restoration = restoration.transpose().map_err(encode_error)?;
         let id: i64 = sqlx::query_scalar(
-            "INSERT INTO activity (at, kind, machine, instance, instance_id, took_ms, change, error, request_id) \
-             VALUES (?, ?, ?, ?, ?, ?, ?, ?, ?) RETURNING id",
+            "INSERT INTO activity (at, kind, machine, instance, instance_id, took_ms, change, restoration, error, request_id) \
+             VALUES (?, ?, ?, ?, ?, ?, ?, ?, ?, ?) RETURNING id",
         )
         .bind(entry.at.unix_ms())
         .bind(kind)
@@ -57,6 +60,7 @@ impl History {
         .bind(entry.instance_id.map(|id| id.to_string()))
         .bind(entry.duration_ms)
         .bind(scaling)
+        .bind(restoration)
         .bind(error)
         .bind(&entry.request_id)
         .fetch_one(&self.pool)
@@ -76,6 +80,7 @@ impl History {
             instance_id: entry.instance_id,
             duration_ms: entry.duration_ms,
             scaling: entry.scaling,
+            restoration: entry.restoration,
             error: entry.error,
             request_id: entry.request_id,
         })
@@ -117,6 +122,7 @@ fn entry_from_row(row: &SqliteRow) -> Result<ActivityEntry, HistoryError> {
     let kind: String = row.try_get("kind").map_err(read_error())?;
     let instance_id: Option<String> = row.try_get("instance_id").map_err(read_error())?;
     let scaling: Option<String> = row.try_get("change").map_err(read_error())?;
+    let restoration: Option<String> = row.try_get("restoration").map_err(read_error())?;
     let error: Option<String> = row.try_get("error").map_err(read_error())?;
     Ok(ActivityEntry {
         id: u32::try_from(id).map_err(corrupt("activity", "id"))?,
@@ -135,6 +141,10 @@ fn entry_from_row(row: &SqliteRow) -> Result<ActivityEntry, HistoryError> {
             .map(|scaling| serde_json::from_str(&scaling))
             .transpose()
             .map_err(corrupt("activity", "change"))?,
+        restoration: restoration
+            .map(|restoration| serde_json::from_str(&restoration))
+            .transpose()
+            .map_err(corrupt("activity", "restoration"))?,
         error: error
             .map(|error| serde_json::from_str(&error))
             .transpose()

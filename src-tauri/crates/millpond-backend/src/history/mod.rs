@@ -42,6 +42,7 @@ const MIGRATIONS: &[&str] = &[
     include_str!("migrations/0009_service_changes.sql"),
     include_str!("migrations/0010_import_requests.sql"),
     include_str!("migrations/0011_shared_records.sql"),
+    include_str!("migrations/0012_restorations.sql"),
 ];
 
 /// Program name and version recorded in the database.

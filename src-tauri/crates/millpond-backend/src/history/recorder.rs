@@ -107,6 +107,7 @@ impl Recorder {
                 instance: observed.instance,
                 instance_id: observed.instance_id,
                 scaling: observed.change,
+                restoration: observed.restoration,
                 duration_ms: observed.took_ms,
                 error: observed.error,
                 request_id: observed.instance_id.and_then(|id| self.request_id_for(id)),
@@ -190,6 +191,7 @@ fn new_entry(kind: ActivityKind) -> NewActivityEntry {
         instance_id: None,
         duration_ms: None,
         scaling: None,
+        restoration: None,
         error: None,
         request_id: None,
     }

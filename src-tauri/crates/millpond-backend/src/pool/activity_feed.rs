@@ -3,8 +3,8 @@
 //! A change is therefore logged regardless of which client caused it.
 
 use api::{
-    ApiError, BootProgress, HostUsage, Instance, MigrationPhase, RunState, ScalingEvent, ServiceState,
-    Timestamp,
+    ApiError, BootProgress, HostUsage, Instance, MigrationPhase, Restoration, RunState, ScalingEvent,
+    ServiceState, Timestamp,
 };
 use uuid::Uuid;
 
@@ -19,6 +19,8 @@ pub struct ActivityEvent {
     pub instance_id: Option<Uuid>,
     /// The scaling decision, for [`ActivityKind::ServiceScaled`].
     pub change: Option<ScalingEvent>,
+    /// The source, for [`ActivityKind::InstanceRolledBack`] and [`ActivityKind::InstanceRestored`].
+    pub restoration: Option<Restoration>,
     /// Milliseconds from power-on to the login prompt, for [`ActivityKind::InstanceReady`].
     pub took_ms: Option<u32>,
     /// The cause, for [`ActivityKind::InstanceFailed`].
@@ -38,12 +40,16 @@ pub fn instance_events(before: Option<&Instance>, after: &Instance) -> Vec<Activ
     let mut events = Vec::new();
     let mut emit = |kind| events.push(ActivityEvent::for_instance(kind, after));
     let previous_state = before.map(|instance| instance.state);
-    if before.is_none() {
-        emit(match after.reset_of {
-            Some(_) => ActivityKind::InstanceReinstalled,
-            None => ActivityKind::InstanceCreated,
-        });
+
+    let restored_before = before.and_then(|instance| instance.restored.as_ref());
+    match (after.restored.as_ref()).filter(|restoration| Some(*restoration) != restored_before) {
+        Some(restoration) if restoration.is_rollback() => emit(ActivityKind::InstanceRolledBack),
+        Some(_) => emit(ActivityKind::InstanceRestored),
+        None if before.is_some() => {}
+        None if after.reset_of.is_some() => emit(ActivityKind::InstanceReinstalled),
+        None => emit(ActivityKind::InstanceCreated),
     }
+
     let started_before = before.and_then(|instance| instance.started_at);
     let start_time_changed = after.started_at.is_some() && after.started_at != started_before;
     // A live migration is not a new boot: the instance keeps its original boot duration.
@@ -94,22 +100,14 @@ pub fn instance_events(before: Option<&Instance>, after: &Instance) -> Vec<Activ
     events
 }
 
-/// Returns the events of an instance that is back after its deletion.
-pub fn restoration_events(instance: &Instance) -> Vec<ActivityEvent> {
-    // The first event of an instance without an earlier state says how it came to be.
-    let mut events = instance_events(None, instance);
-    events[0] = ActivityEvent::for_instance(ActivityKind::InstanceRestored, instance);
-    events
-}
-
-/// Returns the event for an instance that has changed hosts, by migration or by failover.
-pub fn host_change_event(instance: &Instance) -> ActivityEvent {
-    let kind = if instance.recovered.is_some() {
-        ActivityKind::InstanceRecovered
-    } else {
-        ActivityKind::InstanceMigrated
+/// Returns the event for an instance that has changed hosts, or `None` for a restore, which has its own.
+pub fn host_change_event(instance: &Instance) -> Option<ActivityEvent> {
+    let kind = match (&instance.restored, instance.recovered) {
+        (Some(restoration), _) if !restoration.is_rollback() => return None,
+        (_, Some(_)) => ActivityKind::InstanceRecovered,
+        (_, None) => ActivityKind::InstanceMigrated,
     };
-    ActivityEvent::for_instance(kind, instance)
+    Some(ActivityEvent::for_instance(kind, instance))
 }
 
 /// Returns the event for an instance that has disappeared, or `None` for a reinstall, which the replacement
@@ -150,6 +148,7 @@ pub fn scaling_events(before: &[ServiceState], after: &[ServiceState]) -> Vec<Ac
                     instance: Some(service.name.clone()),
                     instance_id: None,
                     change: Some(change.clone()),
+                    restoration: None,
                     took_ms: None,
                     error: None,
                     happened_at: Some(change.at),
@@ -172,6 +171,7 @@ pub fn reboot_event(before: &HostUsage, after: &HostUsage, elapsed_ms: i64) -> O
         instance: None,
         instance_id: None,
         change: None,
+        restoration: None,
         took_ms: None,
         error: None,
         happened_at: Timestamp::from_unix_ms(after.sampled_at.unix_ms() - uptime_ms),
@@ -194,18 +194,26 @@ impl ActivityEvent {
             .filter(|_| kind == ActivityKind::InstanceFailed);
         let ready_at =
             || Timestamp::from_unix_ms(instance.started_at?.unix_ms() + i64::from(instance.boot_ms?));
+        let restoration = (instance.restored.as_deref()).filter(|_| {
+            matches!(
+                kind,
+                ActivityKind::InstanceRolledBack | ActivityKind::InstanceRestored
+            )
+        });
+
         Self {
             happened_at: match kind {
                 ActivityKind::InstanceCreated => Some(instance.created_at),
                 ActivityKind::InstanceStarted => instance.started_at,
                 ActivityKind::InstanceReady => ready_at(),
-                _ => None,
+                _ => restoration.map(|restoration| restoration.at),
             },
             age_ms: 0,
             kind,
             instance: Some(instance.spec.name.clone()),
             instance_id: Some(instance.id),
             change: None,
+            restoration: restoration.cloned(),
             took_ms: instance.boot_ms.filter(|_| kind == ActivityKind::InstanceReady),
             error: failure.map(|failure| ApiError::new(failure.code, failure.message.clone())),
         }
@@ -280,8 +288,11 @@ mod tests {
         let mut recovered = migrated.clone();
         recovered["recovered"] =
             json!({"from": Uuid::nil(), "at": "2026-01-01T00:10:00Z", "copied_at": "2026-01-01T00:05:00Z"});
-        let kinds = [migrated, recovered]
-            .map(|instance| host_change_event(&serde_json::from_value(instance).expect("an instance")).kind);
+        let kinds = [migrated, recovered].map(|instance| {
+            host_change_event(&serde_json::from_value(instance).expect("an instance"))
+                .expect("an event")
+                .kind
+        });
         assert_eq!(
             kinds,
             [ActivityKind::InstanceMigrated, ActivityKind::InstanceRecovered]

@@ -89,12 +89,6 @@ impl LocationTracker {
         }
     }
 
-    /// Returns whether an instance was last seen on the host with this agent ID, and is gone from it.
-    pub(super) fn has_vanished_from(&self, instance: Uuid, agent_id: Uuid) -> bool {
-        let tracked = self.tracked.get(&instance);
-        tracked.is_some_and(|tracked| !tracked.is_present && tracked.location.agent_id == agent_id)
-    }
-
     /// See [`InstanceLocation::migrated_at`].
     pub(super) fn migrated_at(&self, instance: Uuid) -> Option<Timestamp> {
         self.tracked.get(&instance)?.location.migrated_at

@@ -12,8 +12,7 @@ use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
 use super::activity_feed::{
-    ActivityEvent, host_change_event, instance_events, reboot_event, removal_event, restoration_events,
-    scaling_events,
+    ActivityEvent, host_change_event, instance_events, reboot_event, removal_event, scaling_events,
 };
 use super::locations::{InstanceLocation, LocationTracker};
 use super::names::NameCounters;
@@ -743,15 +742,10 @@ impl LivePoolView {
             return Vec::new();
         }
         let is_new = before.is_none();
-        let migrated = host_changed.then(|| host_change_event(&instance));
+        let migrated = host_changed.then(|| host_change_event(&instance)).flatten();
 
         let agent_id = self.host(host).and_then(|host| Some(host.info.as_ref()?.id));
-        let is_back = is_new && agent_id.is_some_and(|agent| self.locations.has_vanished_from(id, agent));
-        let mut observed = if is_back {
-            restoration_events(&instance)
-        } else {
-            instance_events(before.map(|placed| &placed.instance), &instance)
-        };
+        let mut observed = instance_events(before.map(|placed| &placed.instance), &instance);
         observed.splice(0..0, migrated);
         if let Some(placed) = before {
             self.unsaved.insert(placed.host);

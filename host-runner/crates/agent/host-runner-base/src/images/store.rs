@@ -140,6 +140,8 @@ pub struct ImageStore {
     paths: Arc<StorePaths>,
     verifier: BlobVerifier,
     registries: Arc<RegistryStore>,
+    /// Notify it to have clients told of a change at once.
+    pub changed: Arc<tokio::sync::Notify>,
     /// See [`for_additions`](Self::for_additions).
     pub(super) addition: Option<Addition>,
 }
@@ -240,6 +242,7 @@ impl ImageStore {
             paths: Arc::new(paths),
             verifier: BlobVerifier::new(None),
             registries: Arc::new(RegistryStore::new(state_dir)),
+            changed: Arc::default(),
             addition: None,
         }
     }

@@ -18,6 +18,7 @@ const SYSTEM_RUNTIME_DIR: &str = "/run/host-runner";
 /// Name prefixes of all entries that the agent creates in the state directory.
 const STATE_ENTRY_PREFIXES: &[&str] = &[
     "agent.lock",
+    "audit-copies",
     "audit.log",
     "backups",
     "catalogue.json",

@@ -305,6 +305,7 @@ pub fn record_from_replica(metadata: &ReplicaMetadata, start: bool) -> Option<In
         snapshot_job: record.intent.snapshot_job.take(),
         app: record.intent.app.take(),
         pending_hardware: record.intent.pending_hardware.take(),
+        restored: record.intent.restored.take().filter(|_| metadata.is_backup),
         ..InstanceIntent::stopped()
     };
     if let Some(app) = intent.app.as_mut().filter(|_| metadata.is_backup) {

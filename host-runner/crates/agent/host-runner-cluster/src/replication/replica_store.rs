@@ -12,7 +12,10 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use api::storage_choice::display_name;
-use api::{Mib, MissingFile, MissingFiles, ReplicaChunk, ReplicaOffer, StoredReplica, Timestamp};
+use api::{
+    Mib, MissingFile, MissingFiles, ReplicaChunk, ReplicaOffer, Restoration, RestorationSource,
+    StoredReplica, Timestamp,
+};
 use bytes::Bytes;
 use tokio::sync::OwnedMutexGuard;
 use uuid::Uuid;
@@ -190,13 +193,14 @@ impl ReplicaStore {
         replicas
     }
 
-    /// Registers an unpacked backup as a replica. With `new_name`, it becomes the replica of a new instance.
+    /// Registers the unpacked `backup` as a replica. With `new_name`, it becomes the replica of a new instance.
     ///
     /// # Errors
     /// Fails if an offered file is missing from the replica's directory.
     pub fn import_backup(
         &self,
         id: Uuid,
+        backup: &str,
         mut offer: ReplicaOffer,
         storages: Vec<Option<String>>,
         new_name: Option<&str>,
@@ -212,6 +216,18 @@ impl ReplicaStore {
             let copy = restored_copy(original, id, name.to_owned(), crate::sys::clock::now());
             offer.instance = serde_json::json!(InstanceManifest::from_record(&copy));
         }
+
+        // Edited in place, because the offer has members beside those of the manifest.
+        if let Some(serde_json::Value::Object(intent)) = offer.instance.get_mut("intent") {
+            let restoration = Restoration {
+                at: crate::sys::clock::now(),
+                source: RestorationSource::Backup,
+                name: Some(backup.to_owned()),
+                data_at: offer.taken_at,
+            };
+            intent.insert("restored".to_owned(), serde_json::json!(restoration));
+        }
+
         // Ignore the former host's disks on shared storage: they are newer than the requested backup.
         set_offered_shared_disks(&mut offer, &[]);
         set_offered_ceph_disks(&mut offer, &[]);

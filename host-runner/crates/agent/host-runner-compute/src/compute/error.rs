@@ -258,6 +258,7 @@ pub fn state_name(state: RunState) -> &'static str {
         RunState::Stopping => "stopping",
         RunState::Failed => "failed",
         RunState::Deleting => "deleting",
+        RunState::Unreachable => "unreachable",
         RunState::Unknown => "in a state that this version does not know",
     }
 }

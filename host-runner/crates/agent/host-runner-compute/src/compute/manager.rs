@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use api::{
     ApiError, CloudInitSettings, ConsoleLogin, CreateInstance, DiskSpec, Instance, InstanceSpec, Mib,
-    RunState, StopInstance, StopMode,
+    Restoration, RestorationSource, RunState, StopInstance, StopMode,
 };
 use tokio::net::UnixStream;
 use tokio::sync::Semaphore;
@@ -676,6 +676,14 @@ impl InstanceManager {
             self.files.storages().ensure_available(storage)?;
         }
 
+        let now = crate::sys::clock::now();
+        let restoration = Restoration {
+            at: now,
+            source: RestorationSource::RecycleBin,
+            name: None,
+            data_at: manifest.deleted_at.unwrap_or(now),
+        };
+
         let run_blocking = |work: fn(&RecycleBin, Uuid) -> Result<(), FileError>| {
             let recycle_bin = Arc::clone(&self.recycle_bin);
             async move {
@@ -706,6 +714,7 @@ impl InstanceManager {
                             replication: manifest.replication_job(),
                             snapshot_job: manifest.snapshot_job(),
                             app: manifest.app(),
+                            restored: Some(Box::new(restoration)),
                             ..InstanceIntent::stopped()
                         },
                         launch: manifest.last_launch(),

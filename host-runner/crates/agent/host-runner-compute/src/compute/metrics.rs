@@ -1,12 +1,12 @@
 //! Samples the resource usage of the host and its guests every two seconds and publishes it as events. The
-//! same loop lends spare memory and detects changes to the image store.
+//! same loop lends spare memory.
 
 use std::collections::HashMap;
 use std::path::Path;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
-use api::{EventBody, HostUsage, Image, InstanceUsage, Storage};
+use api::{EventBody, HostUsage, InstanceUsage, Storage};
 use tokio_util::sync::CancellationToken;
 use uuid::Uuid;
 
@@ -112,7 +112,6 @@ pub async fn run_sampling_loop(
 ) {
     let mut schedule = Periodic::fixed_rate(SAMPLE_INTERVAL, &cancel);
     let mut samplers: HashMap<u32, ProcessSampler> = HashMap::new();
-    let mut images: Option<Vec<Image>> = None;
     while schedule.next_pass().await {
         let running = running_guests(&instances).await;
         let monitor = Arc::clone(&usage);
@@ -152,7 +151,6 @@ pub async fn run_sampling_loop(
                 );
             }
         }
-        publish_image_changes(&mut images, &instances, &events).await;
     }
 }
 
@@ -185,26 +183,4 @@ fn sample_guests(
         }
     }
     samples
-}
-
-/// Publishes an event if the list of images has changed. This must poll, because other processes build and
-/// remove images.
-async fn publish_image_changes(
-    previous: &mut Option<Vec<Image>>,
-    instances: &InstanceManager,
-    events: &EventLog,
-) {
-    match instances.admission.images.list().await {
-        Ok(images) => {
-            if previous.as_ref().is_some_and(|previous| *previous != images) {
-                events.publish(&EventBody::ImagesChanged {
-                    images: images.clone(),
-                });
-            }
-            *previous = Some(images);
-        }
-        Err(error) => {
-            tracing::warn!(error = &error as &dyn std::error::Error, "cannot list images");
-        }
-    }
 }

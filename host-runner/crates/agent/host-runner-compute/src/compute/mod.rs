@@ -14,6 +14,7 @@ mod firewall;
 pub mod firewall_rules;
 mod hardware;
 pub mod hardware_rules;
+pub mod image_watch;
 mod imported;
 pub mod lending;
 pub mod manager;

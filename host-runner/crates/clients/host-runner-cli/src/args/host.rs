@@ -106,7 +106,7 @@ pub enum HostCommand {
         #[arg(long)]
         json: bool,
     },
-    /// Print a host's audit log, newest entries first
+    /// Print a host's audit log, newest entries first, even if the host is down or has been removed
     Audit {
         #[command(flatten)]
         host: OptionalHostArgs,

@@ -9,8 +9,15 @@ use super::{ConfirmArgs, PoolQueryArgs, TargetArgs, WaitArgs};
 /// Subcommands of `storage`.
 #[derive(Debug, Subcommand)]
 pub enum StorageCommand {
-    /// List a host's storages, other than its local disk
-    List(PoolQueryArgs),
+    /// List the storages of a host, or of all hosts
+    List {
+        #[command(flatten)]
+        query: PoolQueryArgs,
+
+        /// List the storages of every host of the pool
+        #[arg(long, short = 'A', conflicts_with = "on")]
+        all_hosts: bool,
+    },
     /// Add a storage for instance disks to a host
     Add {
         #[command(subcommand)]

@@ -2,7 +2,12 @@
 
 use std::process::ExitCode;
 
-use api::{BackupConfig, BackupDestination, BackupRetention, BackupStatus, ErrorCode, Task, TaskKind};
+use api::{
+    BackupConfig, BackupDestination, BackupRetention, BackupStatus, ErrorCode, RegisteredInstance, RunState,
+    Task, TaskKind, Timestamp,
+};
+use serde::Serialize;
+use uuid::Uuid;
 
 use super::client::{AgentClient, RequestError};
 use super::formatting::pluralize;
@@ -71,13 +76,7 @@ pub async fn run(common: &CommonArgs, command: BackupCommand) -> Result<ExitCode
             Box::pin(recovery_key::replace(&agent, key_file.as_deref(), confirmation)).await?;
         }
         BackupCommand::Status { target, output } => {
-            let hosts = statuses(&connect(target).await?).await?;
-            if output.json {
-                let rows = hosts.iter().map(|(host, status)| OnHost::new(host, status));
-                print_json(&rows.collect::<Vec<_>>())?;
-            } else {
-                print(&format_status(&hosts))?;
-            }
+            Box::pin(print_status(&connect(target).await?, output.json)).await?;
         }
         BackupCommand::Run { target, failed, wait } => {
             let agent = connect(target).await?;
@@ -253,7 +252,72 @@ async fn remove_damaged(agent: &AgentClient, confirmation: ConfirmArgs) -> Resul
     Ok(())
 }
 
-fn format_status(hosts: &[(AgentClient, BackupStatus)]) -> String {
+/// What `backup status` says of a host.
+#[derive(Serialize)]
+#[serde(untagged)]
+enum HostReport<'a> {
+    Responding(&'a BackupStatus),
+    Unreachable {
+        state: RunState,
+        instances: &'a [UnreachableBackup],
+    },
+}
+
+/// An instance whose host does not respond, with the time of its newest backup in the pool's catalog.
+#[derive(Serialize)]
+struct UnreachableBackup {
+    id: Uuid,
+    name: String,
+    taken_at: Option<Timestamp>,
+}
+
+async fn print_status(agent: &AgentClient, is_json: bool) -> Result<(), CommandError> {
+    let hosts = statuses(agent).await?;
+    let unreachable = unreachable_backups(agent, &hosts).await?;
+    if !is_json {
+        return Ok(print(&format_status(&hosts, &unreachable))?);
+    }
+
+    let responding = (hosts.iter()).map(|(host, status)| OnHost::new(host, HostReport::Responding(status)));
+    let unreachable = unreachable.iter().map(|(host, instances)| {
+        let state = RunState::Unreachable;
+        OnHost::new(host, HostReport::Unreachable { state, instances })
+    });
+    print_json(&responding.chain(unreachable).collect::<Vec<_>>())
+}
+
+async fn unreachable_backups(
+    agent: &AgentClient,
+    responses: &[(AgentClient, BackupStatus)],
+) -> Result<Vec<(AgentClient, Vec<UnreachableBackup>)>, RequestError> {
+    let hosts = agent.unreachable_instances(responses).await?;
+    if hosts.is_empty() {
+        return Ok(Vec::new());
+    }
+
+    let catalog = agent.client.restore_points(&agent.context).await;
+    let points = catalog.map_err(|err| agent.wrap_error(err))?.points;
+    let describe = |entry: RegisteredInstance| {
+        let newest = points.iter().find(|point| point.info.instance == entry.id);
+        UnreachableBackup {
+            id: entry.id,
+            name: entry.name,
+            taken_at: newest.map(|point| point.info.taken_at),
+        }
+    };
+
+    let hosts = hosts.into_iter();
+    Ok(hosts
+        .map(|(host, entries)| (host, entries.into_iter().map(describe).collect()))
+        .collect())
+}
+
+fn format_status(
+    hosts: &[(AgentClient, BackupStatus)],
+    unreachable: &[(AgentClient, Vec<UnreachableBackup>)],
+) -> String {
+    let format_time = |at: Option<Timestamp>| at.map_or_else(|| "-".to_owned(), |at| format!("{:.0}", at.0));
+
     let mut table = Table::new(0, &[Align::Left; 5]);
     table.row(["INSTANCE", "HOST", "LAST BACKUP", "SIZE", "STATE"]);
     let mut problems = Table::new(0, &[Align::Left; 2]);
@@ -270,13 +334,26 @@ fn format_status(hosts: &[(AgentClient, BackupStatus)]) -> String {
             table.row([
                 backup.name.clone(),
                 name.to_owned(),
-                (backup.taken_at).map_or_else(|| "-".to_owned(), |at| format!("{:.0}", at.0)),
+                format_time(backup.taken_at),
                 backup.size_mib.to_string(),
                 state.to_owned(),
             ]);
         }
         for problem in host_problems(status) {
             problems.row([format!("{name}:"), problem]);
+        }
+    }
+
+    for (host, backups) in unreachable {
+        for backup in backups {
+            let taken_at = format_time(backup.taken_at);
+            table.row([
+                backup.name.as_str(),
+                host.host_name(),
+                &taken_at,
+                "-",
+                "unreachable",
+            ]);
         }
     }
     format!("{table}{problems}")

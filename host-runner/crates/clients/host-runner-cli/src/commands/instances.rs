@@ -27,6 +27,44 @@ impl AgentClient {
         Ok(instances)
     }
 
+    /// Like [`all_instances`](Self::all_instances), with those of the other hosts in the state `unreachable`.
+    pub(super) async fn listed_instances(&self) -> Result<Vec<Located>, RequestError> {
+        let responses = self.on_each_host(async |host| host.client.instances(&host.context).await);
+        let mut lists = Box::pin(responses).await?;
+
+        for (host, entries) in Box::pin(self.unreachable_instances(&lists)).await? {
+            lists.push((
+                host,
+                entries.iter().map(RegisteredInstance::to_unreachable).collect(),
+            ));
+        }
+        Ok(locate_once(lists))
+    }
+
+    /// Returns the hosts that are missing from `responses`, with the instances that the register has for them.
+    pub(super) async fn unreachable_instances<T>(
+        &self,
+        responses: &[(Self, T)],
+    ) -> Result<Vec<(Self, Vec<RegisteredInstance>)>, RequestError> {
+        let mut missing = self.hosts();
+        missing.retain(|host| {
+            responses
+                .iter()
+                .all(|(other, _)| other.host_id() != host.host_id())
+        });
+        if missing.is_empty() || self.is_pinned() {
+            return Ok(Vec::new());
+        }
+
+        let existing = self.existing_instances().await?;
+        let with_instances = |host: Self| {
+            let entries = existing.iter().filter(|entry| entry.host == host.host_id());
+            let entries = entries.cloned().collect();
+            (host, entries)
+        };
+        Ok(missing.into_iter().map(with_instances).collect())
+    }
+
     /// Lists the instances of all hosts, and fails if one does not respond.
     pub(super) async fn all_instances_strict(&self) -> Result<Vec<Located>, RequestError> {
         let (instances, failures) = self.gather_instances().await?;
@@ -97,25 +135,7 @@ impl AgentClient {
     async fn gather_instances(&self) -> Result<(Vec<Located>, Vec<RequestError>), RequestError> {
         let results = self.try_each_host(async |host| host.client.instances(&host.context).await);
         let (responses, failures) = partition(results.await?);
-        let mut by_id = BTreeMap::<Uuid, Located>::new();
-        for (agent, instances) in responses {
-            for instance in instances {
-                let agent = agent.clone();
-                match by_id.entry(instance.id) {
-                    Entry::Vacant(entry) => {
-                        entry.insert(Located { agent, instance });
-                    }
-                    // At the end of a migration both hosts report the instance.
-                    Entry::Occupied(mut entry) if entry.get().instance.moves < instance.moves => {
-                        entry.insert(Located { agent, instance });
-                    }
-                    Entry::Occupied(_) => {}
-                }
-            }
-        }
-        let mut instances: Vec<Located> = by_id.into_values().collect();
-        instances.sort_by(|left, right| left.instance.spec.name.cmp(&right.instance.spec.name));
-        Ok((instances, failures))
+        Ok((locate_once(responses), failures))
     }
 
     fn resolve(
@@ -150,6 +170,30 @@ impl AgentClient {
             (Err(error), None) => Err(error.into()),
         }
     }
+}
+
+/// Merges the hosts' lists into one that is ordered by name.
+fn locate_once(responses: Vec<(AgentClient, Vec<Instance>)>) -> Vec<Located> {
+    let mut by_id = BTreeMap::<Uuid, Located>::new();
+    for (agent, instances) in responses {
+        for instance in instances {
+            let agent = agent.clone();
+            match by_id.entry(instance.id) {
+                Entry::Vacant(entry) => {
+                    entry.insert(Located { agent, instance });
+                }
+                // At the end of a migration both hosts report the instance.
+                Entry::Occupied(mut entry) if entry.get().instance.moves < instance.moves => {
+                    entry.insert(Located { agent, instance });
+                }
+                Entry::Occupied(_) => {}
+            }
+        }
+    }
+
+    let mut instances: Vec<Located> = by_id.into_values().collect();
+    instances.sort_by(|left, right| left.instance.spec.name.cmp(&right.instance.spec.name));
+    instances
 }
 
 fn incomplete(problem: &str, failure: &RequestError) -> RequestError {

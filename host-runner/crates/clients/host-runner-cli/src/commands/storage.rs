@@ -10,28 +10,18 @@ use api::{
 };
 
 use super::client::{AgentClient, RequestError};
+use super::output::{OnHost, print_json};
 use super::storage_names::{describe, list};
 use super::table::{Align, Table};
 use super::{CommandError, TextFileError, print_notice, text_file};
-use crate::args::{CommonArgs, DiskStorageArgs, ShareArgs, StorageAddCommand, StorageCommand};
+use crate::args::{CommonArgs, DiskStorageArgs, PoolQueryArgs, ShareArgs, StorageAddCommand, StorageCommand};
 
 const FILE_BYTES_MAX: u64 = 1 << 20;
 
 /// Runs a `storage` subcommand.
 pub async fn run(common: &CommonArgs, command: StorageCommand) -> Result<ExitCode, CommandError> {
     match command {
-        StorageCommand::List(args) => {
-            let agent = AgentClient::connect(common, &args.target).await?;
-            let storages = agent.client.storages(&agent.context).await;
-            let storages = storages.map_err(|err| agent.wrap_error(err))?;
-            if args.output.json {
-                super::output::print_json(&storages)?;
-            } else {
-                let snapshot = agent.client.snapshot(&agent.context).await;
-                let usage = snapshot.map_err(|err| agent.wrap_error(err))?.usage;
-                super::print(&format_table(&usage, &storages))?;
-            }
-        }
+        StorageCommand::List { query, all_hosts } => Box::pin(print_list(common, &query, all_hosts)).await?,
         StorageCommand::Add { command } => {
             let requested = requested_name(&command).map(str::to_owned);
             let name = add(common, command).await?.name;
@@ -207,26 +197,54 @@ fn read(path: &Path) -> Result<String, TextFileError> {
     text_file::read(path, FILE_BYTES_MAX)
 }
 
-fn format_table(usage: &HostUsage, storages: &[Storage]) -> String {
-    if storages.is_empty() {
-        return "no storages besides the local disk; add one with `millpondctl storage add`".to_owned();
+async fn print_list(common: &CommonArgs, query: &PoolQueryArgs, all_hosts: bool) -> Result<(), CommandError> {
+    let agent = AgentClient::connect(common, &query.target).await?;
+    let read = async |host: &AgentClient| {
+        let storages = host.client.storages(&host.context).await?;
+        Ok((host.client.snapshot(&host.context).await?.usage, storages))
+    };
+
+    let hosts = if all_hosts {
+        agent.on_each_host(read).await?
+    } else {
+        let own = read(&agent).await.map_err(|err| agent.wrap_error(err))?;
+        vec![(agent.clone(), own)]
+    };
+    if !all_hosts && !agent.is_pinned() && agent.hosts().len() > 1 {
+        let host = agent.host_name();
+        print_notice(&format!("showing only {host}; --all-hosts lists the whole pool"));
     }
 
-    let alignments = [
-        Align::Left,
-        Align::Left,
-        Align::Left,
-        Align::Right,
-        Align::Right,
-        Align::Right,
-        Align::Left,
-    ];
-    let mut table = Table::new(0, &alignments);
-    table.row(["NAME", "TYPE", "LOCATION", "SIZE", "FREE", "ALLOCATED", "STATUS"]);
+    if query.output.json {
+        let rows = (hosts.iter())
+            .flat_map(|(host, (_, storages))| storages.iter().map(|storage| OnHost::new(host, storage)));
+        return print_json(&rows.collect::<Vec<_>>());
+    }
 
+    let mut alignments = [Align::Left; 8];
+    alignments[4..7].fill(Align::Right);
+    let mut table = Table::new(0, &alignments);
+    table.row([
+        "NAME",
+        "HOST",
+        "TYPE",
+        "LOCATION",
+        "SIZE",
+        "FREE",
+        "ALLOCATED",
+        "STATUS",
+    ]);
+    for (host, (usage, storages)) in &hosts {
+        add_rows(&mut table, host.host_name(), usage, storages);
+    }
+    Ok(super::print(&table.to_string())?)
+}
+
+fn add_rows(table: &mut Table, host: &str, usage: &HostUsage, storages: &[Storage]) {
     let is_default = !storages.iter().any(|storage| storage.is_default);
     table.row([
         DEFAULT_STORAGE.to_owned(),
+        host.to_owned(),
         "local".to_owned(),
         "-".to_owned(),
         usage.disk_total_mib.to_string(),
@@ -248,6 +266,7 @@ fn format_table(usage: &HostUsage, storages: &[Storage]) -> String {
         };
         table.row([
             storage.name.clone(),
+            host.to_owned(),
             kind.to_owned(),
             storage.source.clone().unwrap_or_else(|| storage.path.clone()),
             storage.total_mib.to_string(),
@@ -256,7 +275,6 @@ fn format_table(usage: &HostUsage, storages: &[Storage]) -> String {
             format_status(storage) + format_role(storage),
         ]);
     }
-    table.to_string()
 }
 
 fn format_role(storage: &Storage) -> &'static str {

@@ -148,8 +148,10 @@ pub enum AuditAction {
     ImageShare,
     /// Make an image private.
     ImageUnshare,
-    /// Change or remove the settings of a container registry.
+    /// Change the settings of a container registry.
     RegistryChange,
+    /// Remove the settings of a container registry.
+    RegistryRemove,
     /// Add a storage pool.
     StorageAdd,
     /// Remove a storage pool.
@@ -308,7 +310,7 @@ pub struct AuditEntry {
     pub request_id: String,
 }
 
-/// Query parameters of `GET /v1/audit`.
+/// Query parameters of the routes that read an audit log.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
 pub struct AuditQuery {
@@ -318,7 +320,7 @@ pub struct AuditQuery {
 }
 
 /// A page of a host's audit log.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema, TS)]
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema, TS)]
 pub struct AuditPage {
     /// Entries, newest first.
     pub entries: Vec<AuditEntry>,

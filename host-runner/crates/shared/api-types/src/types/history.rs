@@ -30,6 +30,45 @@ pub struct InstanceEvent {
     pub host: NamedHost,
     /// Why the instance failed.
     pub error: Option<String>,
+    /// Where the data came from, for a rollback or a restore.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[ts(optional)]
+    pub restoration: Option<Restoration>,
+}
+
+/// A rollback or a restore, which gave an instance the data of an earlier time.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema, TS)]
+pub struct Restoration {
+    /// When it happened.
+    pub at: Timestamp,
+    /// Where the data came from.
+    pub source: RestorationSource,
+    /// The snapshot's name or the backup's ID.
+    pub name: Option<String>,
+    /// When the snapshot or the backup was taken, or the instance was deleted.
+    pub data_at: Timestamp,
+}
+
+/// What an instance was rolled back to or restored from.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, ToSchema, TS)]
+#[serde(rename_all = "snake_case")]
+pub enum RestorationSource {
+    /// One of its snapshots.
+    Snapshot,
+    /// A backup.
+    Backup,
+    /// The recycle bin.
+    RecycleBin,
+    /// A value added in a newer version.
+    #[serde(other)]
+    Unknown,
+}
+
+impl Restoration {
+    /// Returns whether it changed the disks of an existing instance. Every other kind brings an instance to its host.
+    pub fn is_rollback(&self) -> bool {
+        self.source == RestorationSource::Snapshot
+    }
 }
 
 /// What happened to an instance.
@@ -44,10 +83,16 @@ pub enum InstanceEventKind {
     Stopped,
     /// It failed.
     Failed,
-    /// It arrived on the host by a migration or a restore.
+    /// It arrived on the host by a migration.
     Arrived,
     /// The host took it over from a failed host.
     FailedOver,
+    /// It was rolled back to a snapshot.
+    RolledBack,
+    /// It was restored from a backup or from the recycle bin.
+    Restored,
+    /// It was deleted.
+    Deleted,
     /// A value added in a newer version.
     #[serde(other)]
     Unknown,

@@ -641,6 +641,9 @@ pub enum RunState {
     Failed,
     /// The instance is being deleted.
     Deleting,
+    /// Its host does not respond. Occurs only in lists of the whole pool, and then only the instance's ID, name, group,
+    /// `created_at` and `moves` are known. Its other members are empty or 0.
+    Unreachable,
     /// A value added in a newer version.
     #[serde(other)]
     Unknown,
@@ -845,6 +848,10 @@ pub struct Instance {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[ts(optional)]
     pub recovered: Option<FailoverRecord>,
+    /// Its last rollback or restore, if that was on this host.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[ts(optional)]
+    pub restored: Option<Box<super::Restoration>>,
     /// Port forwards whose requested host ports were in use on this host during a failover. The host chose
     /// other ports and removed the fixed ones from the spec. Cleared on the next start.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]

@@ -5,12 +5,12 @@ use ts_rs::TS;
 use utoipa::ToSchema;
 use uuid::Uuid;
 
-use super::Timestamp;
 use super::incident::NamedHost;
 use super::restore_point::RestorePoint;
+use super::{Architecture, Instance, InstanceSpec, Mib, RunState, Timestamp};
 
 /// What has become of an instance. Of two simultaneous changes the greater wins, so a tie never deletes.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, ToSchema, TS)]
 #[serde(rename_all = "snake_case")]
 pub enum Presence {
     /// It was deleted, reinstalled, moved to another pool, or given up.
@@ -25,7 +25,7 @@ pub enum Presence {
 }
 
 /// An entry of the instance register. Of two entries for one instance the greater wins, in the order of the fields.
-#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, ToSchema, TS)]
 pub struct RegisteredInstance {
     /// Instance ID.
     pub id: Uuid,
@@ -47,6 +47,65 @@ pub struct RegisteredInstance {
     pub created_at: Timestamp,
     /// When it was deleted, if it was and the time is known.
     pub deleted_at: Option<Timestamp>,
+}
+
+impl RegisteredInstance {
+    /// Returns what stands for the instance in a list while its host does not respond.
+    pub fn to_unreachable(&self) -> Instance {
+        let mut spec = InstanceSpec::new(self.name.clone(), "", 0, Mib(0));
+        spec.disks.clear();
+        spec.networks.clear();
+        spec.placement.group.clone_from(&self.group);
+
+        Instance {
+            id: self.id,
+            generation: 0,
+            spec,
+            wanted_running: false,
+            state: RunState::Unreachable,
+            progress: None,
+            failure: None,
+            engine: None,
+            ports: Vec::new(),
+            udp_ports: Vec::new(),
+            address: None,
+            ipv6: None,
+            lan_address: None,
+            usage: None,
+            copied_percent: None,
+            image_digest: None,
+            created_at: self.created_at,
+            started_at: None,
+            boot_ms: None,
+            has_screen: false,
+            takes_disks: false,
+            migration_blocker: None,
+            guest_status: None,
+            first_boot: None,
+            power_cut_after_ms: None,
+            moves: self.epoch,
+            copy: None,
+            moving: None,
+            recovered: None,
+            restored: None,
+            ports_given_up: Vec::new(),
+            left_of: None,
+            reset_to: None,
+            reset_of: None,
+            architecture: Architecture::default(),
+            snapshots: Vec::new(),
+            snapshot_schedule: None,
+            app: None,
+            container: None,
+            pending_hardware: None,
+            disk_move: None,
+            macs: Vec::new(),
+            machine_type: None,
+            cpu_model: None,
+            cpu_features: Vec::new(),
+            has_outdated_cpu: false,
+        }
+    }
 }
 
 /// A lost instance, and what it can be recovered from.

@@ -489,4 +489,35 @@ impl Client {
             ApiCall::new(&operations::GET_AUDIT_PAGE, "read the audit log", &[]).with_query("before", before);
         self.call_json(context, call).await
     }
+
+    /// Like [`audit`](Self::audit), from the pool's copies of the log of `host`: `GET /v1/audit-copies/{id}`.
+    pub async fn audit_copy(
+        &self,
+        context: &RequestContext,
+        host: Uuid,
+        before: Option<&str>,
+    ) -> Result<AuditPage, ClientError> {
+        let call = ApiCall::new(
+            &operations::GET_AUDIT_COPY_PAGE,
+            "read a copy of the audit log",
+            &[&host],
+        );
+        self.call_json(context, call.with_query("before", before)).await
+    }
+
+    /// Returns one page of a peer's own copy of the audit log of `host`: `GET /v1/kept-audit/{id}`.
+    #[doc(hidden)]
+    pub async fn kept_audit(
+        &self,
+        context: &RequestContext,
+        host: Uuid,
+        before: Option<u64>,
+    ) -> Result<AuditPage, ClientError> {
+        let call = ApiCall::new(
+            &operations::GET_KEPT_AUDIT_PAGE,
+            "read a copy of the audit log",
+            &[&host],
+        );
+        self.call_json(context, call.with_query("before", before)).await
+    }
 }

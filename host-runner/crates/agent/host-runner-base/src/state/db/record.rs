@@ -91,6 +91,9 @@ pub struct InstanceIntent {
     /// Details of the recovery, if the instance was recovered here after its host failed.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub recovered: Option<FailoverRecord>,
+    /// The last rollback or restore on this host, from which the instance's history learns of it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub restored: Option<Box<api::Restoration>>,
     /// Whether fixed host ports may be replaced if they are in use. Set when this run replaces a failed one,
     /// where starting matters more than keeping the port numbers.
     #[serde(rename = "stands_in", default, skip_serializing_if = "std::ops::Not::not")]
@@ -378,6 +381,7 @@ impl InstanceIntent {
             disk_disposition: None,
             ha_protected: false,
             recovered: None,
+            restored: None,
             may_reassign_ports: false,
             reassigned_ports: Vec::new(),
             reassigned_udp_ports: Vec::new(),
@@ -1016,6 +1020,7 @@ impl InstanceRecord {
             copy: replication,
             moving: migration,
             recovered: self.intent.recovered,
+            restored: self.intent.restored.clone(),
             ports_given_up: self.intent.reassigned_ports.clone(),
             left_of: self.intent.orphan_of.clone(),
             reset_to: self.intent.reinstalled_as,

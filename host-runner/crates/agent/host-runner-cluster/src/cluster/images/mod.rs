@@ -35,6 +35,8 @@ use crate::sys::periodic::{BackgroundTask, Periodic};
 use crate::sys::state_file::subscribe_to_saved_state;
 use crate::sys::steady_clock::trusted_now;
 
+/// The reason of an `image_not_found` that has no remedy.
+const NOTHING_TO_DELETE: &str = "nothing_to_delete";
 const HOSTS_PREFIX: &str = "image-hosts/";
 const PASS_INTERVAL: Duration = Duration::from_secs(5);
 const PASS_DEBOUNCE: Duration = Duration::from_millis(300);
@@ -196,10 +198,24 @@ impl PoolImages {
     }
 
     /// Deletes this host's copy of an image. The pool learns in one step that it is gone and must not come back.
+    ///
+    /// Succeeds without a copy if the pool has deleted the image, because every host then removes its own by itself.
     pub async fn remove_own_copy(&self, name: &str) -> Result<(), ApiError> {
         let _permit = self.publishing.acquire().await;
         let image = name.to_owned();
-        self.with_store(move |store| store.remove(&image)).await?;
+        match self.with_store(move |store| store.remove(&image)).await {
+            Err(error) if error.code == ErrorCode::ImageNotFound => {
+                let names = self.catalog(self.architecture()).names;
+                let is_deleted = names.get(name).is_some_and(|record| record.current.is_none());
+                return if is_deleted {
+                    Ok(())
+                } else {
+                    Err(error.with("why", NOTHING_TO_DELETE))
+                };
+            }
+            removed => removed?,
+        }
+        self.instances.admission.images.changed.notify_one();
 
         if let Err(error) = self.publish_with(Some(name)).await {
             tracing::warn!(image = name, %error, "cannot tell the pool of a deleted image yet");
@@ -350,7 +366,8 @@ impl PoolImages {
 
         if records.is_empty() {
             let message = format!("no host of the pool has an intact image {name}");
-            return Err(ApiError::new(ErrorCode::ImageNotFound, message).with("image", name));
+            let error = ApiError::new(ErrorCode::ImageNotFound, message).with("image", name);
+            return Err(error.with("why", NOTHING_TO_DELETE));
         }
         records.extend(self.share_deletion(name));
         self.mesh.publish(records).await?;
@@ -493,6 +510,7 @@ impl PoolImages {
         }
 
         if has_changed {
+            self.instances.admission.images.changed.notify_one();
             self.publish().await?;
         }
         Ok(next)

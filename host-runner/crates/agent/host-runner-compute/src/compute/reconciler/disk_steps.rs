@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use api::{ApiError, Consistency, ErrorCode, Failure, Mib, StopMode};
+use api::{ApiError, Consistency, ErrorCode, Failure, Mib, Restoration, RestorationSource, StopMode};
 use uuid::Uuid;
 
 use super::{ObservedGuest, ReconcilerContext};
@@ -274,6 +274,7 @@ pub async fn perform(
                     .intent
                     .lineage
                     .record_rollback(Uuid::now_v7(), clock::now());
+                record.intent.restored = target.map(|target| Box::new(rollback_to(target)));
                 record.restore_container(id);
                 if let Some(replication) = &mut record.intent.replication {
                     // Otherwise a failover would undo the rollback.
@@ -538,6 +539,15 @@ async fn resize_disks(
         }
     }
     Ok(())
+}
+
+fn rollback_to(snapshot: &SnapshotRecord) -> Restoration {
+    Restoration {
+        at: clock::now(),
+        source: RestorationSource::Snapshot,
+        name: Some(snapshot.info.name.clone()),
+        data_at: snapshot.info.taken_at,
+    }
 }
 
 fn record_snapshot_result(record: &mut InstanceRecord, id: Uuid, result: Result<TakenSnapshot, ApiError>) {

@@ -4,7 +4,10 @@
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
 
-use api::{InstanceEvent, InstanceEventKind, InstanceHistory, NamedHost, RunState, Timestamp};
+use api::{
+    InstanceEvent, InstanceEventKind, InstanceHistory, NamedHost, Restoration, RestorationSource, RunState,
+    Timestamp,
+};
 use serde::{Deserialize, Serialize};
 
 use crate::state::db::InstanceRecord;
@@ -28,6 +31,8 @@ pub(super) struct RecordedState {
     pub(super) epoch: u32,
     phase: Phase,
     started_at: Option<Timestamp>,
+    #[serde(default)]
+    restored_at: Option<Timestamp>,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
@@ -47,6 +52,7 @@ pub(super) struct InstanceFacts {
     pub(super) wanted_running: bool,
     pub(super) started_at: Option<Timestamp>,
     pub(super) failed_over_at: Option<Timestamp>,
+    pub(super) restoration: Option<Restoration>,
     pub(super) error: Option<String>,
 }
 
@@ -59,6 +65,7 @@ impl InstanceFacts {
             wanted_running: record.intent.wanted_running,
             started_at: record.launch.as_ref().and_then(|launch| launch.started_at),
             failed_over_at: record.intent.recovered.map(|failover| failover.at),
+            restoration: record.intent.restored.as_deref().cloned(),
             error: (record.status.failure.as_ref()).map(|failure| failure.message.clone()),
         }
     }
@@ -80,10 +87,15 @@ impl Journal {
             epoch: facts.epoch,
             phase: Phase::Down,
             started_at: None,
+            restored_at: None,
         });
+        let restoration = (facts.restoration.as_ref()).filter(|new| state.restored_at != Some(new.at));
+
         if self.recorded.is_none() || state.epoch != facts.epoch {
             (state.epoch, state.phase, state.started_at) = (facts.epoch, Phase::Down, None);
-            if let Some(at) = facts.failed_over_at {
+            if restoration.is_some_and(|new| new.source == RestorationSource::Backup) {
+                // The restore's own event says how the instance came here.
+            } else if let Some(at) = facts.failed_over_at {
                 events.push((InstanceEventKind::FailedOver, at));
             } else if facts.epoch == 0 {
                 events.push((InstanceEventKind::Created, facts.created_at));
@@ -95,6 +107,13 @@ impl Journal {
                 }
             }
         }
+
+        if let Some(restoration) = restoration {
+            events.extend(events_of(restoration));
+            // The guest was off meanwhile, even if no pass has seen that.
+            (state.phase, state.restored_at) = (Phase::Down, Some(restoration.at));
+        }
+
         match facts.state {
             RunState::Running | RunState::Paused => {
                 let has_restarted = state.started_at.is_some() && state.started_at != facts.started_at;
@@ -123,12 +142,30 @@ impl Journal {
             kind,
             host: host.clone(),
             error: facts.error.clone().filter(|_| kind == InstanceEventKind::Failed),
+            restoration: restoration
+                .filter(|_| matches!(kind, InstanceEventKind::RolledBack | InstanceEventKind::Restored))
+                .cloned(),
         });
         let added = InstanceHistory {
             events: events.collect(),
             tasks: Vec::new(),
         };
         merge(&mut self.history, added);
+    }
+}
+
+/// Returns the events that a restoration stands for. Only an instance that is back has a history in which to read of
+/// its deletion, so that event is added with the restore.
+fn events_of(restoration: &Restoration) -> Vec<(InstanceEventKind, Timestamp)> {
+    let Restoration { at, data_at, .. } = *restoration;
+
+    match restoration.source {
+        RestorationSource::Snapshot => vec![(InstanceEventKind::RolledBack, at)],
+        RestorationSource::RecycleBin => vec![
+            (InstanceEventKind::Deleted, data_at),
+            (InstanceEventKind::Restored, at),
+        ],
+        RestorationSource::Backup | RestorationSource::Unknown => vec![(InstanceEventKind::Restored, at)],
     }
 }
 

@@ -1,7 +1,9 @@
 //! Tests of how events are derived and how histories travel.
 
-use api::InstanceEventKind::{Arrived, Created, Failed, FailedOver, Started, Stopped};
-use api::{InstanceEventKind, NamedHost, RunState, Timestamp};
+use api::InstanceEventKind::{
+    Arrived, Created, Deleted, Failed, FailedOver, Restored, RolledBack, Started, Stopped,
+};
+use api::{InstanceEventKind, NamedHost, Restoration, RestorationSource, RunState, Timestamp};
 use uuid::Uuid;
 
 use super::journal::{EVENTS_MAX, InstanceFacts, Journal, merge};
@@ -19,6 +21,7 @@ fn facts(epoch: u32, state: RunState, started_at: i64) -> InstanceFacts {
         wanted_running: state != RunState::Stopped,
         started_at: Some(at(started_at)),
         failed_over_at: None,
+        restoration: None,
         error: None,
     }
 }
@@ -69,6 +72,47 @@ fn each_change_is_one_event_and_a_migration_is_not_a_start() {
             Created, Started, Started, Arrived, Failed, FailedOver, Started, Stopped
         ]
     );
+}
+
+#[test]
+fn rollbacks_and_restores_are_recorded_once_with_their_source() {
+    use RestorationSource::{Backup, RecycleBin, Snapshot};
+    let restored = |source, second, facts| InstanceFacts {
+        restoration: Some(Restoration {
+            at: at(second),
+            source,
+            name: None,
+            data_at: at(second - 1),
+        }),
+        ..facts
+    };
+
+    let mut journal = Journal::default();
+    for facts in [
+        facts(0, RunState::Running, 1),
+        restored(Snapshot, 10, facts(0, RunState::Running, 11)),
+        restored(RecycleBin, 20, facts(0, RunState::Stopped, 11)),
+        restored(Backup, 30, facts(1, RunState::Running, 31)),
+        restored(Backup, 30, facts(1, RunState::Stopped, 31)),
+    ] {
+        observe(&mut journal, &facts, 40);
+        observe(&mut journal, &facts, 40);
+    }
+
+    let expected = [
+        (Created, at(0), None),
+        (Started, at(1), None),
+        (RolledBack, at(10), Some(Snapshot)),
+        (Started, at(11), None),
+        (Deleted, at(19), None),
+        (Restored, at(20), Some(RecycleBin)),
+        (Restored, at(30), Some(Backup)),
+        (Started, at(31), None),
+        (Stopped, at(40), None),
+    ];
+    let events = journal.history.events.into_iter().rev();
+    let events = events.map(|event| (event.kind, event.at, event.restoration.map(|new| new.source)));
+    assert_eq!(events.collect::<Vec<_>>(), expected);
 }
 
 #[test]

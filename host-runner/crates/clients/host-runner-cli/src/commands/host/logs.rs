@@ -1,16 +1,13 @@
-//! `host log`, `host audit` and `host events`.
+//! `host log` and `host events`.
 
 use std::io;
 use std::time::Duration;
 
 use futures::StreamExt as _;
 
-use crate::args::JsonArgs;
 use crate::commands::client::AgentClient;
 use crate::commands::formatting::{sanitize_line, wire_name};
-use crate::commands::output::print_json;
-use crate::commands::table::{Align, Table};
-use crate::commands::{CommandError, print, write_stdout};
+use crate::commands::{CommandError, write_stdout};
 
 const FOLLOW_INTERVAL: Duration = Duration::from_secs(1);
 
@@ -39,35 +36,6 @@ pub(super) async fn log(host: &AgentClient, follow: bool, json: bool) -> Result<
         }
         tokio::time::sleep(FOLLOW_INTERVAL).await;
     }
-}
-
-pub(super) async fn audit(host: &AgentClient, limit: usize, output: JsonArgs) -> Result<(), CommandError> {
-    let (mut entries, mut cursor) = (Vec::new(), None::<String>);
-    while entries.len() < limit {
-        let page = host.client.audit(&host.context, cursor.as_deref()).await;
-        let page = page.map_err(|err| host.wrap_error(err))?;
-        entries.extend(page.entries);
-        if page.earlier.is_none() || page.earlier == cursor {
-            break;
-        }
-        cursor = page.earlier;
-    }
-    entries.truncate(limit);
-    if output.json {
-        return print_json(&entries);
-    }
-    let mut table = Table::new(0, &[Align::Left; 5]);
-    table.row(["TIME", "USER", "ACTION", "SUBJECT", "RESULT"]);
-    for entry in entries {
-        table.row([
-            format!("{:.0}", entry.at.0),
-            entry.login,
-            wire_name(entry.action),
-            entry.subject.unwrap_or_else(|| "-".to_owned()),
-            if entry.accepted { "accepted" } else { "refused" }.to_owned(),
-        ]);
-    }
-    Ok(print(&table.to_string())?)
 }
 
 pub(super) async fn events(host: &AgentClient) -> Result<(), CommandError> {

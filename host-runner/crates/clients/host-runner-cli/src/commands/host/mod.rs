@@ -1,5 +1,6 @@
 //! `host`: lists, adds, removes, replaces, drains and powers the hosts of the pool.
 
+mod audit;
 mod drain;
 mod install;
 mod logs;
@@ -81,7 +82,8 @@ pub async fn run(common: &CommonArgs, command: HostCommand) -> Result<ExitCode, 
             logs::log(&connect_or_default(common, &host).await?, follow, json).await?;
         }
         HostCommand::Audit { host, limit, output } => {
-            logs::audit(&connect_or_default(common, &host).await?, limit, output).await?;
+            let agent = AgentClient::connect(common, &host.target).await?;
+            Box::pin(audit::run(&agent, host.name.as_deref(), limit, output)).await?;
         }
         HostCommand::Events(host) => logs::events(&connect_or_default(common, &host).await?).await?,
     }

@@ -1,6 +1,6 @@
 //! `instance history`: prints an instance's events and finished tasks.
 
-use api::InstanceHistory;
+use api::{InstanceHistory, Restoration, RestorationSource};
 
 use crate::commands::formatting::wire_name;
 use crate::commands::instances::Located;
@@ -17,12 +17,30 @@ pub(super) async fn run(Located { agent, instance }: &Located, json: bool) -> Re
     Ok(print(&format_tables(history))?)
 }
 
+fn describe_source(restoration: Restoration) -> String {
+    let name = restoration.name.unwrap_or_default();
+    let data_at = restoration.data_at.0;
+
+    match restoration.source {
+        RestorationSource::Snapshot => format!("to snapshot {name} of {data_at:.0}"),
+        RestorationSource::Backup => format!("from backup {name} of {data_at:.0}"),
+        RestorationSource::RecycleBin => "from the recycle bin".to_owned(),
+        RestorationSource::Unknown => format!("with the data of {data_at:.0}"),
+    }
+}
+
 fn format_tables(history: InstanceHistory) -> String {
     let mut events = Table::new(0, &[Align::Left; 4]);
-    events.row(["TIME", "EVENT", "HOST", "ERROR"]);
+    events.row(["TIME", "EVENT", "HOST", "DETAILS"]);
     for event in history.events {
-        let (at, error) = (format!("{:.0}", event.at.0), event.error.unwrap_or_default());
-        events.row([at, wire_name(event.kind), event.host.name, error]);
+        let details = event.restoration.map(describe_source).or(event.error);
+        let at = format!("{:.0}", event.at.0);
+        events.row([
+            at,
+            wire_name(event.kind),
+            event.host.name,
+            details.unwrap_or_default(),
+        ]);
     }
     let mut tasks = Table::new(0, &[Align::Left; 5]);
     tasks.row(["STARTED", "TASK", "HOST", "STATE", "ERROR"]);

@@ -119,7 +119,7 @@ pub async fn run(common: &CommonArgs, command: InstanceCommand) -> Result<ExitCo
 async fn list(common: &CommonArgs, args: InstanceListArgs) -> Result<(), CommandError> {
     let agent = AgentClient::connect(common, &args.target).await?;
     let instances = if args.all_hosts {
-        agent.all_instances().await?
+        agent.listed_instances().await?
     } else {
         selection::own_instances(&agent).await?
     };
@@ -168,12 +168,21 @@ async fn list(common: &CommonArgs, args: InstanceListArgs) -> Result<(), Command
     ]);
     for Located { agent, instance } in &instances {
         let spec = &instance.spec;
+        let [image, vcpus, memory] = match instance.state {
+            RunState::Unreachable => ["-"; 3].map(str::to_owned),
+            _ => [
+                spec.image.clone(),
+                spec.vcpus.to_string(),
+                spec.memory_mib.to_string(),
+            ],
+        };
+
         table.row([
             spec.name.clone(),
             show::format_state(instance),
-            spec.image.clone(),
-            spec.vcpus.to_string(),
-            spec.memory_mib.to_string(),
+            image,
+            vcpus,
+            memory,
             agent.host_name().to_owned(),
             show::format_listed_addresses(instance),
             spec.tags().join(","),
