@@ -1,6 +1,5 @@
 //! What happens to the hosts of a [`Cluster`]: power cuts, wrong clocks, removal and replacement.
 
-use std::os::unix::fs::PermissionsExt as _;
 use std::time::UNIX_EPOCH;
 
 use api::{EnterPool, HaState, PeerState};
@@ -12,28 +11,11 @@ use crate::agent_host::{AgentHost, agent_client};
 use crate::chaos::faults::{fake_clock_environment, set_clock_offset};
 use crate::cluster_setup::wait_for_peers;
 
-/// libfaketime does not reach Go programs, so this passes the host's time to restic.
-const RESTIC_WRAPPER: &str = r#"#!/bin/sh
-PATH=${PATH#*:}
-if [ "$1" = backup ]; then shift; exec restic backup --time "$(date '+%F %T')" "$@"; fi
-exec restic "$@"
-"#;
-
 /// Starts a host with a clock of its own.
 pub fn start_host() -> AgentHost {
     let netns = TestHost::new().expect("host namespace is created");
-    let wrapper = netns.dir().join("restic");
-    std::fs::write(&wrapper, RESTIC_WRAPPER).expect("the wrapper is written");
-    std::fs::set_permissions(&wrapper, std::fs::Permissions::from_mode(0o755)).expect("it is executable");
-    let path = format!(
-        "{}:{}",
-        netns.dir().display(),
-        std::env::var("PATH").expect("PATH is set")
-    );
-    let mut environment = fake_clock_environment(&netns);
-    environment.push(("PATH", path.into()));
     let options = AgentOptions {
-        environment,
+        environment: fake_clock_environment(&netns),
         ..AgentOptions::default()
     };
     AgentHost::start(netns, options)

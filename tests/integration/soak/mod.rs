@@ -30,7 +30,7 @@ const SHIFT_HOURS: i32 = 8;
 const SHIFTS_PER_MIGRATION: u16 = 10;
 const TIMEOUT: Duration = Duration::from_secs(240);
 /// Wrappers for the Go programs, which libfaketime does not reach. etcd keeps its history for a minute, which in time
-/// lapse is days, and restic dates its backups by the agent's clock. `restic init` is slowed down, because it chooses a
+/// lapse is days. `restic init` is slowed down, because it chooses a
 /// key derivation that takes half a second at its current speed, and each later command pays for that.
 const WRAPPERS: [(&str, &str); 2] = [
     (
@@ -40,7 +40,6 @@ const WRAPPERS: [(&str, &str); 2] = [
     (
         "restic",
         r#"case $1 in
-            backup) shift; set -- backup --time "$(date '+%F %T')" "$@" ;;
             init) while kill -STOP $$; do sleep .2; kill -CONT $$; sleep .02; done >/dev/null 2>&1 & ;;
         esac
         exec /usr/bin/restic "$@""#,

@@ -81,6 +81,50 @@ async fn restore_point_is_deleted_only_while_it_is_not_pinned() {
         .expect_error(StatusCode::CONFLICT, ErrorCode::BackupFailed);
 }
 
+/// Logs each subcommand. With the file `restic.locked`, it acts as if a killed prune had left its lock.
+const LOGGING_RESTIC: &str = r#"#!/bin/sh
+PATH=${PATH#*:}
+echo "$1" >> "$0.log"
+if [ "$1" = unlock ]; then rm -f "$0.locked"; fi
+if [ -e "$0.locked" ]; then echo 'unable to create lock: repository is already locked exclusively' >&2; exit 1; fi
+exec restic "$@"
+"#;
+
+#[tokio::test]
+async fn backup_runs_restic_once_and_the_list_not_at_all() {
+    let bin = tempfile::tempdir().unwrap();
+    let restic = bin.path().join("restic");
+    fs::write(&restic, LOGGING_RESTIC).unwrap();
+    fs::set_permissions(&restic, fs::Permissions::from_mode(0o755)).unwrap();
+    let path = format!("{}:{}", bin.path().display(), std::env::var("PATH").unwrap());
+    let options = AgentOptions {
+        environment: vec![("PATH".to_owned(), path.into())],
+        qemu_script: Some(QEMU_WITHOUT_GUESTS),
+        ..AgentOptions::with_tiny_image()
+    };
+    let host = BackupHost::start_with(TestAgent::start(options).await, DiskSpec::new(Mib(16))).await;
+    let take_log = || {
+        let log = fs::read_to_string(restic.with_extension("log")).unwrap();
+        fs::write(restic.with_extension("log"), "").unwrap();
+        log
+    };
+    take_log();
+
+    host.back_up_again().await;
+    crate::cli_verbs::succeed(&host.agent, "backup list").await;
+    assert_eq!(take_log(), "backup\n");
+
+    fs::write(restic.with_extension("locked"), "").unwrap();
+    host.back_up_again().await;
+    assert_eq!(take_log(), "backup\nunlock\nbackup\n");
+
+    let points = host.restore_points().await;
+    let listed: Vec<BackupInfo> = points.into_iter().map(|point| point.info).collect();
+    let stored: Vec<BackupInfo> = host.post("find", json!({})).await.expect(StatusCode::OK);
+    assert_eq!(listed.len(), 3);
+    assert_eq!(listed, stored);
+}
+
 mod long {
     use RetentionReason::{Newest, Pinned, Retained, Unconfirmed};
 

@@ -67,6 +67,7 @@ mod scratch;
 mod sequence;
 mod settings;
 mod settings_file;
+mod snapshot_files;
 mod target;
 mod tasks;
 mod templates;

@@ -5,7 +5,7 @@
 //! forwards the requests. Other local users can reach that port too, so every request must have a secret in
 //! its URL.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::Ipv4Addr;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
@@ -20,6 +20,7 @@ use hyper::header::{CONNECTION, HOST, HeaderName, HeaderValue};
 use hyper::service::service_fn;
 use hyper::{Method, Request, Response, StatusCode, Uri};
 use hyper_util::rt::{TokioIo, TokioTimer};
+use serde::Deserialize;
 use sha2::{Digest as _, Sha256};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::task::JoinSet;
@@ -154,6 +155,26 @@ impl RemoteRepository {
         self.request(Method::GET, path, |chunk| digest.update(chunk))
             .await?;
         Ok(hex(&digest.finalize()))
+    }
+
+    /// Lists the names of the repository's files of one kind.
+    pub async fn file_names(&self, kind: &str) -> Result<BTreeSet<String>, BackupError> {
+        #[derive(Deserialize)]
+        struct ListedFile {
+            name: String,
+        }
+
+        let mut body = Vec::new();
+        self.request(Method::GET, &format!("{kind}/"), |chunk| {
+            body.extend_from_slice(chunk)
+        })
+        .await?;
+
+        let files: Vec<ListedFile> =
+            serde_json::from_slice(&body).map_err(|error| BackupError::TargetHostRequest {
+                cause: format!("cannot parse the list of {kind}: {error}"),
+            })?;
+        Ok(files.into_iter().map(|file| file.name).collect())
     }
 
     /// Asks the target host to quarantine a damaged file.

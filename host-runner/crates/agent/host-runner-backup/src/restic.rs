@@ -17,6 +17,7 @@ use super::remote::{GatewayMode, LockedFolder, RemoteFolder};
 use super::restic_process::{RepositoryAccess, ResticProcess};
 use super::sequence;
 use super::target::RepositoryOwner;
+use crate::sys::clock::now;
 
 const PROGRAM: &str = "restic";
 /// The version in which `rebuild-index` became `repair index`.
@@ -100,6 +101,16 @@ struct BackupMessage {
     message_type: String,
     percent_done: f64,
     data_added: u64,
+    snapshot_id: String,
+}
+
+/// A backup that restic has just made.
+#[derive(Debug)]
+pub struct WrittenBackup {
+    /// Its ID may be abbreviated.
+    pub backup: StoredBackup,
+    /// New data in the repository.
+    pub added: Mib,
 }
 
 /// What to back up.
@@ -287,6 +298,8 @@ impl ResticRepository {
             .env("RESTIC_PASSWORD", &self.password)
             .env("RESTIC_CACHE_DIR", &self.cache_dir)
             .env("LC_ALL", "C")
+            // The zone in which restic reads `--time`.
+            .env("TZ", "UTC")
             .current_dir("/");
         if let RepositoryAccess::Remote(settings) = access {
             settings.apply(&mut command);
@@ -424,18 +437,22 @@ impl ResticRepository {
         self.run(&["unlock", "--remove-all"], |_| {}).await
     }
 
-    /// Creates a backup, reporting progress in percent. Returns the amount of new data.
+    /// Creates a backup, reporting progress in percent.
     pub async fn back_up(
         &self,
         request: &BackupRequest<'_>,
         on_progress: impl Fn(u8),
-    ) -> Result<Mib, BackupError> {
+    ) -> Result<WrittenBackup, BackupError> {
         let tags = format!(
             "{},{}",
             request.owner.tags(request.instance),
             request.stamp.tags()
         );
         let name = format!("{NAME_TAG_PREFIX}{}", request.name);
+
+        // restic before 0.18 does not report the time that it would choose.
+        let taken_at = now();
+        let time = taken_at.0.strftime("%F %T%.f").to_string();
 
         // Staging hard-links the files for each backup, which changes their ctime but not their content.
         let mut arguments = vec![
@@ -445,12 +462,15 @@ impl ResticRepository {
             "--ignore-ctime",
             "--host",
             request.hostname,
+            "--time",
+            &time,
         ];
         arguments.extend(request.is_full_read.then_some("--force"));
         arguments.extend(["--tag", &tags, "--tag", &name, "--"]);
         let dirs: Vec<String> = request.dirs.iter().map(|dir| dir.display().to_string()).collect();
         arguments.extend(dirs.iter().map(String::as_str));
-        let mut added = Mib::ZERO;
+
+        let mut summary = BackupMessage::default();
         let on_line = |line: &str| {
             let message: BackupMessage = serde_json::from_str(line).unwrap_or_default();
             match message.message_type.as_str() {
@@ -460,12 +480,24 @@ impl ResticRepository {
                     reason = "clamped to 0..=100"
                 )]
                 "status" => on_progress((message.percent_done.clamp(0.0, 1.0) * 100.0) as u8),
-                "summary" => added = Mib::ceil_from_bytes(message.data_added),
+                "summary" => summary = message,
                 _ => {}
             }
         };
         self.run(&arguments, on_line).await?;
-        Ok(added)
+
+        Ok(WrittenBackup {
+            backup: StoredBackup {
+                id: summary.snapshot_id,
+                original: None,
+                owner: request.owner,
+                instance: request.instance,
+                name: request.name.to_owned(),
+                taken_at,
+                stamp: Some(request.stamp),
+            },
+            added: Mib::ceil_from_bytes(summary.data_added),
+        })
     }
 
     /// Lists the backups, newest first.

@@ -357,7 +357,7 @@ impl BackupManager {
             self.set_progress(name, Some(percent));
             log.progress(&task, TaskStepKind::CopyDisks, Some(percent), None);
         };
-        // Cancelling kills restic. The next backup removes the lock that it leaves behind.
+        // Cancelling kills restic. The next check removes the lock that it leaves behind.
         let added = cancel
             .run_until_cancelled(Box::pin(self.write_backup(&request, setup, &on_progress)))
             .await;

@@ -168,6 +168,7 @@ impl BackupManager {
 
         // Even if nothing was forgotten now: deletions, killed backups and a killed prune leave unused data too.
         let (_, repository) = self.open_listing(listing)?;
+        self.remove_stale_locks(listing, &repository).await?;
         repository.prune().await
     }
 

@@ -416,13 +416,31 @@ impl BackupManager {
     }
 
     /// Reads a repository's backups into the catalog. Only the worker calls this, so no older listing can overtake it.
-    async fn relist(&self, mut listing: Listing) -> Result<(), BackupError> {
+    async fn relist(&self, listing: Listing) -> Result<(), BackupError> {
+        self.relist_after(listing, None).await
+    }
+
+    /// Like [`relist`](Self::relist), but faster if this host knows what it has just `written` there.
+    async fn relist_after(
+        &self,
+        mut listing: Listing,
+        written: Option<StoredBackup>,
+    ) -> Result<(), BackupError> {
         let key = listing.key();
         let retry_at = Instant::now() + super::RETRY_DELAY;
         lock(&self.catalog.relist_at).insert(key.clone(), Some(retry_at));
+
         let (target, repository) = self.open_listing(&listing)?;
         self.ensure_repository_exists(&target).await?;
-        let backups = repository.stored_backups().await?;
+        let backups = match written {
+            Some(written) => {
+                let known = self.catalog.store.get().shared.repositories.get(&key).cloned();
+                let known = known.map(|known| known.backups).unwrap_or_default();
+                Box::pin(repository.stored_backups_after(known, written)).await?
+            }
+            None => repository.stored_backups().await?,
+        };
+
         let own = self.current_setup().map(|setup| self.own_listing(&setup));
         // The rest of the description may have changed in the meantime.
         let known = self.catalog.store.get().shared.repositories.get(&key).cloned();

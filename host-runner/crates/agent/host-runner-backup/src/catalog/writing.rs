@@ -90,23 +90,29 @@ impl BackupManager {
         request: &BackupRequest<'_>,
         on_progress: &(impl Fn(u8) + Sync),
     ) -> Result<Mib, BackupError> {
-        let ((_, repository), started) = (self.open_listing(&listing)?, Instant::now());
-        let added = loop {
-            self.remove_stale_locks(&listing, &repository).await?;
+        let (_, repository) = self.open_listing(&listing)?;
+        let started = Instant::now();
+
+        // Only the lock of a check or a prune is in a backup's way, so looking for stale ones first would rarely pay.
+        let mut delay = Duration::ZERO;
+        let written = loop {
             match repository.back_up(request, on_progress).await {
                 Err(error) if error.is_locked() && started.elapsed() < LOCK_WAIT_MAX => {
-                    tokio::time::sleep(LOCK_POLL_INTERVAL).await;
+                    tokio::time::sleep(delay).await;
+                    delay = LOCK_POLL_INTERVAL;
+                    self.remove_stale_locks(&listing, &repository).await?;
                 }
                 result => break result?,
             }
         };
+
         if let Some(target) = listing.destination.remote_target() {
             self.locks.note_write(target, listing.owner);
         }
-        if let Err(error) = self.relist(listing).await {
+        if let Err(error) = self.relist_after(listing, Some(written.backup)).await {
             tracing::warn!(%error, "cannot list a repository after a backup");
         }
-        Ok(added)
+        Ok(written.added)
     }
 
     /// Removes the locks that killed processes have left in this host's repository.

@@ -28,10 +28,18 @@ const PEER_TIMEOUT: Duration = Duration::from_secs(3);
 /// A backup, and a host that can read it.
 type ReadableBackup = (AgentClient, RestorePoint);
 
+/// Where the pool's restore points are read.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Search {
+    Catalog,
+    /// Slower, but also finds a backup that its host has failed to list. A name must never select an older one.
+    CatalogAndRepositories,
+}
+
 pub(super) async fn list(common: &CommonArgs, args: &BackupListArgs) -> Result<(), CommandError> {
     let agent = AgentClient::connect(common, &args.target).await?;
     let location = resolve_source(&agent, &args.source).await?;
-    let (backups, failures) = Box::pin(find_all(&agent, &location)).await?;
+    let (backups, failures) = Box::pin(find_all(&agent, &location, Search::Catalog)).await?;
     failures.iter().for_each(warn_skipped);
     let points: Vec<RestorePoint> = backups.into_iter().map(|(_, point)| point).collect();
     if args.json && args.source.from.is_some() {
@@ -150,12 +158,20 @@ async fn with_newer_points(host: &AgentClient, mut points: Vec<RestorePoint>) ->
     points
 }
 
-/// Returns the pool's restore points as a host knows them, and whatever else its repository has.
-async fn points_on(host: &AgentClient, is_alone: bool) -> Result<Vec<RestorePoint>, ClientError> {
+/// Returns the pool's restore points as a host knows them.
+async fn points_on(
+    host: &AgentClient,
+    search: Search,
+    is_alone: bool,
+) -> Result<Vec<RestorePoint>, ClientError> {
     let AgentClient { client, context, .. } = host;
     let mut points = client.restore_points(context).await?.points;
     if host.is_pinned() {
         points = Box::pin(with_newer_points(host, points)).await;
+    }
+
+    if search == Search::Catalog {
+        return Ok(points);
     }
 
     // In a pool, a host without instances has no repository, and that is no error.
@@ -174,6 +190,7 @@ async fn points_on(host: &AgentClient, is_alone: bool) -> Result<Vec<RestorePoin
 async fn find_all(
     agent: &AgentClient,
     location: &BackupLocation,
+    search: Search,
 ) -> Result<(Vec<ReadableBackup>, Vec<RequestError>), RequestError> {
     if *location != BackupLocation::default() {
         let backups = agent.client.find_backups(&agent.context, location).await;
@@ -186,7 +203,7 @@ async fn find_all(
         ));
     }
     let is_alone = agent.is_pinned() || agent.hosts().len() == 1;
-    let results = agent.try_each_host(async |host| points_on(host, is_alone).await);
+    let results = agent.try_each_host(async |host| points_on(host, search, is_alone).await);
     let (lists, failures) = partition(Box::pin(results).await?);
     let mut backups = flatten(lists);
     // Of the hosts that list a backup, the one that made it is sure to reach its repository.
@@ -245,7 +262,7 @@ async fn find_with_register(
     query: &str,
 ) -> Result<ReadableBackup, RequestError> {
     let is_id = query.len() >= SHORT_ID_CHARS && query.bytes().all(|byte| byte.is_ascii_hexdigit());
-    let (backups, failures) = Box::pin(find_all(agent, location)).await?;
+    let (backups, failures) = Box::pin(find_all(agent, location, Search::CatalogAndRepositories)).await?;
     let has_id = |backup: &BackupInfo| is_id && backup.backup.starts_with(query);
 
     let mut named = backups

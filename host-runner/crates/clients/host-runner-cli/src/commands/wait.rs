@@ -12,7 +12,7 @@ use super::formatting::wire_name;
 use super::progress::Progress;
 use crate::args::WaitArgs;
 
-/// Polling starts at this interval, because many operations end at once, and slows down to the next one.
+/// Between these bounds, the interval is a tenth of the time waited so far, which is the most that polling adds to it.
 const POLL_INTERVAL_MIN: Duration = Duration::from_millis(50);
 const POLL_INTERVAL_MAX: Duration = Duration::from_millis(500);
 /// How long a host may stay unreachable. Its agent may be restarting, after which it resumes its work.
@@ -91,7 +91,8 @@ impl Waiter {
         what: &str,
         mut poll: impl AsyncFnMut() -> Result<Option<T>, RequestError>,
     ) -> Result<T, RequestError> {
-        let (mut interval, mut reached_at) = (POLL_INTERVAL_MIN, Instant::now());
+        let first_poll_at = Instant::now();
+        let mut reached_at = first_poll_at;
         loop {
             match poll().await {
                 Ok(Some(value)) => return Ok(value),
@@ -105,8 +106,9 @@ impl Waiter {
             {
                 return Err(timed_out(timeout, what));
             }
-            tokio::time::sleep(interval).await;
-            interval = POLL_INTERVAL_MAX.min(interval * 2);
+
+            let interval = first_poll_at.elapsed() / 10;
+            tokio::time::sleep(interval.clamp(POLL_INTERVAL_MIN, POLL_INTERVAL_MAX)).await;
         }
     }
 
@@ -206,6 +208,16 @@ mod tests {
             .await
             .unwrap_err();
         assert!(matches!(error, RequestError::Failed(error) if error.code == ErrorCode::TimedOut));
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn polling_prolongs_a_wait_by_at_most_a_tenth() {
+        for length in [500, 800, 1_300, 60_000].map(Duration::from_millis) {
+            let started_at = Instant::now();
+            let poll = async || Ok((started_at.elapsed() >= length).then_some(()));
+            Waiter::new(None).until("the task", poll).await.unwrap();
+            assert!(started_at.elapsed() <= length + length / 10, "{length:?}");
+        }
     }
 
     #[tokio::test(start_paused = true)]
