@@ -25,7 +25,8 @@ pub async fn report(
     State(api): State<ApiState>,
     PathId(id): PathId,
 ) -> Result<Json<OwnershipReport>, ErrorResponse> {
-    let report = api.replication.ownership_report(id).await;
+    let backup_targets = pool_ops::drain::backup_target_hosts(&api.backups.jobs());
+    let report = api.replication.ownership_report(id, &backup_targets).await;
     report.map(Json).map_err(|error| error.to_api().into())
 }
 

@@ -2,15 +2,15 @@
 
 use api::{
     ApiError, BackupStatus, ClusterNetworkStatus, ClusterPeer, CreateInstance, DiskSpec, ErrorCode, HaState,
-    HaStatus, Instance, InstanceReplication, InstanceSpec, Mib, PeerState, ReplicaLocation, RunState,
-    Storage, StorageState, StoredReplica, SyncState, Timestamp,
+    HaStatus, Instance, InstanceReplication, InstanceSpec, Mib, PeerState, PoolChange, ReplicaLocation,
+    RunState, Safeguard, Storage, StorageState, StoredReplica, SyncState, Timestamp,
 };
 use millpond_backend::commands::Command;
 use millpond_backend::contract::{
-    BackupGap, BackupProof, DataLoss, HostRecovery, InstanceRecovery, RecoveryFix as Fix, RecoveryGap as Gap,
-    RecoveryOutcome as Outcome,
+    BackupGap, BackupObstacle, BackupProof, DataLoss, HostRecovery, InstanceRecovery, RecoveryFix as Fix,
+    RecoveryGap as Gap, RecoveryOutcome as Outcome,
 };
-use millpond_backend::recovery::{ObservedHost, forecast};
+use millpond_backend::recovery::{ObservedHost, PoolModel, forecast};
 use planner::Refusal;
 use serde_json::json;
 use uuid::Uuid;
@@ -522,6 +522,134 @@ fn backup_counts_only_if_its_target_survives() {
     assert_eq!(predict(&hosts, running(1, 1024)).1, DataLoss::Unknown);
 }
 
+#[test]
+fn replica_on_a_host_that_has_not_reported_protects_nothing_but_keeps_its_data() {
+    let mut hosts = ha_cluster(3);
+    take_down(&mut hosts, 1);
+    hosts.remove(1);
+    hosts[0].info.links.as_mut().unwrap().machines.push(ClusterPeer {
+        machine: agent_id(1),
+        name: "down".into(),
+        state: PeerState::Silent,
+    });
+
+    let (outcome, loss, gap, _) = predict(&hosts, protected(1, 1024));
+    assert_eq!(
+        (outcome, loss, gap),
+        (Outcome::Down, REPLICA_LOSS, Some(Gap::ReplicaHostDown))
+    );
+}
+
+#[test]
+fn disks_on_shared_storage_survive_without_a_replica() {
+    let mut hosts = cluster(2);
+    let mut instance = running(1, 1024);
+    instance.spec.disks[0].storage = Some("nas".into());
+    for host in &mut hosts {
+        host.usage.storages = vec![nas(1)];
+    }
+
+    let (outcome, loss, ..) = predict(&hosts, instance.clone());
+    assert_eq!((outcome, loss), (Outcome::Down, DataLoss::KeptOnSharedStorage));
+
+    instance.spec.disks.push(DiskSpec::new(Mib(64)));
+    assert_eq!(predict(&hosts, instance).1, DataLoss::Everything);
+}
+
+#[test]
+fn each_obstacle_to_backups_is_named() {
+    let obstacle_after = |change: fn(&mut Vec<ObservedHost>)| {
+        let mut hosts = ha_cluster(3);
+        hosts[0].instances = vec![running(1, 1024)];
+        back_up(&mut hosts, None);
+        change(&mut hosts);
+        forecast(&hosts, now())[0].instances[0].backup_obstacle
+    };
+
+    assert_eq!(obstacle_after(|_| {}), None);
+    assert_eq!(
+        obstacle_after(|hosts| hosts[0].backups = Some(BackupStatus::default())),
+        Some(BackupObstacle::NotScheduled)
+    );
+    assert_eq!(
+        obstacle_after(|hosts| hosts[0].backups.as_mut().unwrap().is_on_own_disk = true),
+        Some(BackupObstacle::SameDisk)
+    );
+    assert_eq!(
+        obstacle_after(|hosts| back_up(hosts, Some(0))),
+        Some(BackupObstacle::TargetUnusable)
+    );
+    assert_eq!(
+        obstacle_after(|hosts| {
+            let last = &mut hosts[0].backups.as_mut().unwrap().instances[0];
+            (last.taken_at, last.problem) = (None, Some(ApiError::new(ErrorCode::DiskFull, "full")));
+        }),
+        Some(BackupObstacle::NeverSucceeded)
+    );
+}
+
+#[test]
+fn host_that_stores_the_backups_is_a_gap_and_the_last_choice_for_a_replica() {
+    let mut hosts = ha_cluster(3);
+    back_up(&mut hosts, Some(1));
+    assert_eq!(
+        predict(&hosts, running(1, 1024)).3,
+        Some(Fix::Replicate { host: host_id(2) })
+    );
+
+    hosts[0].instances = vec![protected(1, 1024)];
+    let losses: Vec<Vec<Safeguard>> = forecast(&hosts, now())
+        .iter()
+        .map(|failure| failure.backup_losses.iter().map(|loss| loss.safeguard).collect())
+        .collect();
+    let stored = vec![Safeguard::RestorePoints, Safeguard::ScheduledBackups];
+    assert_eq!(losses, [vec![Safeguard::ScheduledBackups], stored, vec![]]);
+}
+
+#[test]
+fn failure_is_noticed_only_if_a_survivor_can_deliver() {
+    let mut hosts = cluster(2);
+    for (host, can_deliver) in hosts.iter_mut().zip([true, false]) {
+        host.info.health.get_or_insert_default().notifications.can_deliver = Some(can_deliver);
+    }
+
+    let report = forecast(&hosts, now());
+    assert_eq!(
+        (report[0].goes_unnoticed, report[1].goes_unnoticed),
+        (true, false)
+    );
+}
+
+#[test]
+fn drain_announces_only_the_replicas_that_no_remaining_host_can_take() {
+    // The instance migrates to its replica's host, so the two hosts swap roles.
+    let lacks_replica = |change: fn(&mut Vec<ObservedHost>)| {
+        let mut hosts = ha_cluster(3);
+        hosts[0].instances = vec![protected(1, 1024)];
+        for host in &mut hosts {
+            host.info.api_revision = Some(api::ApiRevision::CURRENT);
+        }
+        change(&mut hosts);
+
+        let preview = PoolModel::observe(&hosts).preview(&PoolChange {
+            destinations: [(running(1, 1).id, agent_id(1))].into(),
+            offline_host: Some(agent_id(0)),
+            moves_replicas: true,
+            ..PoolChange::default()
+        });
+        let mut losses = preview.during_outage.iter();
+        losses.any(|loss| loss.safeguard == Safeguard::Replica)
+    };
+
+    assert!(!lacks_replica(|_| {}));
+    assert!(lacks_replica(|hosts| take_down(hosts, 2)));
+    assert!(lacks_replica(|hosts| hosts[2].info.draining = Some(true)));
+    assert!(lacks_replica(|hosts| hosts[2].info.memory_offered_mib = Mib(512)));
+    assert!(lacks_replica(
+        |hosts| hosts[1].info.api_revision = Some(api::ApiRevision::V0_4)
+    ));
+}
+
 /// Returns what the report says about the backup of `instance`, whose restore tests have this status.
 fn backup_proof(instance: Instance, tests: serde_json::Value) -> Option<BackupProof> {
     let mut hosts = ha_cluster(3);
@@ -697,6 +825,7 @@ async fn command_reports_on_the_live_pool_and_its_backups() {
         gap: Some(Gap::NoReplica),
         fix: Some(Fix::EnableBackups),
         backup: None,
+        backup_obstacle: Some(BackupObstacle::NotScheduled),
         locked_backup: None,
     }];
     assert_eq!(
@@ -704,7 +833,9 @@ async fn command_reports_on_the_live_pool_and_its_backups() {
         [HostRecovery {
             host,
             instances,
-            fenced: Vec::new()
+            fenced: Vec::new(),
+            backup_losses: Vec::new(),
+            goes_unnoticed: true,
         }]
     );
 }

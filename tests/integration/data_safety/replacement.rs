@@ -138,6 +138,36 @@ mod long {
     }
 
     #[tokio::test(flavor = "multi_thread")]
+    async fn drain_moves_replicas_and_names_those_that_it_cannot() {
+        let cluster = Cluster::start(false).await;
+        let (id, _) = cluster.create_bystander(0, "wiki").await;
+        let host = &cluster.hosts[0];
+        host.succeed("replication enable wiki --to machine-2 --wait");
+
+        let replica_host = async |owner: HostSlot| {
+            let owner = &cluster.hosts[owner];
+            let instance = owner.client.instance(&owner.context, id).await.unwrap();
+            instance.copy?.complete_replica().map(|replica| replica.machine)
+        };
+        let drain = |name: &str| {
+            let (status, _, warnings) =
+                host.run(&format!("host drain {name} --overcommit-cpu --timeout 180"));
+            assert_eq!(status, 0, "{warnings}");
+            warnings
+        };
+
+        assert!(!drain("machine-2").contains("no replica"));
+        assert_eq!(replica_host(0).await, Some(cluster.host_ids[2]));
+
+        // The instance and its replica swap hosts, and no third one is open.
+        assert!(drain("machine-1").contains("while machine-1 is off, wiki has no replica"));
+
+        host.succeed("host undrain machine-2");
+        assert!(!drain("machine-1").contains("no replica"));
+        assert_eq!(replica_host(2).await, Some(cluster.host_ids[1]));
+    }
+
+    #[tokio::test(flavor = "multi_thread")]
     async fn no_move_or_new_target_ends_the_backups_in_silence() {
         let cluster = Cluster::start(false).await;
         cluster.create_bystander(1, "wiki").await;

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use api::Instance;
 use api::client::RequestContext;
-pub use pool_ops::recovery::{ObservedHost, forecast};
+pub use pool_ops::recovery::{ObservedHost, PoolModel, forecast};
 use uuid::Uuid;
 
 use crate::app::App;
@@ -14,8 +14,17 @@ use crate::error::AppError;
 
 /// Returns the recovery report for the pool's current state.
 pub(crate) async fn report(app: &App, context: &RequestContext) -> Result<Vec<HostRecovery>, AppError> {
+    report_on(observe(app, context).await).await
+}
+
+/// Returns the state of each host that has ever reported it.
+pub(crate) async fn observe(app: &App, context: &RequestContext) -> Vec<ObservedHost> {
     let mut hosts = observed_hosts(app.pool().snapshot());
     futures::future::join_all(hosts.iter_mut().map(|host| query_copies(app, context, host))).await;
+    hosts
+}
+
+pub(crate) async fn report_on(hosts: Vec<ObservedHost>) -> Result<Vec<HostRecovery>, AppError> {
     Ok(tokio::task::spawn_blocking(move || forecast(&hosts, clock::now())).await?)
 }
 

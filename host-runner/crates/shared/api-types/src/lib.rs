@@ -31,6 +31,7 @@ pub mod membership;
 pub mod migration_rules;
 pub mod plan_execution;
 pub mod planner_input;
+pub mod protection_rules;
 #[doc(hidden)]
 pub mod storage_choice;
 #[doc(hidden)]

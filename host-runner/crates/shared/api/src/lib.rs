@@ -26,7 +26,7 @@ mod shell;
 pub use api_types::types::*;
 pub use api_types::{
     ApiError, DetailValue, ErrorCode, admission, edit, error, failover_rules, ingress, membership,
-    migration_rules, plan_execution, planner_input, strict, types, user_secret,
+    migration_rules, plan_execution, planner_input, protection_rules, strict, types, user_secret,
 };
 #[doc(hidden)]
 pub use api_types::{compatibility, container_init, cpu_compatibility, storage_choice, stream_digest};

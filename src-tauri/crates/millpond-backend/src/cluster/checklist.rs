@@ -1,9 +1,9 @@
-//! The checklist "Protect this pool": what a new pool still lacks to survive a failure.
+//! The checklist "Protect this pool": what the pool lacks to survive a failure, according to the recovery report.
 //!
-//! Only what no host can observe is stored, in pool records: that the list has ended, and which recovery keys someone has
-//! saved. Later gaps are for the alerts and the recovery report, so a list that was completed does not return.
+//! Only what no host can observe is stored, in pool records: that a user has hidden the list, which recovery keys someone
+//! has saved, and that the self-test has passed. So a completed list returns when one of its steps no longer holds.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use api::client::RequestContext;
 use api::{CheckOutcome, PoolRecord, SelfTest, TaskState};
@@ -12,12 +12,13 @@ use serde::de::DeserializeOwned;
 
 use crate::app::App;
 use crate::cluster::pool_sync::managed_hosts;
-use crate::contract::{ChecklistItem, ChecklistState, ChecklistStep, RecoveryOutcome};
+use crate::contract::{BackupObstacle, ChecklistItem, ChecklistObstacle, ChecklistState, ChecklistStep};
 use crate::error::AppError;
-use crate::recovery;
+use crate::recovery::{self, ObservedHost};
 
 const ENDED_RECORD: &str = "shared/checklist/ended";
 const SAVED_KEYS_RECORD: &str = "shared/checklist/recovery-keys";
+const TESTED_HOSTS_RECORD: &str = "shared/checklist/tested-hosts";
 
 #[derive(Debug, Default)]
 struct PoolFacts {
@@ -25,14 +26,15 @@ struct PoolFacts {
     /// The public keys with which backups are encrypted. Empty if no backups are set up.
     recovery_keys: BTreeSet<String>,
     saved_keys: BTreeSet<String>,
-    /// Instances of which no backup would outlive their host.
-    unsaved_instances: usize,
-    has_notifications: bool,
+    /// The number of instances that get no backups which would outlive their host, by cause.
+    unsaved_instances: BTreeMap<BackupObstacle, u32>,
+    /// Whether each host can deliver notifications. Empty if there is no target.
+    deliveries: Vec<bool>,
     /// The number of hosts in the largest self-test that has passed.
     tested_hosts: usize,
 }
 
-/// Returns the checklist, which is empty once it is done or dismissed.
+/// Returns the checklist, which is empty while it is done or dismissed.
 pub(crate) async fn get(app: &App, context: &RequestContext) -> Result<Vec<ChecklistItem>, AppError> {
     let has_ended: bool = read_record(app, ENDED_RECORD).await?;
     if has_ended || managed_hosts(app).is_empty() {
@@ -40,12 +42,8 @@ pub(crate) async fn get(app: &App, context: &RequestContext) -> Result<Vec<Check
     }
 
     let items = evaluate(&gather_facts(app, context).await?);
-    if items.iter().any(|item| item.state != ChecklistState::Done) {
-        return Ok(items);
-    }
-
-    set_dismissed(app, true).await?;
-    Ok(Vec::new())
+    let is_done = items.iter().all(|item| item.state == ChecklistState::Done);
+    Ok(if is_done { Vec::new() } else { items })
 }
 
 pub(crate) async fn set_dismissed(app: &App, is_dismissed: bool) -> Result<(), AppError> {
@@ -57,7 +55,7 @@ pub(crate) async fn set_dismissed(app: &App, is_dismissed: bool) -> Result<(), A
 
 /// Records that the user has the private halves of the current recovery keys. A new key needs a new confirmation.
 pub(crate) async fn confirm_recovery_key(app: &App, context: &RequestContext) -> Result<(), AppError> {
-    let keys = recovery_keys(app, context).await;
+    let keys = recovery_keys(&recovery::observe(app, context).await);
     app.history().edit_shared_record(SAVED_KEYS_RECORD, &keys).await?;
     Ok(())
 }
@@ -70,13 +68,24 @@ fn evaluate(facts: &PoolFacts) -> Vec<ChecklistItem> {
             (true, false) => ChecklistState::Open,
             (true, true) => ChecklistState::Done,
         },
-        instances: 0,
+        obstacles: Vec::new(),
     };
 
     let hosts = facts.networked_hosts;
     let has_backups = !facts.recovery_keys.is_empty();
-    let unsaved = if has_backups { facts.unsaved_instances } else { 0 };
+    let unsaved = facts.unsaved_instances.iter().filter(|_| has_backups);
+    let unsaved = unsaved.map(|(&cause, &instances)| ChecklistObstacle::Backups { cause, instances });
     let has_saved_keys = facts.recovery_keys.is_subset(&facts.saved_keys);
+
+    // Each host sends its own alerts.
+    let failing = facts
+        .deliveries
+        .iter()
+        .filter(|can_deliver| !**can_deliver)
+        .count();
+    let undeliverable = (failing > 0).then(|| ChecklistObstacle::Undeliverable {
+        hosts: failing.try_into().unwrap_or(u32::MAX),
+    });
 
     // A test of fewer hosts has tried neither migration nor failover. Beyond three, hosts come and go.
     let is_tested = facts.tested_hosts >= hosts.clamp(1, 3);
@@ -85,70 +94,75 @@ fn evaluate(facts: &PoolFacts) -> Vec<ChecklistItem> {
         item(ChecklistStep::SecondHost, true, hosts >= 2),
         item(ChecklistStep::ThirdHost, hosts >= 2, hosts >= 3),
         ChecklistItem {
-            instances: unsaved.try_into().unwrap_or(u32::MAX),
-            ..item(ChecklistStep::Backups, true, has_backups && unsaved == 0)
+            obstacles: unsaved.collect(),
+            ..item(
+                ChecklistStep::Backups,
+                true,
+                has_backups && facts.unsaved_instances.is_empty(),
+            )
         },
         item(ChecklistStep::RecoveryKey, has_backups, has_saved_keys),
-        item(ChecklistStep::Notifications, true, facts.has_notifications),
+        ChecklistItem {
+            obstacles: undeliverable.into_iter().collect(),
+            ..item(
+                ChecklistStep::Notifications,
+                true,
+                !facts.deliveries.is_empty() && failing == 0,
+            )
+        },
         item(ChecklistStep::SelfTest, true, is_tested),
     ]
 }
 
 async fn gather_facts(app: &App, context: &RequestContext) -> Result<PoolFacts, AppError> {
-    let (report, recovery_keys, has_notifications, tested_hosts) = tokio::join!(
-        recovery::report(app, context),
-        recovery_keys(app, context),
-        has_notifications(app, context),
-        count_tested_hosts(app, context),
-    );
+    let (hosts, tested_hosts) = tokio::join!(recovery::observe(app, context), tested_hosts(app, context));
 
-    // The members of a stateless service are created again instead.
-    let instances = report?.into_iter().flat_map(|host| host.instances);
-    let unsaved = instances.filter(|instance| {
-        let is_disposable = matches!(
-            instance.outcome,
-            RecoveryOutcome::Replaced { .. } | RecoveryOutcome::Recreate
-        );
-        instance.backup.is_none() && !is_disposable
-    });
-
-    let networked_hosts = app.pool().read(|view| {
-        let agents = view.hosts().filter_map(|host| host.info.as_ref());
-        agents
-            .filter(|info| info.links.is_some() && info.door.is_none())
-            .count()
-    });
-
-    Ok(PoolFacts {
-        networked_hosts,
-        recovery_keys,
+    let is_networked = |host: &&ObservedHost| host.info.links.is_some() && host.info.door.is_none();
+    let connected = hosts
+        .iter()
+        .filter(|host| host.is_connected && host.info.door.is_none());
+    let mut facts = PoolFacts {
+        networked_hosts: hosts.iter().filter(is_networked).count(),
+        recovery_keys: recovery_keys(&hosts),
         saved_keys: read_record(app, SAVED_KEYS_RECORD).await?,
-        unsaved_instances: unsaved.count(),
-        has_notifications,
-        tested_hosts,
-    })
+        unsaved_instances: BTreeMap::new(),
+        deliveries: connected
+            .filter_map(|host| host.notifications()?.can_deliver)
+            .collect(),
+        tested_hosts: tested_hosts?,
+    };
+
+    let instances = recovery::report_on(hosts)
+        .await?
+        .into_iter()
+        .flat_map(|host| host.instances);
+    for obstacle in instances.filter_map(|instance| instance.backup_obstacle) {
+        *facts.unsaved_instances.entry(obstacle).or_default() += 1;
+    }
+    Ok(facts)
 }
 
-async fn recovery_keys(app: &App, context: &RequestContext) -> BTreeSet<String> {
-    let queries = managed_hosts(app).into_iter();
-    let queries = queries.map(|host| app.call(host, async |agent| agent.backups(context).await));
-
+fn recovery_keys(hosts: &[ObservedHost]) -> BTreeSet<String> {
     let mut keys = BTreeSet::new();
-    for status in join_all(queries).await.into_iter().flatten() {
-        let jobs = status.jobs.into_iter().flatten();
-        keys.extend(jobs.map(|status| status.job.recovery_key));
-        keys.extend(status.keep.map(|config| config.recovery_key));
+    for status in hosts.iter().filter_map(|host| host.backups.as_ref()) {
+        let jobs = status.jobs.iter().flatten();
+        keys.extend(jobs.map(|status| status.job.recovery_key.clone()));
+        keys.extend(status.keep.as_ref().map(|config| config.recovery_key.clone()));
     }
     keys
 }
 
-async fn has_notifications(app: &App, context: &RequestContext) -> bool {
-    let Some(&host) = managed_hosts(app).first() else {
-        return false;
-    };
+/// Returns the size of the largest self-test that has passed. It is recorded, because the host that ran it may leave.
+async fn tested_hosts(app: &App, context: &RequestContext) -> Result<usize, AppError> {
+    let recorded: usize = read_record(app, TESTED_HOSTS_RECORD).await?;
+    let reported = count_tested_hosts(app, context).await;
 
-    let settings = app.call(host, async |agent| agent.notification_settings(context).await);
-    settings.await.is_ok_and(|settings| !settings.targets.is_empty())
+    if reported > recorded {
+        app.history()
+            .edit_shared_record(TESTED_HOSTS_RECORD, &reported)
+            .await?;
+    }
+    Ok(reported.max(recorded))
 }
 
 /// Each host knows only the latest test that it has run itself.
@@ -185,8 +199,8 @@ mod tests {
             networked_hosts: 4,
             recovery_keys: ["age1a".to_owned()].into(),
             saved_keys: ["age1a".to_owned()].into(),
-            unsaved_instances: 0,
-            has_notifications: true,
+            unsaved_instances: BTreeMap::new(),
+            deliveries: vec![true; 4],
             tested_hosts: 3,
         }
     }
@@ -224,7 +238,7 @@ mod tests {
             [ChecklistStep::ThirdHost]
         );
         assert_eq!(
-            open_after(|facts| facts.unsaved_instances = 1),
+            open_after(|facts| facts.unsaved_instances = [(BackupObstacle::SameDisk, 1)].into()),
             [ChecklistStep::Backups]
         );
         assert_eq!(
@@ -232,7 +246,11 @@ mod tests {
             [ChecklistStep::RecoveryKey]
         );
         assert_eq!(
-            open_after(|facts| facts.has_notifications = false),
+            open_after(|facts| facts.deliveries.clear()),
+            [ChecklistStep::Notifications]
+        );
+        assert_eq!(
+            open_after(|facts| facts.deliveries = vec![false; 4]),
             [ChecklistStep::Notifications]
         );
         assert_eq!(

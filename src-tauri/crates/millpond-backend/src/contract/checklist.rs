@@ -1,15 +1,27 @@
 //! Contract types for the checklist "Protect this pool".
 
+use pool_ops::recovery::BackupObstacle;
 use serde::{Deserialize, Serialize};
 use ts_rs::TS;
 
 /// One line of the checklist.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, TS)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, TS)]
 pub struct ChecklistItem {
     pub step: ChecklistStep,
     pub state: ChecklistState,
-    /// For backups that are set up, the number of instances that still have none.
-    pub instances: u32,
+    /// Why a step that has been taken does not protect the pool.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[ts(as = "Option<Vec<ChecklistObstacle>>", optional)]
+    pub obstacles: Vec<ChecklistObstacle>,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, TS)]
+#[serde(tag = "kind", rename_all = "snake_case")]
+pub enum ChecklistObstacle {
+    /// This many instances get no backups that would outlive their host.
+    Backups { cause: BackupObstacle, instances: u32 },
+    /// This many hosts cannot deliver to any notification target.
+    Undeliverable { hosts: u32 },
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, TS)]

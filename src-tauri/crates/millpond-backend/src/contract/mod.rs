@@ -27,7 +27,7 @@ pub use account::{
 pub use agent_install::{HostProbe, InstallMethod, InstallPlan, InstallPrivileges, OtherRuntime};
 pub use backups::{BackupAction, BackupActionResult, BackupSessionRef, RestoredPool};
 pub use batch::{BatchOutcome, BatchPreview, InstanceBatch, PurgeTarget, ReplicationTarget, RestoreTarget};
-pub use checklist::{ChecklistItem, ChecklistState, ChecklistStep};
+pub use checklist::{ChecklistItem, ChecklistObstacle, ChecklistState, ChecklistStep};
 pub use command::{
     ActivityPage, AddHostOutcome, AddHostRequest, CommandError, DefaultLogin, ExportTarget, InitialState,
     InstanceAction, InstanceRequest, InstanceUpdate, LoginChallenge, LoginCredentials, LoginPrompt,
@@ -44,8 +44,8 @@ pub use pool_ops::classes::{
     ClassSettings, RosterFile, RosterProblem, Student, StudentInstance, WithheldSetting,
 };
 pub use pool_ops::recovery::{
-    BackupGap, BackupProof, DataLoss, HostRecovery, InstanceRecovery, RecoveryFix, RecoveryGap,
-    RecoveryOutcome,
+    BackupGap, BackupObstacle, BackupProof, DataLoss, HostRecovery, InstanceRecovery, RecoveryFix,
+    RecoveryGap, RecoveryOutcome,
 };
 pub use pool_view::{
     ActivityEntry, ActivityKind, ConnectionState, FileUpload, HostAddress, PlacedInstance, PoolDelta,

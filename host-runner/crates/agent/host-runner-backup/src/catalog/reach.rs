@@ -4,23 +4,13 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use api::BackupInfo;
 use api::client::RequestContext;
+pub use api::protection_rules::RepositoryReach;
 use futures::future::join_all;
 use uuid::Uuid;
 
 use super::tables::{Listing, Whereabouts};
 use crate::BackupManager;
 use crate::sys::clock::now;
-
-/// The hosts that a repository depends on.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub enum RepositoryReach {
-    /// It is on a server outside the pool.
-    Remote,
-    /// This host stores it for the others.
-    Hosted(Uuid),
-    /// It is in a folder that each of these hosts has.
-    Folder(BTreeSet<Uuid>),
-}
 
 impl BackupManager {
     /// Returns the keys of the repositories and off-site copies that this host finds in their folders.

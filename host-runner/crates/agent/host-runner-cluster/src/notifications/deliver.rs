@@ -28,10 +28,27 @@ pub(super) async fn deliver(
             Box::pin(smtp::send(server, &address, message)).await
         }
         (DeliveryTarget::Email(address), None) => {
-            let sendmail = SENDMAIL_PATHS.into_iter().find(|path| Path::new(path).exists());
-            send_email(sendmail.ok_or(DeliveryError::NoMailServer)?, &address, message).await
+            send_email(
+                find_sendmail().ok_or(DeliveryError::NoMailServer)?,
+                &address,
+                message,
+            )
+            .await
         }
     }
+}
+
+/// Returns whether this host has any means to deliver to an address.
+pub(super) fn has_transport(address: &str, mail_server: Option<&MailServer>) -> bool {
+    match DeliveryTarget::parse(address) {
+        Ok(DeliveryTarget::Webhook(_)) => true,
+        Ok(DeliveryTarget::Email(_)) => mail_server.is_some() || find_sendmail().is_some(),
+        Err(_) => false,
+    }
+}
+
+fn find_sendmail() -> Option<&'static str> {
+    SENDMAIL_PATHS.into_iter().find(|path| Path::new(path).exists())
 }
 
 /// Pipes an email to `sendmail`, using only options that all implementations support.

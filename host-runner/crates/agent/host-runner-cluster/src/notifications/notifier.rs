@@ -12,7 +12,7 @@ use tokio::sync::Notify;
 use tokio::time::Instant;
 
 use super::alerts::{self, AlertChanges, IncidentScope, SentAlert};
-use super::deliver::deliver;
+use super::deliver::{deliver, has_transport};
 use super::error::DeliveryError;
 use super::message::NotificationMessage;
 use super::outbox::{ChangeNotice, Content, OutboxEntry};
@@ -94,6 +94,16 @@ impl NotifierState {
             },
         );
         false
+    }
+
+    /// Returns whether a notification would reach any target, or `None` if there is none.
+    fn can_deliver(&self) -> Option<bool> {
+        let mail_server = self.settings.mail_server.as_ref();
+        let is_reachable =
+            |address: &str| !self.failures.contains_key(address) && has_transport(address, mail_server);
+
+        let recipients = self.settings.recipients();
+        (!recipients.is_empty()).then(|| recipients.iter().any(|(address, _)| is_reachable(address)))
     }
 
     /// Says why the last deliveries to the current targets have failed, if any has.
@@ -184,6 +194,8 @@ impl Notifier {
             target: default_target.target.as_deref().map(redact),
             generation: default_target.generation,
             failure: state.describe_failures().or(heartbeat_failure),
+            can_deliver: state.can_deliver(),
+            has_heartbeat: state.settings.heartbeat_url.is_some() && state.heartbeat_failure.is_none(),
         }
     }
 
@@ -547,10 +559,13 @@ mod tests {
     async fn failed_delivery_is_retried_after_a_delay() {
         let state = tempfile::tempdir().unwrap();
         let notifier = Notifier::open(state.path());
+        assert_eq!(notifier.status().can_deliver, None);
         notifier.follow_pool(with_targets(&[(&dead_webhook(), Info)]));
+        assert_eq!(notifier.status().can_deliver, Some(true));
 
         notifier.notify("atlas", &[Problem::RestartPending], noon()).await;
         assert!(notifier.status().failure.unwrap().contains("127.0.0.1"));
+        assert_eq!(notifier.status().can_deliver, Some(false));
         assert_eq!(notifier.pending_changes(&[Problem::RestartPending], noon()), []);
 
         tokio::time::advance(RETRY_DELAYS.0).await;

@@ -13,12 +13,11 @@ use uuid::Uuid;
 
 use super::ceph_disks::MetadataVersion;
 use super::mirror::can_start_mirror;
-use super::ownership::OwnershipSurvey;
 use super::ownership_exchange::PEER_TIMEOUT;
+use super::replica_host::choose_replica_host;
 use super::{ReplicationError, ReplicationManager, check_transferable, release_internal_snapshots};
 use crate::compute::error::InstanceError;
 use crate::state::db::{InstanceRecord, PowerState, ReplicationJob};
-use crate::sys::architecture::host_architecture;
 use crate::sys::clock::now;
 
 /// Bounds of the retry backoff after a failed replication.
@@ -96,7 +95,7 @@ impl ReplicationManager {
         self.set_replication(id, settings, request.storages).await
     }
 
-    /// Re-enables replication after a failover has consumed the replica. The new replica goes to the first of
+    /// Re-enables replication after a failover has consumed the replica. The new replica goes to the best of
     /// `candidates` that could run the instance, which rules out a small witness, or else to `settings.machine`.
     pub async fn resume_replication(
         &self,
@@ -104,24 +103,9 @@ impl ReplicationManager {
         candidates: &[Uuid],
         mut settings: ReplicationConfig,
     ) -> Result<Instance, ReplicationError> {
-        let is_synchronous = settings.is_synchronous();
-        let can_store = |host: Uuid| async move {
-            let peer = self.client(host)?.snapshot(&RequestContext::generate()).await?;
-            self.check_host_keeps(&peer.host, record)?;
-            self.check_reaches_ceph(record, host).await?;
-            if is_synchronous {
-                self.check_mirror_host(record.id, &record.spec, host).await?;
-            }
-            Ok::<_, ReplicationError>(
-                peer.host
-                    .could_run(host_architecture(), record.spec.guaranteed_memory()),
-            )
-        };
-        let checks = (candidates.iter()).map(|host| tokio::time::timeout(PEER_TIMEOUT, can_store(*host)));
-        let mut checked = candidates.iter().zip(futures::future::join_all(checks).await);
-        if let Some((host, _)) = checked.find(|(_, check)| matches!(check, Ok(Ok(true)))) {
-            settings.machine = *host;
-        }
+        let reports = Box::pin(self.survey_replica_hosts(record, settings, candidates)).await;
+        settings.machine = choose_replica_host(&reports).unwrap_or(settings.machine);
+
         self.set_replication(record.id, settings, None).await
     }
 
@@ -232,7 +216,7 @@ impl ReplicationManager {
             {
                 return;
             }
-            None => self.verify_replica(record, job.settings.machine).await,
+            None => self.verify_replica(record, job.settings).await,
         };
 
         if let Err(error) = result {
@@ -306,7 +290,12 @@ impl ReplicationManager {
         result
     }
 
-    async fn verify_replica(&self, record: &InstanceRecord, host: Uuid) -> Result<(), ReplicationError> {
+    async fn verify_replica(
+        &self,
+        record: &InstanceRecord,
+        settings: ReplicationConfig,
+    ) -> Result<(), ReplicationError> {
+        let host = settings.machine;
         let response = self.fetch_report(host, &record.claim(self.host_id())).await?;
         let replica = response.replica;
         if replica.is_none() {
@@ -320,11 +309,47 @@ impl ReplicationManager {
             self.update_job(record.id, host, |job| job.is_due = true).await;
         }
 
+        if response.moves_replicas && self.leave_drained_host(record, settings).await? {
+            return Ok(());
+        }
+
         let mut statuses = self.statuses();
         let status = statuses.entry(record.id).or_default();
         status.verified_at = Some(Instant::now());
         status.ha_obstacle = replica.and_then(|replica| replica.start_obstacle);
         Ok(())
+    }
+
+    /// Switches replication to a host that stays, and returns whether there is one. The replica on the drained host
+    /// remains until the new one is complete.
+    async fn leave_drained_host(
+        &self,
+        record: &InstanceRecord,
+        settings: ReplicationConfig,
+    ) -> Result<bool, ReplicationError> {
+        let mut reports = self.survey_other_replica_hosts(record, settings).await;
+        reports.retain(|_, report| !report.drawbacks.is_draining);
+        let Some(machine) = choose_replica_host(&reports) else {
+            return Ok(false);
+        };
+
+        tracing::info!(instance = %record.id, host = %machine, "moving the replica off a drained host");
+        let switch = self.instances.update_intent(record.id, |current, _| {
+            // What a user has asked for during the survey comes first.
+            let job = current.intent.replication.as_ref();
+            let job = job.filter(|job| job.settings == settings && check_transferable(current).is_ok());
+
+            Ok(job.map(|job| {
+                let mut record = current.clone();
+                record.intent.replication =
+                    Some(job.with_settings(ReplicationConfig { machine, ..settings }));
+                record
+            }))
+        });
+        switch.await?;
+
+        self.statuses().remove(&record.id);
+        Ok(true)
     }
 
     async fn handle_replication_failure(
@@ -348,16 +373,8 @@ impl ReplicationManager {
 
         // Only a host that is gone is replaced. One that responds and refuses needs the user's attention.
         if !self.is_configured_peer(host) || (error.is_unreachable() && failing_for >= REASSIGN_AFTER) {
-            let mut survey = self.survey(&record.claim(self.host_id())).await;
-            let reachable: Vec<Uuid> = survey.reports.keys().copied().collect();
-            for other in reachable {
-                if self.check_reaches_ceph(record, other).await.is_err()
-                    || !self.can_mirror_to(record, other).await
-                {
-                    survey.reports.remove(&other);
-                }
-            }
-            if let Some(new_host) = choose_replica_host(&survey).filter(|other| *other != host) {
+            let reports = self.survey_other_replica_hosts(record, job.settings).await;
+            if let Some(new_host) = choose_replica_host(&reports) {
                 tracing::warn!(instance = %id, host = %new_host, "switching replication to another host");
                 let reassign = |job: &mut ReplicationJob| {
                     *job = job.with_settings(ReplicationConfig {
@@ -444,15 +461,6 @@ fn is_due(
     // A recovery takes from the replica whether the instance should run.
     let has_changed = job.generation != record.generation || job.power != Some(PowerState::of(record));
     job.is_due || has_changed || taken_at.is_none_or(has_expired)
-}
-
-/// Picks a reachable host for a replica, preferring one that already has some of the data.
-pub fn choose_replica_host(survey: &OwnershipSurvey) -> Option<Uuid> {
-    let reports = survey.reports.iter();
-    let reports =
-        reports.filter(|(_, report)| !report.is_witness && report.architecture == host_architecture());
-    let best = reports.min_by_key(|(_, report)| (report.instance.is_some(), report.replica.is_none()));
-    best.map(|(host, _)| *host)
 }
 
 #[cfg(test)]

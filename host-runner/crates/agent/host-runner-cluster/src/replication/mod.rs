@@ -45,6 +45,7 @@ mod ownership_exchange;
 mod pool_move;
 mod promotion;
 pub mod registrar;
+mod replica_host;
 mod replica_layout;
 mod replica_metadata;
 mod replica_placement;

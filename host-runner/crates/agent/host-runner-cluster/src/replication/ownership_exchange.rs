@@ -1,10 +1,12 @@
 //! Ownership protocol between hosts: querying peers about an instance, serving their queries, and gossiping
 //! claims.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
 use api::client::{Client, ClientError, RequestContext, Retry};
+use api::protection_rules::ReplicaHostDrawbacks;
 use api::{InstanceReport, OwnershipClaim, OwnershipReport, ReplicaReport};
 use futures::future::join_all;
 use tokio_util::sync::CancellationToken;
@@ -30,7 +32,7 @@ const ANNOUNCEMENT_CLAIMS_MAX: usize = 1000;
 impl ReplicationManager {
     /// Returns the other hosts on the cluster network, each with whether it is suspended. Empty if this host
     /// has not joined.
-    fn peers(&self) -> Vec<(Uuid, bool)> {
+    pub(super) fn peers(&self) -> Vec<(Uuid, bool)> {
         let (this_host, pool) = (self.host_id(), self.host_info.cluster_config().ok());
         let members = pool.iter().flat_map(api::ClusterConfig::active_members);
         let (own, others): (Vec<_>, Vec<_>) = members
@@ -94,11 +96,16 @@ impl ReplicationManager {
         }
     }
 
-    /// Builds this host's ownership report for an instance.
+    /// Builds this host's ownership report for an instance. `backup_targets` are the hosts that store the backups of
+    /// the others.
     ///
     /// # Errors
     /// Fails if the blocking task that reads the replica's metadata does not complete.
-    pub async fn ownership_report(&self, id: Uuid) -> Result<OwnershipReport, ReplicationError> {
+    pub async fn ownership_report(
+        &self,
+        id: Uuid,
+        backup_targets: &BTreeSet<Uuid>,
+    ) -> Result<OwnershipReport, ReplicationError> {
         let record = self.instances.registry.get(id).await;
         let instance = record.filter(|record| !record.is_incoming());
         let instance = instance.map(|record| report_instance(&record, self.host_id()));
@@ -129,6 +136,8 @@ impl ReplicationManager {
             replica,
             architecture: host_architecture(),
             is_witness: self.host_info().current().witness,
+            drawbacks: ReplicaHostDrawbacks::of(&self.host_info().current(), backup_targets),
+            moves_replicas: self.host_info().moves_replicas(),
         })
     }
 

@@ -20,8 +20,8 @@ use tokio::net::TcpStream;
 use uuid::Uuid;
 
 use super::adoption::{adopt_replica, inherit_replication, record_from_replica, restart_replication};
-use super::jobs::choose_replica_host;
 use super::ownership::{OwnershipSurvey, find_live_owner, find_newer_replica};
+use super::replica_host::choose_replica_host;
 use super::replica_metadata::ReplicaMetadata;
 use super::shared_storage::{CurrentDisks, adopt_current_state, has_owner_stopped_writing};
 use super::{ReplicationError, ReplicationManager, invalid_manifest};
@@ -434,7 +434,7 @@ impl ReplicationManager {
                 restart_replication(
                     record,
                     &[this_host, former_owner],
-                    choose_replica_host(survey).or(fallback),
+                    choose_replica_host(&survey.reports).or(fallback),
                 );
                 // A restore has named its instance already.
                 if !metadata.is_backup {

@@ -33,6 +33,8 @@ const MIN_HOST_RESERVE: Mib = Mib(512);
 
 /// Marker file in the state directory; while it exists, the host accepts no new instances.
 const DRAINING_MARKER: &str = "draining";
+/// Exists while a drain also moves the replicas that the host stores.
+const MOVES_REPLICAS_MARKER: &str = "draining-replicas";
 /// The same for a witness. The install script creates it too.
 const WITNESS_MARKER: &str = "witness";
 
@@ -151,7 +153,18 @@ impl HostProbe {
 
     /// Sets whether the host refuses new instances. The flag persists across agent restarts.
     pub fn set_draining(&self, draining: bool) -> Result<(), HostError> {
+        if !draining {
+            self.set_moves_replicas(false)?;
+        }
         self.set_marker(DRAINING_MARKER, draining)
+    }
+
+    pub(super) fn set_moves_replicas(&self, moves_replicas: bool) -> Result<(), HostError> {
+        self.set_marker(MOVES_REPLICAS_MARKER, moves_replicas)
+    }
+
+    pub(super) fn moves_replicas(&self) -> bool {
+        self.is_draining() && self.settings.state_dir.join(MOVES_REPLICAS_MARKER).exists()
     }
 
     pub(super) fn set_witness(&self, is_witness: bool) -> Result<(), HostError> {

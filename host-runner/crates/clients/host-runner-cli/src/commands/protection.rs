@@ -1,6 +1,9 @@
 //! Announces what a change takes from the instances' protection, and verifies that it took no more.
 
-use api::{ErrorCode, PoolChange, ProtectionPreview};
+use std::collections::BTreeSet;
+
+use api::{ApiRevision, ErrorCode, PoolChange, ProtectionLoss, ProtectionPreview, Safeguard};
+use uuid::Uuid;
 
 use super::client::{AgentClient, RequestError};
 use super::{print_notice, refusal};
@@ -18,10 +21,24 @@ impl Announcement {
         for loss in &preview.losses {
             print_notice(&format!("warning: after this change, {loss}"));
         }
+        if let Some(host) = change.offline_host {
+            let host = agent.name_of(host);
+            for loss in &preview.during_outage {
+                print_notice(&format!("warning: while {host} is off, {}", describe_lack(loss)));
+            }
+        }
+
         Ok(Self {
             agent: agent.clone(),
             preview,
         })
+    }
+
+    /// Returns the instances that were announced to have no replica during the outage.
+    pub(super) fn without_replica(&self) -> BTreeSet<Uuid> {
+        let losses = self.preview.during_outage.iter();
+        let losses = losses.filter(|loss| loss.safeguard == Safeguard::Replica);
+        losses.map(|loss| loss.id).collect()
     }
 
     /// Fails if an instance has lost something that was not announced.
@@ -38,6 +55,21 @@ impl Announcement {
             losses.join("; ")
         );
         Err(refusal(ErrorCode::WrongState, message))
+    }
+}
+
+/// Returns whether the host that the command has connected to can preview an outage. An agent of 0.4.0 refuses that.
+pub(super) fn previews_outages(agent: &AgentClient) -> bool {
+    agent.entry_info().revision() >= ApiRevision::V0_5
+}
+
+fn describe_lack(ProtectionLoss { name, safeguard, .. }: &ProtectionLoss) -> String {
+    match safeguard {
+        Safeguard::RestorePoints => format!("the backups of {name} that it stores cannot be restored"),
+        Safeguard::ScheduledBackups => format!("{name} is not backed up"),
+        Safeguard::OffsiteCopy => format!("the backups of {name} get no off-site copy"),
+        Safeguard::Replica => format!("{name} has no replica"),
+        Safeguard::Host | Safeguard::Unknown => format!("{name} lacks some of its protection"),
     }
 }
 

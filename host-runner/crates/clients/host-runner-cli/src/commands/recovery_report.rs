@@ -1,15 +1,20 @@
 //! `ha report`: what would happen to each instance if its host failed now.
 
-use pool_ops::recovery::{DataLoss, InstanceRecovery, ObservedHost, RecoveryFix, RecoveryOutcome, forecast};
+use pool_ops::recovery::{
+    DataLoss, HostRecovery, InstanceRecovery, ObservedHost, RecoveryFix, RecoveryOutcome, forecast,
+};
 
-use super::client::AgentClient;
+use super::client::{AgentClient, RequestError};
 use super::output::print_json;
 use super::table::{Align, Table};
 use super::{CommandError, print, print_notice, storage};
 use crate::args::JsonArgs;
 use crate::sys::clock;
 
-pub(super) async fn print_report(agent: &AgentClient, output: JsonArgs) -> Result<(), CommandError> {
+/// Returns the hosts that respond, and the report on each host that the command covers.
+pub(super) async fn fetch(
+    agent: &AgentClient,
+) -> Result<(Vec<ObservedHost>, Vec<HostRecovery>), RequestError> {
     let observe = async |host: &AgentClient| {
         let mut observed = ObservedHost::from(host.client.snapshot(&host.context).await?);
         observed.query_copies(&host.client, &host.context).await;
@@ -20,6 +25,11 @@ pub(super) async fn print_report(agent: &AgentClient, output: JsonArgs) -> Resul
     let hosts: Vec<ObservedHost> = hosts.into_iter().map(|(_, observed)| observed).collect();
     let mut report = forecast(&hosts, clock::now());
     report.retain(|failure| !agent.is_pinned() || failure.host == agent.host_id());
+    Ok((hosts, report))
+}
+
+pub(super) async fn print_report(agent: &AgentClient, output: JsonArgs) -> Result<(), CommandError> {
+    let (hosts, report) = Box::pin(fetch(agent)).await?;
     if output.json {
         return print_json(&report);
     }
@@ -61,6 +71,18 @@ pub(super) async fn print_report(agent: &AgentClient, output: JsonArgs) -> Resul
                 name_of(*id)
             ));
         }
+        for loss in &failure.backup_losses {
+            print_notice(&format!("warning: without {host}, {loss}"));
+        }
+    }
+
+    let unnoticed = report.iter().filter(|failure| failure.goes_unnoticed);
+    let unnoticed: Vec<String> = unnoticed.map(|failure| agent.name_of(failure.host)).collect();
+    if !unnoticed.is_empty() {
+        print_notice(&format!(
+            "warning: nobody would be notified of a failure of {}; see `millpondctl pool notifications`",
+            unnoticed.join(", ")
+        ));
     }
     Ok(print(&table.to_string())?)
 }
@@ -84,6 +106,7 @@ fn describe_outcome(agent: &AgentClient, instance: &InstanceRecovery) -> String 
 fn describe_loss(loss: DataLoss) -> String {
     match loss {
         DataLoss::Nothing => "nothing".to_owned(),
+        DataLoss::KeptOnSharedStorage => "nothing: its disks stay on shared storage".to_owned(),
         DataLoss::RecentWrites { seconds } => {
             format!("{:#} of writes", jiff::SignedDuration::from_secs(seconds.into()))
         }
@@ -92,7 +115,7 @@ fn describe_loss(loss: DataLoss) -> String {
     }
 }
 
-fn describe_fix(agent: &AgentClient, fix: RecoveryFix) -> String {
+pub(super) fn describe_fix(agent: &AgentClient, fix: RecoveryFix) -> String {
     match fix {
         RecoveryFix::Replicate { host } => format!("replicate it to {}", agent.name_of(host)),
         RecoveryFix::Protect => "turn on its HA protection".to_owned(),

@@ -1,8 +1,11 @@
 //! `replication`: enables, disables and shows the replication of instances.
 
+use std::collections::BTreeMap;
 use std::process::ExitCode;
 
 use api::{ErrorCode, Instance, InstanceReplication, ReplicationRequest, SyncState, TaskKind, TaskState};
+use pool_ops::recovery::{InstanceRecovery, RecoveryGap, RecoveryOutcome};
+use serde::Serialize;
 
 use super::client::{AgentClient, RequestError};
 use super::formatting::wire_name;
@@ -10,7 +13,7 @@ use super::instances::Located;
 use super::output::{OnHost, confirm, print_json};
 use super::table::{Align, Table};
 use super::wait::Waiter;
-use super::{CommandError, edit, instances, print, print_notice, refusal};
+use super::{CommandError, edit, instances, print, print_notice, recovery_report, refusal};
 use crate::args::{CommonArgs, ReplicationCommand, ReplicationEnableArgs};
 
 const DEFAULT_INTERVAL_MINUTES: u32 = 15;
@@ -36,20 +39,50 @@ pub async fn run(common: &CommonArgs, command: ReplicationCommand) -> Result<Exi
             print_notice(&format!("replication of {name} is disabled"));
         }
         ReplicationCommand::Status { target, output } => {
-            let mut instances = AgentClient::connect(common, &target)
-                .await?
-                .all_instances()
-                .await?;
-            instances.retain(|located| located.instance.copy.is_some());
+            let agent = AgentClient::connect(common, &target).await?;
+            let rows = Box::pin(fetch_status(&agent)).await?;
             if output.json {
-                let rows = instances.iter().map(|row| OnHost::new(&row.agent, &row.instance));
+                let rows = rows.iter().map(|(agent, row)| OnHost::new(agent, row));
                 print_json(&rows.collect::<Vec<_>>())?;
             } else {
-                print(&format_table(&instances))?;
+                print(&format_table(&rows))?;
             }
         }
     }
     Ok(ExitCode::SUCCESS)
+}
+
+/// A replicated instance, and what the failure of its host would do to it.
+#[derive(Serialize)]
+struct StatusRow {
+    #[serde(flatten)]
+    instance: Instance,
+    recovery: InstanceRecovery,
+}
+
+/// Returns the rows by name, each with the instance's host.
+async fn fetch_status(agent: &AgentClient) -> Result<Vec<(AgentClient, StatusRow)>, RequestError> {
+    let (hosts, report) = recovery_report::fetch(agent).await?;
+    let mut replicated: BTreeMap<_, _> = hosts
+        .into_iter()
+        .flat_map(|host| {
+            host.instances
+                .into_iter()
+                .map(move |instance| ((host.id, instance.id), instance))
+        })
+        .filter(|(_, instance)| instance.copy.is_some())
+        .collect();
+
+    let mut rows = Vec::new();
+    for failure in report {
+        for recovery in failure.instances {
+            if let Some(instance) = replicated.remove(&(failure.host, recovery.instance)) {
+                rows.push((agent.for_host(failure.host), StatusRow { instance, recovery }));
+            }
+        }
+    }
+    rows.sort_by(|(_, left), (_, right)| left.instance.spec.name.cmp(&right.instance.spec.name));
+    Ok(rows)
 }
 
 async fn enable(common: &CommonArgs, args: ReplicationEnableArgs) -> Result<(), CommandError> {
@@ -165,8 +198,21 @@ fn is_protected(replication: &InstanceReplication, is_running: bool) -> bool {
     replication.taken_at.is_some() && (!is_running || (is_guarded && is_in_sync))
 }
 
-fn format_table(instances: &[Located]) -> String {
-    if instances.is_empty() {
+/// Says whether HA would restart an instance that has it enabled.
+fn describe_ha(agent: &AgentClient, recovery: &InstanceRecovery) -> String {
+    use RecoveryGap::{ProtectionPending, ReplicaIncomplete, ReplicaResynchronizing};
+
+    match (recovery.outcome, &recovery.gap, recovery.fix) {
+        (RecoveryOutcome::Failover { .. }, ..) => "protected".to_owned(),
+        (RecoveryOutcome::Stopped, None, _) => "stopped".to_owned(),
+        (_, Some(ProtectionPending | ReplicaIncomplete | ReplicaResynchronizing), _) => "pending".to_owned(),
+        (.., Some(fix)) => format!("unprotected: {}", recovery_report::describe_fix(agent, fix)),
+        (.., None) => "unprotected".to_owned(),
+    }
+}
+
+fn format_table(rows: &[(AgentClient, StatusRow)]) -> String {
+    if rows.is_empty() {
         return "no replicated instances; add one with `millpondctl replication enable`".to_owned();
     }
     let mut table = Table::new(0, &[Align::Left; 7]);
@@ -179,14 +225,14 @@ fn format_table(instances: &[Located]) -> String {
         "HA",
         "STATE",
     ]);
-    for Located { agent, instance } in instances {
+    for (agent, StatusRow { instance, recovery }) in rows {
         let Some(replication) = &instance.copy else {
             continue;
         };
-        let protection = match (replication.failover, replication.is_guarded) {
-            (false, _) => "off",
-            (true, false) => "pending",
-            (true, true) => "protected",
+        let protection = if replication.failover {
+            describe_ha(agent, recovery)
+        } else {
+            "off".to_owned()
         };
         table.row([
             instance.spec.name.clone(),
@@ -197,7 +243,7 @@ fn format_table(instances: &[Located]) -> String {
                 minutes => format!("every {minutes} min"),
             },
             (replication.taken_at).map_or_else(|| "-".to_owned(), |at| format!("{:.0}", at.0)),
-            protection.to_owned(),
+            protection,
             match (&replication.problem, replication.percent, replication.sync) {
                 (Some(problem), ..) => problem.message.clone(),
                 (None, Some(percent), _) => format!("transferring {percent} %"),

@@ -121,6 +121,12 @@ pub struct OwnershipReport {
     /// Whether the host runs no instances.
     #[serde(default)]
     pub is_witness: bool,
+    /// What speaks against the host as the place of a new replica.
+    #[serde(default)]
+    pub drawbacks: crate::protection_rules::ReplicaHostDrawbacks,
+    /// Whether the host asks the owners to move their replicas elsewhere.
+    #[serde(default)]
+    pub moves_replicas: bool,
 }
 
 /// An instance on the reporting host.

@@ -29,6 +29,14 @@ pub struct PoolChange {
     /// The new targets of backup jobs, by job ID. The jobs that share a target change together.
     #[ts(as = "Option<BTreeMap<Uuid, BackupDestination>>", optional)]
     pub job_targets: BTreeMap<Uuid, BackupDestination>,
+    /// ID of a host that is switched off afterwards, and stays in the pool.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[ts(optional)]
+    pub offline_host: Option<Uuid>,
+    /// Whether a drain first moves that host's replicas to the other hosts.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    #[ts(as = "Option<bool>", optional)]
+    pub moves_replicas: bool,
 }
 
 /// Something that an instance can lose, the gravest first.
@@ -43,7 +51,7 @@ pub enum Safeguard {
     ScheduledBackups,
     /// Those backups are copied to a second target.
     OffsiteCopy,
-    /// It replicates to a host of the pool.
+    /// It replicates to a host of the pool that responds.
     Replica,
     /// A value added in a newer version.
     #[serde(other)]
@@ -89,6 +97,11 @@ pub struct ProtectionPreview {
     pub instances: Vec<InstanceProtection>,
     /// What the change takes away, the gravest first.
     pub losses: Vec<ProtectionLoss>,
+    /// What the instances on other hosts also lack for as long as the `offline_host` is off.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[ts(as = "Option<Vec<ProtectionLoss>>", optional)]
+    #[schema(required = false)]
+    pub during_outage: Vec<ProtectionLoss>,
     /// The images that only the removed host has, and that cannot be downloaded again. They block its removal.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[ts(as = "Option<Vec<String>>", optional)]
@@ -102,6 +115,7 @@ impl ProtectionPreview {
         Self {
             losses: compare(before, &after),
             instances: after,
+            during_outage: Vec::new(),
             last_images: Vec::new(),
         }
     }

@@ -1,10 +1,33 @@
-//! What restore tests and lock probes say about the backup that a recovery could fall back on.
+//! Whether a recovery has a backup to fall back on, and what restore tests and lock probes say about it.
 
 use api::{Instance, LockedBackup, RestoreTest, RestoreTestOutcome, Timestamp};
 use uuid::Uuid;
 
 use super::ObservedHost;
-use super::report::{BackupGap, BackupProof, RecoveryOutcome};
+use super::model::PoolModel;
+use super::report::{BackupGap, BackupObstacle, BackupProof, RecoveryOutcome};
+
+/// Returns why an instance on `host` gets no backups that would outlive the host. `is_up` tells which others are up.
+pub fn find_obstacle(
+    model: &PoolModel<'_>,
+    host: &ObservedHost,
+    id: Uuid,
+    is_up: impl Fn(Uuid) -> bool,
+) -> Option<BackupObstacle> {
+    let (instance, backups) = (model.instances.get(&id)?, host.backups.as_ref()?);
+    let last = backups.instances.iter().find(|backup| backup.instance == id);
+
+    if model.selecting_jobs(id, instance).is_empty() {
+        Some(BackupObstacle::NotScheduled)
+    } else if backups.is_on_own_disk {
+        Some(BackupObstacle::SameDisk)
+    } else if model.working_jobs(id, instance).is_empty() || !host.backup_reach()?.is_within(is_up) {
+        Some(BackupObstacle::TargetUnusable)
+    } else {
+        last.filter(|last| last.taken_at.is_none() && last.problem.is_some())
+            .map(|_| BackupObstacle::NeverSucceeded)
+    }
+}
 
 /// Assesses the backup of an instance on `host`. Returns `None` if the host reports none.
 pub fn assess(host: &ObservedHost, instance: &Instance, outcome: RecoveryOutcome) -> Option<BackupProof> {

@@ -3,9 +3,10 @@
 use std::time::Duration;
 
 use api::client::{Client, RequestContext};
+use api::protection_rules::RepositoryReach;
 use api::{
-    BackupStatus, DiskSpec, HostInfo, HostSnapshot, HostUsage, Image, Instance, Storage, StorageKind,
-    StoredReplica, Timestamp,
+    BackupStatus, DiskSpec, HostInfo, HostSnapshot, HostUsage, Image, Instance, Notifications, Storage,
+    StorageKind, StoredReplica, Timestamp,
 };
 use tokio::time::timeout;
 use uuid::Uuid;
@@ -60,6 +61,23 @@ impl ObservedHost {
         );
         self.replicas = replicas.ok().and_then(Result::ok);
         self.backups = backups.ok().and_then(Result::ok);
+    }
+
+    /// Returns how the host's notifications fare, if it has checked its health yet.
+    pub fn notifications(&self) -> Option<&Notifications> {
+        Some(&self.info.health.as_ref()?.notifications)
+    }
+
+    /// Returns the hosts that the repository of this host's backups depends on. A folder on another file system is
+    /// taken for a network share.
+    pub(super) fn backup_reach(&self) -> Option<RepositoryReach> {
+        let backups = self.backups.as_ref()?;
+
+        Some(match backups.destination().and_then(|target| target.machine) {
+            Some(host) => RepositoryReach::Hosted(host),
+            None if backups.is_on_own_disk => RepositoryReach::Folder([self.info.id].into()),
+            None => RepositoryReach::Remote,
+        })
     }
 
     /// Converts the observer's time to this host's clock, which dates its replicas and backups.

@@ -4,27 +4,33 @@
 //! [`api::failover_rules`] and [`api::admission`].
 
 use std::cmp::Reverse;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use api::failover_rules::{FAILOVER_DELAY, HEARTBEAT_INTERVAL, MISSING_MEMBER_GRACE, lost_writes_s};
+use api::protection_rules::ReplicaHostDrawbacks;
 use api::{
-    HaState, HypervisorKind, Instance, InstanceReplication, RunState, STORE_HOSTS_MIN, SyncState, Timestamp,
+    DiskSpec, HaState, HypervisorKind, Instance, InstanceProtection, InstanceReplication, ProtectionLoss,
+    RunState, STORE_HOSTS_MIN, Safeguard, SyncState, Timestamp,
 };
 use planner::Refusal;
 use uuid::Uuid;
 
 use super::capacity::Survivor;
 use super::cluster_health::ClusterHealth;
+use super::model::PoolModel;
 use super::report::{DataLoss, HostRecovery, InstanceRecovery, RecoveryFix, RecoveryGap, RecoveryOutcome};
 use super::{ObservedHost, backup_proof};
 
 /// Predicts, for each connected host in turn, what would happen if it failed at `now`.
 pub fn forecast(hosts: &[ObservedHost], now: Timestamp) -> Vec<HostRecovery> {
     let cluster = ClusterHealth::new(hosts);
+    let model = PoolModel::observe(hosts);
+    let protection = model.protection(None);
+
     let connected = hosts.iter().filter(|host| host.is_connected);
     connected
-        .map(|failed| HostFailure::new(hosts, &cluster, failed, now).predict())
+        .map(|failed| HostFailure::new(hosts, &cluster, &model, failed, now).predict(&protection))
         .collect()
 }
 
@@ -32,6 +38,7 @@ pub fn forecast(hosts: &[ObservedHost], now: Timestamp) -> Vec<HostRecovery> {
 struct HostFailure<'a> {
     hosts: &'a [ObservedHost],
     cluster: &'a ClusterHealth<'a>,
+    model: &'a PoolModel<'a>,
     failed: &'a ObservedHost,
     /// The time of the failure, on the failed host's clock.
     failed_at: Timestamp,
@@ -40,10 +47,11 @@ struct HostFailure<'a> {
     storages: BTreeMap<Uuid, Vec<String>>,
 }
 
-/// A complete replica on a host of this desktop's pool.
+/// A complete replica.
 #[derive(Clone, Copy)]
 struct Replica<'a> {
-    host: &'a ObservedHost,
+    /// Absent if the host is in the pool, but has not reported.
+    host: Option<&'a ObservedHost>,
     taken_at: Timestamp,
 }
 
@@ -54,6 +62,7 @@ impl<'a> HostFailure<'a> {
     fn new(
         hosts: &'a [ObservedHost],
         cluster: &'a ClusterHealth<'a>,
+        model: &'a PoolModel<'a>,
         failed: &'a ObservedHost,
         now: Timestamp,
     ) -> Self {
@@ -65,13 +74,15 @@ impl<'a> HostFailure<'a> {
             storages: BTreeMap::new(),
             hosts,
             cluster,
+            model,
             failed,
             failed_at: failed.local_time(now),
             survivors: hosts.iter().filter(is_peer).map(Survivor::new).collect(),
         }
     }
 
-    fn predict(mut self) -> HostRecovery {
+    /// `before` is the instances' present protection.
+    fn predict(mut self, before: &[InstanceProtection]) -> HostRecovery {
         let failed = self.failed;
         let is_live =
             |instance: &&Instance| instance.left_of.is_none() && instance.state != RunState::Deleting;
@@ -102,14 +113,63 @@ impl<'a> HostFailure<'a> {
                     gap,
                     backup: (self.usable_backup(instance))
                         .and_then(|_| backup_proof::assess(failed, instance, outcome)),
+                    backup_obstacle: backup_proof::find_obstacle(self.model, failed, instance.id, |host| {
+                        self.survives(host)
+                    }),
                     locked_backup: backup_proof::newest_locked(self.hosts, instance.id, self.failed_at),
                 });
-        let instances = instances.collect();
+        let instances: Vec<_> = instances.collect();
         HostRecovery {
             host: failed.id,
-            instances,
             fenced: self.fenced_elsewhere(),
+            backup_losses: self.backup_losses(before, &instances),
+            goes_unnoticed: !self.is_noticed(),
+            instances,
         }
+    }
+
+    /// Returns whether the host with this agent ID is up after the failure.
+    fn survives(&self, host: Uuid) -> bool {
+        host != self.failed.info.id && self.cluster.is_up(host)
+    }
+
+    fn backup_losses(
+        &self,
+        before: &[InstanceProtection],
+        recoveries: &[InstanceRecovery],
+    ) -> Vec<ProtectionLoss> {
+        let new_host = |recovery: &InstanceRecovery| match recovery.outcome {
+            RecoveryOutcome::Failover { host, .. } | RecoveryOutcome::ManualFailover { host } => {
+                let host = self.hosts.iter().find(|other| other.id == host)?;
+                Some((recovery.instance, host.info.id))
+            }
+            _ => None,
+        };
+        let failovers = recoveries.iter().filter_map(new_host).collect();
+
+        let mut losses = self
+            .model
+            .clone()
+            .losses_without(self.failed.info.id, before, &failovers);
+        // Replication moves to another host by itself.
+        losses.retain(|loss| loss.safeguard != Safeguard::Replica);
+        losses
+    }
+
+    /// Returns whether a survivor could report the failure. Without survivors, a monitor would miss the heartbeat.
+    fn is_noticed(&self) -> bool {
+        if self.survivors.is_empty() {
+            return self
+                .failed
+                .notifications()
+                .is_some_and(|status| status.has_heartbeat);
+        }
+
+        let mut statuses = self
+            .survivors
+            .iter()
+            .filter_map(|survivor| survivor.host.notifications());
+        statuses.any(|status| status.can_deliver == Some(true))
     }
 
     fn assess(&mut self, instance: &Instance) -> Assessment {
@@ -164,11 +224,13 @@ impl<'a> HostFailure<'a> {
     ) -> Result<Replica<'a>, RecoveryGap> {
         let incomplete = || replication_gap(replication).unwrap_or(RecoveryGap::ReplicaIncomplete);
         let location = replication.complete_replica().ok_or_else(incomplete)?;
-        let host = self
-            .host_by_agent(location.machine)
-            .ok_or(RecoveryGap::ReplicaHostDown)?;
+        if !self.model.members.contains(&location.machine) {
+            return Err(RecoveryGap::ReplicaHostDown);
+        }
+
         // The owner notices a replica that has disappeared only at its next check.
-        let is_missing = (host.replicas.as_ref())
+        let host = self.host_by_agent(location.machine);
+        let is_missing = (host.and_then(|host| host.replicas.as_ref()))
             .is_some_and(|stored| stored.iter().all(|replica| replica.id != instance.id));
         if is_missing {
             return Err(incomplete());
@@ -183,9 +245,13 @@ impl<'a> HostFailure<'a> {
         replication: &InstanceReplication,
         replica: Replica<'_>,
     ) -> Assessment {
-        let (failed, host) = (self.failed, replica.host.id);
+        let failed = self.failed;
         let disks = &instance.spec.disks;
-        let is_shared = |disk| replica.host.shared_storage(failed, disk).is_some();
+        let is_shared = |disk| {
+            replica
+                .host
+                .is_some_and(|host| host.shared_storage(failed, disk).is_some())
+        };
         let data_loss = if replication.sync == Some(SyncState::InSync) || disks.iter().all(is_shared) {
             DataLoss::Nothing
         } else {
@@ -194,7 +260,7 @@ impl<'a> HostFailure<'a> {
         let Some(survivor) = self
             .survivors
             .iter_mut()
-            .find(|survivor| survivor.host.id == host)
+            .find(|survivor| replica.host.is_some_and(|host| host.id == survivor.host.id))
         else {
             return match self.assess_without_replica(instance, RecoveryGap::ReplicaHostDown) {
                 // Without a backup, the replica is still there when its host returns.
@@ -202,6 +268,7 @@ impl<'a> HostFailure<'a> {
                 from_backup => from_backup,
             };
         };
+        let host = survivor.host.id;
         if !instance.wanted_running {
             return (RecoveryOutcome::Stopped, data_loss, replication_gap(replication));
         }
@@ -234,7 +301,9 @@ impl<'a> HostFailure<'a> {
     /// Falls back on the instance's last backup.
     fn assess_without_replica(&self, instance: &Instance, gap: RecoveryGap) -> Assessment {
         let backup = self.usable_backup(instance);
+        let is_kept = instance.spec.disks.iter().all(|disk| self.outlives_host(disk));
         let data_loss = match backup {
+            _ if is_kept => DataLoss::KeptOnSharedStorage,
             // A clock that was ahead has dated the backup, so its age is unknown.
             Some(taken_at) if taken_at.unix_ms() - self.failed_at.unix_ms() > 3_600_000 => DataLoss::Unknown,
             Some(taken_at) => self.writes_since(taken_at),
@@ -253,18 +322,20 @@ impl<'a> HostFailure<'a> {
         }
     }
 
+    /// Returns whether a disk of the failed host is on Ceph, or on a storage that another host has too.
+    fn outlives_host(&self, disk: &DiskSpec) -> bool {
+        let mut others = self.hosts.iter().filter(|host| host.id != self.failed.id);
+        self.failed.is_on_ceph(disk) || others.any(|host| host.shared_storage(self.failed, disk).is_some())
+    }
+
     /// Returns the time of the instance's last backup, unless that is stored on a disk or host that would be
     /// down.
     fn usable_backup(&self, instance: &Instance) -> Option<Timestamp> {
-        let backups = self
-            .failed
-            .backups
-            .as_ref()
-            .filter(|backups| !backups.is_on_own_disk)?;
-        let target_host = backups.destination().and_then(|target| target.machine);
-        if target_host.is_some_and(|host| host == self.failed.info.id || !self.cluster.is_up(host)) {
+        let backups = self.failed.backups.as_ref()?;
+        if !self.failed.backup_reach()?.is_within(|host| self.survives(host)) {
             return None;
         }
+
         let mut statuses = backups.instances.iter();
         statuses.find(|status| status.instance == instance.id)?.taken_at
     }
@@ -347,11 +418,16 @@ impl<'a> HostFailure<'a> {
         Some(RecoveryFix::StartHost { host })
     }
 
-    /// Tries `start` on the survivors, most free memory first and laptops last, and returns the one that
-    /// accepts.
+    /// Tries `start` on the survivors, those with the least drawbacks and the most free memory first, and returns the
+    /// one that accepts.
     fn start_on_any(&mut self, mut start: impl FnMut(&mut Survivor<'a>) -> bool) -> Option<Uuid> {
-        self.survivors
-            .sort_by_key(|survivor| (survivor.host.info.portable, Reverse(survivor.free_memory)));
+        let jobs = self.model.jobs.values().filter(|job| !job.is_paused);
+        let backup_targets: BTreeSet<Uuid> = jobs.filter_map(|job| job.target.machine).collect();
+        self.survivors.sort_by_key(|survivor| {
+            let drawbacks = ReplicaHostDrawbacks::of(&survivor.host.info, &backup_targets);
+            (drawbacks, Reverse(survivor.free_memory))
+        });
+
         self.survivors
             .iter_mut()
             .find_map(|survivor| start(survivor).then_some(survivor.host.id))

@@ -1,6 +1,6 @@
 //! The recovery report: what would happen if a host failed now.
 
-use api::{LockedBackup, Mib, Timestamp};
+use api::{LockedBackup, Mib, ProtectionLoss, Timestamp};
 use planner::Refusal;
 use serde::{Deserialize, Serialize};
 use ts_rs::TS;
@@ -14,6 +14,15 @@ pub struct HostRecovery {
     pub instances: Vec<InstanceRecovery>,
     /// HA-protected instances on other hosts that would be fenced, because the failure would break quorum.
     pub fenced: Vec<Uuid>,
+    /// The backups that the surviving instances would lack: because the host stores them, or because an instance would
+    /// fail over to the host that does.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[ts(as = "Option<Vec<ProtectionLoss>>", optional)]
+    pub backup_losses: Vec<ProtectionLoss>,
+    /// Whether no other host could send a notification, and no heartbeat would be missed.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    #[ts(as = "Option<bool>", optional)]
+    pub goes_unnoticed: bool,
 }
 
 /// What would happen to an instance if its host failed and did not return.
@@ -34,10 +43,28 @@ pub struct InstanceRecovery {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[ts(optional)]
     pub backup: Option<BackupProof>,
+    /// Absent if it gets backups that outlive its host, needs none, or its host did not report them.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[ts(optional)]
+    pub backup_obstacle: Option<BackupObstacle>,
     /// The newest backup that would survive if a host were compromised instead. Absent if an intruder could delete all.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[ts(optional)]
     pub locked_backup: Option<LockedBackup>,
+}
+
+/// Why an instance gets no backups that would outlive its host.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, TS)]
+#[serde(rename_all = "snake_case")]
+pub enum BackupObstacle {
+    /// No job includes it, or only paused ones do.
+    NotScheduled,
+    /// The target is a folder on the file system that holds the instances.
+    SameDisk,
+    /// Its host is the target itself, or cannot reach the target.
+    TargetUnusable,
+    /// Every attempt so far has failed.
+    NeverSucceeded,
 }
 
 /// What restore tests have shown about an instance's backups.
@@ -95,6 +122,8 @@ pub enum DataLoss {
     /// It is stateless, its synchronous replica is in sync, or all its disks are on storage that the replica's
     /// host shares.
     Nothing,
+    /// It has no usable replica, but all its disks stay intact on shared storage.
+    KeptOnSharedStorage,
     /// The writes since its replica or backup was taken.
     RecentWrites { seconds: u32 },
     /// It has neither a replica nor a backup.

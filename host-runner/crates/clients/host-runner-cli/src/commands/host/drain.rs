@@ -1,12 +1,13 @@
 //! `host drain` and `host undrain`: maintenance mode.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::time::{Duration, Instant};
 
 use api::migration_rules::MigrationMethod;
 use api::plan_execution::execution_request;
 use api::{
-    ApiError, BatchAction, DrainPlan, ErrorCode, ExecutePlan, HostSnapshot, ObjectOnHost, PoolChange,
-    RunState,
+    ApiError, BatchAction, DrainPlan, ErrorCode, ExecutePlan, HostSnapshot, Instance, InstanceReplication,
+    ObjectOnHost, PlanExecution, PlanStep, PoolChange, RunState,
 };
 use planner::placement::StrandedInstance;
 use planner::plans::Plan;
@@ -19,10 +20,13 @@ use uuid::Uuid;
 use crate::args::HostDrainArgs;
 use crate::commands::client::{AgentClient, RequestError};
 use crate::commands::lookup::find_by_name_or_id;
-use crate::commands::protection::Announcement;
+use crate::commands::protection::{Announcement, previews_outages};
 use crate::commands::table::{Align, Table};
 use crate::commands::wait::Waiter;
 use crate::commands::{CommandError, error_chain, executions, print, print_notice, storage};
+
+/// How long no replica may be on its way before the wait for them fails. An owner looks at its replica every 15 seconds.
+const REPLICA_STALL_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// A drain that has not started yet.
 struct PlannedDrain {
@@ -50,54 +54,133 @@ impl PlannedDrain {
 pub(super) async fn drain(host: &AgentClient, args: &HostDrainArgs) -> Result<(), CommandError> {
     if args.dry_run {
         let drain = plan(host, args).await?;
-        announce(host, &drain.request).await?;
+        announce(host, &drain.request.steps).await?;
         print(&format_migrations(host, &drain, args.allow_restart))?;
         return Ok(check_restarts(host, &drain)?);
     }
 
     // A drain that is under way is followed, not planned again.
-    let mut execution = find_drain(host).await?;
-    let (mut drain, mut announcement) = (None, None);
-    if execution.is_none() {
+    let under_way = find_drain(host).await?;
+    let mut drain = None;
+    let announcement = if let Some((_, running)) = &under_way {
+        announce(host, &running.steps).await?
+    } else {
         let planned = plan(host, args).await?;
         check_restarts(host, &planned)?;
-        announcement = Some(announce(host, &planned.request).await?);
+        let announcement = announce(host, &planned.request.steps).await?;
 
         drain = planned.into_start();
-        execution = drain.as_ref().map(|drain| drain.execution);
-    }
+        announcement
+    };
+    let execution = under_way.map(|(execution, _)| execution);
+    let execution = execution.or(drain.as_ref().map(|drain| drain.execution));
 
     let name = host.host_name();
     host.run_step(name, BatchAction::EnterMaintenance { drain })
         .await?;
-    match (execution, Waiter::if_requested(args.wait)) {
-        (Some(plan), None) => {
+    if let Some(plan) = execution {
+        let Some(waiter) = Waiter::if_requested(args.wait) else {
             print_notice(&format!("draining host {name} with plan {}", plan.id));
             return Ok(());
-        }
-        (Some(plan), Some(waiter)) => {
-            executions::follow(waiter, &host.for_host(plan.machine), plan.id).await?;
-        }
-        (None, _) => {}
+        };
+        executions::follow(waiter, &host.for_host(plan.machine), plan.id).await?;
     }
     check_drained(host, &args.excluded).await?;
-    print_notice(&format!("host {name} is drained and in maintenance"));
 
-    if let Some(announcement) = announcement {
-        announcement.verify().await?;
+    let staying = announcement.without_replica();
+    if let Some(waiter) = Waiter::if_requested(args.wait) {
+        Box::pin(wait_for_replicas(host, &waiter, &staying)).await?;
+    } else if !leaving_replicas(host, &staying).await?.is_empty() {
+        print_notice(&format!(
+            "host {name} is in maintenance, and its replicas are moving to other hosts"
+        ));
+        return Ok(());
     }
-    Ok(())
+
+    print_notice(&format!("host {name} is drained and in maintenance"));
+    Ok(announcement.verify().await?)
 }
 
-async fn announce(host: &AgentClient, plan: &ExecutePlan) -> Result<Announcement, RequestError> {
-    let migrations = plan.steps.iter().flat_map(|step| &step.moves);
+async fn announce(host: &AgentClient, steps: &[PlanStep]) -> Result<Announcement, RequestError> {
+    let entry = host.entry_host();
+    let migrations = steps.iter().flat_map(|step| &step.moves);
     let change = PoolChange {
         destinations: migrations
             .map(|migration| (migration.instance, migration.to))
             .collect(),
+        offline_host: previews_outages(host).then(|| host.host_id()),
+        moves_replicas: previews_outages(host),
         ..PoolChange::default()
     };
-    Announcement::print(&host.entry_host(), &change).await
+    Announcement::print(&entry, &change).await
+}
+
+/// Returns the instances that still depend on a replica on the drained host, except those announced as `staying`.
+async fn leaving_replicas(
+    host: &AgentClient,
+    staying: &BTreeSet<Uuid>,
+) -> Result<Vec<Instance>, RequestError> {
+    // Without a preview, nothing tells which replicas can leave.
+    if !previews_outages(host) {
+        return Ok(Vec::new());
+    }
+
+    let is_here = |copy: &InstanceReplication| {
+        copy.machine == host.host_id() || copy.previous.is_some_and(|old| old.machine == host.host_id())
+    };
+    let entry = host.entry_host();
+    let lists = entry.try_each_host(async |host| host.client.instances(&host.context).await);
+    let instances = Box::pin(lists)
+        .await?
+        .into_iter()
+        .flat_map(|(_, list)| list.unwrap_or_default());
+
+    Ok(instances
+        .filter(|instance| !staying.contains(&instance.id) && instance.copy.as_deref().is_some_and(is_here))
+        .collect())
+}
+
+/// Waits for as long as replicas are on their way to other hosts.
+async fn wait_for_replicas(
+    host: &AgentClient,
+    waiter: &Waiter,
+    staying: &BTreeSet<Uuid>,
+) -> Result<(), RequestError> {
+    let is_on_its_way = |copy: &InstanceReplication| {
+        copy.percent.is_some() || (copy.machine != host.host_id() && copy.problem.is_none())
+    };
+    let mut progressed_at = Instant::now();
+
+    let poll = async || {
+        let leaving = leaving_replicas(host, staying).await?;
+        let Some(first) = leaving.first() else {
+            return Ok(Some(()));
+        };
+
+        if leaving
+            .iter()
+            .filter_map(|instance| instance.copy.as_deref())
+            .any(is_on_its_way)
+        {
+            progressed_at = Instant::now();
+        }
+        if progressed_at.elapsed() < REPLICA_STALL_TIMEOUT {
+            return Ok(None);
+        }
+
+        let problem = first.copy.as_ref().and_then(|copy| copy.problem.as_ref());
+        let message = format!(
+            "the replica of {} is still on host {}: {}; choose a host with `millpondctl replication enable`",
+            first.spec.name,
+            host.host_name(),
+            problem.map_or("no other host accepts it", |problem| &problem.message)
+        );
+        Err(RequestError::Failed(ApiError::new(
+            ErrorCode::WrongState,
+            message,
+        )))
+    };
+    waiter.until("the replicas to move", poll).await
 }
 
 /// Fails if a migration needs a restart that was not allowed, so that the drain does not stop halfway.
@@ -154,7 +237,7 @@ async fn check_drained(host: &AgentClient, excluded: &[String]) -> Result<(), Re
 }
 
 pub(super) async fn undrain(host: &AgentClient) -> Result<(), RequestError> {
-    let drain = find_drain(host).await?;
+    let drain = find_drain(host).await?.map(|(execution, _)| execution);
     host.run_step(host.host_name(), BatchAction::ExitMaintenance { drain })
         .await?;
 
@@ -237,13 +320,16 @@ fn describe_stranded(agent: &AgentClient, stranded: &StrandedInstance) -> String
 }
 
 /// Returns the unfinished drain of a host.
-async fn find_drain(host: &AgentClient) -> Result<Option<ObjectOnHost>, RequestError> {
+async fn find_drain(host: &AgentClient) -> Result<Option<(ObjectOnHost, PlanExecution)>, RequestError> {
     let mut plans = executions::all(host).await?.into_iter();
     let found = plans.find(|(_, plan)| is_draining(plan, host.host_id()));
 
-    Ok(found.map(|(executor, plan)| ObjectOnHost {
-        machine: executor.host_id(),
-        id: plan.id,
+    Ok(found.map(|(executor, plan)| {
+        let execution = ObjectOnHost {
+            machine: executor.host_id(),
+            id: plan.id,
+        };
+        (execution, plan)
     }))
 }
 

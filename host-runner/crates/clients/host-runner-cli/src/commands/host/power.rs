@@ -2,17 +2,19 @@
 
 use std::time::Duration;
 
-use api::{ApiError, ErrorCode, PowerAction, magic_packet};
+use api::{ApiError, ErrorCode, PoolChange, PowerAction, magic_packet};
 use tokio::time::Instant;
 
 use crate::args::{CommonArgs, ConfirmArgs, HostPowerArgs, WaitArgs};
 use crate::commands::client::{AgentClient, RequestError};
 use crate::commands::output::confirm;
+use crate::commands::protection::{Announcement, previews_outages};
 use crate::commands::wait::Waiter;
 use crate::commands::{CommandError, print_notice};
 
 /// Pause between attempts to reach a rebooting host. Each may be an SSH login, which servers rate-limit.
 const RECONNECT_INTERVAL: Duration = Duration::from_secs(3);
+const PREVIEW_TIMEOUT: Duration = Duration::from_secs(10);
 
 pub(super) async fn request(
     host: &AgentClient,
@@ -24,6 +26,15 @@ pub(super) async fn request(
         PowerAction::Restart => ("reboot", "rebooting"),
         PowerAction::Sleep => ("suspend", "suspending"),
     };
+
+    // A backup target that hangs must not keep a host from being switched off.
+    if !matches!(
+        tokio::time::timeout(PREVIEW_TIMEOUT, announce(host)).await,
+        Ok(Ok(_))
+    ) {
+        print_notice("warning: the effect on backups and replicas could not be checked");
+    }
+
     confirm(confirmation, &format!("{verb} host {}", host.host_name()))?;
     host.fetch_info().await?;
     let requested = pool_ops::host::set_power(&host.client, &host.context, action).await;
@@ -34,6 +45,14 @@ pub(super) async fn request(
         print_notice(&format!("host {name} stopped responding, and is probably {done}"));
     }
     Ok(())
+}
+
+async fn announce(host: &AgentClient) -> Result<Announcement, RequestError> {
+    let change = PoolChange {
+        offline_host: previews_outages(host).then(|| host.host_id()),
+        ..PoolChange::default()
+    };
+    Box::pin(Announcement::print(&host.entry_host(), &change)).await
 }
 
 pub(super) async fn reboot(

@@ -2,25 +2,27 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use api::protection_rules::RepositoryReach;
 use api::{
-    BackupDestination, BackupInfo, BackupSelection, InstanceProtection, PoolChange, ProtectionLoss,
-    ProtectionPreview, Safeguard, Timestamp,
+    ApiRevision, Architecture, BackupDestination, BackupInfo, BackupSelection, HostInfo, InstanceProtection,
+    Mib, PoolChange, ProtectionLoss, ProtectionPreview, Safeguard, Timestamp,
 };
 use uuid::Uuid;
 
-use crate::backup::RepositoryReach;
-
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 pub struct ModelInstance {
     pub name: String,
     pub group: Option<String>,
     /// A former member, if the instance is lost.
     pub host: Uuid,
+    /// The host of the replica that a failover would start from, or else of the first one.
     pub replica_host: Option<Uuid>,
+    pub architecture: Architecture,
+    pub memory: Mib,
 }
 
 /// A backup job.
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 pub struct BackupPlan {
     /// The only host that runs it.
     pub host: Option<Uuid>,
@@ -32,10 +34,13 @@ pub struct BackupPlan {
     pub failing_hosts: BTreeSet<Uuid>,
 }
 
-#[derive(Debug)]
-pub struct PoolModel {
+/// The pool, reduced to what protects its instances. Hosts have their agents' IDs.
+#[derive(Debug, Clone)]
+pub struct PoolModel<'a> {
     pub members: BTreeSet<Uuid>,
     pub responding: Vec<Uuid>,
+    /// What the responding hosts report of themselves.
+    pub facts: BTreeMap<Uuid, &'a HostInfo>,
     pub instances: BTreeMap<Uuid, ModelInstance>,
     pub jobs: BTreeMap<Uuid, BackupPlan>,
     /// Newest first.
@@ -54,7 +59,7 @@ fn loss(protection: &InstanceProtection, safeguard: Safeguard) -> ProtectionLoss
     }
 }
 
-impl PoolModel {
+impl PoolModel<'_> {
     /// Records a replica on `host`, unless the instance's own host responds and so knows better.
     pub fn add_unreported_replica(&mut self, id: Uuid, host: Uuid) {
         if let Some(instance) = self.instances.get_mut(&id)
@@ -64,6 +69,7 @@ impl PoolModel {
         }
     }
 
+    /// Returns each instance's protection after a change, and what the change takes away.
     pub fn preview(mut self, change: &PoolChange) -> ProtectionPreview {
         // A host can be replaced after its removal, and the preview still names what was lost with it.
         self.members.extend(change.removed_host);
@@ -74,7 +80,7 @@ impl PoolModel {
                 plan.failing_hosts.clear();
             }
         }
-        let before = self.protection();
+        let before = self.protection(change.removed_host);
 
         self.move_instances(&change.destinations);
         for (job, target) in &change.job_targets {
@@ -87,12 +93,65 @@ impl PoolModel {
             }
         }
 
-        let mut preview = ProtectionPreview::new(&before, self.protection());
+        let mut preview = ProtectionPreview::new(&before, self.protection(None));
         let replicas = self.last_replicas_on(change.removed_host, &preview.instances);
         preview.losses.extend(replicas);
         let copies = self.offsite_copies_left_behind(&preview);
         preview.losses.extend(copies);
+
+        if let Some(host) = change.offline_host {
+            if change.moves_replicas {
+                self.move_replicas_off(host);
+            }
+            preview.during_outage = self.losses_without(host, &preview.instances, &BTreeMap::new());
+        }
         preview
+    }
+
+    /// Returns what the instances lack, compared with `before`, while a host is down and `failovers` have taken place.
+    /// Leaves out those that are down with it.
+    pub(super) fn losses_without(
+        mut self,
+        host: Uuid,
+        before: &[InstanceProtection],
+        failovers: &BTreeMap<Uuid, Uuid>,
+    ) -> Vec<ProtectionLoss> {
+        self.move_instances(failovers);
+        self.members.remove(&host);
+
+        let mut losses = ProtectionPreview::new(before, self.protection(None)).losses;
+        losses.retain(|loss| {
+            let instance = self.instances.get(&loss.id);
+            instance.is_some_and(|instance| self.members.contains(&instance.host))
+        });
+        losses
+    }
+
+    /// Moves the replicas that another host could run. Which host gets them makes no difference to the protection.
+    fn move_replicas_off(&mut self, drained: Uuid) {
+        let facts = &self.facts;
+        let moves_replicas = |host| {
+            facts
+                .get(&host)
+                .is_some_and(|info| info.revision() >= ApiRevision::V0_5)
+        };
+
+        for instance in self.instances.values_mut() {
+            // The drained host asks for the move, and the instance's host carries it out.
+            let is_moved = instance.replica_host == Some(drained) && moves_replicas(drained);
+            if !is_moved || !moves_replicas(instance.host) {
+                continue;
+            }
+
+            let is_open = |info: &&&HostInfo| info.draining != Some(true) && !info.witness;
+            let others = facts
+                .values()
+                .filter(|info| ![drained, instance.host].contains(&info.id));
+            let new_host = others
+                .filter(is_open)
+                .find(|info| info.could_run(instance.architecture, instance.memory));
+            instance.replica_host = Some(new_host.map_or(drained, |info| info.id));
+        }
     }
 
     /// Names the lost instances whose replica leaves with a host. A comparison misses them: they have no safeguards.
@@ -161,7 +220,8 @@ impl PoolModel {
         for instance in self.instances.values_mut() {
             // Only an instance's own host can make another replica.
             if instance.replica_host == Some(old) && self.responding.contains(&instance.host) {
-                instance.replica_host = self.members.iter().copied().find(|host| *host != instance.host);
+                let mut others = self.responding.iter().copied();
+                instance.replica_host = others.find(|host| ![old, instance.host].contains(host));
             }
         }
 
@@ -181,11 +241,18 @@ impl PoolModel {
         }
     }
 
-    fn protection(&self) -> Vec<InstanceProtection> {
+    /// Returns what each instance has. A replica on the `leaving` host counts even if that is down, because only the
+    /// removal makes its loss final.
+    pub(super) fn protection(&self, leaving: Option<Uuid>) -> Vec<InstanceProtection> {
         let mut safeguards: BTreeMap<Uuid, (&str, Vec<Safeguard>)> = self
             .instances
             .iter()
-            .map(|(id, instance)| (*id, (instance.name.as_str(), self.safeguards(*id, instance))))
+            .map(|(id, instance)| {
+                (
+                    *id,
+                    (instance.name.as_str(), self.safeguards(*id, instance, leaving)),
+                )
+            })
             .collect();
 
         let mut backup_times = BTreeMap::<Uuid, Vec<Timestamp>>::new();
@@ -194,7 +261,7 @@ impl PoolModel {
             safeguards
                 .entry(backup.instance)
                 .or_insert((&backup.name, Vec::new()));
-            if self.reaches(reach) {
+            if reach.is_within(|host| self.members.contains(&host)) {
                 backup_times
                     .entry(backup.instance)
                     .or_default()
@@ -219,26 +286,14 @@ impl PoolModel {
     }
 
     /// Returns what an instance has, apart from restore points.
-    fn safeguards(&self, id: Uuid, instance: &ModelInstance) -> Vec<Safeguard> {
+    fn safeguards(&self, id: Uuid, instance: &ModelInstance, leaving: Option<Uuid>) -> Vec<Safeguard> {
         if !self.members.contains(&instance.host) {
             return Vec::new();
         }
 
-        // A host has one repository, so its own job rules out those that have another target.
-        let own = self.jobs.values().find(|plan| plan.host == Some(instance.host));
-        let plans: Vec<&BackupPlan> = self
-            .jobs
-            .values()
-            .filter(|plan| plan.host.is_none_or(|host| host == instance.host))
-            .filter(|plan| own.is_none_or(|own| own.target == plan.target))
-            .filter(|plan| !plan.is_paused && self.serves(&plan.target, instance.host))
-            .filter(|plan| !plan.failing_hosts.contains(&instance.host))
-            .filter(|plan| {
-                plan.selection
-                    .as_ref()
-                    .is_none_or(|only| only.includes(id, instance.group.as_ref()))
-            })
-            .collect();
+        let plans = self.working_jobs(id, instance);
+        let is_available =
+            |host| self.members.contains(&host) && (self.responding.contains(&host) || leaving == Some(host));
         let mut offsite_targets = plans.iter().filter_map(|plan| plan.offsite.as_ref());
 
         let conditions = [
@@ -250,9 +305,7 @@ impl PoolModel {
             ),
             (
                 Safeguard::Replica,
-                instance
-                    .replica_host
-                    .is_some_and(|host| self.members.contains(&host)),
+                instance.replica_host.is_some_and(is_available),
             ),
         ];
         conditions
@@ -261,19 +314,34 @@ impl PoolModel {
             .collect()
     }
 
+    /// Returns the active jobs that include an instance.
+    pub(super) fn selecting_jobs(&self, id: Uuid, instance: &ModelInstance) -> Vec<&BackupPlan> {
+        let selects = |only: &BackupSelection| only.includes(id, instance.group.as_ref());
+
+        self.jobs
+            .values()
+            .filter(|plan| !plan.is_paused && plan.host.is_none_or(|host| host == instance.host))
+            .filter(|plan| plan.selection.as_ref().is_none_or(selects))
+            .collect()
+    }
+
+    /// Returns those of the [selecting jobs](Self::selecting_jobs) that the instance's host can run.
+    pub(super) fn working_jobs(&self, id: Uuid, instance: &ModelInstance) -> Vec<&BackupPlan> {
+        // A host has one repository, so its own job rules out those that have another target.
+        let own = self.jobs.values().find(|plan| plan.host == Some(instance.host));
+
+        let mut plans = self.selecting_jobs(id, instance);
+        plans.retain(|plan| own.is_none_or(|own| own.target == plan.target));
+        plans.retain(|plan| self.serves(&plan.target, instance.host));
+        plans.retain(|plan| !plan.failing_hosts.contains(&instance.host));
+        plans
+    }
+
     /// Returns whether a host can back up to a target. No host stores its own backups.
     fn serves(&self, target: &BackupDestination, host: Uuid) -> bool {
         target
             .machine
             .is_none_or(|target| target != host && self.members.contains(&target))
-    }
-
-    fn reaches(&self, reach: &RepositoryReach) -> bool {
-        match reach {
-            RepositoryReach::Remote => true,
-            RepositoryReach::Hosted(host) => self.members.contains(host),
-            RepositoryReach::Folder(hosts) => !hosts.is_disjoint(&self.members),
-        }
     }
 }
 
@@ -298,12 +366,14 @@ mod tests {
     }
 
     /// `db` replicates to the standby host, and has a backup in the vault.
-    fn pool() -> PoolModel {
+    fn pool() -> PoolModel<'static> {
         let db = ModelInstance {
             name: "db".to_owned(),
             group: None,
             host: OWNER,
             replica_host: Some(STANDBY),
+            architecture: Architecture::default(),
+            memory: Mib(128),
         };
         let job = BackupPlan {
             host: None,
@@ -325,6 +395,7 @@ mod tests {
         PoolModel {
             members: [OWNER, STANDBY, VAULT, SPARE].into(),
             responding: vec![OWNER, STANDBY, VAULT, SPARE],
+            facts: BTreeMap::new(),
             instances: [(DB, db)].into(),
             jobs: [(JOB, job)].into(),
             restore_points: vec![(backup, RepositoryReach::Hosted(VAULT))],
@@ -332,7 +403,7 @@ mod tests {
         }
     }
 
-    fn losses(pool: PoolModel, change: &PoolChange) -> Vec<Safeguard> {
+    fn losses(pool: PoolModel<'_>, change: &PoolChange) -> Vec<Safeguard> {
         pool.preview(change)
             .losses
             .iter()
@@ -386,6 +457,34 @@ mod tests {
             pool.add_unreported_replica(DB, STANDBY);
             assert_eq!(losses(pool, &removal(STANDBY, successor)), [Replica]);
         }
+    }
+
+    #[test]
+    fn replica_on_a_host_that_is_down_protects_nothing_but_leaves_with_it() {
+        let mut pool = pool();
+        pool.responding.retain(|host| *host != STANDBY);
+
+        assert!(!pool.protection(None)[0].safeguards.contains(&Replica));
+        assert_eq!(losses(pool, &removal(STANDBY, None)), [Replica]);
+    }
+
+    #[test]
+    fn outage_names_what_the_other_hosts_instances_lack_meanwhile() {
+        let lacking = |host| {
+            let preview = pool().preview(&PoolChange {
+                offline_host: Some(host),
+                ..PoolChange::default()
+            });
+            assert_eq!(preview.losses, []);
+
+            let losses = preview.during_outage.into_iter();
+            losses.map(|loss| loss.safeguard).collect::<Vec<_>>()
+        };
+
+        assert_eq!(lacking(OWNER), []);
+        assert_eq!(lacking(STANDBY), [Replica]);
+        assert_eq!(lacking(VAULT), [RestorePoints, ScheduledBackups]);
+        assert_eq!(lacking(SPARE), []);
     }
 
     #[test]
