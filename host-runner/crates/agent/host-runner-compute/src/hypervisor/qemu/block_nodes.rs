@@ -25,6 +25,7 @@ use crate::storage::volume::DiskBackend;
 /// Driver of a filter that passes all requests through: `blkdebug` without rules. A `throttle` filter without
 /// limits would too, but QEMU 7.2 crashes when one is added over a node that is in an I/O thread.
 pub const FILTER_DRIVER: &str = "blkdebug";
+const FILTER_PREFIX: &str = "filter-";
 const BACKING_SUFFIX: &str = ".backing";
 
 /// Returns a disk's nodes from bottom to top and, if the disk has a limit, its throttle group. The active layer
@@ -160,7 +161,18 @@ pub fn layer_name(disk: &str, number: u32) -> String {
 
 /// Returns the node name of the pass-through filter that synchronous replication adds to a disk without a limit.
 pub fn filter_name(disk: &str) -> String {
-    format!("filter-{disk}")
+    format!("{FILTER_PREFIX}{disk}")
+}
+
+/// Returns the node name of the filter that QEMU puts below the disk's device while the mirror job `job` runs.
+pub fn mirror_filter_name(disk: &str, job: &str) -> String {
+    format!("{disk}.{job}")
+}
+
+/// Returns the disk that a layer or a filter is named after.
+pub fn disk_of(node: &str) -> &str {
+    let node = node.strip_prefix(FILTER_PREFIX).unwrap_or(node);
+    node.split_once('.').map_or(node, |(disk, _)| disk)
 }
 
 /// Returns the node name of the backing chain that replaces the layers below the node `layer`.

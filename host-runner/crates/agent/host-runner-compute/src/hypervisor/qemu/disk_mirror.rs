@@ -59,7 +59,7 @@ impl Qmp {
             "job-id": job_id(index), "device": root.name, "replaces": active.name, "target": name, "sync": "top",
             "copy-mode": "background", "on-source-error": "report", "on-target-error": "report", "auto-dismiss": false,
         });
-        self.start_mirror(mirror, marker).await
+        self.start_mirror(&disk, mirror, marker).await
     }
 
     async fn add_target(

@@ -5,6 +5,7 @@ use std::time::Duration;
 use serde_json::Value;
 use tokio::time::Instant;
 
+use super::block_nodes::disk_of;
 use crate::hypervisor::io_errors::disk_index;
 use crate::hypervisor::process::sanitize;
 
@@ -48,8 +49,8 @@ pub fn failed_disk(data: &Value) -> Option<usize> {
         return None;
     }
 
-    // The name of a layer continues after a dot.
-    disk_index(data["node-name"].as_str()?.split('.').next()?)
+    // QEMU names the node directly below the device, whichever layer has failed.
+    disk_index(disk_of(data["node-name"].as_str()?))
 }
 
 #[cfg(test)]

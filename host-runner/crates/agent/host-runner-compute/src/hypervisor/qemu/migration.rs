@@ -497,7 +497,7 @@ impl MigrationSource {
             "job-id": format!("{MIRROR_JOB_PREFIX}{disk}"), "device": top.name, "target": target, "sync": "top",
             "copy-mode": "background", "on-source-error": "report", "on-target-error": "report", "auto-dismiss": false,
         });
-        self.qmp.start_mirror(mirror, &self.pause_marker).await
+        self.qmp.start_mirror(&disk, mirror, &self.pause_marker).await
     }
 
     /// Returns the combined progress of the disk mirrors.

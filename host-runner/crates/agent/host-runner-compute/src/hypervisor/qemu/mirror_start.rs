@@ -12,6 +12,7 @@ use std::time::Duration;
 use serde_json::Value;
 use tokio::time::{Instant, sleep};
 
+use super::block_nodes::mirror_filter_name;
 use super::guest_pause::PauseMarker;
 use super::migration::command_error;
 use super::qmp::Qmp;
@@ -37,12 +38,17 @@ fn needs_pause(version: QemuVersion, is_write_blocking: bool) -> bool {
 }
 
 impl Qmp {
-    /// Runs `blockdev-mirror` with `arguments`.
+    /// Runs `blockdev-mirror` on `disk` with `arguments`.
     pub(super) async fn start_mirror(
         &mut self,
-        arguments: Value,
+        disk: &str,
+        mut arguments: Value,
         marker: &PauseMarker,
     ) -> Result<(), HypervisorError> {
+        // The guest's I/O errors carry this name, and one that QEMU generates would not tell their disk.
+        let job = arguments["job-id"].as_str().unwrap_or_default();
+        arguments["filter-node-name"] = mirror_filter_name(disk, job).into();
+
         if !needs_pause(self.version().await?, arguments["copy-mode"] == "write-blocking") {
             return self.execute(OPERATION, "blockdev-mirror", arguments).await;
         }
@@ -81,7 +87,8 @@ mod tests {
         let mut sequences = Vec::new();
         for mode in ["background", "write-blocking"] {
             let start = async |qmp: &mut Qmp, marker: &PauseMarker| {
-                qmp.start_mirror(json!({ "copy-mode": mode }), marker).await
+                qmp.start_mirror("disk", json!({ "copy-mode": mode }), marker)
+                    .await
             };
             let (result, _, commands) = FakeQemu::running(version).run(start).await;
             result.unwrap();

@@ -155,7 +155,7 @@ impl MirrorJobs {
         let marker = &self.pause_marker;
         let started = self.qmp.with_timeout(DISK_COMMAND_TIMEOUT, async |qmp| {
             qmp.execute(OPERATION, "blockdev-add", client).await?;
-            qmp.start_mirror(mirror, marker).await
+            qmp.start_mirror(&disk, mirror, marker).await
         });
         started.await
     }
