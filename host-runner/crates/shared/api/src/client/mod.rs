@@ -16,6 +16,7 @@ pub mod error_text;
 mod events;
 mod generated;
 mod http;
+mod quota_charges;
 mod retry;
 mod sse;
 mod streams;
