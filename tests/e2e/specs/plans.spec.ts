@@ -60,7 +60,7 @@ test('with two hosts, anti-affinity for three instances is refused and a drain p
     await expect(plan.getByText('The pool has changed, so this plan is out of date.')).toBeVisible({ timeout: 30_000 });
     await expect(plan.getByText(`${name} no longer exists.`)).toBeVisible();
     await plan.getByRole('button', { name: 'Recalculate' }).click();
-    await expect(plan.getByText('There are no instances on this computer, so it can be shut down.')).toBeVisible();
+    await expect(plan.getByText('There are no instances on this computer to migrate.')).toBeVisible();
   });
 
   await app.removeHost('boreas');

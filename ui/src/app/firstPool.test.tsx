@@ -25,12 +25,12 @@ afterEach(() => session.dispose());
 it('offers an action only for the open steps of the checklist, and undoes its dismissal', async () => {
   const { user } = open('one', {
     checklist: [
-      { step: 'second_host', state: 'done', instances: 0 },
-      { step: 'backups', state: 'open', instances: 2 },
-      { step: 'recovery_key', state: 'waiting', instances: 0 },
+      { step: 'second_host', state: 'done' },
+      { step: 'backups', state: 'open', obstacles: [{ kind: 'backups', cause: 'same_disk', instances: 2 }] },
+      { step: 'recovery_key', state: 'waiting' },
     ],
   });
-  expect(await screen.findByText('2 instances have no backup that would outlive their host.')).toBeVisible();
+  expect(await screen.findByText('2 instances are backed up to their own disk, so one failure would take both.')).toBeVisible();
   expect(screen.getByRole('button', { name: 'Review backups' })).toBeVisible();
   expect(screen.queryByRole('button', { name: /^(Connect a host…|I have it)$/ })).toBeNull();
 

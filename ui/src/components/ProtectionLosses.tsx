@@ -1,5 +1,7 @@
 import type { ProtectionLoss } from '../api/generated/contract';
+import { formatNameList } from '../domain/displayNames';
 import { describeLoss, leavesNoBackup } from '../domain/protection';
+import { groupBySafeguard } from '../domain/recoveryReport';
 import { useI18n } from '../i18n/useI18n';
 import { Notice } from '../primitives/Panel';
 import type { ProtectionPreview } from '../session/useProtectionPreview';
@@ -36,12 +38,30 @@ function LossList({ tone, title, losses }: { tone: 'no' | 'warn'; title: string;
   );
 }
 
+/** Names what the instances lack while a host is off. Renders nothing if they lack nothing. */
+export function OutageLosses({ losses }: { losses: readonly ProtectionLoss[] }) {
+  const i18n = useI18n();
+  if (losses.length === 0) return null;
+
+  return (
+    <Notice tone="warn">
+      <b>{i18n.t('protection.outage')}</b>
+      <ul className={styles.losses}>
+        {groupBySafeguard(losses).map(({ safeguard, names }) => (
+          <li key={safeguard}>{i18n.t(`protection.outage.${safeguard}`, { names: formatNameList(names, i18n) })}</li>
+        ))}
+      </ul>
+    </Notice>
+  );
+}
+
 /** Shows a preview's losses, or why they are not known. */
-export function ProtectionNotice({ preview: { state, losses } }: { preview: ProtectionPreview }) {
+export function ProtectionNotice({ preview: { state, losses, duringOutage } }: { preview: ProtectionPreview }) {
   const i18n = useI18n();
   return (
     <>
       <ProtectionLosses losses={losses} />
+      <OutageLosses losses={duringOutage} />
       {state === 'checking' && losses.length === 0 && <p>{i18n.t('protection.checking')}</p>}
       {state === 'failed' && <Notice tone="warn">{i18n.t('protection.preview.failed')}</Notice>}
     </>

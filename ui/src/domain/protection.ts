@@ -2,6 +2,7 @@
 
 import type { BackupSelection, Instance, LostInstance, Move, PoolChange, PoolHost, ProtectionLoss } from '../api/generated/contract';
 import type { I18n } from '../i18n/useI18n';
+import { canPreviewOutage } from './agentRevision';
 import { isSelected } from './backupJobs';
 import { listBackupHosts, listBackupPeers } from './backups';
 import { formatDateTime } from './format';
@@ -60,6 +61,18 @@ export function changeOfMigrations(pool: Pick<Pool, 'hosts'>, moves: readonly Mo
     return agent ? [[instance, agent.id] as const] : [];
   });
   return { destinations: Object.fromEntries(destinations) };
+}
+
+/** Returns the change that switches a host off, or undefined if it has no peers, or no agent can preview that. */
+export function changeOfOutage(pool: Pick<Pool, 'hosts'>, hostId: string): PoolChange | undefined {
+  const [host, informed] = [pool.hosts.get(hostId), chooseInformedHost(pool)];
+  return host?.host && listBackupPeers(host).length > 0 && informed && canPreviewOutage(informed) ? { offline_host: host.host.id } : undefined;
+}
+
+/** Returns the change that a drain makes: its migrations, and the outage for which it moves the host's replicas. */
+export function changeOfDrain(pool: Pick<Pool, 'hosts'>, hostId: string, moves: readonly Move[]): PoolChange | undefined {
+  const [migrations, outage] = [changeOfMigrations(pool, moves), changeOfOutage(pool, hostId)];
+  return outage ? { ...migrations, ...outage, moves_replicas: true } : migrations;
 }
 
 /** Whether a loss leaves no backup from which the instance could be restored. */

@@ -1,6 +1,6 @@
 // Summarizes and describes the recovery report: what would happen if a host failed now.
 
-import type { BackupGap, DataLoss, HostRecovery, InstanceRecovery, RecoveryFix, RecoveryGap, RecoveryOutcome } from '../api/generated/contract';
+import type { BackupGap, DataLoss, HostRecovery, InstanceRecovery, ProtectionLoss, RecoveryFix, RecoveryGap, RecoveryOutcome } from '../api/generated/contract';
 import type { I18n } from '../i18n/useI18n';
 import { formatDuration } from './format';
 import { describeRefusal } from './placement';
@@ -75,6 +75,7 @@ export function findWorstFailure(summaries: readonly HostRecoverySummary[]): Hos
 export function lossSeverity(loss: DataLoss): number {
   switch (loss.kind) {
     case 'nothing':
+    case 'kept_on_shared_storage':
       return -1;
     case 'recent_writes':
       return loss.seconds;
@@ -126,6 +127,20 @@ const BACKUP_GAPS: readonly BackupGap[] = ['test_failed', 'test_overdue', 'test_
 export function groupBackupGaps(instances: readonly InstanceRecovery[]): readonly BackupGapGroup[] {
   const groups = BACKUP_GAPS.map((gap) => ({ gap, instances: instances.filter(({ backup }) => backup?.gap === gap).map(({ instance }) => instance) }));
   return groups.filter((group) => group.instances.length > 0);
+}
+
+/** What an instance can lack while another host is down, the gravest first. */
+const OUTAGE_SAFEGUARDS = ['restore_points', 'scheduled_backups', 'offsite_copy', 'replica'] as const;
+
+/** Groups the names of instances by what they lack while a host is down. */
+export function groupBySafeguard(losses: readonly ProtectionLoss[]): readonly { safeguard: (typeof OUTAGE_SAFEGUARDS)[number]; names: readonly string[] }[] {
+  const groups = OUTAGE_SAFEGUARDS.map((safeguard) => ({ safeguard, names: losses.filter((loss) => loss.safeguard === safeguard).map(({ name }) => name) }));
+  return groups.filter(({ names }) => names.length > 0);
+}
+
+/** Whether an instance that has asked for HA would not come back by itself. */
+export function missesFailover({ outcome }: InstanceRecovery): boolean {
+  return verdictOf(outcome) === 'down' || verdictOf(outcome) === 'manual';
 }
 
 export function describeOutcome(outcome: RecoveryOutcome, nameOf: NameLookup, i18n: I18n): string {

@@ -20,6 +20,8 @@ export interface ProtectionPreview {
   /** `idle` if there is no change. */
   readonly state: 'idle' | 'checking' | 'ready' | 'failed';
   readonly losses: readonly ProtectionLoss[];
+  /** What the instances also lack while the change's offline host is off. */
+  readonly duringOutage: readonly ProtectionLoss[];
   /** Set while the action should wait, so that the user sees the losses first. */
   readonly disabledReason: string | undefined;
   /** To be called once the pool has accepted the change. `chosen` are further losses that the user has asked for. */
@@ -46,6 +48,7 @@ export function useProtectionPreview(requested: PoolChange | undefined, { host: 
   const before = useQuery('preview_protection', change && host !== undefined ? { host, request: {} } : undefined, PREVIEW_INTERVAL_MS);
   const after = useQuery('preview_protection', change && host !== undefined && isSettled ? { host, request: change } : undefined, PREVIEW_INTERVAL_MS);
   const losses = after.data?.losses ?? [];
+  const duringOutage = after.data?.during_outage ?? [];
 
   const findState = (): ProtectionPreview['state'] => {
     if (!change) return 'idle';
@@ -60,10 +63,10 @@ export function useProtectionPreview(requested: PoolChange | undefined, { host: 
   const verify: ProtectionPreview['verify'] = (checked, chosen = []) => {
     if (!change) return;
     const hosts = listVerifyingHosts(pool, host, change.removed_host);
-    session.protection.verify({ change: checked, hosts, before: before.data?.instances, announced: [...losses, ...chosen] });
+    session.protection.verify({ change: checked, hosts, before: before.data?.instances, announced: [...losses, ...duringOutage, ...chosen] });
   };
 
-  return { state, losses, disabledReason: state === 'checking' && !isOverdue ? i18n.t('protection.checking') : undefined, verify };
+  return { state, losses, duringOutage, disabledReason: state === 'checking' && !isOverdue ? i18n.t('protection.checking') : undefined, verify };
 }
 
 /** Whether `key` has had its value for `durationMs`. */

@@ -2,10 +2,10 @@ import type { PoolHost } from '../../api/generated/contract';
 import { Link } from '../../components/Link';
 import { formatNameList } from '../../domain/displayNames';
 import { findInstance } from '../../domain/pool';
-import { groupByVerdict, RECOVERY_REPORT_INTERVAL_MS } from '../../domain/recoveryReport';
+import { groupByVerdict } from '../../domain/recoveryReport';
 import { useI18n } from '../../i18n/useI18n';
 import { Card, Item, Items } from '../../primitives/Page';
-import { useQuery } from '../../session/useQuery';
+import { useRecoveryReport } from '../../session/useRecoveryReport';
 import { useSampledPool } from '../../session/useSampledPool';
 import { VERDICT_TONES } from './RecoveryCells';
 
@@ -16,9 +16,7 @@ export function HostFailureCard({ host }: { host: PoolHost }) {
   const i18n = useI18n();
   const pool = useSampledPool();
   const isRelevant = pool.hosts.size > 1 && host.link.state === 'connected' && !host.host?.door;
-  const { data, error } = useQuery('recovery_report', isRelevant ? {} : undefined, RECOVERY_REPORT_INTERVAL_MS);
-  // A prediction that cannot be refreshed is withdrawn, because the user would take it for the current one.
-  const recovery = error ? undefined : data?.find((candidate) => candidate.host === host.id);
+  const recovery = useRecoveryReport(isRelevant)?.find((candidate) => candidate.host === host.id);
   const groups = recovery ? groupByVerdict(recovery) : [];
   if (groups.length === 0) return null;
   const formatNames = (ids: readonly string[]) =>

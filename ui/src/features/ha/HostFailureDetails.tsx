@@ -6,7 +6,17 @@ import { Link } from '../../components/Link';
 import { canJoinHosts } from '../../domain/clusterNetwork';
 import { createHostNamer, formatNameList } from '../../domain/displayNames';
 import { findInstance, type Pool } from '../../domain/pool';
-import { describeFix, describeGap, describeOutcome, groupBackupGaps, groupGaps, lossSeverity, RECOVERY_VERDICTS, verdictOf } from '../../domain/recoveryReport';
+import {
+  describeFix,
+  describeGap,
+  describeOutcome,
+  groupBackupGaps,
+  groupBySafeguard,
+  groupGaps,
+  lossSeverity,
+  RECOVERY_VERDICTS,
+  verdictOf,
+} from '../../domain/recoveryReport';
 import { formatStorages } from '../../domain/storageChoice';
 import { SYNCHRONOUS_INTERVAL } from '../../domain/synchronousReplication';
 import { useI18n } from '../../i18n/useI18n';
@@ -74,6 +84,9 @@ export function HostFailureDetails({ pool, host, recovery }: { pool: Pool; host:
   const title = i18n.t('report.host', { host: createHostNamer(i18n).within(host) });
   const gaps = groupGaps(instances);
   const backupGaps = groupBackupGaps(instances);
+  const backupLosses = groupBySafeguard(recovery.backup_losses ?? []);
+  const hasGaps = gaps.length + backupGaps.length + backupLosses.length + recovery.fenced.length > 0 || recovery.goes_unnoticed === true;
+  const { navigate } = session.view.getState();
   const formatNames = (ids: readonly string[]) =>
     formatNameList(
       ids.map((id) => nameOf(id)),
@@ -119,7 +132,34 @@ export function HostFailureDetails({ pool, host, recovery }: { pool: Pool; host:
             {backupGaps.map((group) => (
               <BackupGapItem key={group.gap} group={group} names={formatNames(group.instances)} />
             ))}
-            {gaps.length + backupGaps.length + recovery.fenced.length === 0 && <Item icon="check" tone="ok" title={i18n.t('report.gaps.none')} />}
+            {backupLosses.length > 0 && (
+              <Item
+                icon="warning"
+                tone="warn"
+                title={i18n.t('report.backup_losses')}
+                actions={<FixButton pool={pool} fix={{ kind: 'enable_backups' }} ids={[]} />}
+              >
+                {i18n.join(
+                  ...backupLosses.map(({ safeguard, names }) => i18n.t(`protection.outage.${safeguard}`, { names: formatNameList(names, i18n) })),
+                  i18n.t('report.backup_losses.fix'),
+                )}
+              </Item>
+            )}
+            {recovery.goes_unnoticed && (
+              <Item
+                icon="warning"
+                tone="warn"
+                title={i18n.t('report.unnoticed')}
+                actions={
+                  <Button small onClick={() => navigate({ page: 'settings' })}>
+                    {i18n.t('checklist.open_notifications')}
+                  </Button>
+                }
+              >
+                {i18n.t('report.unnoticed.line')}
+              </Item>
+            )}
+            {!hasGaps && <Item icon="check" tone="ok" title={i18n.t('report.gaps.none')} />}
           </Items>
         </Card>
       }

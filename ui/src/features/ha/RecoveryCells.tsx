@@ -17,7 +17,7 @@ export function BackAfter({ seconds }: { seconds: number | undefined }) {
 
 export function DataLossCell({ loss }: { loss: DataLoss }) {
   const text = describeDataLoss(loss, useI18n());
-  if (loss.kind === 'nothing' || loss.kind === 'recent_writes') return text;
+  if (loss.kind !== 'everything' && loss.kind !== 'unknown') return text;
   return <Status tone={loss.kind === 'everything' ? 'no' : 'warn'}>{text}</Status>;
 }
 

@@ -1,9 +1,11 @@
 import { useState } from 'react';
 
 import type { PowerAction } from '../../api/generated/contract';
+import { ProtectionNotice } from '../../components/ProtectionLosses';
 import { formatError } from '../../domain/errors';
 import { listDestinations } from '../../domain/migration';
 import { NO_INSTANCES } from '../../domain/pool';
+import { changeOfOutage } from '../../domain/protection';
 import { useI18n } from '../../i18n/useI18n';
 import { CommandRefused } from '../../platform';
 import { Button } from '../../primitives/Button';
@@ -11,20 +13,24 @@ import { FormDialog } from '../../primitives/FormDialog';
 import { Actions, Notice } from '../../primitives/Panel';
 import { useSession } from '../../session';
 import { useCloseDialog } from '../../session/useCloseDialog';
+import { useProtectionPreview } from '../../session/useProtectionPreview';
+import { useSampledPool } from '../../session/useSampledPool';
 
-/** Confirmation dialog that reboots, suspends or shuts down a host, and lists its running instances. */
+/** Confirmation dialog that reboots, suspends or shuts down a host, and lists its running instances and what others lack meanwhile. */
 export function PowerDialog({ id, action }: { id: string; action: PowerAction }) {
   const session = useSession();
   const i18n = useI18n();
   const host = session.pool((state) => state.pool.hosts.get(id));
   const instances = session.pool((state) => state.pool.instances.get(id) ?? NO_INSTANCES);
   const hasDrainTarget = session.pool((state) => host !== undefined && listDestinations(state.pool, host).some(({ draining }) => !draining));
+  const protection = useProtectionPreview(changeOfOutage(useSampledPool(), id));
   const [isBusy, setBusy] = useState(false);
   const [errorMessage, setErrorMessage] = useState<string | undefined>(undefined);
   const close = useCloseDialog();
   if (!host) return null;
   const values = { host: host.name };
   const running = instances.filter(({ state }) => state === 'running');
+  const needsDrain = running.length > 0 || protection.duringOutage.some(({ safeguard }) => safeguard === 'replica');
   const submit = async () => {
     setBusy(true);
     setErrorMessage(undefined);
@@ -49,11 +55,11 @@ export function PowerDialog({ id, action }: { id: string; action: PowerAction })
         label: i18n.t(`power.${action}.yes`),
         icon: 'power',
         isDanger: true,
-        disabledReason: isBusy ? i18n.t(`power.${action}.asked`, values) : undefined,
+        disabledReason: isBusy ? i18n.t(`power.${action}.asked`, values) : protection.disabledReason,
       }}
       onClose={close}
       onSubmit={() => {
-        if (!isBusy) void submit();
+        if (!isBusy && protection.disabledReason === undefined) void submit();
       }}
     >
       {running.length > 0 && (
@@ -63,7 +69,8 @@ export function PowerDialog({ id, action }: { id: string; action: PowerAction })
           {running.map(({ spec }) => spec.name).join(', ')}
         </p>
       )}
-      {running.length > 0 && hasDrainTarget && !isBusy && (
+      <ProtectionNotice preview={protection} />
+      {needsDrain && hasDrainTarget && !isBusy && (
         <Actions>
           <Button icon="arrow" onClick={planDrain}>
             {i18n.t('power.drain_first')}

@@ -1,5 +1,4 @@
 import { IfSupported } from '../../components/IfSupported';
-import { createHostNamer } from '../../domain/displayNames';
 import { checkHaAvailability, HA_AVAILABILITY_HINTS } from '../../domain/highAvailability';
 import { findHostByAgentId, replicationDisabledReason } from '../../domain/migration';
 import { findSharedStorage } from '../../domain/storagePools';
@@ -10,7 +9,7 @@ import { Card, Columns } from '../../primitives/Page';
 import { Actions, Notice } from '../../primitives/Panel';
 import { useSession } from '../../session';
 import { FailoverCard } from './FailoverCard';
-import { summarizeInstanceHa } from './protection';
+import { useHaSummary } from './protection';
 import { ReplicationCard } from './ReplicationCard';
 import type { InstanceProps } from './useInstance';
 import { useMigrationActions } from './useMigrationActions';
@@ -34,7 +33,7 @@ function HaCard({ host, instance }: InstanceProps) {
   const { copy: replication } = instance;
   const isRequested = replication?.failover === true;
   const availability = checkHaAvailability(pool);
-  const { tone, text } = summarizeInstanceHa(pool, instance, createHostNamer(i18n).within(host), i18n);
+  const { tone, text } = useHaSummary({ host, instance });
   const replicaHost = replication && findHostByAgentId(pool, replication.machine);
   const sharedStorage = replicaHost && findSharedStorage(instance, host, replicaHost);
   const blocker = isSynchronous(replication) ? ({ key: 'sync.blocked.disable_ha' } as const) : replicationDisabledReason(pool, host, instance);

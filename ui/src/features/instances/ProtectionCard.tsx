@@ -1,7 +1,6 @@
 import { IfSupported } from '../../components/IfSupported';
 import { Link } from '../../components/Link';
 import { backupCoverageOf } from '../../domain/backupCoverage';
-import { createHostNamer } from '../../domain/displayNames';
 import { replicationDisabledReason } from '../../domain/migration';
 import type { InstanceTab } from '../../domain/route';
 import { useI18n } from '../../i18n/useI18n';
@@ -11,7 +10,7 @@ import { useNow } from '../../primitives/useNow';
 import { useSession } from '../../session';
 import { useBackupReports } from '../../session/useBackupReports';
 import { EditButton } from './EditButton';
-import { summarizeBackup, summarizeInstanceHa, summarizeReplication, summarizeSnapshots, type ProtectionSummary } from './protection';
+import { summarizeBackup, summarizeReplication, summarizeSnapshots, useHaSummary, type ProtectionSummary } from './protection';
 import type { InstanceProps } from './useInstance';
 import { useMigrationActions } from './useMigrationActions';
 
@@ -22,6 +21,7 @@ export function ProtectionCard({ host, instance }: InstanceProps) {
   const now = new Date(useNow(10_000));
   const reports = useBackupReports();
   const { nameOf } = useMigrationActions({ host, instance });
+  const ha = useHaSummary({ host, instance });
   const { id, copy: replication } = instance;
   if (instance.spec.disks.length === 0) {
     return (
@@ -47,7 +47,7 @@ export function ProtectionCard({ host, instance }: InstanceProps) {
       <Items>
         {(pool.hosts.size > 1 || replication) && (
           <>
-            <Item {...itemProps('shield', i18n.t('protection.ha'), 'ha', summarizeInstanceHa(pool, instance, createHostNamer(i18n).within(host), i18n))} />
+            <Item {...itemProps('shield', i18n.t('protection.ha'), 'ha', ha)} />
             <Item
               {...itemProps('copy', i18n.t('protection.replication'), 'ha', summarizeReplication(instance, nameOf, now, i18n))}
               trailing={

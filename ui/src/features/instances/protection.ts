@@ -2,26 +2,38 @@
 
 import type { Instance } from '../../api/generated/contract';
 import type { BackupCoverage } from '../../domain/backupCoverage';
+import { createHostNamer } from '../../domain/displayNames';
 import { formatAge } from '../../domain/format';
 import { summarizeHa } from '../../domain/highAvailability';
-import type { Pool } from '../../domain/pool';
+import { describeGap, missesFailover } from '../../domain/recoveryReport';
 import { isOutOfSync, SYNC_STATE_TONES, syncStateOf } from '../../domain/synchronousReplication';
-import type { I18n } from '../../i18n/useI18n';
+import { useI18n, type I18n } from '../../i18n/useI18n';
 import type { Tone } from '../../primitives/Page';
+import { useSession } from '../../session';
+import { useNameLookup } from '../../session/useNameLookup';
+import { useInstanceRecovery } from '../../session/useRecoveryReport';
+import type { InstanceProps } from './useInstance';
 
 export interface ProtectionSummary {
   readonly tone: Tone;
   readonly text: string;
 }
 
-export function summarizeInstanceHa(pool: Pool, instance: Instance, hostName: string, i18n: I18n): ProtectionSummary {
+export function useHaSummary({ host, instance }: InstanceProps): ProtectionSummary {
+  const i18n = useI18n();
+  const nameOf = useNameLookup();
+  const pool = useSession().pool((state) => state.pool);
   const { copy: replication } = instance;
+  const recovery = useInstanceRecovery(instance.id, replication?.is_guarded === true);
+  const hostName = createHostNamer(i18n).within(host);
+
   if (replication?.failover !== true) return { tone: 'plain', text: i18n.t('protection.ha.off', { host: hostName }) };
   if (isOutOfSync(instance)) return { tone: 'warn', text: i18n.t('sync.unprotected', { host: hostName }) };
   if (replication.is_guarded !== true) return { tone: 'warn', text: i18n.t('ha.unprotected') };
-  return summarizeHa(pool)?.toleratesFailure
-    ? { tone: 'ok', text: i18n.t('ha.protected', { host: hostName }) }
-    : { tone: 'warn', text: i18n.t('ha.protected.quorum_at_risk', { host: hostName }) };
+  if (!summarizeHa(pool)?.toleratesFailure) return { tone: 'warn', text: i18n.t('ha.protected.quorum_at_risk', { host: hostName }) };
+  return recovery?.gap && missesFailover(recovery)
+    ? { tone: 'warn', text: i18n.t('ha.would_not_fail_over', { host: hostName, gap: describeGap(recovery.gap, nameOf, i18n) }) }
+    : { tone: 'ok', text: i18n.t('ha.protected', { host: hostName }) };
 }
 
 export function summarizeReplication(instance: Instance, nameOf: (agentId: string) => string, now: Date, i18n: I18n): ProtectionSummary {

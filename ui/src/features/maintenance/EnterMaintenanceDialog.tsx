@@ -21,7 +21,7 @@ import {
   type NameLookup,
 } from '../../domain/plans';
 import { findInstance, listDuplicateNotes, NO_INSTANCES, type Pool } from '../../domain/pool';
-import { changeOfMigrations } from '../../domain/protection';
+import { changeOfDrain } from '../../domain/protection';
 import { useI18n, type I18n } from '../../i18n/useI18n';
 import { Button } from '../../primitives/Button';
 import { Checkbox } from '../../primitives/Field';
@@ -51,7 +51,7 @@ export function EnterMaintenanceDialog({ hostId }: { hostId: string }) {
   };
   const nameOf = useNameLookup(plan?.added);
   const migrations = plan ? plannedMigrations(plan.report) : [];
-  const protection = useProtectionPreview(changeOfMigrations(pool, migrations));
+  const protection = useProtectionPreview(plan && changeOfDrain(pool, hostId, migrations));
   const host = pool.hosts.get(hostId);
   if (!host) return null;
 
@@ -186,7 +186,17 @@ function SideEffects({ plan: { report }, hostId, nameOf }: { plan: GeneratedPlan
         </p>
       )}
       {report.steps.length > 0 && recovery.verdict === 'stranding' && (
-        <Notice tone="warn">{i18n.t('plan.recovery.after', { recovery: i18n.format(describeFailoverCapacity(recovery, nameOf)) })}</Notice>
+        <Notice tone="warn">
+          <p>{i18n.t('plan.recovery.after', { recovery: i18n.format(describeFailoverCapacity(recovery, nameOf)) })}</p>
+          {recovery.stranded.slice(0, 1).map(({ instance, name, nearest, refusals }) => (
+            <p key={instance}>
+              {i18n.t('maintenance.recovery_cause', {
+                name,
+                reasons: formatList(describeNoValidHost(nearest, refusals, nameOf).map(i18n.format), i18n.locale),
+              })}
+            </p>
+          ))}
+        </Notice>
       )}
     </>
   );

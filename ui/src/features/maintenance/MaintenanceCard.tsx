@@ -1,6 +1,8 @@
 import type { PoolHost } from '../../api/generated/contract';
+import { OutageLosses } from '../../components/ProtectionLosses';
 import { formatNameList } from '../../domain/displayNames';
 import { describePlanProgress, describeRevertRestarts, findDrainedInstances, findDrainOf, isPlanActive, planProgressPercent } from '../../domain/planExecution';
+import { changeOfOutage } from '../../domain/protection';
 import { useI18n } from '../../i18n/useI18n';
 import { Button } from '../../primitives/Button';
 import { Card } from '../../primitives/Page';
@@ -8,6 +10,7 @@ import { Actions, Notice } from '../../primitives/Panel';
 import { Progress } from '../../primitives/Progress';
 import { useSession } from '../../session';
 import { undoPlan } from '../../session/undoPlan';
+import { useProtectionPreview } from '../../session/useProtectionPreview';
 
 /** A host's maintenance mode and its last drain: the progress, what remains on the host, and the way back. */
 export function MaintenanceCard({ host }: { host: PoolHost }) {
@@ -17,6 +20,8 @@ export function MaintenanceCard({ host }: { host: PoolHost }) {
   const execution = findDrainOf(pool, host);
   const isDraining = execution !== undefined && isPlanActive(execution.plan);
   const migrated = execution && !isDraining ? findDrainedInstances(pool, execution.plan)?.instances : undefined;
+  // Replicas leave after the migrations, and no plan shows their progress.
+  const { duringOutage } = useProtectionPreview(host.draining && !isDraining ? changeOfOutage(pool, host.id) : undefined);
   if (host.host?.witness || (!host.draining && !isDraining && !migrated)) return null;
   const remaining = host.draining && !isDraining ? (pool.instances.get(host.id) ?? []) : [];
   const restartWarning = execution && migrated && describeRevertRestarts(pool, execution.plan, i18n);
@@ -35,6 +40,7 @@ export function MaintenanceCard({ host }: { host: PoolHost }) {
       {isDraining && <Progress text={describePlanProgress(pool, execution.plan, i18n)} percent={planProgressPercent(pool, execution.plan)} />}
       {remaining.length > 0 && execution?.plan.progress === 'stopped' && <Notice tone="warn">{describePlanProgress(pool, execution.plan, i18n)}</Notice>}
       {remaining.length > 0 && <p>{describe('maintenance.remaining', remaining)}</p>}
+      <OutageLosses losses={duringOutage} />
       {migrated && <p>{describe('maintenance.migrated', migrated)}</p>}
       {restartWarning !== undefined && <p>{restartWarning}</p>}
       {(remaining.length > 0 || migrated) && (

@@ -1,24 +1,31 @@
 // The summary tiles of the Pool page.
 
+import type { InstanceRecovery } from '../../api/generated/contract';
 import { IfSupported } from '../../components/IfSupported';
 import { Link } from '../../components/Link';
 import { trustedFailureReport } from '../../domain/attention';
 import { listBackupCoverage, summarizeBackups } from '../../domain/backupCoverage';
 import { formatList, formatPartOfTotal, formatPercent } from '../../domain/format';
 import { summarizeHa } from '../../domain/highAvailability';
-import { poolTotals, type Pool } from '../../domain/pool';
+import { findInstance, poolTotals, type Pool } from '../../domain/pool';
+import { missesFailover } from '../../domain/recoveryReport';
 import { allocatedByStoragePool } from '../../domain/storagePools';
 import { useI18n } from '../../i18n/useI18n';
 import { Meter, Status, Tile, Tiles } from '../../primitives/Page';
 import { tooltipProps } from '../../primitives/Tooltip';
 import { useSession } from '../../session';
 import { useBackupReports } from '../../session/useBackupReports';
+import { useRecoveryReport } from '../../session/useRecoveryReport';
 import { useSampledPool } from '../../session/useSampledPool';
+
+/** Longer than on the report's own page, because the Pool page stays open all day. */
+const REPORT_INTERVAL_MS = 15_000;
 
 /** Resource usage and protection of the whole pool. Each label links to the page with the details. */
 export function PoolTiles() {
   const i18n = useI18n();
   const pool = useSampledPool();
+  const recoveries = useRecoveryReport(pool.places.size > 0, REPORT_INTERVAL_MS)?.flatMap(({ instances }) => instances);
   if (pool.order.length === 0) return null;
   const totals = poolTotals(pool);
   const storageAllocations = [...allocatedByStoragePool(pool.hosts.values())].map(([name, size]) => i18n.t('overview.disk.on', { name, size }));
@@ -43,9 +50,9 @@ export function PoolTiles() {
         allocatedMib={totals.diskAllocated}
         totalMib={totals.diskAllocatable}
       />
-      {pool.order.length > 1 && <HaTile pool={pool} />}
+      {pool.order.length > 1 && <HaTile pool={pool} recoveries={recoveries} />}
       <IfSupported feature="backups">
-        <BackupsTile pool={pool} />
+        <BackupsTile pool={pool} recoveries={recoveries} />
       </IfSupported>
     </Tiles>
   );
@@ -76,18 +83,26 @@ function AllocationTile({ label, page, tip, allocatedMib, totalMib }: Allocation
   );
 }
 
-function HaTile({ pool }: { pool: Pool }) {
+interface ProtectionTileProps {
+  pool: Pool;
+  /** Each instance's part of the recovery report, if that is known. */
+  recoveries: readonly InstanceRecovery[] | undefined;
+}
+
+function HaTile({ pool, recoveries = [] }: ProtectionTileProps) {
   const i18n = useI18n();
   const verdict = trustedFailureReport(
     pool,
     useSession().recovery((state) => state.report),
   )?.recovery.verdict;
-  const [tone, state] = classifyHa(pool);
+  const wantsFailover = ({ instance }: InstanceRecovery) => findInstance(pool, instance)?.instance.copy?.failover === true;
+  const unprotected = recoveries.filter((recovery) => wantsFailover(recovery) && missesFailover(recovery)).length;
+  const [tone, state] = classifyHa(pool, unprotected);
 
   // The line is blank until the capacity check completes, and keeps its height so that the map does not move.
   const capacity = verdict === undefined ? '\u00a0' : i18n.t(verdict === 'recoverable' ? 'overview.ha.capacity' : 'overview.ha.no_capacity');
-  // Free capacity is of no use to a failover without quorum.
-  const detail = state === 'at_risk' || state === 'no_quorum' ? i18n.t(`overview.ha.${state}.line`) : capacity;
+  // Free capacity is of no use without HA, quorum or a replica.
+  const detail = state === 'ready' || state === 'preparing' || state === 'unknown' ? capacity : i18n.t(`overview.ha.${state}.line`);
 
   return (
     <Tile
@@ -98,30 +113,34 @@ function HaTile({ pool }: { pool: Pool }) {
       }
       detail={detail}
     >
-      <Status tone={tone}>{i18n.t(`overview.ha.${state}`)}</Status>
+      <Status tone={tone}>{i18n.t(`overview.ha.${state}`, { number: unprotected })}</Status>
     </Tile>
   );
 }
 
-function classifyHa(pool: Pool) {
+function classifyHa(pool: Pool, unprotected: number) {
   const ha = summarizeHa(pool);
   if (!ha) return ['plain', 'off'] as const;
   if (ha.state === 'cut_off') return ['no', 'no_quorum'] as const;
   if (ha.state === 'preparing') return ['accent', 'preparing'] as const;
   if (ha.state !== 'ready') return ['plain', 'unknown'] as const;
-  return ha.toleratesFailure ? (['ok', 'ready'] as const) : (['warn', 'at_risk'] as const);
+  if (!ha.toleratesFailure) return ['warn', 'at_risk'] as const;
+  return unprotected > 0 ? (['warn', 'unprotected'] as const) : (['ok', 'ready'] as const);
 }
 
-function BackupsTile({ pool }: { pool: Pool }) {
+function BackupsTile({ pool, recoveries }: ProtectionTileProps) {
   const i18n = useI18n();
-  const summary = summarizeBackups(listBackupCoverage(pool, useBackupReports()));
+  // The backup of an orphan protects nothing that runs.
+  const summary = summarizeBackups(listBackupCoverage(pool, useBackupReports()).filter(({ instance }) => instance.left_of === undefined));
+  const exposed = recoveries?.filter(({ backup_obstacle: obstacle }) => obstacle !== undefined).length;
   const { failed, blocked, overdue, succeeded, scheduled, runnable, unprotected, unknown, loading } = summary;
 
   const classify = () => {
     if (failed > 0) return ['no', i18n.t('overview.backups.failed', { count: failed })] as const;
     if (blocked > 0) return ['no', i18n.t('backups.summary.blocked', { number: blocked })] as const;
     if (overdue > 0) return ['warn', i18n.t('overview.backups.overdue', { count: overdue })] as const;
-    if (succeeded > 0) return ['ok', i18n.t('overview.backups.succeeded', { count: succeeded })] as const;
+    if (exposed) return ['warn', i18n.t('overview.backups.exposed', { number: exposed })] as const;
+    if (succeeded > 0) return [exposed === 0 ? 'ok' : 'plain', i18n.t('overview.backups.succeeded', { count: succeeded })] as const;
     if (unknown + loading > 0) return ['plain', i18n.t('overview.backups.unknown')] as const;
     return ['plain', i18n.t(scheduled > 0 ? 'backups.state.pending' : 'overview.backups.none')] as const;
   };

@@ -28,7 +28,7 @@ import {
   type NameLookup,
 } from '../../domain/plans';
 import { currentInstanceLabel, findInstance } from '../../domain/pool';
-import { changeOfMigrations } from '../../domain/protection';
+import { changeOfDrain, changeOfMigrations } from '../../domain/protection';
 import { endpointsOnHost } from '../../domain/endpoints';
 import { completeReplica } from '../../domain/replicas';
 import { syncStateOf } from '../../domain/synchronousReplication';
@@ -125,7 +125,9 @@ function PlanDetails({ request, generated: { id, report, added: hypotheticalHost
   const pool = session.pool((state) => state.pool);
   const execution = listPlanExecutions(pool).find(({ plan }) => plan.id === id);
   const isExecutable = report.kind !== 'what_if' && request.ask !== 'failure' && !execution;
-  const protection = useProtectionPreview(isExecutable ? changeOfMigrations(pool, plannedMigrations(report)) : undefined);
+  const change =
+    request.ask === 'drain' ? changeOfDrain(pool, request.machine, plannedMigrations(report)) : changeOfMigrations(pool, plannedMigrations(report));
+  const protection = useProtectionPreview(isExecutable ? change : undefined);
   if (execution) return <PlanExecutionSection execution={findRevertingPlan(pool, execution.plan) ?? execution} />;
   const impacts = request.ask === 'failure' ? assessFailureImpact(pool, request.machine) : [];
   // Free capacity on other hosts is irrelevant if no instance can fail over without its disk.

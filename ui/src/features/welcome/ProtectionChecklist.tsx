@@ -13,7 +13,7 @@ import { useQuery } from '../../session/useQuery';
 
 const REFRESH_INTERVAL_MS = 30_000;
 
-/** What a new pool still lacks to survive a failure. The backend ends the list for everyone once it is done or dismissed. */
+/** What the pool lacks to survive a failure. The backend hides the list for everyone while it is done or dismissed. */
 export function ProtectionChecklist() {
   const session = useSession();
   const i18n = useI18n();
@@ -61,7 +61,7 @@ export function ProtectionChecklist() {
 /** `label` and `run` of a button. */
 type StepAction = readonly [MessageKey, () => void];
 
-function Step({ item: { step, state, instances }, onKeySaved }: { item: ChecklistItem; onKeySaved: () => void }) {
+function Step({ item: { step, state, obstacles = [] }, onKeySaved }: { item: ChecklistItem; onKeySaved: () => void }) {
   const session = useSession();
   const i18n = useI18n();
   const canJoin = session.pool(({ pool }) => canJoinHosts(pool.hosts.values()));
@@ -74,7 +74,9 @@ function Step({ item: { step, state, instances }, onKeySaved }: { item: Checklis
     second_host: [addHost],
     third_host: [addHost],
     backups: [
-      instances > 0 ? ['checklist.open_backups', () => navigate({ page: 'backups' })] : ['checklist.create_job', () => openDialog({ kind: 'backup_job' })],
+      obstacles.length > 0
+        ? ['checklist.open_backups', () => navigate({ page: 'backups' })]
+        : ['checklist.create_job', () => openDialog({ kind: 'backup_job' })],
     ],
     recovery_key: [
       ['checklist.key_saved', onKeySaved],
@@ -83,6 +85,12 @@ function Step({ item: { step, state, instances }, onKeySaved }: { item: Checklis
     notifications: [['checklist.open_notifications', () => navigate({ page: 'settings' })]],
     self_test: [['checklist.run_self_test', () => openDialog({ kind: 'self_test' })]],
   };
+
+  const causes = obstacles.map((obstacle) =>
+    obstacle.kind === 'backups'
+      ? i18n.t(`checklist.unsaved.${obstacle.cause}`, { count: obstacle.instances })
+      : i18n.t('checklist.undeliverable', { count: obstacle.hosts }),
+  );
 
   if (state === 'done') return <Item icon="check" tone="ok" title={i18n.t(`checklist.${step}.done`)} />;
   if (state === 'waiting') return <Item icon="dash" title={i18n.t(`checklist.${step}`)} />;
@@ -96,7 +104,7 @@ function Step({ item: { step, state, instances }, onKeySaved }: { item: Checklis
         </Button>
       ))}
     >
-      {instances > 0 ? i18n.t('checklist.unsaved', { count: instances }) : i18n.t(`checklist.${step}.line`)}
+      {causes.length > 0 ? i18n.join(...causes) : i18n.t(`checklist.${step}.line`)}
     </Item>
   );
 }

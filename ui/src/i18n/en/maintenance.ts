@@ -23,6 +23,7 @@ export const maintenance = {
   'maintenance.blocked': 'Exclude the instances that cannot migrate, or free capacity for them.',
   'maintenance.entered': '{{host}} is in maintenance mode and accepts no new instances.',
   'maintenance.exited': '{{host}} accepts new instances again.',
+  'maintenance.recovery_cause': '{{name}} could not restart: {{reasons}}.',
   'maintenance.active': 'This host is in maintenance mode and accepts no new instances from any client.',
   'maintenance.remaining_one': '{{names}} is still on this host.',
   'maintenance.remaining_other': '{{count}} instances are still on this host: {{names}}',

@@ -15,7 +15,7 @@ export const plans = {
   'plan.title.balance': 'Rebalance load',
   'plan.title.consolidate': 'Consolidate to save power',
   'plan.title.what_if': 'Capacity simulation',
-  'plan.drain.empty': 'There are no instances on {{host}}, so it can be shut down.',
+  'plan.drain.empty': 'There are no instances on {{host}} to migrate.',
   'plan.drain.migrations_one': '{{host}} can be drained with 1 migration.',
   'plan.drain.migrations_other': '{{host}} can be drained with {{count}} migrations.',
   'plan.drain.stranded_one': '{{host}} cannot be drained: the other hosts have no capacity for 1 instance.',

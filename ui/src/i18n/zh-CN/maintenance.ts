@@ -26,6 +26,7 @@ export const maintenance: InWords<typeof english> = {
   'maintenance.blocked': '请排除无法迁移的实例，或为其腾出容量。',
   'maintenance.entered': '{{host}} 已进入维护模式，不再接收新实例。',
   'maintenance.exited': '{{host}} 已恢复接收新实例。',
+  'maintenance.recovery_cause': '{{name}} 将无法重启：{{reasons}}。',
   'maintenance.active': '此主机处于维护模式，不接收来自任何客户端的新实例。',
   'maintenance.remaining_one': '仍有 {{count}} 个实例在此主机上：{{names}}',
   'maintenance.remaining_other': '仍有 {{count}} 个实例在此主机上：{{names}}',

@@ -18,7 +18,7 @@ export const plans: InWords<typeof english> = {
   'plan.title.balance': '均衡主机负载',
   'plan.title.consolidate': '整合实例以节能',
   'plan.title.what_if': '容量模拟',
-  'plan.drain.empty': '{{host}} 上没有实例，可以关机。',
+  'plan.drain.empty': '{{host}} 上没有需要迁移的实例。',
   'plan.drain.migrations_one': '通过 {{count}} 次迁移即可排空 {{host}}。',
   'plan.drain.migrations_other': '通过 {{count}} 次迁移即可排空 {{host}}。',
   'plan.drain.stranded_one': '无法排空 {{host}}：其他主机容量不足，有 {{count}} 个实例无法迁出。',

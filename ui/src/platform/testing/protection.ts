@@ -33,7 +33,14 @@ export function previewProtection(pool: PoolSnapshot, backupTarget: string | und
     const named = lost.includes('host') ? (['host'] as const) : lost;
     return named.map((safeguard) => ({ id, name, safeguard, restore_points: 0, last_backup_at: TAKEN_AT }));
   });
-  return { instances, losses };
+
+  // No scripted host takes over a replica.
+  const remaining = listProtection(pool, backupTarget, { ...change, ...(change.offline_host !== undefined && { removed_host: change.offline_host }) });
+  const duringOutage = remaining.flatMap(({ id, name, safeguards }, index): ProtectionLoss[] => {
+    const lacksReplica = safeguards.includes('host') && !safeguards.includes('replica') && instances[index]?.safeguards.includes('replica');
+    return lacksReplica ? [{ id, name, safeguard: 'replica', restore_points: 0, last_backup_at: TAKEN_AT }] : [];
+  });
+  return { instances, losses, during_outage: duringOutage };
 }
 
 function listProtection({ machines, instances }: PoolSnapshot, backupTarget: string | undefined, change: PoolChange): InstanceProtection[] {
