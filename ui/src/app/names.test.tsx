@@ -108,3 +108,12 @@ it('opens the form of a built-in app that is dropped from the tray, with its siz
   expect(session.view.getState().dialog).toMatchObject({ size: { data_mib: 5120 }, host: expect.any(String) as unknown });
   expect(platform.commands.map(({ name }) => name)).not.toContain('instance_create');
 });
+
+it('gives an address for the DNS record without a virtual IP', async () => {
+  const { platform } = await open('two', true);
+  platform.domain.needsVirtualIp = true;
+  session.view.getState().navigate({ page: 'network' });
+
+  expect(await screen.findByText(/^Point \*\.millpond\.internal at 192\.168\.1\.50/)).toBeVisible();
+  expect(screen.getByText(/^The names depend on that host/)).toBeVisible();
+});

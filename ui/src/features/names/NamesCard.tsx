@@ -82,6 +82,7 @@ function DomainFacts({ status, settings }: { status: DomainStatus; settings: Dom
     <Facts>
       <Fact name={i18n.t('names.record')}>
         <AddressRecord status={status} name={`*.${settings.name}`} />
+        {status.needs_virtual_ip && <Notice tone="warn">{i18n.t('names.record.one_host')}</Notice>}
       </Fact>
       <Fact name={i18n.t('web_console.certificate')}>{certificate ? <CertificateState certificate={certificate} /> : i18n.t('certificate.pending')}</Fact>
       {authority !== null && (
@@ -99,7 +100,7 @@ function DomainFacts({ status, settings }: { status: DomainStatus; settings: Dom
 
 function AddressRecord({ status: { address, address_problem: problem, has_set_address: isSet }, name }: { status: DomainStatus; name: string }) {
   const i18n = useI18n();
-  if (address === null) return <Status tone="warn">{i18n.t('names.record.no_address', { name })}</Status>;
+  if (address === null) return i18n.t('names.record.no_address', { name });
   if (problem !== null) return <Status tone="no">{i18n.t('names.record.failed', { name, address, why: problem })}</Status>;
 
   return isSet ? <Status tone="ok">{i18n.t('names.record.set', { name, address })}</Status> : i18n.t('names.record.manual', { name, address });
@@ -153,7 +154,7 @@ function TargetCell({ target }: { target: NameTarget }) {
 
   if (target.kind === 'service') {
     const name = listServices(pool).find(({ service }) => service.id === target.id)?.service.name;
-    if (name === undefined) return missing;
+    if (name === undefined) return <small>{i18n.t('names.target.deleted_service')}</small>;
     return (
       <Link kind="name" to={{ page: 'services', id: target.id }}>
         {name}

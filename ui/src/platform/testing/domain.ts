@@ -6,12 +6,14 @@ import { POOL_DOMAIN_ID, urlOf } from '../../domain/names';
 export class ScriptedDomain {
   settings: DomainSettings | null = null;
   readonly names = new Map<string, PublishedName>();
+  needsVirtualIp = false;
 
   status(): DomainStatus {
     const { settings } = this;
     const absent = {
       settings: null,
       address: '192.168.1.50',
+      needs_virtual_ip: this.needsVirtualIp,
       has_set_address: false,
       address_problem: null,
       certificate: null,

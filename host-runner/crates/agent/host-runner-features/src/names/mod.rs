@@ -63,13 +63,17 @@ impl NameManager {
     }
 
     pub fn status(&self) -> DomainStatus {
-        let address = address::wanted(&self.mesh);
+        let domain = self.domain();
+        let address = address::current(&self.mesh, domain.as_ref().map(|domain| &domain.settings));
+        let needs_virtual_ip = address::needs_virtual_ip(&self.mesh);
+
         let Some(PoolDomain {
             mut settings, names, ..
-        }) = self.domain()
+        }) = domain
         else {
             return DomainStatus {
                 address,
+                needs_virtual_ip,
                 ..DomainStatus::default()
             };
         };
@@ -100,6 +104,7 @@ impl NameManager {
         DomainStatus {
             settings: Some(settings),
             address,
+            needs_virtual_ip,
             has_set_address: outcome == Some(Ok(())),
             address_problem: outcome.and_then(Result::err),
             certificate,
@@ -345,6 +350,20 @@ impl NameManager {
             changes.extend(console::detach(&self.mesh.records));
         }
         self.mesh.publish(changes).await
+    }
+
+    /// Withdraws the names of the services that were deleted. Unlike an instance, a service has no recycle bin to
+    /// return from.
+    pub async fn unpublish_deleted_services(&self) -> Result<(), ApiError> {
+        let services = &self.certificates.services;
+        let is_deleted = |id| services.get(id).is_some_and(|service| service.ended);
+
+        for (label, name) in self.domain().into_iter().flat_map(|domain| domain.names) {
+            if matches!(name.target, NameTarget::Service { id } if is_deleted(id)) {
+                self.unpublish(&label).await?;
+            }
+        }
+        Ok(())
     }
 
     /// Keeps the DNS record and the names' targets and filters current, until `cancel` is triggered.

@@ -179,10 +179,13 @@ impl NameTarget {
 pub struct DomainStatus {
     /// Absent if the pool has no domain.
     pub settings: Option<DomainSettings>,
-    /// The address at which `*.DOMAIN` must point: the virtual IP, or that of the only host. Absent if the pool has
-    /// several hosts and no virtual IP.
+    /// The address at which `*.DOMAIN` must point: the virtual IP, or else that of a host.
     #[schema(value_type = Option<String>)]
     pub address: Option<Ipv4Addr>,
+    /// Whether that is the address of one of several hosts, so that the names fail with it.
+    #[serde(default)]
+    #[schema(required = false)]
+    pub needs_virtual_ip: bool,
     /// Whether the pool has set that DNS record itself.
     pub has_set_address: bool,
     /// Why it could not.
