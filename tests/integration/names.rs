@@ -163,6 +163,15 @@ mod long {
         cli("firewall remove page 1", "");
         lan.wait_for_output(&status, "200");
 
+        // A rule for the client is enough, through every host.
+        cli("firewall policy page --inbound drop", "");
+        lan.wait_for_output(&status, "403");
+        cli(&format!("firewall add page in accept --cidr {DESKTOP}"), "");
+        for address in ["198.19.7.1", "198.19.7.2"] {
+            wait_for_page(&lan, address, &page, "<h1>page</h1>");
+        }
+        cli("firewall policy page --inbound accept", "");
+
         cli("instance migrate page --to cygnus --wait", "");
         wait_for_page(&lan, "198.19.7.1", &page, "<h1>page</h1>");
         cli("instance reinstall page --yes", "");
@@ -182,6 +191,8 @@ mod long {
 
         cli("pool set --virtual-ip none", "");
         lan.wait_for_output(&format!("{} | grep -c '^198.19.7.[12]$'", dig(&page, "A")), "1");
+        cli("domain show", "points at 198.19.7.");
+        cli("domain show", "the names depend on that host");
     }
 
     #[test]
@@ -259,6 +270,9 @@ mod long {
             "! millpondctl web-console enable --domain shop.millpond.internal",
             "never have had the same name",
         );
+
+        cli("service delete shop", "");
+        lan.expect("! millpondctl name list | grep old", "");
 
         // Devices still trust a domain that comes back.
         cli("domain set other.internal --wait", "");

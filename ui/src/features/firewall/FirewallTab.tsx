@@ -7,6 +7,7 @@ import { listNics } from '../../domain/hardware';
 import { useI18n } from '../../i18n/useI18n';
 import { Card, Status } from '../../primitives/Page';
 import { Disclosure, Notice } from '../../primitives/Panel';
+import { useDomain } from '../../session/useDomain';
 import { useQuery } from '../../session/useQuery';
 import { useReloadAfterDialog } from '../../session/useReloadAfterDialog';
 import styles from './Firewall.module.css';
@@ -28,6 +29,7 @@ export function FirewallTab({ host, instance }: { host: PoolHost; instance: Inst
   const status = own.data;
   const firewall = status?.firewall ?? spec.firewall ?? NO_FIREWALL;
   const groupFirewall = (status ? status.group : groups.data?.find((candidate) => candidate.group === group))?.firewall ?? NO_FIREWALL;
+  const isPublished = useDomain()?.data?.names.some(({ target }) => target.kind === 'instance' && target.id === id);
   const obstacle = enforcementObstacle(host);
   const obstacleText = obstacle && i18n.format(obstacle);
   const hostReason = isConnected ? undefined : i18n.t('blocked.link');
@@ -39,6 +41,7 @@ export function FirewallTab({ host, instance }: { host: PoolHost; instance: Inst
           {isConnected && <Enforcement status={status} error={own.error} />}
           {obstacleText !== undefined && <Notice tone="warn">{obstacleText}</Notice>}
           <p>{i18n.t('firewall.line')}</p>
+          {isPublished && <p>{i18n.t('firewall.published')}</p>}
           {listNics(spec).some(({ settings }) => settings.isolated_network !== undefined) && <Notice tone="warn">{i18n.t('firewall.isolated')}</Notice>}
         </div>
       </Card>

@@ -70,6 +70,7 @@ export const firewall = {
   'firewall.by_owner': 'Owner',
   'firewall.by_owner.line': 'The instance’s owner has set this rule and can change it. Administrators’ rules come first.',
   'firewall.hits': 'Hits',
+  'firewall.published': 'The load balancer applies these rules to the clients of the published name. Hits do not include them.',
   'firewall.applies.instance': 'Applies to new connections of {{name}}, without a restart.',
   'firewall.applies.group': 'Applies to new connections of all instances in group {{name}}, without a restart.',
   'firewall.add': 'Add rule…',

@@ -72,6 +72,7 @@ export const firewall: InWords<typeof english> = {
   'firewall.by_owner': '所有者',
   'firewall.by_owner.line': '此规则由实例的所有者设置，所有者可以更改。管理员的规则优先。',
   'firewall.hits': '命中次数',
+  'firewall.published': '负载均衡器会对已发布名称的客户端应用这些规则，但不计入命中次数。',
   'firewall.applies.instance': '作用于 {{name}} 的新连接，无需重启。',
   'firewall.applies.group': '作用于分组 {{name}} 中所有实例的新连接，无需重启。',
   'firewall.add': '添加规则…',

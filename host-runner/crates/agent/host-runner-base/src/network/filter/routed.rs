@@ -48,6 +48,7 @@ pub fn render(plan: &NetworkPlan) -> Table {
         for (nic, policy) in filtered_nics(plan) {
             let chain = format!("{name}_{}", nic.instance.simple());
             let mut rules = health_check_exemption(nic, direction);
+            rules += &published_name_exemption(plan, nic, direction);
             let scope = (FirewallInterface::Pool, direction);
             rules += &table.render_policy(policy, scope, &groups, |action| verdict(action, direction));
             table.add_chain(&chain, &rules);
@@ -153,6 +154,32 @@ fn health_check_exemption(nic: &Nic, direction: FirewallDirection) -> String {
         "    ip saddr {{ {own_host}, {other_hosts}/24 }} tcp dport {{ {} }} accept\n",
         ports.join(", ")
     )
+}
+
+/// Lets the load balancers reach the ports that have a name. They have applied the rules to the real client already.
+///
+/// A port forward can give a client a host's address too, and nobody has judged that one. This host recognizes its own
+/// translations, but not those of the virtual IP's holder, so the rules stay in effect for other hosts on such a port.
+fn published_name_exemption(plan: &NetworkPlan, nic: &Nic, direction: FirewallDirection) -> String {
+    if direction != FirewallDirection::In {
+        return String::new();
+    }
+    let published = plan.topology.published_ports.iter();
+
+    let mut rules = String::new();
+    for (_, port) in published.filter(|(instance, _)| *instance == nic.instance) {
+        let mut hosts = vec![gateway(nic.address).to_string()];
+        if nic.virtual_ip_ports.iter().all(|forward| forward.guest != *port) {
+            hosts.push(format!("{}/24", mesh_subnet(nic.address)));
+        }
+
+        let _ = writeln!(
+            rules,
+            "    ct status & dnat != dnat ip saddr {{ {} }} tcp dport {port} accept",
+            hosts.join(", ")
+        );
+    }
+    rules
 }
 
 /// The exceptions to the isolation between groups, for the built-in firewall's table.

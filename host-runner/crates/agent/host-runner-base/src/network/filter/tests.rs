@@ -7,7 +7,7 @@ use std::net::{SocketAddr, TcpListener, TcpStream, UdpSocket};
 use std::os::fd::AsFd as _;
 use std::time::Duration;
 
-use api::{FirewallHits, PortForward};
+use api::{FirewallHits, PortForward, VirtualIpPort};
 use rustix::thread::{LinkNameSpaceType, move_into_link_name_space};
 use serde_json::{Value, json};
 use support::{TestHost, run, wait_until};
@@ -273,6 +273,39 @@ fn dns_and_health_checks_pass_rules_that_drop_everything() {
     let probe = udp_socket(&pool.host, "0.0.0.0:0");
     nix::sys::socket::setsockopt(&probe, nix::sys::socket::sockopt::Mark, &PROBE_MARK).unwrap();
     assert_round_trip(&probe, "10.77.1.1:7", &udp_socket(guest, "0.0.0.0:7"));
+}
+
+#[test]
+fn published_port_admits_the_load_balancers_but_no_forwarded_client() {
+    let mut pool = Pool::new(["web", "web"]);
+    let instance = pool.plan.nics[0].instance;
+    pool.plan.topology.published_ports.insert((instance, 80));
+    pool.set_rules(&json!({}), &json!({"inbound_policy": "drop"}));
+    let _listeners = [80, 81].map(|port| listen(&pool.guests[0], port));
+
+    assert_connects(&pool.host, "10.77.1.1:80");
+    assert_dropped(&pool.host, "10.77.1.1:81");
+    assert_dropped(&pool.guests[1], "10.77.1.1:80");
+
+    // An open port forward, used with the same source address as the load balancer's.
+    pool.plan.nics[0].forwards[0].open = true;
+    pool.load();
+    assert_dropped(&pool.host, "10.77.0.1:20001");
+
+    // The rules see another host's address on its load balancer's connections, and on those of the virtual IP.
+    shell(
+        &pool.host,
+        "ip address add 10.77.255.2/32 dev lo; ip route replace 10.77.1.1 dev pond77-1-1 src 10.77.255.2",
+    );
+    assert_connects(&pool.host, "10.77.1.1:80");
+
+    pool.plan.nics[0].virtual_ip_ports.push(VirtualIpPort {
+        pool: 8080,
+        guest: 80,
+        public: false,
+    });
+    pool.load();
+    assert_dropped(&pool.host, "10.77.1.1:80");
 }
 
 #[test]
