@@ -18,6 +18,7 @@ mod backups;
 mod boot_loader;
 mod build_tiny;
 mod ceph_storage;
+mod certificates;
 mod cgroups;
 mod cli;
 mod cli_creation;

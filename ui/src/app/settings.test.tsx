@@ -199,5 +199,6 @@ it('warns of a certificate for another name before it is saved', async () => {
   await user.paste('BEGIN CERTIFICATE, PRIVATE KEY');
 
   expect(await screen.findByText('This certificate is not valid for pool.example.com.')).toBeVisible();
-  expect(screen.getByRole('button', { name: 'Save anyway' })).toBeVisible();
+  await user.click(screen.getByRole('button', { name: 'Save anyway' }));
+  await waitFor(() => expect(platform.commands.find(({ name }) => name === 'set_certificate')).toHaveProperty('args.request.force', true));
 });

@@ -45,7 +45,8 @@ export function CertificateDialog({ id, domain }: { id: string; domain: string |
   const missingBlock = isEmpty ? undefined : ['BEGIN CERTIFICATE', 'PRIVATE KEY'].find((part) => !normalized.includes(part));
   const pemError = missingBlock === undefined ? undefined : i18n.t('services.certificate.lacks', { part: missingBlock });
   const disabledReason = source === 'acme' ? undefined : isEmpty && !isInstalled ? i18n.t('services.certificate.none') : pemError;
-  const savePem = () => (isEmpty ? platform.call('remove_certificate', { host, id }) : platform.call('set_certificate', { host, id, request: { pem } }));
+  const upload = { pem, ...(warnings.length > 0 && { force: true }) };
+  const savePem = () => (isEmpty ? platform.call('remove_certificate', { host, id }) : platform.call('set_certificate', { host, id, request: upload }));
   const readOrder = async () => (await platform.call('list_certificates', { host })).find((found) => found.id === id)?.acme;
   const saveOrder = () =>
     platform.call('set_certificate', { host, id, request: { acme: { ...order, domains: order.domains.join(' ').match(/[^\s,;，、]+/g) ?? [] } } });

@@ -88,6 +88,8 @@ export const webConsole = {
   'error.malformed_request.web_console.oidc.roles.remedy': 'Enter at least one group.',
   'error.malformed_request.pool_certificate': 'The certificate or its order is invalid.',
   'error.malformed_request.pool_certificate.remedy': 'Correct it and try again.',
+  'error.malformed_request.rejected_certificate': 'Browsers would reject this certificate, because of its dates or its names.',
+  'error.malformed_request.rejected_certificate.remedy': 'Paste another one, or choose “Save anyway”.',
   'web_console.confirm.title': 'Sign in again',
   'web_console.confirm.line':
     'Changing the pool’s hosts and exporting an instance are possible for 15 minutes after you sign in. You return to this page afterwards.',

@@ -90,6 +90,8 @@ export const webConsole: InWords<typeof english> = {
   'error.malformed_request.web_console.oidc.roles.remedy': '请至少填写一个组。',
   'error.malformed_request.pool_certificate': '证书或申请无效。',
   'error.malformed_request.pool_certificate.remedy': '请更正后重试。',
+  'error.malformed_request.rejected_certificate': '此证书的有效期或名称有误，浏览器会拒绝它。',
+  'error.malformed_request.rejected_certificate.remedy': '请粘贴其他证书，或选择“仍然保存”。',
   'web_console.confirm.title': '重新登录',
   'web_console.confirm.line': '登录后 15 分钟内才能更改资源池的主机或导出实例。重新登录后将返回本页面。',
   'web_console.leave_network': 'Web 控制台无法访问集群网络之外的主机。如需恢复，请选择“添加主机”并输入其地址。',

@@ -104,6 +104,9 @@ impl CertificateManager {
             }
             (None, Some(text)) => {
                 let issued = upload::check(id, &text)?;
+                if request.force != Some(true) {
+                    upload::refuse_any(&self.warnings(id, &issued))?;
+                }
                 changes.extend([edit("order", Value::Null), edit("issued", json!(issued))]);
             }
             _ => return Err(invalid("acme", "specify either `acme` or `pem`")),
@@ -138,8 +141,10 @@ impl CertificateManager {
         let Some(text) = &request.pem else {
             return Ok(Vec::new());
         };
-        let issued = upload::check(id, text)?;
+        Ok(self.warnings(id, &upload::check(id, text)?))
+    }
 
+    fn warnings(&self, id: Uuid, issued: &IssuedCertificate) -> Vec<CertificateWarning> {
         // The names under which clients reach a service are unknown.
         let records = &self.mesh.records;
         let console: Option<api::WebConsoleSettings> = records.get(WEB_CONSOLE_SETTINGS);
@@ -148,7 +153,7 @@ impl CertificateManager {
             POOL_DOMAIN_ID => PoolDomain::read(records).map(|domain| domain.settings.host_name("any-name")),
             _ => None,
         };
-        Ok(upload::warnings(&issued, domain, trusted_now()))
+        upload::warnings(issued, domain, trusted_now())
     }
 
     /// The load balancer can answer challenges beside a service only if that speaks plain HTTP.

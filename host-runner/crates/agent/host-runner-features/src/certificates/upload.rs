@@ -44,6 +44,20 @@ pub(super) fn warnings(
     warnings
 }
 
+/// A certificate that browsers reject would cut off the users of the one that it replaces.
+pub(super) fn refuse_any(warnings: &[CertificateWarning]) -> Result<(), ApiError> {
+    if warnings.is_empty() {
+        return Ok(());
+    }
+
+    let reasons: Vec<_> = warnings.iter().map(ToString::to_string).collect();
+    let reason = format!(
+        "browsers would reject it, because {}; upload another, or set `force`",
+        reasons.join(" and ")
+    );
+    Err(invalid("pem", &reason).with("why", "rejected_certificate"))
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

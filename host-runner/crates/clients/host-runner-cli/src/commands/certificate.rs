@@ -1,12 +1,9 @@
 //! `certificate`: lists, orders, uploads and removes the certificates of the web console and of services.
 
-use std::io::{self, IsTerminal as _};
 use std::path::Path;
 use std::process::ExitCode;
 
-use api::{
-    AcmeOrder, CertificateStatus, CertificateWarning, ErrorCode, SetCertificate, WEB_CONSOLE_CERTIFICATE,
-};
+use api::{AcmeOrder, CertificateStatus, ErrorCode, SetCertificate, WEB_CONSOLE_CERTIFICATE};
 use uuid::Uuid;
 
 use super::client::{AgentClient, RequestError};
@@ -15,7 +12,7 @@ use super::output::{confirm, print_json};
 use super::table::{Align, Table};
 use super::wait::Waiter;
 use super::{CommandError, edit, print, print_notice, refusal, text_file};
-use crate::args::{CertificateCommand, CertificateOwnerArgs, CertificateSetArgs, CommonArgs, ConfirmArgs};
+use crate::args::{CertificateCommand, CertificateOwnerArgs, CertificateSetArgs, CommonArgs};
 
 const PEM_BYTES_MAX: u64 = 32 << 10;
 
@@ -54,11 +51,15 @@ async fn set(common: &CommonArgs, args: CertificateSetArgs) -> Result<(), Comman
         directory,
         directory_ca: edit::file_contents(args.directory_ca.as_ref(), stored_ca, PEM_BYTES_MAX)?,
     };
-    let request = SetCertificate {
+    let mut request = SetCertificate {
         acme: args.file.is_none().then_some(order),
         pem: args.file.as_deref().map(read_pem).transpose()?,
+        force: None,
     };
-    confirm_warnings(&agent, id, &request, args.confirm).await?;
+    if print_warnings(&agent, id, &request).await {
+        confirm(args.confirm, "install it anyway")?;
+        request.force = Some(true);
+    }
 
     let stored = agent.client.set_certificate(&agent.context, id, &request).await;
     stored.map_err(|err| agent.wrap_error(err))?;
@@ -91,13 +92,8 @@ fn read_pem(path: &Path) -> Result<String, CommandError> {
     })
 }
 
-/// Prints why browsers would not accept a certificate, and asks on a terminal. Scripts continue.
-async fn confirm_warnings(
-    agent: &AgentClient,
-    id: Uuid,
-    request: &SetCertificate,
-    args: ConfirmArgs,
-) -> Result<(), RequestError> {
+/// Prints why browsers would reject a certificate, and returns whether they would.
+async fn print_warnings(agent: &AgentClient, id: Uuid, request: &SetCertificate) -> bool {
     // The upload itself reports any error.
     let warnings = agent
         .client
@@ -106,21 +102,11 @@ async fn confirm_warnings(
     let warnings = warnings.unwrap_or_default();
 
     for warning in &warnings {
-        let reason = match warning {
-            CertificateWarning::Expired { at } => format!("expired on {}", at.0.strftime("%F")),
-            CertificateWarning::NotYetValid { until } => {
-                format!("is not valid before {}", until.0.strftime("%F %R UTC"))
-            }
-            CertificateWarning::WrongName { domain } => format!("is not valid for {domain}"),
-            CertificateWarning::Unknown => "may not be accepted by browsers".to_owned(),
-        };
-        print_notice(&format!("warning: the certificate {reason}"));
+        print_notice(&format!(
+            "warning: browsers would reject the certificate, because {warning}"
+        ));
     }
-
-    if warnings.is_empty() || !(io::stdin().is_terminal() && io::stderr().is_terminal()) {
-        return Ok(());
-    }
-    confirm(args, "install it anyway")
+    !warnings.is_empty()
 }
 
 /// Also returns the certificate's ID.

@@ -1,5 +1,7 @@
 //! TLS certificates that the pool keeps for its web console and its services.
 
+use std::fmt;
+
 use serde::{Deserialize, Serialize};
 use ts_rs::TS;
 use utoipa::ToSchema;
@@ -20,6 +22,10 @@ pub struct SetCertificate {
     /// A certificate, its chain and its key.
     #[ts(optional)]
     pub pem: Option<String>,
+    /// Stores `pem` even if browsers would not accept it, because of its dates or its names.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[ts(optional)]
+    pub force: Option<bool>,
 }
 
 /// What to request from an ACME certificate authority.
@@ -73,4 +79,17 @@ pub enum CertificateWarning {
     /// A warning added in a newer version.
     #[serde(other)]
     Unknown,
+}
+
+impl fmt::Display for CertificateWarning {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Expired { at } => write!(f, "it expired on {}", at.0.strftime("%F")),
+            Self::NotYetValid { until } => {
+                write!(f, "it is not valid before {}", until.0.strftime("%F %R UTC"))
+            }
+            Self::WrongName { domain } => write!(f, "it is not valid for {domain}"),
+            Self::Unknown => f.write_str("it has a fault that this version does not know"),
+        }
+    }
 }
