@@ -1,6 +1,6 @@
 //! Endpoints for incidents and for the history of instances.
 
-use api::{ApiError, ErrorCode, Incident, IncidentQuery, InstanceHistory};
+use api::{Incident, IncidentQuery, InstanceHistory};
 use axum::Json;
 use axum::extract::State;
 use axum::http::StatusCode;
@@ -8,6 +8,7 @@ use axum::http::StatusCode;
 use super::ApiState;
 use super::error::ErrorResponse;
 use super::extract::{PathId, QueryParams, RawBody};
+use super::peer_json::parse_from_peer;
 
 pub async fn list_incidents(
     State(api): State<ApiState>,
@@ -41,11 +42,8 @@ pub async fn instance_history(
 pub async fn receive_history(
     State(api): State<ApiState>,
     PathId(id): PathId,
-    RawBody(body): RawBody,
+    body: RawBody,
 ) -> Result<StatusCode, ErrorResponse> {
-    // Not parsed strictly: the tasks of a newer agent may have more members.
-    let transfer = serde_json::from_slice(&body)
-        .map_err(|error| ApiError::new(ErrorCode::MalformedRequest, format!("invalid history: {error}")))?;
-    api.history.receive(id, transfer).await?;
+    api.history.receive(id, parse_from_peer(&body)?).await?;
     Ok(StatusCode::NO_CONTENT)
 }

@@ -4,8 +4,7 @@ use std::time::Duration;
 
 use api::client::RequestContext;
 use api::{
-    ApiError, ClusterConfig, ErrorCode, LostInstance, NamedHost, Presence, RegisteredInstance, StoredReplica,
-    SurvivingReplica,
+    ClusterConfig, LostInstance, NamedHost, Presence, RegisteredInstance, StoredReplica, SurvivingReplica,
 };
 use axum::Json;
 use axum::extract::State;
@@ -16,6 +15,7 @@ use uuid::Uuid;
 use super::ApiState;
 use super::error::ErrorResponse;
 use super::extract::{PathId, PathText, RawBody};
+use super::peer_json::parse_from_peer;
 use crate::sys::blocking::spawn_blocking_thread;
 use crate::sys::clock::now;
 
@@ -117,10 +117,6 @@ pub async fn changed_entries(
 }
 
 pub async fn merge(State(api): State<ApiState>, body: RawBody) -> Result<StatusCode, ErrorResponse> {
-    // The parser of ordinary requests would refuse the members that a newer agent adds.
-    let entries = serde_json::from_slice(&body.0);
-    let entries = entries.map_err(|error| ApiError::new(ErrorCode::MalformedRequest, error.to_string()))?;
-
-    api.cluster_network.merge_register(entries)?;
+    api.cluster_network.merge_register(parse_from_peer(&body)?)?;
     Ok(StatusCode::NO_CONTENT)
 }

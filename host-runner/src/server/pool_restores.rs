@@ -9,12 +9,12 @@ use api::{
 use axum::Json;
 use axum::extract::State;
 use axum::http::StatusCode;
-use serde::de::DeserializeOwned;
 
 use super::ApiState;
 use super::error::ErrorResponse;
 use super::extract::{JsonBody, RawBody};
 use super::hosted_backups::{OptionalPeer, calling_host};
+use super::peer_json::parse_from_peer;
 use crate::backup::{BackupError, HostReadiness};
 use crate::sys::spawn::SpawnBoxed as _;
 
@@ -29,12 +29,6 @@ async fn complete<T: Send + 'static>(
     result
         .map_err(|error| ApiError::new(ErrorCode::Internal, error.to_string()))?
         .map_err(|error| error.to_api())
-}
-
-/// The parser of ordinary requests would refuse the members that a newer agent adds.
-fn parse_from_peer<T: DeserializeOwned>(body: &RawBody) -> Result<T, ApiError> {
-    serde_json::from_slice(&body.0)
-        .map_err(|error| ApiError::new(ErrorCode::MalformedRequest, error.to_string()))
 }
 
 pub async fn choose_host(

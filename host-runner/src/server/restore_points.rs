@@ -8,6 +8,7 @@ use super::ApiState;
 use super::changes::Changes;
 use super::error::ErrorResponse;
 use super::extract::{JsonBody, PathText, RawBody};
+use super::peer_json::parse_from_peer;
 use crate::backup::{BackupError, CatalogChanges};
 use crate::cluster::mesh::PeerIdentity;
 
@@ -61,7 +62,6 @@ pub async fn catalog_changes(
         let message = "only hosts on the cluster network can use this endpoint";
         return Err(ApiError::new(ErrorCode::AuthenticationFailed, message).into());
     }
-    let known = serde_json::from_slice(&body.0);
-    let known = known.map_err(|error| ApiError::new(ErrorCode::MalformedRequest, error.to_string()))?;
+    let known = parse_from_peer(&body)?;
     Ok(Json(api.backups.catalog_changes(&known)))
 }

@@ -305,6 +305,29 @@ async fn oversized_body_is_rejected_without_being_read() {
 }
 
 #[tokio::test]
+async fn body_with_too_many_values_is_rejected_wherever_its_size_is_allowed() {
+    let agent = TestAgent::start(AgentOptions::default()).await;
+    let body = format!("[{}0]", "0,".repeat(api::strict::VALUES_MAX));
+    let batch = format!("/v1/batches/{}", Uuid::now_v7());
+
+    for (method, path) in [
+        (Method::PUT, "/v1/pool"),
+        (Method::POST, "/v1/pool/join"),
+        (Method::PUT, batch.as_str()),
+        (Method::PATCH, "/v1/user-set"),
+        (Method::PATCH, "/v1/backup-jobs"),
+        (Method::PATCH, "/v1/records"),
+    ] {
+        let response = agent.call(method, path, body.clone()).await;
+        let error: api::ApiError = response.expect(StatusCode::BAD_REQUEST);
+        assert!(
+            error.message.contains("more than 500000 values"),
+            "{path}: {error}"
+        );
+    }
+}
+
+#[tokio::test]
 async fn invalid_stop_and_restart_requests_are_rejected() {
     let agent = TestAgent::start(AgentOptions::with_tiny_image()).await;
     let id = agent.create_stopped("tiny-1").await;

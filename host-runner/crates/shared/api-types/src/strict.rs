@@ -2,8 +2,11 @@
 //! the instance database. Unknown fields are rejected by name, so that a caller never assumes that they took
 //! effect.
 
-use input::json::{LenientValue, Mismatch, Path};
+use input::json::{LenientValue, Mismatch, Path, has_more_values};
 use serde::de::DeserializeOwned;
+
+/// Maximum number of values in a request, whatever its size in bytes. This is what bounds the memory for parsing it.
+pub const VALUES_MAX: usize = 500_000;
 
 /// The input is not valid JSON of the expected shape.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -18,7 +21,7 @@ pub struct Malformed {
 /// Parses JSON and rejects unknown fields. Values are coerced as described in [`input::json`].
 ///
 /// # Errors
-/// Fails on invalid JSON, and on a missing, mistyped, duplicate or unknown field.
+/// Fails on invalid JSON, on more than [`VALUES_MAX`] values, and on a missing, mistyped, duplicate or unknown field.
 pub fn from_slice<T: DeserializeOwned>(text: &[u8]) -> Result<T, Malformed> {
     let document = parse(text)?;
     match document.read() {
@@ -28,9 +31,23 @@ pub fn from_slice<T: DeserializeOwned>(text: &[u8]) -> Result<T, Malformed> {
     }
 }
 
+/// Checks the size of a document in UTF-8, which must precede any parsing of a request.
+///
+/// # Errors
+/// Fails if it has more than [`VALUES_MAX`] values.
+pub fn check_size(text: &[u8]) -> Result<(), Malformed> {
+    if has_more_values(text, VALUES_MAX) {
+        let reason = format!("it has more than {VALUES_MAX} values; split it into several requests");
+        return Err(Malformed { field: None, reason });
+    }
+    Ok(())
+}
+
 fn parse(text: &[u8]) -> Result<LenientValue, Malformed> {
     let without_field = |reason: String| Malformed { field: None, reason };
     let text = input::text::decode(text.to_vec()).map_err(|error| without_field(error.to_string()))?;
+
+    check_size(text.as_bytes())?;
     LenientValue::parse(&text).map_err(|error| without_field(error.to_string()))
 }
 
@@ -103,6 +120,22 @@ mod tests {
         assert!(from_slice::<CreateInstance>(spec("").as_bytes()).is_ok());
         for (json, field) in cases {
             assert_eq!(parse_error(&json).field.as_deref(), field, "{json}");
+        }
+    }
+
+    #[test]
+    fn too_many_values_are_refused_in_any_encoding() {
+        let list = |values: usize| format!("[{}0]", "0,".repeat(values - 2));
+        assert!(from_slice::<Vec<u8>>(list(VALUES_MAX).as_bytes()).is_ok());
+
+        let text = list(VALUES_MAX + 1);
+        let utf16 = format!("\u{feff}{text}")
+            .encode_utf16()
+            .flat_map(u16::to_le_bytes)
+            .collect();
+        for bytes in [text.into_bytes(), utf16] {
+            let reason = from_slice::<Vec<u8>>(&bytes).unwrap_err().reason;
+            assert!(reason.contains("more than 500000 values"), "{reason}");
         }
     }
 

@@ -63,25 +63,35 @@ pub(super) fn read(path: &Path, bytes_max: u64) -> Result<String, TextFileError>
 
 /// Like [`read`], without decoding.
 pub(super) fn read_bytes(path: &Path, bytes_max: u64) -> Result<Vec<u8>, TextFileError> {
-    let mut bytes = Vec::new();
     let result = if is_stdin(path) {
-        read_bounded(io::stdin().lock(), bytes_max, &mut bytes)
+        read_bounded(io::stdin().lock(), bytes_max)
     } else {
-        File::open(path).and_then(|file| read_bounded(file, bytes_max, &mut bytes))
+        read_file(path, bytes_max)
     };
-    let path = || path.to_owned();
-    result.map_err(|err| TextFileError::Read { path: path(), err })?;
-    if bytes.len() as u64 > bytes_max {
-        return Err(TextFileError::TooLarge {
-            path: path(),
-            bytes_max,
-        });
+
+    let path = path.to_owned();
+    match result {
+        Ok(Some(bytes)) => Ok(bytes),
+        Ok(None) => Err(TextFileError::TooLarge { path, bytes_max }),
+        Err(err) => Err(TextFileError::Read { path, err }),
     }
-    Ok(bytes)
 }
 
-fn read_bounded(reader: impl Read, bytes_max: u64, buffer: &mut Vec<u8>) -> io::Result<usize> {
-    reader.take(bytes_max + 1).read_to_end(buffer)
+/// Like [`read_bounded`], but reads nothing of a file whose size already says that it is too large.
+fn read_file(path: &Path, bytes_max: u64) -> io::Result<Option<Vec<u8>>> {
+    let file = File::open(path)?;
+    let metadata = file.metadata()?;
+    if metadata.is_file() && metadata.len() > bytes_max {
+        return Ok(None);
+    }
+    read_bounded(file, bytes_max)
+}
+
+/// Returns `None` if there are more than `bytes_max` bytes.
+fn read_bounded(reader: impl Read, bytes_max: u64) -> io::Result<Option<Vec<u8>>> {
+    let mut bytes = Vec::new();
+    reader.take(bytes_max + 1).read_to_end(&mut bytes)?;
+    Ok((bytes.len() as u64 <= bytes_max).then_some(bytes))
 }
 
 #[cfg(test)]

@@ -49,5 +49,6 @@ pub const LIST_BYTES_MAX: usize = 64 << 20;
 pub const FILE_BYTES_MAX: usize = 256 << 20;
 /// For a request with the specs of a hundred instances, each with the largest user data.
 pub const BATCH_BYTES_MAX: usize = 16 << 20;
-/// For a request with a whole cluster configuration, which has up to a thousand tokens and members.
-pub const CLUSTER_CONFIG_BYTES_MAX: usize = 32 << 20;
+/// For a request with a whole cluster configuration, which has up to a thousand tokens and members. The
+/// largest tokens take 2.5 MiB together, and so do 254 hosts with the longest certificates.
+pub const CLUSTER_CONFIG_BYTES_MAX: usize = 8 << 20;

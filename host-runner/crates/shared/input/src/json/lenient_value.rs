@@ -73,6 +73,9 @@ impl<'de> Visitor<'de> for ValueVisitor {
         while let Some(value) = list.next_element()? {
             values.push(value);
         }
+
+        // A list of one value would otherwise have room for four.
+        values.shrink_to_fit();
         Ok(LenientValue::List(values))
     }
 
@@ -81,6 +84,8 @@ impl<'de> Visitor<'de> for ValueVisitor {
         while let Some(field) = object.next_entry()? {
             fields.push(field);
         }
+
+        fields.shrink_to_fit();
         Ok(LenientValue::Object(fields))
     }
 }

@@ -3,7 +3,7 @@
 use std::collections::HashMap;
 use std::path::{Path, PathBuf};
 
-use input::json::JsonError;
+use input::json::{JsonError, has_more_values};
 use planner::inventory::{ClockSkew, Host, Instance, Inventory, InventoryError, Lookalikes};
 use serde::de::DeserializeOwned;
 use uuid::Uuid;
@@ -13,8 +13,9 @@ use super::super::lookup::{LookupError, find_by_name_or_id};
 use super::super::print_notice;
 use super::super::text_file::{self, InputName, TextFileError};
 
-/// Maximum input file size; larger than any valid inventory.
-const FILE_BYTES_MAX: u64 = 4 << 30;
+/// Both limits fit a thousand instances, each with the longest usage series.
+const FILE_BYTES_MAX: u64 = 256 << 20;
+const FILE_VALUES_MAX: usize = 12_000_000;
 /// Where names are looked up, as phrased in error messages.
 const LOOKUP_SCOPE: &str = "in the inventory";
 
@@ -23,6 +24,11 @@ const LOOKUP_SCOPE: &str = "in the inventory";
 pub enum PlanInputError {
     #[error(transparent)]
     File(#[from] TextFileError),
+    #[error(
+        "{} has more than {FILE_VALUES_MAX} values; shorten its usage series",
+        InputName(path)
+    )]
+    TooManyValues { path: PathBuf },
     #[error("invalid inventory in {}", InputName(path))]
     Inventory {
         path: PathBuf,
@@ -43,13 +49,20 @@ pub enum PlanInputError {
     Name(#[from] LookupError),
 }
 
+fn read_text(path: &Path) -> Result<String, PlanInputError> {
+    let text = text_file::read(path, FILE_BYTES_MAX)?;
+    if has_more_values(text.as_bytes(), FILE_VALUES_MAX) {
+        let path = path.to_owned();
+        return Err(PlanInputError::TooManyValues { path });
+    }
+    Ok(text)
+}
+
 /// Reads the inventory, and warns about confusable names and clock skew.
 pub(super) fn read_inventory(path: &Path) -> Result<Inventory, PlanInputError> {
-    let mut inventory = Inventory::from_json(&text_file::read(path, FILE_BYTES_MAX)?).map_err(|err| {
-        PlanInputError::Inventory {
-            path: path.to_owned(),
-            err,
-        }
+    let mut inventory = Inventory::from_json(&read_text(path)?).map_err(|err| PlanInputError::Inventory {
+        path: path.to_owned(),
+        err,
     })?;
     for Lookalikes { what, one, other } in inventory.lookalikes() {
         print_notice(&format!(
@@ -97,7 +110,7 @@ pub(super) fn read_json<T: DeserializeOwned>(
     path: &Path,
     expected: &'static str,
 ) -> Result<T, PlanInputError> {
-    input::json::from_str(&text_file::read(path, FILE_BYTES_MAX)?).map_err(|err| PlanInputError::Malformed {
+    input::json::from_str(&read_text(path)?).map_err(|err| PlanInputError::Malformed {
         path: path.to_owned(),
         expected,
         err: err.into(),
