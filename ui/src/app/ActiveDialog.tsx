@@ -56,6 +56,7 @@ const ExposePortDialog = onDemand(async () => (await import('../features/ingress
 const ScalingDialog = onDemand(async () => (await import('../features/services/ScalingDialog')).ScalingDialog);
 const CreateServiceFromTemplateDialog = onDemand(async () => (await import('../features/services/CreateServiceDialog')).CreateServiceFromTemplateDialog);
 const NewServiceDialog = onDemand(async () => (await import('../features/services/CreateServiceDialog')).NewServiceDialog);
+const HealthCheckDialog = onDemand(async () => (await import('../features/services/HealthCheckDialog')).HealthCheckDialog);
 const CloudBurstingDialog = onDemand(async () => (await import('../features/services/CloudBurstingDialog')).CloudBurstingDialog);
 const ScheduledScalingDialog = onDemand(async () => (await import('../features/services/ScheduledScalingDialog')).ScheduledScalingDialog);
 const CertificateDialog = onDemand(async () => (await import('../features/certificates/CertificateDialog')).CertificateDialog);
@@ -146,6 +147,8 @@ function DialogOfKind() {
       return <ScheduledScalingDialog key={dialog.id} id={dialog.id} />;
     case 'create_service_from_template':
       return <CreateServiceFromTemplateDialog template={dialog.template} hostId={dialog.host} />;
+    case 'health_check':
+      return <HealthCheckDialog key={dialog.id} id={dialog.id} />;
     case 'cloud_bursting':
       return <CloudBurstingDialog key={dialog.id} id={dialog.id} />;
     case 'virtual_ip':

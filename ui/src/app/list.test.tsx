@@ -31,6 +31,10 @@ describe('the instance list', () => {
     await waitFor(() => expect(screen.getAllByRole('row')).toHaveLength(2));
     await user.click(within(await findRow('erp')).getByText('10.77.1.12'));
     expect(await screen.findByRole('heading', { name: 'erp' })).toBeVisible();
+
+    // The filter is still there on the way back.
+    act(() => session.view.getState().navigate({ page: 'instances' }));
+    expect(await screen.findByRole('searchbox')).toHaveValue('10.77.1.12');
   });
 
   it('sorts by load, relative to the vCPU count, and filters by state', async () => {

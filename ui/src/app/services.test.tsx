@@ -7,6 +7,7 @@ import { afterEach, beforeEach, expect, it, vi } from 'vitest';
 import './pages/NetworkPage';
 import './pages/ServicesPage';
 import { initI18n } from '../i18n';
+import { en } from '../i18n/en';
 import type { Session } from '../session';
 import { openScene } from '../testing/openScene';
 
@@ -144,6 +145,29 @@ it('creates a service from a template, with a health check path', async () => {
   await user.type(checkPath, '/health{Enter}');
   const spec = { name: template.name_prefix, check_path: '/health', member: { image: template.spec.image } };
   await waitFor(() => expect(platform.commands.find(({ name }) => name === 'service_set')).toMatchObject({ args: { spec } }));
+});
+
+it('keeps what was typed when the service’s source changes', async () => {
+  const { user } = await setup();
+  await user.click(screen.getByRole('button', { name: 'Create service…' }));
+  const source = await screen.findByLabelText('Based on');
+  const [name, port] = [screen.getByLabelText(en['services.name']), screen.getByLabelText(en['services.port'])];
+  fireEvent.change(name, { target: { value: 'blog' } });
+  fireEvent.change(port, { target: { value: '8123' } });
+
+  await user.selectOptions(source, within(source).getAllByRole('option').slice(-1));
+  expect(screen.getByLabelText(en['services.name'])).toHaveValue('blog');
+  expect(screen.getByLabelText(en['services.port'])).toHaveValue('8123');
+});
+
+it('changes a service’s health check', async () => {
+  const { user, platform, choose } = await setup();
+  await choose('Health check…');
+  const path = await screen.findByLabelText('Health check path');
+  expect(path).toHaveValue('/health');
+
+  await user.type(path, 'z{Enter}');
+  await waitFor(() => expect(platform.commands.find(({ name }) => name === 'service_check_path_set')).toMatchObject({ args: { path: '/healthz' } }));
 });
 
 it('shows a service’s request rate and enables autoscaling by request rate', async () => {

@@ -32,6 +32,7 @@ import type {
 } from '../api/generated/contract';
 import type { FirewallSubject } from '../domain/firewall';
 import type { AddablePart, HardwareTarget } from '../domain/hardware';
+import type { InstanceFilter } from '../domain/instanceTable';
 import type { Message } from '../domain/message';
 import type { Transport } from '../domain/ports';
 import { HOME, type Route } from '../domain/route';
@@ -85,6 +86,7 @@ export type OpenDialog =
   | { readonly kind: 'scheduled_scaling'; readonly id: string }
   /** Configure the cost of a service's members on rented hosts. */
   | { readonly kind: 'cloud_bursting'; readonly id: string }
+  | { readonly kind: 'health_check'; readonly id: string }
   /** Set a service's member count. */
   | { readonly kind: 'scale_service'; readonly id: string }
   /** Enable TLS for a service. */
@@ -235,6 +237,8 @@ export interface ViewState {
   readonly replacesHistoryEntry: boolean;
   readonly dialog: OpenDialog | undefined;
   readonly isTaskDrawerOpen: boolean;
+  /** The filter of each instance table, by host ID or `pool`. It outlives the page, so that Back returns to the same rows. */
+  readonly instanceFilters: Readonly<Record<string, InstanceFilter>>;
   /** Whether the user has asked for the practice pool, which takes this session's place in the window. */
   readonly isPracticeOpen: boolean;
   /** Set when the user opens a console explicitly, so that it takes the keyboard focus. */
@@ -247,6 +251,7 @@ export interface ViewState {
   readonly openConsole: (id: string) => void;
   readonly clearConsoleFocusRequest: () => void;
   readonly openDialog: (dialog: OpenDialog | undefined) => void;
+  readonly filterInstances: (scope: string, filter: InstanceFilter) => void;
   readonly showTaskDrawer: (open: boolean) => void;
   readonly showPractice: (open: boolean) => void;
   readonly announce: (text: string) => void;
@@ -260,6 +265,7 @@ export function createViewStore(): ViewStore {
     replacesHistoryEntry: false,
     dialog: undefined,
     isTaskDrawerOpen: false,
+    instanceFilters: {},
     isPracticeOpen: false,
     consoleFocusRequested: false,
     announcement: { text: '', sequence: 0 },
@@ -267,6 +273,7 @@ export function createViewStore(): ViewStore {
     openConsole: (id) => set({ route: { page: 'instance', id, tab: 'console' }, replacesHistoryEntry: false, consoleFocusRequested: true }),
     clearConsoleFocusRequest: () => set({ consoleFocusRequested: false }),
     openDialog: (dialog) => set({ dialog }),
+    filterInstances: (scope, filter) => set(({ instanceFilters }) => ({ instanceFilters: { ...instanceFilters, [scope]: filter } })),
     showTaskDrawer: (isTaskDrawerOpen) => set({ isTaskDrawerOpen }),
     showPractice: (isPracticeOpen) => set({ isPracticeOpen }),
     announce: (text) => set(({ announcement }) => ({ announcement: { text, sequence: announcement.sequence + 1 } })),

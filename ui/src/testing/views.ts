@@ -639,6 +639,10 @@ export const VIEWS: Readonly<Record<string, View>> = {
     scene: 'services',
     open: ({ session }) => showDialog(session, { kind: 'cloud_bursting', id: listServices(session.pool.getState().pool)[1]?.service.id ?? '' }),
   },
+  'health check': {
+    scene: 'services',
+    open: ({ session }) => showDialog(session, { kind: 'health_check', id: listServices(session.pool.getState().pool)[0]?.service.id ?? '' }),
+  },
   'scale a service': {
     scene: 'services',
     open: ({ session }) => showDialog(session, { kind: 'scale_service', id: listServices(session.pool.getState().pool)[0]?.service.id ?? '' }),
@@ -970,6 +974,7 @@ export function resetView({ session, platform }: Stage): void {
   for (const { id } of session.toasts.getState().toasts) session.toasts.getState().dismiss(id);
   openDialog(undefined);
   showTaskDrawer(false);
+  session.view.setState({ instanceFilters: {} });
   if (!session.pool.getState().live) platform.emit({ kind: 'read_again' });
   navigate({ page: 'pool' });
 }

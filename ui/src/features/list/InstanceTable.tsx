@@ -4,7 +4,7 @@ import type { InstanceAction } from '../../api/generated/contract';
 import { DataTable } from '../../components/DataTable';
 import { IfSupported } from '../../components/IfSupported';
 import { createHostNamer } from '../../domain/displayNames';
-import { buildRows, matchesState, searchableText, type InstanceRowData, type StateFilter } from '../../domain/instanceTable';
+import { buildRows, matchesState, NO_FILTER, searchableText, type InstanceFilter, type InstanceRowData, type StateFilter } from '../../domain/instanceTable';
 import { INSTANCE_ACTION_FEATURES } from '../../domain/platformFeatures';
 import { EMPTY_SELECTION, pruneSelection } from '../../domain/selection';
 import { filterRows, sortRows, type SortOrder } from '../../domain/table';
@@ -31,8 +31,9 @@ export function InstanceTable({ hostId }: { hostId?: string }) {
   const i18n = useI18n();
   const pool = useSampledPool();
   const filterField = useRef<HTMLInputElement>(null);
-  const [query, setQuery] = useState('');
-  const [stateFilter, setStateFilter] = useState<StateFilter>('all');
+  const filterScope = hostId ?? 'pool';
+  const filter = session.view((state) => state.instanceFilters[filterScope] ?? NO_FILTER);
+  const editFilter = (change: Partial<InstanceFilter>) => session.view.getState().filterInstances(filterScope, { ...filter, ...change });
   const [order, setOrder] = useState(BY_NAME);
   const [selection, setSelection] = useState(EMPTY_SELECTION);
   const [rowsToPrint, setRowsToPrint] = useState<readonly InstanceRowData[] | undefined>(undefined);
@@ -43,7 +44,7 @@ export function InstanceTable({ hostId }: { hostId?: string }) {
     return buildRows(scope, { ...labels, hostName: createHostNamer(i18n).title, state: (phase) => i18n.t(`phase.${phase}`) });
   }, [pool, hostId, i18n]);
   const columns = useInstanceColumns(allRows, hostId === undefined);
-  const rows = useMemo(() => filterRows(allRows, query, searchableText).filter((row) => matchesState(row, stateFilter)), [allRows, query, stateFilter]);
+  const rows = useMemo(() => filterRows(allRows, filter.query, searchableText).filter((row) => matchesState(row, filter.state)), [allRows, filter]);
 
   // Drop deleted instances from the selection, so that a restored one is not selected again.
   const prunedSelection = pruneSelection(selection, allRows.map(rowId));
@@ -83,14 +84,14 @@ export function InstanceTable({ hostId }: { hostId?: string }) {
           </>
         }
       >
-        <FilterField ref={filterField} label={i18n.t('list.filter')} value={query} onChange={setQuery} />
+        <FilterField ref={filterField} label={i18n.t('list.filter')} value={filter.query} onChange={(query) => editFilter({ query })} />
         {/* The bulk actions take this space, so that selecting a row does not shift the table. */}
         {selectedRows.length === 0 && (
           <SegmentedControl
             label={i18n.t('list.column.state')}
             options={STATE_FILTERS.map((id) => ({ id, label: i18n.t(`list.state.${id}`) }))}
-            selected={stateFilter}
-            onSelect={setStateFilter}
+            selected={filter.state}
+            onSelect={(state) => editFilter({ state })}
           />
         )}
         <p role="status" className={styles.count}>

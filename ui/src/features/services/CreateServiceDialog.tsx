@@ -23,12 +23,11 @@ import { Notice } from '../../primitives/Panel';
 import { useSession } from '../../session';
 import { showCommandError } from '../../session/instances';
 import { useCloseDialog } from '../../session/useCloseDialog';
+import { useHealthCheckFields } from './useHealthCheckFields';
 
 const MAX_PORT = 65_535;
 /** What becomes of the volumes of a service's containers. The host refuses `none` if there are any. */
 const VOLUME_POLICIES = ['none', 'kept', 'disposable'] as const;
-/** A valid HTTP health check path. */
-const HEALTH_CHECK_PATH_PATTERN = /^\/(?:(?!["'\\#`$])[!-~]){0,199}$/;
 
 /** Derives a member's spec from an instance's, dropping what members cannot share: port forwards, placement and note. */
 function toMemberSpec(spec: InstanceSpec): InstanceSpec {
@@ -87,8 +86,7 @@ export function NewServiceDialog() {
   const sourceField = (
     <Select label={i18n.t('services.source')} hint={i18n.t('services.source.hint')} value={source.value} options={sources} onValue={setSelectedId} />
   );
-  // The form's defaults come from the source, so it starts over when the source changes.
-  return <CreateServiceForm key={source.value} host={source.host} spec={source.spec} isInstance={source.isInstance} sourceField={sourceField} />;
+  return <CreateServiceForm host={source.host} spec={source.spec} isInstance={source.isInstance} sourceField={sourceField} />;
 }
 
 interface CreateServiceFormProps {
@@ -102,14 +100,17 @@ function CreateServiceForm({ host: preferredHost, spec, isInstance, sourceField 
   const session = useSession();
   const i18n = useI18n();
   const host = session.pool((state) => chooseServiceHost(state.pool.hosts.values(), preferredHost, spec.image));
+
+  // These fields follow the source until the user edits them.
   const guestPort = spec.ports.find(({ guest }) => guest !== 22)?.guest ?? 80;
-  const [name, setName] = useState(spec.name.replace(/-\d+$/, ''));
+  const [name = spec.name.replace(/-\d+$/, ''), setName] = useState<string>();
+  const [port = String(guestPort < 1024 ? 8000 + guestPort : guestPort), setPort] = useState<string>();
+  const [memberPort = String(guestPort), setMemberPort] = useState<string>();
+
   const [members, setMembers] = useState('2');
-  const [port, setPort] = useState(String(guestPort < 1024 ? 8000 + guestPort : guestPort));
-  const [memberPort, setMemberPort] = useState(String(guestPort));
-  const [isHttp, setHttp] = useState(true);
-  const [checkPath, setCheckPath] = useState('/');
-  const [volumePolicy, setVolumePolicy] = useState('none');
+  const healthCheck = useHealthCheckFields('/');
+  const [chosenVolumePolicy, setVolumePolicy] = useState('none');
+  const volumePolicy = isContainerImage(spec.image) ? chosenVolumePolicy : 'none';
   const isStateful = volumePolicy === 'kept';
   const [isAutoscaled, setAutoscaled] = useState(false);
   const [requests, setRequests] = useState('');
@@ -137,7 +138,7 @@ function CreateServiceForm({ host: preferredHost, spec, isInstance, sourceField 
           port: frontendPort,
           ...(isPublic && { public: true }),
           member_port: backendPort,
-          ...(isHttp && { check_path: checkPath.trim() }),
+          ...(healthCheck.path !== null && { check_path: healthCheck.path }),
           ...(isStateful && { keeps_data: true }),
           ...(volumePolicy === 'disposable' && { disposable_volumes: true }),
           ...(isSticky && { sticky: true }),
@@ -161,11 +162,10 @@ function CreateServiceForm({ host: preferredHost, spec, isInstance, sourceField 
   };
   const [frontendPort, backendPort] = ports;
   const nameError = isInstanceName(name) ? undefined : i18n.t('error.invalid_name.remedy');
-  const checkPathError = isHttp && !HEALTH_CHECK_PATH_PATTERN.test(checkPath.trim()) ? i18n.t('services.check.bad') : undefined;
   const requestRateError = isRequestRateValid ? undefined : rangeError(requestsPerMember, SERVICE_REQUEST_RATE_LIMITS.max);
   const portError = rangeError(frontendPort, MAX_PORT) ?? rangeError(backendPort, MAX_PORT);
   const volumeError = isStateful && (isAutoscaled || scalesToZero) ? i18n.t('container.service.volumes.fixed') : undefined;
-  const disabledReason = nameError ?? checkPathError ?? rangeError(count, SERVICE_MEMBER_LIMITS.max) ?? portError ?? requestRateError ?? volumeError;
+  const disabledReason = nameError ?? healthCheck.problem ?? rangeError(count, SERVICE_MEMBER_LIMITS.max) ?? portError ?? requestRateError ?? volumeError;
   const canSubmit = disabledReason === undefined && count !== undefined && frontendPort !== undefined && backendPort !== undefined && !isBusy;
   return (
     <FormDialog
@@ -210,8 +210,7 @@ function CreateServiceForm({ host: preferredHost, spec, isInstance, sourceField 
         />
       )}
       <Checkbox label={i18n.t('exposure.public')} checked={isPublic} onCheck={setPublic} hint={i18n.t('exposure.public.hint')} />
-      <Checkbox label={i18n.t('services.web')} checked={isHttp} onCheck={setHttp} hint={i18n.t('services.web.hint')} />
-      {isHttp && <Field label={i18n.t('services.check')} value={checkPath} onValue={setCheckPath} problem={checkPathError} />}
+      {healthCheck.fields}
       <Checkbox label={i18n.t('services.sticky')} checked={isSticky} onCheck={setSticky} hint={i18n.t('services.sticky.hint')} />
       {hasMultipleSites && (
         <Checkbox

@@ -131,7 +131,8 @@ function ServiceActions({ reported }: { reported: ReportedService }) {
       run: () => updateScaling(session, reported, { members_min: scalesToZero ? minWithoutScaleToZero : 0 }),
     },
     useCloudBurstingAction(service),
-    { label: i18n.t('services.certificate'), disabledReason: portlessReason, separated: true, run: () => openDialog({ kind: 'certificate', id }) },
+    { label: i18n.t('services.check.open'), separated: true, run: () => openDialog({ kind: 'health_check', id }) },
+    { label: i18n.t('services.certificate'), disabledReason: portlessReason, run: () => openDialog({ kind: 'certificate', id }) },
     {
       label: i18n.t(service.public === true ? 'services.public.disable' : 'services.public.enable'),
       disabledReason: portlessReason,

@@ -390,6 +390,14 @@ commands! { |app, context|
         budget: Option<ServiceBudget>,
     } -> (), write() => services::set_budget(app, context, host, service, budget).await?;
 
+    /// Returns the path of a service's HTTP health check, or `null` if it only checks the TCP port.
+    ServiceCheckPath { host: Uuid, service: Uuid } -> Option<String>, read()
+        => services::check_path(app, context, host, service).await?;
+
+    /// Sets or removes the path of a service's HTTP health check.
+    ServiceCheckPathSet { host: Uuid, service: Uuid, path: Option<String> } -> (), write()
+        => services::set_check_path(app, context, host, service, path).await?;
+
     /// Sets whether a service's port admits clients on the Internet, and not only the LAN.
     ServicePublicSet { #[serde(rename = "machine")] host: Uuid, service: Uuid, public: bool } -> (), write()
         => services::set_public(app, context, host, service, public).await?;
@@ -687,6 +695,10 @@ commands! { |app, context|
         before: Option<String>,
     } -> AuditPage, read().on(*host)
         => app.call(host, async |agent| agent.audit(context, before.as_deref()).await).await?;
+
+    /// Returns a page of the pool's copy of the audit log of the agent `of`, which may be down or removed.
+    HostAuditCopy { host: Uuid, of: Uuid, before: Option<String> } -> AuditPage, read().on(*host)
+        => app.call(host, async |agent| agent.audit_copy(context, of, before.as_deref()).await).await?;
 
     /// Sets a host's site for all desktops of the pool. An empty string clears it.
     HostSiteSet {

@@ -49,6 +49,37 @@ pub(crate) async fn set_schedules(
     .await
 }
 
+/// Returns the path of the service's HTTP health check, or `None` if it only checks the TCP port.
+pub(crate) async fn check_path(
+    app: &App,
+    context: &RequestContext,
+    host: Uuid,
+    service: Uuid,
+) -> Result<Option<String>, AppError> {
+    let services = app
+        .call(host, async |agent: Client| agent.services(context).await)
+        .await?;
+
+    let found = services.into_iter().find(|current| current.id == service);
+    Ok(found.and_then(|current| current.spec.check_path))
+}
+
+/// Sets the path of the service's HTTP health check. Without one, the check has no port of its own either.
+pub(crate) async fn set_check_path(
+    app: &App,
+    context: &RequestContext,
+    host: Uuid,
+    service: Uuid,
+    path: Option<String>,
+) -> Result<(), AppError> {
+    update(app, context, host, service, |current| ServiceSpec {
+        check_port: current.spec.check_port.filter(|_| path.is_some()),
+        check_path: path,
+        ..current.spec
+    })
+    .await
+}
+
 /// Sets whether the service's port admits clients on the Internet.
 pub(crate) async fn set_public(
     app: &App,
