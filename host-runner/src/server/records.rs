@@ -1,8 +1,6 @@
 //! Endpoints for the pool records, and for the certificates that are stored in them.
 
-use api::{
-    ApiError, CertificateStatus, CertificateWarning, ErrorCode, RecordQuery, RecordSet, SetCertificate,
-};
+use api::{CertificateStatus, CertificateWarning, RecordQuery, RecordSet, SetCertificate};
 use axum::extract::State;
 use axum::http::StatusCode;
 use axum::{Extension, Json};
@@ -11,6 +9,7 @@ use super::ApiState;
 use super::changes::Changes;
 use super::error::ErrorResponse;
 use super::extract::{PathId, QueryParams, RawBody};
+use super::peer_json::parse_from_peer;
 use crate::cluster::certificates::is_reserved_id;
 use crate::cluster::mesh::PeerIdentity;
 
@@ -42,12 +41,7 @@ pub async fn merge(
 ) -> Result<StatusCode, ErrorResponse> {
     // Several templates exceed the size limit of an ordinary request, whose parser also takes a `null` for a missing
     // member. Here it is a deletion.
-    let RecordSet { records, .. } = serde_json::from_slice(&body.0).map_err(|error| {
-        ApiError::new(
-            ErrorCode::MalformedRequest,
-            format!("invalid request body: {error}"),
-        )
-    })?;
+    let RecordSet { records, .. } = parse_from_peer(&body)?;
     if peer.is_some() {
         api.cluster_network.merge_records(records)?;
     } else {
