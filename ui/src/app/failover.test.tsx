@@ -5,7 +5,7 @@ import { afterEach, beforeEach, describe, expect, it } from 'vitest';
 
 import type { HaStatus } from '../api/generated/contract';
 import { initI18n } from '../i18n';
-import { fixtureId, buildHost, buildPool } from '../platform/testing/scenes';
+import { fixtureId, buildHost, buildPool, UNREACHABLE } from '../platform/testing/scenes';
 import type { Script } from '../platform/testing/scripted';
 import type { Session } from '../session';
 import { openScene } from '../testing/openScene';
@@ -173,6 +173,21 @@ it('offers cleanup and failback when a failed host is back online', async () => 
   act(() => session.view.getState().navigate({ page: 'ha' }));
   await screen.findByRole('button', { name: 'Delete orphaned instance…' });
   await waitFor(() => expect(screen.queryByRole('button', { name: 'Plan failback' })).toBeNull());
+});
+
+it('speaks of no outage when a restore leaves an orphan, even on a host that was once unreachable', async () => {
+  const clusterPeers = [{ machine: fixtureId(70), name: 'other', state: 'up' as const }];
+  const hosts = ['atlas', 'borea'].map((name, index) => ({ number: 2 + index, name, gib: 8, clusterPeers }));
+  const { platform } = await openHaPage('two', { pool: buildPool(hosts, []) });
+  const restored = buildPool(hosts, [{ number: 13, host: 2, name: 'web-before', mib: 128, state: 'stopped', left_of: 'web' }]);
+  const down = buildHost({ number: 2, name: 'atlas', gib: 8, clusterPeers, link: UNREACHABLE });
+
+  act(() => platform.updatePool({ hosts: [down] }));
+  await waitFor(() => expect(session.pool.getState().pool.hosts.get(down.id)?.link.state).toBe('unreachable'));
+  act(() => platform.updatePool({ hosts: restored.machines, instances: restored.instances }));
+
+  await screen.findByRole('region', { name: 'atlas has orphaned instances' });
+  expect(screen.queryByText(/back online/)).toBeNull();
 });
 
 it('links from the notice about a returned host to its page, which offers failback', async () => {

@@ -23,6 +23,20 @@ it('merges the parts of a run, and counts an instance that migrated once, with i
   }
 });
 
+it('neither hides the failure of an instance that migrated, nor counts it as added later', () => {
+  const later = (name: string) => ({ ...succeeded(name), is_added_later: true });
+  const [merged] = mergeRuns([
+    ['atlas', [run(1, [failed('web')])]],
+    ['borea', [run(1, [later('web'), later('new')])]],
+  ]);
+
+  const facts = merged?.results.map((result) => [result.name, result.is_added_later, result.earlier_problem?.message]);
+  expect(facts).toEqual([
+    ['web', false, 'the share is gone'],
+    ['new', true, undefined],
+  ]);
+});
+
 it('reports a conflict of targets only if another job uses the host’s target', () => {
   const opened = { folder: '/mnt/nas' };
   const current = { folder: 'target:bucket' };

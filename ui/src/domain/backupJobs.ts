@@ -39,12 +39,21 @@ export interface PoolRun {
   readonly results: readonly RunResult[];
 }
 
-/**
- * Merges the hosts' parts into whole runs, newest first. An instance that migrated during a run has a result on
- * each host; the best one counts.
- */
+/** An instance that migrated during a run has a result on each host. The best one counts, but hides no failure. */
+function combineResults(first: RunResult, second: RunResult): RunResult {
+  const rank = (result: RunResult) => RESULT_STATES.indexOf(resultStateOf(result));
+  const [best, other] = rank(first) < rank(second) ? [second, first] : [first, second];
+  const earlierProblem = best.earlier_problem ?? other.problem ?? other.earlier_problem;
+
+  return {
+    ...best,
+    is_added_later: first.is_added_later === true && second.is_added_later === true,
+    ...(earlierProblem && resultStateOf(best) === 'succeeded' && { earlier_problem: earlierProblem }),
+  };
+}
+
+/** Merges the hosts' parts into whole runs, newest first. */
 export function mergeRuns(parts: Iterable<readonly [hostId: string, runs: readonly BackupRun[]]>): readonly PoolRun[] {
-  const rank = (result: BackupRunResult) => RESULT_STATES.indexOf(resultStateOf(result));
   const merged = new Map<string, { run: BackupRun; results: Map<string, RunResult> }>();
   const dates = new Map<string, number>();
   for (const [hostId, runs] of parts) {
@@ -58,7 +67,8 @@ export function mergeRuns(parts: Iterable<readonly [hostId: string, runs: readon
       merged.set(id, { run, results });
       for (const result of run.results) {
         const known = results.get(result.instance);
-        if (!known || rank(known) < rank(result)) results.set(result.instance, { ...result, hostId });
+        const part = { ...result, hostId };
+        results.set(result.instance, known ? combineResults(known, part) : part);
       }
     }
   }

@@ -1,24 +1,27 @@
-// Finds what remains to be cleaned up when a failed host returns after a failover.
+// Finds what remains to be cleaned up on a host after a failover, or after a restore in place.
 
 import type { PlanExecution, PoolHost } from '../api/generated/contract';
+import type { Message } from './message';
 import { findPendingMigrations } from './planExecution';
 import { NO_INSTANCES, type Pool } from './pool';
 
 /** After this long on its new host, an instance no longer counts as displaced. */
 const DISPLACED_MAX_AGE_MS = 24 * 3_600_000;
 
-/** The remaining effects of one host's failure. */
+/** The remaining effects of one host's failure, or of restores on it. */
 export interface FailoverCleanup {
   readonly host: PoolHost;
+  /** Whether instances have failed over from the host. Orphans alone prove no outage, because a restore leaves one too. */
+  readonly hasReturned: boolean;
   /** Ids of the instances that failed over to other hosts and have no pending migration. */
   readonly displaced: readonly string[];
   /** The plan that is currently migrating displaced instances back. */
   readonly plan: PlanExecution | undefined;
-  /** Ids of the orphaned instances that the failover left on this host. */
+  /** Ids of the orphaned instances on this host. */
   readonly orphans: readonly string[];
 }
 
-/** Returns an entry for each reconnected host that has something to clean up. */
+/** Returns an entry for each connected host that has something to clean up. */
 export function findFailoverCleanups(pool: Pool, nowMs: number): readonly FailoverCleanup[] {
   const pending = findPendingMigrations(pool);
   const recentlyRecovered = [...pool.instances.values()].flat().filter(({ recovered }) => recovered && nowMs - Date.parse(recovered.at) < DISPLACED_MAX_AGE_MS);
@@ -29,6 +32,10 @@ export function findFailoverCleanups(pool: Pool, nowMs: number): readonly Failov
     const displaced = failedOver.filter((id) => !pending.has(id));
     const plan = failedOver.map((id) => pending.get(id)).find((migration) => migration?.plan && migration.to === host.host?.id)?.plan;
     const orphans = instances.filter(({ left_of: leftOf, state }) => leftOf !== undefined && state !== 'deleting').map(({ id }) => id);
-    return plan || displaced.length + orphans.length > 0 ? [{ host, displaced, plan, orphans }] : [];
+    return plan || displaced.length + orphans.length > 0 ? [{ host, hasReturned: failedOver.length > 0, displaced, plan, orphans }] : [];
   });
+}
+
+export function describeCleanup({ hasReturned }: FailoverCleanup, hostName: string): Message {
+  return { key: hasReturned ? 'ha.failback.title' : 'ha.failback.title.orphans', values: { host: hostName } };
 }

@@ -28,16 +28,16 @@ export function watchReturningHosts({ pool, toasts, view, getHostName }: Depende
     for (const host of current.hosts.values()) if (isUnexpectedlyDown(host)) failedHosts.add(host.id);
     if (reconnected.length + toastsByHost.size === 0) return;
     const { show, dismiss } = toasts.getState();
-    const needingCleanup = findFailoverCleanups(current, Date.now()).map(({ host }) => host.id);
+    const cleanups = findFailoverCleanups(current, Date.now());
     for (const [id, toast] of toastsByHost) {
-      if (needingCleanup.includes(id)) continue;
+      if (cleanups.some(({ host }) => host.id === id)) continue;
       dismiss(toast);
       toastsByHost.delete(id);
     }
-    // Orphaned instances may be reported after the host reconnects, so it stays in `failedHosts` until it needs
-    // cleanup.
-    for (const id of needingCleanup) {
-      if (!failedHosts.delete(id)) continue;
+    // A failover may be reported after the host reconnects, so it stays in `failedHosts` until then.
+    for (const { host, hasReturned } of cleanups) {
+      const { id } = host;
+      if (!hasReturned || !failedHosts.delete(id)) continue;
       const run = () => {
         dismiss(toast);
         view.getState().navigate({ page: 'host', id });

@@ -13,6 +13,11 @@ interface DeletedTarget {
   readonly instance: Pick<Instance, 'id' | 'spec'> & Partial<Pick<Instance, 'wanted_running'>>;
 }
 
+interface RestoredNames {
+  readonly former: string;
+  readonly name: string;
+}
+
 /**
  * Restores instances from the recycle bin and starts those that were meant to be running. If a name has been reused,
  * the restored instance gets the suffix `-restored`. Shows failures as toasts, and returns true if all instances were
@@ -26,13 +31,13 @@ export async function restoreFromRecycleBin(session: Dependencies, targets: read
   const otherInstances = [...session.pool.getState().pool.instances.values()].flat().filter(({ id }) => !targetIds.has(id));
   const usedNames = new Set(otherInstances.map(({ spec }) => spec.name));
 
-  const restoredNames: string[] = [];
+  const restored: RestoredNames[] = [];
   const restore = async (deleted: readonly DeletedTarget[]) => {
     const attempts = deleted.map((target) => ({ target, request: reserveName(target, usedNames) }));
     const steps = await platform.call('instances_restore', { batch: uuidV7(), targets: attempts.map(({ request }) => request) });
 
     const { succeeded, failures } = sortByOutcome(attempts, steps);
-    restoredNames.push(...succeeded.map(({ request }) => request.name));
+    restored.push(...succeeded.map(({ target, request }) => ({ former: target.instance.spec.name, name: request.name })));
     return failures;
   };
   const showFailures = (failures: Awaited<ReturnType<typeof restore>>) => {
@@ -51,8 +56,8 @@ export async function restoreFromRecycleBin(session: Dependencies, targets: read
     showCommandError(toasts, thrown);
   }
 
-  reportRestored(session, restoredNames);
-  return restoredNames.length === targets.length;
+  reportRestored(session, restored);
+  return restored.length === targets.length;
 }
 
 /** Removes instances from the recycle bin for good. Shows failures as toasts. */
@@ -74,12 +79,14 @@ function reserveName({ host, instance: { id, spec, wanted_running: start = false
 }
 
 /** Replaces the toasts that offer to undo the deletion, unless nothing was restored. */
-function reportRestored({ toasts }: Dependencies, names: readonly string[]): void {
-  const [name] = names;
-  if (name === undefined) return;
+function reportRestored({ toasts }: Dependencies, restored: readonly RestoredNames[]): void {
+  const [first] = restored;
+  if (first === undefined) return;
 
   for (const { id, body } of toasts.getState().toasts) {
     if (body.kind === 'said' && body.message.key === 'bulk.delete.done') toasts.getState().dismiss(id);
   }
-  toasts.getState().show({ kind: 'said', message: { key: 'recycle_bin.restored', values: { name, count: names.length } } });
+
+  const key = restored.some(({ former, name }) => name !== former) ? 'recycle_bin.renamed' : 'recycle_bin.restored';
+  toasts.getState().show({ kind: 'said', message: { key, values: { ...first, count: restored.length } } });
 }

@@ -244,6 +244,14 @@ describe('session', () => {
       expect(commandsNamed('instances_restore')).toMatchObject([{ args: { targets: [{ name: `${name}-restored` }, { name: `${name}-restored-2` }] } }]);
     });
 
+    it('says under which name an instance has returned', async () => {
+      const { name } = instanceOnHost(2).spec;
+      vi.spyOn(platform, 'call').mockResolvedValueOnce([SUCCEEDED] as never);
+
+      await restoreFromRecycleBin(session, [deleted(777, name)]);
+      expect(toastBodies()).toMatchObject([{ message: { key: 'recycle_bin.renamed', values: { former: name, name: `${name}-restored`, count: 1 } } }]);
+    });
+
     it('tries once more under another name if the pool refuses the former one', async () => {
       const call = vi.spyOn(platform, 'call');
       call.mockResolvedValueOnce([SUCCEEDED, NAME_TAKEN, NAME_TAKEN] as never).mockResolvedValueOnce([SUCCEEDED, NAME_TAKEN] as never);
@@ -253,7 +261,7 @@ describe('session', () => {
         { targets: [{ name: 'ant' }, { name: 'bee' }, { name: 'cat' }] },
         { targets: [{ name: 'bee-restored' }, { name: 'cat-restored' }] },
       ]);
-      expect(toastBodies()).toMatchObject([{ error: { code: 'name_taken' } }, { message: { key: 'recycle_bin.restored', values: { count: 2 } } }]);
+      expect(toastBodies()).toMatchObject([{ error: { code: 'name_taken' } }, { message: { key: 'recycle_bin.renamed', values: { count: 2 } } }]);
     });
   });
 

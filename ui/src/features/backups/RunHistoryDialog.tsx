@@ -2,7 +2,7 @@ import { useEffect, useState } from 'react';
 
 import type { BackupRun } from '../../api/generated/contract';
 import { DataTable, type Column } from '../../components/DataTable';
-import { listJobHosts, mergeRuns, RESULT_STATES, resultStateOf, type RunResult } from '../../domain/backupJobs';
+import { listJobHosts, mergeRuns, RESULT_STATES, resultStateOf, type PoolRun, type RunResult } from '../../domain/backupJobs';
 import { listBackupHosts } from '../../domain/backups';
 import { createHostNamer, formatNameList } from '../../domain/displayNames';
 import { formatDateTime, formatMib } from '../../domain/format';
@@ -66,7 +66,7 @@ export function RunHistoryDialog({ jobId, name }: { jobId: string; name: string 
             <Card key={run.id}>
               <button type="button" className={styles.run} aria-expanded={isOpen} onClick={() => setOpenRunId(isOpen ? '' : run.id)}>
                 <b>{formatDateTime(new Date(run.scheduledAt), i18n.locale)}</b>
-                <small>{run.isManual && i18n.t('backup_jobs.run.manual')}</small>
+                <RunNotes run={run} />
                 <RunSummary run={run} />
               </button>
               {isOpen && <RunResults results={run.results} />}
@@ -76,6 +76,20 @@ export function RunHistoryDialog({ jobId, name }: { jobId: string; name: string 
       </div>
     </Dialog>
   );
+}
+
+/** Says what the run's summary alone would hide: a run stays open until the next one, for retries and new instances. */
+function RunNotes({ run: { isManual, results } }: { run: PoolRun }) {
+  const i18n = useI18n();
+  const added = results.filter((result) => result.is_added_later).length;
+  const retried = results.filter((result) => result.earlier_problem).length;
+
+  const notes = [
+    isManual && i18n.t('backup_jobs.run.manual'),
+    added > 0 && i18n.t('backup_jobs.run.added_later', { number: added }),
+    retried > 0 && i18n.t('backup_jobs.run.retried', { number: retried }),
+  ];
+  return <small>{notes.filter(Boolean).join(' · ')}</small>;
 }
 
 function RunResults({ results }: { results: readonly RunResult[] }) {
@@ -92,7 +106,7 @@ function RunResults({ results }: { results: readonly RunResult[] }) {
       sortKey: ({ name }) => name,
       cell: (result) => (
         <>
-          {result.name} <small>{hostName(result)}</small>
+          {result.name} <small>{[hostName(result), result.is_added_later && i18n.t('backup_jobs.result.added_later')].filter(Boolean).join(' · ')}</small>
         </>
       ),
     },
@@ -117,8 +131,13 @@ function RunResults({ results }: { results: readonly RunResult[] }) {
       cell: (result) => (resultStateOf(result) === 'succeeded' ? formatMib(result.added_mib, i18n.locale) : '–'),
     },
   ];
-  const causes = new Map(results.flatMap(({ problem }) => (problem ? [[problem.message, problem] as const] : [])));
-  const namesWith = (message: string) => results.filter(({ problem }) => problem?.message === message).map(({ name }) => name);
+  const problemOf = (result: RunResult) => result.problem ?? result.earlier_problem;
+  const problems = results.flatMap((result) => problemOf(result) ?? []);
+  const causes = new Map(problems.map((problem) => [problem.message, problem]));
+  const namesWith = (message: string) =>
+    results
+      .filter((result) => problemOf(result)?.message === message)
+      .map(({ name, problem }) => (problem ? name : i18n.t('backup_jobs.result.retried', { name })));
   return (
     <>
       {[...causes].map(([message, error]) => (

@@ -1,6 +1,6 @@
 // Cleanup after a failed host returns: deleting its orphaned instances and migrating failed-over instances back.
 
-import { type FailoverCleanup, findFailoverCleanups } from '../../domain/failoverCleanup';
+import { describeCleanup, type FailoverCleanup, findFailoverCleanups } from '../../domain/failoverCleanup';
 import { describePlanProgress, planProgressPercent } from '../../domain/planExecution';
 import { createHostNamer } from '../../domain/displayNames';
 import { useI18n } from '../../i18n/useI18n';
@@ -11,20 +11,21 @@ import { Progress } from '../../primitives/Progress';
 import { useNow } from '../../primitives/useNow';
 import { useSession } from '../../session';
 
-/** One card for each host that has returned after a failure. */
+/** One card for each host that has something to clean up. */
 export function PoolFailbackSections() {
   const pool = useSession().pool((state) => state.pool);
   return findFailoverCleanups(pool, useNow(60_000)).map((failback) => <FailbackSection key={failback.host.id} {...failback} />);
 }
 
-/** The card for one host, if it has returned after a failure. */
+/** The card for one host, if it has something to clean up. */
 export function HostFailbackSection({ hostId }: { hostId: string }) {
   const pool = useSession().pool((state) => state.pool);
   const failback = findFailoverCleanups(pool, useNow(60_000)).find((candidate) => candidate.host.id === hostId);
   return failback && <FailbackSection {...failback} />;
 }
 
-function FailbackSection({ host, displaced, plan, orphans }: FailoverCleanup) {
+function FailbackSection(cleanup: FailoverCleanup) {
+  const { host, displaced, plan, orphans } = cleanup;
   const session = useSession();
   const i18n = useI18n();
   const pool = session.pool((state) => state.pool);
@@ -33,7 +34,7 @@ function FailbackSection({ host, displaced, plan, orphans }: FailoverCleanup) {
     for (const id of displaced) session.simulation.setDestination(id, host.id);
   };
   return (
-    <Card padded title={i18n.t('ha.failback.title', { host: createHostNamer(i18n).title(host) })}>
+    <Card padded title={i18n.format(describeCleanup(cleanup, createHostNamer(i18n).title(host)))}>
       {plan && <Progress text={i18n.t('ha.failback.moving', { progress: describePlanProgress(pool, plan, i18n) })} percent={planProgressPercent(pool, plan)} />}
       {displaced.length > 0 && <p>{i18n.t('ha.failback.displaced', { count: displaced.length })}</p>}
       {orphans.length > 0 && <p>{i18n.t('ha.failback.orphans', { count: orphans.length })}</p>}

@@ -129,6 +129,8 @@ export const list = {
   'recycle_bin.purge.all': 'Delete all {{count}} permanently',
   'recycle_bin.purge.all.sure': 'Yes, delete all {{count}} permanently',
   'recycle_bin.busy': 'Please wait…',
+  'recycle_bin.renamed_one': '{{former}} was restored as {{name}}, because its name is taken.',
+  'recycle_bin.renamed_other': '{{count}} instances were restored. Those whose names are taken have the suffix -restored.',
   'recycle_bin.restored_one': '{{name}} was restored.',
   'recycle_bin.restored_other': '{{count}} instances were restored.',
 } as const;

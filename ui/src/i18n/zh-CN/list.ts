@@ -128,6 +128,8 @@ export const list: InWords<typeof english> = {
   'recycle_bin.purge.all': '全部永久删除（{{count}}）',
   'recycle_bin.purge.all.sure': '确认全部永久删除（{{count}}）',
   'recycle_bin.busy': '请稍候…',
+  'recycle_bin.renamed_one': '名称 {{former}} 已被占用，该实例已还原为 {{name}}。',
+  'recycle_bin.renamed_other': '已还原 {{count}} 个实例。名称已被占用的实例带有后缀 -restored。',
   'recycle_bin.restored_one': '{{name}} 已还原。',
   'recycle_bin.restored_other': '已还原 {{count}} 个实例。',
 };

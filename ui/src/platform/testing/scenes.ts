@@ -352,7 +352,7 @@ const LOCAL_HOST: HostOptions = {
   address: { kind: 'local' },
 };
 
-const UNREACHABLE: ConnectionState = {
+export const UNREACHABLE: ConnectionState = {
   state: 'unreachable',
   since: '2026-01-31T14:02:00Z',
   error: {
