@@ -103,7 +103,7 @@ fn ports(group: &GroupFirewall) -> Vec<u16> {
 fn demotion_survives_a_later_change_of_the_display_name() {
     let demoted = edited(&admin(), person(1, 10), |spec| spec.role = UserRole::Viewer);
     let renamed = edited(&admin(), person(2, 20), |spec| {
-        spec.display_name = "Mei".to_owned()
+        spec.display_name = "Mei".to_owned();
     });
 
     let both = merged(&demoted, &renamed);
@@ -223,7 +223,7 @@ fn deletion_wins_over_a_simultaneous_edit_and_forgets_the_secrets() {
 fn rules_added_at_the_same_place_all_survive_with_the_stricter_first() {
     let add = |host, action, port| {
         edited(&accepting([1]), person(host, 10), |firewall| {
-            firewall.rules.push(rule(action, port))
+            firewall.rules.push(rule(action, port));
         })
     };
     let added = [
@@ -241,7 +241,7 @@ fn rules_added_at_the_same_place_all_survive_with_the_stricter_first() {
 fn moving_a_rule_leaves_the_others_to_whoever_changes_them() {
     for rotate in [<[FirewallRule]>::rotate_left, <[FirewallRule]>::rotate_right] {
         let moved = edited(&accepting(1..=5), person(1, 20), |firewall| {
-            rotate(&mut firewall.rules, 1)
+            rotate(&mut firewall.rules, 1);
         });
         let changed = edited(&accepting(1..=5), person(2, 10), |firewall| {
             firewall.rules[2] = rule(FirewallAction::Accept, 30);
@@ -266,7 +266,7 @@ fn of_a_rules_change_and_its_removal_the_one_that_admits_less_wins() {
         let before = group(vec![rule(action, 1)]);
         let removed = edited(&before, person(1, 10), |firewall| firewall.rules.clear());
         let changed = edited(&before, person(2, 20), |firewall| {
-            firewall.rules[0] = rule(action, 2)
+            firewall.rules[0] = rule(action, 2);
         });
 
         let both = merged(&removed, &changed);
@@ -283,7 +283,7 @@ fn change_that_does_not_fit_with_another_is_reported() {
     let nearly_full = accepting(1..u16::try_from(FIREWALL_RULES_MAX).unwrap());
     let add = |host, port| {
         edited(&nearly_full, person(host, 10), |firewall| {
-            firewall.rules.push(rule(FirewallAction::Drop, port))
+            firewall.rules.push(rule(FirewallAction::Drop, port));
         })
     };
 
@@ -302,12 +302,12 @@ fn versions_stay_small_however_often_a_list_changes() {
     let mut current = stale.clone();
     for port in 1..500 {
         current = edited(&current, person(1, 10), |firewall| {
-            firewall.rules.insert(0, rule(FirewallAction::Drop, port))
+            firewall.rules.insert(0, rule(FirewallAction::Drop, port));
         });
         current = edited(&current, person(2, 10), |firewall| firewall.rules.truncate(1));
     }
     let late = edited(&stale, person(3, 5), |firewall| {
-        firewall.rules.push(rule(FirewallAction::Drop, 999))
+        firewall.rules.push(rule(FirewallAction::Drop, 999));
     });
 
     assert!(json!(current).to_string().len() < 16 << 10);
@@ -317,7 +317,7 @@ fn versions_stay_small_however_often_a_list_changes() {
 #[test]
 fn versions_pass_the_parser_of_requests() {
     let entry = edited(&accepting([1, 2]), person(1, 10), |firewall| {
-        firewall.rules.truncate(1)
+        firewall.rules.truncate(1);
     });
 
     assert_eq!(strict::from_slice(json!(entry).to_string().as_bytes()), Ok(entry));
