@@ -107,12 +107,12 @@ mod long {
     }
 
     async fn take_snapshot(host: &AgentHost, id: Uuid) -> Uuid {
+        let snapshot = Uuid::now_v7();
         let request = TakeSnapshot {
-            name: "before".to_owned(),
+            name: snapshot.to_string(),
             without_identity: false,
             memory: false,
         };
-        let snapshot = Uuid::now_v7();
         let started = host
             .client
             .take_snapshot(&host.context, id, snapshot, &request)

@@ -73,7 +73,7 @@ pub async fn create_with_secret(host: &AgentHost, customize: impl FnOnce(&mut In
 pub async fn take_snapshot(host: &AgentHost, id: Uuid, memory: bool) -> Uuid {
     let snapshot = Uuid::now_v7();
     let request = TakeSnapshot {
-        name: "sealed".to_owned(),
+        name: snapshot.to_string(),
         without_identity: false,
         memory,
     };

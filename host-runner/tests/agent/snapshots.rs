@@ -246,6 +246,19 @@ async fn snapshots_of_stopped_instance_survive_agent_crash() {
         agent.instance(id).await.snapshots,
         std::slice::from_ref(&snapshot)
     );
+    for (method, target, action, body) in [
+        (Method::PUT, Uuid::now_v7(), "", r#"{"name": "sevens"}"#),
+        (Method::POST, snapshot.id, "/revert", r#"{"save_as": "sevens"}"#),
+    ] {
+        let namesake = call_snapshot_api(&agent, method, id, target, action, body).await;
+        namesake.expect_error(StatusCode::CONFLICT, ErrorCode::NameTaken);
+    }
+
+    body.generation += 1;
+    body.spec.disks.push(DiskSpec::new(Mib(8)));
+    let with_second_disk = agent.create(id, &body).await.expect::<Instance>(StatusCode::OK);
+    assert_eq!(with_second_disk.snapshots[0].added_disks, [1]);
+
     roll_back(&agent, id, &snapshot).await;
     // Take the maximum number of snapshots; one more is rejected.
     for number in 1..api::DISK_SNAPSHOTS_MAX {

@@ -465,7 +465,7 @@ impl Cluster {
     pub async fn take_snapshot(&self, owner: HostSlot) -> Uuid {
         let (agent_host, snapshot) = (&self.hosts[owner], Uuid::now_v7());
         let request = TakeSnapshot {
-            name: "before".to_owned(),
+            name: snapshot.to_string(),
             without_identity: false,
             memory: false,
         };

@@ -43,7 +43,7 @@ async fn lose_replica(pool: &mut LedgerPool, ledger: Ledger, fault: Fault) {
 async fn take_snapshot(pool: &LedgerPool, ledger: Ledger, memory: bool) {
     let (owner, snapshot) = (&pool.hosts[OWNER], Uuid::now_v7());
     let request = TakeSnapshot {
-        name: "before".to_owned(),
+        name: snapshot.to_string(),
         without_identity: false,
         memory,
     };

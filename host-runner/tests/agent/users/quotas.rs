@@ -77,7 +77,11 @@ async fn every_path_that_increases_usage_is_limited() {
             "memory_mib",
             [128, 128, 192],
         );
-        let another = client.take_snapshot(context, id, Uuid::now_v7(), &snapshot).await;
+        let later = TakeSnapshot {
+            name: "later".to_owned(),
+            ..snapshot.clone()
+        };
+        let another = client.take_snapshot(context, id, Uuid::now_v7(), &later).await;
         assert_exceeds(another, "snapshots", [1, 1, 1]);
         let saving = api::RollBack {
             save_as: Some("present".to_owned()),

@@ -113,6 +113,9 @@ pub enum InstanceError {
     /// The instance has reached [`DISK_SNAPSHOTS_MAX`].
     #[error("{name} has reached the limit of {DISK_SNAPSHOTS_MAX} snapshots; delete one first")]
     TooManySnapshots { name: String },
+    /// Snapshots are addressed by name, so two must not share one.
+    #[error("{instance} already has a snapshot named {name}; choose another name, or delete that one")]
+    SnapshotNameTaken { instance: String, name: String },
     /// The state that a request would replace cannot be kept.
     #[error("cannot keep the present state of {name}: it has no room for another snapshot; delete one first")]
     NoRoomForSafetySnapshot { name: String },
@@ -287,6 +290,9 @@ impl InstanceError {
             Self::NotFound { id } | Self::NothingToUpdate { id } | Self::NotInRecycleBin { id } => {
                 ApiError::new(ErrorCode::InstanceNotFound, message).with("id", id.to_string())
             }
+            Self::SnapshotNameTaken { name, .. } => ApiError::new(ErrorCode::NameTaken, message)
+                .with("why", "snapshot")
+                .with("name", name.as_str()),
             Self::NameTaken { name } => {
                 ApiError::new(ErrorCode::NameTaken, message).with("name", name.as_str())
             }

@@ -49,7 +49,9 @@ impl InstanceManager {
                 let name = current.spec.name.clone();
                 return Err(InstanceError::PassthroughMemory { name });
             }
+
             let mut record = current.clone();
+            claim_name(&mut record, &body.name)?;
             let mut requested = SnapshotRecord::requested(snapshot, body.name, clock::now());
             requested.info.without_identity = body.without_identity;
             requested.with_memory = body.memory && current.may_be_running();
@@ -205,10 +207,26 @@ fn check_limit(record: &InstanceRecord) -> Result<(), InstanceError> {
     Ok(())
 }
 
+/// Refuses a name that another snapshot has. One that has failed holds no data, and gives way to the next attempt.
+fn claim_name(record: &mut InstanceRecord, name: &str) -> Result<(), InstanceError> {
+    let listed = record.snapshots.iter_mut();
+    for other in listed.filter(|other| other.info.name == name && !other.deleting) {
+        if other.info.failure.is_none() {
+            return Err(InstanceError::SnapshotNameTaken {
+                instance: record.spec.name.clone(),
+                name: name.to_owned(),
+            });
+        }
+        other.deleting = true;
+    }
+    Ok(())
+}
+
 /// Requests the snapshot that precedes a rollback.
 fn keep_present_state(record: &mut InstanceRecord, options: RollBack) -> Result<(), InstanceError> {
     if let Some(name) = options.save_as {
         check_limit(record)?;
+        claim_name(record, &name)?;
         record
             .snapshots
             .push(SnapshotRecord::requested(Uuid::now_v7(), name, clock::now()));

@@ -108,22 +108,12 @@ pub(super) async fn take_with_id(
     waiter: &Waiter,
 ) -> Result<DiskSnapshot, RequestError> {
     let (Located { agent, instance }, name) = (located, request.name.as_str());
-    check_name_is_free(located, name)?;
     let requested = (agent.client).take_snapshot(&agent.context, instance.id, id, request);
     requested.await.map_err(|err| agent.wrap_error(err))?;
 
     let snapshot = wait_until_taken(located, id, name, waiter).await?;
     print_notice(&format!("took snapshot {name} of {}", located.name()));
     Ok(snapshot)
-}
-
-/// The host accepts a second snapshot of the same name, but then neither could be addressed by it.
-fn check_name_is_free(located: &Located, name: &str) -> Result<(), RequestError> {
-    if located.instance.snapshots.iter().any(|other| other.name == name) {
-        let message = format!("{} already has a snapshot named {name}", located.name());
-        return Err(refusal(ErrorCode::NameTaken, message));
-    }
-    Ok(())
 }
 
 async fn wait_until_taken(
@@ -204,8 +194,10 @@ async fn roll_back(
     let host = agent.fetch_info().await?;
     host.check_rollback(agent.host_name(), options)
         .map_err(RequestError::Failed)?;
-    if let Some(save_as) = &options.save_as {
-        check_name_is_free(&located, save_as)?;
+    for index in &snapshot.added_disks {
+        print_notice(&format!(
+            "warning: the disk with the index {index} is newer than the snapshot, and keeps its data"
+        ));
     }
     if options.discard {
         let question = format!(

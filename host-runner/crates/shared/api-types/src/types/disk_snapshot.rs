@@ -58,6 +58,11 @@ pub struct DiskSnapshot {
     #[serde(default, skip_serializing_if = "is_false")]
     #[ts(optional, as = "Option<bool>")]
     pub memory_is_unfit: bool,
+    /// Indexes of the disks that were added since. The snapshot has nothing of them, so a rollback leaves them as they
+    /// are, and a clone gets them empty.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[ts(optional, as = "Option<Vec<usize>>")]
+    pub added_disks: Vec<usize>,
     /// Whether the instance's snapshot schedule took the snapshot, and will eventually delete it.
     #[serde(default, skip_serializing_if = "is_false")]
     #[ts(optional, as = "Option<bool>")]

@@ -569,7 +569,7 @@ macro_rules! tables { ($expand:ident) => {
             (id: Uuid = "Instance ID", snapshot: Uuid = "A UUID of any version, chosen by the client") body(&TakeSnapshot) -> Instance {
             client: take_snapshot "take a snapshot";
             with: audit(AuditAction::SnapshotTake), peers(), roles(OPERATE), id("take");
-            responses: 202, 404, 409 "The snapshot limit is reached, or the instance is being created or deleted",
+            responses: 202, 404, 409 "The name is taken, the snapshot limit is reached, or the instance is being created or deleted",
                 422 "The name is invalid";
         }
 
@@ -590,7 +590,7 @@ macro_rules! tables { ($expand:ident) => {
             client: revert_with_options "roll back to a snapshot";
             with: audit(AuditAction::SnapshotRevert), peers(), roles(OPERATE), id("revert");
             responses: 202, 400 "The options contradict each other", 404 "The instance or the snapshot does not exist",
-                409 "The instance is being deleted",
+                409 "The name is taken, or the instance is being deleted",
                 422 "The name is invalid, or the snapshot limit is reached";
         }
 

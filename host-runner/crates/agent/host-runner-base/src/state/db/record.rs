@@ -597,6 +597,7 @@ impl SnapshotRecord {
                 without_identity: false,
                 memory_mib: None,
                 memory_is_unfit: false,
+                added_disks: Vec::new(),
                 scheduled: false,
                 safety: false,
             },
@@ -629,6 +630,16 @@ impl SnapshotRecord {
     /// Returns whether the snapshot has guest memory that can be resumed under `spec`.
     pub fn can_resume_with(&self, spec: &InstanceSpec) -> bool {
         self.info.memory_mib.is_some() && self.shape.as_ref().is_none_or(|saved| saved.fits(spec))
+    }
+
+    /// Returns the indexes of the disks in `spec` that are newer than the snapshot.
+    fn added_disks(&self, spec: &InstanceSpec) -> Vec<usize> {
+        if self.layers.is_empty() {
+            return Vec::new();
+        }
+
+        let added = self.layers.len()..spec.disks.len();
+        added.filter(|index| !spec.is_disk_placeholder(*index)).collect()
     }
 
     /// Returns whether the snapshot still has to be taken.
@@ -1047,6 +1058,7 @@ impl InstanceRecord {
                 .map(|snapshot| DiskSnapshot {
                     memory_is_unfit: snapshot.info.memory_mib.is_some()
                         && !snapshot.can_resume_with(&self.spec),
+                    added_disks: snapshot.added_disks(&self.spec),
                     ..snapshot.info.clone()
                 })
                 .collect(),
