@@ -305,6 +305,8 @@ pub fn record_from_replica(metadata: &ReplicaMetadata, start: bool) -> Option<In
         snapshot_job: record.intent.snapshot_job.take(),
         app: record.intent.app.take(),
         pending_hardware: record.intent.pending_hardware.take(),
+        // Only a restore, which a user has asked for, makes an ordinary instance of an orphan.
+        orphan_of: record.intent.orphan_of.take().filter(|_| !metadata.is_backup),
         restored: record.intent.restored.take().filter(|_| metadata.is_backup),
         ..InstanceIntent::stopped()
     };
@@ -584,4 +586,30 @@ pub async fn check_can_run(
         }
         error => error,
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+    use crate::state::testing::record;
+
+    #[test]
+    fn orphan_stays_one_when_it_migrates_but_not_when_it_is_restored() {
+        let mut orphan = record(512, 64);
+        orphan.intent.orphan_of = Some("web".to_owned());
+        let offer = json!({
+            "from": Uuid::nil(), "taken_at": api::Timestamp::default(), "instance": InstanceManifest::from_record(&orphan),
+            "sealed": [], "chains": [], "files": [], "beside": {}, "runs_there": false,
+        });
+        let mut metadata = ReplicaMetadata::new(serde_json::from_value(offer).unwrap(), Vec::new());
+        let orphan_of =
+            |metadata: &ReplicaMetadata| record_from_replica(metadata, false).unwrap().intent.orphan_of;
+
+        assert_eq!(orphan_of(&metadata).as_deref(), Some("web"));
+
+        metadata.is_backup = true;
+        assert_eq!(orphan_of(&metadata), None);
+    }
 }
