@@ -116,6 +116,10 @@ pub async fn update_host(
     JsonBody(update): JsonBody<UpdateHost>,
 ) -> JsonResult<HostInfo> {
     let host_info = &api.instances.admission.facts;
+    if let Some(moves_replicas) = update.moves_replicas {
+        host_info.set_moves_replicas(moves_replicas)?;
+    }
+
     let info = match update.draining {
         Some(draining) => host_info.set_draining(draining)?,
         None => host_info.current(),

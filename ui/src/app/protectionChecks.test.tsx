@@ -5,12 +5,13 @@ import { afterEach, beforeEach, expect, it, vi } from 'vitest';
 
 // Preload the on-demand components, so that queries do not time out on a busy computer.
 import '../features/backups/BackupDialogs';
+import '../features/hosts/PowerDialog';
 import '../features/hosts/RemoveHostDialog';
 import '../features/hosts/UninstallDialog';
 import '../features/maintenance/EnterMaintenanceDialog';
 import '../features/plans/PlanPanel';
 import './pages/HostsPage';
-import type { ApiError, PlanExecution } from '../api/generated/contract';
+import type { ApiError, HostRecovery, PlanExecution } from '../api/generated/contract';
 import { defaultSchedule } from '../domain/schedule';
 import { initI18n } from '../i18n';
 import { buildPool, fixtureId } from '../platform/testing/scenes';
@@ -40,8 +41,8 @@ afterEach(() => {
 });
 
 /** `web` runs on atlas. `db` runs on borea, and replicates to a third host. */
-function twoHosts({ hasReplica = true } = {}) {
-  const copy = { machine: fixtureId(70), every_minutes: 15 };
+function twoHosts({ hasReplica = true, replicaHost = fixtureId(70) } = {}) {
+  const copy = { machine: replicaHost, every_minutes: 15 };
   return buildPool(
     [
       { number: 2, name: 'atlas', gib: 64, clusterPeers: [{ machine: BOREA_AGENT, name: 'borea', state: 'up' }] },
@@ -244,4 +245,28 @@ it('waits for the preview before a drain, but not for ever', async () => {
   expect(enter).toHaveAttribute('aria-disabled', 'true');
   await pass(2);
   expect(enter).toHaveAttribute('aria-disabled', 'false');
+});
+
+it.each([
+  ['a drain', { kind: 'enter_maintenance', host: ATLAS }],
+  ['a shutdown', { kind: 'power', host: ATLAS, action: 'off' }],
+] as const)('names the replica that %s leaves on the host', async (_, dialog) => {
+  await openPool({ pool: twoHosts({ replicaHost: ATLAS_AGENT }) });
+  openDialog(dialog);
+  expect(await screen.findByText('Without a replica: db.')).toBeVisible();
+});
+
+it('promises no failover without HA, and no backups that would not outlive the host', async () => {
+  const { platform } = await openPool();
+  expect(await screen.findByText('No automatic failover')).toBeVisible();
+
+  const recovery = { outcome: { kind: 'down' }, data_loss: { kind: 'everything' }, gap: null, fix: null } as const;
+  const report: HostRecovery[] = [{ host: ATLAS, fenced: [], instances: [{ ...recovery, instance: fixtureId(1), backup_obstacle: 'same_disk' }] }];
+  const call = platform.call.bind(platform);
+  vi.spyOn(platform, 'call').mockImplementation(async (name, args) => {
+    const response = await call(name, args);
+    return name === 'recovery_report' ? (report as typeof response) : response;
+  });
+  await act(() => vi.advanceTimersByTimeAsync(15_000));
+  expect(await screen.findByText('1 unprotected')).toBeVisible();
 });

@@ -95,7 +95,7 @@ use tokio::sync::Notify;
 use uuid::Uuid;
 
 pub use self::browse::{BackupBrowser, BrowseError};
-pub use self::catalog::{CatalogChanges, RepositoryReach};
+pub use self::catalog::CatalogChanges;
 pub use self::error::BackupError;
 pub use self::hosted::HostedRepositoryError;
 pub use self::pool_backup::PoolComponents;

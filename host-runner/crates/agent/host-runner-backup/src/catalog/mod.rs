@@ -26,7 +26,6 @@ use api::{
 use uuid::Uuid;
 
 pub use self::gossip::CatalogChanges;
-pub use self::reach::RepositoryReach;
 pub use self::saved::SavedCatalog;
 pub use self::tables::SealedSettings;
 

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use api::BackupInfo;
 use api::client::RequestContext;
-pub use api::protection_rules::RepositoryReach;
+use api::protection_rules::RepositoryReach;
 use futures::future::join_all;
 use uuid::Uuid;
 

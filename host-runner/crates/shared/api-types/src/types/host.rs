@@ -285,6 +285,9 @@ pub struct UpdateHost {
     /// Whether the host refuses new instances. Existing instances keep running and can still be started.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub draining: Option<bool>,
+    /// Whether the replicas that the host stores move to other hosts while it is draining. Ends with the drain.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub moves_replicas: Option<bool>,
 }
 
 /// Body of `PUT /v1/memory-limit`.

@@ -262,8 +262,18 @@ impl Client {
     ) -> Result<HostInfo, ClientError> {
         let request = UpdateHost {
             draining: Some(draining),
+            moves_replicas: None,
         };
-        let call = ApiCall::new(&operations::UPDATE_HOST, "update the host", &[]).with_json(&request)?;
+        self.update_host(context, &request).await
+    }
+
+    /// Changes whether the host is draining, and whether its replicas move: `PATCH /v1/host`.
+    pub async fn update_host(
+        &self,
+        context: &RequestContext,
+        request: &UpdateHost,
+    ) -> Result<HostInfo, ClientError> {
+        let call = ApiCall::new(&operations::UPDATE_HOST, "update the host", &[]).with_json(request)?;
         self.call_json(context, call).await
     }
 

@@ -4,8 +4,9 @@ use std::time::Duration;
 
 use api::client::{Client, ClientError, RequestContext};
 use api::{
-    AppSettings, BatchAction, BatchStep, CreateInstance, DeployApp, DrainPlan, ErrorCode, Instance,
-    InstanceSpec, LabAction, ObjectOnHost, Presence, RestoreInstance, RunState, StopInstance,
+    ApiRevision, AppSettings, BatchAction, BatchStep, CreateInstance, DeployApp, DrainPlan, ErrorCode,
+    Instance, InstanceSpec, LabAction, ObjectOnHost, Presence, RestoreInstance, RunState, StopInstance,
+    UpdateHost,
 };
 use tokio::time::{Instant, sleep, timeout};
 use uuid::Uuid;
@@ -34,12 +35,12 @@ pub fn is_one_request(action: &BatchAction) -> bool {
         | BatchAction::ResetLab { .. } => true,
         BatchAction::Restore { start, .. } => !start,
         BatchAction::RemoveUser { instances, .. } => instances.is_empty(),
-        BatchAction::EnterMaintenance { drain } => drain.is_none(),
         BatchAction::ExitMaintenance { drain } => drain.is_none(),
         BatchAction::Clone { .. }
         | BatchAction::SaveImage { .. }
         | BatchAction::DeleteImage { .. }
         | BatchAction::DeployApp(_)
+        | BatchAction::EnterMaintenance { .. }
         | BatchAction::UndoDrain { .. } => false,
     }
 }
@@ -158,7 +159,7 @@ pub async fn perform(
             remove_user(hosts, context, host, *user, instances).await
         }
         BatchAction::EnterMaintenance { drain } => {
-            set_draining_and_execute(hosts, context, host, true, drain.as_deref()).await
+            enter_maintenance(hosts, context, host, drain.as_deref()).await
         }
         BatchAction::UndoDrain { plan } => {
             set_draining_and_execute(hosts, context, host, false, Some(plan.as_ref())).await
@@ -413,6 +414,27 @@ async fn remove_user(
 
     // Last, because the user's group is what tells whose the instances are.
     client.remove_user(context, user).await
+}
+
+/// Closes a host, starts its drain, and has the owners of its replicas move them.
+async fn enter_maintenance(
+    hosts: &impl Hosts,
+    context: &RequestContext,
+    host: Uuid,
+    drain: Option<&DrainPlan>,
+) -> Result<(), ClientError> {
+    set_draining_and_execute(hosts, context, host, true, drain).await?;
+
+    // The preview has said that the replicas stay on a host of 0.4.0.
+    let client = hosts.client(host)?;
+    if client.host(context).await?.revision() >= ApiRevision::V0_5 {
+        let request = UpdateHost {
+            draining: Some(true),
+            moves_replicas: Some(true),
+        };
+        client.update_host(context, &request).await?;
+    }
+    Ok(())
 }
 
 /// Closes or opens a host to new instances, and starts a plan that relies on that. If the plan does not start, the host
