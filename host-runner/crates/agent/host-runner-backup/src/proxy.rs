@@ -166,7 +166,7 @@ impl RemoteRepository {
 
         let mut body = Vec::new();
         self.request(Method::GET, &format!("{kind}/"), |chunk| {
-            body.extend_from_slice(chunk)
+            body.extend_from_slice(chunk);
         })
         .await?;
 

@@ -23,7 +23,7 @@ pub async fn run(common: &CommonArgs, command: PoolCommand) -> Result<ExitCode, 
         PoolCommand::Status(args) => Box::pin(settings::status(common, &args)).await?,
         PoolCommand::Problems(args) => Box::pin(problems::list(common, &args)).await?,
         PoolCommand::DismissOverruled(target) => {
-            Box::pin(problems::dismiss_overruled(common, &target)).await?
+            Box::pin(problems::dismiss_overruled(common, &target)).await?;
         }
         PoolCommand::Set(args) => Box::pin(settings::set(common, args)).await?,
         PoolCommand::Network { command } => Box::pin(settings::network(common, command)).await?,
