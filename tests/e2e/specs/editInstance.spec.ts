@@ -9,6 +9,16 @@ test('an edit with a restart is completed although the page is reloaded', async 
   test.setTimeout(360_000);
   await app.createInstanceWithDisk('before-edit');
 
+  // A refusal leaves the form open, with its input.
+  await app.openTab('Hardware');
+  await page.getByRole('button', { name: 'Add disk…' }).click();
+  const size = page.getByRole('dialog').getByLabel('Size');
+  await size.fill('4000 GiB');
+  await page.keyboard.press('Enter');
+  await expect(page.getByRole('alert').filter({ hasText: /disk space/ })).toBeVisible();
+  await expect(size).toHaveValue('4000 GiB');
+  await page.getByRole('dialog').getByRole('button', { name: 'Cancel' }).click();
+
   await app.chooseFromMore(/^Edit name and notes/);
   const dialog = page.getByRole('dialog');
   await dialog.getByRole('textbox', { name: /^Name/ }).fill('after-edit');
@@ -16,6 +26,7 @@ test('an edit with a restart is completed although the page is reloaded', async 
 
   // An earlier reload could keep the request from being sent. From here on, a dropped edit would leave the guest off.
   await app.instanceState('running').waitFor({ state: 'hidden', timeout: 120_000 });
+  await expect(dialog).toBeHidden();
   await page.reload();
 
   await expect(page.getByRole('heading', { level: 1, name: 'after-edit' })).toBeVisible();

@@ -205,7 +205,16 @@ test('an owner signs in with a password and a code, and manages instances within
   await page.getByLabel('Memory, MiB').fill('128');
   await press(page, 'Create instance');
   await expect(new AppPage(page).consoleText()).toContainText('login:', { timeout: 90_000 });
+
+  // A size that is refused does not restart the guest.
+  const readStartTimes = async () => ((await pool.agent.send('GET', '/v1/instances')) as { started_at: string }[]).map((instance) => instance.started_at);
+  const startTimes = await readStartTimes();
   await press(page, 'Resize');
+  await page.getByLabel('Memory, MiB').fill('384');
+  await press(page, 'Resize');
+  await expect(page.locator('[data-form-note]')).toContainText('quota');
+  expect(await readStartTimes()).toEqual(startTimes);
+
   await page.getByLabel('Memory, MiB').fill('192');
   await press(page, 'Resize');
   await expect(page.getByRole('dialog')).toBeHidden({ timeout: 60_000 });

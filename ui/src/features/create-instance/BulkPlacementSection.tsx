@@ -53,6 +53,11 @@ export function BulkPlacementSection({ batch, batchPreview, preview }: BulkPlace
           ))}
         </div>
       )}
+      {batchPreview?.outcome === 'port_repeated' && (
+        <div className={styles.refused}>
+          <p>{i18n.join(i18n.t('error.port_taken.repeated', { port: String(batchPreview.port) }), i18n.t('error.port_taken.repeated.remedy'))}</p>
+        </div>
+      )}
     </section>
   );
 }

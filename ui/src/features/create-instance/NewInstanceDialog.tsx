@@ -98,7 +98,7 @@ export function NewInstanceDialog({ template, initialImage, initialHost }: NewIn
   const close = useCloseDialog();
   const refusalCount = preview?.verdicts.find((result) => result.machine === selectedHostId)?.refusals.length ?? 0;
   const canSubmit = isBulk
-    ? batch !== undefined && batchPreview?.outcome === 'places' && !isStarting
+    ? batch !== undefined && batchPreview?.outcome === 'places'
     : request !== undefined && refusalCount === 0 && (selectedHostId !== null || preview === undefined || bestHostId !== null);
 
   const hasCloudInit = usesCloudInit(image);
@@ -122,16 +122,14 @@ export function NewInstanceDialog({ template, initialImage, initialHost }: NewIn
     return i18n.t(size < 1024 || size % 1024 === 0 ? 'start.size.is' : 'start.size.about', { size });
   };
   const submit = async () => {
-    if (!request || !canSubmit) return;
-    if (batch) {
-      setStarting(true);
-      if (await session.instances.createBatch(batch)) close();
-      setStarting(false);
-      return;
-    }
+    if (!request || !canSubmit || isStarting) return;
+
     // If automatic placement would pick the same host, send no host, so that it can pick again if a concurrent
     // request takes the capacity.
-    if (await session.instances.create(request, selectedHostId ?? (bestHostId === preview?.best ? null : bestHostId))) close();
+    const hostId = selectedHostId ?? (bestHostId === preview?.best ? null : bestHostId);
+    setStarting(true);
+    if (await (batch ? session.instances.createBatch(batch) : session.instances.create(request, hostId))) close();
+    setStarting(false);
   };
   const accessMode = ACCESS_MODES.find((option) => option === form.audience) ?? 'me';
   const accessFields = (
@@ -168,7 +166,7 @@ export function NewInstanceDialog({ template, initialImage, initialHost }: NewIn
               ? i18n.t('start.template.not_yet')
               : i18n.t(count === 0 ? 'start.names.none' : isBulk ? 'start.bulk.none' : 'map.auto_place.none', { count }),
       }}
-      busyLabel={isStarting ? i18n.t('start.bulk.under_way', { done: startedCount, count }) : undefined}
+      busyLabel={isStarting ? i18n.t(isBulk ? 'start.bulk.under_way' : 'dialog.working', { done: startedCount, count }) : undefined}
       note={listEntries ? <NameConflictWarning entries={listEntries} /> : !isBulk && request && preview?.best === null && <RoomInOtherPool request={request} />}
       onClose={close}
       onSubmit={() => void submit()}

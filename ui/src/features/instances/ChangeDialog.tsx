@@ -1,11 +1,11 @@
-import type { ReactNode } from 'react';
+import { useEffect, type ReactNode } from 'react';
 
 import type { Instance, InstanceUpdate } from '../../api/generated/contract';
 import { EditDialog } from '../../components/EditDialog';
 import type { MessageKey } from '../../i18n/en';
 import { useI18n } from '../../i18n/useI18n';
 import { useSession } from '../../session';
-import { useCloseDialog } from '../../session/useCloseDialog';
+import { useDialogSubmit } from '../../session/useDialogSubmit';
 import { applyChange } from './applyChange';
 import { needsRestart, portChangeDisconnects } from './changeEffects';
 
@@ -39,8 +39,15 @@ function effectKey(instance: Instance, change: InstanceUpdate): MessageKey {
 export function ChangeDialog({ title, submitLabel, isDanger = false, instance, stored, change, typicalChange, disabledReason, children }: ChangeDialogProps) {
   const session = useSession();
   const i18n = useI18n();
-  const close = useCloseDialog();
+  const { isBusy, close, submit } = useDialogSubmit();
   const effect = effectKey(instance, change ?? typicalChange);
+
+  // The host refuses an edit before it shuts the guest down, so the input need not be kept for the rest of that wait.
+  const isShuttingDown = isBusy && instance.state === 'stopping' && needsRestart(change ?? typicalChange, instance);
+  useEffect(() => {
+    if (isShuttingDown) close();
+  }, [isShuttingDown, close]);
+
   return (
     <EditDialog
       stored={stored}
@@ -53,11 +60,10 @@ export function ChangeDialog({ title, submitLabel, isDanger = false, instance, s
         isDanger,
         disabledReason: disabledReason ?? (change ? undefined : i18n.t('change.none')),
       }}
+      busyLabel={isBusy ? i18n.t('dialog.working') : undefined}
       onClose={close}
       onSubmit={() => {
-        if (!change || disabledReason !== undefined) return;
-        close();
-        void applyChange(session, instance, change);
+        if (change && disabledReason === undefined) void submit(applyChange(session, instance, change));
       }}
     >
       {children}
