@@ -104,8 +104,22 @@ test('Images adds an image from a file, and deletes only an unused one', { tag: 
   await app.row('Images in the pool', INSTANCE).getByRole('button', { name: 'Tiny Linux', exact: true }).click();
   await expect(page.getByRole('button', { name: 'Delete Tiny Linux from this computer' })).toBeDisabled();
 
+  await row.getByRole('button', { name: 'Create instance from the image appliance' }).click();
+  const form = page.getByRole('dialog', { name: 'New instance' });
+  await form.getByRole('button', { name: 'Save as template…' }).click();
+  await form.getByLabel('Template title').fill('Kiosk');
+  await form.getByRole('button', { name: 'Save template' }).click();
+  await expect(form).toContainText('Template “Kiosk” saved.');
+  await form.getByRole('button', { name: 'Cancel' }).click();
+
   await row.getByRole('button', { name: 'appliance', exact: true }).click();
   const remove = page.getByRole('button', { name: 'Delete appliance from this computer' });
+  await expect(row).toContainText('Template Kiosk');
+  await expect(remove).toBeDisabled();
+
+  await page.getByRole('button', { name: 'More actions for Kiosk' }).click();
+  await page.getByRole('menuitem', { name: 'Remove template' }).click();
+  await expect(row).toContainText('Not in use');
   await remove.click();
   await remove.click();
   await expect(row).toBeHidden();

@@ -40,7 +40,7 @@ import { createStackController, type StackController } from './stacks';
 import { isComposeFile, mayBeFolder } from '../domain/apps';
 import { openDroppedProject } from './apps';
 import { createTaskFeed, type TaskFeed } from './tasks';
-import { isTemplateFile, openTemplateFile, createTemplateStore, type TemplateStore } from './templates';
+import { isTemplateFile, openTemplateFile, createTemplateStore, keepTemplatesFitted, type TemplateStore } from './templates';
 import { createToastStore, type ToastStore } from './toasts';
 import { createPointerTracker, type PointerTracker } from './pointerTracker';
 import { createSimulationController, type SimulationController } from './simulation';
@@ -104,6 +104,7 @@ export function startSession(platform: Platform, settings: Settings, initialStat
   const feed = createPoolFeed(platform, scheduleOnNextFrame, initialState?.picture);
   const activity = createActivityStore(platform);
   const templates = createTemplateStore(platform, initialState?.templates);
+  const stopFittingTemplates = keepTemplatesFitted(templates, feed.store);
   const toasts = createToastStore();
   const pools = createPoolsController(platform, toasts);
   const tasks = createTaskFeed({ platform, pool: feed.store, toasts });
@@ -285,6 +286,7 @@ export function startSession(platform: Platform, settings: Settings, initialStat
     incidents: incidents.store,
     dispose: () => {
       unsubscribe();
+      stopFittingTemplates();
       stopLeaveWarning();
       tasks.dispose();
       imports.dispose();

@@ -1,9 +1,11 @@
 import { create, type StoreApi, type UseBoundStore } from 'zustand';
 
 import type { Template } from '../api/generated/contract';
+import { fitTemplateToImage, listUsableImages } from '../domain/images';
 import type { Platform } from '../platform';
 import { downloadFile } from './download';
 import { showCommandError } from './instances';
+import type { PoolStore } from './pool';
 import { readBase64 } from './readBase64';
 import type { ToastStore } from './toasts';
 import { toInstanceRequest, type ViewStore } from './view';
@@ -32,6 +34,21 @@ export function createTemplateStore(platform: Pick<Platform, 'call'>, initialTem
       }
     },
   }));
+}
+
+/** Keeps every template large enough for its image, until the returned function is called. */
+export function keepTemplatesFitted(store: TemplateStore, pool: PoolStore): () => void {
+  const fit = () => {
+    const images = [...pool.getState().pool.hosts.values()].flatMap(listUsableImages);
+    const { templates } = store.getState();
+
+    const fitted = templates.map((template) => fitTemplateToImage(template, images));
+    if (fitted.some((template, index) => template !== templates[index])) store.setState({ templates: fitted });
+  };
+  fit();
+
+  const subscriptions = [store.subscribe(fit), pool.subscribe((state, previous) => state.pool.hosts !== previous.pool.hosts && fit())];
+  return () => subscriptions.forEach((unsubscribe) => unsubscribe());
 }
 
 /** Whether the path has the file extension of an exported template. */

@@ -5,6 +5,7 @@ import { TopicManualLink } from '../../components/ManualLink';
 import { createHostNamer, formatNameList } from '../../domain/displayNames';
 import { formatMib } from '../../domain/format';
 import { filterRows } from '../../domain/table';
+import { listTemplatesUsing } from '../../domain/images';
 import { useI18n } from '../../i18n/useI18n';
 import { Badge } from '../../primitives/Badge';
 import { Button } from '../../primitives/Button';
@@ -23,6 +24,7 @@ export function ImageBrowser() {
   const session = useSession();
   const i18n = useI18n();
   const pool = useSampledPool();
+  const templates = session.templates((state) => state.templates);
   const [query, setQuery] = useState('');
   const [selectedName, setSelectedName] = useState<string | undefined>(undefined);
   const { versions, setShared } = usePoolImages(pool);
@@ -30,7 +32,10 @@ export function ImageBrowser() {
   const rows = filterRows(images, query, ({ image }) => `${image.title} ${image.name} ${image.summary}`);
   const selected = rows.find(({ image }) => image.name === selectedName) ?? rows[0];
   const typeOf = ({ image }: ImageEntry) => i18n.t(image.is_data_cd ? 'images.type.data_cd' : image.is_installer ? 'images.type.iso' : 'images.type.disk');
-  const usersOf = ({ holders }: ImageEntry) => holders.flatMap(({ usedBy }) => usedBy);
+  const usersOf = ({ image, holders }: ImageEntry) => [
+    ...holders.flatMap(({ usedBy }) => usedBy),
+    ...listTemplatesUsing(templates, image.name).map((title) => i18n.t('images.used_by_template', { title })),
+  ];
   const hostsOf = ({ holders }: ImageEntry) => holders.filter(({ stored }) => stored).map(({ host }) => createHostNamer(i18n).title(host));
   const isTitleAmbiguous = ({ image }: ImageEntry) => images.some((other) => other.image.title === image.title && other.image.name !== image.name);
 

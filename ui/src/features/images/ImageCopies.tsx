@@ -5,8 +5,7 @@ import { isPullableImage } from '../../domain/containers';
 import { createHostNamer, formatNameList } from '../../domain/displayNames';
 import { findDownload } from '../../domain/download';
 import { formatDateTime, formatList, formatMib } from '../../domain/format';
-import { usesImage } from '../../domain/hardware';
-import { sharesImages } from '../../domain/images';
+import { listTemplatesUsing, sharesImages } from '../../domain/images';
 import { useI18n, type I18n } from '../../i18n/useI18n';
 import { Badge } from '../../primitives/Badge';
 import { Button } from '../../primitives/Button';
@@ -47,7 +46,7 @@ export function ImageCopies({ entry, hosts, onShare }: EntryProps & { onShare: (
       optional: true,
       cell: ({ stored }) => (stored ? formatMib(stored.size_mib, i18n.locale) : '–'),
     },
-    { id: 'users', label: i18n.t('images.column.used'), cell: ({ usedBy }) => formatNameList(usedBy, i18n) || <small>{i18n.t('images.unused')}</small> },
+    { id: 'users', label: i18n.t('images.column.used'), cell: ({ usedBy }) => formatNameList(usedBy, i18n) || <small>{i18n.t('images.no_instance')}</small> },
     {
       id: 'actions',
       label: i18n.t('table.actions'),
@@ -120,7 +119,7 @@ function useTemplateReason({ image, holders }: ImageEntry): string | undefined {
   const { templates } = useSession().templates();
   if (holders.some(({ host }) => canDownloadLatest(host, image.name))) return undefined;
 
-  const titles = templates.flatMap(({ title, spec }) => (title !== undefined && usesImage(spec, image.name) ? [title] : []));
+  const titles = listTemplatesUsing(templates, image.name);
   return titles.length > 0 ? i18n.t('images.delete.templates', { names: formatNameList(titles, i18n) }) : undefined;
 }
 
