@@ -24,12 +24,13 @@ test('rolls an instance back to a snapshot and forward again, and saves it as an
   test.setTimeout(600_000);
   await app.createInstanceWithDisk('traveller');
 
-  await runInGuest(app, page, 'echo old >/data/note; sync; echo $((40+2)) written', '42 written');
+  // Neither write is followed by `sync`.
+  await runInGuest(app, page, 'echo old >/data/note; echo $((40+2)) written', '42 written');
   await page.getByRole('button', { name: 'Take snapshot…' }).click();
   await page.getByRole('dialog').getByLabel('Name').fill('Before the update');
   await page.keyboard.press('Enter');
   await expect(app.row('Snapshots', 'Before the update')).toContainText('running, crash-consistent');
-  await runInGuest(app, page, 'echo new >/data/note; sync; echo $((40+3)) written', '43 written');
+  await runInGuest(app, page, 'echo new >/data/note; echo $((40+3)) written', '43 written');
 
   /** Rolls back to the named snapshot and waits until the instance is ready again. */
   const rollBackTo = async (name: string) => {
@@ -51,7 +52,12 @@ test('rolls an instance back to a snapshot and forward again, and saves it as an
   await expect(snapshots.first()).toBeVisible();
   const snapshotCount = await snapshots.count();
   await app.chooseFromMore(/^Save as image/);
-  await page.getByRole('dialog', { name: 'Save traveller as an image' }).getByRole('button', { name: 'Save' }).click();
+  const saveForm = page.getByRole('dialog', { name: 'Save traveller as an image' });
+  await saveForm.getByLabel('Name', { exact: true }).fill('Tiny Linux');
+  await expect(saveForm).toContainText(/These templates would use it.*Tiny Linux/);
+  await expect(saveForm.getByRole('button', { name: 'Save' })).toBeDisabled();
+  await saveForm.getByLabel('Name', { exact: true }).fill('');
+  await saveForm.getByRole('button', { name: 'Save' }).click();
   await page.getByRole('button', { name: 'traveller-image', exact: true }).click();
   const images = page.getByRole('region', { name: 'traveller-image' });
   const remove = images.getByRole('button', { name: 'Delete traveller-image from this computer' });
@@ -61,5 +67,13 @@ test('rolls an instance back to a snapshot and forward again, and saves it as an
   await page.goBack();
   // The temporary snapshot is gone.
   await expect(snapshots).toHaveCount(snapshotCount);
+
+  await page.getByRole('button', { name: 'Add disk…' }).click();
+  await page.getByRole('dialog').getByLabel('Size').fill('16 MiB');
+  await page.keyboard.press('Enter');
+  await expect(page.getByRole('dialog')).toBeHidden();
+  await app.row('Snapshots', 'Before the update').getByRole('button', { name: 'Roll back…' }).click();
+  await expect(page.getByRole('dialog')).toContainText('Disk 2 was added after the snapshot.');
+  await page.getByRole('dialog').getByRole('button', { name: 'Cancel' }).click();
   await app.deleteOpenInstance();
 });

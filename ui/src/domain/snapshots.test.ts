@@ -14,9 +14,14 @@ function instanceIn(state: RunState, count = 0): Pick<Instance, 'state' | 'progr
 
 describe('snapshots', () => {
   it('are named after the localized date and time by default', () => {
-    expect(snapshotName('', NOON, 'en')).toBe('Jan 31, 2026, 12:05');
-    expect(snapshotName('  ', NOON, 'zh-CN')).toBe('2026年1月31日 12:05');
-    expect(snapshotName(' before\tthe update ', NOON, 'en')).toBe('before the update');
+    expect(snapshotName('', {}, NOON, 'en')).toBe('Jan 31, 2026, 12:05');
+    expect(snapshotName('  ', {}, NOON, 'zh-CN')).toBe('2026年1月31日 12:05');
+    expect(snapshotName(' before\tthe update ', {}, NOON, 'en')).toBe('before the update');
+  });
+
+  it('get a number if one was taken in the same minute', () => {
+    const snapshots = ['Jan 31, 2026, 12:05', 'Jan 31, 2026, 12:05 (2)'].map((name) => ({ id: name, name, taken_at: NOON.toISOString() }));
+    expect(snapshotName('', { snapshots }, NOON, 'en')).toBe('Jan 31, 2026, 12:05 (3)');
   });
 
   it('can be taken of any created instance, running or not', () => {

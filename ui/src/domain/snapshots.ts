@@ -23,9 +23,20 @@ export const MAX_SNAPSHOT_NAME_LENGTH = 100;
 
 type SnapshotSource = Pick<Instance, 'state' | 'progress' | 'wanted_running' | 'snapshots' | 'disk_move'>;
 
-/** A snapshot's name: the input reduced to one line, or the date and time if the input is blank. */
-export function snapshotName(input: string, takenAt: Date, locale: string): string {
-  return input.replace(/\p{Control}+/gu, ' ').trim() || formatDateTime(takenAt, locale);
+/** A snapshot's name: the input reduced to one line. If that is blank, the date and time, numbered if they are taken. */
+export function snapshotName(input: string, instance: Pick<SnapshotSource, 'snapshots'>, takenAt: Date, locale: string): string {
+  const given = input.replace(/\p{Control}+/gu, ' ').trim();
+  if (given !== '') return given;
+
+  const time = formatDateTime(takenAt, locale);
+  let name = time;
+  for (let number = 2; isSnapshotNameTaken(instance, name); number += 1) name = `${time} (${number})`;
+  return name;
+}
+
+/** Whether the host would refuse the name. A snapshot that has failed gives its name up. */
+export function isSnapshotNameTaken({ snapshots = [] }: Pick<SnapshotSource, 'snapshots'>, name: string): boolean {
+  return snapshots.some((other) => other.name === name && other.failure === undefined);
 }
 
 /** The number of snapshots that count toward the limit. */

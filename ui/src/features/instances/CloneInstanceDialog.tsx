@@ -3,6 +3,7 @@ import { useState } from 'react';
 import { toInstanceName, defaultCloneName } from '../../domain/instanceNames';
 import { isInstanceName } from '../../domain/displayNames';
 import { findInstance, instanceNamesInUse } from '../../domain/pool';
+import { isFullyStopped } from '../../domain/snapshots';
 import { useI18n } from '../../i18n/useI18n';
 import { Checkbox, Field } from '../../primitives/Field';
 import { FormDialog } from '../../primitives/FormDialog';
@@ -60,6 +61,7 @@ export function CloneInstanceDialog({ id, snapshot: snapshotId }: { id: string; 
         problem={nameProblem}
         hint={name === requestedName || name === '' ? undefined : i18n.t('start.name.will_be', { name })}
       />
+      {!snapshot && !isFullyStopped(instance) && <p>{i18n.t('snapshots.cached_writes')}</p>}
       <Checkbox label={i18n.t('clone.start')} checked={start} onCheck={setStart} hint={i18n.t('clone.start.hint', { name: instance.spec.name })} />
     </FormDialog>
   );

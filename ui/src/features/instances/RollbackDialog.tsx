@@ -1,5 +1,6 @@
 import { useState } from 'react';
 
+import { AddedDisksNotice } from '../../components/AddedDisksNotice';
 import { formatDateTime } from '../../domain/format';
 import { findInstance } from '../../domain/pool';
 import { hasRoomForSafetySnapshot, SAFETY_SNAPSHOT_DAYS, snapshotActionsDisabledReason } from '../../domain/snapshots';
@@ -41,6 +42,7 @@ export function RollbackDialog({ id, snapshot: snapshotId }: { id: string; snaps
       }}
     >
       {instance.wanted_running && <p>{i18n.t(snapshot.memory_mib === undefined || isMemoryIncompatible ? 'rollback.runs' : 'rollback.has_memory')}</p>}
+      <AddedDisksNotice snapshot={snapshot} />
       {isMemoryIncompatible && <Notice tone="warn">{i18n.t('rollback.incompatible')}</Notice>}
       <Checkbox
         label={i18n.t('rollback.keep', { days: SAFETY_SNAPSHOT_DAYS })}

@@ -79,6 +79,7 @@ export function SaveImageDialog({ id, snapshot: snapshotId }: { id: string; snap
     >
       <Field label={i18n.t('save.name')} value={nameInput} placeholder={title} onValue={setNameInput} hint={i18n.t('images.add.name.hint')} />
       <ReplaceImageField replacement={replacement} />
+      {!snapshot && isRunning && <p>{i18n.t('snapshots.cached_writes')}</p>}
       <p>{i18n.t('save.secrets')}</p>
       {canRemoveIdentity && (
         <Checkbox label={i18n.t('save.leave_out')} hint={i18n.t('save.leave_out.hint')} checked={removeIdentity} onCheck={setRemoveIdentity} />

@@ -1,8 +1,9 @@
 import { useState } from 'react';
 
 import { hasPassthrough } from '../../domain/hardware';
+import type { Message } from '../../domain/message';
 import { hasClipboard } from '../../domain/migration';
-import { MAX_SNAPSHOT_NAME_LENGTH, snapshotName, takeSnapshotDisabledReason } from '../../domain/snapshots';
+import { isSnapshotNameTaken, MAX_SNAPSHOT_NAME_LENGTH, snapshotName, takeSnapshotDisabledReason } from '../../domain/snapshots';
 import { useI18n } from '../../i18n/useI18n';
 import { Checkbox, Field } from '../../primitives/Field';
 import { FormDialog } from '../../primitives/FormDialog';
@@ -27,12 +28,14 @@ export function TakeSnapshotDialog({ id }: { id: string }) {
   const found = useInstance(id);
   if (!found) return null;
   const { host, instance } = found;
-  const blocker = takeSnapshotDisabledReason(instance, host.link);
+  const name = nameInput.trim();
+  const nameProblem: Message | undefined = isSnapshotNameTaken(instance, name) ? { key: 'error.name_taken.snapshot', values: { name } } : undefined;
+  const blocker = takeSnapshotDisabledReason(instance, host.link) ?? nameProblem;
   const take = () => {
     if (blocker) return;
     close();
-    takeNamedSnapshot(session, { host: host.id, instance }, snapshotName(nameInput, new Date(), i18n.locale), includeMemory).catch((thrown: unknown) =>
-      showCommandError(session.toasts, thrown),
+    takeNamedSnapshot(session, { host: host.id, instance }, snapshotName(nameInput, instance, new Date(), i18n.locale), includeMemory).catch(
+      (thrown: unknown) => showCommandError(session.toasts, thrown),
     );
   };
   return (
@@ -48,8 +51,9 @@ export function TakeSnapshotDialog({ id }: { id: string }) {
       <Field
         label={i18n.t('snapshots.name')}
         value={nameInput}
-        placeholder={snapshotName('', new Date(now), i18n.locale)}
+        placeholder={snapshotName('', instance, new Date(now), i18n.locale)}
         onValue={setNameInput}
+        problem={nameProblem && i18n.format(nameProblem)}
         maxLength={MAX_SNAPSHOT_NAME_LENGTH}
       />
       {instance.wanted_running && !hasClipboard(instance) && !hasPassthrough(instance.spec) && (

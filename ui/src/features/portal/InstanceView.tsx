@@ -1,6 +1,7 @@
 import { useId, useState, type ReactNode } from 'react';
 
 import type { Instance, PlacedInstance, UserRole } from '../../api/generated/contract';
+import { AddedDisksNotice } from '../../components/AddedDisksNotice';
 import { PhaseBadge } from '../../components/PhaseBadge';
 import { formatMib } from '../../domain/format';
 import { phaseOf } from '../../domain/lifecycle';
@@ -98,6 +99,7 @@ export function InstanceView({ services, placed: { machine, instance }, role, is
           onSubmit={() => perform(unconfirmed)}
         >
           <Notice tone="no">{i18n.format(loss)}</Notice>
+          {unconfirmed.kind === 'roll_back' && <AddedDisksNotice snapshot={instance.snapshots?.find(({ id }) => id === unconfirmed.snapshot)} />}
         </FormDialog>
       )}
     </section>

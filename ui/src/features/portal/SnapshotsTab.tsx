@@ -27,7 +27,7 @@ export function SnapshotsTab({ controls }: { controls: InstanceControls }) {
         onSubmit={(event) => {
           event.preventDefault();
           if (reason ?? blocker) return;
-          request({ kind: 'take_snapshot', name: snapshotName(name, new Date(), i18n.locale) });
+          request({ kind: 'take_snapshot', name: snapshotName(name, instance, new Date(), i18n.locale) });
           setName('');
         }}
       >

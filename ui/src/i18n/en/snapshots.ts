@@ -4,7 +4,8 @@ export const snapshots = {
   'snapshots.name': 'Name',
   'snapshots.take': 'Take snapshot',
   'snapshots.with_memory': 'Include RAM',
-  'snapshots.with_memory.hint': 'After a rollback, programs resume where they were. The instance pauses briefly for the snapshot.',
+  'snapshots.with_memory.hint':
+    'After a rollback, programs resume where they were. The instance pauses briefly for the snapshot. A migration drops the saved RAM.',
   'snapshots.has_memory': 'running, with RAM ({{size}})',
   'snapshots.full': 'The limit of {{max}} snapshots is reached. Delete one first.',
   'snapshots.coming': 'in progress…',
@@ -18,6 +19,7 @@ export const snapshots = {
   'snapshots.rollback': 'Roll back…',
   'snapshots.clone': 'Clone…',
   'snapshots.not_taken': 'The snapshot of {{name}} failed, so the operation was cancelled. See the instance’s snapshot list for the cause.',
+  'snapshots.cached_writes': 'Without a guest agent, the last minute’s writes may be missing. To be sure of them, shut the instance down first.',
   'snapshots.take.open': 'Take snapshot…',
   'snapshots.take.title': 'Take a snapshot of {{name}}',
   'snapshots.taken': 'Snapshot “{{snapshot}}” of {{name}} taken.',
@@ -57,6 +59,8 @@ export const snapshots = {
   'rollback.title': 'Roll back {{name}} to “{{snapshot}}”?',
   'rollback.line': 'All changes since {{at}} are reverted, including files, settings and databases.',
   'rollback.runs': 'The running instance is powered off immediately, without a shutdown, and then restarted.',
+  'rollback.added_disks_one': 'Disk {{disks}} was added after the snapshot. It is not rolled back, and keeps its data.',
+  'rollback.added_disks_other': 'Disks {{disks}} were added after the snapshot. They are not rolled back, and keep their data.',
   'rollback.has_memory': 'The running programs are ended immediately, and resume from the snapshot’s RAM.',
   'rollback.incompatible':
     'The vCPUs, memory or network interfaces have changed since the snapshot, so its RAM cannot be restored. The instance boots from the snapshot’s disks.',

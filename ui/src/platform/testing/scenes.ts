@@ -508,7 +508,7 @@ export const SCENES: Readonly<Record<string, () => PoolSnapshot>> = {
           host: 3,
           name: 'shop',
           mib: GIB,
-          snapshots: [],
+          snapshots: [{ id: fixtureId(300_010), name: 'At checkout', taken_at: '2026-01-30T17:45:00Z', consistency: 'power_cut', memory_mib: 512 }],
           copy: { machine: fixtureId(900_001), every_minutes: 15, taken_at: minutesAgo(3) },
         },
         { number: 4, host: 1, name: 'mail', mib: GIB, snapshots: [], moving: { machine: fixtureId(900_003), step: 'copying', percent: 41 } },
