@@ -70,7 +70,7 @@ async fn restores_and_removals_name_their_subject() {
     // The log names the subject of a refused request too.
     let restore = serde_json::json!({ "backup": "0123abcd", "machine": Uuid::nil(), "instance": id });
     agent
-        .call(Method::POST, "/v1/backups/restore", &restore.to_string())
+        .call(Method::POST, "/v1/backups/restore", restore.to_string())
         .await;
     for path in [
         &format!("/v1/deleted-instances/{id}"),
