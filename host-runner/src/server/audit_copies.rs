@@ -29,6 +29,7 @@ use super::audit::{malformed_cursor, parse_position, with_log};
 use super::audit_log::AuditLog;
 use super::error::ErrorResponse;
 use super::extract::{PathId, QueryParams, RawBody};
+use super::peer_json::parse_from_peer;
 use crate::cluster::mesh::{ClusterNetwork, PeerIdentity};
 use crate::sys::fs::create_private_dir;
 use crate::sys::periodic::Periodic;
@@ -260,7 +261,7 @@ pub async fn run(
 pub async fn append(
     State(api): State<ApiState>,
     Extension(caller): Extension<PeerIdentity>,
-    RawBody(body): RawBody,
+    body: RawBody,
 ) -> Result<StatusCode, ErrorResponse> {
     let not_a_member = || ApiError::new(ErrorCode::NotAllowed, "the calling host has left the pool");
     let host = api
@@ -268,13 +269,7 @@ pub async fn append(
         .caller_host(&caller)
         .ok_or_else(not_a_member)?;
 
-    // Not parsed strictly: a newer agent logs more actions.
-    let entries: Vec<AuditEntry> = serde_json::from_slice(&body).map_err(|error| {
-        ApiError::new(
-            ErrorCode::MalformedRequest,
-            format!("invalid audit entries: {error}"),
-        )
-    })?;
+    let entries: Vec<AuditEntry> = parse_from_peer(&body)?;
     with_log(move || api.audit_copies.append(host, &entries)).await?;
     Ok(StatusCode::NO_CONTENT)
 }
