@@ -99,7 +99,6 @@ async fn backup_runs_restic_once_and_the_list_not_at_all() {
     let path = format!("{}:{}", bin.path().display(), std::env::var("PATH").unwrap());
     let options = AgentOptions {
         environment: vec![("PATH".to_owned(), path.into())],
-        qemu_script: Some(QEMU_WITHOUT_GUESTS),
         ..AgentOptions::with_tiny_image()
     };
     let host = BackupHost::start_with(TestAgent::start(options).await, DiskSpec::new(Mib(16))).await;
