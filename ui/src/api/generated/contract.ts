@@ -65,6 +65,10 @@ took_ms: number | null,
  */
 change?: ScalingEvent, 
 /**
+ * For a rollback or a restore: where the data came from.
+ */
+restoration?: Restoration, 
+/**
  * Set for failed instances, connections and commands.
  */
 error: ApiError | null, 
@@ -76,7 +80,7 @@ request_id: string | null, };
 /**
  * Type of an activity log entry.
  */
-export type ActivityKind = "machine_added" | "machine_removed" | "machine_connected" | "machine_unreachable" | "machine_restarts" | "machine_asleep" | "machine_booted" | "instance_created" | "instance_started" | "instance_ready" | "instance_stopped" | "instance_failed" | "instance_reset" | "instance_deleted" | "instance_restored" | "instance_left" | "member_left" | "service_scaled" | "instance_moved" | "instance_recovered" | "snapshot_taken" | "command_refused";
+export type ActivityKind = "machine_added" | "machine_removed" | "machine_connected" | "machine_unreachable" | "machine_restarts" | "machine_asleep" | "machine_booted" | "instance_created" | "instance_started" | "instance_ready" | "instance_stopped" | "instance_failed" | "instance_reset" | "instance_deleted" | "instance_rolled_back" | "instance_restored" | "instance_left" | "member_left" | "service_scaled" | "instance_moved" | "instance_recovered" | "snapshot_taken" | "command_refused";
 
 /**
  * A page of the activity log.
@@ -302,7 +306,7 @@ hours: Array<ScalingSchedule>, } } | { "name": "service_budget_set", "args": { m
 /**
  * `null` if no host incurs a cost.
  */
-rent: ServiceBudget | null, } } | { "name": "service_public_set", "args": { machine: string, service: string, public: boolean, } } | { "name": "service_roll_out", "args": { machine: string, service: string, member: MemberUpdate, } } | { "name": "service_roll_back", "args": { machine: string, service: string, } } | { "name": "compose_built_in", "args": Record<symbol, never> } | { "name": "compose_catalog", "args": Record<symbol, never> } | { "name": "compose_read", "args": { path: string, } } | { "name": "compose_review", "args": { project: AppProject, } } | { "name": "compose_app_launch", "args": { id: string, host: string | null, launch: AppLaunch, } } | { "name": "compose_app_create", "args": { id: string, host: string | null, name: string, project: AppProject, size: AppSize, } } | { "name": "compose_app_definition", "args": { host: string, id: string, } } | { "name": "compose_app_apply", "args": { host: string, id: string, definition: AppDefinition, } } | { "name": "compose_app_deploy", "args": { host: string, id: string, project: AppProject, } } | { "name": "stack_templates", "args": Record<symbol, never> } | { "name": "stack_plan", "args": { 
+rent: ServiceBudget | null, } } | { "name": "service_check_path", "args": { host: string, service: string, } } | { "name": "service_check_path_set", "args": { host: string, service: string, path: string | null, } } | { "name": "service_public_set", "args": { machine: string, service: string, public: boolean, } } | { "name": "service_roll_out", "args": { machine: string, service: string, member: MemberUpdate, } } | { "name": "service_roll_back", "args": { machine: string, service: string, } } | { "name": "compose_built_in", "args": Record<symbol, never> } | { "name": "compose_catalog", "args": Record<symbol, never> } | { "name": "compose_read", "args": { path: string, } } | { "name": "compose_review", "args": { project: AppProject, } } | { "name": "compose_app_launch", "args": { id: string, host: string | null, launch: AppLaunch, } } | { "name": "compose_app_create", "args": { id: string, host: string | null, name: string, project: AppProject, size: AppSize, } } | { "name": "compose_app_definition", "args": { host: string, id: string, } } | { "name": "compose_app_apply", "args": { host: string, id: string, definition: AppDefinition, } } | { "name": "compose_app_deploy", "args": { host: string, id: string, project: AppProject, } } | { "name": "stack_templates", "args": Record<symbol, never> } | { "name": "stack_plan", "args": { 
 /**
  * Host that receives the request. Members are placed on it and on its cluster network peers.
  */
@@ -342,7 +346,7 @@ open: boolean, } } | { "name": "instance_history_get", "args": { machine: string
 /**
  * The `earlier` cursor of the next newer page; absent for the newest page.
  */
-before: string | null, } } | { "name": "host_site_set", "args": { machine: string, 
+before: string | null, } } | { "name": "host_audit_copy", "args": { host: string, of: string, before: string | null, } } | { "name": "host_site_set", "args": { machine: string, 
 /**
  * For example `office` or `cellar`.
  */
@@ -391,7 +395,7 @@ instance: string | null, range: MetricsRange, style: ChartStyle, } };
 /**
  * Result type of each command, keyed by the command's name. Used only to generate TypeScript.
  */
-export type AppCommandResults = { window_open: InitialState, pool_get: PoolSnapshot, templates_list: Array<Template>, template_save: Template, template_remove: null, template_export: SavedFile, template_file_get: TextFile, template_file_parse: Template, template_read: Template, placement_preview: PlacementPreview, placement_reserve: Array<ReserveViolation>, instance_create: Instance, batch_preview: BatchPreview, batch_create: BatchOutcome, instance_act: Instance | null, instances_act: Array<BatchStepStatus>, instances_replicate: Array<BatchStepStatus>, labs_reset: Array<BatchStepStatus>, batch_progress: Array<BatchStepStatus> | null, batch_cancel: null, image_save: null, instance_snapshot: Instance, group_firewalls_list: Array<GroupFirewall>, group_firewall_set: SavedGroupFirewall, host_storage: string | null, host_backups: BackupActionResult, backups_find: Array<BackupInfo>, host_add: AddHostOutcome, host_add_from_package: AddHostOutcome, host_remove: null, host_drain_set: PoolHost, maintenance_enter: null, maintenance_exit: null, host_reconnect: LoginChallenge | null, login_answer: AddHostOutcome | null, agent_install: AddHostOutcome | null, agent_install_cancel: boolean, agent_upgrade: AddHostOutcome | null, agent_upgrade_with_login: AddHostOutcome | null, agent_uninstall: UninstallOutcome, host_suggest: Array<HostSuggestion>, host_power_set: null, pool_members_list: Array<PoolMember>, quorum_recover: Task, unlisted_host_remove: null, host_wake: null, cluster_network_join: Array<HostOutcome>, service_set: null, service_scale: null, service_schedule_set: null, service_budget_set: null, service_public_set: null, service_roll_out: null, service_roll_back: null, compose_built_in: Array<NamedProject>, compose_catalog: Array<CatalogApp>, compose_read: NamedProject, compose_review: ComposeReview, compose_app_launch: Instance, compose_app_create: Instance, compose_app_definition: AppDefinition, compose_app_apply: Instance, compose_app_deploy: Instance, stack_templates: Array<StackTemplate>, stack_plan: StackPlan, stack_start: StackPlan, stack_kubeconfig: string, stack_secrets: Array<Role>, ingress_enable: null, ingress_ports_set: null, ingress_disable: null, ha_enable: null, ha_disable: null, automation_set: null, tokens_list: Array<PoolToken>, token_create: CreatedToken, token_revoke: null, users_list: UserDirectory, users_save: Array<SavedUser>, user_secret_issue: SavedUser, users_remove: Array<BatchStepStatus>, roster_decode: RosterFile, class_preview: ClassPreview, class_enroll: Array<Enrollment>, qr_encode: Array<QrSymbol>, instance_migrate: Instance, instance_migrate_to_storages: Instance, replica_promote: null, plan_apply: string, migrations_apply: string, plan_control: null, cluster_network_leave: null, host_log: Array<LogLine>, notifications_test: Array<HostOutcome>, tasks_list: TaskList, incidents_list: Array<Incident>, instance_history_get: InstanceHistory, task_control: null, backup_session_open: BackupSession, backup_session_get: BackupSession, backup_session_close: null, backup_session_list: BackupListing, backup_download_start: BackupDownload, backup_download_step: BackupSaveProgress, backup_download_discard: null, export_start: null, export_step: ExportProgress, export_discard: null, export_prepare: InstanceExport, import_scan: Array<SourceVm>, import_key_get: ImportKey, import_files_list: LocalVmFiles, import_upload: ImportUpload, import_upload_discard: null, import_place: Array<PlacementPreview>, import_start: Task, imports_start: Array<ImportOutcome>, import_request_get: StartImport | null, host_audit: AuditPage, host_site_set: null, user_key_authorize: null, port_tunnel_open: PortTunnel, file_upload: FileUpload, file_upload_cancel: boolean, recycle_bin_list: Array<RecycleBinItem>, instance_update: Instance, hardware_set: Instance, image_upload: null, image_download_cancel: null, image_delete_everywhere: null, registry_save: null, proxy_save: null, container_log: ContainerLog, default_login_get: DefaultLogin, instances_restore: Array<BatchStepStatus>, instances_purge: Array<BatchStepStatus>, activity_list: ActivityPage, plan_generate: GeneratedPlan, plan_check: PlanValidity, recovery_check: HostFailureReport, recovery_report: Array<HostRecovery>, checklist_get: Array<ChecklistItem>, checklist_dismiss: null, recovery_key_confirm: null, pools_list: Array<PoolSummary>, pools_place: Array<PoolPlacement>, pool_create: string, pool_rename: null, pool_forget: null, pool_move_start: Task, inventory_save: SavedFile, inventory_file_get: TextFile, settings_set: Settings, release_check: ReleaseInfo, metrics_listeners_list: MetricsListeners, metrics_listeners_set: Array<HostOutcome>, metrics_charts: Array<MetricsChart>, };
+export type AppCommandResults = { window_open: InitialState, pool_get: PoolSnapshot, templates_list: Array<Template>, template_save: Template, template_remove: null, template_export: SavedFile, template_file_get: TextFile, template_file_parse: Template, template_read: Template, placement_preview: PlacementPreview, placement_reserve: Array<ReserveViolation>, instance_create: Instance, batch_preview: BatchPreview, batch_create: BatchOutcome, instance_act: Instance | null, instances_act: Array<BatchStepStatus>, instances_replicate: Array<BatchStepStatus>, labs_reset: Array<BatchStepStatus>, batch_progress: Array<BatchStepStatus> | null, batch_cancel: null, image_save: null, instance_snapshot: Instance, group_firewalls_list: Array<GroupFirewall>, group_firewall_set: SavedGroupFirewall, host_storage: string | null, host_backups: BackupActionResult, backups_find: Array<BackupInfo>, host_add: AddHostOutcome, host_add_from_package: AddHostOutcome, host_remove: null, host_drain_set: PoolHost, maintenance_enter: null, maintenance_exit: null, host_reconnect: LoginChallenge | null, login_answer: AddHostOutcome | null, agent_install: AddHostOutcome | null, agent_install_cancel: boolean, agent_upgrade: AddHostOutcome | null, agent_upgrade_with_login: AddHostOutcome | null, agent_uninstall: UninstallOutcome, host_suggest: Array<HostSuggestion>, host_power_set: null, pool_members_list: Array<PoolMember>, quorum_recover: Task, unlisted_host_remove: null, host_wake: null, cluster_network_join: Array<HostOutcome>, service_set: null, service_scale: null, service_schedule_set: null, service_budget_set: null, service_check_path: string | null, service_check_path_set: null, service_public_set: null, service_roll_out: null, service_roll_back: null, compose_built_in: Array<NamedProject>, compose_catalog: Array<CatalogApp>, compose_read: NamedProject, compose_review: ComposeReview, compose_app_launch: Instance, compose_app_create: Instance, compose_app_definition: AppDefinition, compose_app_apply: Instance, compose_app_deploy: Instance, stack_templates: Array<StackTemplate>, stack_plan: StackPlan, stack_start: StackPlan, stack_kubeconfig: string, stack_secrets: Array<Role>, ingress_enable: null, ingress_ports_set: null, ingress_disable: null, ha_enable: null, ha_disable: null, automation_set: null, tokens_list: Array<PoolToken>, token_create: CreatedToken, token_revoke: null, users_list: UserDirectory, users_save: Array<SavedUser>, user_secret_issue: SavedUser, users_remove: Array<BatchStepStatus>, roster_decode: RosterFile, class_preview: ClassPreview, class_enroll: Array<Enrollment>, qr_encode: Array<QrSymbol>, instance_migrate: Instance, instance_migrate_to_storages: Instance, replica_promote: null, plan_apply: string, migrations_apply: string, plan_control: null, cluster_network_leave: null, host_log: Array<LogLine>, notifications_test: Array<HostOutcome>, tasks_list: TaskList, incidents_list: Array<Incident>, instance_history_get: InstanceHistory, task_control: null, backup_session_open: BackupSession, backup_session_get: BackupSession, backup_session_close: null, backup_session_list: BackupListing, backup_download_start: BackupDownload, backup_download_step: BackupSaveProgress, backup_download_discard: null, export_start: null, export_step: ExportProgress, export_discard: null, export_prepare: InstanceExport, import_scan: Array<SourceVm>, import_key_get: ImportKey, import_files_list: LocalVmFiles, import_upload: ImportUpload, import_upload_discard: null, import_place: Array<PlacementPreview>, import_start: Task, imports_start: Array<ImportOutcome>, import_request_get: StartImport | null, host_audit: AuditPage, host_audit_copy: AuditPage, host_site_set: null, user_key_authorize: null, port_tunnel_open: PortTunnel, file_upload: FileUpload, file_upload_cancel: boolean, recycle_bin_list: Array<RecycleBinItem>, instance_update: Instance, hardware_set: Instance, image_upload: null, image_download_cancel: null, image_delete_everywhere: null, registry_save: null, proxy_save: null, container_log: ContainerLog, default_login_get: DefaultLogin, instances_restore: Array<BatchStepStatus>, instances_purge: Array<BatchStepStatus>, activity_list: ActivityPage, plan_generate: GeneratedPlan, plan_check: PlanValidity, recovery_check: HostFailureReport, recovery_report: Array<HostRecovery>, checklist_get: Array<ChecklistItem>, checklist_dismiss: null, recovery_key_confirm: null, pools_list: Array<PoolSummary>, pools_place: Array<PoolPlacement>, pool_create: string, pool_rename: null, pool_forget: null, pool_move_start: Task, inventory_save: SavedFile, inventory_file_get: TextFile, settings_set: Settings, release_check: ReleaseInfo, metrics_listeners_list: MetricsListeners, metrics_listeners_set: Array<HostOutcome>, metrics_charts: Array<MetricsChart>, };
 
 /**
  * A container of an app, as the guest reports it.
@@ -628,7 +632,7 @@ disk: string, };
 /**
  * An operation recorded in the audit log.
  */
-export type AuditAction = "instance_set" | "instance_start" | "instance_stop" | "instance_restart" | "instance_reset" | "instance_delete" | "console_open" | "screen_open" | "guest_session_open" | "app_deploy" | "app_read" | "app_update" | "app_configure" | "console_login" | "firewall_set" | "firewall_merge" | "snapshot_take" | "snapshot_delete" | "snapshot_revert" | "snapshot_clone" | "snapshot_schedule_set" | "snapshot_schedule_disable" | "copy_keep" | "copy_end" | "instance_move" | "move_cancel" | "pool_move_start" | "pool_move_abandon" | "pool_arrival_open" | "pool_arrival_abort" | "copy_start" | "copy_remove" | "backups_keep" | "backups_end" | "backups_run" | "backups_key" | "backups_find" | "backups_restore" | "backup_browse" | "backup_download" | "backups_check" | "backups_remove_damaged" | "instance_give_up" | "backup_expiry_set" | "restore_point_pin" | "restore_point_delete" | "backup_job_set" | "backup_job_delete" | "backup_job_run" | "backup_jobs_merge" | "backup_target_set" | "backup_target_delete" | "backup_target_lock" | "backup_target_test" | "backup_targets_exchange" | "offsite_copy_set" | "restore_test_start" | "restore_test_schedule" | "plan_begin" | "plan_steer" | "plan_end" | "batch_start" | "deleted_restore" | "deleted_remove" | "image_fetch" | "image_cancel" | "image_remove" | "image_share" | "image_unshare" | "registry_change" | "storage_add" | "storage_remove" | "storage_key_replace" | "proxy_change" | "disk_erase" | "storage_evacuate" | "host_change" | "door_open" | "door_close" | "host_power" | "rolling_update_start" | "host_update" | "ups_set" | "web_console_set" | "web_console_disable" | "identity_admit" | "sign_in" | "sign_out" | "credentials_set" | "certificate_set" | "certificate_remove" | "power_schedule_set" | "pool_wake" | "pool_shutdown" | "lab_save" | "lab_delete" | "lab_assign" | "lab_withdraw" | "lab_action" | "domain_set" | "domain_remove" | "name_publish" | "name_unpublish" | "ups_disable" | "host_link" | "host_unlink" | "pool_join" | "member_add" | "member_remove" | "host_replace" | "quorum_recover" | "self_test_start" | "failover_drill" | "notifications_set" | "notifications_test" | "notifications_read" | "metrics_listener_enable" | "metrics_listener_disable" | "failover_begin" | "failover_end" | "upkeep_set" | "token_create" | "token_revoke" | "users_set" | "user_remove" | "user_secret" | "users_merge" | "service_set" | "service_scale" | "service_end" | "stack_set" | "stack_end" | "export_start" | "export_delete" | "task_delete" | "task_retry" | "import_scan" | "import_start" | "unknown";
+export type AuditAction = "instance_set" | "instance_start" | "instance_stop" | "instance_restart" | "instance_reset" | "instance_delete" | "console_open" | "screen_open" | "guest_session_open" | "app_deploy" | "app_read" | "app_update" | "app_configure" | "console_login" | "firewall_set" | "firewall_merge" | "snapshot_take" | "snapshot_delete" | "snapshot_revert" | "snapshot_clone" | "snapshot_schedule_set" | "snapshot_schedule_disable" | "copy_keep" | "copy_end" | "instance_move" | "move_cancel" | "pool_move_start" | "pool_move_abandon" | "pool_arrival_open" | "pool_arrival_abort" | "copy_start" | "copy_remove" | "backups_keep" | "backups_end" | "backups_run" | "backups_key" | "backups_find" | "backups_restore" | "backup_browse" | "backup_download" | "backups_check" | "backups_remove_damaged" | "instance_give_up" | "backup_expiry_set" | "restore_point_pin" | "restore_point_delete" | "backup_job_set" | "backup_job_delete" | "backup_job_run" | "backup_jobs_merge" | "backup_target_set" | "backup_target_delete" | "backup_target_lock" | "backup_target_test" | "backup_targets_exchange" | "offsite_copy_set" | "restore_test_start" | "restore_test_schedule" | "plan_begin" | "plan_steer" | "plan_end" | "batch_start" | "deleted_restore" | "deleted_remove" | "image_fetch" | "image_cancel" | "image_remove" | "image_share" | "image_unshare" | "registry_change" | "registry_remove" | "storage_add" | "storage_remove" | "storage_key_replace" | "proxy_change" | "disk_erase" | "storage_evacuate" | "host_change" | "door_open" | "door_close" | "host_power" | "rolling_update_start" | "host_update" | "ups_set" | "web_console_set" | "web_console_disable" | "identity_admit" | "sign_in" | "sign_out" | "credentials_set" | "certificate_set" | "certificate_remove" | "power_schedule_set" | "pool_wake" | "pool_shutdown" | "lab_save" | "lab_delete" | "lab_assign" | "lab_withdraw" | "lab_action" | "domain_set" | "domain_remove" | "name_publish" | "name_unpublish" | "ups_disable" | "host_link" | "host_unlink" | "pool_join" | "member_add" | "member_remove" | "host_replace" | "quorum_recover" | "self_test_start" | "failover_drill" | "notifications_set" | "notifications_test" | "notifications_read" | "metrics_listener_enable" | "metrics_listener_disable" | "failover_begin" | "failover_end" | "upkeep_set" | "token_create" | "token_revoke" | "users_set" | "user_remove" | "user_secret" | "users_merge" | "service_set" | "service_scale" | "service_end" | "stack_set" | "stack_end" | "export_start" | "export_delete" | "task_delete" | "task_retry" | "import_scan" | "import_start" | "unknown";
 
 /**
  * An entry in a host's audit log.
@@ -920,7 +924,7 @@ spec: BackupJobSpec,
  */
 recovery_key: string, 
 /**
- * Time of the last change. Of two versions of a job, the later one wins.
+ * Time of the last change.
  */
 changed_at: Timestamp, 
 /**
@@ -1051,6 +1055,11 @@ machine?: string,
 key?: string, };
 
 /**
+ * Why an instance gets no backups that would outlive its host.
+ */
+export type BackupObstacle = "not_scheduled" | "same_disk" | "target_unusable" | "never_succeeded";
+
+/**
  * Progress of a running backup or restore.
  */
 export type BackupProgress = { 
@@ -1142,7 +1151,15 @@ added_mib: Mib,
 /**
  * Why the last attempt failed.
  */
-problem?: ApiError, };
+problem?: ApiError, 
+/**
+ * Why the run had failed for the instance, if a retry has succeeded since.
+ */
+earlier_problem?: ApiError, 
+/**
+ * Whether the instance was created, selected or moved to this host only after the run had started.
+ */
+is_added_later?: boolean, };
 
 /**
  * How far a download has come on its way to a local folder.
@@ -1325,7 +1342,7 @@ export type BatchPreview = { "outcome": "places",
 /**
  * Host of each instance, in the order of the batch's ids.
  */
-machines: Array<string>, } | { "outcome": "refused", failure: BatchFailure, };
+machines: Array<string>, } | { "outcome": "refused", failure: BatchFailure, } | { "outcome": "port_repeated", port: number, };
 
 /**
  * The outcome of a step of a batch.
@@ -1589,6 +1606,11 @@ request: unknown, };
 export type ChangedDefault = "instance_ports" | "service_ports" | "listeners" | "storage_servers" | "host_loopback" | "firewall_rules" | "private_images" | "built_in_apps" | "container_settings" | "shutdown" | "unknown";
 
 /**
+ * What an [`OverruledChange`] belongs to.
+ */
+export type ChangedObject = "user" | "group_firewall" | "service" | "backup_job" | "backup_target" | "offsite_copy" | "restore_tests" | "host" | "pool_setting" | "unknown";
+
+/**
  * The subject of a chart.
  */
 export type ChartKind = "cpu" | "memory" | "disk" | "network";
@@ -1641,9 +1663,11 @@ export type CheckOutcome = "running" | "passed" | "warning" | "failed" | "skippe
  */
 export type ChecklistItem = { step: ChecklistStep, state: ChecklistState, 
 /**
- * For backups that are set up, the number of instances that still have none.
+ * Why a step that has been taken does not protect the pool.
  */
-instances: number, };
+obstacles?: Array<ChecklistObstacle>, };
+
+export type ChecklistObstacle = { "kind": "backups", cause: BackupObstacle, instances: number, } | { "kind": "undeliverable", hosts: number, };
 
 export type ChecklistState = "open" | "waiting" | "done";
 
@@ -2107,7 +2131,7 @@ images: { [key in string]: string }, };
 /**
  * The data that an instance would lose.
  */
-export type DataLoss = { "kind": "nothing" } | { "kind": "recent_writes", seconds: number, } | { "kind": "everything" } | { "kind": "unknown" };
+export type DataLoss = { "kind": "nothing" } | { "kind": "kept_on_shared_storage" } | { "kind": "recent_writes", seconds: number, } | { "kind": "everything" } | { "kind": "unknown" };
 
 /**
  * A changed default, and what it affects.
@@ -2351,6 +2375,11 @@ memory_mib?: Mib,
  */
 memory_is_unfit?: boolean, 
 /**
+ * Indexes of the disks that were added since. The snapshot has nothing of them, so a rollback leaves them as they
+ * are, and a clone gets them empty.
+ */
+added_disks?: Array<number>, 
+/**
  * Whether the instance's snapshot schedule took the snapshot, and will eventually delete it.
  */
 scheduled?: boolean, 
@@ -2483,10 +2512,13 @@ export type DomainStatus = {
  */
 settings: DomainSettings | null, 
 /**
- * The address at which `*.DOMAIN` must point: the virtual IP, or that of the only host. Absent if the pool has
- * several hosts and no virtual IP.
+ * The address at which `*.DOMAIN` must point: the virtual IP, or else that of a host.
  */
 address: string | null, 
+/**
+ * Whether that is the address of one of several hosts, so that the names fail with it.
+ */
+needs_virtual_ip: boolean, 
 /**
  * Whether the pool has set that DNS record itself.
  */
@@ -2970,7 +3002,7 @@ group: string,
  */
 firewall: Firewall, 
 /**
- * When they last changed. If hosts disagree, the later version wins.
+ * When they last changed.
  */
 changed_at: Timestamp, };
 
@@ -3588,7 +3620,16 @@ instances: Array<InstanceRecovery>,
 /**
  * HA-protected instances on other hosts that would be fenced, because the failure would break quorum.
  */
-fenced: Array<string>, };
+fenced: Array<string>, 
+/**
+ * The backups that the surviving instances would lack: because the host stores them, or because an instance would
+ * fail over to the host that does.
+ */
+backup_losses?: Array<ProtectionLoss>, 
+/**
+ * Whether no other host could send a notification, and no heartbeat would be missed.
+ */
+goes_unnoticed?: boolean, };
 
 /**
  * What one host has done about a request to shut down.
@@ -4535,6 +4576,10 @@ moving?: InstanceMigration,
  */
 recovered?: FailoverRecord, 
 /**
+ * Its last rollback or restore, if that was on this host.
+ */
+restored?: Restoration, 
+/**
  * Port forwards whose requested host ports were in use on this host during a failover. The host chose
  * other ports and removed the fixed ones from the spec. Cleared on the next start.
  */
@@ -4737,12 +4782,16 @@ host: NamedHost,
 /**
  * Why the instance failed.
  */
-error: string | null, };
+error: string | null, 
+/**
+ * Where the data came from, for a rollback or a restore.
+ */
+restoration?: Restoration, };
 
 /**
  * What happened to an instance.
  */
-export type InstanceEventKind = "created" | "started" | "stopped" | "failed" | "arrived" | "failed_over" | "unknown";
+export type InstanceEventKind = "created" | "started" | "stopped" | "failed" | "arrived" | "failed_over" | "rolled_back" | "restored" | "deleted" | "unknown";
 
 /**
  * An export on a host.
@@ -4848,6 +4897,10 @@ fix: RecoveryFix | null,
  * Absent if no backup would outlive the host.
  */
 backup?: BackupProof, 
+/**
+ * Absent if it gets backups that outlive its host, needs none, or its host did not report them.
+ */
+backup_obstacle?: BackupObstacle, 
 /**
  * The newest backup that would survive if a host were compromised instead. Absent if an intruder could delete all.
  */
@@ -6328,7 +6381,15 @@ generation: number,
 /**
  * Why the last notification was not delivered. Absent if it was.
  */
-failure?: string, };
+failure?: string, 
+/**
+ * Whether the host has the means to reach a target, and did not fail at its last attempt. Absent without targets.
+ */
+can_deliver?: boolean, 
+/**
+ * Whether a monitor outside the pool expects the pool's heartbeat.
+ */
+has_heartbeat?: boolean, };
 
 /**
  * A second target to which a job's backups are copied. Body of `PUT /v1/backup-jobs/{id}/offsite-copy`.
@@ -6435,6 +6496,31 @@ page_sharing: boolean,
  * The thin-provisioned storage pools by name. The host's local disk is `default`.
  */
 thin: { [key in string]: ThinProvisioning }, };
+
+/**
+ * A confirmed change that is not in effect, because the same setting was changed through another host at that time.
+ */
+export type OverruledChange = { 
+/**
+ * The kind of what was changed.
+ */
+object: ChangedObject, 
+/**
+ * Its name.
+ */
+name: string, 
+/**
+ * The setting as the API names it, such as `quota.vcpus`. Empty for the settings that change only together.
+ */
+field: string, 
+/**
+ * ID of the host through which the change was made.
+ */
+host: string, 
+/**
+ * When the change was made.
+ */
+changed_at: Timestamp, };
 
 export type PasskeySummary = { id: string, name: string, created_at: Timestamp, };
 
@@ -7033,7 +7119,7 @@ export type PolicyName = "spread" | "pack" | "save_power";
  */
 export type PoolAutomation = { 
 /**
- * Incremented on every change. The higher generation wins a merge.
+ * Incremented on every change.
  */
 generation: number, 
 /**
@@ -7078,7 +7164,15 @@ successor?: string,
 /**
  * The new targets of backup jobs, by job ID. The jobs that share a target change together.
  */
-job_targets?: { [key in string]: BackupDestination }, };
+job_targets?: { [key in string]: BackupDestination }, 
+/**
+ * ID of a host that is switched off afterwards, and stays in the pool.
+ */
+offline_host?: string, 
+/**
+ * Whether a drain first moves that host's replicas to the other hosts.
+ */
+moves_replicas?: boolean, };
 
 /**
  * The difference between two versions of the pool view. Hosts keep their order and new ones are appended;
@@ -7690,6 +7784,11 @@ wake: Schedule | null,
 shutdown: Schedule | null, };
 
 /**
+ * What has become of an instance. Of two simultaneous changes the greater wins, so a tie never deletes.
+ */
+export type Presence = "deleted" | "lost" | "existing" | "unknown";
+
+/**
  * The public key that an SFTP server presented.
  */
 export type PresentedHostKey = { 
@@ -8001,7 +8100,11 @@ hosts: Array<string>,
 /**
  * Why they have not confirmed.
  */
-cause: UnconfirmedCause, } | { "kind": "defaults_changed", 
+cause: UnconfirmedCause, } | { "kind": "changes_overruled", 
+/**
+ * The changes, oldest first.
+ */
+changes: Array<OverruledChange>, } | { "kind": "defaults_changed", 
 /**
  * The changes that affect something on this host.
  */
@@ -8106,6 +8209,10 @@ instances: Array<InstanceProtection>,
  * What the change takes away, the gravest first.
  */
 losses: Array<ProtectionLoss>, 
+/**
+ * What the instances on other hosts also lack for as long as the `offline_host` is off.
+ */
+during_outage?: Array<ProtectionLoss>, 
 /**
  * The images that only the removed host has, and that cannot be downloaded again. They block its removal.
  */
@@ -8453,6 +8560,51 @@ display_name: string,
 refused_at: Timestamp, };
 
 /**
+ * An entry of the instance register. Of two entries for one instance the greater wins, in the order of the fields.
+ */
+export type RegisteredInstance = { 
+/**
+ * Instance ID.
+ */
+id: string, 
+/**
+ * The highest ownership epoch that an instance with this ID has had.
+ */
+epoch: number, 
+/**
+ * Orders the changes within an epoch.
+ */
+revision: number, 
+/**
+ * What has become of the instance.
+ */
+presence: Presence, 
+/**
+ * ID of the host that has it, or had it last.
+ */
+host: string, 
+/**
+ * Instance name.
+ */
+name: string, 
+/**
+ * Its placement group.
+ */
+group: string | null, 
+/**
+ * Whether it is a stateless member of a service, or belongs to a self-test. Such an instance is never lost.
+ */
+is_disposable: boolean, 
+/**
+ * Distinguishes the instance from another one that was created with the same ID.
+ */
+created_at: Timestamp, 
+/**
+ * When it was deleted, if it was and the time is known.
+ */
+deleted_at: Timestamp | null, };
+
+/**
  * How a host reaches a container registry.
  */
 export type Registry = { 
@@ -8752,6 +8904,32 @@ stranded: number, };
  * When a container's process is started again after it has exited. Otherwise the instance stops.
  */
 export type RestartPolicy = "always" | "on_failure" | "never" | "unknown";
+
+/**
+ * A rollback or a restore, which gave an instance the data of an earlier time.
+ */
+export type Restoration = { 
+/**
+ * When it happened.
+ */
+at: Timestamp, 
+/**
+ * Where the data came from.
+ */
+source: RestorationSource, 
+/**
+ * The snapshot's name or the backup's ID.
+ */
+name: string | null, 
+/**
+ * When the snapshot or the backup was taken, or the instance was deleted.
+ */
+data_at: Timestamp, };
+
+/**
+ * What an instance was rolled back to or restored from.
+ */
+export type RestorationSource = "snapshot" | "backup" | "recycle_bin" | "unknown";
 
 /**
  * The host that is chosen for a restore.
@@ -9225,7 +9403,7 @@ other: string, };
  *               └──── stopping ←─────┘        anything → failed, anything → deleting
  * ```
  */
-export type RunState = "creating" | "stopped" | "starting" | "running" | "paused" | "stopping" | "failed" | "deleting" | "unknown";
+export type RunState = "creating" | "stopped" | "starting" | "running" | "paused" | "stopping" | "failed" | "deleting" | "unreachable" | "unknown";
 
 /**
  * A bucket on S3-compatible storage.
@@ -9782,7 +9960,11 @@ acme?: AcmeOrder,
 /**
  * A certificate, its chain and its key.
  */
-pem?: string, };
+pem?: string, 
+/**
+ * Stores `pem` even if browsers would not accept it, because of its dates or its names.
+ */
+force?: boolean, };
 
 /**
  * Body of `PUT /v1/default-storage`.
@@ -10409,7 +10591,12 @@ snapshot?: string,
  * The absolute path of the directory in which libvirt will find the files. Defaults to
  * `/var/lib/libvirt/images`.
  */
-libvirt_dir?: string, };
+libvirt_dir?: string, 
+/**
+ * Whether the files are downloaded at once. The host then writes no qcow2 files, but reads the instance's disks
+ * during the download, and ends the export after an hour without one. Absent means false.
+ */
+direct?: boolean, };
 
 /**
  * Body of `PUT /v1/imports/{id}`, where `id` becomes the instance's ID. Repeating the request resumes an
@@ -11123,7 +11310,7 @@ group: string,
  */
 created_at: Timestamp, 
 /**
- * When the settings last changed. Of two versions, the later one wins.
+ * When the settings last changed.
  */
 changed_at: Timestamp, };
 
@@ -11352,6 +11539,7 @@ export type Command = AppCommand
   | { name: "disable_witness", args: { host: string } }
   | { name: "allow_guest_traffic", args: { host: string } }
   | { name: "dismiss_upgrade_notice", args: { host: string } }
+  | { name: "dismiss_overruled_changes", args: { host: string } }
   | { name: "set_overcommit", args: { host: string, request: Overcommit } }
   | { name: "set_memory_limit", args: { host: string, request: SetMemoryLimit } }
   | { name: "list_sizing_advice", args: { host: string } }
@@ -11373,6 +11561,7 @@ export type Command = AppCommand
   | { name: "preview_rolling_update", args: { host: string, request: RollingUpdateOptions } }
   | { name: "start_rolling_update", args: { host: string, id: string, request: RollingUpdateOptions } }
   | { name: "get_console_login", args: { host: string, id: string } }
+  | { name: "list_registered_instances", args: { host: string } }
   | { name: "list_lost_instances", args: { host: string } }
   | { name: "give_up_instance", args: { host: string, id: string } }
   | { name: "purge_deleted_instance", args: { host: string, id: string } }
@@ -11451,6 +11640,7 @@ export type CommandResults = AppCommandResults & {
   disable_witness: HostInfo,
   allow_guest_traffic: HostInfo,
   dismiss_upgrade_notice: null,
+  dismiss_overruled_changes: null,
   set_overcommit: HostInfo,
   set_memory_limit: HostInfo,
   list_sizing_advice: Array<SizingAdvice>,
@@ -11472,6 +11662,7 @@ export type CommandResults = AppCommandResults & {
   preview_rolling_update: UpdatePreview,
   start_rolling_update: RollingUpdate,
   get_console_login: ConsoleLogin | null,
+  list_registered_instances: Array<RegisteredInstance>,
   list_lost_instances: Array<LostInstance>,
   give_up_instance: null,
   purge_deleted_instance: null,
