@@ -149,21 +149,22 @@ mod long {
             let instance = owner.client.instance(&owner.context, id).await.unwrap();
             instance.copy?.complete_replica().map(|replica| replica.machine)
         };
-        let drain = |name: &str| {
+        let drain = |drained: HostSlot| {
+            let name = cluster.host_ids[drained];
             let (status, _, warnings) =
                 host.run(&format!("host drain {name} --overcommit-cpu --timeout 180"));
             assert_eq!(status, 0, "{warnings}");
             warnings
         };
 
-        assert!(!drain("machine-2").contains("no replica"));
+        assert!(!drain(1).contains("no replica"));
         assert_eq!(replica_host(0).await, Some(cluster.host_ids[2]));
 
         // The instance and its replica swap hosts, and no third one is open.
-        assert!(drain("machine-1").contains("while machine-1 is off, wiki has no replica"));
+        assert!(drain(0).contains("is off, wiki has no replica"));
 
         host.succeed("host undrain machine-2");
-        assert!(!drain("machine-1").contains("no replica"));
+        assert!(!drain(0).contains("no replica"));
         assert_eq!(replica_host(2).await, Some(cluster.host_ids[1]));
     }
 
