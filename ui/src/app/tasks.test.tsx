@@ -115,6 +115,16 @@ describe('the Tasks page', () => {
     expect(await screen.findAllByRole('cell', { name: 'lin pool user, via host-runner' })).toHaveLength(2);
   });
 
+  it('reads the audit log of an unreachable host through another one', async () => {
+    const app = openScene('replicated');
+    ({ session, platform } = app);
+    act(() => session.view.getState().navigate({ page: 'tasks', tab: 'audit', subject: fixtureId(2) }));
+
+    const table = await screen.findByRole('table', { name: 'Audit log of atlas' });
+    expect(await within(table).findByText('deleted old-shop')).toBeVisible();
+    expect(argsOf('host_audit_copy')).toMatchObject([{ of: fixtureId(900_002), before: null }]);
+  });
+
   it('pages through the audit log of the chosen host', async () => {
     const user = await setup({ page: 'tasks', tab: 'audit', subject: KVM_03 });
     await user.click(await screen.findByRole('button', { name: 'Load older entries' }));

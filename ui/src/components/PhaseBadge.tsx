@@ -9,6 +9,7 @@ const PHASE_TONES: Readonly<Partial<Record<DisplayPhase, Tone>>> = {
   crashed: 'no',
   degraded: 'no',
   update_failed: 'warn',
+  unreachable: 'warn',
   booting: 'accent',
   starting: 'accent',
   creating: 'accent',

@@ -34,6 +34,7 @@ export function actionDisabledReason(
 export function consoleDisabledReason(instance: PhaseInput, connection: Pick<ConnectionState, 'state'>): Message | undefined {
   if (connection.state !== 'connected') return { key: 'blocked.link' };
   const phase = phaseOf(instance);
+  if (phase === 'unreachable') return { key: 'blocked.unreachable' };
   return ['starting', 'booting', 'crashed', 'ready', 'paused', 'stopping'].includes(phase)
     ? undefined
     : { key: `blocked.console.${phase === 'creating' ? 'creating' : 'off'}` };

@@ -33,6 +33,10 @@ export function describeActivity(entry: ActivityEntry, names: ActivityLabels, no
   if (entry.kind === 'instance_ready' && entry.took_ms !== null) {
     return { key: 'activity.instance_ready_in', values: { ...values, took: names.duration(entry.took_ms) } };
   }
+  if (entry.restoration) {
+    const { source, name, data_at: dataAt } = entry.restoration;
+    return { key: `activity.restoration.${source}`, values: { ...values, name: name ?? '', at: names.time(dataAt) } };
+  }
   if (isRefused) return { key: refusedCommandKey(entry), values };
   return { key: `activity.${entry.kind}` satisfies MessageKey, values };
 }
@@ -83,6 +87,7 @@ export interface ActivityLabels {
   /** A note is often a person's name, so it is worded to make clear that the instance is meant. */
   readonly instanceByNote: Readonly<Record<'title' | 'within', (note: string) => string>>;
   readonly duration: (ms: number) => string;
+  readonly time: (timestamp: string) => string;
 }
 
 /** A timestamp's position, from 0 to 1, on a timeline that ends now. Undefined if it precedes the timeline. */

@@ -15,6 +15,8 @@ export type Phase =
   | 'stopped'
   | 'failed'
   | 'deleting'
+  /** Its host does not respond, and only its name is known. Occurs in the portal. */
+  | 'unreachable'
   /** A state introduced by a newer agent. */
   | 'unknown';
 
@@ -50,7 +52,7 @@ export function isTransitional(phase: Phase): boolean {
 
 /** Whether the host has memory allocated to an instance in this phase. */
 export function holdsMemory(phase: Phase): boolean {
-  return !['creating', 'stopped', 'failed', 'deleting', 'unknown'].includes(phase);
+  return !['creating', 'stopped', 'failed', 'deleting', 'unreachable', 'unknown'].includes(phase);
 }
 
 /** An instance's CPU usage relative to the capacity of its vCPUs. */

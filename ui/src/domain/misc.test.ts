@@ -76,7 +76,15 @@ describe('activity timeline', () => {
     unnamedInstance: { title: 'An instance', within: 'an instance' },
     instanceByNote: { title: (note: string) => `Instance “${note}”`, within: (note: string) => `instance “${note}”` },
     duration: (ms: number) => `${String(ms)} ms`,
+    time: (timestamp: string) => timestamp.slice(0, 10),
   };
+  it('names the source of a rollback', () => {
+    const restoration = { at: entry.at, source: 'snapshot', name: 'clean', data_at: '2026-01-30T09:00:00Z' } as const;
+    expect(describeActivity({ ...entry, kind: 'instance_rolled_back', restoration }, names)).toEqual({
+      key: 'activity.restoration.snapshot',
+      values: { host: 'atlas', instance: 'tiny-1', name: 'clean', at: '2026-01-30' },
+    });
+  });
   it('includes the boot duration', () => {
     expect(describeActivity(entry, names)).toEqual({
       key: 'activity.instance_ready_in',

@@ -3,6 +3,7 @@ import { ImportVmsButton } from '../../components/ImportVmsButton';
 import { NewAppButton } from '../../components/NewAppButton';
 import { LostInstancesNotice } from '../../features/backups/LostInstances';
 import { InstanceTable } from '../../features/list/InstanceTable';
+import { UnreachableInstances } from '../../features/list/UnreachableInstances';
 import { useI18n } from '../../i18n/useI18n';
 import { Button } from '../../primitives/Button';
 import { Page } from '../../primitives/Page';
@@ -30,6 +31,7 @@ export function InstancesPage() {
     >
       <IfSupported feature="backups">
         <LostInstancesNotice />
+        <UnreachableInstances />
       </IfSupported>
       <InstanceTable />
     </Page>

@@ -4,7 +4,7 @@ import type { ActivityEntry } from '../../api/generated/contract';
 import { describeActivity } from '../../domain/activityTimeline';
 import { createHostNameFormatter, findLocalHostName, instanceLabel } from '../../domain/displayNames';
 import { describeError } from '../../domain/errors';
-import { formatElapsed } from '../../domain/format';
+import { formatDateTime, formatElapsed } from '../../domain/format';
 import { findInstance, listDuplicateNotes } from '../../domain/pool';
 import { describeScalingEvent } from '../../domain/services';
 import { useI18n } from '../../i18n/useI18n';
@@ -37,6 +37,7 @@ export function useEntrySummarizer(): (entry: ActivityEntry) => string {
         within: (note: string) => i18n.t('activity.noted.within', { note }),
       },
       duration: (ms: number) => formatElapsed(ms, i18n.locale),
+      time: (timestamp: string) => formatDateTime(new Date(timestamp), i18n.locale),
     };
     return (entry) => {
       const { instance, instance_id: id } = entry;

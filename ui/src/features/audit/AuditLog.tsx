@@ -1,11 +1,13 @@
 import { useMemo, useState } from 'react';
 
-import type { AuditEntry, PoolHost } from '../../api/generated/contract';
+import type { AuditEntry } from '../../api/generated/contract';
 import { DataTable, type Column } from '../../components/DataTable';
-import { describeAuditEntry, parsePoolUserLogin } from '../../domain/audit';
+import { Login } from '../../components/Login';
+import { describeAuditEntry, listAuditSources, parsePoolUserLogin, type AuditSource } from '../../domain/audit';
 import { createHostNamer } from '../../domain/displayNames';
 import { formatError } from '../../domain/errors';
 import { formatDateTime } from '../../domain/format';
+import { chooseInformedHost } from '../../domain/protection';
 import { filterRows } from '../../domain/table';
 import { useI18n } from '../../i18n/useI18n';
 import { Button } from '../../primitives/Button';
@@ -13,7 +15,6 @@ import { Select } from '../../primitives/Field';
 import { FilterField } from '../../primitives/Filters';
 import { Card, EmptyState, Status, Toolbar } from '../../primitives/Page';
 import { Notice } from '../../primitives/Panel';
-import { tooltipProps } from '../../primitives/Tooltip';
 import { useSession } from '../../session';
 import { useQuery } from '../../session/useQuery';
 import { useSampledPool } from '../../session/useSampledPool';
@@ -25,43 +26,56 @@ interface AuditRow extends AuditEntry {
 
 const rowId = ({ id }: AuditRow) => id;
 
-/** The audit log of one host, by default the first connected one. */
+/** The audit log of one present or removed host, by default the first connected one. */
 export function AuditLog({ hostId }: { hostId: string | undefined }) {
   const session = useSession();
   const i18n = useI18n();
   const pool = useSampledPool();
-  const hosts = pool.order.flatMap((id) => pool.hosts.get(id) ?? []);
-  const host = hosts.find(({ id }) => id === hostId) ?? hosts.find(({ link }) => link.state === 'connected') ?? hosts[0];
-  if (!host) {
+  const readerId = chooseInformedHost(pool)?.id;
+  const { data: members = [] } = useQuery('pool_members_list', readerId === undefined ? undefined : { machine: readerId });
+
+  const sources = listAuditSources(pool, members);
+  const source = sources.find(({ id }) => id === hostId) ?? sources.find(({ isConnected }) => isConnected) ?? sources[0];
+  if (!source) {
     return (
       <Card>
         <EmptyState icon="host" title={i18n.t('audit.none')} />
       </Card>
     );
   }
+
   const namer = createHostNamer(i18n);
+  const nameOf = ({ host, name }: AuditSource, position: 'title' | 'within') => (host ? namer[position](host) : i18n.t('audit.removed_host', { name }));
   return (
     <>
       <Toolbar>
         <Select
           label={i18n.t('task.column.host')}
-          value={host.id}
-          options={hosts.map((candidate) => ({ value: candidate.id, label: namer.title(candidate) }))}
+          value={source.id}
+          options={sources.map((candidate) => ({ value: candidate.id, label: nameOf(candidate, 'title') }))}
           onValue={(subject) => session.view.getState().navigate({ page: 'tasks', tab: 'audit', subject }, { replace: true })}
         />
       </Toolbar>
-      <HostAuditLog key={host.id} host={host} />
+      {/* The cursors of a log do not fit its copy. */}
+      <HostAuditLog key={[source.id, source.isConnected].join()} source={source} name={nameOf(source, 'within')} readerId={readerId} />
     </>
   );
 }
 
-function HostAuditLog({ host }: { host: PoolHost }) {
+/** `readerId` is the host that finds the pool's copy of the log, unless `source` is connected. */
+function HostAuditLog({ source, name, readerId }: { source: AuditSource; name: string; readerId: string | undefined }) {
   const i18n = useI18n();
   const [query, setQuery] = useState('');
   // The entries of the pages that precede the one at `cursor`.
   const [{ newer, cursor }, setPosition] = useState<{ newer: readonly AuditEntry[]; cursor: string | null }>({ newer: [], cursor: null });
-  const blocker = host.link.state === 'connected' ? undefined : 'blocked.link';
-  const { data: page, error, reload } = useQuery('host_audit', blocker ? undefined : { machine: host.id, before: cursor });
+
+  const { id, agentId, isConnected } = source;
+  const copyArgs = isConnected || readerId === undefined || agentId === undefined ? undefined : { host: readerId, of: agentId, before: cursor };
+  const own = useQuery('host_audit', isConnected ? { machine: id, before: cursor } : undefined);
+  const copy = useQuery('host_audit_copy', copyArgs);
+  const { data: page, error, reload } = isConnected ? own : copy;
+  const blocker = isConnected || copyArgs ? undefined : 'blocked.link';
+
   const entries = useMemo(() => [...newer, ...(page?.entries ?? [])], [newer, page]);
   const rows = useMemo(() => {
     const described = entries.map((entry, index) => ({
@@ -96,15 +110,17 @@ function HostAuditLog({ host }: { host: PoolHost }) {
     setPosition({ newer: [], cursor: null });
     reload();
   };
-  const title = i18n.t('audit.title', { host: createHostNamer(i18n).within(host) });
-  const empty = i18n.t(blocker ?? (entries.length > 0 ? 'audit.no_match' : page ? 'audit.none' : error ? 'audit.unavailable' : 'audit.loading'));
+  const title = i18n.t('audit.title', { host: name });
+  const empty = i18n.t(
+    blocker ?? (entries.length > 0 ? 'audit.no_match' : page ? (isConnected ? 'audit.none' : 'audit.no_copy') : error ? 'audit.unavailable' : 'audit.loading'),
+  );
   const earlier = page?.earlier;
   return (
     <>
       {error && <Notice tone="no">{formatError(error, i18n)}</Notice>}
       <Card
         title={title}
-        hint={i18n.t('audit.line')}
+        hint={i18n.t(isConnected ? 'audit.line' : 'audit.line.copy')}
         actions={
           <>
             <FilterField label={i18n.t('audit.filter')} value={query} onChange={setQuery} />
@@ -118,18 +134,5 @@ function HostAuditLog({ host }: { host: PoolHost }) {
       </Card>
       {earlier !== undefined && <Button onClick={() => setPosition({ newer: entries, cursor: earlier })}>{i18n.t('audit.earlier')}</Button>}
     </>
-  );
-}
-
-/** Puts a pool user's name first, so that a narrow column cuts off only how they came in. */
-function Login({ login }: { login: string }) {
-  const i18n = useI18n();
-  const user = parsePoolUserLogin(login);
-  if (!user) return <span {...tooltipProps(login)}>{login}</span>;
-
-  return (
-    <span {...tooltipProps(login)}>
-      {user.name} <small>{user.via === undefined ? i18n.t('audit.pool_user') : i18n.t('audit.pool_user.via', { login: user.via })}</small>
-    </span>
   );
 }

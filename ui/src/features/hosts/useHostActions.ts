@@ -91,7 +91,7 @@ export function useHostActions(host: PoolHost) {
   const agentActions: readonly MenuAction[] = [
     action('storages.add', gatewayBlocker ?? connectionBlocker(host), () => openDialog({ kind: 'add_storage', host: id })),
     action('host.backups.open', undefined, () => navigate({ page: 'backups' })),
-    action('audit.open', connectionBlocker(host), () => navigate({ page: 'tasks', tab: 'audit', subject: id })),
+    action('audit.open', undefined, () => navigate({ page: 'tasks', tab: 'audit', subject: id })),
     onDesktop(
       'gateway',
       action('ingress.enable', gatewayBlocker ?? (isGatewayCandidate ? undefined : 'ingress.requirements'), () =>

@@ -69,7 +69,7 @@ export function InstanceView({ services, placed: { machine, instance }, role, is
         </span>
         <div className={styles.actions}>{inLab ? inLab.renderActions(controls) : <Actions controls={controls} />}</div>
       </div>
-      {!inLab && <Summary instance={instance} />}
+      {!inLab && phase !== 'unreachable' && <Summary instance={instance} />}
       <div role="alert" className={styles.notices}>
         {error && <Notice tone="no">{describeFailure(error, i18n)}</Notice>}
         {instance.failure?.code === 'shutdown_timed_out' && (

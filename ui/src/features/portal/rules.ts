@@ -16,6 +16,7 @@ export function roleDisabledReason(role: UserRole): Message | undefined {
 export function disabledReason(action: ButtonAction, instance: Instance, role: UserRole): Message | undefined {
   const roleReason = roleDisabledReason(role);
   if (roleReason) return roleReason;
+  if (instance.state === 'unreachable') return { key: 'blocked.unreachable' };
   switch (action.kind) {
     case 'reinstall':
       return role === 'operator' ? { key: 'portal.blocked.operator' } : actionDisabledReason('reset', instance, CONNECTED);

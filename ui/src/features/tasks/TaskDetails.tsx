@@ -1,4 +1,5 @@
 import { Link } from '../../components/Link';
+import { Login } from '../../components/Login';
 import { describeError } from '../../domain/errors';
 import { formatDateTime } from '../../domain/format';
 import { describeTaskStep, isRunning } from '../../domain/tasks';
@@ -43,7 +44,7 @@ export function TaskDetails({ row }: { row: TaskRow }) {
           <Fact name={i18n.t('task.column.host')}>
             {row.machine === '' ? row.hostName : <Link to={{ page: 'host', id: row.machine }}>{row.hostName}</Link>}
           </Fact>
-          <Fact name={i18n.t('task.started_by')}>{task.started_by ?? i18n.t('task.automatic')}</Fact>
+          <Fact name={i18n.t('task.started_by')}>{task.started_by === null ? i18n.t('task.automatic') : <Login login={task.started_by} />}</Fact>
           <Fact name={i18n.t('task.column.started')}>{formatAt(task.started_at)}</Fact>
           {task.finished_at !== null && <Fact name={i18n.t('task.finished')}>{formatAt(task.finished_at)}</Fact>}
         </Facts>

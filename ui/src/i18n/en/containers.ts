@@ -51,6 +51,7 @@ export const containers = {
   'container.archive.hint': 'For the output of docker save, enter a name with a tag, such as localhost/shop:1.',
   'refusal.feature.containers': 'has a container image, which {{host}} cannot run: it needs Debian or Ubuntu',
   'audit.registry_change': 'changed the settings of the registry {{subject}}',
+  'audit.registry_remove': 'removed the settings of the registry {{subject}}',
   'audit.proxy_change': 'changed the proxy for images',
   'error.conflicting_spec.volume_reassigned': 'The volume {{path}} already exists on another disk.',
   'error.conflicting_spec.volume_reassigned.remedy': 'It stays mounted from there. Move that disk, or copy the files to a new volume.',

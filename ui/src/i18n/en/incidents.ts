@@ -58,5 +58,12 @@ export const incidents = {
   'history.event.failed': 'Failed: {{error}}',
   'history.event.arrived': 'Migrated or restored',
   'history.event.failed_over': 'Failed over',
+  'history.event.rolled_back': 'Rolled back',
+  'history.event.restored': 'Restored',
+  'history.event.deleted': 'Deleted',
+  'history.restoration.snapshot': 'Rolled back to the snapshot {{name}} of {{at}}',
+  'history.restoration.backup': 'Restored from the backup of {{at}}',
+  'history.restoration.recycle_bin': 'Restored from the recycle bin',
+  'history.restoration.unknown': 'Restored to its state of {{at}}',
   'history.event.unknown': 'Unknown',
 } as const;

@@ -72,6 +72,7 @@ export const instances = {
   'instance.away.restarts': '{{host}} is rebooting. Instances that were running restart automatically.',
   'instance.stale.since': '{{host}} has been unreachable since {{time}}. This instance was {{state}} when last seen; its current state is unknown.',
   'instance.unreached': 'unreachable',
+  'instance.unseen': 'Also on unreachable hosts, in an unknown state: {{names}}.',
   'instance.failover': 'The instance can fail over to its replica on {{host}}, taken {{age}}.',
   'instance.failover.open': 'Fail over to replica…',
   'instance.open_console': 'Open console',
@@ -141,6 +142,7 @@ export const instances = {
   'blocked.failed': 'The instance has failed and is not running.',
   'blocked.deleting': 'The instance is being deleted.',
   'blocked.unknown': 'The instance’s state is unknown to this app version. Update the app.',
+  'blocked.unreachable': 'The instance’s host is unreachable.',
   'blocked.console.creating': 'The console is available once the instance is created.',
   'blocked.console.off': 'The instance is not running. Start it to use the console.',
 

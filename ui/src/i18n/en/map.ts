@@ -94,6 +94,7 @@ export const map = {
   'phase.failed': 'failed',
   'phase.deleting': 'being deleted',
   'phase.unknown': 'in an unknown state',
+  'phase.unreachable': 'unreachable',
   'map.hint': 'Height is memory. Drag an instance to migrate it.',
   'map.created': '{{name}} was created.',
   'templates.hint': 'Drag onto a host to start an instance.',

@@ -53,6 +53,7 @@ export const containers: InWords<typeof english> = {
   'container.archive.hint': '如果是 docker save 的输出，请输入带标签的名称，例如 localhost/shop:1。',
   'refusal.feature.containers': '使用容器镜像，而 {{host}} 无法运行：需要 Debian 或 Ubuntu',
   'audit.registry_change': '更改了镜像仓库 {{subject}} 的设置',
+  'audit.registry_remove': '删除了镜像仓库 {{subject}} 的设置',
   'audit.proxy_change': '更改了镜像的网络代理',
   'error.conflicting_spec.volume_reassigned': '卷 {{path}} 已存在于另一块磁盘上。',
   'error.conflicting_spec.volume_reassigned.remedy': '该卷仍从原磁盘挂载。请移动该磁盘，或将文件复制到新卷。',

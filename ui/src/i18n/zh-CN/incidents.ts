@@ -61,5 +61,12 @@ export const incidents: InWords<typeof english> = {
   'history.event.failed': '失败：{{error}}',
   'history.event.arrived': '已迁移或还原',
   'history.event.failed_over': '已故障转移',
+  'history.event.rolled_back': '已回滚',
+  'history.event.restored': '已还原',
+  'history.event.deleted': '已删除',
+  'history.restoration.snapshot': '已回滚到 {{at}} 的快照 {{name}}',
+  'history.restoration.backup': '已从 {{at}} 的备份还原',
+  'history.restoration.recycle_bin': '已从回收站还原',
+  'history.restoration.unknown': '已还原到 {{at}} 的状态',
   'history.event.unknown': '未知',
 };

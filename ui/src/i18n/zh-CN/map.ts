@@ -91,6 +91,7 @@ export const map: InWords<typeof english> = {
   'phase.failed': '故障',
   'phase.deleting': '删除中',
   'phase.unknown': '未知',
+  'phase.unreachable': '不可达',
   'map.hint': '高度表示内存。拖动实例即可迁移。',
   'map.created': '已创建 {{name}}。',
   'templates.hint': '拖到主机上即可启动实例。',

@@ -591,7 +591,10 @@ export class ScriptedPlatform implements Platform {
         return this.hostUpdates.disableUps(command.args.host);
       case 'task_control':
         return this.controlTask(command.args);
+      case 'list_registered_instances':
+        return [];
       case 'host_audit':
+      case 'host_audit_copy':
         return AUDIT_LOG;
       case 'release_check':
         return { newest: '0.2.0', page: command.args.source.replace(/\.git$/, '') };
