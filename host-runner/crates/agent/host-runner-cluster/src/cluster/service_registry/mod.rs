@@ -362,7 +362,11 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let (old, registry) = deleted_long_ago(dir.path());
         registry.merge_gossip(vec![old.clone()]).unwrap();
-        assert_eq!(registry.get(old.id), Some(tombstone(&old, author())));
+        let deleted = Service {
+            field_versions: None,
+            ..tombstone(&old, author())
+        };
+        assert_eq!(registry.get(old.id), Some(deleted));
         registry.merge(vec![service(3, 80, false)]).unwrap();
         assert!(
             !registry.get(old.id).unwrap().ended,
