@@ -41,6 +41,9 @@ const IDLE_CONNECTION_TTL: Duration = Duration::from_secs(4);
 /// Time limit for opening a raw stream to a forwarded port or to the agent.
 const OPEN_TIMEOUT: Duration = Duration::from_secs(10);
 const ERROR_BODY_BYTES_MAX: usize = 64 * 1024;
+/// Members that the previous release refuses, and without which a request does the same there. It merges entries as a
+/// whole, writes every export to files, and takes any certificate.
+const DISPENSABLE_MEMBERS: [&str; 3] = [FieldVersions::MEMBER, "direct", "force"];
 /// Error messages from the agent are truncated to this length.
 const MESSAGE_CHARS_MAX: usize = 2_000;
 
@@ -138,16 +141,12 @@ impl HttpTransport {
             call.rewrite(|body| baseline.omit_from(body))?;
         }
 
-        match self.call_once(context, &call).await {
-            // The previous release merges entries as a whole, and refuses what it does not know.
-            Err(ClientError::Refused { error, .. })
-                if error.details.get("field") == Some(&FieldVersions::MEMBER.into()) =>
-            {
-                call.rewrite(|body| omit_member(body, FieldVersions::MEMBER))?;
-                self.call_once(context, &call).await
-            }
-            outcome => outcome,
-        }
+        let outcome = self.call_once(context, &call).await;
+        let Some(member) = outcome.as_ref().err().and_then(refused_dispensable_member) else {
+            return outcome;
+        };
+        call.rewrite(|body| omit_member(body, member))?;
+        self.call_once(context, &call).await
     }
 
     async fn call_once(&self, context: &RequestContext, call: &ApiCall) -> Result<Bytes, ClientError> {
@@ -443,6 +442,19 @@ fn find_transport_cause(err: &(dyn Error + 'static)) -> Option<Arc<dyn Transport
         current = err.source();
     }
     None
+}
+
+fn refused_dispensable_member(error: &ClientError) -> Option<&'static str> {
+    let ClientError::Refused { error, .. } = error else {
+        return None;
+    };
+    let field = error
+        .details
+        .get("field")
+        .filter(|_| error.code == ErrorCode::MalformedRequest)?;
+    DISPENSABLE_MEMBERS
+        .into_iter()
+        .find(|member| *field == (*member).into())
 }
 
 /// Returns the error for a closed semaphore. It is never closed; if it were, the client would be shutting

@@ -120,6 +120,38 @@ fn error_code(error: &ClientError) -> ErrorCode {
 }
 
 #[tokio::test]
+async fn request_is_repeated_only_without_a_member_that_the_previous_release_can_spare() {
+    let group = serde_json::json!({
+        "group": "web",
+        "firewall": {},
+        "changed_at": Timestamp::default(),
+        "field_versions": {"base": 0, "fields": {}},
+    });
+    let group: crate::GroupFirewall = serde_json::from_value(group).expect("group is valid");
+
+    for (refused, expected) in [("field_versions", &[true, false][..]), ("firewall", &[true])] {
+        let refusal = ApiError::new(ErrorCode::MalformedRequest, "unknown field").with("field", refused);
+        let refusal = http_response("400 Bad Request", &serde_json::json!(refusal).to_string());
+        let fixture = setup(&[&[&refusal, &http_response("204 No Content", "")]]);
+
+        let merged = fixture
+            .client
+            .merge_group_firewall(&fixture.context, &group)
+            .await;
+
+        let requests = fixture.requests();
+        let has_versions: Vec<bool> = requests
+            .iter()
+            .map(|request| request.contains("field_versions"))
+            .collect();
+        assert_eq!(
+            (merged.is_ok(), &has_versions[..]),
+            (expected.len() == 2, expected)
+        );
+    }
+}
+
+#[tokio::test]
 async fn sends_request_id_and_reuses_connection() {
     let fixture = setup(&[&[&ok("[]"), &ok("[]")]]);
     for _ in 0..2 {
