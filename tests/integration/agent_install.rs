@@ -162,60 +162,6 @@ for file in nft dnsmasq; do ln -sf /bin/true /usr/sbin/$file; done
 ln -sf /bin/true /bin/busybox; mkdir -p /usr/share/OVMF";
 
 #[tokio::test(flavor = "multi_thread")]
-async fn user_without_sudo_gets_an_agent_in_their_home_directory() {
-    let fixture = setup(DEBIAN_13, DISK_MIB, "true").await;
-    // Reach the host through a jump host: the inner server listens on loopback only.
-    let inner_options = SshServerOptions {
-        port: 2201,
-        listen: "127.0.0.1",
-        authorized_keys: vec![fixture.public_key.clone()],
-        ..SshServerOptions::default()
-    };
-    let inner = SshServer::start(ExecTarget::TestHost(&fixture.host), &inner_options).expect("sshd starts");
-    fixture
-        .desktop
-        .trust_host_keys("[127.0.0.1]:2201", &inner)
-        .expect("host key is recorded");
-    let ssh_config = format!(
-        "Host inner\n HostName 127.0.0.1\n Port 2201\n ProxyJump {USER}@{}\n",
-        fixture.host.address()
-    );
-    fixture
-        .desktop
-        .write_ssh_file("config", &ssh_config)
-        .expect("SSH config is written");
-    let outcome = add_host(&fixture.user, "inner", None, None).await;
-    let Ok(AddHostOutcome::InstallNeeded { proposal }) = outcome else {
-        panic!("expected an installation prompt for a host without an agent, got {outcome:?}");
-    };
-    let home_plan = proposal
-        .plans
-        .iter()
-        .position(|plan| plan.method == InstallMethod::Home);
-    let home_plan =
-        u32::try_from(home_plan.expect("a plan without sudo is offered")).expect("plan index fits in u32");
-    let host = fixture.install_agent(&proposal, home_plan, None).await;
-    assert!(!host.info.expect("host info is available").privileged);
-    let request = UninstallRequest {
-        host: host.id,
-        keep_instances: false,
-        delete_disks: true,
-        password: None,
-    };
-    let removal: UninstallOutcome = fixture
-        .user
-        .invoke("leave", Command::AgentUninstall { request })
-        .await
-        .expect("host is removed");
-    assert_eq!(removal, UninstallOutcome::Uninstalled);
-    assert_eq!(
-        fixture.exec("find /home/miller -path '*millpond*' -o -name 'host-runner*'"),
-        ""
-    );
-    fixture.user.app.shut_down().await;
-}
-
-#[tokio::test(flavor = "multi_thread")]
 async fn unresponsive_host_does_not_block_adding_other_hosts() {
     let desktop = SshClientHome::new().expect("desktop home is created");
     let key =
@@ -298,6 +244,61 @@ async fn add_host_with_retry(
 
 mod long {
     use super::*;
+
+    #[tokio::test(flavor = "multi_thread")]
+    async fn user_without_sudo_gets_an_agent_in_their_home_directory() {
+        let fixture = setup(DEBIAN_13, DISK_MIB, "true").await;
+        // Reach the host through a jump host: the inner server listens on loopback only.
+        let inner_options = SshServerOptions {
+            port: 2201,
+            listen: "127.0.0.1",
+            authorized_keys: vec![fixture.public_key.clone()],
+            ..SshServerOptions::default()
+        };
+        let inner =
+            SshServer::start(ExecTarget::TestHost(&fixture.host), &inner_options).expect("sshd starts");
+        fixture
+            .desktop
+            .trust_host_keys("[127.0.0.1]:2201", &inner)
+            .expect("host key is recorded");
+        let ssh_config = format!(
+            "Host inner\n HostName 127.0.0.1\n Port 2201\n ProxyJump {USER}@{}\n",
+            fixture.host.address()
+        );
+        fixture
+            .desktop
+            .write_ssh_file("config", &ssh_config)
+            .expect("SSH config is written");
+        let outcome = add_host(&fixture.user, "inner", None, None).await;
+        let Ok(AddHostOutcome::InstallNeeded { proposal }) = outcome else {
+            panic!("expected an installation prompt for a host without an agent, got {outcome:?}");
+        };
+        let home_plan = proposal
+            .plans
+            .iter()
+            .position(|plan| plan.method == InstallMethod::Home);
+        let home_plan = u32::try_from(home_plan.expect("a plan without sudo is offered"))
+            .expect("plan index fits in u32");
+        let host = fixture.install_agent(&proposal, home_plan, None).await;
+        assert!(!host.info.expect("host info is available").privileged);
+        let request = UninstallRequest {
+            host: host.id,
+            keep_instances: false,
+            delete_disks: true,
+            password: None,
+        };
+        let removal: UninstallOutcome = fixture
+            .user
+            .invoke("leave", Command::AgentUninstall { request })
+            .await
+            .expect("host is removed");
+        assert_eq!(removal, UninstallOutcome::Uninstalled);
+        assert_eq!(
+            fixture.exec("find /home/miller -path '*millpond*' -o -name 'host-runner*'"),
+            ""
+        );
+        fixture.user.app.shut_down().await;
+    }
 
     #[tokio::test(flavor = "multi_thread")]
     async fn command_line_installs_the_agent_and_saves_it_as_a_remote() {

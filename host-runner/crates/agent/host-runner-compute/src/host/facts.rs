@@ -404,7 +404,17 @@ mod tests {
         let facts = probe.facts(&images).await.unwrap();
         assert!(!facts.hostname.is_empty() && facts.threads > 0);
         assert!(facts.memory_offered_mib <= Mib(64) && facts.memory_total_mib > Mib(64));
-        assert_eq!(facts.capabilities, probe.doctor(&images).await);
+        // A finding has the free space, which other tests change meanwhile.
+        let verdicts = |capabilities: &[api::Capability]| -> Vec<_> {
+            capabilities
+                .iter()
+                .map(|found| (found.name, found.state))
+                .collect()
+        };
+        assert_eq!(
+            verdicts(&facts.capabilities),
+            verdicts(&probe.doctor(&images).await)
+        );
         // The advertised hypervisors must match the capabilities that the agent acts on.
         assert_eq!(facts.engines, working_hypervisors(&facts.capabilities));
     }
