@@ -44,7 +44,7 @@ export const recoveryReport = {
   'report.fenced': 'The failure would break quorum',
   'report.fenced.line': 'HA-protected instances on other hosts would be fenced (stopped) too: {{names}}. Bring the missing voting hosts back.',
   'report.backup_losses': 'The failure would cost backups',
-  'report.backup_losses.fix': 'Back up to a share or a server outside the pool.',
+  'report.backup_losses.fix': 'Back up to a target outside the pool.',
   'report.unnoticed': 'Nobody would be notified',
   'report.unnoticed.line': 'Add a target that the other hosts can deliver to. A single host needs a heartbeat URL.',
   'report.gap.affects': 'Affects {{names}}.',

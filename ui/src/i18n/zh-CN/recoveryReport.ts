@@ -47,7 +47,7 @@ export const recoveryReport: InWords<typeof english> = {
   'report.fenced': '此故障将导致失去仲裁',
   'report.fenced.line': '其他主机上受高可用保护的实例也将被隔离（停止）：{{names}}。请恢复离线的投票主机。',
   'report.backup_losses': '此故障将影响备份',
-  'report.backup_losses.fix': '请备份到资源池之外的共享存储或服务器。',
+  'report.backup_losses.fix': '请备份到资源池之外的目标。',
   'report.unnoticed': '不会有人收到通知',
   'report.unnoticed.line': '请添加其他主机能够送达的通知目标。单台主机需要设置心跳 URL。',
   'report.gap.affects': '影响 {{names}}。',
