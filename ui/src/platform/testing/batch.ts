@@ -4,7 +4,7 @@ import type { InstanceBatch, BatchPreview, PoolSnapshot, Refusal } from '../../a
  * Simplified batch placement for the scripted platform: each instance is placed on the host with the most free
  * memory.
  */
-export function previewBatch({ ids, request, apart: antiAffinity }: InstanceBatch, pool: PoolSnapshot): BatchPreview {
+export function previewBatch({ ids, request, apart: antiAffinity }: InstanceBatch, pool: PoolSnapshot): Exclude<BatchPreview, { outcome: 'port_repeated' }> {
   const freeMemory = new Map(
     pool.machines.filter(({ link, draining }) => link.state === 'connected' && !draining).map(({ id, usage }) => [id, usage?.memory_free_mib ?? 0]),
   );
