@@ -29,10 +29,12 @@ const ROUNDS: u32 = 200;
 const POLL_INTERVAL: Duration = Duration::from_millis(1);
 /// A boot sector that writes the same 4 KiB through the BIOS, forever.
 #[rustfmt::skip]
-const WRITER: [u8; 32] = [
+const WRITER: [u8; 36] = [
     0x31, 0xc0, 0x8e, 0xd8,             // xor ax, ax; mov ds, ax
-    0xbe, 0x10, 0x7c, 0xb8, 0x00, 0x43, // again: mov si, packet; mov ax, EXTENDED_WRITE
-    0xb2, 0x80, 0xcd, 0x13, 0xeb, 0xf4, // mov dl, FIRST_DRIVE; int 0x13; jmp again
+    0xbe, 0x14, 0x7c,                   // again: mov si, packet
+    0xc6, 0x44, 0x02, 0x08,             // mov byte [si + 2], 8, because a failed write clears the count
+    0xb8, 0x00, 0x43,                   // mov ax, EXTENDED_WRITE
+    0xb2, 0x80, 0xcd, 0x13, 0xeb, 0xf0, // mov dl, FIRST_DRIVE; int 0x13; jmp again
     16, 0, 8, 0, 0x00, 0x80, 0, 0,      // packet: its size, 8 sectors, their address,
     8, 0, 0, 0, 0, 0, 0, 0,             // and the first sector's number
 ];
