@@ -71,9 +71,9 @@ function resolveRemedy(remedy: Remedy, session: Session, i18n: I18n): readonly [
     case 'allow_guest_traffic':
       return [i18n.t('capability.network.allow'), () => allowGuestTraffic(session, remedy.host)];
     case 'dismiss_upgrade_notice':
-      return [i18n.t('problem.defaults_changed.dismiss'), () => dismiss(session, remedy.kind, remedy.host)];
+      return [i18n.t('problem.defaults_changed.dismiss'), () => dismiss(session, 'dismiss_upgrade_notice', remedy.host)];
     case 'dismiss_overruled_changes':
-      return [i18n.t('problem.changes_overruled.dismiss'), () => dismiss(session, remedy.kind, remedy.host)];
+      return [i18n.t('problem.changes_overruled.dismiss'), () => dismiss(session, 'dismiss_overruled_changes', remedy.host)];
     case 'set_up_backups':
       return [i18n.t('attention.set_up_backups'), () => openDialog({ kind: 'backup_job' })];
   }

@@ -232,7 +232,10 @@ function describeProblem(problem: OwnProblem, locale: string): ProblemDescriptio
     case 'changes_overruled':
       return {
         ...createProblem(kind, { key: 'problem.changes_overruled' }, { key: 'problem.changes_overruled.line' }),
-        lines: problem.changes.map(({ object, name, field }) => ({ key: `problem.changes_overruled.${object}`, values: { name: field ? `${name} (${field})` : name } })),
+        lines: problem.changes.map(({ object, name, field }) => ({
+          key: `problem.changes_overruled.${object}`,
+          values: { name: field ? `${name} (${field})` : name },
+        })),
       };
     case 'defaults_changed':
       return {

@@ -16,6 +16,7 @@ const REQUIRED_KEYS: Readonly<Record<string, ((value: string) => readonly string
   AfterImport: (then) => [`import.then.${then}`, `import.then.${then}.line`],
   AuditAction: (action) => [`audit.${action}`],
   BackupGap: (gap) => [`restore_tests.gap.${gap}`, `restore_tests.gap.${gap}.fix`],
+  BackupObstacle: (cause) => [`checklist.unsaved.${cause}_other`],
   // Only the kinds that cannot be downloaded are explained.
   BackupEntryKind: (kind) => (kind === 'file' || kind === 'directory' ? [] : [`backup_files.download.${kind}`]),
   BootDeviceKind: (kind) => [`hardware.part.${kind}`],
@@ -29,6 +30,7 @@ const REQUIRED_KEYS: Readonly<Record<string, ((value: string) => readonly string
   RestoreStanding: (standing) => (standing === 'existing' || standing === 'unknown' ? [] : [`pool_restore.standing.${standing}`]),
   CertificateWarning: (kind) => [`certificate.warning.${kind}`],
   ChartKind: (kind) => [`metrics.chart.${kind}`],
+  ChecklistObstacle: (kind) => (kind === 'backups' ? [] : [`checklist.${kind}_other`]),
   ChecklistState: 'only selects an icon',
   ChecklistStep: (step) => [`checklist.${step}`, `checklist.${step}.line`, `checklist.${step}.done`],
   ClockBase: (clock) => [`hardware.clock.${clock}`],
