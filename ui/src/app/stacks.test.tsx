@@ -297,7 +297,7 @@ describe('stateful members', () => {
   it('offer neither autoscaling nor scale to zero, and are not replaced when outdated', async () => {
     const user = setup('stacks');
     const { entry, offered } = await detachFromStack(user, 'postgresql-db');
-    expect(offered).toEqual(['Add member', 'Remove member…', 'TLS certificate…', 'Allow Internet access', 'Delete service…']);
+    expect(offered).toEqual(['Add member', 'Remove member…', 'Health check…', 'TLS certificate…', 'Allow Internet access', 'Delete service…']);
     expect(entry).toHaveTextContent('they are not replaced until you delete them');
     await user.click(screen.getByRole('menuitem', { name: 'Delete service…' }));
     const dialog = await screen.findByRole('dialog');
@@ -307,7 +307,7 @@ describe('stateful members', () => {
 
   it('show no port or certificate settings if the service has no port', async () => {
     const { entry, offered } = await detachFromStack(setup('stacks'), 'postgresql-etcd');
-    expect(offered).toEqual(['Add member', 'Remove member…', 'Delete service…']);
+    expect(offered).toEqual(['Add member', 'Remove member…', 'Health check…', 'Delete service…']);
     expect(entry).not.toHaveTextContent('port');
   });
 
