@@ -201,7 +201,9 @@ impl WritingGuest {
 
 #[tokio::test]
 async fn io_errors_name_their_disk_whatever_lies_below_the_device() {
-    let mut guest = WritingGuest::start_with(&json!([{ "event": "none", "iotype": "write" }])).await;
+    // The guest writes zeroes, which the filter detects.
+    let errors = ["write", "write-zeroes"].map(|kind| json!({ "event": "none", "iotype": kind }));
+    let mut guest = WritingGuest::start_with(&json!(errors)).await;
     assert_eq!(guest.next_failed_disk().await, Some(0), "a plain disk");
 
     let filter = guest.qmp.ensure_filter(DISK, &guest.marker).await.unwrap();
