@@ -1,8 +1,10 @@
 //! Typed client for the agent's HTTP API.
 //!
 //! A [`Connector`] opens byte streams to one agent's socket: `LocalConnector` for the local host,
-//! `ssh_client::SshSession` for a remote one. A [`Client`] sends API requests over those streams. It never
-//! retries: a create is idempotent for a given id, and the caller is best placed to decide when to repeat it.
+//! `ssh_client::SshSession` for a remote one. A [`Client`] sends API requests over those streams. It does
+//! not retry after a failure: a create is idempotent for a given id, and the caller is best placed to decide
+//! when to repeat it. Only a request with a dispensable member that the previous release refuses is sent
+//! again, without that member.
 //!
 //! The agent is not trusted: every response has a size limit and every call has a timeout.
 
