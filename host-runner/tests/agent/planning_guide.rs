@@ -1,6 +1,6 @@
-//! Checks the commands, output and options shown in `docs/planning.md` against the CLI.
+//! Checks the output in `docs/examples/plans.txt`, and the options in `docs/planning.md`, against the CLI.
 //!
-//! Run with `UPDATE_GENERATED=1` to update the output in the guide.
+//! Run with `UPDATE_GENERATED=1` to update the output in the transcript.
 
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
@@ -10,23 +10,21 @@ use clap::CommandFactory as _;
 
 use crate::support::millpondctl;
 
-/// Start of a code block that shows a command and its output.
-const EXAMPLE_PREFIX: &str = "```console\n$ ";
+/// Start of an example: the end of a blank line, and the prompt.
+const EXAMPLE_PREFIX: &str = "\n$ ";
 
-fn guide_path() -> PathBuf {
-    Path::new(env!("CARGO_MANIFEST_DIR")).join("docs/planning.md")
+fn transcript_path() -> PathBuf {
+    Path::new(env!("CARGO_MANIFEST_DIR")).join("docs/examples/plans.txt")
 }
 
-fn read_guide() -> String {
-    std::fs::read_to_string(guide_path()).unwrap()
+fn read_transcript() -> String {
+    std::fs::read_to_string(transcript_path()).unwrap()
 }
 
 /// Returns each example's command and complete output.
-fn parse_examples(guide: &str) -> Vec<(&str, &str)> {
-    let blocks = guide.split(EXAMPLE_PREFIX).skip(1);
-    blocks
-        .map(|block| block.split_once("```").unwrap().0.split_once('\n').unwrap())
-        .collect()
+fn parse_examples(transcript: &str) -> Vec<(&str, &str)> {
+    let blocks = transcript.split(EXAMPLE_PREFIX).skip(1);
+    blocks.map(|block| block.split_once('\n').unwrap()).collect()
 }
 
 /// Runs a command in a copy of `docs/examples` and returns its exit code and stdout.
@@ -61,9 +59,9 @@ fn mask_run_times(output: &str) -> String {
 
 #[test]
 fn documented_commands_print_documented_output() {
-    let mut guide = read_guide();
+    let mut transcript = read_transcript();
     let update = std::env::var("UPDATE_GENERATED").is_ok_and(|value| value == "1");
-    let commands: Vec<(String, String)> = parse_examples(&guide)
+    let commands: Vec<(String, String)> = parse_examples(&transcript)
         .into_iter()
         .map(|(command, output)| (command.to_owned(), output.to_owned()))
         .collect();
@@ -71,9 +69,9 @@ fn documented_commands_print_documented_output() {
     for (command, output) in commands {
         let (code, actual) = run_example(&command);
         if mask_run_times(&actual) != mask_run_times(&output) && update {
-            let block = |output: &str| format!("{EXAMPLE_PREFIX}{command}\n{output}```");
-            guide = guide.replace(&block(&output), &block(&actual));
-            std::fs::write(guide_path(), &guide).unwrap();
+            let block = |output: &str| format!("{EXAMPLE_PREFIX}{command}\n{output}");
+            transcript = transcript.replace(&block(&output), &block(&actual));
+            std::fs::write(transcript_path(), &transcript).unwrap();
             continue;
         }
         let is_unschedulable = output.contains("cannot be done");
@@ -85,7 +83,7 @@ fn documented_commands_print_documented_output() {
         assert_eq!(
             mask_run_times(&actual),
             mask_run_times(&output),
-            "docs/planning.md does not match the output of `{command}`; run with UPDATE_GENERATED=1"
+            "docs/examples/plans.txt does not match the output of `{command}`; run with UPDATE_GENERATED=1"
         );
     }
 }
@@ -104,7 +102,7 @@ fn collect_long_options(command: &clap::Command, options: &mut BTreeSet<String>)
 
 #[test]
 fn guide_names_only_real_options_and_covers_every_subcommand() {
-    let guide = read_guide() + include_str!("../../docs/planning-reference.md");
+    let guide = read_transcript() + include_str!("../../docs/planning.md");
     let mut known = BTreeSet::new();
     let program = host_runner::cli::args::Cli::command();
     collect_long_options(&program, &mut known);

@@ -50,6 +50,11 @@ pub enum CapacityCommand {
     /// Limit the memory that a host allocates to instances
     ///
     /// The host always leaves out what other programs use now. A limit also keeps memory free for what they may need later.
+    ///
+    /// For their use, it takes the lowest value of the last 30 seconds, without caches. If the installation
+    /// finds another hypervisor's running VMs, it sets a limit for their full size in
+    /// `/etc/systemd/system/host-runner.service.d/offer.conf`. This command overrides that, and --off removes
+    /// it.
     MemoryLimit {
         #[command(flatten)]
         target: TargetArgs,

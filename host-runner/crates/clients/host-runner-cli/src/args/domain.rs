@@ -17,6 +17,7 @@ pub enum DomainCommand {
     ///
     /// With a DNS provider, the certificate comes from Let's Encrypt, whose terms of service you thereby accept. Without
     /// one, the pool's own certificate authority signs it. Options that you omit keep their values.
+    #[command(after_long_help = include_str!("topics/domain.txt"))]
     Set(Box<DomainSetArgs>),
     /// Print the certificate of the pool's own authority, for your devices to trust
     Authority {

@@ -18,6 +18,11 @@ pub enum FirewallCommand {
     /// Show the rules of an instance or a group
     ///
     /// For an instance, this includes its group's rules, which come first, and the hit counters.
+    ///
+    /// A counter counts the connections that a rule or policy has decided, and each attempt of a dropped one,
+    /// but not the clients of a published name. It survives moving or disabling the rule, other changes and a
+    /// restart of the agent. It starts from zero when the rule's conditions or action change, and when the
+    /// instance stops or migrates.
     Show {
         #[command(flatten)]
         subject: FirewallSubjectArgs,
@@ -39,6 +44,8 @@ pub enum FirewallCommand {
 #[derive(Debug, Subcommand)]
 pub enum FirewallEdit {
     /// Add a rule
+    ///
+    /// An instance or a group has up to 64 rules, and up to 200 groups can have rules.
     Add(FirewallAddArgs),
     /// Remove a rule
     Remove(FirewallRuleArgs),
@@ -66,6 +73,7 @@ pub enum FirewallEdit {
         outbound: Option<FirewallAction>,
     },
     /// Replace all rules and policies with those in a JSON file
+    #[command(after_long_help = include_str!("topics/firewall_file.txt"))]
     Set {
         #[command(flatten)]
         subject: FirewallSubjectArgs,
@@ -130,18 +138,26 @@ pub struct FirewallAddArgs {
     pub direction: FirewallDirection,
 
     /// What happens to a connection that matches
+    ///
+    /// `drop` lets the sender time out, and `reject` tells it at once.
     #[arg(value_parser = one_of::<FirewallAction, 3>(ACTIONS))]
     pub action: FirewallAction,
 
     /// Match only this protocol
+    ///
+    /// `icmp` covers IPv4 and IPv6.
     #[arg(long, value_parser = one_of::<FirewallProtocol, 3>(["tcp", "udp", "icmp"]))]
     pub protocol: Option<FirewallProtocol>,
 
     /// Match only these destination ports, such as `22,8000-8100`
+    ///
+    /// Up to 16 ports and ranges, for `tcp` or `udp`.
     #[arg(long, requires = "protocol")]
     pub ports: Option<String>,
 
     /// Match only peers with this address or in this network, such as `192.168.1.0/24`
+    ///
+    /// An IPv4 or IPv6 address matches only its own IP version.
     #[arg(long)]
     pub cidr: Option<String>,
 

@@ -25,15 +25,30 @@ pub enum HostCommand {
     ///
     /// The login must be root or may use sudo, which asks for its password if it needs one. On Debian and Ubuntu, QEMU
     /// and the other programs that the agent uses are installed too. Continue with `host add`.
+    #[command(after_long_help = include_str!("topics/host_install.txt"))]
     Install(HostInstallArgs),
     /// Add a host to the pool and its cluster network
     ///
     /// The new host needs the agent (see `host install`), and keeps its instances. Repeating the command is harmless,
     /// and completes an attempt that was interrupted.
+    ///
+    /// Every host stores the cluster configuration (`GET /v1/pool`): the pool's ID and name, the address
+    /// range for instances, and the members with their host numbers and sites. A new host adopts it, so a
+    /// second desktop app that adds any member finds the same pool, and offers to add the others. A host that
+    /// is in another pool with hosts that the app does not manage stays there until you remove it from that
+    /// pool.
     Add(HostAddArgs),
     /// Remove a host from the pool; nothing on it is deleted
     ///
-    /// Refused while the host has instances, stores replicas or backups, or is needed for the quorum of HA.
+    /// Refused while the host has instances or the last copy of an image; stores replicas, pinned backups, or the
+    /// backups or off-site copy of a job; or runs the cluster store and cannot be replaced.
+    ///
+    /// The host also leaves the cluster network. If the desktop app does not list a member and no host
+    /// reaches it, as after a pool restore, remove it on the Hosts page under "Unreachable hosts that are not
+    /// in this app". If it responds, add it first.
+    ///
+    /// The agent stays installed. Uninstalling it in the app removes Millpond's programs, the group
+    /// `millpond` and the user that guests ran as, but not the distribution's packages, such as QEMU.
     Remove {
         #[command(flatten)]
         host: HostNameArgs,
@@ -47,6 +62,7 @@ pub enum HostCommand {
     ///
     /// Moves its instances, its vote in the cluster store, its replicas and the backups that it stores, waits until
     /// the instances are protected again, and removes it from the pool. Add the new host with `host add` first.
+    #[command(after_long_help = include_str!("topics/host_replace.txt"))]
     Replace(HostReplaceArgs),
     /// Change a host's settings
     Set {
@@ -56,6 +72,9 @@ pub enum HostCommand {
         #[arg(long, value_name = "TEXT", required_unless_present = "witness")]
         site: Option<String>,
         /// Whether the host is a witness, which takes part in the pool but runs no instances
+        ///
+        /// A host must be empty to become a witness, and can be of either architecture. The console has this
+        /// setting in the host's More menu.
         #[arg(long, value_name = "BOOL")]
         witness: Option<bool>,
     },
@@ -63,16 +82,28 @@ pub enum HostCommand {
     ///
     /// Adds permanent rules for Millpond's own interfaces, and opens no port of the host to its network. `doctor`
     /// shows the commands.
+    ///
+    /// In ufw, the rules are `allow in`, `route allow in` and `route allow out` for the interfaces `pond+`.
+    /// In firewalld, these interfaces join the zone `trusted`.
     AllowGuestTraffic(OptionalHostArgs),
     /// Dismiss the notice of the defaults that an upgrade has changed, on every host
     ///
     /// `host show` prints the notice, with the instances, services and images that each change affects.
     DismissNotice(TargetArgs),
     /// Enter maintenance: accept no new instances, and migrate the existing ones to other hosts
+    ///
+    /// The host then refuses incoming migrations from any client. Each of its replicas moves to a host that
+    /// is not in maintenance and could run the instance, and can be started until then; --wait includes them.
+    /// A drain that has to restart a guest is refused without --allow-restart.
     Drain(HostDrainArgs),
     /// Exit maintenance, cancelling an unfinished drain
     Undrain(HostNameArgs),
     /// Shut a host's instances down and reboot it
+    ///
+    /// Every open app shows a reboot, shutdown or suspension as planned downtime, whoever requested it, and a
+    /// rebooting host as unreachable after 10 minutes. A `reboot` typed on the host is not recognized as
+    /// planned. The app's confirmation names the instances that have no replica or no backups while the host
+    /// is off.
     Reboot {
         #[command(flatten)]
         power: HostPowerArgs,
@@ -85,7 +116,8 @@ pub enum HostCommand {
     Suspend(HostPowerArgs),
     /// Wake a host with Wake-on-LAN
     ///
-    /// The pool's hosts wake a host that a plan has suspended. For any other host, give --mac.
+    /// The pool's hosts wake a host that a plan has suspended. For any other host, give --mac. The desktop app
+    /// also wakes a host when a new instance needs it.
     Wake {
         #[command(flatten)]
         host: HostNameArgs,
@@ -107,6 +139,13 @@ pub enum HostCommand {
         json: bool,
     },
     /// Print a host's audit log, newest entries first, even if the host is down or has been removed
+    ///
+    /// The agent appends to `audit.log` in its state directory. At 16 MiB, about 100,000 entries, it renames
+    /// the file to `audit.log.N`, and keeps the last nine of these; copy them elsewhere to keep more. A
+    /// change in the browser console names the signed-in user and the server's account.
+    ///
+    /// Up to three other hosts on the cluster network keep about the last 6,000 entries. Their copy lacks
+    /// what the host logged while it was cut off.
     Audit {
         #[command(flatten)]
         host: OptionalHostArgs,

@@ -1,5 +1,6 @@
 //! Command-line arguments of `millpondctl` and `host-runner`. Doc comments on the clap items are the `--help` text
-//! and the source of `docs/cli.md`.
+//! and the source of `docs/cli.md`. Longer texts, such as file formats, are in `topics/`, with one line per paragraph
+//! or list item, which clap wraps to the terminal.
 
 mod app;
 mod backup;
@@ -275,6 +276,7 @@ pub enum LogFormat {
 #[derive(Debug, Subcommand)]
 pub enum Command {
     /// Run the agent until SIGTERM; guests outlive it unless the host shuts down
+    #[command(after_long_help = include_str!("topics/host_network.txt"))]
     Serve(ServeArgs),
     /// Proxy stdin and stdout to the agent's socket
     ///
@@ -293,6 +295,8 @@ pub enum Command {
     #[command(hide = true)]
     Watchdog(WatchdogArgs),
     /// Check this host's capabilities and show how to fix problems
+    ///
+    /// While the agent runs, members of the group `millpond` need no sudo for this.
     Doctor(DoctorArgs),
     /// Manage instances
     Instance {
@@ -335,11 +339,13 @@ pub enum Command {
         command: BackupCommand,
     },
     /// Update and reboot the hosts one at a time, while the instances keep running
+    #[command(after_long_help = include_str!("topics/rolling_update.txt"))]
     Update {
         #[command(subcommand)]
         command: UpdateCommand,
     },
     /// Shut hosts down in order when their UPS runs low
+    #[command(after_long_help = include_str!("topics/ups.txt"))]
     Ups {
         #[command(subcommand)]
         command: UpsCommand,
@@ -350,6 +356,7 @@ pub enum Command {
         command: ImportCommand,
     },
     /// Move instances to another pool
+    #[command(after_long_help = include_str!("topics/pools.txt"))]
     PoolMove {
         #[command(subcommand)]
         command: PoolMoveCommand,
@@ -357,6 +364,7 @@ pub enum Command {
     /// Show the recorded CPU, memory, disk and network usage of a host or an instance
     Metrics(MetricsArgs),
     /// Manage the firewall rules of instances and groups
+    #[command(after_long_help = include_str!("topics/firewall.txt"))]
     Firewall {
         #[command(subcommand)]
         command: FirewallCommand,
@@ -377,6 +385,7 @@ pub enum Command {
         command: DomainCommand,
     },
     /// Publish apps, instances, services and the web console under names with HTTPS
+    #[command(after_long_help = include_str!("topics/names.txt"))]
     Name {
         #[command(subcommand)]
         command: NameCommand,
@@ -397,6 +406,7 @@ pub enum Command {
         command: SnapshotScheduleCommand,
     },
     /// Manage services (load-balanced groups of instances)
+    #[command(after_long_help = include_str!("topics/service.txt"))]
     Service {
         #[command(subcommand)]
         command: ServiceCommand,
@@ -483,6 +493,7 @@ pub enum Command {
         command: FolderCommand,
     },
     /// Manage guests while the agent is not running
+    #[command(after_long_help = include_str!("topics/guest_shutdown.txt"))]
     Guests {
         #[command(subcommand)]
         command: GuestsCommand,
@@ -527,11 +538,13 @@ pub enum Command {
     /// Plan placements and migrations from an inventory; --apply executes the plan
     ///
     /// Exit status: 0 if a plan was found, 1 on error, 2 on a usage error, 3 if an instance cannot be placed.
+    #[command(after_long_help = include_str!("topics/planner.txt"))]
     Plan {
         #[command(subcommand)]
         command: PlanCommand,
     },
     /// Simulate a pool from a scenario file or recorded traces, and report the costs
+    #[command(after_long_help = include_str!("topics/scenario.txt"))]
     Simulate(SimulateArgs),
     /// Work with lessons for the practice pool
     Lesson {
@@ -573,7 +586,9 @@ pub struct ServeArgs {
 
     /// Leave segmentation offload on for Intel e1000e interfaces
     ///
-    /// By default the agent turns it off, because it makes these interfaces hang under load.
+    /// Interfaces such as the I219 hang under load, so by default the agent installs `ethtool` and turns TSO and
+    /// GSO off, whenever it starts or such an interface appears. Reboot after you set this. An interface that
+    /// hangs regardless raises the problem `interface_hung`; use a PCIe or USB adapter then.
     #[arg(long, env = "HOST_RUNNER_KEEP_OFFLOADS", value_parser = clap::builder::BoolishValueParser::new())]
     pub keep_offloads: bool,
 

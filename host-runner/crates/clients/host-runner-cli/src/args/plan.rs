@@ -13,16 +13,24 @@ use super::size::parse_size;
 #[derive(Debug, Subcommand)]
 pub enum PlanCommand {
     /// Show which hosts new instances would be placed on, and why
+    #[command(after_long_help = include_str!("topics/placement_score.txt"))]
     Place(PlaceArgs),
     /// Plan the migration of all instances off a host
     Drain(DrainArgs),
     /// Plan migrations that balance the load
+    #[command(after_long_help = include_str!("topics/balance.txt"))]
     Balance(BalanceArgs),
     /// Plan migrations onto fewer hosts, so that the rest can be suspended
     Consolidate(ConsolidateArgs),
     /// Plan the restart of a failed host's instances on other hosts
+    ///
+    /// Instances with a higher priority are placed first.
     Recover(RecoverArgs),
     /// Preview a change to the pool, such as removing or adding hosts or doubling the load
+    ///
+    /// In the output, "before" is the current pool and "after" the edited one. The options that name a host
+    /// or an instance can be repeated, and later edits cannot refer to one that was removed. Instances and
+    /// hosts in --edits have the same fields as in the inventory.
     WhatIf(WhatIfArgs),
 }
 
@@ -74,6 +82,9 @@ pub struct CommonPlanArgs {
     pub policy: Option<PolicyChoice>,
 
     /// Planning algorithm
+    ///
+    /// The packages and `make run` build without the optimal solver (`HiGHS`), and report that if you request
+    /// it. `cargo install` includes it.
     #[arg(long, value_enum, value_name = "SOLVER", default_value_t = SolverChoice::Heuristic)]
     pub solver: SolverChoice,
 
@@ -85,7 +96,7 @@ pub struct CommonPlanArgs {
     #[arg(long, value_name = "N", default_value_t = 0)]
     pub seed: u32,
 
-    /// Print JSON
+    /// Print JSON: the steps and their reasons, what was left out, and the pool before and after
     #[arg(long)]
     pub json: bool,
 }
@@ -232,19 +243,19 @@ pub struct BalanceArgs {
     #[arg(long, requires = "apply")]
     pub allow_restart: bool,
 
-    /// Imbalance above which balancing starts, 0 to 10
+    /// Imbalance above which balancing starts, 0 to 10 [default: 0.05]
     #[arg(long, value_name = "X")]
     pub start_threshold: Option<f64>,
 
-    /// Imbalance at which balancing stops, 0 to the value of --start-threshold
+    /// Imbalance at which balancing stops, 0 to the value of --start-threshold [default: 0.02]
     #[arg(long, value_name = "X")]
     pub stop_threshold: Option<f64>,
 
-    /// Minimum time between migrations of an instance, in seconds
+    /// Minimum time between migrations of an instance, in seconds [default: 3600]
     #[arg(long, value_name = "SECONDS")]
     pub cooldown: Option<u32>,
 
-    /// Maximum number of migrations
+    /// Maximum number of migrations [default: 10000]
     #[arg(long, value_name = "N")]
     pub max_migrations: Option<u32>,
 

@@ -16,17 +16,42 @@ pub enum PoolCommand {
     /// Show the state and the settings of the pool
     Status(PoolQueryArgs),
     /// List the problems of all hosts
+    #[command(after_long_help = include_str!("topics/problems.txt"))]
     Problems(PoolQueryArgs),
     /// Dismiss the reports of changes that simultaneous ones have overruled
+    ///
+    /// When hosts that were cut off meet again, changes of different settings all hold, and so do additions
+    /// to a list and removals from it. For one setting, a deletion wins over an edit, and a person's change
+    /// over an automatic one, such as a lab's quota. Next, the more cautious change wins: the lesser role,
+    /// the earlier end date, the smaller quota, the rule that refuses, the port or name that is not public,
+    /// the longer retention. Otherwise, the later one does.
+    ///
+    /// Settings that only make sense together, such as a server and its password, count as one. So does each
+    /// template, and each user's credentials; for these, and for a change through an agent of release 0.4.0,
+    /// the later change wins without a report. A change of a user, job or target that was deleted meanwhile
+    /// is not reported either.
+    ///
+    /// The name of a new instance, user, service or published name is given only once among the hosts that
+    /// reach each other.
     DismissOverruled(TargetArgs),
     /// Change automatic rebalancing, power saving or the virtual IP
+    #[command(after_long_help = include_str!("topics/virtual_ip.txt"))]
     Set(PoolSetArgs),
     /// Manage the cluster network (WireGuard) between the hosts
+    #[command(after_long_help = include_str!("topics/pool_network.txt"))]
     Network {
         #[command(subcommand)]
         command: NetworkCommand,
     },
     /// Manage the ingress gateways, which expose instances and services to the Internet
+    ///
+    /// A gateway is not a member of the pool, and runs no instances. The hosts connect to it, and accept only
+    /// traffic for the exposed ports from it. It forwards TCP over IPv4 with HAProxy from its distribution,
+    /// to whichever host runs the instance. Instances see the gateway's address instead of the client's,
+    /// except behind a published name.
+    ///
+    /// The desktop app passes changes to a gateway, such as a new host, only while it is connected to both.
+    /// Its Network page can disable a gateway even if that is unreachable.
     Gateway {
         #[command(subcommand)]
         command: GatewayCommand,
@@ -50,11 +75,13 @@ pub enum PoolCommand {
     ///
     /// Prints a matrix of hosts and checks with a remedy for each failure, and exits with status 1 if a check fails.
     /// Your own instances are not touched. Ctrl-C cancels the test. The report contains no secrets.
+    #[command(after_long_help = include_str!("topics/self_test.txt"))]
     SelfTest(SelfTestArgs),
     /// Export the current hosts and instances as a JSON inventory
     ///
     /// Queries the local agent, or the hosts given with --host over SSH. The inventory is the input of
     /// `millpondctl plan`; `millpondctl pool schema` prints its format.
+    #[command(after_long_help = include_str!("topics/inventory.txt"))]
     Dump(PoolDumpArgs),
     /// Print the JSON Schema of the inventory
     Schema,
@@ -67,6 +94,11 @@ pub struct SelfTestArgs {
     pub target: TargetArgs,
 
     /// Also simulate the failure of this host, which must have no HA-protected instances
+    ///
+    /// The pool needs HA. The test protects a throwaway instance on the host, which then withholds its
+    /// heartbeats for 40 seconds. It fences that instance, and another host starts it from its replica; the
+    /// host's other instances keep running. The pool sends notifications and records an incident. If fencing
+    /// does not work, the watchdog reboots the host.
     #[arg(long, value_name = "HOST")]
     pub drill_failover: Option<String>,
 
@@ -97,12 +129,14 @@ pub struct PoolDumpArgs {
     pub all: bool,
 
     /// Omit unreachable hosts instead of failing
+    ///
+    /// Without this option, the command names the unreachable host and writes nothing.
     #[arg(long)]
     pub skip_unreachable: bool,
 
     /// Output file
     ///
-    /// Default: stdout.
+    /// Default: stdout. The file is replaced only once the new content is complete.
     #[arg(long, short, value_name = "FILE")]
     pub output: Option<PathBuf>,
 }

@@ -13,6 +13,7 @@ pub enum PoolMoveCommand {
     ///
     /// The disks are copied while the instance runs. It is then shut down, started in the other pool, and kept in
     /// this pool's recycle bin. The two hosts finish the move by themselves; `task cancel` cancels it.
+    #[command(after_long_help = include_str!("topics/pool_move.txt"))]
     Start(PoolMoveStartArgs),
     /// Give up a move whose destination does not say whether it has taken the instance over
     ///

@@ -56,6 +56,9 @@ pub enum NetworkCommand {
         endpoints: Vec<String>,
     },
     /// Take a host out of the cluster network; it stays in the pool
+    ///
+    /// The other hosts discard its keys: at once if a desktop app or a peer can reach them, and otherwise
+    /// once they are reachable.
     Leave {
         #[command(flatten)]
         target: TargetArgs,

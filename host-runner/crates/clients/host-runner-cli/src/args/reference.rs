@@ -11,6 +11,8 @@ use clap::{Arg, Command};
 use super::Program;
 
 const REGENERATE_COMMAND: &str = "make generate";
+/// A longer paragraph that ends with a colon is a sentence that introduces a list.
+const HEADING_LENGTH_MAX: usize = 45;
 
 fn render_reference() -> String {
     let [mut program, mut agent] = [Program::Millpondctl, Program::HostRunner].map(Program::command);
@@ -61,6 +63,15 @@ fn push_command(blocks: &mut Vec<String>, command: &Command, heading_level: usiz
         .partition(|arg| arg.is_positional());
     blocks.extend(table("Argument", positionals.into_iter().map(argument_row)));
     blocks.extend(table("Option", options.into_iter().map(argument_row)));
+
+    let notes = command.get_after_long_help().map(ToString::to_string);
+    blocks.extend(
+        notes
+            .iter()
+            .flat_map(|notes| notes.trim_end().split("\n\n"))
+            .map(note_block),
+    );
+
     for subcommand in visible_subcommands(command) {
         push_command(blocks, subcommand, heading_level + 1);
     }
@@ -78,6 +89,25 @@ fn push_synopsis(blocks: &mut Vec<String>, command: &Command) {
         .collect();
     blocks.push(format!("```text\n{}\n```", lines.join("\n")));
     blocks.extend(table("Command", visible_subcommands(command).map(command_row)));
+}
+
+/// Formats one paragraph of the text that follows the options in `--help`.
+fn note_block(paragraph: &str) -> String {
+    let is_list = paragraph.starts_with("- ");
+    let is_preformatted = paragraph.lines().any(|line| line.starts_with(' '));
+    let heading = paragraph
+        .strip_suffix(':')
+        .filter(|title| title.len() <= HEADING_LENGTH_MAX);
+
+    if is_list {
+        paragraph.to_owned()
+    } else if is_preformatted {
+        format!("```text\n{paragraph}\n```")
+    } else if let Some(title) = heading {
+        format!("**{title}**")
+    } else {
+        paragraph.replace('\n', " ")
+    }
 }
 
 fn visible_subcommands(command: &Command) -> impl Iterator<Item = &Command> {

@@ -27,6 +27,15 @@ pub enum ServiceCommand {
     /// It includes the scaling schedule, the budget, and the private key if the service uses TLS.
     Export(ServiceNameArgs),
     /// Change the number of members or the autoscaling targets
+    ///
+    /// Members that are still being deleted count against the maximum. An autoscaling service also runs as
+    /// many members as were needed at the same time on the previous two days or, with two weeks of history,
+    /// on the same weekday in the previous two weeks. The Events tab of the console's Tasks page gives the
+    /// reason for each change.
+    ///
+    /// A request to a service that is scaled to zero waits for a member for just under 5 minutes at most; a
+    /// small image starts fastest. On a host other than the cluster leader, it waits up to 4 seconds longer.
+    /// Such a service needs a port, and can have neither `check_port` nor `primary_path`.
     Scale {
         #[command(flatten)]
         service: ServiceNameArgs,
@@ -36,8 +45,16 @@ pub enum ServiceCommand {
         wait: WaitArgs,
     },
     /// Replace the members one at a time with ones of another image or size
+    ///
+    /// Each is replaced after the previous new member is healthy. Meanwhile, the service has one extra
+    /// member, or one fewer if that would exceed its maximum or the pool's capacity. A service with one
+    /// member briefly has two, and one that is scaled to zero starts a member to test the new version. All
+    /// members run the same version of their image, so an image that you have replaced under its name needs
+    /// an update too.
     Update(ServiceUpdateArgs),
     /// Undo the last rolling update
+    ///
+    /// A rollback is itself an update, so a second one undoes the first.
     Rollback {
         #[command(flatten)]
         service: ServiceNameArgs,
@@ -45,6 +62,20 @@ pub enum ServiceCommand {
         wait: WaitArgs,
     },
     /// Enable or disable TLS on a service's port
+    ///
+    /// The load balancer connects to the members without TLS, over the cluster network. The certificate, its
+    /// chain and the unencrypted key are one text of at most 32 KiB, in any order. Line endings, blank lines,
+    /// indentation, missing line breaks and text between the blocks do not matter, but a block with escapes
+    /// or mail quoting in it is refused.
+    ///
+    /// A service has one certificate, which `certificate list` shows and which is deleted with it. The last
+    /// one given wins, whether through this command, the spec's field `certificate` or `certificate set`. The
+    /// definition shows only one of the first two kinds, and `null` in the field removes only such a one;
+    /// --disable and `certificate remove` remove any.
+    ///
+    /// HAProxy validates a new certificate under the host's TLS policy, so SHA-1 signatures and RSA keys
+    /// below 2048 bits usually fail. Each host also validates those that it has stored or received. One that
+    /// cannot use a certificate closes the port of that one service, and reports the reason.
     #[command(group(ArgGroup::new("change").required(true).args(["certificate", "disable"])))]
     Tls {
         #[command(flatten)]
@@ -68,6 +99,7 @@ pub enum ServiceCommand {
     /// The file contains the `spec` of `PUT /v1/services/{id}`. If the members' configuration changes, they
     /// are replaced one at a time. If the file omits `certificate`, `hours`, `rent`, `sites` or `sticky`, the service
     /// keeps that setting; `null` removes it.
+    #[command(after_long_help = include_str!("topics/service_spec.txt"))]
     Apply(ServiceApplyArgs),
     /// Delete a service and its members
     Delete(ServiceNameArgs),

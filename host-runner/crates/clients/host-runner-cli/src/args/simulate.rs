@@ -52,7 +52,8 @@ pub struct PlanetlabArgs {
 
     /// Policy to simulate
     ///
-    /// The CloudSim policies run exactly as they do in CloudSim.
+    /// The CloudSim policies run exactly as they do in CloudSim, quirks included, so that they reproduce the
+    /// published results. Millpond's policy runs from the first moment to the last with the full demand.
     #[arg(long, value_enum, value_name = "NAME", default_value_t = SimulatedPolicy::Consolidate)]
     pub policy: SimulatedPolicy,
 
@@ -108,7 +109,7 @@ pub enum MemoryModeChoice {
 /// Options of `simulate SCENARIO`.
 #[derive(Debug, Args)]
 pub struct ScenarioArgs {
-    /// Scenario file (see host-runner/docs/planning-reference.md), or a recording saved from the practice pool
+    /// Scenario file (see --help), or a recording saved from the practice pool
     #[arg(value_name = "SCENARIO", required = true)]
     pub scenario: Option<PathBuf>,
 

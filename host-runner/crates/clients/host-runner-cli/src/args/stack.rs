@@ -13,11 +13,13 @@ pub enum StackCommand {
     /// List the pool's stacks, with the health of their roles
     List(PoolQueryArgs),
     /// Print a built-in template, to apply or to customize
+    #[command(after_long_help = include_str!("topics/stack_templates.txt"))]
     Template(StackTemplateArgs),
     /// Create or update a stack from a template (idempotent)
     ///
     /// Each role becomes a service; see `service list`. Your SSH keys are authorized to log in to the
     /// members.
+    #[command(after_long_help = include_str!("topics/stack_format.txt"))]
     Apply(StackApplyArgs),
     /// Print a stack's passwords
     Secrets {
@@ -27,6 +29,11 @@ pub enum StackCommand {
         output: JsonArgs,
     },
     /// Print a kubeconfig with full access to a Kubernetes stack, valid for one year
+    ///
+    /// It connects to the pool's load balancer, and verifies the API server's certificate. Each run makes a
+    /// new client certificate, which is how you renew one; Kubernetes cannot revoke it. The key of the
+    /// cluster's certificate authority is derived from the secret `unshared-kubernetes-ca`, which workers do
+    /// not receive.
     Kubeconfig(StackKubeconfigArgs),
     /// Delete a stack and its members; stateful members can be restored for seven days
     Delete(StackNameArgs),

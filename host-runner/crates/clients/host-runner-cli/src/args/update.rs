@@ -13,16 +13,30 @@ pub enum UpdateCommand {
     ///
     /// Each host gets the newest agent of the hosts that it trusts. The connected host, or the one given with --on,
     /// coordinates the update and comes last.
+    #[command(after_long_help = include_str!("topics/mixed_versions.txt"))]
     Start(UpdateStartArgs),
     /// Show the progress of the pool's latest rolling update
     Status(UpdateStatusArgs),
     /// Stop after returning the current host to service; repeat to stop waiting for that host
+    ///
+    /// A running package upgrade, installation or reboot finishes, and the host gets its instances back. If
+    /// you repeat the command, or choose Stop waiting in the console, that host may stay in maintenance.
     Cancel(TargetArgs),
     /// Continue a failed rolling update at the step that failed
     Retry(UpdateStatusArgs),
     /// Allow this host to install the agents of other hosts (needs root)
     ///
     /// Replaces the list of trusted hosts. Root on a trusted host can then run code as root on this one.
+    ///
+    /// Repeat the command after you add a host that should be a source. A host gets the newest agent of its
+    /// own architecture, so upgrade one host of each, and is never downgraded. Both hosts must run the agent
+    /// as root, from the Debian package or from /opt/millpond. Any other host keeps its agent, and the
+    /// preview says so.
+    ///
+    /// Membership in the pool does not imply trust, because anyone who can open an agent's socket can add a
+    /// computer to it. This command pins the hosts' certificates in a file that no API request writes. No
+    /// request carries a program: a host installs packages only from its own repositories, and a trusted host
+    /// offers only its own running installation, and only if nobody but root can modify that.
     Trust(UpdateTrustArgs),
 }
 
