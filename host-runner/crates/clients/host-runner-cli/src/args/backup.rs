@@ -40,6 +40,7 @@ pub enum BackupCommand {
         confirmation: ConfirmArgs,
     },
     /// Show, change or confirm the rule by which backups expire outside of a job's retention
+    #[command(after_long_help = include_str!("topics/backup_expiry.txt"))]
     Expiry(BackupExpiryArgs),
     /// Back up every instance that a job selects
     Run {
@@ -52,8 +53,10 @@ pub enum BackupCommand {
         wait: WaitArgs,
     },
     /// Restore an instance from a backup and start it
+    #[command(after_long_help = include_str!("topics/backup_restore.txt"))]
     Restore(Box<BackupRestoreArgs>),
     /// Restore a pool's settings and instances after all hosts have failed; shows its plan first
+    #[command(after_long_help = include_str!("topics/pool_restore.txt"))]
     RestoreAll {
         #[command(flatten)]
         target: TargetArgs,
@@ -74,6 +77,7 @@ pub enum BackupCommand {
         wait: WaitArgs,
     },
     /// Read all data in the hosts' repositories, and repair any damage
+    #[command(after_long_help = include_str!("topics/backup_check.txt"))]
     Check {
         #[command(flatten)]
         target: TargetArgs,
@@ -90,6 +94,7 @@ pub enum BackupCommand {
     /// Replace the pool's recovery key
     ///
     /// The new key opens all listed backups. The command names those that it could not reach yet.
+    #[command(after_long_help = include_str!("topics/recovery_key.txt"))]
     ReplaceKey {
         #[command(flatten)]
         target: TargetArgs,
@@ -102,6 +107,7 @@ pub enum BackupCommand {
     /// Create or change the backup job of one host; unlike other jobs, it does not follow a migrating instance
     ///
     /// Options that you omit keep their values.
+    #[command(after_long_help = include_str!("topics/backup_single_host.txt"))]
     Enable {
         #[command(flatten)]
         target: TargetArgs,
@@ -114,8 +120,10 @@ pub enum BackupCommand {
     /// Delete the backup job of one host; its backups expire as `backup expiry` shows
     Disable(TargetArgs),
     /// List the volumes in a backup, or a folder on one of them
+    #[command(after_long_help = include_str!("topics/backup_files.txt"))]
     Files(BackupFilesArgs),
     /// Save files from a backup; a folder is saved as a tar archive
+    #[command(after_long_help = include_str!("topics/backup_fetch.txt"))]
     Fetch(BackupFetchArgs),
     /// Test that backups can be restored and boot
     Test {

@@ -28,8 +28,17 @@ pub enum BackupJobCommand {
     /// Create a backup job, or change the job with this name; options that you omit keep their values
     ///
     /// The pool's first job creates the recovery key. If a host fails, only that key decrypts its backups.
+    #[command(after_long_help = include_str!("topics/backup_jobs.txt"))]
     Set(Box<BackupJobSetArgs>),
     /// Run a job on all hosts now; its backups expire as `backup expiry` shows
+    ///
+    /// With --wait, the command fails if the job names instances or groups, and backs up no instance.
+    ///
+    /// A host that was offline takes part if it learns of the request within a day. A host skips the run if
+    /// its clock is more than a day ahead of the host that received the request.
+    ///
+    /// A backup contains only what has reached the disk, and Linux can hold a saved file in memory for 30
+    /// seconds or more. In a guest without `qemu-guest-agent`, run `sync` first.
     Run {
         #[command(flatten)]
         job: BackupJobArgs,
@@ -37,6 +46,9 @@ pub enum BackupJobCommand {
         wait: WaitArgs,
     },
     /// Show the result of a job's runs for each instance, newest first
+    ///
+    /// Each host keeps the results of a job's last 30 scheduled and 30 manual runs. The history marks the
+    /// instances that were added to a run later, and keeps the error of those that succeeded only in a retry.
     History {
         #[command(flatten)]
         job: BackupJobArgs,
@@ -44,6 +56,9 @@ pub enum BackupJobCommand {
         output: JsonArgs,
     },
     /// Suspend a job's scheduled runs and its pruning
+    ///
+    /// Instances that a scheduled run has not reached yet count as failed. Runs that fall into the pause are
+    /// not caught up. A paused job has no scheduled restore tests, and its off-site copy is not pruned.
     Pause(BackupJobArgs),
     /// Resume a paused job
     Resume(BackupJobArgs),

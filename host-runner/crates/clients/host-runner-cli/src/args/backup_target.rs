@@ -10,25 +10,48 @@ use super::{Clearable, ConfirmArgs, JsonArgs, PoolQueryArgs, TargetArgs};
 #[derive(Debug, Subcommand)]
 pub enum BackupTargetCommand {
     /// List the pool's S3 and SFTP targets
+    #[command(after_long_help = include_str!("topics/backup_lock_failures.txt"))]
     List(PoolQueryArgs),
     /// Add a bucket on S3-compatible storage, or change the target with that name; options that you omit keep their values
+    ///
+    /// The endpoint may have a path. The hosts use the proxy in their environment or in `/etc/environment`.
+    /// Temporary credentials are not supported.
+    ///
+    /// A pool has at most 16 targets, and all hosts share their credentials. While a job uses a target, you
+    /// cannot change its bucket or prefix, because the backups would be left behind.
     SetS3(SetS3TargetArgs),
     /// Add a folder on an SFTP server, or change the target with that name; options that you omit keep their values
     ///
     /// Prints the public key to add to the user's authorized keys on the server.
+    ///
+    /// Each target has its own key, and passwords are not supported. To allow nothing but SFTP, put
+    /// `restrict,command="internal-sftp"` before the key. The user may be of the form `DOMAIN\user`. While a
+    /// job uses the target, you cannot change its folder.
+    ///
+    /// On the server, `ssh-keygen -lf /etc/ssh/ssh_host_ed25519_key.pub` prints the fingerprint. The hosts
+    /// accept no other host key afterwards. They need OpenSSH's client, and use neither a proxy nor any other
+    /// SSH configuration.
+    ///
+    /// The files next to a repository are replaced atomically and flushed to disk only if the server has
+    /// OpenSSH's extensions `posix-rename` and `fsync`.
     SetSftp(SetSftpTargetArgs),
     /// Test whether the host can list, write, read and delete at a target; exits with status 1 if not
+    #[command(after_long_help = include_str!("topics/backup_target_test.txt"))]
     Test(BackupTargetNameArgs),
     /// Lock the backups on an S3 target, so that nobody can delete them for some days
     ///
     /// The bucket needs Object Lock. What is locked cannot be unlocked, not even by the owner of the bucket, and the
     /// storage charges for it until the lock ends.
+    #[command(after_long_help = include_str!("topics/backup_lock.txt"))]
     Lock(LockTargetArgs),
     /// Stop locking new backups on a target; the existing locks run out
     Unlock(UnlockTargetArgs),
     /// List the times as of which the backups on a locked target can be restored
     LockPoints(LockPointsArgs),
     /// Delete a target and its secret; the backups on it are kept
+    ///
+    /// This is refused while a job uses the target. Of the jobs of single hosts, only that of the host that
+    /// receives the request is checked, so look at the others first.
     Delete(BackupTargetNameArgs),
 }
 
@@ -153,6 +176,7 @@ pub enum OffsiteCommand {
     /// Show the state of the host's off-site copies
     List(PoolQueryArgs),
     /// Copy the backups of a job to a second target; options that you omit keep their values
+    #[command(after_long_help = include_str!("topics/offsite_copy.txt"))]
     Set(SetOffsiteArgs),
     /// Stop copying the backups of a job; the existing copies are kept
     Disable(OffsiteJobArgs),

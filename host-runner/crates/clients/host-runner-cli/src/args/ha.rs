@@ -8,6 +8,7 @@ use super::{ConfirmArgs, JsonArgs, TargetArgs, WaitArgs};
 #[derive(Debug, Subcommand)]
 pub enum HaCommand {
     /// Show for each host which instances would come back if it failed now, and what they would lose
+    #[command(after_long_help = include_str!("topics/recovery_report.txt"))]
     Report {
         #[command(flatten)]
         target: TargetArgs,
@@ -17,6 +18,7 @@ pub enum HaCommand {
     /// Enable HA, which restarts the replicated instances of a failed host
     ///
     /// Needs three hosts on the cluster network. They install etcd from their distribution's packages.
+    #[command(after_long_help = include_str!("topics/ha.txt"))]
     Enable {
         #[command(flatten)]
         target: TargetArgs,
@@ -39,6 +41,7 @@ pub enum HaCommand {
     ///
     /// Removes the failed hosts from the pool, starts a new cluster store on the others, and starts their instances
     /// from their replicas. If a failed host is in fact running, its instances run twice.
+    #[command(after_long_help = include_str!("topics/quorum_recovery.txt"))]
     Recover {
         #[command(flatten)]
         target: TargetArgs,

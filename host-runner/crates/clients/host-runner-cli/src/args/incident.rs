@@ -20,6 +20,7 @@ pub enum IncidentCommand {
     /// Print an incident's progress, what is left to do, and its timeline
     ///
     /// To export the incident, redirect the output to a file.
+    #[command(after_long_help = include_str!("topics/incidents.txt"))]
     Show {
         #[command(flatten)]
         target: TargetArgs,

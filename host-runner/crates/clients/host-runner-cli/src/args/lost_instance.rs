@@ -8,6 +8,7 @@ use super::{ConfirmArgs, InstanceArgs, JsonArgs, TargetArgs};
 #[derive(Debug, Subcommand)]
 pub enum LostInstanceCommand {
     /// List the lost instances, with their last backup and the command that recovers each
+    #[command(after_long_help = include_str!("topics/lost_instances.txt"))]
     List {
         #[command(flatten)]
         target: TargetArgs,

@@ -7,6 +7,7 @@ use super::TargetArgs;
 
 /// Options of `metrics`.
 #[derive(Debug, Args)]
+#[command(after_long_help = include_str!("topics/metrics.txt"))]
 pub struct MetricsArgs {
     #[command(flatten)]
     pub target: TargetArgs,

@@ -21,6 +21,13 @@ pub enum NotificationsCommand {
         reveal: bool,
     },
     /// Set the default target, which gets every notification
+    ///
+    /// The default target is one more than the eight that `add` allows, and the next `set` replaces it. A
+    /// pool whose hosts had different default targets before their upgrade has all of them, until the next
+    /// `set` or `disable`.
+    ///
+    /// An ingress gateway never gets the pool's settings. To give it a target, run this command with
+    /// `--host GATEWAY`.
     Set {
         #[command(flatten)]
         target: TargetArgs,
@@ -30,6 +37,7 @@ pub enum NotificationsCommand {
     /// Remove the default target
     Disable(TargetArgs),
     /// Add a further target
+    #[command(after_long_help = include_str!("topics/notifications.txt"))]
     Add {
         #[command(flatten)]
         target: TargetArgs,
@@ -61,6 +69,7 @@ pub enum NotificationsCommand {
     /// Set the SMTP server through which all hosts send email
     ///
     /// Options that you omit keep their values. Another server or CA needs the secret again.
+    #[command(after_long_help = include_str!("topics/mail_server.txt"))]
     MailServer(Box<MailServerArgs>),
     /// Request a URL every minute, so that an outside service notices when the whole pool is down
     Heartbeat(HeartbeatArgs),

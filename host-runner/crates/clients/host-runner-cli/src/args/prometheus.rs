@@ -14,12 +14,15 @@ pub enum PrometheusCommand {
     /// Serve the metrics of each host on a TCP port, to clients with a read-only API token
     ///
     /// Options that you omit keep their values on each host.
+    #[command(after_long_help = include_str!("topics/prometheus_listener.txt"))]
     Enable(PrometheusEnableArgs),
     /// Close the TCP port on each host
     Disable(PrometheusStatusArgs),
     /// Print the scrape configuration for prometheus.yml
+    #[command(after_long_help = include_str!("topics/prometheus_alerts.txt"))]
     Config(TargetArgs),
     /// Print one host's current metrics, even if its TCP port is closed
+    #[command(after_long_help = include_str!("topics/prometheus_metrics.txt"))]
     Scrape(TargetArgs),
 }
 

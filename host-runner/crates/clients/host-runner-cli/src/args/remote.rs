@@ -10,6 +10,14 @@ pub enum RemoteCommand {
     /// List the remotes
     List(JsonArgs),
     /// Save the SSH address of any host of a pool, for use with --host
+    ///
+    /// `--host` or `MILLPOND_HOST` overrides the chosen remote, for example with another host of the pool
+    /// while this one is down. `--socket` and `--runtime-dir` select a local agent instead. `pool dump` and
+    /// `plan` have their own options.
+    ///
+    /// The connected host forwards requests over the cluster network, so a host outside that network needs
+    /// its own `--host`. Most lists cover all hosts, and warn on stderr about one that does not respond. If
+    /// two hosts have an instance of the same name, commands refuse it; add `--on`, or use the ID.
     Add {
         /// Name of the remote, such as `office`
         name: String,

@@ -11,6 +11,7 @@ pub enum ReplicationCommand {
     ///
     /// Options that you omit keep their values. With --wait, returns when the replica is complete and, with failover,
     /// HA protects the instance.
+    #[command(after_long_help = include_str!("topics/replication.txt"))]
     Enable(ReplicationEnableArgs),
     /// Stop replicating an instance and delete its replica
     Disable {
@@ -20,6 +21,7 @@ pub enum ReplicationCommand {
         confirmation: ConfirmArgs,
     },
     /// Show the replicated instances, the age of their replicas and their HA protection
+    #[command(after_long_help = include_str!("topics/replication_status.txt"))]
     Status {
         #[command(flatten)]
         target: TargetArgs,
@@ -84,6 +86,7 @@ pub enum ReplicaCommand {
         output: JsonArgs,
     },
     /// Start the instance of a failed host from its replica; later writes are lost
+    #[command(after_long_help = include_str!("topics/failover.txt"))]
     Promote(ReplicaPromoteArgs),
     /// Delete a replica; it is made again while its instance replicates to that host
     Delete {

@@ -13,6 +13,7 @@ pub enum RestoreTestCommand {
     ///
     /// Waits for the results, and exits with status 1 unless all tests pass. An interrupted command leaves its test
     /// running as a task.
+    #[command(after_long_help = include_str!("topics/restore_test.txt"))]
     Run {
         #[command(flatten)]
         instances: InstanceNamesArgs,
@@ -22,6 +23,13 @@ pub enum RestoreTestCommand {
         boot_timeout: Option<u32>,
     },
     /// List the results of instances on a host, newest first
+    ///
+    /// A host keeps an instance's last 10 results and its last pass, for as long as the instance has a
+    /// restore point. Every host in the cluster network has them, so they outlast a migration and the host's
+    /// failure.
+    ///
+    /// Only tests of the current backup target count as proof. After a change of target, the instance is
+    /// untested again.
     List {
         #[command(flatten)]
         instances: InstanceNamesArgs,
@@ -29,6 +37,7 @@ pub enum RestoreTestCommand {
         output: JsonArgs,
     },
     /// Test the instances of a backup job on a schedule; options that you omit keep their values
+    #[command(after_long_help = include_str!("topics/restore_test_schedule.txt"))]
     Schedule {
         #[command(flatten)]
         job: RestoreTestJobArgs,

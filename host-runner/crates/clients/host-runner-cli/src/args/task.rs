@@ -9,8 +9,10 @@ use super::{TargetArgs, TimeoutArgs, WaitArgs};
 #[derive(Debug, Subcommand)]
 pub enum TaskCommand {
     /// List running tasks and failures that have not been dismissed
+    #[command(after_long_help = include_str!("topics/task_states.txt"))]
     List(TaskListArgs),
     /// Show a task's steps and error
+    #[command(after_long_help = include_str!("topics/task_kinds.txt"))]
     Show(TaskShowArgs),
     /// Cancel a running task
     Cancel(TaskIdArgs),

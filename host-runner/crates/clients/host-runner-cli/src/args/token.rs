@@ -10,6 +10,11 @@ pub enum TokenCommand {
     /// List API tokens
     List(TokenListArgs),
     /// Create an API token and print its secret, which is shown only once
+    #[command(after_long_help = concat!(
+        include_str!("topics/token_rights.txt"),
+        "\n",
+        include_str!("topics/tokens.txt")
+    ))]
     Create(TokenCreateArgs),
     /// Revoke an API token
     Revoke(TokenRevokeArgs),

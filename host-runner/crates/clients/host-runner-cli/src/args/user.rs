@@ -15,10 +15,13 @@ pub enum UserCommand {
     /// List users with their usage and quotas
     List(UserListArgs),
     /// Add a user and print their personal secret, which is shown only once
+    #[command(after_long_help = include_str!("topics/users.txt"))]
     Add(UserSettingsArgs),
     /// Change a user's settings; those that you omit stay as they are
+    #[command(after_long_help = include_str!("topics/quotas.txt"))]
     Set(UserSettingsArgs),
     /// Remove a user; their instances stay
+    #[command(after_long_help = include_str!("topics/revocation.txt"))]
     Remove(UserNameArgs),
     /// Replace a user's personal secret and print the new one
     Secret(UserNameArgs),
