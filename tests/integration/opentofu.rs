@@ -33,7 +33,7 @@ fn program(variable: &str, built: &str) -> PathBuf {
 
 /// Returns the configuration that the documentation shows.
 fn documented_example() -> String {
-    let page = std::fs::read_to_string(repository_path("host-runner/docs/opentofu.md"));
+    let page = std::fs::read_to_string(repository_path("host-runner/docs/automation.md"));
     let page = page.expect("the page is readable");
     let (_, rest) = page.split_once("```hcl\n").expect("the page has an example");
     rest.split_once("```").expect("the example ends").0.to_owned()

@@ -8,7 +8,7 @@ it.each([
   ['../integrations/prometheus/alerts.yml', 'alerts.yml', 'groups:'],
 ])('shows %s in a page that has the way back', (href, name, excerpt) => {
   const site: Site = new Map();
-  const { html } = renderMarkdown('api.md', `[file](${href})`, site);
+  const { html } = renderMarkdown('automation.md', `[file](${href})`, site);
   const page = String(site.get(`files/${name}.html`));
 
   expect(html).toContain(`href="files/${name}.html"`);
@@ -17,7 +17,7 @@ it.each([
 
 it('offers a JSON file for download', () => {
   const site: Site = new Map();
-  renderMarkdown('api.md', '[file](examples/day.json)', site);
+  renderMarkdown('automation.md', '[file](examples/day.json)', site);
 
   expect(site.get('files/day.json.html')).toContain('<a href="day.json" download>');
   expect(site.has('files/day.json')).toBe(true);
@@ -25,7 +25,7 @@ it('offers a JSON file for download', () => {
 
 it('divides a long file into blocks', () => {
   const site: Site = new Map();
-  renderMarkdown('api.md', '[file](openapi.json)', site);
+  renderMarkdown('automation.md', '[file](openapi.json)', site);
 
   expect(String(site.get('files/openapi.json.html')).split('<code>').length).toBeGreaterThan(50);
 });

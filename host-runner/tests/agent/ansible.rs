@@ -38,7 +38,7 @@ mod long {
     use crate::support::{AgentOptions, TestAgent, manual_example, millpondctl};
 
     fn example(marker: &str) -> &'static str {
-        manual_example(include_str!("../../docs/ansible.md"), marker)
+        manual_example(include_str!("../../docs/automation.md"), marker)
     }
 
     fn binary_dir() -> String {

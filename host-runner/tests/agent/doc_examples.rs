@@ -8,7 +8,7 @@ use serde_json::Value;
 use crate::support::{AgentOptions, DEFAULT_TIMEOUT, TestAgent, eventually};
 
 /// Documents that contain `curl` examples.
-const DOCUMENTS: [&str; 2] = ["docs/overview.md", "docs/api.md"];
+const DOCUMENTS: [&str; 2] = ["docs/README.md", "docs/automation.md"];
 
 #[tokio::test(flavor = "multi_thread")]
 async fn documented_curl_commands_succeed() {
@@ -47,7 +47,7 @@ async fn documented_curl_commands_succeed() {
 #[tokio::test(flavor = "multi_thread")]
 async fn documented_chunked_upload_script_creates_image() {
     let agent = TestAgent::start(AgentOptions::default()).await;
-    let mut blocks = include_str!("../../docs/api.md").split("```");
+    let mut blocks = include_str!("../../docs/automation.md").split("```");
     let script = blocks.find(|block| block.contains("/file?at="));
     let script = script.and_then(|block| block.strip_prefix("sh")).unwrap();
     let script = script.replace("/run/host-runner/api.sock", agent.socket().to_str().unwrap());

@@ -194,7 +194,7 @@ mod long {
     use super::*;
     use crate::support::{BOOT_TIMEOUT, manual_example};
 
-    const MANUAL: &str = include_str!("../../docs/prometheus.md");
+    const MANUAL: &str = include_str!("../../docs/monitoring.md");
 
     fn integration_file(name: &str) -> PathBuf {
         Path::new(env!("CARGO_MANIFEST_DIR"))

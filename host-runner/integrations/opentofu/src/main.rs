@@ -1,4 +1,4 @@
-//! OpenTofu provider for Millpond. `host-runner/docs/opentofu.md` describes its use.
+//! OpenTofu provider for Millpond. `README.md` describes its use.
 //!
 //! - [`plugin`]: the plugin protocol, schemas and planning. It knows nothing about pools.
 //! - [`pool`]: the connection to a pool, and the search for instances across its hosts.

@@ -58,7 +58,7 @@ pub trait Provider: Send + Sync + 'static {
 
 #[derive(Debug, thiserror::Error)]
 pub enum ServeError {
-    #[error("this program is a plugin, which OpenTofu starts; see host-runner/docs/opentofu.md")]
+    #[error("this program is a plugin, which OpenTofu starts; see host-runner/docs/automation.md")]
     StartedByHand,
     #[error("cannot serve on a socket in the temporary directory: {0}")]
     Io(#[from] io::Error),

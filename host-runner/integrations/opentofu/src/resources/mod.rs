@@ -165,7 +165,7 @@ mod tests {
 
     #[test]
     fn every_attribute_is_documented() {
-        let docs = include_str!("../../../../docs/opentofu.md");
+        let docs = include_str!("../../README.md");
         let resources = ALL.map(|(name, resource)| (format!("`{name}`"), resource.schema()));
         for (heading, schema) in resources
             .into_iter()

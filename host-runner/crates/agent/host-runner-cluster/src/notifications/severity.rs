@@ -1,4 +1,4 @@
-//! How urgent each problem is. `docs/notifications.md` describes the levels.
+//! How urgent each problem is. `docs/monitoring.md` describes the levels.
 
 use api::{NotificationSeverity, Problem, UnconfirmedCause};
 

@@ -215,11 +215,16 @@ fn rules_and_dashboard_use_only_exported_metrics() {
 }
 
 #[test]
-fn manual_lists_exactly_the_exported_metrics() {
-    let documented = mentioned_names(include_str!("../../../../../../docs/prometheus.md"));
+fn help_lists_exactly_the_exported_metrics() {
+    let documented = mentioned_names(include_str!(
+        "../../../../../clients/host-runner-cli/src/args/topics/prometheus_metrics.txt"
+    ));
     let exported = exported_names();
     let unmatched: Vec<&String> = documented.symmetric_difference(&exported).collect();
-    assert!(unmatched.is_empty(), "update docs/prometheus.md: {unmatched:?}");
+    assert!(
+        unmatched.is_empty(),
+        "update the help of `prometheus scrape`: {unmatched:?}"
+    );
 }
 
 mod long {
