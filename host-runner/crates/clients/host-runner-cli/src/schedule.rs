@@ -13,6 +13,9 @@ const DAY_NAMES: [&str; 7] = ["Mon", "Tue", "Wed", "Thu", "Fri", "Sat", "Sun"];
 #[derive(Debug, Args)]
 pub struct ScheduleArgs {
     /// Start time; at first 02:00
+    ///
+    /// This is wall-clock time. If daylight saving time skips 02:30, the run is at 03:30. If 02:30 occurs
+    /// twice, only the first one counts.
     #[arg(long, value_name = "HH:MM")]
     pub at: Option<String>,
 
@@ -21,10 +24,16 @@ pub struct ScheduleArgs {
     pub time_zone: Option<String>,
 
     /// Days of the week, separated by commas; at first all
+    ///
+    /// Limiting the days requires an interval of at most 24 hours.
     #[arg(long, value_enum, value_delimiter = ',', ignore_case = true)]
     pub days: Vec<DayArg>,
 
     /// Interval in hours, from 1 to 168; at first 24
+    ///
+    /// Up to 24 hours, runs are at the start time, and then at this interval until the next day's start time.
+    /// A longer interval is counted from the start time on Monday, 1 January 2024, so every host computes the
+    /// same runs.
     #[arg(long, value_name = "HOURS")]
     pub every_hours: Option<u32>,
 }

@@ -16,6 +16,12 @@ pub enum AppCommand {
     /// List the pool's apps
     List(PoolQueryArgs),
     /// Show an app's containers and addresses, and its last deployment
+    ///
+    /// Like `app logs` and `app exec`, this goes through the guest agent, and needs neither SSH nor an open
+    /// Docker socket.
+    ///
+    /// For the check that marks an app as degraded, containers get up to ten minutes to start after a boot,
+    /// and one that has exited with status 0 counts as finished.
     Show {
         #[command(flatten)]
         instance: InstanceArgs,
@@ -23,6 +29,7 @@ pub enum AppCommand {
         output: JsonArgs,
     },
     /// Show what a Compose project would start, and what works differently in an app; needs no pool
+    #[command(after_long_help = include_str!("topics/app_check.txt"))]
     Check {
         #[command(flatten)]
         project: ProjectArgs,
@@ -34,8 +41,10 @@ pub enum AppCommand {
     /// If a changed app does not become healthy, it is rolled back together with its data. Asks before it replaces
     /// an app with a project that has another name, or none of its services. On a terminal, also asks where each new
     /// path outside the project lives; --yes keeps them on the data disk.
+    #[command(after_long_help = include_str!("topics/app_apply.txt"))]
     Apply(Box<AppApplyArgs>),
     /// Deploy an app's newest images, and roll back images and data if it does not become healthy
+    #[command(after_long_help = include_str!("topics/app_update.txt"))]
     Update {
         #[command(flatten)]
         instance: InstanceArgs,
@@ -80,6 +89,10 @@ pub enum AppCommand {
         command: Vec<String>,
     },
     /// Print the variables that were set or generated for an app
+    ///
+    /// They are stored unencrypted with the project, in the instance's record, which only the agent can read,
+    /// and on its data disk. Reading them takes the admin role or a token with write access, and is audited.
+    /// Viewers and operators do not get the log of a failed deployment.
     Secrets {
         #[command(flatten)]
         instance: InstanceArgs,
@@ -94,6 +107,9 @@ pub enum AppCommand {
         output: JsonArgs,
     },
     /// Print the Compose file of a built-in app, or list these apps
+    ///
+    /// Home Assistant and Jellyfin have a container `setup`, which enters the hosts as trusted proxies unless
+    /// you have chosen your own.
     Template {
         /// Name of the built-in app
         #[arg(value_name = "NAME")]

@@ -20,6 +20,9 @@ pub enum CapacityCommand {
     ///
     /// By timing its writes, a guest can learn whether another has a page with given contents. Instances in a group,
     /// which includes those of users, take part only with `hardware set NAME share_pages=true`.
+    ///
+    /// `capacity show` gives the saving, half of which the host lends. Turning sharing off leaves merged
+    /// pages as they are.
     SharePages {
         #[command(flatten)]
         target: TargetArgs,
@@ -31,6 +34,10 @@ pub enum CapacityCommand {
     ///
     /// If the storage fills up, the guests that write to it pause until there is space again. Options that you omit keep
     /// their values.
+    ///
+    /// The ratio applies to the space for disks, less the reserve. Both limits apply to new and larger disks,
+    /// migrations and new replicas. They never stop a failover, the update of a replica, or a restore from
+    /// the recycle bin.
     Thin {
         #[command(flatten)]
         target: TargetArgs,
@@ -66,6 +73,12 @@ pub enum CapacityCommand {
         off: bool,
     },
     /// List the instances whose last 30 days show too many or too few resources
+    ///
+    /// The advice is one and a half times the peak, and at least 512 MiB. Memory counts without caches, as
+    /// the balloon driver reports it.
+    ///
+    /// A smaller size needs 7 days of history, and must save at least a quarter. A larger one needs 1 day of
+    /// history, and usage that averages 85% or more in over 5% of the four-hour periods.
     RightSizing {
         #[command(flatten)]
         target: TargetArgs,

@@ -10,8 +10,12 @@ use super::{InstanceArgs, JsonArgs, RestartArgs, TargetArgs};
 #[derive(Debug, Subcommand)]
 pub enum ContainerCommand {
     /// Change a container's image or settings; its volumes stay
+    #[command(after_long_help = include_str!("topics/containers.txt"))]
     Set(Box<ContainerSetArgs>),
     /// Print a container's output, from its current or last run
+    ///
+    /// The log holds the last MiB. After a forced stop, only the console's copy remains, which omits what
+    /// exceeds 4 KiB per second.
     Logs {
         #[command(flatten)]
         instance: InstanceArgs,
@@ -151,6 +155,10 @@ pub enum RegistryCommand {
         output: JsonArgs,
     },
     /// Change a registry's settings on every host; options that you omit keep their values
+    ///
+    /// Hosts that join later get them too. The desktop app passes them, and the proxy, on to hosts outside
+    /// the cluster network. Passwords are in `registries.json` and `records.json` in each host's state
+    /// directory, which only the agent can read.
     Set(RegistrySetArgs),
     /// Remove a registry's settings from every host
     Remove(RegistryArgs),

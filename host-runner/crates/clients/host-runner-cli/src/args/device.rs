@@ -11,6 +11,7 @@ use crate::state::validation::devices::check_folder_name;
 #[derive(Debug, Subcommand)]
 pub enum DeviceCommand {
     /// List the host's USB and PCI devices, and whether they can be passed through
+    #[command(after_long_help = include_str!("topics/devices.txt"))]
     List {
         #[command(flatten)]
         target: TargetArgs,
@@ -25,6 +26,7 @@ pub enum DeviceCommand {
 #[derive(Debug, Subcommand)]
 pub enum FolderCommand {
     /// Let instances mount a directory of this host, or change the directory of a shared folder
+    #[command(after_long_help = include_str!("topics/shared_folders.txt"))]
     Add {
         /// Name that instances refer to, and the virtiofs tag in their guests
         #[arg(value_parser = parse_folder_name)]

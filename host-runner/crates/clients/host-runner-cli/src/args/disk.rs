@@ -8,8 +8,29 @@ use super::{PoolQueryArgs, TargetArgs};
 #[derive(Debug, Subcommand)]
 pub enum DiskCommand {
     /// List a host's physical disks, with their use and health
+    ///
+    /// The agent reads SMART and NVMe health with `smartctl` every 30 minutes, and installs `smartmontools`
+    /// if necessary. It does not wake a sleeping disk. Virtual disks, and disks behind a RAID controller,
+    /// report nothing.
+    ///
+    /// A disk is failing if it predicts its failure, is out of spare blocks, has become read-only or has
+    /// unreadable sectors, or if a guest's request has failed on it within the last day. It has a warning if
+    /// it has reallocated sectors or past media errors, has used 90% of its write endurance, or is too hot.
+    ///
+    /// Wear is the disk's standard endurance indicator. For a SATA SSD without one, it comes from the
+    /// vendor's SMART attribute.
     List(PoolQueryArgs),
     /// Erase a disk, or two for a mirror, and add the result as a storage
+    ///
+    /// The agent must run as root, on a host with udev. A disk that is mounted or belongs to an active volume
+    /// is refused.
+    ///
+    /// The storage is an ext4 file system in one GPT partition. The agent mounts it by UUID below
+    /// `/mnt/millpond` whenever the disk is present, without `/etc/fstab`. If the disk is missing, the host
+    /// boots as usual, the storage is unavailable, and nothing is written in its place.
+    ///
+    /// A mirror is an mdadm RAID 1 array, slightly smaller than the smaller disk, so that a replacement of
+    /// the same nominal size fits. You can use it during its first synchronization.
     Use {
         #[command(flatten)]
         target: TargetArgs,
@@ -30,6 +51,8 @@ pub enum DiskCommand {
         erase: EraseArgs,
     },
     /// Add the storage that is already on a disk, with its data
+    ///
+    /// Use this after reinstalling the host, or when the disk has moved to another host.
     Attach {
         #[command(flatten)]
         target: TargetArgs,

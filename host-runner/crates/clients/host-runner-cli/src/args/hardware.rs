@@ -20,17 +20,25 @@ pub enum HardwareCommand {
     ///
     /// A running guest gets other CDs, NIC link states and, with `hotplug`, another size immediately. Other changes
     /// are pending until the instance is stopped or restarted.
+    #[command(after_long_help = include_str!("topics/hardware_settings.txt"))]
     Set(HardwareSetArgs),
     /// Discard an instance's pending changes
+    ///
+    /// An owner, or a token that is restricted to groups, cannot discard or undo a change that they could not
+    /// have made.
     Discard(HardwareInstanceArgs),
     /// Move a disk to another storage of the same host
     ///
     /// The instance keeps running. Follow or cancel the move with `millpondctl task`.
+    #[command(after_long_help = include_str!("topics/disk_moves.txt"))]
     MoveDisk(MoveDiskArgs),
     /// Delete a disk with its data
     ///
     /// Detach the disk first, as in `hardware set NAME disks.1.detached=true`. The instance must be stopped, and have
     /// no snapshots and no replica.
+    ///
+    /// This cannot be undone, but existing backups keep the disk. Unless it was the last disk, a blank one of
+    /// 1 MiB keeps its position.
     DeleteDisk {
         #[command(flatten)]
         instance: HardwareInstanceArgs,

@@ -12,16 +12,23 @@ use super::{ConfirmArgs, JsonArgs, TargetArgs, WaitArgs, parse_mib};
 #[derive(Debug, Subcommand)]
 pub enum ImageCommand {
     /// Build the tiny-linux image from Debian packages
+    ///
+    /// Tiny Linux has its root file system in memory. If the instance has a disk, files under `/data`
+    /// persist. It serves the web page in `/data/www`, and runs the script `/data/rc.local` at every start.
+    /// Members of a service that use it can start without booting.
     BuildTiny,
     /// Import an image from a bootable disk, or from a kernel with an optional initrd and disk
     ///
     /// The files are copied, and the image is private until you share it.
     /// The disk may be compressed (gzip, xz, zstd, bzip2, lzop), inside an archive (OVA, tar, ZIP), and in
     /// any format that QEMU reads (qcow2, VMDK, VDI, VHD, VHDX and others).
+    #[command(after_long_help = include_str!("topics/image_import.txt"))]
     Import(ImageImportArgs),
     /// List the images on this host, or in the pool
+    #[command(after_long_help = include_str!("topics/image_copies.txt"))]
     List(ImageListArgs),
     /// List the images that a host can download
+    #[command(after_long_help = include_str!("topics/image_catalogue.txt"))]
     Catalogue {
         #[command(flatten)]
         target: TargetArgs,
@@ -31,6 +38,7 @@ pub enum ImageCommand {
     /// Have a host copy an image of the pool, or download a catalogue image, a container image or a URL
     ///
     /// A catalogue or container image that the pool has already downloaded is updated to the newest build.
+    #[command(after_long_help = include_str!("topics/image_download.txt"))]
     Download {
         #[command(flatten)]
         image: NewImageArgs,
@@ -42,6 +50,13 @@ pub enum ImageCommand {
         digest: Option<Digest>,
     },
     /// Send a local disk or CD image to a host, as a private image
+    ///
+    /// If two files are uploaded to one host under one name, the later upload takes over and the earlier one
+    /// fails.
+    ///
+    /// To run a container without a registry, upload the output of `docker save`, which may be compressed
+    /// with gzip, under a name such as `localhost/shop:1`. Hosts never pull a name that starts with
+    /// `localhost/`.
     Upload {
         #[command(flatten)]
         image: NewImageArgs,
@@ -55,16 +70,33 @@ pub enum ImageCommand {
     /// Save an instance's disk as a private image on its host
     ///
     /// A running instance is saved from a temporary snapshot, and the command then always waits.
+    ///
+    /// The host goes on after Ctrl+C or a timeout, and deletes that snapshot, `for-NAME`, afterwards. The
+    /// image has the first disk and the UEFI boot entries, but no Secure Boot keys or TPM state. The command
+    /// is refused while the host is creating another image of that name; `image cancel` ends the earlier
+    /// attempt.
     Save(ImageSaveArgs),
     /// Let all users and tokens use an image, and so read everything in it
     ///
     /// An image that replaces it is private again.
+    ///
+    /// Owners, and tokens that are restricted to groups, need a shared image for a new instance, a disk or a
+    /// CD drive, and can use only the container images that the pool already has. They can run, clone and
+    /// reinstall an instance that they have, whatever its image. Only to reinstall a further disk from an
+    /// image, that must be shared.
+    ///
+    /// Shared from the start are Tiny Linux and downloads from the catalogue, from a URL without a login or a
+    /// query, and from a registry for which the pool has no login. The decision holds on every host, and is
+    /// part of the pool's backup.
     Share(ImageNameArgs),
     /// Make an image private; existing instances are not affected
     Unshare(ImageNameArgs),
     /// Cancel a download or an upload, or clear a failed one
     Cancel(ImageNameArgs),
     /// Delete an image from a host or from the pool; the disks of its instances are not affected
+    ///
+    /// The console does not delete an image from the pool while an instance or a saved template needs it.
+    /// After --all, a host that joins later keeps its own copy.
     Delete {
         #[command(flatten)]
         image: ImageNameArgs,
@@ -148,6 +180,12 @@ pub struct ImageSaveArgs {
     ///
     /// The instance must be running and accept your SSH key for a user with `sudo` or `doas`. It gets the files
     /// back as soon as the snapshot is taken.
+    ///
+    /// The login takes the route of `instance ssh`, but never prompts for the guest, and accepts its host key
+    /// on first use. The guest holds the files in memory meanwhile. If the snapshot takes longer than two
+    /// minutes, they are restored and the snapshot is deleted. You cannot roll back to that snapshot, because
+    /// it lacks the keys. The files are deleted, not overwritten, so their contents may remain in the image's
+    /// free blocks.
     #[arg(long, conflicts_with = "snapshot")]
     pub remove_identity: bool,
 

@@ -13,8 +13,10 @@ use super::TargetArgs;
 #[derive(Debug, Subcommand)]
 pub enum ImportCommand {
     /// List the VMs of a source and what would change for each; the source is not modified
+    #[command(after_long_help = include_str!("topics/import_sources.txt"))]
     List(ImportListArgs),
     /// Copy VMs into new instances; repeat the command to resume after a restart of the agent
+    #[command(after_long_help = include_str!("topics/import_start.txt"))]
     Start(ImportStartArgs),
     /// Print the public key with which the host logs in to sources
     Key(TargetArgs),

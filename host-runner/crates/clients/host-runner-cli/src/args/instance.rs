@@ -18,6 +18,8 @@ use super::{
 #[derive(Debug, Subcommand)]
 pub enum InstanceCommand {
     /// List instances
+    ///
+    /// An instance whose host does not respond is `unreachable`.
     List(InstanceListArgs),
     /// Show an instance's settings and state
     Show {
@@ -39,6 +41,7 @@ pub enum InstanceCommand {
     /// them on the host that it connects to. A catalogue image is downloaded first if the host does not have it. Your SSH keys are authorized to log in.
     ///
     /// With several names or --count, either all instances are created or none, and --json prints a list.
+    #[command(after_long_help = include_str!("topics/instance_create.txt"))]
     Create(Box<InstanceCreateArgs>),
     /// Start instances
     Start {
@@ -48,10 +51,12 @@ pub enum InstanceCommand {
         limit: TimeoutArgs,
     },
     /// Shut down instances; fails if a guest is still on after one minute
+    #[command(after_long_help = include_str!("topics/instance_stop.txt"))]
     Stop(InstanceStopArgs),
     /// Restart instances
     Restart(InstanceStopArgs),
     /// Wait until an instance has booted, is running or has stopped
+    #[command(after_long_help = include_str!("topics/instance_wait.txt"))]
     Wait {
         #[command(flatten)]
         instance: InstanceArgs,
@@ -65,6 +70,12 @@ pub enum InstanceCommand {
     ///
     /// On a terminal, every key but the escape key goes to the guest. Piped input is sent unchanged, and the
     /// command returns when the guest has been silent for two seconds after it.
+    ///
+    /// The graphical display is in the desktop app and the web console. While it is open, they receive the
+    /// text that you copy in a guest with `spice-vdagent`, but change your own clipboard only when you ask.
+    /// QEMU 7.2 cannot transfer the memory of a guest with a clipboard, so it migrates only with a restart
+    /// and its snapshots have no memory. For this reason, instances with cloud-init settings have no
+    /// clipboard. Neither do imported instances, instances with a TPM, and those whose `os` is `windows`.
     Console(InstanceConsoleArgs),
     /// Print the user name and password for an instance's console
     ConsoleLogin {
@@ -76,6 +87,9 @@ pub enum InstanceCommand {
     /// Log in to an instance with `ssh`, through the host given with --host
     ///
     /// The exit status is that of `ssh`.
+    ///
+    /// The guest's host key is stored under the instance's ID. In a script, add
+    /// `-o StrictHostKeyChecking=accept-new` for the first login.
     Ssh(InstanceSshArgs),
     /// Copy files to or from an instance with `scp`, through the host given with --host
     ///
@@ -84,30 +98,52 @@ pub enum InstanceCommand {
     /// Run a command in an instance through its guest agent, without SSH or a network
     ///
     /// The exit status is that of the command.
+    #[command(after_long_help = include_str!("topics/instance_exec.txt"))]
     Exec(InstanceExecArgs),
     /// Copy files to or from an instance through its guest agent
+    #[command(after_long_help = include_str!("topics/instance_file.txt"))]
     File {
         #[command(subcommand)]
         command: FileCommand,
     },
     /// Change an instance's size, disks, owner, tags, note, SSH keys or start order
+    ///
+    /// A change that a running guest cannot take is refused without --restart. With it, the host checks the
+    /// change first, and restarts the instance as a task. If that fails, the instance runs with its former
+    /// settings.
+    ///
+    /// A disk can grow while the instance runs. With QEMU before 8.2, the guest is paused for a moment,
+    /// because its writes could otherwise fail.
+    ///
+    /// A new disk is empty. It is hot-plugged if the instance runs on QEMU with the machine type q35, its
+    /// image has a boot loader, and its disks are VirtIO by default. Other instances, including Windows, get
+    /// it at their next start.
+    ///
+    /// A note has at most 100 characters, and an instance at most 16 tags of 40 characters each.
     Edit(Box<InstanceEditArgs>),
     /// Rename an instance
     Rename(InstanceRenameArgs),
     /// Manage an instance's port forwards
+    #[command(after_long_help = include_str!("topics/port_forwards.txt"))]
     Port {
         #[command(subcommand)]
         command: PortCommand,
     },
     /// Migrate an instance to another host; live if possible
+    #[command(after_long_help = include_str!("topics/migration.txt"))]
     Migrate(InstanceMigrateArgs),
     /// Cancel an instance's migration, or clear a failed one
     CancelMigration(InstanceArgs),
     /// Create a stopped instance from the disks of another, on the same host
+    #[command(after_long_help = include_str!("topics/instance_clone.txt"))]
     Clone(InstanceCloneArgs),
     /// Connect all NICs of an instance, such as a restored copy
     Connect(InstanceArgs),
     /// Replace an instance with a fresh one of the same name and addresses; the old one can be restored
+    ///
+    /// The instance gets a new ID. It keeps its IP address, its port forwards, also those on an ingress
+    /// gateway, its replication and its backups. It also keeps the MAC address of its LAN interface, so that
+    /// your router still recognizes it. The host needs room for both the old data and the new disks.
     Reinstall {
         #[command(flatten)]
         instance: InstanceArgs,
@@ -131,6 +167,7 @@ pub enum InstanceCommand {
     ///
     /// Prints the paths of the files, and notes what the format does not carry. The files contain the guest's
     /// secrets.
+    #[command(after_long_help = include_str!("topics/instance_export.txt"))]
     Export(InstanceExportArgs),
 }
 
@@ -489,7 +526,7 @@ pub struct WindowsArgs {
     #[arg(long, value_name = "USER", requires = "windows")]
     pub unattended: Option<String>,
 
-    /// Language of the installation image [default: en-US]
+    /// Language of the installation image, which it must match [default: en-US]
     #[arg(long, value_name = "LOCALE", requires = "unattended")]
     pub locale: Option<String>,
 

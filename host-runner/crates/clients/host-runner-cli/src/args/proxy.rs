@@ -20,6 +20,9 @@ pub enum ProxyCommand {
     ///
     /// A host that has a proxy in its environment or in /etc/environment keeps using that. Options that you omit
     /// keep their values.
+    ///
+    /// The pool's proxy serves image downloads, container pulls, and the packages for Tiny Linux and apps,
+    /// except to private addresses. A host's own `HTTPS_PROXY` also serves its backups and notifications.
     Set(ProxySetArgs),
     /// Remove the pool's proxy
     Remove(TargetArgs),

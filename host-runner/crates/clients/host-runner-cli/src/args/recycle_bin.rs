@@ -15,6 +15,9 @@ pub enum RecycleBinCommand {
         output: JsonArgs,
     },
     /// Restore a deleted instance, in the stopped state
+    ///
+    /// If another instance has taken its name, choose a new one with --as. A restore needs no free space,
+    /// even if the host could not create such an instance now.
     Restore {
         #[command(flatten)]
         instance: InstanceArgs,

@@ -15,6 +15,7 @@ pub enum SnapshotCommand {
         output: JsonArgs,
     },
     /// Take a snapshot and wait until it is complete; the instance keeps running
+    #[command(after_long_help = include_str!("topics/snapshot_create.txt"))]
     Create {
         #[command(flatten)]
         snapshot: SnapshotArgs,
@@ -29,6 +30,7 @@ pub enum SnapshotCommand {
     /// Roll back to a snapshot; a running instance is forced off and started again
     ///
     /// A safety snapshot keeps the present state for 7 days.
+    #[command(after_long_help = include_str!("topics/snapshot_rollback.txt"))]
     Rollback {
         #[command(flatten)]
         snapshot: SnapshotArgs,
@@ -44,6 +46,13 @@ pub enum SnapshotCommand {
         limit: TimeoutArgs,
     },
     /// Delete a snapshot; the contents of the disks do not change
+    ///
+    /// Clones and images of the snapshot are not affected. Most of its space is freed, but a running guest
+    /// keeps the files open until its next snapshot, backup or replication, or until it stops.
+    ///
+    /// A microVM that was started by an older release may keep these files open, and then fails every
+    /// snapshot, backup and replication once it has 16 layers open. Restart such an instance once after you
+    /// upgrade the agent.
     Delete {
         #[command(flatten)]
         snapshot: SnapshotArgs,

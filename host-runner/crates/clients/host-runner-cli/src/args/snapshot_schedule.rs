@@ -14,6 +14,7 @@ pub enum SnapshotScheduleCommand {
     /// Create or change the snapshot schedule of instances; options that you omit keep their values
     ///
     /// A new schedule takes its first snapshot immediately.
+    #[command(after_long_help = include_str!("topics/snapshot_schedule.txt"))]
     Set(SnapshotScheduleSetArgs),
     /// Disable the snapshot schedule of instances; existing snapshots are kept
     Disable(InstanceNamesArgs),

@@ -19,11 +19,19 @@ pub enum StorageCommand {
         all_hosts: bool,
     },
     /// Add a storage for instance disks to a host
+    #[command(after_long_help = include_str!("topics/storage_add.txt"))]
     Add {
         #[command(subcommand)]
         command: StorageAddCommand,
     },
     /// Replace the cephx key of a Ceph storage
+    ///
+    /// The host verifies the new key, and keeps the old one if it does not work. To change the monitors or
+    /// the user, add the same pool again.
+    ///
+    /// A running instance keeps the key that it started with, and loses access to its disks some time after
+    /// Ceph revokes that key. To change keys without an outage, create a second user and add the pool again
+    /// with it. Then migrate each instance, or stop and start it, before you delete the first user.
     ReplaceKey {
         #[command(flatten)]
         storage: StorageNameArgs,
@@ -33,14 +41,36 @@ pub enum StorageCommand {
         keyring: PathBuf,
     },
     /// Remove a storage from a host; its data is kept
+    ///
+    /// This is refused while an instance or a replica on the host needs it. The host first moves its images
+    /// elsewhere. The storage is recognized if you add it again.
+    ///
+    /// A share or disk that the agent mounted is unmounted, even if the server is down. For Ceph, the host
+    /// deletes its copy of the key, and changes nothing in the cluster.
     Remove(StorageNameArgs),
     /// Set the storage for new disks, replicas and restores that name none
     ///
     /// The name `default` stands for the host's local disk. Existing data stays where it is.
+    ///
+    /// SMB and Ceph cannot be the default. While the default is unavailable, the local disk does not take its
+    /// place.
+    ///
+    /// For each disk of a new, imported, migrated, replicated or restored instance, the host takes the first
+    /// of these that has room: the storage with the same name as the one that the disk comes from, the
+    /// default, and the emptiest of its own disks. A file server therefore gets only the disks that come from
+    /// it, unless it is the default.
+    ///
+    /// Drags in the console, plans and the recovery report follow this rule, and name the storage. Restore
+    /// tests and file restores unpack by it. So do images and uploads, but they never go to a file server. A
+    /// replica keeps a storage that you chose until you enable replication with --any-storage.
     SetDefault(StorageNameArgs),
     /// Move all instance disks and replicas off a storage, and off any other on the same physical disk
     ///
     /// Shows the plan first. The storage takes no new data until `storage reopen`.
+    ///
+    /// One instance after another moves its disks to the host's other storages, or migrates if those are
+    /// full. Replicas are sent again, and images move last. Instances in the recycle bin are not moved, and
+    /// the plan names them. Cancelling the task reopens the storage too.
     Evacuate {
         #[command(flatten)]
         storage: StorageNameArgs,
@@ -117,6 +147,7 @@ pub enum StorageAddCommand {
         password_file: Option<PathBuf>,
     },
     /// Attach an RBD pool of an existing Ceph cluster
+    #[command(after_long_help = include_str!("topics/ceph.txt"))]
     Ceph(CephArgs),
 }
 

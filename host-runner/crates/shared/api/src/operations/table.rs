@@ -504,7 +504,19 @@ macro_rules! tables { ($expand:ident) => {
 
         /// Opens a session that runs one command in the guest, or copies one file.
         ///
-        /// The guest needs `qemu-guest-agent`. The manual's page "Commands and files" describes the protocol.
+        /// The guest needs `qemu-guest-agent`.
+        ///
+        /// With `Upgrade: millpond-guest-session`, the connection then carries frames: one byte for the kind,
+        /// four for the length in big-endian order, and a payload of at most 256 KiB.
+        ///
+        /// The client first sends kind 3 with `{"exec": {"arguments": ["id"]}}`, which may also have
+        /// `environment`, `user`, `directory` and `terminal`, or with `{"pull": {"path": "/a"}}` or
+        /// `{"push": {"path": "/a", "mode": 420}}`. Kind 0 is its input or the pushed file, which an empty
+        /// frame ends. Kind 4 is the new size of the terminal, such as `{"cols": 80, "rows": 24}`.
+        ///
+        /// The host sends kind 1 for standard output or the pulled file, and kind 2 for standard error. An
+        /// empty frame is a keep-alive. Its last frame is kind 5 with the exit status in decimal, or kind 6
+        /// with an error as JSON.
         OPEN_GUEST_SESSION: GET "/v1/instances/{id}/guest-session" (id: Uuid = "Instance ID") -> () {
             with: audit(AuditAction::GuestSessionOpen), peers(), roles(OPERATE), timeout(CONSOLE_TIMEOUT),
                 parameters::<GuestSessionUpgrade>();
@@ -676,8 +688,11 @@ macro_rules! tables { ($expand:ident) => {
 
         /// Starts exporting a stopped instance or a snapshot.
         ///
-        /// A task writes the files on the host, which keeps them for 24 hours or until the agent restarts. The export
-        /// replaces a finished one of the same instance. Idempotent.
+        /// A task writes the files on the host, which keeps them for 24 hours after the last download, or until
+        /// the agent restarts. The export replaces a finished one of the same instance. Idempotent.
+        ///
+        /// A `direct` export fails if the disks change, and until it ends they cannot move to another
+        /// storage. A token needs the `write` permission for all routes of an export.
         START_EXPORT: PUT "/v1/instances/{id}/exports/{export}"
             (id: Uuid = "Instance ID", export: Uuid = "Export ID, chosen by the client") body(&StartExport) -> InstanceExport {
             client: start_export "export an instance";
@@ -776,6 +791,10 @@ macro_rules! tables { ($expand:ident) => {
         /// The instance needs Debian 13 with `qemu-guest-agent`, and an empty second disk, which the first deployment
         /// formats. A later one is rolled back, with the data, if the containers do not become healthy. The app keeps
         /// its resources.
+        ///
+        /// The instance must run on QEMU. The routes of an app add neither port forwards nor hardware.
+        /// Reading or deploying a project takes the admin role, updating and scheduling the operator role,
+        /// and listing containers the viewer role.
         DEPLOY_APP: PUT "/v1/instances/{id}/app/project" (id: Uuid = "Instance ID") body(&AppProject) -> Instance {
             client: deploy_app "deploy an app";
             with: edit(), audit(AuditAction::AppDeploy), peers(), roles(ADMIN);
@@ -1740,8 +1759,9 @@ macro_rules! tables { ($expand:ident) => {
 
         /// Migrates an instance to another host, with its disks and addresses.
         ///
-        /// The destination must be on the cluster network. A running instance is migrated live if possible; otherwise
-        /// it is shut down for the final transfer and started on the destination.
+        /// The destination must be on the cluster network. A running instance is migrated live if possible.
+        /// Otherwise, the migration fails with `restart_required`, unless `allow_restart` lets the guest shut down
+        /// for the final transfer and start on the destination.
         MIGRATE_INSTANCE: PUT "/v1/instances/{id}/move" (id: Uuid = "Instance ID") body(&MigrationRequest) -> Instance {
             client: migrate_instance_with_options "migrate an instance";
             with: audit(AuditAction::InstanceMove), peers(), roles(ADMIN), id("begin_move");

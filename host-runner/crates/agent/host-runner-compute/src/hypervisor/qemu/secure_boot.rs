@@ -16,7 +16,7 @@ const FORMER_WINDOWS_CA: &[u8] = b"Microsoft Windows Production PCA 2011";
 /// The description of the boot entry that Windows gives itself.
 const WINDOWS_BOOT_ENTRY: &str = "Windows Boot Manager";
 pub const CERTIFICATES_HINT: &str = "let this host reach raw.githubusercontent.com, or supply Microsoft's certificates \
-                                     of 2023 as the manual's page on Windows describes";
+                                     of 2023 as the manual's section on Secure Boot describes";
 
 /// Returns the variable store for a new guest. `downloaded` is the directory of the downloaded certificates.
 pub fn new_store(firmware: &UefiFirmware, downloaded: Option<&Path>) -> Result<Vec<u8>, FileError> {
