@@ -1,4 +1,7 @@
 // The features that a platform may lack, and the pages and actions that depend on them. A real pool has all but lessons.
+//
+// `Platform.missingFeatures` names what a backend lacks. To hide a new control in the practice pool, give it a feature through
+// `<IfSupported>`, `needs` or `session.supports`. `practiceCoverage.test.tsx` fails if a visible control sends a command that is not modelled.
 
 import type { InstanceAction } from '../api/generated/contract';
 import type { HostTab, InstanceTab, Route, Section } from './route';

@@ -35,6 +35,8 @@ enum Command {
     /// Serve the console to a browser instead of opening a window
     Serve(serve::ServeOptions),
     /// Print a one-time link that signs a browser in to `millpond serve`
+    ///
+    /// Run it as the server's user, and with the same --data-dir.
     LoginLink,
 }
 

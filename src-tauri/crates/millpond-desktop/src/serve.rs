@@ -24,18 +24,31 @@ use crate::{BoxError, LoadContext};
 #[derive(Debug, Args)]
 pub struct ServeOptions {
     /// Address and port to listen on; any address other than `127.0.0.1` or `::1` requires TLS or --url
+    ///
+    /// If a proxy provides TLS for another address, allow only the proxy to reach it. `0.0.0.0` and `::`
+    /// always require --url.
     #[arg(long, value_name = "ADDRESS", default_value = "127.0.0.1:4170")]
     listen: SocketAddr,
     /// URL that users open, such as the https URL of a reverse proxy
+    ///
+    /// It has no path, and must use https unless it names `localhost`. The default is the listening address.
+    /// A proxy must forward WebSockets.
     #[arg(long)]
     url: Option<PublicUrl>,
     /// Serve HTTPS with the certificate and chain in this PEM file; it is read again after a renewal
+    ///
+    /// The certificate, its chain and the key can be in any order, and in one file. The server reads the
+    /// files every 10 seconds. While they are unusable, it logs the cause and keeps the previous certificate.
     #[arg(long, value_name = "FILE")]
     tls_cert: Option<PathBuf>,
     /// PEM file with the certificate's private key, unless the --tls-cert file contains it
     #[arg(long, value_name = "FILE", requires = "tls_cert")]
     tls_key: Option<PathBuf>,
     /// Serve HTTPS with a self-signed certificate, which is kept in the data directory
+    ///
+    /// It is in `certificates/HOST.pem`, with its key, and changes only when the host in --url does, or after
+    /// 790 days. To install it on managed computers, extract it without the key:
+    /// `openssl x509 -in HOST.pem -out millpond.crt`.
     #[arg(long, conflicts_with_all = ["tls_cert", "tls_key"])]
     tls_self_signed: bool,
     /// Hours after which a browser must sign in again

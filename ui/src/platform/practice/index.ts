@@ -1,4 +1,7 @@
 // The platform of the practice pool: the UI's backend is a simulator in the page. All rules are in the simulator.
+//
+// Commands become requests to the `practice` crate, which runs as WebAssembly, and its snapshots become the pool view. The crate's
+// `request.rs` defines the requests, and `make generate` writes their TypeScript types.
 
 import type { CommandResults, InitialState, PoolSnapshot, Settings, UiEvent } from '../../api/generated/contract';
 import { PLATFORM_FEATURES } from '../../domain/platformFeatures';

@@ -14,6 +14,10 @@ pub enum ClassCommand {
     /// Add the students of a roster to a class, and print their secrets, which are shown only once
     ///
     /// Repeating the command adds only what is missing. `user list --class` lists the students.
+    ///
+    /// The secrets are printed as soon as the users exist, before the instances are created.
+    /// `user secret NAME` replaces a lost one.
+    #[command(after_long_help = include_str!("topics/rosters.txt"))]
     Add(ClassAddArgs),
 }
 

@@ -15,6 +15,10 @@ pub enum LabCommand {
     /// Print a lab's file, as a starting point for your own
     Template(LabNameArgs),
     /// Save a lab file or a stack template as a lab, in place of any saved lab with its name
+    ///
+    /// Existing copies stay as they are until they are reset, but the new instructions and checks apply at
+    /// once.
+    #[command(after_long_help = include_str!("topics/lab_file.txt"))]
     Save {
         #[command(flatten)]
         target: TargetArgs,
@@ -22,6 +26,10 @@ pub enum LabCommand {
         file: PathBuf,
     },
     /// Save the stopped instances of a group as a new lab, with an image of each disk
+    ///
+    /// Each disk becomes an image named `lab-LAB-NODE`, of which the students get linked clones, so they can
+    /// read everything on it. An interface on the LAN is put on an isolated network named `lan`. User data,
+    /// port forwards and shared folders are not copied.
     Capture {
         #[command(flatten)]
         lab: LabNameArgs,
@@ -36,7 +44,8 @@ pub enum LabCommand {
     Delete(LabNameArgs),
     /// Give every student of a class a copy of a lab, in place of their earlier lab
     ///
-    /// Repeating the command creates only what is missing.
+    /// Repeating the command creates only what is missing. With --wait, it fails and names the students if a
+    /// copy is unfinished.
     Assign(LabAssignArgs),
     /// End a class's lab, and move the students' copies to the recycle bin
     Withdraw {
@@ -68,6 +77,9 @@ pub enum LabCommand {
         output: JsonArgs,
     },
     /// Replace a student's copy with a new one
+    ///
+    /// The old instances move to the recycle bin. The student's checks show as not run, and the teacher keeps
+    /// the results.
     Reset {
         #[command(flatten)]
         target: TargetArgs,
@@ -98,11 +110,11 @@ pub struct LabAssignArgs {
     #[arg(long)]
     pub class: String,
 
-    /// How many instances each student may add [default: as before, or 1]
+    /// How many instances each student may add, up to 10 [default: as before, or 1]
     #[arg(long, value_name = "N")]
     pub extra_instances: Option<u32>,
 
-    /// How many networks each student may add [default: as before, or 1]
+    /// How many networks each student may add, up to 10 [default: as before, or 1]
     #[arg(long, value_name = "N")]
     pub extra_networks: Option<u32>,
 

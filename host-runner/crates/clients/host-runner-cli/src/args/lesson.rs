@@ -11,6 +11,10 @@ pub enum LessonCommand {
     ///
     /// Prints each mistake with its line, and the goals as the simulator measures them. Exits with status 1 if
     /// there is a mistake.
+    ///
+    /// `solution` must meet every goal with the controls that students have. `wrong`, and no action at all,
+    /// must each miss a goal. A mistake is printed as `FILE:LINE: MESSAGE`.
+    #[command(after_long_help = include_str!("topics/lesson_file.txt"))]
     Check(LessonCheckArgs),
 }
 

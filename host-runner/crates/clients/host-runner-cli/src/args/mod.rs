@@ -373,8 +373,12 @@ pub enum Command {
     ///
     /// Run it again if you are locked out: the new link replaces that administrator's passkeys, password and sessions.
     /// Everything else stays as it is.
+    ///
+    /// The user is created if necessary, and becomes an administrator without an end date. Use `sudo` unless
+    /// the host's agent runs as your user.
     Setup(SetupArgs),
     /// Serve the console to browsers from the pool's hosts
+    #[command(after_long_help = include_str!("topics/web_console.txt"))]
     WebConsole {
         #[command(subcommand)]
         command: WebConsoleCommand,
@@ -467,6 +471,7 @@ pub enum Command {
         command: ClassCommand,
     },
     /// Give each student of a class a few instances and networks, and check their work
+    #[command(after_long_help = include_str!("topics/labs.txt"))]
     Lab {
         #[command(subcommand)]
         command: LabCommand,
@@ -547,6 +552,7 @@ pub enum Command {
     #[command(after_long_help = include_str!("topics/scenario.txt"))]
     Simulate(SimulateArgs),
     /// Work with lessons for the practice pool
+    #[command(after_long_help = include_str!("topics/practice_pool.txt"))]
     Lesson {
         #[command(subcommand)]
         command: LessonCommand,

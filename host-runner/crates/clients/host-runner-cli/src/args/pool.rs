@@ -62,6 +62,7 @@ pub enum PoolCommand {
         command: NotificationsCommand,
     },
     /// Wake and shut down many hosts together, now or on a schedule
+    #[command(after_long_help = include_str!("topics/computer_room.txt"))]
     Power {
         #[command(subcommand)]
         command: PowerCommand,

@@ -31,10 +31,17 @@ pub enum WebConsoleCommand {
     /// Serve the console from the pool's hosts, or change its settings; those that you omit stay as they are
     ///
     /// To sign in, add a user with `user add NAME --role admin`, and enter their secret as the access key.
+    #[command(after_long_help = include_str!("topics/single_sign_on.txt"))]
     Enable(Box<WebConsoleEnableArgs>),
     /// Stop the console and sign everyone out; users keep their passkeys and passwords
     Disable(TargetArgs),
     /// Declare the reverse proxy that serves the console under its domain; options that you omit keep their values
+    ///
+    /// Passkeys and single sign-on then work at `https://DOMAIN/`, or at --port, so change the provider's
+    /// redirect URI to match. The console takes a user's address from `X-Forwarded-For`, but only from the
+    /// listed addresses. It still answers at its hosts' own addresses.
+    ///
+    /// The proxy must forward WebSockets, and accept requests of 4 MiB.
     Proxy(WebConsoleProxyArgs),
     /// List the removed users of single sign-on who have tried to sign in again
     Refused(PoolQueryArgs),
@@ -76,10 +83,15 @@ pub struct WebConsoleEnableArgs {
     pub query: PoolQueryArgs,
 
     /// Hosts that serve it, or `all`, which includes those that join later [default: all]
+    ///
+    /// A replacement takes the place of the host that it replaces. After restoring a pool on new hosts,
+    /// choose them again.
     #[arg(long, value_name = "HOST,...", value_delimiter = ',')]
     pub hosts: Vec<String>,
 
-    /// TCP port [default: 4170]
+    /// TCP port, other than 80 [default: 4170]
+    ///
+    /// A host's own firewall must allow it. Without --public, it admits only the LAN and the reverse proxy.
     #[arg(long)]
     pub port: Option<u16>,
 
@@ -87,14 +99,19 @@ pub struct WebConsoleEnableArgs {
     pub access: super::PublicArgs,
 
     /// DNS name at which users open it, which passkeys need; an empty value clears it
+    ///
+    /// Point it at the virtual IP. Passkeys and single sign-on work only under it, so changing it voids all
+    /// passkeys.
     #[arg(long, value_name = "NAME")]
     pub domain: Option<String>,
 
-    /// Hours after which a user must sign in again [default: 12]
+    /// Hours after which a user must sign in again, from 1 to 720 [default: 12]
     #[arg(long, value_name = "HOURS")]
     pub session_hours: Option<u16>,
 
     /// File with the SSH public keys for instances that are created in the console
+    ///
+    /// The instances that administrators create there accept them for the login `cloud`.
     #[arg(long, value_name = "FILE")]
     pub ssh_keys: Option<PathBuf>,
 
@@ -135,8 +152,17 @@ pub enum CertificateCommand {
     /// Obtain and renew a certificate by ACME, or upload one
     ///
     /// The authority must reach port 80 of a host under each domain. Ordering accepts its terms of service.
+    ///
+    /// The challenge is HTTP-01, and external account binding is not supported. A service can share port 80
+    /// only if it has an HTTP health check and no certificate. Unless it is public, the Internet gets only
+    /// the answers to challenges there.
+    ///
+    /// One host renews a certificate when a third of its lifetime is left, and all hosts use it without a
+    /// restart. If that host fails, another takes over.
     Set(Box<CertificateSetArgs>),
     /// Delete a certificate; a service returns to the one in its own settings, or to plain text
+    ///
+    /// The web console returns to a self-signed certificate, with a new fingerprint.
     Remove(CertificateOwnerArgs),
 }
 
@@ -170,6 +196,13 @@ pub struct CertificateSetArgs {
     pub directory_ca: Option<Clearable<PathBuf>>,
 
     /// PEM file with a certificate, its chain and its key
+    ///
+    /// A certificate with wrong dates, or one that does not cover the console's domain, is refused unless you
+    /// confirm or add --yes. The console has "Save anyway" for this, and the API `force`.
+    ///
+    /// The web console needs X.509 version 3. If an older agent has stored another version, a self-signed
+    /// certificate replaces it, and the pool raises `certificate_not_renewed` until you set or remove the
+    /// certificate.
     #[arg(long, value_name = "FILE", group = "source")]
     pub file: Option<PathBuf>,
 

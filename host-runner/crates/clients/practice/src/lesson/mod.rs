@@ -1,5 +1,5 @@
 //! Lessons: Markdown files that describe a pool, goals that the simulator measures on it, and the text that
-//! teaches with them. `docs/lessons.md` describes the format.
+//! teaches with them. `host-runner lesson check --help` describes the format.
 
 mod check;
 mod controls;
