@@ -1,4 +1,4 @@
-//! `tutorial-browser.md` on real agents, with no desktop app. `tests/e2e/lan/tutorial.spec.ts` has the browser's part.
+//! The manual's `office.md` on real agents, with no desktop app. `tests/e2e/lan/tutorial.spec.ts` has the browser's part.
 
 use std::process::Command;
 

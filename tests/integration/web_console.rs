@@ -144,13 +144,7 @@ mod long {
     }
 
     /// Returns an example of the manual, for this LAN.
-    fn example_for(lan: &Lan, language: &str) -> String {
-        let manual = include_str!("../../host-runner/docs/web-console.md");
-        let (_, rest) = manual
-            .split_once(&format!("```{language}\n"))
-            .expect("manual has the example");
-        let (example, _) = rest.split_once("```").expect("example ends");
-
+    fn example_for(lan: &Lan, example: &str) -> String {
         let home = lan.desktop.home().display().to_string();
         example
             .replace("192.168.1.200", VIRTUAL_IP)
@@ -161,6 +155,8 @@ mod long {
     fn console_works_behind_the_reverse_proxies_of_the_manual() {
         const CLIENT: &str = "127.0.0.7";
         const ORIGIN: &str = "https://pool.example.com";
+        const NGINX_EXAMPLE: &str = include_str!("../../host-runner/docs/examples/nginx.conf");
+        const CADDY_EXAMPLE: &str = include_str!("../../host-runner/docs/examples/Caddyfile");
 
         let lan = start_pool();
         let key = lan.try_shell(ADD_ADMIN).expect("user is added");
@@ -184,10 +180,10 @@ mod long {
             "daemon off; master_process off; pid {0}/pid; error_log stderr; events {{}}
             http {{ access_log off; client_body_temp_path {0}/body; {1} }}",
             home.display(),
-            example_for(&lan, "nginx")
+            example_for(&lan, NGINX_EXAMPLE)
         );
         std::fs::write(home.join("nginx.conf"), nginx).expect("configuration is written");
-        std::fs::write(home.join("Caddyfile"), example_for(&lan, "caddyfile"))
+        std::fs::write(home.join("Caddyfile"), example_for(&lan, CADDY_EXAMPLE))
             .expect("configuration is written");
 
         let request = |path: &str| {

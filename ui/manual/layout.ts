@@ -15,10 +15,12 @@ export interface Chapter {
 export function readChapters(): Chapter[] {
   const [, ...parts] = readPage('README.md').split(/^## /m);
 
-  return parts.map((part) => ({
+  const chapters = parts.map((part) => ({
     title: part.slice(0, part.indexOf('\n')),
     pages: [...part.matchAll(/^\| \[(.+?)\]\(([\w-][\w/-]*\.md)\)/gm)].map(([, title = '', page = '']) => ({ title, page })),
   }));
+
+  return chapters.filter(({ pages }) => pages.length > 0);
 }
 
 /** Returns a complete page. It has no inline script, because the console's content security policy applies to it. */

@@ -8,9 +8,8 @@ import type { Section } from './markdown';
 const PAGE_WEIGHTS: readonly (readonly [RegExp, number])[] = [
   // The generated command reference and the pages for developers mention everything.
   [/^(cli|formats|architecture|benchmarks|README)\.md$|^decisions\//, 0.2],
-  // These repeat the subjects of the main guides for one tool or system.
-  [/^(ansible|opentofu|prometheus|automation|api|ceph|windows)\.md$|-cli\.md$/, 0.6],
-  [/-reference\.md$/, 0.7],
+  // These repeat the subjects of the main guides for one tool or kind of reader.
+  [/^(automation|coming-from|office|tutorial)\.md$/, 0.6],
 ];
 
 /** Applies to the part of a guide below its heading "Reference". */

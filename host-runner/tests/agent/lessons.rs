@@ -26,7 +26,7 @@ fn check(dir: &Path, arguments: &[&str]) -> (Option<i32>, String) {
 
 #[test]
 fn documented_example_gives_the_documented_output() {
-    let guide = fs::read_to_string(repository_path("docs/lessons.md")).unwrap();
+    let guide = fs::read_to_string(repository_path("docs/teaching.md")).unwrap();
     let (_, example) = guide.split_once("```markdown\n").unwrap();
     let dir = tempfile::tempdir().unwrap();
     fs::write(

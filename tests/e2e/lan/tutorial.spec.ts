@@ -1,4 +1,4 @@
-// Walks `tutorial-browser.md` on real agents. `tests/integration/browser_tutorial.rs` runs the hosts, and does what the reader
+// Walks `office.md` on real agents. `tests/integration/browser_tutorial.rs` runs the hosts, and does what the reader
 // does outside the browser when this test asks for it.
 
 import { existsSync, readFileSync, writeFileSync } from 'node:fs';
@@ -25,7 +25,7 @@ async function follow(page: Page, title: string, walk: (reader: Reader) => Promi
     const reader = new Reader(page);
     await walk(reader);
     await page.screenshot({ path: test.info().outputPath(`${title}.png`), fullPage: true });
-    expect([...reader.usedLabels].sort(), 'the labels used, against those that the section names').toEqual(readLabels('tutorial-browser.md').get(title));
+    expect([...reader.usedLabels].sort(), 'the labels used, against those that the section names').toEqual(readLabels('office.md').get(title));
   });
 }
 

@@ -1,10 +1,10 @@
-// Walks the three tutorials by their labels, on scripted pools.
+// Walks the three parts of the tutorial by their labels, on scripted pools.
 
 import { expect } from '@playwright/test';
 
 import { followTutorial } from '../support/tutorial.ts';
 
-followTutorial('tutorial-first-vm.md', {
+followTutorial('Your first VM', {
   'Open the app': async (reader) => {
     await reader.load('one');
     await reader.see('Pool', 'This computer');
@@ -41,14 +41,14 @@ followTutorial('tutorial-first-vm.md', {
     await reader.see('Log in');
     await reader.find('Copy');
   },
-  'Clean up': async (reader) => {
+  'Delete the instances': async (reader) => {
     await reader.load('snapshots');
     await reader.openInstance('web');
     await reader.choose('Shut down', 'More', 'Delete', 'Delete instance', 'Instances', 'Recycle bin');
   },
 });
 
-followTutorial('tutorial-ha-pool.md', {
+followTutorial('A three-host pool', {
   'Add the hosts': async (reader) => {
     await reader.load('one');
     await reader.see('Pool', 'This computer');
@@ -133,7 +133,7 @@ followTutorial('tutorial-ha-pool.md', {
   },
 });
 
-followTutorial('tutorial-load-balancer.md', {
+followTutorial('A load-balanced service', {
   'Create the service': async (reader) => {
     await reader.load('rack');
     await reader.see('Pool');
@@ -175,7 +175,7 @@ followTutorial('tutorial-load-balancer.md', {
     await reader.load('services', 'services');
     await reader.choose('More', 'Enable scale to zero');
   },
-  'Clean up': async (reader) => {
+  'Delete the service': async (reader) => {
     await reader.load('services', 'services');
     await reader.choose('More', 'Delete service…', 'Delete service');
   },

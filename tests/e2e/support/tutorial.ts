@@ -84,19 +84,31 @@ export class Reader {
   }
 }
 
-/** Returns the labels that each section of a tutorial names, which are its bold phrases, by the section's title. */
-export function readLabels(file: string): ReadonlyMap<string, readonly string[]> {
-  const [, ...sections] = readFileSync(join(REPO_ROOT, 'host-runner/docs', file), 'utf8').split(/^## /m);
+/**
+ * Returns the labels that each section of a tutorial names, which are its bold phrases, by the section's title. With `part`, the
+ * sections are the subsections of that heading.
+ */
+export function readLabels(file: string, part?: string): ReadonlyMap<string, readonly string[]> {
+  const [, ...parts] = readFileSync(join(REPO_ROOT, 'host-runner/docs', file), 'utf8').split(/^## /m);
+  const sections =
+    part === undefined
+      ? parts
+      : parts
+          .find((text) => text.startsWith(`${part}\n`))
+          ?.split(/^### /m)
+          .slice(1);
+  if (!sections) throw new Error(`${file} has no part "${part}"`);
+
   const labelsOf = (section: string) => new Set([...section.matchAll(/\*\*([^*]+)\*\*/g)].map(([, label = '']) => label.replace(/\s+/g, ' ')));
   return new Map(sections.map((section) => [section.slice(0, section.indexOf('\n')), [...labelsOf(section)].sort()]));
 }
 
-/** Defines a test for each section of a tutorial that names labels. */
-export function followTutorial(file: string, walks: Readonly<Record<string, (reader: Reader) => Promise<void>>>): void {
-  for (const [title, labels] of readLabels(file)) {
+/** Defines a test for each section that names labels in one part of the tutorial. */
+export function followTutorial(part: string, walks: Readonly<Record<string, (reader: Reader) => Promise<void>>>): void {
+  for (const [title, labels] of readLabels('tutorial.md', part)) {
     const walk = walks[title];
     if (labels.length === 0 && !walk) continue;
-    test(`${file}: ${title}`, async ({ context, page }) => {
+    test(`${part}: ${title}`, async ({ context, page }) => {
       await serveTestPage(context);
       page.setDefaultTimeout(15_000);
       const reader = new Reader(page);

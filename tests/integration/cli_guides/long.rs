@@ -115,22 +115,23 @@ async fn first_vm_tutorial_works() {
         ..AgentOptions::default()
     };
     let _agent = AgentProcess::start(ExecTarget::TestHost(&desktop.0), options).expect("agent starts");
-    let mut tutorial = Tutorial::open("tutorial-first-vm-cli.md", &desktop);
+    let mut tutorial = Tutorial::open("Your first VM", &desktop);
     assert_contains(&tutorial.run("Start an instance").await, "running");
     assert_contains(
         &tutorial.run("Use the console and the web server").await,
         "Version 1",
     );
-    assert_contains(&tutorial.run("Take a snapshot").await, "Version 2");
-    assert_contains(&tutorial.run("Roll back").await, "Version 1");
-    let output = tutorial.run("Clean up").await;
+    let output = tutorial.run("Take a snapshot and roll back").await;
+    let (_, after_change) = output.split_once("Version 2").expect("page has changed");
+    assert_contains(after_change, "Version 1");
+    let output = tutorial.run("Delete the instances").await;
     assert_contains(&output, "no instances");
     assert_contains(&output, "tiny-1");
     tutorial.finish();
 }
 
 async fn form_pool(lan: &Lan) -> Tutorial<'_> {
-    let mut tutorial = Tutorial::open("tutorial-ha-pool-cli.md", &lan.desktop);
+    let mut tutorial = Tutorial::open("A three-host pool", &lan.desktop);
     let hosts = tutorial.run("Add the hosts").await;
     for name in HOST_NAMES {
         assert_contains(&hosts, name);
@@ -165,7 +166,7 @@ async fn ha_pool_tutorial_works() {
 async fn load_balancer_tutorial_works() {
     let lan = Lan::new();
     form_pool(&lan).await;
-    let mut tutorial = Tutorial::open("tutorial-load-balancer-cli.md", &lan.desktop);
+    let mut tutorial = Tutorial::open("A load-balanced service", &lan.desktop);
     assert_contains(&tutorial.run("Create the service").await, "2 of 2");
     let pages = tutorial.run("Send requests").await;
     assert_contains(&pages, "<h1>web-1<");
@@ -174,7 +175,7 @@ async fn load_balancer_tutorial_works() {
     assert_contains(&tutorial.run("Roll out an update").await, "256 MiB");
     assert_contains(&tutorial.run("Add load").await, "3 of 3");
     assert_contains(&tutorial.run("Scale to zero").await, "<h1>web-");
-    tutorial.run("Clean up").await;
+    tutorial.run("Delete the service").await;
     tutorial.finish();
     for host in &lan.hosts {
         let emptied = async || instances(host).await.is_empty().then_some(());

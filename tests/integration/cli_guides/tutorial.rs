@@ -1,4 +1,4 @@
-//! Extracts the commands of a tutorial and runs them section by section.
+//! Extracts the commands of one part of the tutorial and runs them section by section.
 //!
 //! A `sh` block runs on the desktop. An `ash` block is typed into the guest whose console the last line of the
 //! block before it has opened. Blocks in other languages are not run.
@@ -31,18 +31,22 @@ pub struct Tutorial<'a> {
 }
 
 impl<'a> Tutorial<'a> {
-    pub fn open(name: &str, desktop: &'a Desktop) -> Self {
-        let path = Path::new(env!("CARGO_MANIFEST_DIR"))
-            .join("../host-runner/docs")
-            .join(name);
-        let mut text = std::fs::read_to_string(path).expect("tutorial is readable");
+    /// Opens the part with this `##` heading. Its sections are the `###` headings.
+    pub fn open(title: &str, desktop: &'a Desktop) -> Self {
+        let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../host-runner/docs/tutorial.md");
+        let page = std::fs::read_to_string(path).expect("tutorial is readable");
+        let mut text = page
+            .split("\n## ")
+            .find(|part| part.lines().next() == Some(title))
+            .expect("tutorial has the part")
+            .to_owned();
         for (placeholder, value) in PLACEHOLDERS {
             text = text.replace(placeholder, value);
         }
         let (mut blocks, mut section) = (VecDeque::<Block>::new(), "");
         for (index, part) in text.split("```").enumerate() {
             if index % 2 == 0 {
-                let heading = part.lines().rev().find_map(|line| line.strip_prefix("## "));
+                let heading = part.lines().rev().find_map(|line| line.strip_prefix("### "));
                 section = heading.unwrap_or(section);
             } else if let Some(commands) = part.strip_prefix("sh\n") {
                 blocks.push_back(Block {

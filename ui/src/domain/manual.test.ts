@@ -15,8 +15,8 @@ describe('the plain edition', () => {
   it('has no broken link', () => expect(findBrokenLinks(site)).toEqual([]));
 
   it('takes no comment in a code block for a heading', () => {
-    expect(readPage('lessons.md')).toContain('\n## Predict\n');
-    expect(hasAddress(site, 'lessons.html#predict')).toBe(false);
+    expect(readPage('teaching.md')).toContain('\n## Predict\n');
+    expect(hasAddress(site, 'teaching.html#predict')).toBe(false);
   });
 });
 
@@ -60,5 +60,5 @@ it('follows the tab or panel of a route', () => {
   expect(manualAddressOf({ page: 'instance', id: 'a' })).toBe('instances.html');
   expect(manualAddressOf({ page: 'instance', id: 'a', tab: 'snapshots' })).toBe('storage.html#take-a-snapshot');
   expect(manualAddressOf({ page: 'pool', panel: 'import' })).toBe('import.html#import-in-the-app');
-  expect(manualAddressOf({ page: 'users', id: 'class-a' })).toBe('classroom.html#teach');
+  expect(manualAddressOf({ page: 'users', id: 'class-a' })).toBe('teaching.html#teach');
 });
