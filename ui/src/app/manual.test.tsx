@@ -39,7 +39,7 @@ it('links an alert, and a minor problem on the page of its host, to their sectio
   act(() => session.view.getState().navigate({ page: 'host', id: fixtureId(1) }));
   await user.click(await screen.findByRole('link', { name: 'Manual: Reboot required' }));
 
-  expect(platform.openedAddresses).toEqual(['manual/storage.html#see-what-uses-the-space', 'manual/reboots.html#reboot-a-host-for-updates']);
+  expect(platform.openedAddresses).toEqual(['manual/storage.html#see-what-uses-the-space', 'manual/updates.html#reboot-a-host-for-updates']);
 });
 
 it('opens the contents from a search for help', async () => {

@@ -59,6 +59,6 @@ it('includes a linked file from outside the manual, and only names a page for de
 it('follows the tab or panel of a route', () => {
   expect(manualAddressOf({ page: 'instance', id: 'a' })).toBe('instances.html');
   expect(manualAddressOf({ page: 'instance', id: 'a', tab: 'snapshots' })).toBe('storage.html#take-a-snapshot');
-  expect(manualAddressOf({ page: 'pool', panel: 'import' })).toBe('import.html#import-in-the-app');
+  expect(manualAddressOf({ page: 'pool', panel: 'import' })).toBe('images.html#import-vms');
   expect(manualAddressOf({ page: 'users', id: 'class-a' })).toBe('teaching.html#teach');
 });

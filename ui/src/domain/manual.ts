@@ -30,7 +30,7 @@ export type ProblemKind =
 type AddressTable<Key extends string> = Readonly<Record<Key, ManualAddress>>;
 
 export const MANUAL_CONTENTS: ManualAddress = 'index.html';
-export const MANUAL_PASSWORD_RESET: ManualAddress = 'web-console.html#reset-a-forgotten-password';
+export const MANUAL_PASSWORD_RESET: ManualAddress = 'console.html#reset-a-forgotten-password';
 
 const BY_PAGE: AddressTable<Exclude<Section, 'tasks' | 'lessons'> | 'class' | 'lab'> = {
   pool: 'console.html#pages',
@@ -43,15 +43,15 @@ const BY_PAGE: AddressTable<Exclude<Section, 'tasks' | 'lessons'> | 'class' | 'l
   backups: 'backups.html',
   ha: 'high-availability.html',
   users: 'users.html',
-  class: 'classroom.html#teach',
-  lab: 'labs.html',
+  class: 'teaching.html#teach',
+  lab: 'teaching.html#labs',
   settings: 'console.html#settings',
 };
 
 const BY_POOL_PANEL: AddressTable<PoolPanel> = {
-  plan: 'planning.html#plan-in-the-desktop-app',
+  plan: 'planning.html#plan-in-the-console',
   simulation: 'planning.html#simulate-migrations',
-  import: 'import.html#import-in-the-app',
+  import: 'images.html#import-vms',
 };
 
 const BY_INSTANCE_TAB: AddressTable<InstanceTab> = {
@@ -62,11 +62,11 @@ const BY_INSTANCE_TAB: AddressTable<InstanceTab> = {
   metrics: 'monitoring.html#view-the-metrics-history',
   hardware: 'hardware.html',
   network: 'networking.html#forward-a-port',
-  firewall: 'firewall.html',
+  firewall: 'networking.html#set-firewall-rules',
   snapshots: 'storage.html#take-a-snapshot',
-  backups: 'backups.html#restore-an-instance',
-  ha: 'replication.html',
-  tasks: 'tasks.html#an-instances-history',
+  backups: 'restore.html#restore-an-instance',
+  ha: 'high-availability.html#enable-replication',
+  tasks: 'monitoring.html#an-instances-history',
 };
 
 const BY_HOST_TAB: AddressTable<HostTab> = {
@@ -76,43 +76,43 @@ const BY_HOST_TAB: AddressTable<HostTab> = {
   storage: 'storage.html#add-storage',
   disks: 'storage.html#use-a-disk',
   network: 'networking.html#join-hosts-to-the-cluster-network',
-  devices: 'devices.html',
+  devices: 'hardware.html#pass-a-device-through',
   shell: 'hosts.html#prepare-a-host-for-maintenance',
   logs: 'troubleshooting.html#collect-logs-and-other-information',
   system: 'hosts.html#requirements',
-  tasks: 'tasks.html#follow-tasks',
+  tasks: 'monitoring.html#follow-tasks',
 };
 
 const BY_TASKS_TAB: AddressTable<TasksTab> = {
-  tasks: 'tasks.html',
-  events: 'tasks.html#follow-tasks',
-  incidents: 'incidents.html',
+  tasks: 'monitoring.html#follow-tasks',
+  events: 'monitoring.html#follow-tasks',
+  incidents: 'high-availability.html#follow-an-incident',
   audit: 'hosts.html#view-the-audit-log',
 };
 
 const BY_LESSONS_TAB: AddressTable<LessonsTab> = {
-  course: 'lessons.html#what-a-student-does',
-  guides: 'lessons.html#prepare-and-present',
-  results: 'lessons.html#collect-results',
-  own: 'lessons.html#use-your-own-lesson',
+  course: 'teaching.html#what-a-student-does',
+  guides: 'teaching.html#prepare-and-present',
+  results: 'teaching.html#collect-results',
+  own: 'teaching.html#use-your-own-lesson',
 };
 
 /** A problem without a section of its own leads to its table under "Health problems". */
 export const MANUAL_BY_PROBLEM: AddressTable<ProblemKind> = {
-  lacks: 'hosts.html#host-and-disks',
+  lacks: 'troubleshooting.html#health-problems',
   disk_almost_full: 'storage.html#see-what-uses-the-space',
   disk_filling: 'storage.html#see-what-uses-the-space',
-  array_degraded: 'hosts.html#host-and-disks',
+  array_degraded: 'troubleshooting.html#health-problems',
   disk_failing: 'storage.html#evacuate-a-disk',
   instance_io_errors: 'storage.html#check-a-disks-health',
-  interface_hung: 'hosts.html#host-and-disks',
-  filesystem_damaged: 'hosts.html#host-and-disks',
+  interface_hung: 'troubleshooting.html#health-problems',
+  filesystem_damaged: 'troubleshooting.html#health-problems',
   storage_lost: 'storage.html#unavailable-storage',
-  ceph_unhealthy: 'ceph.html#check-health-and-capacity',
-  memory_pressure: 'hosts.html#host-and-disks',
-  images_not_copied: 'hosts.html#health-problems',
+  ceph_unhealthy: 'storage.html#check-health-and-capacity',
+  memory_pressure: 'troubleshooting.html#health-problems',
+  images_not_copied: 'troubleshooting.html#health-problems',
   memory_overcommitted: 'hosts.html#memory-of-other-programs',
-  memory_shortage: 'elastic-instances.html#guarantee-part-of-the-memory',
+  memory_shortage: 'instances.html#guarantee-part-of-the-memory',
   clock_unset: 'limits.html#wrong-clocks',
   clock_skew: 'limits.html#wrong-clocks',
   clock_jumped: 'limits.html#wrong-clocks',
@@ -120,9 +120,9 @@ export const MANUAL_BY_PROBLEM: AddressTable<ProblemKind> = {
   ups_on_battery: 'updates.html#shut-down-on-a-low-ups-battery',
   ups_unreachable: 'updates.html#shut-down-on-a-low-ups-battery',
   ups_shutdown: 'updates.html#shut-down-on-a-low-ups-battery',
-  certificate_not_renewed: 'web-console.html#certificates',
-  restart_pending: 'reboots.html#reboot-a-host-for-updates',
-  notification_failed: 'notifications.html#troubleshoot-a-delivery',
+  certificate_not_renewed: 'console.html#certificates',
+  restart_pending: 'updates.html#reboot-a-host-for-updates',
+  notification_failed: 'monitoring.html#troubleshoot-a-delivery',
 
   host_refused: 'troubleshooting.html#hosts',
   host_unreachable: 'troubleshooting.html#the-app-cannot-connect-to-a-host',
@@ -131,48 +131,48 @@ export const MANUAL_BY_PROBLEM: AddressTable<ProblemKind> = {
 
   instance_failed: 'troubleshooting.html#instances',
   shutdown_overdue: 'instances.html#if-a-guest-does-not-shut-down',
-  power_cut: 'reboots.html#change-the-shutdown-timeout',
-  names_unavailable: 'names.html#when-a-name-does-not-answer',
+  power_cut: 'updates.html#change-the-shutdown-timeout',
+  names_unavailable: 'networking.html#when-a-name-does-not-answer',
   app_failing: 'apps.html#when-an-app-stops-working',
   app_update_failed: 'apps.html#update-an-app',
-  duplicate_address: 'hosts.html#instances-and-agent',
-  duplicate_instance: 'hosts.html#problems-that-the-app-detects',
+  duplicate_address: 'troubleshooting.html#health-problems',
+  duplicate_instance: 'troubleshooting.html#health-problems',
   service_degraded: 'troubleshooting.html#services',
   ledger_damaged: 'formats.html#instance-database',
   changes_overruled: 'hosts.html#simultaneous-changes',
   defaults_changed: 'CHANGELOG.html#changed-defaults',
-  revocation_unconfirmed: 'users.html#hosts-that-have-not-confirmed',
+  revocation_unconfirmed: 'users.html#revocation',
   state_file_damaged: 'formats.html#state-files',
   agent_errors: 'troubleshooting.html#collect-logs-and-other-information',
 
   backups_failed: 'backups.html#check-the-last-backups',
   backups_late: 'backups.html#check-the-last-backups',
-  backups_stay: 'hosts.html#backups',
+  backups_stay: 'troubleshooting.html#health-problems',
   backups_need_earlier_key: 'backups.html#replace-the-recovery-key',
   backups_damaged: 'backups.html#check-and-repair-a-repository',
   backup_settings_unreadable: 'backups.html#recover-unreadable-backup-settings',
-  instances_not_backed_up: 'hosts.html#backups',
-  instances_lost: 'lost-instances.html#recover-or-give-up-an-instance',
-  backup_lock_failing: 'locked-backups.html#when-locking-fails',
-  offsite_copy_failing: 'backup-targets.html#keep-an-off-site-copy',
-  offsite_copy_late: 'backup-targets.html#keep-an-off-site-copy',
-  restore_test_failed: 'restore-tests.html#read-the-results',
-  restore_tests_overdue: 'restore-tests.html#schedules-and-results',
-  protection_lost: 'lost-instances.html#verify-the-outcome',
+  instances_not_backed_up: 'troubleshooting.html#health-problems',
+  instances_lost: 'high-availability.html#recover-or-give-up-a-lost-instance',
+  backup_lock_failing: 'backups.html#when-locking-fails',
+  offsite_copy_failing: 'backups.html#keep-an-off-site-copy',
+  offsite_copy_late: 'backups.html#keep-an-off-site-copy',
+  restore_test_failed: 'backups.html#test-that-backups-restore',
+  restore_tests_overdue: 'backups.html#test-that-backups-restore',
+  protection_lost: 'high-availability.html#check-what-a-change-costs',
 
   replication_failing: 'troubleshooting.html#replication-is-failing-or-late',
   replication_late: 'troubleshooting.html#replication-is-failing-or-late',
-  replica_out_of_sync: 'replication.html#synchronous-replication',
-  ha_unavailable: 'hosts.html#replication-and-ha',
+  replica_out_of_sync: 'high-availability.html#synchronous-replication',
+  ha_unavailable: 'troubleshooting.html#health-problems',
   ha_voters_missing: 'high-availability.html#requirements',
-  ha_voter_failing: 'hosts.html#replication-and-ha',
+  ha_voter_failing: 'troubleshooting.html#health-problems',
   watchdog_unavailable: 'high-availability.html#failover-and-fencing',
   machine_silent: 'high-availability.html#failover-and-fencing',
   no_quorum: 'high-availability.html#recover-from-a-loss-of-quorum',
   quorum_at_risk: 'high-availability.html#requirements',
   failover_capacity: 'high-availability.html#check-what-a-host-failure-would-do',
   failback_pending: 'high-availability.html#fail-back-after-an-outage',
-  incident: 'incidents.html#follow-an-incident',
+  incident: 'high-availability.html#follow-an-incident',
 
   // The agent is newer than the console.
   unknown: 'CHANGELOG.html#upgrade-a-pool',

@@ -51,9 +51,9 @@ async function openFirstTab(): Promise<FakeTab> {
 
 it('shows every section in the same tab', async () => {
   const tab = await openFirstTab();
-  await openManual?.('storage.html#disk-space');
+  await openManual?.('storage.html#see-what-uses-the-space');
 
-  expect([tabs.size, tab.location.href]).toEqual([1, `${location.origin}/manual/storage.html#disk-space`]);
+  expect([tabs.size, tab.location.href]).toEqual([1, `${location.origin}/manual/storage.html#see-what-uses-the-space`]);
 });
 
 it('leaves the tab neither the console nor its session', async () => {
