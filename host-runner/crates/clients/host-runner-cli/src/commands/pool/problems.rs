@@ -4,6 +4,8 @@ use api::{HostInfo, Problem};
 
 use crate::args::{CommonArgs, PoolQueryArgs, TargetArgs};
 use crate::commands::client::AgentClient;
+use crate::commands::formatting::pluralize;
+use crate::commands::hosts::{partition, warn_skipped};
 use crate::commands::output::{OnHost, print_json};
 use crate::commands::table::{Align, Table};
 use crate::commands::{CommandError, print, print_notice};
@@ -20,9 +22,9 @@ pub(super) fn of_hosts(hosts: &[(AgentClient, HostInfo)]) -> Vec<(&AgentClient, 
 
 pub(super) async fn list(common: &CommonArgs, args: &PoolQueryArgs) -> Result<(), CommandError> {
     let agent = AgentClient::connect(common, &args.target).await?;
-    let hosts = agent
-        .on_each_host(async |host| host.client.host(&host.context).await)
-        .await?;
+    let results = agent.try_each_host(async |host| host.client.host(&host.context).await);
+    let (hosts, skipped) = partition(results.await?);
+    skipped.iter().for_each(warn_skipped);
     let problems = of_hosts(&hosts);
 
     if args.output.json {
@@ -30,7 +32,7 @@ pub(super) async fn list(common: &CommonArgs, args: &PoolQueryArgs) -> Result<()
         return print_json(&rows.collect::<Vec<_>>());
     }
     if problems.is_empty() {
-        return Ok(print("no host reports a problem")?);
+        return Ok(print(&describe_absence(hosts.len(), skipped.len()))?);
     }
 
     let mut table = Table::new(0, &[Align::Left; 2]);
@@ -41,6 +43,15 @@ pub(super) async fn list(common: &CommonArgs, args: &PoolQueryArgs) -> Result<()
     Ok(print(&table.to_string())?)
 }
 
+/// Speaks only for the hosts that were asked and have responded.
+fn describe_absence(responding: usize, skipped: usize) -> String {
+    let checked = format!("no problem on {}", pluralize(responding, "host"));
+    match skipped {
+        0 => checked,
+        _ => format!("{checked}; {skipped} more did not respond, and may have some"),
+    }
+}
+
 pub(super) async fn dismiss_overruled(common: &CommonArgs, target: &TargetArgs) -> Result<(), CommandError> {
     let agent = AgentClient::connect(common, target).await?;
     let dismissed = agent.client.dismiss_overruled_changes(&agent.context).await;
@@ -48,4 +59,18 @@ pub(super) async fn dismiss_overruled(common: &CommonArgs, target: &TargetArgs) 
 
     print_notice("dismissed the overruled changes; the settings stay as they are");
     Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn skipped_hosts_are_not_said_to_have_no_problem() {
+        assert_eq!(describe_absence(3, 0), "no problem on 3 hosts");
+        assert_eq!(
+            describe_absence(1, 2),
+            "no problem on 1 host; 2 more did not respond, and may have some"
+        );
+    }
 }
