@@ -62,14 +62,6 @@ export function restoredName(name: string, taken: ReadonlySet<string>): string {
   return firstUnusedName(`${name.slice(0, RESTORED_STEM_LENGTH_MAX)}-restored`, (candidate) => taken.has(candidate));
 }
 
-/** The length to which a host cuts a name before it appends `-before`. */
-const ORPHAN_STEM_LENGTH_MAX = 50;
-
-/** The first unused of `web-before`, `web-before-2` and so on, as a host names the instance that a restore replaces. */
-export function orphanName(name: string, taken: ReadonlySet<string>): string {
-  return firstUnusedName(`${name.slice(0, ORPHAN_STEM_LENGTH_MAX)}-before`, (candidate) => taken.has(candidate));
-}
-
 /** Returns `name`, or the first unused of `name-2`, `name-3` and so on. */
 export function firstUnusedName(name: string, isTaken: (name: string) => boolean): string {
   let candidate = name;

@@ -3,7 +3,7 @@ import { expect, it } from 'vitest';
 import { LOST_HOST_BACKUPS } from '../platform/testing/backups';
 import { buildPool, fixtureId } from '../platform/testing/scenes';
 import { poolFromSnapshot } from './pool';
-import { currentNameOf, listRecordedHostNames, nameForOriginal, nameForReplaced } from './recoveryNames';
+import { currentNameOf, listRecordedHostNames, nameForOriginal } from './recoveryNames';
 
 const DB = { id: fixtureId(100_001), name: 'db' };
 const POOL = poolFromSnapshot(buildPool([{ number: 2, name: 'atlas', gib: 8 }], [{ number: 1, host: 2, name: 'db', mib: 512 }]));
@@ -24,10 +24,4 @@ it('predicts the name under which a lost instance returns', () => {
 it('knows a removed host’s name from any of its restore points', () => {
   const points = LOST_HOST_BACKUPS.map((backup) => ({ hostId: fixtureId(2), backup }));
   expect(listRecordedHostNames(points).get(fixtureId(900))).toBe('atlas');
-});
-
-it('announces the name that the host will give a replaced instance', () => {
-  const instances = ['db', 'db-before', 'web'].map((name, index) => ({ number: index + 1, host: 2, name, mib: 512 }));
-  const pool = poolFromSnapshot(buildPool([{ number: 2, name: 'atlas', gib: 8 }], instances));
-  expect(['db', 'web'].map((name) => nameForReplaced(pool, fixtureId(2), name))).toEqual(['db-before-2', 'web-before']);
 });

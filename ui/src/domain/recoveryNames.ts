@@ -1,8 +1,8 @@
 // The names of instances and hosts in backups, which record them as they were at the time.
 
 import type { LostInstance } from '../api/generated/contract';
-import { orphanName, restoredName } from './instanceNames';
-import { findInstance, instanceNamesInUse, NO_INSTANCES, type Pool } from './pool';
+import { restoredName } from './instanceNames';
+import { findInstance, instanceNamesInUse, type Pool } from './pool';
 import type { RestorePoint } from './restorePoints';
 
 type Named = Pick<LostInstance, 'id' | 'name'>;
@@ -22,12 +22,6 @@ export function nameForOriginal(pool: Pool, lost: readonly Named[], { id, name }
   // An instance whose host is merely down has never given its name up.
   const isTaken = !findInstance(pool, id) && instanceNamesInUse(pool).has(name);
   return isTaken ? nameForCopy(pool, lost, name) : name;
-}
-
-/** The name under which a host keeps its instance `name` when a backup replaces it. */
-export function nameForReplaced(pool: Pool, hostId: string, name: string): string {
-  const neighbours = pool.instances.get(hostId) ?? NO_INSTANCES;
-  return orphanName(name, new Set(neighbours.map(({ spec }) => spec.name)));
 }
 
 /** Maps agent IDs to the host names that restore points record, which outlast a host's removal. */

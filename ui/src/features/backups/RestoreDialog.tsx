@@ -14,7 +14,7 @@ import type { Message } from '../../domain/message';
 import { createHostNamer } from '../../domain/displayNames';
 import { findInstance } from '../../domain/pool';
 import { isRecoveryKey } from '../../domain/recoveryKey';
-import { currentNameOf, nameForCopy, nameForOriginal, nameForReplaced } from '../../domain/recoveryNames';
+import { currentNameOf, nameForCopy, nameForOriginal } from '../../domain/recoveryNames';
 import { useI18n } from '../../i18n/useI18n';
 import { CommandRefused } from '../../platform';
 import { Button } from '../../primitives/Button';
@@ -231,7 +231,7 @@ function RestoreForm({
   const originalIdentityWarning = otherHost
     ? i18n.join(i18n.t('backups.restore.same.unreachable', { host: createHostNamer(i18n).within(otherHost) }), hostReturnNote)
     : existing
-      ? i18n.t('backups.restore.same.runs', { name: nameForReplaced(pool, existing.host.id, existing.instance.spec.name) })
+      ? i18n.t('backups.restore.same.runs')
       : i18n.join(
           isNameTaken ? i18n.t('backups.restore.same.name_taken', { name: selected.name, restored: originalName }) : undefined,
           i18n.t('backups.restore.same.lost'),

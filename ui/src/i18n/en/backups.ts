@@ -95,7 +95,7 @@ export const backups = {
   'backups.restore.returned': '{{name}} has come back on {{host}} since you opened this form. To restore it all the same, open the form again.',
   'backups.restore.other_host': 'LAN clients then reach the instance at the address of {{host}}.',
   'backups.restore.other_host.pool': 'Clients reach the instance at the virtual IP or at the address of {{host}}.',
-  'backups.restore.same.runs': 'The existing instance is shut down and kept as {{name}}.',
+  'backups.restore.same.runs': 'The existing instance is shut down and kept under another name.',
   'backups.restore.same.lost': 'Use this only if the instance is not running on another host: duplicate addresses conflict.',
   'backups.restore.same.unreachable': 'Use this only if {{host}} is powered off.',
   'backups.restore.return.linked': 'If that host returns, the restored instance takes precedence, because both hosts are in the cluster network.',

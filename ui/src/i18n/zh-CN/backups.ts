@@ -94,7 +94,7 @@ export const backups: InWords<typeof english> = {
   'backups.restore.returned': '打开此表单后，{{name}} 已在 {{host}} 上恢复。如仍需还原，请重新打开此表单。',
   'backups.restore.other_host': '还原后，局域网客户端通过 {{host}} 的地址访问该实例。',
   'backups.restore.other_host.pool': '客户端可通过虚拟 IP 或 {{host}} 的地址访问该实例。',
-  'backups.restore.same.runs': '现有实例将关机，并保留为 {{name}}。',
+  'backups.restore.same.runs': '现有实例将关机，并以其他名称保留。',
   'backups.restore.same.lost': '请仅在该实例未在其他主机上运行时使用，否则会发生地址冲突。',
   'backups.restore.same.unreachable': '请仅在 {{host}} 已关机时使用。',
   'backups.restore.return.linked': '两台主机均在集群网络中，因此该主机恢复后，将以还原的实例为准。',
