@@ -573,6 +573,7 @@ fn spawn_health_monitor(config: &AgentConfig, api: &server::ApiState, storage_po
     let disk_monitor = DiskMonitor {
         instances: Arc::clone(&api.instances),
         backups: Arc::clone(&api.backups),
+        replication: Arc::clone(&api.replication),
         readings: Arc::clone(&api.disk_health),
     };
     let health = health.with_disks(disk_monitor, tasks, stop);

@@ -10,7 +10,7 @@ use api::{
     SetPoolAutomation, Timestamp,
 };
 use millpond_backend::contract::{DataLoss, InstanceRecovery, RecoveryOutcome};
-use millpond_backend::recovery::{ObservedHost, forecast};
+use millpond_backend::recovery::{ObservedHost, PoolModel};
 use rustix::process::Signal;
 use support::{TestHost, run, wait_until_async};
 use uuid::Uuid;
@@ -163,7 +163,8 @@ pub async fn predict_recovery(hosts: [&AgentHost; 3], id: Uuid, failed_at: Times
             ..ObservedHost::from(snapshot.expect("snapshot is returned"))
         });
     }
-    let mut predictions = forecast(&observed, failed_at).remove(0).instances.into_iter();
+    let mut report = PoolModel::observe(&observed).forecast(failed_at);
+    let mut predictions = report.remove(0).instances.into_iter();
     let prediction = predictions.find(|prediction| prediction.instance == id);
     prediction.expect("the report lists the instance")
 }

@@ -31,6 +31,7 @@ pub async fn scrape(State(api): State<ApiState>) -> Result<Response, ErrorRespon
         usage: api.usage.last_published(),
         counters: Arc::clone(&api.usage_counters.borrow()),
         instances,
+        refused_replicas: api.replication.refused_replicas(),
         backups,
         tasks: api.instances.task_log.list(),
         finished_tasks: api.instances.task_log.finished_counts(),

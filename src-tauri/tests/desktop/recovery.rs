@@ -7,11 +7,12 @@ use api::{
 };
 use millpond_backend::commands::Command;
 use millpond_backend::contract::{
-    BackupGap, BackupObstacle, BackupProof, DataLoss, HostRecovery, InstanceRecovery, RecoveryFix as Fix,
-    RecoveryGap as Gap, RecoveryOutcome as Outcome,
+    BackupGap, BackupObstacle, BackupProof, DataLoss, Fallback, HostRecovery, InstanceRecovery, KeyGap,
+    RecoveryFix as Fix, RecoveryGap as Gap, RecoveryOutcome as Outcome, StorageLoss,
 };
-use millpond_backend::recovery::{ObservedHost, PoolModel, forecast};
+use millpond_backend::recovery::{ObservedHost, PoolModel};
 use planner::Refusal;
+use planner::placement::RecoveryStatus;
 use serde_json::json;
 use uuid::Uuid;
 
@@ -160,13 +161,17 @@ fn nas(id: u128) -> Storage {
     }
 }
 
+fn forecast(hosts: &[ObservedHost]) -> Vec<HostRecovery> {
+    PoolModel::observe(hosts).forecast(now())
+}
+
 type Prediction = (Outcome, DataLoss, Option<Gap>, Option<Fix>);
 
 /// Puts the instances on host 0 and returns the predictions for its failure, in the order of recovery.
 fn predict_all(hosts: &[ObservedHost], instances: Vec<Instance>) -> Vec<Prediction> {
     let mut hosts = hosts.to_vec();
     hosts[0].instances = instances;
-    let predictions = forecast(&hosts, now()).remove(0).instances.into_iter();
+    let predictions = forecast(&hosts).remove(0).instances.into_iter();
     predictions
         .map(|found| (found.outcome, found.data_loss, found.gap, found.fix))
         .collect()
@@ -333,7 +338,7 @@ fn second_voter_failure_breaks_quorum_and_fences_the_survivor() {
     let mut hosts = ha_cluster(4);
     let bystander = protected(9, 1024);
     hosts[1].instances = vec![bystander.clone(), running(8, 1024)];
-    assert!(forecast(&hosts, now())[0].fenced.is_empty());
+    assert!(forecast(&hosts)[0].fenced.is_empty());
 
     take_down(&mut hosts, 2);
     let fix = Fix::StartHost { host: host_id(2) };
@@ -341,7 +346,7 @@ fn second_voter_failure_breaks_quorum_and_fences_the_survivor() {
         predict(&hosts, protected(1, 1024)),
         manual(Gap::NoQuorum, Some(fix))
     );
-    let report = forecast(&hosts, now());
+    let report = forecast(&hosts);
     let fenced: Vec<_> = report
         .iter()
         .map(|host| (host.host, host.fenced.as_slice()))
@@ -395,7 +400,7 @@ fn replicas_compete_for_memory_in_the_order_of_their_ids() {
     };
     let gap = Some(Gap::ReplicaCannotStart {
         host: host_id(1),
-        refusal,
+        refusal: Some(refusal),
     });
     let started = (failover_to(1), REPLICA_LOSS, None, None);
     let refused = |fix| (Outcome::Down, REPLICA_LOSS, gap.clone(), Some(fix));
@@ -447,7 +452,7 @@ fn failover_ignores_pins_and_maintenance_but_not_a_taken_name() {
         predict(&hosts, instance).2,
         Some(Gap::ReplicaCannotStart {
             host: host_id(1),
-            refusal
+            refusal: Some(refusal)
         })
     );
 }
@@ -563,7 +568,7 @@ fn each_obstacle_to_backups_is_named() {
         hosts[0].instances = vec![running(1, 1024)];
         back_up(&mut hosts, None);
         change(&mut hosts);
-        forecast(&hosts, now())[0].instances[0].backup_obstacle
+        forecast(&hosts)[0].instances[0].backup_obstacle
     };
 
     assert_eq!(obstacle_after(|_| {}), None);
@@ -588,6 +593,178 @@ fn each_obstacle_to_backups_is_named() {
     );
 }
 
+fn backups(hosts: &mut [ObservedHost]) -> &mut BackupStatus {
+    hosts[0].backups.as_mut().expect("backups are known")
+}
+
+/// Lists the other hosts as the peers of host 0, and returns that as its own agent sees it.
+fn own_view(hosts: &mut [ObservedHost], is_refused: bool) -> ObservedHost {
+    let peers = hosts[1..].iter().map(|host| ClusterPeer {
+        machine: host.info.id,
+        name: "host".into(),
+        state: if host.is_connected {
+            PeerState::Up
+        } else {
+            PeerState::Silent
+        },
+    });
+    let peers = peers.collect();
+    let host = &mut hosts[0];
+    host.info.links.as_mut().expect("host has joined").machines = peers;
+
+    let refused = host.instances.iter().filter(|_| is_refused);
+    let refused = refused.map(|instance| instance.id).collect();
+    ObservedHost {
+        backups: host.backups.clone(),
+        ..ObservedHost::own(host.info.clone(), host.instances.clone(), refused)
+    }
+}
+
+/// The report sees all hosts, alerts and metrics see one, and a drain and the N+1 check ask other questions.
+#[test]
+fn all_consumers_agree_on_every_combination_of_replica_and_backup() {
+    #[derive(Debug, Clone, Copy, PartialEq)]
+    enum Replica {
+        None,
+        Ready,
+        NoRoom,
+        HostDead,
+    }
+    type Setup = fn(&mut [ObservedHost]);
+
+    // Each with its obstacle, and with what is left of the instance without a replica.
+    let backup_cases: [(Setup, _, _, _); 6] = [
+        (|_| {}, None, Fallback::Backups, BACKUP_LOSS),
+        (
+            |hosts| *backups(hosts) = BackupStatus::default(),
+            Some(BackupObstacle::NotScheduled),
+            Fallback::Nothing,
+            DataLoss::Everything,
+        ),
+        (
+            |hosts| backups(hosts).is_on_own_disk = true,
+            Some(BackupObstacle::SameDisk),
+            Fallback::OwnDisk,
+            DataLoss::Everything,
+        ),
+        (
+            |hosts| {
+                back_up(hosts, Some(4));
+                take_down(hosts, 4);
+            },
+            Some(BackupObstacle::TargetDown),
+            Fallback::Unknown,
+            DataLoss::Everything,
+        ),
+        (
+            |hosts| back_up(hosts, Some(99)),
+            Some(BackupObstacle::TargetUnusable),
+            Fallback::Unknown,
+            DataLoss::Everything,
+        ),
+        (
+            |hosts| {
+                backups(hosts).instances.clear();
+                backups(hosts).on_earlier_target = vec![running(1, 1).id];
+            },
+            None,
+            Fallback::EarlierTarget,
+            DataLoss::Unknown,
+        ),
+    ];
+
+    for replica in [Replica::None, Replica::Ready, Replica::NoRoom, Replica::HostDead] {
+        for (set_up_backups, obstacle, fallback, backup_loss) in backup_cases {
+            let mut hosts = ha_cluster(5);
+            hosts[0].instances = vec![protected(1, 1024)];
+            back_up(&mut hosts, None);
+            set_up_backups(&mut hosts);
+            match replica {
+                Replica::None => hosts[0].instances[0].copy = None,
+                Replica::Ready => {}
+                Replica::NoRoom => hosts[1].usage.memory_free_mib = Mib(512),
+                Replica::HostDead => take_down(&mut hosts, 1),
+            }
+
+            let own_host = own_view(&mut hosts, replica == Replica::NoRoom);
+            let case = format!("{replica:?}, {obstacle:?}, {fallback:?}");
+            let has_replica = matches!(replica, Replica::Ready | Replica::NoRoom);
+            let disk_loss = match (replica, backup_loss) {
+                _ if has_replica => REPLICA_LOSS,
+                (Replica::HostDead, DataLoss::Everything) => DataLoss::Unknown,
+                _ => backup_loss,
+            };
+            for mut report in [forecast(&hosts), forecast(&[own_host])] {
+                let found = report.remove(0).instances.remove(0);
+                assert_eq!(found.fails_over(), replica == Replica::Ready, "{case}");
+                assert_eq!(found.backup_obstacle, obstacle, "{case}");
+                assert_eq!(found.fallback, (!has_replica).then_some(fallback), "{case}");
+                assert_eq!(found.storage_losses[0].data_loss, disk_loss, "{case}");
+            }
+
+            let model = PoolModel::observe(&hosts);
+            let has_capacity = model.failover_capacity(now()) == RecoveryStatus::Recoverable;
+            assert_eq!(has_capacity, replica != Replica::NoRoom, "{case}");
+
+            let safeguards = model
+                .preview(&PoolChange::default())
+                .instances
+                .remove(0)
+                .safeguards;
+            let has_job = !matches!(
+                obstacle,
+                Some(BackupObstacle::NotScheduled | BackupObstacle::TargetUnusable)
+            );
+            assert_eq!(safeguards.contains(&Safeguard::Replica), has_replica, "{case}");
+            assert_eq!(
+                safeguards.contains(&Safeguard::ScheduledBackups),
+                has_job,
+                "{case}"
+            );
+        }
+    }
+}
+
+#[test]
+fn shared_storage_takes_the_replica_and_the_backups_on_it_along() {
+    let loss_with = |folder: &str, is_on_own_disk| {
+        let mut hosts = ha_cluster(3);
+        hosts[0].instances = vec![protected(1, 1024)];
+        hosts[0].instances[0].spec.disks[0].storage = Some("nas".into());
+        for host in &mut hosts {
+            let source = Some("nas:/vms".into());
+            host.usage.storages = vec![Storage { source, ..nas(1) }];
+        }
+        back_up(&mut hosts, None);
+        backups(&mut hosts).target = serde_json::from_value(json!({"folder": folder})).unwrap();
+        backups(&mut hosts).is_on_own_disk = is_on_own_disk;
+
+        forecast(&hosts)[0].instances[0].storage_losses[0].data_loss
+    };
+
+    assert_eq!(loss_with("/mnt/nas/backups", false), DataLoss::Everything);
+    assert_eq!(loss_with("/mnt/nas-2", false), BACKUP_LOSS);
+    assert_eq!(loss_with("/srv/backups", true), BACKUP_LOSS);
+}
+
+#[test]
+fn backups_depend_on_a_key_that_is_saved_and_current() {
+    let gap_with = |saved: Option<&str>, needs_earlier_key| {
+        let mut hosts = cluster(1);
+        back_up(&mut hosts, None);
+        backups(&mut hosts).needs_earlier_key = needs_earlier_key;
+
+        let mut model = PoolModel::observe(&hosts);
+        model.saved_keys = saved.map(|key| [key.to_owned()].into());
+        model.forecast(now())[0].key_gap
+    };
+
+    assert_eq!(gap_with(Some("age1"), false), None);
+    assert_eq!(gap_with(None, false), None);
+    assert_eq!(gap_with(Some("age0"), false), Some(KeyGap::Unconfirmed));
+    assert_eq!(gap_with(Some("age1"), true), Some(KeyGap::EarlierKey));
+}
+
 #[test]
 fn host_that_stores_the_backups_is_a_gap_and_the_last_choice_for_a_replica() {
     let mut hosts = ha_cluster(3);
@@ -598,7 +775,7 @@ fn host_that_stores_the_backups_is_a_gap_and_the_last_choice_for_a_replica() {
     );
 
     hosts[0].instances = vec![protected(1, 1024)];
-    let losses: Vec<Vec<Safeguard>> = forecast(&hosts, now())
+    let losses: Vec<Vec<Safeguard>> = forecast(&hosts)
         .iter()
         .map(|failure| failure.backup_losses.iter().map(|loss| loss.safeguard).collect())
         .collect();
@@ -613,7 +790,7 @@ fn failure_is_noticed_only_if_a_survivor_can_deliver() {
         host.info.health.get_or_insert_default().notifications.can_deliver = Some(can_deliver);
     }
 
-    let report = forecast(&hosts, now());
+    let report = forecast(&hosts);
     assert_eq!(
         (report[0].goes_unnoticed, report[1].goes_unnoticed),
         (true, false)
@@ -657,7 +834,7 @@ fn backup_proof(instance: Instance, tests: serde_json::Value) -> Option<BackupPr
     let backups = hosts[0].backups.as_mut().expect("backups are known");
     backups.instances[0].restore_test = serde_json::from_value(tests).expect("valid status");
     hosts[0].instances = vec![instance];
-    forecast(&hosts, now())[0].instances[0].backup
+    forecast(&hosts)[0].instances[0].backup
 }
 
 #[test]
@@ -827,6 +1004,11 @@ async fn command_reports_on_the_live_pool_and_its_backups() {
         backup: None,
         backup_obstacle: Some(BackupObstacle::NotScheduled),
         locked_backup: None,
+        fallback: Some(Fallback::Nothing),
+        storage_losses: vec![StorageLoss {
+            storage: "default".into(),
+            data_loss: DataLoss::Everything,
+        }],
     }];
     assert_eq!(
         report,
@@ -836,6 +1018,7 @@ async fn command_reports_on_the_live_pool_and_its_backups() {
             fenced: Vec::new(),
             backup_losses: Vec::new(),
             goes_unnoticed: true,
+            key_gap: None,
         }]
     );
 }

@@ -6,7 +6,7 @@ import { afterEach, beforeEach, expect, it, vi } from 'vitest';
 // Preload the on-demand components, so that queries do not time out on a busy computer.
 import './pages/InstancePage';
 import '../features/bulk-actions/BulkReplicationDialog';
-import type { HaStatus, PoolSnapshot } from '../api/generated/contract';
+import type { Fallback, HaStatus, HostRecovery, PoolSnapshot } from '../api/generated/contract';
 import { poolFromSnapshot } from '../domain/pool';
 import { initI18n } from '../i18n';
 import { en } from '../i18n/en';
@@ -129,19 +129,22 @@ it('distinguishes instances that have only backups from those with no protection
   expect(note.getByRole('button', { name: 'Enable replication…' })).toBeVisible();
 });
 
-it.each([
-  ['has a new target', false, /^tiny-1 has no replica, and until the next run its backups are only on an earlier target/],
-  ['leaves it out', true, /^tiny-1 has no replica and is no longer backed up/],
-])('does not deny the restore points of an instance whose job %s', async (_description, isLeftOut, noteText) => {
-  const { platform } = await setup(buildPool(HOSTS, [tiny(1, 1)]));
-  await screen.findByText('1 instance has only backups');
+/** Makes the recovery report say this of the instance `tiny-1`. */
+function reportFallback(fallback: Fallback): HostRecovery[] {
+  const recovery = { outcome: { kind: 'down' }, data_loss: { kind: 'unknown' }, gap: null, fix: null } as const;
+  return [{ host: fixtureId(1), fenced: [], instances: [{ ...recovery, instance: buildInstance(tiny(1, 1)).id, fallback }] }];
+}
 
-  const record = { instance: buildInstance(tiny(1, 1)).id, name: 'tiny-1', added_mib: 0, size_mib: 0, is_late: false, is_left_out: isLeftOut };
+it.each([
+  ['earlier_target', /^tiny-1 has no replica, and until the next run its backups are only on an earlier target/],
+  ['past_backups', /^tiny-1 has no replica and is no longer backed up/],
+] as const)('believes the recovery report that an instance is left with %s, although it has a replica somewhere', async (fallback, noteText) => {
+  const copy = { machine: fixtureId(900_002), every_minutes: 15, taken_at: new Date().toISOString() };
+  const { platform } = await setup(buildPool(HOSTS, [{ ...tiny(1, 1), copy }]));
   const call = platform.call.bind(platform);
-  vi.spyOn(platform, 'call').mockImplementation(async (name, args) =>
-    JSON.stringify(args).includes('"look"') ? ({ backups: { instances: [record] } } as never) : call(name, args),
-  );
-  await act(() => session.backups.refresh([fixtureId(1)]));
+  vi.spyOn(platform, 'call').mockImplementation(async (name, args) => (name === 'recovery_report' ? (reportFallback(fallback) as never) : call(name, args)));
+  act(() => session.view.getState().navigate({ page: 'backups' }));
+  act(() => session.view.getState().navigate({ page: 'pool' }));
 
   expect(await screen.findByText(noteText)).toBeVisible();
   expect(screen.getByText('1 instance has no replica')).toBeVisible();
@@ -151,8 +154,8 @@ it('treats backups on the host’s local disk as no protection in every view', a
   const { platform, user } = await setup(buildPool(HOSTS, [tiny(1, 1)]));
   const call = platform.call.bind(platform);
   const { backups } = await (platform as Platform).call('host_backups', { machine: fixtureId(1), action: { kind: 'look' } });
-  const response = { backups: { ...backups, is_on_own_disk: true } };
-  vi.spyOn(platform, 'call').mockImplementation(async (name, args) => (name === 'host_backups' ? (response as never) : call(name, args)));
+  const responses: Record<string, unknown> = { host_backups: { backups: { ...backups, is_on_own_disk: true } }, recovery_report: reportFallback('own_disk') };
+  vi.spyOn(platform, 'call').mockImplementation(async (name, args) => (name in responses ? (responses[name] as never) : call(name, args)));
   act(() => session.view.getState().navigate({ page: 'backups' }));
   expect(await screen.findByText(/^Backups on a host’s local disk will not survive its failure/)).toBeVisible();
   act(() => session.view.getState().navigate({ page: 'instance', id: buildInstance(tiny(1, 1)).id }));
@@ -237,13 +240,10 @@ it('sends an action to the instance’s current host if it migrated after being 
 
 it('clears the “no backup” warning while the backups dialog is still open', async () => {
   const { platform } = await setup(buildPool(HOSTS, [tiny(1, 1)]));
-  const call = platform.call.bind(platform);
-  const backupsDisabled = vi
-    .spyOn(platform, 'call')
-    .mockImplementation(async (name, args) => (name === 'host_backups' ? ({ backups: { instances: [] } } as never) : call(name, args)));
+  platform.backupHosts.clear();
   act(() => session.view.getState().openDialog({ kind: 'backup_job' }));
   await screen.findByText('1 instance has no replica or backup', {}, { timeout: 10_000 });
-  backupsDisabled.mockRestore();
+  platform.backupHosts.add(fixtureId(1));
   expect(await screen.findByText('1 instance has only backups', {}, { timeout: 10_000 })).toBeInTheDocument();
   expect(screen.getByRole('dialog')).toBeVisible();
 });

@@ -1,6 +1,6 @@
 import { expect, it } from 'vitest';
 
-import type { ApiError, BackupJobSpec, BackupJobStatus, BackupStatus, InstanceBackup } from '../api/generated/contract';
+import type { ApiError, BackupJobSpec, BackupJobStatus, BackupObstacle, BackupStatus, InstanceBackup } from '../api/generated/contract';
 import { buildPool, fixtureId } from '../platform/testing/scenes';
 import { isNotBackedUp, listBackupCoverage, summarizeBackups } from './backupCoverage';
 import { RETENTION_PRESETS } from './backups';
@@ -16,27 +16,29 @@ function job(problem: ApiError | undefined, change: Partial<BackupJobSpec> = {})
   return { job: { id: 'nightly', spec, recovery_key: '', changed_at: '', scheduled_since: '' }, ...(problem && { problem }) };
 }
 
-function coverageOf(status: BackupStatus) {
+function coverageOf(status: BackupStatus, obstacle?: BackupObstacle) {
+  const obstacles = obstacle && { [BACKED_UP.instance]: obstacle };
   const pool = poolFromSnapshot(buildPool([{ number: 2, name: 'atlas', gib: 8 }], [{ number: 1, host: 2, name: 'web', mib: 512, snapshots: [] }]));
-  const [coverage] = listBackupCoverage(pool, new Map([[fixtureId(2), { status, error: undefined }]]));
+  const [coverage] = listBackupCoverage(pool, new Map([[fixtureId(2), { status, obstacles, error: undefined }]]));
   if (!coverage) throw new Error('expected an instance');
   return coverage;
 }
 
 it('does not count an instance as backed up once its host cannot use the target', () => {
-  const coverage = coverageOf({ instances: [BACKED_UP], jobs: [job(NO_FOLDER), job(undefined, { is_paused: true })] });
+  const coverage = coverageOf({ instances: [BACKED_UP], jobs: [job(NO_FOLDER), job(undefined, { is_paused: true })] }, 'target_unusable');
   expect(coverage).toMatchObject({ state: 'blocked', error: NO_FOLDER });
   expect(summarizeBackups([coverage])).toMatchObject({ succeeded: 0, scheduled: 1, runnable: 0 });
   expect(isNotBackedUp(coverage, true)).toBe(true);
 });
 
 it('still knows of the unusable target after a backup has failed on it', () => {
-  const coverage = coverageOf({ instances: [{ ...BACKED_UP, problem: NO_FOLDER }], jobs: [job(NO_FOLDER)] });
+  const coverage = coverageOf({ instances: [{ ...BACKED_UP, problem: NO_FOLDER }], jobs: [job(NO_FOLDER)] }, 'target_unusable');
   expect(summarizeBackups([coverage])).toMatchObject({ failed: 1, runnable: 0 });
 });
 
-it('counts an instance as backed up while another schedule can run', () => {
-  expect(coverageOf({ instances: [BACKED_UP], jobs: [job(NO_FOLDER), job(undefined)] }).state).toBe('succeeded');
+it('counts an instance as blocked only if the recovery report does', () => {
+  const status = { instances: [BACKED_UP], jobs: [job(NO_FOLDER), job(undefined)] };
+  expect([coverageOf(status).state, coverageOf(status, 'target_down').state]).toEqual(['succeeded', 'blocked']);
 });
 
 it('counts the restore points on an earlier target as backups', () => {

@@ -1,13 +1,13 @@
 // Derives the backup state of each instance, and of the pool, from the hosts' reports.
 
-import type { ApiError, BackupStatus, Instance, InstanceBackup, PoolHost } from '../api/generated/contract';
-import { jobCovers } from './backupJobs';
+import type { ApiError, BackupActionResult, BackupStatus, Instance, InstanceBackup, PoolHost } from '../api/generated/contract';
 import { makesBackups } from './backups';
 import { NO_INSTANCES, type Pool } from './pool';
 
 /** A host's backup status, or the error that prevented reading it. */
 export interface BackupReport {
   readonly status: BackupStatus | undefined;
+  readonly obstacles?: BackupActionResult['obstacles'];
   readonly error: ApiError | undefined;
 }
 
@@ -18,7 +18,7 @@ export type BackupReports = ReadonlyMap<string, BackupReport>;
 export const BACKUP_STATES = [
   /** The last attempt failed, or the host cannot read its backup settings. */
   'failed',
-  /** Jobs include the instance, but its host cannot use their target. */
+  /** Jobs include the instance, but its host cannot use or reach their target. */
   'blocked',
   /** Two scheduled backups were missed. */
   'overdue',
@@ -54,18 +54,13 @@ export function failureOf(record: InstanceBackup | undefined): ApiError | undefi
   return record?.problem?.details['why'] === 'migrating' ? undefined : record?.problem;
 }
 
-/** Why a host can run none of the jobs that include an instance. Undefined if one can run, or if none includes it. */
-export function findTargetProblem(host: PoolHost, instance: Instance, status: BackupStatus | undefined): ApiError | undefined {
-  const jobs = (status?.jobs ?? []).filter(({ job: { spec } }) => !spec.is_paused && jobCovers(spec, host, instance));
-  return jobs.every(({ problem }) => problem !== undefined) ? jobs[0]?.problem : undefined;
-}
-
 export function backupCoverageOf(host: PoolHost, instance: Instance, reports: BackupReports): BackupCoverage {
   const report = reports.get(host.id);
   const record = report?.status?.instances.find((entry) => entry.instance === instance.id);
 
-  const targetProblem = findTargetProblem(host, instance, report?.status);
-  const isBlocked = targetProblem !== undefined;
+  const obstacle = report?.obstacles?.[instance.id];
+  const isBlocked = obstacle === 'target_unusable' || obstacle === 'target_down';
+  const targetProblem = isBlocked ? report?.status?.jobs?.find(({ job, problem }) => problem && !job.spec.is_paused)?.problem : undefined;
   const error = failureOf(record) ?? report?.status?.settings_problem ?? report?.error ?? targetProblem;
 
   return { host, instance, state: backupStateOf(host, instance, report, record, isBlocked), record, error, isBlocked };

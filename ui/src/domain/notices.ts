@@ -1,15 +1,15 @@
 // Advice and expected conditions, which "Needs attention" lists below the alerts.
 
-import type { PoolHost } from '../api/generated/contract';
+import type { HostRecovery, PoolHost } from '../api/generated/contract';
 import type { I18n } from '../i18n/useI18n';
 import { outOfSyncItems, trustedFailureReport, type AttentionItem, type PoolObservation } from './attention';
 import { createHostNamer } from './displayNames';
 import { plannedDowntime } from './health';
-import { describeUnreplicated, type RestorableInstances } from './unreplicated';
+import { describeUnreplicated } from './unreplicated';
 import { syncStateOf } from './synchronousReplication';
 
-export interface NoticeObservation extends PoolObservation {
-  readonly restorable: RestorableInstances;
+interface NoticeObservation extends PoolObservation {
+  readonly recoveries: readonly HostRecovery[] | undefined;
 }
 
 export function listNotices(observation: NoticeObservation, hasAlerts: boolean, i18n: I18n): readonly AttentionItem[] {
@@ -20,10 +20,10 @@ export function listNotices(observation: NoticeObservation, hasAlerts: boolean, 
 
 /** Says what a host failure would cost. Capacity is not enough: a failed host's disks survive only if they are replicated. */
 function protectionNotices(observation: NoticeObservation, hasAlerts: boolean, i18n: I18n): AttentionItem[] {
-  const { pool, report: latestReport, backups, restorable, hasBackups = true } = observation;
+  const { pool, report: latestReport, recoveries = [], hasBackups = true } = observation;
   const report = trustedFailureReport(pool, latestReport);
   if (!report) return [];
-  const unreplicated = report.disks_at_stake.instances > 0 ? describeUnreplicated(pool, hasBackups ? backups : undefined, restorable, i18n) : undefined;
+  const unreplicated = report.disks_at_stake.instances > 0 ? describeUnreplicated(pool, recoveries, hasBackups, i18n) : undefined;
   if (unreplicated) return [unreplicated];
   // Reassurance is out of place beside a current problem.
   if (hasAlerts || report.recovery.verdict !== 'recoverable') return [];

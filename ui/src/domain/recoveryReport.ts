@@ -8,6 +8,8 @@ import type { NameLookup } from './plans';
 
 /** Replicas age, and their hosts' free capacity changes, without any event. */
 export const RECOVERY_REPORT_INTERVAL_MS = 5_000;
+/** Longer, because the Pool page stays open all day. */
+export const POOL_PAGE_REPORT_INTERVAL_MS = 15_000;
 
 /** The verdicts on a host's failure, worst first. */
 export const RECOVERY_VERDICTS = ['down', 'manual', 'automatic', 'idle'] as const;
@@ -129,6 +131,14 @@ export function groupBackupGaps(instances: readonly InstanceRecovery[]): readonl
   return groups.filter((group) => group.instances.length > 0);
 }
 
+/** Groups by storage the instances that would lose all their data with it, but not with their host. */
+export function groupByFatalStorage(instances: readonly InstanceRecovery[]): readonly (readonly [string, readonly string[]])[] {
+  const groups = new Map<string, string[]>();
+  for (const { instance, storage_losses: losses = [] } of instances.filter(({ data_loss: loss }) => loss.kind !== 'everything'))
+    for (const { storage, data_loss: loss } of losses) if (loss.kind === 'everything') groups.set(storage, [...(groups.get(storage) ?? []), instance]);
+  return [...groups];
+}
+
 /** What an instance can lack while another host is down, the gravest first. */
 const OUTAGE_SAFEGUARDS = ['restore_points', 'scheduled_backups', 'offsite_copy', 'replica'] as const;
 
@@ -152,7 +162,8 @@ export function describeDataLoss(loss: DataLoss, i18n: I18n): string {
 }
 
 export function describeGap(gap: RecoveryGap, nameOf: NameLookup, i18n: I18n): string {
-  return i18n.t(`report.gap.${gap.kind}`, gap.kind === 'replica_cannot_start' ? { reason: i18n.format(describeRefusal(gap.refusal, nameOf(gap.host))) } : {});
+  const reason = gap.kind === 'replica_cannot_start' && gap.refusal ? i18n.format(describeRefusal(gap.refusal, nameOf(gap.host))) : '';
+  return i18n.t(`report.gap.${gap.kind}`, { reason });
 }
 
 /** Describes the change in a sentence. */

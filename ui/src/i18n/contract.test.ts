@@ -57,6 +57,7 @@ const REQUIRED_KEYS: Readonly<Record<string, ((value: string) => readonly string
   Firmware: (firmware) => [`hardware.firmware.${firmware}`],
   GuestOs: (os) => [`hardware.os.${os}`],
   HaObstacle: (cause) => [`problem.ha_unavailable.${cause}`],
+  KeyGap: (gap) => [`report.key.${gap}`],
   HaState: (state) => [`ha.${state}`],
   HostFeature: (feature) => [`refusal.feature.${feature}`],
   HypervisorKind: (engine) => [`instance.engine.${engine}`, `refusal.no_engine.${engine}`],

@@ -30,8 +30,8 @@ export function createBackupMonitor(platform: Pick<Platform, 'call'>, pool: Pool
 
   const fetchReport = async (hostId: string): Promise<BackupReport> => {
     try {
-      const { backups } = await platform.call('host_backups', { machine: hostId, action: { kind: 'look' } });
-      return { status: backups, error: undefined };
+      const { backups, obstacles } = await platform.call('host_backups', { machine: hostId, action: { kind: 'look' } });
+      return { status: backups, obstacles, error: undefined };
     } catch (thrown) {
       return { status: undefined, error: thrown instanceof CommandRefused ? thrown.error : { code: 'internal', message: String(thrown), details: {} } };
     }

@@ -13,10 +13,15 @@ export interface Query<Data> {
 }
 
 /**
- * Runs a read-only command while the component is mounted: again whenever the arguments change by value, and
- * `intervalMs` after each response. Undefined arguments suspend the query.
+ * Runs a read-only command while the component is mounted: again whenever the arguments change by value or
+ * `revision` changes, and `intervalMs` after each response. Undefined arguments suspend the query.
  */
-export function useQuery<Name extends CommandName>(name: Name, args: CommandArgs<Name> | undefined, intervalMs?: number): Query<CommandResults[Name]> {
+export function useQuery<Name extends CommandName>(
+  name: Name,
+  args: CommandArgs<Name> | undefined,
+  intervalMs?: number,
+  revision?: string,
+): Query<CommandResults[Name]> {
   const { platform } = useSession();
   const key = args === undefined ? undefined : JSON.stringify(args);
   const [response, setResponse] = useState<{ key: string; data: CommandResults[Name] | undefined; error: ApiError | undefined }>();
@@ -40,7 +45,7 @@ export function useQuery<Name extends CommandName>(name: Name, args: CommandArgs
       isActive = false;
       clearTimeout(timer);
     };
-  }, [platform, name, key, intervalMs, reloads]);
+  }, [platform, name, key, intervalMs, revision, reloads]);
   const reload = useCallback(() => setReloads((count) => count + 1), []);
   const current = response?.key === key ? response : undefined;
   return { data: current?.data, error: current?.error, reload };

@@ -4,9 +4,9 @@ import { RECOVERY_REPORT_INTERVAL_MS } from '../domain/recoveryReport';
 import { useQuery } from './useQuery';
 
 /** The recovery report. One that cannot be refreshed is withdrawn, because the user would take it for the current one. */
-export function useRecoveryReport(isWanted: boolean, intervalMs = RECOVERY_REPORT_INTERVAL_MS): readonly HostRecovery[] | undefined {
+export function useRecoveryReport(isWanted: boolean, intervalMs = RECOVERY_REPORT_INTERVAL_MS, revision?: string): readonly HostRecovery[] | undefined {
   const isSupported = useSession().supports('recovery_report');
-  const { data, error } = useQuery('recovery_report', isWanted && isSupported ? {} : undefined, intervalMs);
+  const { data, error } = useQuery('recovery_report', isWanted && isSupported ? {} : undefined, intervalMs, revision);
   return error ? undefined : data;
 }
 

@@ -720,6 +720,10 @@ export type BackupActionResult = {
  */
 backups?: BackupStatus, 
 /**
+ * By instance ID, what the recovery report makes of that status. Only if the status was asked for.
+ */
+obstacles?: { [key in string]: BackupObstacle }, 
+/**
  * Private part of a new recovery key. It is shown only once.
  */
 new_key?: string, 
@@ -1057,7 +1061,7 @@ key?: string, };
 /**
  * Why an instance gets no backups that would outlive its host.
  */
-export type BackupObstacle = "not_scheduled" | "same_disk" | "target_unusable" | "never_succeeded";
+export type BackupObstacle = "not_scheduled" | "same_disk" | "target_unusable" | "target_down" | "never_succeeded";
 
 /**
  * Progress of a running backup or restore.
@@ -1262,6 +1266,14 @@ untidy?: ApiError,
  * disk failure would lose both.
  */
 is_on_own_disk?: boolean, 
+/**
+ * IDs of the instances whose newest backup is on a target that the host no longer uses.
+ */
+on_earlier_target?: Array<string>, 
+/**
+ * Whether the pool's latest recovery key does not yet open the newest backup of some instance.
+ */
+needs_earlier_key?: boolean, 
 /**
  * The state of the repository's integrity checks; absent if backups are disabled.
  */
@@ -2795,6 +2807,11 @@ log: string,
 at: Timestamp, };
 
 /**
+ * What an instance without a usable replica has instead.
+ */
+export type Fallback = "shared_storage" | "backups" | "past_backups" | "earlier_target" | "own_disk" | "unknown" | "nothing";
+
+/**
  * State of a file upload to a user's home directory in an instance.
  */
 export type FileUpload = { id: string, instance: string, 
@@ -3014,7 +3031,7 @@ export type GuestOs = "linux" | "windows" | "other" | "unknown";
 /**
  * Why HA could not restart an instance now.
  */
-export type HaObstacle = "not_enabled" | "no_quorum" | "replica_cannot_start" | "unknown";
+export type HaObstacle = "not_enabled" | "no_quorum" | "replica_cannot_start" | "replica_host_down" | "quorum_at_risk" | "unknown";
 
 /**
  * State of HA on a host.
@@ -3629,7 +3646,11 @@ backup_losses?: Array<ProtectionLoss>,
 /**
  * Whether no other host could send a notification, and no heartbeat would be missed.
  */
-goes_unnoticed?: boolean, };
+goes_unnoticed?: boolean, 
+/**
+ * Why the recovery key might not open the backups of its instances.
+ */
+key_gap?: KeyGap, };
 
 /**
  * What one host has done about a request to shut down.
@@ -4904,7 +4925,15 @@ backup_obstacle?: BackupObstacle,
 /**
  * The newest backup that would survive if a host were compromised instead. Absent if an intruder could delete all.
  */
-locked_backup?: LockedBackup, };
+locked_backup?: LockedBackup, 
+/**
+ * Absent if it has a replica on a host that is up, or has no data of its own.
+ */
+fallback?: Fallback, 
+/**
+ * What it would lose if one of its storages failed instead of the host.
+ */
+storage_losses?: Array<StorageLoss>, };
 
 /**
  * Replication status of an instance, as reported by the host that owns it.
@@ -5144,6 +5173,11 @@ schedule: Schedule,
  * The next start time. Absent while the job is paused.
  */
 next_run_at?: Timestamp, };
+
+/**
+ * Why the recovery key might not open a backup.
+ */
+export type KeyGap = "unconfirmed" | "earlier_key";
 
 /**
  * A lab, without its scripts.
@@ -7862,7 +7896,7 @@ storages: Array<string>,
  */
 instances: Array<string>, 
 /**
- * Those among them that have no copy elsewhere: no replica, no backup and no other half of a mirror.
+ * Those among them whose data no reachable replica, backup or other half of a mirror holds.
  */
 unprotected: Array<string>, } | { "kind": "instance_io_errors", 
 /**
@@ -8332,7 +8366,7 @@ export type RecoveryFix = { "kind": "replicate", host: string, } | { "kind": "pr
 /**
  * Why an instance would not recover fully and automatically.
  */
-export type RecoveryGap = { "kind": "no_replica" } | { "kind": "replica_incomplete" } | { "kind": "replication_failing" } | { "kind": "replica_host_down" } | { "kind": "replica_cannot_start", host: string, refusal: Refusal, } | { "kind": "no_host_for_member" } | { "kind": "stateful_member" } | { "kind": "ha_disabled" } | { "kind": "no_quorum" } | { "kind": "not_protected" } | { "kind": "protection_pending" } | { "kind": "replica_resynchronizing" } | { "kind": "replica_stale" } | { "kind": "interval_replication" };
+export type RecoveryGap = { "kind": "no_replica" } | { "kind": "replica_incomplete" } | { "kind": "replication_failing" } | { "kind": "replica_host_down" } | { "kind": "replica_cannot_start", host: string, refusal: Refusal | null, } | { "kind": "no_host_for_member" } | { "kind": "stateful_member" } | { "kind": "ha_disabled" } | { "kind": "no_quorum" } | { "kind": "not_protected" } | { "kind": "protection_pending" } | { "kind": "replica_resynchronizing" } | { "kind": "replica_stale" } | { "kind": "interval_replication" };
 
 /**
  * How an instance would come back.
@@ -10739,6 +10773,15 @@ name?: string | null, } | { "kind": "mount_share", request: MountShare, } | { "k
  * Type of a storage pool.
  */
 export type StorageKind = "directory" | "nfs" | "smb" | "ceph" | "unknown";
+
+/**
+ * What the failure of one storage would cost an instance that has a disk on it.
+ */
+export type StorageLoss = { 
+/**
+ * `default` is the local disk.
+ */
+storage: string, data_loss: DataLoss, };
 
 /**
  * Availability of a storage pool.

@@ -4,6 +4,8 @@ import { ProblemManualLink } from '../../components/ManualLink';
 import { RemedyButton } from '../../components/RemedyButton';
 import { featureOfRemedy, type AttentionItem } from '../../domain/attention';
 import { listNotices } from '../../domain/notices';
+import { listUnreplicatedInstances } from '../../domain/pool';
+import { POOL_PAGE_REPORT_INTERVAL_MS } from '../../domain/recoveryReport';
 import { useI18n } from '../../i18n/useI18n';
 import { Badge } from '../../primitives/Badge';
 import { Button } from '../../primitives/Button';
@@ -12,6 +14,7 @@ import { Card, Item, Items } from '../../primitives/Page';
 import { Progress } from '../../primitives/Progress';
 import { useSession } from '../../session';
 import { ATTENTION_CARD_ID } from '../../session/layout';
+import { useRecoveryReport } from '../../session/useRecoveryReport';
 import styles from './Attention.module.css';
 import { IncidentProgress } from './IncidentProgress';
 import { useAlerts } from './useAlerts';
@@ -29,7 +32,10 @@ export function AttentionCard() {
   const session = useSession();
   const isCurrent = session.pool(({ read, live }) => read && live);
   const { alerts, observation } = useAlerts();
-  const notices = useMemo(() => listNotices(observation, alerts.length > 0, i18n), [observation, alerts, i18n]);
+  // The advice must not outlast its remedy until the next poll.
+  const revision = JSON.stringify([listUnreplicatedInstances(observation.pool).length, [...observation.backups.values()].map(({ obstacles }) => obstacles)]);
+  const recoveries = useRecoveryReport(observation.pool.places.size > 0, POOL_PAGE_REPORT_INTERVAL_MS, revision);
+  const notices = useMemo(() => listNotices({ ...observation, recoveries }, alerts.length > 0, i18n), [observation, recoveries, alerts, i18n]);
   const [showsAll, setShowsAll] = useState(false);
   const items = [...alerts, ...notices].map((item) => ({ ...item, remedies: item.remedies.filter((remedy) => session.supports(featureOfRemedy(remedy))) }));
   const shown = showsAll ? items : items.slice(0, INITIAL_ITEM_COUNT);

@@ -11,6 +11,7 @@ import {
   describeGap,
   describeOutcome,
   groupBackupGaps,
+  groupByFatalStorage,
   groupBySafeguard,
   groupGaps,
   lossSeverity,
@@ -85,7 +86,9 @@ export function HostFailureDetails({ pool, host, recovery }: { pool: Pool; host:
   const gaps = groupGaps(instances);
   const backupGaps = groupBackupGaps(instances);
   const backupLosses = groupBySafeguard(recovery.backup_losses ?? []);
-  const hasGaps = gaps.length + backupGaps.length + backupLosses.length + recovery.fenced.length > 0 || recovery.goes_unnoticed === true;
+  const fatalStorages = groupByFatalStorage(instances);
+  const groups = [gaps, backupGaps, backupLosses, fatalStorages, recovery.fenced];
+  const hasGaps = groups.some(({ length }) => length > 0) || recovery.goes_unnoticed === true || recovery.key_gap !== undefined;
   const { navigate } = session.view.getState();
   const formatNames = (ids: readonly string[]) =>
     formatNameList(
@@ -143,6 +146,33 @@ export function HostFailureDetails({ pool, host, recovery }: { pool: Pool; host:
                   ...backupLosses.map(({ safeguard, names }) => i18n.t(`protection.outage.${safeguard}`, { names: formatNameList(names, i18n) })),
                   i18n.t('report.backup_losses.fix'),
                 )}
+              </Item>
+            )}
+            {fatalStorages.map(([storage, ids]) => (
+              <Item
+                key={storage}
+                icon="warning"
+                tone="warn"
+                title={i18n.t('report.fatal_storage', { storage })}
+                actions={<FixButton pool={pool} fix={{ kind: 'enable_backups' }} ids={ids} />}
+              >
+                {i18n.join(i18n.t('report.gap.affects', { names: formatNames(ids) }), i18n.t('report.fix.enable_backups'))}
+              </Item>
+            ))}
+            {recovery.key_gap && (
+              <Item
+                icon="warning"
+                tone="warn"
+                title={i18n.t(`report.key.${recovery.key_gap}`)}
+                actions={
+                  recovery.key_gap === 'unconfirmed' && (
+                    <Button small onClick={() => void session.platform.call('recovery_key_confirm', {}).catch(() => undefined)}>
+                      {i18n.t('checklist.key_saved')}
+                    </Button>
+                  )
+                }
+              >
+                {i18n.t('checklist.recovery_key.line')}
               </Item>
             )}
             {recovery.goes_unnoticed && (

@@ -8,7 +8,7 @@ import { listBackupCoverage, summarizeBackups } from '../../domain/backupCoverag
 import { formatList, formatPartOfTotal, formatPercent } from '../../domain/format';
 import { summarizeHa } from '../../domain/highAvailability';
 import { findInstance, poolTotals, type Pool } from '../../domain/pool';
-import { missesFailover } from '../../domain/recoveryReport';
+import { missesFailover, POOL_PAGE_REPORT_INTERVAL_MS } from '../../domain/recoveryReport';
 import { allocatedByStoragePool } from '../../domain/storagePools';
 import { useI18n } from '../../i18n/useI18n';
 import { Meter, Status, Tile, Tiles } from '../../primitives/Page';
@@ -18,14 +18,11 @@ import { useBackupReports } from '../../session/useBackupReports';
 import { useRecoveryReport } from '../../session/useRecoveryReport';
 import { useSampledPool } from '../../session/useSampledPool';
 
-/** Longer than on the report's own page, because the Pool page stays open all day. */
-const REPORT_INTERVAL_MS = 15_000;
-
 /** Resource usage and protection of the whole pool. Each label links to the page with the details. */
 export function PoolTiles() {
   const i18n = useI18n();
   const pool = useSampledPool();
-  const recoveries = useRecoveryReport(pool.places.size > 0, REPORT_INTERVAL_MS)?.flatMap(({ instances }) => instances);
+  const recoveries = useRecoveryReport(pool.places.size > 0, POOL_PAGE_REPORT_INTERVAL_MS)?.flatMap(({ instances }) => instances);
   if (pool.order.length === 0) return null;
   const totals = poolTotals(pool);
   const storageAllocations = [...allocatedByStoragePool(pool.hosts.values())].map(([name, size]) => i18n.t('overview.disk.on', { name, size }));

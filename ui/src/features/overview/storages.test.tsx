@@ -47,7 +47,7 @@ it('does not mention a storage that holds no disks', async () => {
 
 it('counts an instance on a NAS as unreplicated without reporting its disk as at risk', async () => {
   renderPool(1024);
-  await screen.findByText('2 instances have no replica or backup');
+  await screen.findByText('1 instance has no replica or backup');
   const note = await screen.findByText(/The disks of tiny-1 are on shared storage/);
   expect(note.textContent).toMatch(/^(?:(?!tiny-1).)*tiny-2(?:(?!tiny-1).)*The disks of tiny-1 /);
 });

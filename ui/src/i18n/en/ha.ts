@@ -127,6 +127,8 @@ export const ha = {
   'checklist.unsaved.same_disk_other': '{{count}} instances are backed up to their own disk, so one failure would take both.',
   'checklist.unsaved.target_unusable_one': '1 instance is on a host that cannot use the backup target.',
   'checklist.unsaved.target_unusable_other': '{{count}} instances are on hosts that cannot use the backup target.',
+  'checklist.unsaved.target_down_one': '1 instance is backed up to a host that is unreachable.',
+  'checklist.unsaved.target_down_other': '{{count}} instances are backed up to a host that is unreachable.',
   'checklist.unsaved.never_succeeded_one': 'Every backup of 1 instance has failed.',
   'checklist.unsaved.never_succeeded_other': 'Every backup of {{count}} instances has failed.',
   'checklist.undeliverable_one': '1 host cannot deliver to any target. Check the notification settings.',

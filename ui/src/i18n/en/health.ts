@@ -121,6 +121,8 @@ export const health = {
     'If this host fails, {{names}} will not fail over. Enable HA on the High availability page; it needs three hosts in the cluster network.',
   'problem.ha_unavailable.no_quorum': 'The pool has no quorum, so {{names}} cannot run. Bring a majority of the hosts online.',
   'problem.ha_unavailable.replica_cannot_start': 'The replica’s host could not start {{names}} now. Free memory there, or choose another host for the replica.',
+  'problem.ha_unavailable.replica_host_down': 'The host with the replica of {{names}} is unreachable. Bring it back, or choose another host for the replica.',
+  'problem.ha_unavailable.quorum_at_risk': 'If this host fails, too few hosts remain to restart {{names}}. Bring the unreachable hosts back.',
   'problem.ha_unavailable.unknown': 'If this host fails, {{names}} will not fail over.',
   'problem.machine_silent': 'Online, but cannot reach {{host}}',
   'problem.machine_silent.line': 'Check that host’s power and network. HA-protected instances fail over automatically.',

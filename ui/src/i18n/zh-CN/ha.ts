@@ -122,6 +122,8 @@ export const ha: InWords<typeof english> = {
   'checklist.unsaved.same_disk_other': '{{count}} 个实例备份到其自身所在的磁盘，一次故障会使两者同时丢失。',
   'checklist.unsaved.target_unusable_one': '{{count}} 个实例所在的主机无法使用备份目标。',
   'checklist.unsaved.target_unusable_other': '{{count}} 个实例所在的主机无法使用备份目标。',
+  'checklist.unsaved.target_down_one': '{{count}} 个实例的备份所在主机不可达。',
+  'checklist.unsaved.target_down_other': '{{count}} 个实例的备份所在主机不可达。',
   'checklist.unsaved.never_succeeded_one': '{{count}} 个实例的备份从未成功。',
   'checklist.unsaved.never_succeeded_other': '{{count}} 个实例的备份从未成功。',
   'checklist.undeliverable_one': '{{count}} 台主机无法送达任何通知目标。请检查通知设置。',

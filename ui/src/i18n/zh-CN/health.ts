@@ -112,6 +112,8 @@ export const health: InWords<typeof english> = {
   'problem.ha_unavailable.not_enabled': '此主机故障时，{{names}} 不会故障转移。请在“高可用”页面中启用高可用（需要集群网络中有 3 台主机）。',
   'problem.ha_unavailable.no_quorum': '资源池已失去仲裁，{{names}} 无法运行。请使多数主机恢复在线。',
   'problem.ha_unavailable.replica_cannot_start': '副本所在主机当前无法启动 {{names}}。请释放该主机的内存，或为副本选择其他主机。',
+  'problem.ha_unavailable.replica_host_down': '{{names}} 的副本所在主机不可达。请使其恢复在线，或为副本选择其他主机。',
+  'problem.ha_unavailable.quorum_at_risk': '此主机故障时，剩余主机不足以重启 {{names}}。请使不可达的主机恢复在线。',
   'problem.ha_unavailable.unknown': '此主机故障时，{{names}} 不会故障转移。',
   'problem.machine_silent': '在线，但无法访问 {{host}}',
   'problem.machine_silent.line': '请检查该主机的电源和网络。受高可用保护的实例将自动故障转移。',

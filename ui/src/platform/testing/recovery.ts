@@ -1,20 +1,46 @@
 // A simplified recovery report for the scripted platform.
 
-import type { HostRecovery, Instance, InstanceRecovery, PoolHost, PoolSnapshot } from '../../api/generated/contract';
+import type {
+  BackupActionResult,
+  BackupStatus,
+  Fallback,
+  HostRecovery,
+  Instance,
+  InstanceRecovery,
+  PoolHost,
+  PoolSnapshot,
+} from '../../api/generated/contract';
 import { assignStorages, hasStorageChoice, listStorageRooms } from '../../domain/storageChoice';
 
-/** Approximates `src-tauri/crates/millpond-backend/src/recovery.rs`, without quorum, capacity, shared storage or backups. */
-export function predictRecovery(pool: PoolSnapshot): HostRecovery[] {
+/** Approximates `src-tauri/crates/millpond-backend/src/recovery.rs`, without quorum or capacity. Backups and shared storage decide only the fallback. */
+export function predictRecovery(pool: PoolSnapshot, backupsOf: (host: string) => BackupStatus | undefined): HostRecovery[] {
   const connected = pool.machines.filter(({ link }) => link.state === 'connected');
   return connected.map((failed) => {
     const peers = connected.filter((host) => host !== failed && host.host?.links && failed.host?.links);
     const instances = pool.instances.filter(({ machine: host, instance }) => host === failed.id && instance.left_of === undefined);
+    const backups = backupsOf(failed.id);
     return {
       host: failed.id,
       fenced: [],
-      instances: instances.map(({ instance }) => ({ instance: instance.id, ...predictInstance(instance, failed, peers), ...predictStorages(instance, peers) })),
+      instances: instances.map(({ instance }) => {
+        const prediction = predictInstance(instance, failed, peers);
+        const fallback = prediction.gap?.kind === 'no_replica' && { fallback: predictFallback(instance, backups) };
+        return { instance: instance.id, ...prediction, ...predictStorages(instance, peers), ...fallback };
+      }),
     };
   });
+}
+
+/** Adds to a host's backup status the one obstacle that scripted backups can have. */
+export function addObstacles(pool: PoolSnapshot, host: string, result: BackupActionResult): BackupActionResult {
+  const isScheduled = (id: string) => result.backups?.instances.some((record) => record.instance === id && !record.is_left_out);
+  const leftOut = pool.instances.filter(({ machine, instance }) => machine === host && !isScheduled(instance.id));
+  return result.backups ? { ...result, obstacles: Object.fromEntries(leftOut.map(({ instance }) => [instance.id, 'not_scheduled'])) } : result;
+}
+
+function predictFallback({ id, spec }: Instance, backups: BackupStatus | undefined): Fallback {
+  if (spec.disks.every(({ storage }) => storage === 'nas')) return 'shared_storage';
+  return backups?.instances.some((record) => record.instance === id && record.taken_at !== undefined) ? 'backups' : 'nothing';
 }
 
 function predictStorages({ spec, copy }: Instance, peers: readonly PoolHost[]): Pick<InstanceRecovery, 'storages'> {

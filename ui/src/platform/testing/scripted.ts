@@ -75,7 +75,7 @@ import { ScriptedFirewalls } from './firewall';
 import { isPoolsCommand, type PoolMembership } from './pools';
 import { ScriptedMetricsListeners } from './prometheus';
 import { listDisksAtStake, generatePlan, checkRecovery, findReserveViolations } from './plans';
-import { predictRecovery } from './recovery';
+import { addObstacles, predictRecovery } from './recovery';
 import { ScriptedRestorePoints } from './restorePoints';
 import { ScriptedRestoreTests } from './restoreTests';
 import { fixtureId, buildInstance, buildHost, TEMPLATES, withAllocations, TINY } from './scenes';
@@ -716,7 +716,7 @@ export class ScriptedPlatform implements Platform {
         return (
           this.restoreTests.handle(this.pool, command.args.action) ??
           this.backupTargets.handle(command.args.action) ??
-          this.backupTargets.extend(this.restoreTests.extend(this.handleBackupAction(command.args)))
+          this.backupTargets.extend(this.restoreTests.extend(addObstacles(this.pool, command.args.machine, this.handleBackupAction(command.args))))
         );
       case 'backups_find':
         return this.findBackups(command.args);
@@ -729,7 +729,7 @@ export class ScriptedPlatform implements Platform {
       case 'recovery_check':
         return { recovery: checkRecovery(this.pool), disks_at_stake: listDisksAtStake(this.pool) };
       case 'recovery_report':
-        return predictRecovery(this.pool);
+        return predictRecovery(this.pool, (host) => this.handleBackupAction({ machine: host, action: { kind: 'look' } }).backups);
       case 'checklist_get':
         return this.isChecklistDismissed ? [] : (this.script.checklist ?? []);
       case 'checklist_dismiss':

@@ -158,15 +158,7 @@ pub fn edit(
 
 /// Returns whether a job selects an instance on a host that it applies to.
 pub fn selects(job: &BackupJob, record: &InstanceRecord) -> bool {
-    // "All instances" means those of the user.
-    let is_selected = job
-        .spec
-        .selection
-        .as_ref()
-        .map_or(!api::is_throwaway(record.id), |only| {
-            only.includes(record.id, record.spec.placement.group.as_ref())
-        });
-    is_selected && !record.spec.disks.is_empty()
+    job.spec.selects(record.id, &record.spec)
 }
 
 /// Returns whether a job applies to a host. Backups that a host stored for itself would not survive its failure.

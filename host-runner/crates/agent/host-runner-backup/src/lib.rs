@@ -27,7 +27,6 @@
 mod browse;
 mod catalog;
 mod ceph_placement;
-mod coverage;
 mod diagnostics;
 mod error;
 mod group_firewall;
@@ -326,7 +325,9 @@ impl BackupManager {
         };
         let records = self.instances.registry.read(list).await;
         let instances = records.iter().map(instance_status).collect();
-        let jobs = Some(self.job_statuses(&self.local_instances().await));
+        let local_instances = self.local_instances().await;
+        let jobs = Some(self.job_statuses(&local_instances));
+        let newest = self.locate_newest_backups(local_instances);
         let restore = settings.restore_queue.iter().find(|pending| pending.is_active());
         let restore = restore.map(|pending| BackupProgress {
             name: pending.name.clone(),
@@ -337,6 +338,8 @@ impl BackupManager {
         BackupStatus {
             instances,
             is_on_own_disk: target.is_some() && settings.is_on_own_disk,
+            on_earlier_target: newest.on_earlier_target,
+            needs_earlier_key: newest.needs_earlier_key,
             check: target.is_some().then(|| self.check_status(&settings.integrity)),
             settings_problem: self
                 .ensure_settings_are_readable()

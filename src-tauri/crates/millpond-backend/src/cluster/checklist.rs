@@ -12,20 +12,20 @@ use serde::de::DeserializeOwned;
 
 use crate::app::App;
 use crate::cluster::pool_sync::managed_hosts;
-use crate::contract::{BackupObstacle, ChecklistItem, ChecklistObstacle, ChecklistState, ChecklistStep};
+use crate::contract::{
+    BackupObstacle, ChecklistItem, ChecklistObstacle, ChecklistState, ChecklistStep, KeyGap,
+};
 use crate::error::AppError;
-use crate::recovery::{self, ObservedHost};
+use crate::recovery::{self, ObservedHost, SAVED_KEYS_RECORD};
 
 const ENDED_RECORD: &str = "shared/checklist/ended";
-const SAVED_KEYS_RECORD: &str = "shared/checklist/recovery-keys";
 const TESTED_HOSTS_RECORD: &str = "shared/checklist/tested-hosts";
 
 #[derive(Debug, Default)]
 struct PoolFacts {
     networked_hosts: usize,
-    /// The public keys with which backups are encrypted. Empty if no backups are set up.
-    recovery_keys: BTreeSet<String>,
-    saved_keys: BTreeSet<String>,
+    has_backups: bool,
+    has_unconfirmed_key: bool,
     /// The number of instances that get no backups which would outlive their host, by cause.
     unsaved_instances: BTreeMap<BackupObstacle, u32>,
     /// Whether each host can deliver notifications. Empty if there is no target.
@@ -55,7 +55,12 @@ pub(crate) async fn set_dismissed(app: &App, is_dismissed: bool) -> Result<(), A
 
 /// Records that the user has the private halves of the current recovery keys. A new key needs a new confirmation.
 pub(crate) async fn confirm_recovery_key(app: &App, context: &RequestContext) -> Result<(), AppError> {
-    let keys = recovery_keys(&recovery::observe(app, context).await);
+    let hosts = recovery::observe(app, context).await;
+    let keys: BTreeSet<String> = hosts
+        .iter()
+        .flat_map(ObservedHost::recovery_keys)
+        .cloned()
+        .collect();
     app.history().edit_shared_record(SAVED_KEYS_RECORD, &keys).await?;
     Ok(())
 }
@@ -72,10 +77,9 @@ fn evaluate(facts: &PoolFacts) -> Vec<ChecklistItem> {
     };
 
     let hosts = facts.networked_hosts;
-    let has_backups = !facts.recovery_keys.is_empty();
+    let has_backups = facts.has_backups;
     let unsaved = facts.unsaved_instances.iter().filter(|_| has_backups);
     let unsaved = unsaved.map(|(&cause, &instances)| ChecklistObstacle::Backups { cause, instances });
-    let has_saved_keys = facts.recovery_keys.is_subset(&facts.saved_keys);
 
     // Each host sends its own alerts.
     let failing = facts
@@ -101,7 +105,11 @@ fn evaluate(facts: &PoolFacts) -> Vec<ChecklistItem> {
                 has_backups && facts.unsaved_instances.is_empty(),
             )
         },
-        item(ChecklistStep::RecoveryKey, has_backups, has_saved_keys),
+        item(
+            ChecklistStep::RecoveryKey,
+            has_backups,
+            !facts.has_unconfirmed_key,
+        ),
         ChecklistItem {
             obstacles: undeliverable.into_iter().collect(),
             ..item(
@@ -123,8 +131,8 @@ async fn gather_facts(app: &App, context: &RequestContext) -> Result<PoolFacts, 
         .filter(|host| host.is_connected && host.info.door.is_none());
     let mut facts = PoolFacts {
         networked_hosts: hosts.iter().filter(is_networked).count(),
-        recovery_keys: recovery_keys(&hosts),
-        saved_keys: read_record(app, SAVED_KEYS_RECORD).await?,
+        has_backups: hosts.iter().any(|host| host.recovery_keys().next().is_some()),
+        has_unconfirmed_key: false,
         unsaved_instances: BTreeMap::new(),
         deliveries: connected
             .filter_map(|host| host.notifications()?.can_deliver)
@@ -132,24 +140,16 @@ async fn gather_facts(app: &App, context: &RequestContext) -> Result<PoolFacts, 
         tested_hosts: tested_hosts?,
     };
 
-    let instances = recovery::report_on(hosts)
-        .await?
-        .into_iter()
-        .flat_map(|host| host.instances);
+    let report = recovery::report_on(app, hosts).await?;
+    facts.has_unconfirmed_key = report
+        .iter()
+        .any(|host| host.key_gap == Some(KeyGap::Unconfirmed));
+
+    let instances = report.into_iter().flat_map(|host| host.instances);
     for obstacle in instances.filter_map(|instance| instance.backup_obstacle) {
         *facts.unsaved_instances.entry(obstacle).or_default() += 1;
     }
     Ok(facts)
-}
-
-fn recovery_keys(hosts: &[ObservedHost]) -> BTreeSet<String> {
-    let mut keys = BTreeSet::new();
-    for status in hosts.iter().filter_map(|host| host.backups.as_ref()) {
-        let jobs = status.jobs.iter().flatten();
-        keys.extend(jobs.map(|status| status.job.recovery_key.clone()));
-        keys.extend(status.keep.as_ref().map(|config| config.recovery_key.clone()));
-    }
-    keys
 }
 
 /// Returns the size of the largest self-test that has passed. It is recorded, because the host that ran it may leave.
@@ -197,8 +197,8 @@ mod tests {
     fn protected_pool() -> PoolFacts {
         PoolFacts {
             networked_hosts: 4,
-            recovery_keys: ["age1a".to_owned()].into(),
-            saved_keys: ["age1a".to_owned()].into(),
+            has_backups: true,
+            has_unconfirmed_key: false,
             unsaved_instances: BTreeMap::new(),
             deliveries: vec![true; 4],
             tested_hosts: 3,
@@ -242,7 +242,7 @@ mod tests {
             [ChecklistStep::Backups]
         );
         assert_eq!(
-            open_after(|facts| facts.recovery_keys = ["age1b".to_owned()].into()),
+            open_after(|facts| facts.has_unconfirmed_key = true),
             [ChecklistStep::RecoveryKey]
         );
         assert_eq!(

@@ -9,6 +9,7 @@ use api::migration_rules::{MigrationMethod, guest_obstacle};
 use api::plan_execution::execution_request;
 use api::{ExecutePlan, PlanStep, PlannedMigration, PlannedMigrationState};
 use planner::inventory::{Inventory, Mobility};
+use planner::placement::RecoveryStatus;
 use planner::plans::request::{self, RequestError};
 use planner::plans::{Move, Plan, PlanError, PlanKind, PlanReport, PowerChange};
 use pool_ops::drain::{fetch_backup_target_hosts, plan_avoiding};
@@ -23,6 +24,7 @@ use crate::contract::{
 };
 use crate::error::AppError;
 use crate::pool::{HistoryDepth, LivePoolView};
+use crate::recovery::{self, PoolModel};
 
 /// Creates a plan. Runs on a blocking thread, because a large pool can take seconds.
 pub(crate) async fn create(
@@ -240,7 +242,18 @@ fn select_executor(view: &LivePoolView, is_drained: impl Fn(Uuid) -> bool) -> Op
 pub(crate) async fn check_failure_tolerance(app: &App) -> Result<HostFailureReport, AppError> {
     let inventory = current_inventory(app, HistoryDepth::Omitted);
     let policy = placement_policy(app).await?;
-    Ok(tokio::task::spawn_blocking(move || request::host_failure_report(&inventory, &policy)).await??)
+    let hosts = recovery::observed_hosts(app.pool().snapshot());
+
+    let check = move || {
+        request::host_failure_report(&inventory, &policy).map(|mut report| {
+            // The planner finds room on any host, but an instance fails over only to that of its replica.
+            if report.recovery == RecoveryStatus::Recoverable {
+                report.recovery = PoolModel::observe(&hosts).failover_capacity(crate::clock::now());
+            }
+            report
+        })
+    };
+    Ok(tokio::task::spawn_blocking(check).await??)
 }
 
 /// Returns those of the best hosts on which a new instance would use capacity reserved for failover.

@@ -1,5 +1,7 @@
 //! Contract types for configuring backups and restoring from them.
 
+use std::collections::BTreeMap;
+
 use api::{
     ApiError, BackupExpiry, BackupJobSpec, BackupRun, BackupStatus, OffsiteCopy, PoolRestoreRequest,
     RemoteTargetKey, RemoteTargetTest, RestoreOptions, RestorePointList, RestoreTest, Schedule,
@@ -9,7 +11,7 @@ use serde::{Deserialize, Serialize};
 use ts_rs::TS;
 use uuid::Uuid;
 
-use super::HostOutcome;
+use super::{BackupObstacle, HostOutcome};
 
 /// A backup that is open for browsing.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, TS)]
@@ -126,6 +128,9 @@ pub struct BackupActionResult {
     /// Status reported by the agent; absent if a new key is returned.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub backups: Option<BackupStatus>,
+    /// By instance ID, what the recovery report makes of that status. Only if the status was asked for.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub obstacles: Option<BTreeMap<Uuid, BackupObstacle>>,
     /// Private part of a new recovery key. It is shown only once.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub new_key: Option<String>,

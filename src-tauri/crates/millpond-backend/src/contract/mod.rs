@@ -44,8 +44,8 @@ pub use pool_ops::classes::{
     ClassSettings, RosterFile, RosterProblem, Student, StudentInstance, WithheldSetting,
 };
 pub use pool_ops::recovery::{
-    BackupGap, BackupObstacle, BackupProof, DataLoss, HostRecovery, InstanceRecovery, RecoveryFix,
-    RecoveryGap, RecoveryOutcome,
+    BackupGap, BackupObstacle, BackupProof, DataLoss, Fallback, HostRecovery, InstanceRecovery, KeyGap,
+    RecoveryFix, RecoveryGap, RecoveryOutcome, StorageLoss,
 };
 pub use pool_view::{
     ActivityEntry, ActivityKind, ConnectionState, FileUpload, HostAddress, PlacedInstance, PoolDelta,

@@ -35,7 +35,14 @@ pub(crate) async fn perform(
     let agent_error = |err| app.agent_error(host, err);
     let listed = |list: Result<RestorePointList, _>| list.map(with_restore_points).map_err(agent_error);
     let backups = match action {
-        BackupAction::GetStatus => client.backups(context).await,
+        BackupAction::GetStatus => {
+            let status = client.backups(context).await.map_err(agent_error)?;
+            return Ok(BackupActionResult {
+                obstacles: Some(crate::recovery::backup_obstacles(app, host, &status)),
+                backups: Some(status),
+                ..BackupActionResult::default()
+            });
+        }
         BackupAction::RotateKey => return rotate_key(app, context, host).await,
         BackupAction::SaveJob { id, spec } => return save_job(app, context, host, id, spec).await,
         BackupAction::DeleteJob { id } => {

@@ -189,7 +189,31 @@ fn other_histories(catalog: &StoredCatalog, host: Uuid) -> impl Iterator<Item = 
     histories.filter(move |(other, _)| *other != host)
 }
 
+/// What stands between some instances and their newest backups.
+#[derive(Default)]
+pub(crate) struct NewestBackups {
+    pub on_earlier_target: Vec<Uuid>,
+    pub needs_earlier_key: bool,
+}
+
 impl BackupManager {
+    pub(crate) fn locate_newest_backups(&self, mut instances: BTreeSet<Uuid>) -> NewestBackups {
+        let catalog = self.catalog.store.get();
+        let targets = self.current_targets();
+        let rotation = self.current_rotation();
+
+        let mut newest = NewestBackups::default();
+        let points = catalog.restore_points(None).into_iter();
+        for (backup, listing) in points.filter(|(backup, _)| instances.remove(&backup.instance)) {
+            if !targets.contains(&listing.destination) {
+                newest.on_earlier_target.push(backup.instance);
+            }
+            newest.needs_earlier_key |=
+                (rotation.as_ref()).is_some_and(|rotation| needs_earlier_key(&catalog, listing, rotation));
+        }
+        newest
+    }
+
     /// Lists the restore points of the pool, with their retention.
     pub async fn restore_points(&self) -> RestorePointList {
         let (policy, catalog) = (self.retention_policy().await, self.catalog.store.get());

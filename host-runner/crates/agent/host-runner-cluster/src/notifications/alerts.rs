@@ -1,6 +1,6 @@
 //! Alert deduplication: determines which problems are new or resolved since the last notification.
 
-use api::{Problem, Timestamp};
+use api::{HaObstacle, Problem, Timestamp};
 use serde::{Deserialize, Serialize};
 
 const HOUR_MS: i64 = 60 * 60 * 1000;
@@ -62,6 +62,10 @@ pub(super) fn outside_incidents(
         // Only the HA leader has this problem, and it records an incident for each.
         Problem::MachineSilent { .. } => true,
         Problem::HaVotersMissing { .. } => scope.lacks_voters,
+        Problem::HaUnavailable {
+            cause: HaObstacle::ReplicaHostDown | HaObstacle::QuorumAtRisk,
+            ..
+        } => !scope.failed_hosts.is_empty(),
         // A removed host has lost its name. A failure to reach the replica's new host is news.
         Problem::ReplicationFailing { host, instances, .. } => {
             scope.failed_hosts.contains(host) || (has_all(instances) && !scope.healthy_hosts.contains(host))

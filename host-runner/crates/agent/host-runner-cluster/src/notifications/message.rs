@@ -413,6 +413,8 @@ fn describe_obstacle(obstacle: HaObstacle) -> &'static str {
         HaObstacle::ReplicaCannotStart => {
             "the replica's host lacks the memory or another resource to start it"
         }
+        HaObstacle::ReplicaHostDown => "the replica's host is unreachable",
+        HaObstacle::QuorumAtRisk => "too few hosts would remain for a failover",
         HaObstacle::Unknown => "the cause is unknown",
     }
 }

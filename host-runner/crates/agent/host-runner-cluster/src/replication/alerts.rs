@@ -23,7 +23,7 @@ pub const QUORUM_GRACE: Duration = Duration::from_secs(30);
 pub struct AlertContext<'a> {
     /// Replication status by instance.
     pub statuses: &'a BTreeMap<Uuid, ReplicationStatus>,
-    /// The reason HA is unavailable for every instance on this host, if any.
+    /// The cause to name at once for every instance that would not fail over, if any.
     pub pool_obstacle: Option<HaObstacle>,
     /// Returns a host's name.
     pub host_name: &'a dyn Fn(Uuid) -> String,
@@ -58,11 +58,8 @@ pub fn find_problems(records: &[InstanceRecord], context: &AlertContext<'_>) -> 
         } else if is_stalled || is_late(record, job, now) {
             late.entry(host).or_default().push(name());
         }
-        let cannot_start =
-            record.intent.wanted_running && status.is_some_and(|status| status.ha_obstacle.is_some());
-        let obstacle = context
-            .pool_obstacle
-            .or(cannot_start.then_some(HaObstacle::ReplicaCannotStart));
+        let gap = status.and_then(|status| status.ha_gap.as_ref());
+        let obstacle = gap.and_then(|gap| context.pool_obstacle.or(gap.obstacle(instant)));
         if let Some(obstacle) = obstacle.filter(|_| job.settings.failover) {
             without_ha.entry(obstacle).or_default().push(name());
         }
@@ -104,8 +101,11 @@ fn is_late(record: &InstanceRecord, job: &ReplicationJob, now: Timestamp) -> boo
 #[cfg(test)]
 mod tests {
     use api::ReplicationConfig;
+    use pool_ops::recovery::InstanceRecovery;
+    use serde_json::json;
 
     use super::*;
+    use crate::replication::ha_gap::HaGap;
     use crate::state::testing::record;
 
     fn second(second: i64) -> Timestamp {
@@ -129,10 +129,10 @@ mod tests {
         record
     }
 
-    fn problems_at(now: i64, records: &[InstanceRecord], pool_obstacle: Option<HaObstacle>) -> Vec<Problem> {
+    fn problems_at(now: i64, records: &[InstanceRecord]) -> Vec<Problem> {
         let context = AlertContext {
             statuses: &BTreeMap::new(),
-            pool_obstacle,
+            pool_obstacle: None,
             host_name: &|_| "kvm-02".to_owned(),
             now: (second(now), Instant::now()),
         };
@@ -142,15 +142,15 @@ mod tests {
     #[test]
     fn late_replicas_raise_one_alert_per_host() {
         let mut records = [replicated("db", false), replicated("web", false)];
-        assert_eq!(problems_at(330, &records, None), []);
+        assert_eq!(problems_at(330, &records), []);
         let late = |instances: &[&str]| Problem::ReplicationLate {
             host: "kvm-02".to_owned(),
             instances: instances.iter().map(|name| (*name).to_owned()).collect(),
         };
-        assert_eq!(problems_at(350, &records, None), [late(&["db", "web"])]);
+        assert_eq!(problems_at(350, &records), [late(&["db", "web"])]);
         records[0].runtime.sent_percent = Some(40);
-        assert_eq!(problems_at(350, &records, None), [late(&["web"])]);
-        assert_eq!(problems_at(601, &records, None), [late(&["db", "web"])]);
+        assert_eq!(problems_at(350, &records), [late(&["web"])]);
+        assert_eq!(problems_at(601, &records), [late(&["db", "web"])]);
     }
 
     #[test]
@@ -172,12 +172,57 @@ mod tests {
     }
 
     #[test]
-    fn lost_quorum_affects_only_ha_instances() {
-        let records = [replicated("db", true), replicated("web", false)];
-        let expected = Problem::HaUnavailable {
-            cause: HaObstacle::NoQuorum,
-            instances: vec!["db".to_owned()],
+    fn ha_alert_follows_the_recovery_report_and_outwaits_a_reboot() {
+        let since = Instant::now();
+        let cause_after = |minutes: u64, gap: &str, failover, pool_obstacle| {
+            let records = [replicated("db", failover)];
+            let outcome = match gap {
+                "interval_replication" => {
+                    json!({"kind": "failover", "host": Uuid::nil(), "back_after_s": 30})
+                }
+                _ => json!({"kind": "down"}),
+            };
+            let recovery = json!({
+                "instance": records[0].id, "outcome": outcome, "data_loss": {"kind": "nothing"},
+                "gap": {"kind": gap, "host": Uuid::nil()},
+            });
+            let recovery: InstanceRecovery = serde_json::from_value(recovery).unwrap();
+
+            let now = since + Duration::from_secs(minutes * 60);
+            let mut status = ReplicationStatus::default();
+            status.ha_gap = HaGap::after(
+                HaGap::after(None, recovery.clone(), since).as_ref(),
+                recovery,
+                now,
+            );
+            let context = AlertContext {
+                statuses: &BTreeMap::from([(records[0].id, status)]),
+                pool_obstacle,
+                host_name: &|_| "kvm-02".to_owned(),
+                now: (second(0), now),
+            };
+            match find_problems(&records, &context).pop()? {
+                Problem::HaUnavailable { cause, .. } => Some(cause),
+                other => panic!("{other:?}"),
+            }
         };
-        assert_eq!(problems_at(0, &records, Some(HaObstacle::NoQuorum)), [expected]);
+
+        let cut_off = Some(HaObstacle::NoQuorum);
+        for (minutes, gap, pool_obstacle, expected) in [
+            (9, "replica_host_down", None, None),
+            (10, "replica_host_down", None, Some(HaObstacle::ReplicaHostDown)),
+            (10, "no_quorum", None, Some(HaObstacle::QuorumAtRisk)),
+            (0, "no_quorum", cut_off, cut_off),
+            (
+                0,
+                "replica_cannot_start",
+                None,
+                Some(HaObstacle::ReplicaCannotStart),
+            ),
+            (10, "interval_replication", cut_off, None),
+        ] {
+            assert_eq!(cause_after(minutes, gap, true, pool_obstacle), expected, "{gap}");
+            assert_eq!(cause_after(minutes, gap, false, pool_obstacle), None, "{gap}");
+        }
     }
 }

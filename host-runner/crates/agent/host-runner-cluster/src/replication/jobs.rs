@@ -45,6 +45,7 @@ pub struct ReplicationStatus {
     pub stalled_since: Option<Instant>,
     /// Why HA could not start the replica, as last reported by its host.
     pub ha_obstacle: Option<String>,
+    pub ha_gap: Option<super::ha_gap::HaGap>,
 }
 
 /// Consecutive failed attempts.

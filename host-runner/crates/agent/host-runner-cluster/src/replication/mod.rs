@@ -33,6 +33,7 @@ mod error;
 mod firewall;
 mod gc;
 mod guest_socket;
+mod ha_gap;
 mod images;
 mod jobs;
 mod live_migration_destination;
@@ -66,6 +67,7 @@ use api::{
     ApiError, ErrorCode, HaObstacle, Instance, InstancePresence, MissingFiles, PowerAction, Problem,
     ReplicaOffer, StopInstance,
 };
+use pool_ops::recovery::{ObservedHost, PoolModel};
 use tokio::sync::{Notify, watch};
 use tokio_util::sync::CancellationToken;
 use uuid::Uuid;
@@ -80,6 +82,7 @@ pub use self::transfer::PinnedCheckpoint;
 
 use self::alerts::{AlertContext, QUORUM_GRACE, find_problems};
 use self::claims::ClaimTable;
+use self::ha_gap::HaGap;
 use self::jobs::ReplicationStatus;
 use self::mirror::{ActiveExports, ActiveMirrors};
 use self::ownership::{OfferVerdict, evaluate_offer};
@@ -404,6 +407,7 @@ impl ReplicationManager {
                     if self.has_quorum() || !self.is_ha_enabled() {
                         had_quorum_at = Instant::now();
                     }
+                    self.update_ha_gaps(&records).await;
                     self.update_problems(&records, had_quorum_at.elapsed());
                 }
             };
@@ -507,6 +511,39 @@ impl ReplicationManager {
     fn is_ha_enabled(&self) -> bool {
         let store = self.host_info.cluster_config().ok().and_then(|pool| pool.store);
         store.is_some_and(|store| !store.machines.is_empty())
+    }
+
+    /// Returns the instances whose replicas' hosts have said that they could not start them.
+    pub fn refused_replicas(&self) -> BTreeSet<Uuid> {
+        let statuses = self.statuses();
+        let refused = statuses.iter().filter(|(_, status)| status.ha_obstacle.is_some());
+        refused.map(|(id, _)| *id).collect()
+    }
+
+    /// Returns this host without its backups, as the input to a [`PoolModel`].
+    pub async fn observe_host(&self) -> ObservedHost {
+        let (instances, _) = self.instances.registry.snapshot().await;
+        let info = api::HostInfo::clone(&self.host_info.current());
+        ObservedHost::own(info, instances, self.refused_replicas())
+    }
+
+    async fn update_ha_gaps(&self, records: &[InstanceRecord]) {
+        let mut jobs = records.iter().flat_map(|record| &record.intent.replication);
+        if !jobs.any(|job| job.settings.failover) {
+            self.statuses()
+                .values_mut()
+                .for_each(|status| status.ha_gap = None);
+            return;
+        }
+
+        let hosts = [self.observe_host().await];
+        let failures = PoolModel::observe(&hosts).forecast(now());
+        let mut statuses = self.statuses();
+        for recovery in failures.into_iter().flat_map(|failure| failure.instances) {
+            if let Some(status) = statuses.get_mut(&recovery.instance) {
+                status.ha_gap = HaGap::after(status.ha_gap.as_ref(), recovery, Instant::now());
+            }
+        }
     }
 
     fn update_problems(&self, records: &[InstanceRecord], without_quorum_for: Duration) {

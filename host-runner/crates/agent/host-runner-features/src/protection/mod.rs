@@ -1,20 +1,78 @@
-//! Gathers what the [`PoolModel`] needs to preview a change to the pool: the removal or replacement of a host, a drain,
-//! a shutdown, or another backup target.
+//! Gathers what the [`PoolModel`] needs: for this host's alerts, and to preview a change to the pool, such as the removal
+//! or replacement of a host, a drain, a shutdown, or another backup target.
 
 use std::time::Duration;
 
 use api::client::RequestContext;
-use api::{ApiError, Architecture, ErrorCode, HostSnapshot, Mib, PoolChange, Presence, ProtectionPreview};
+use api::{
+    ApiError, Architecture, ErrorCode, HostSnapshot, Mib, PeerState, PoolChange, Presence, Problem,
+    ProtectionPreview,
+};
 use futures::future::join_all;
-use pool_ops::recovery::{ModelInstance, ObservedHost, PoolModel};
+use pool_ops::recovery::{BackupObstacle, InstanceRecovery, ModelInstance, ObservedHost, PoolModel};
 use uuid::Uuid;
 
 use crate::backup::BackupManager;
 use crate::cluster::mesh::ClusterNetwork;
 use crate::replication::ReplicationManager;
 use crate::sys::blocking::spawn_blocking_thread;
+use crate::sys::clock::now;
 
 const PEER_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// Returns the name of each of this host's instances, and what a failure would cost it. Asks no other host.
+pub async fn assess_own_instances(
+    replication: &ReplicationManager,
+    backups: &BackupManager,
+) -> Vec<(String, InstanceRecovery)> {
+    let hosts = [ObservedHost {
+        backups: Some(backups.status().await),
+        ..replication.observe_host().await
+    }];
+    let mut model = PoolModel::observe(&hosts);
+
+    // An agent that has just started lists no peers yet.
+    let targets = model.jobs.values().filter_map(|job| job.target.machine);
+    (model.members).extend(targets.filter(|host| replication.is_configured_peer(*host)));
+
+    let failures = model.forecast(now()).into_iter();
+    let recoveries = failures.flat_map(|failure| failure.instances);
+    recoveries
+        .filter_map(|recovery| Some((model.instances.get(&recovery.instance)?.name.clone(), recovery)))
+        .collect()
+}
+
+/// Returns the health problems of instances that backups should cover and do not, or that only they can bring back.
+pub async fn coverage_problems(replication: &ReplicationManager, backups: &BackupManager) -> Vec<Problem> {
+    let mut problems = Vec::new();
+
+    // The other obstacles are the user's choice, or make the backups late.
+    let mut assessed = assess_own_instances(replication, backups).await;
+    assessed.retain(|(_, recovery)| recovery.backup_obstacle == Some(BackupObstacle::TargetUnusable));
+    if !assessed.is_empty() {
+        let instances = assessed.into_iter().map(|(name, _)| name).collect();
+        problems.push(Problem::InstancesNotBackedUp { instances });
+    }
+
+    let instances = lost_instances_to_report(replication);
+    if !instances.is_empty() {
+        problems.push(Problem::InstancesLost { instances });
+    }
+    problems
+}
+
+/// Of the reachable hosts, only that with the lowest ID reports them, so that they are notified once.
+fn lost_instances_to_report(replication: &ReplicationManager) -> Vec<String> {
+    let network = replication.cluster_network();
+    let peers = network.peers_in_state(PeerState::Up);
+    if peers.iter().any(|peer| *peer < replication.host_id()) {
+        return Vec::new();
+    }
+
+    let entries = network.registered_instances().into_iter();
+    let lost = entries.filter(|entry| entry.presence == Presence::Lost);
+    lost.map(|entry| entry.name).collect()
+}
 
 /// Previews a change. `snapshots` are those of the hosts that respond.
 pub async fn preview(

@@ -260,12 +260,7 @@ async fn find_obstacles(statuses: Vec<(AgentClient, BackupStatus)>) -> Result<Ve
         let instances = host.client.instances(&host.context).await;
         let instances = instances.map_err(|err| host.wrap_error(err))?;
         for (job, problem) in failing {
-            let is_selected = |instance: &&Instance| {
-                let group = instance.spec.placement.group.as_ref();
-                let selection = job.spec.selection.as_ref();
-                !instance.spec.disks.is_empty()
-                    && selection.is_none_or(|only| only.includes(instance.id, group))
-            };
+            let is_selected = |instance: &&Instance| job.spec.selects(instance.id, &instance.spec);
             let selected = instances.iter().filter(is_selected);
             obstacles.push(Obstacle {
                 job: job.id,

@@ -1,7 +1,7 @@
 //! `ha report`: what would happen to each instance if its host failed now.
 
 use pool_ops::recovery::{
-    DataLoss, HostRecovery, InstanceRecovery, ObservedHost, RecoveryFix, RecoveryOutcome, forecast,
+    DataLoss, HostRecovery, InstanceRecovery, KeyGap, ObservedHost, PoolModel, RecoveryFix, RecoveryOutcome,
 };
 
 use super::client::{AgentClient, RequestError};
@@ -23,7 +23,7 @@ pub(super) async fn fetch(
     // The other hosts take over, so they are needed also with --on.
     let hosts = Box::pin(agent.entry_host().on_each_host(observe)).await?;
     let hosts: Vec<ObservedHost> = hosts.into_iter().map(|(_, observed)| observed).collect();
-    let mut report = forecast(&hosts, clock::now());
+    let mut report = PoolModel::observe(&hosts).forecast(clock::now());
     report.retain(|failure| !agent.is_pinned() || failure.host == agent.host_id());
     Ok((hosts, report))
 }
@@ -64,6 +64,21 @@ pub(super) async fn print_report(agent: &AgentClient, output: JsonArgs) -> Resul
                     .locked_backup
                     .map_or_else(|| "none".to_owned(), |backup| format!("{:.0}", backup.taken_at.0)),
             ]);
+
+            let losses = instance.storage_losses.iter();
+            let is_worse = |loss| loss == DataLoss::Everything && loss != instance.data_loss;
+            for loss in losses.filter(|loss| is_worse(loss.data_loss)) {
+                print_notice(&format!(
+                    "warning: if storage {} failed, no copy of {} would be left",
+                    loss.storage,
+                    name_of(instance.instance)
+                ));
+            }
+        }
+        if failure.key_gap == Some(KeyGap::EarlierKey) {
+            print_notice(&format!(
+                "warning: backups of the instances on {host} still need the earlier recovery key"
+            ));
         }
         for id in &failure.fenced {
             print_notice(&format!(

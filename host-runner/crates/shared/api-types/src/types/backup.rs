@@ -175,6 +175,16 @@ pub struct BackupStatus {
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     #[ts(as = "Option<bool>", optional)]
     pub is_on_own_disk: bool,
+    /// IDs of the instances whose newest backup is on a target that the host no longer uses.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[ts(as = "Option<Vec<Uuid>>", optional)]
+    #[schema(required = false)]
+    pub on_earlier_target: Vec<Uuid>,
+    /// Whether the pool's latest recovery key does not yet open the newest backup of some instance.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    #[ts(as = "Option<bool>", optional)]
+    #[schema(required = false)]
+    pub needs_earlier_key: bool,
     /// The state of the repository's integrity checks; absent if backups are disabled.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[ts(optional)]

@@ -64,9 +64,11 @@ pub struct BackupSelection {
 }
 
 impl BackupSelection {
-    /// Returns whether an instance is selected, by its ID or by its group.
-    pub fn includes(&self, id: Uuid, group: Option<&String>) -> bool {
-        self.instances.contains(&id) || group.is_some_and(|group| self.groups.contains(group))
+    /// Returns whether an instance is selected, by its ID or by its group. No selection means all of the user's.
+    pub fn includes(selection: Option<&Self>, id: Uuid, group: Option<&String>) -> bool {
+        selection.map_or(!crate::is_throwaway(id), |only| {
+            only.instances.contains(&id) || group.is_some_and(|group| only.groups.contains(group))
+        })
     }
 }
 
@@ -99,6 +101,12 @@ pub struct BackupJobSpec {
 }
 
 impl BackupJobSpec {
+    /// Returns whether the job selects an instance, on a host that it covers.
+    pub fn selects(&self, id: Uuid, spec: &crate::InstanceSpec) -> bool {
+        let group = spec.placement.group.as_ref();
+        !spec.disks.is_empty() && BackupSelection::includes(self.selection.as_ref(), id, group)
+    }
+
     /// Returns whether the job selects instances on a host.
     pub fn covers_host(&self, host: Uuid) -> bool {
         self.host.is_none_or(|only| only == host)

@@ -76,6 +76,10 @@ pub enum HaObstacle {
     NoQuorum,
     /// The replica's host would refuse to start the instance, usually for lack of memory.
     ReplicaCannotStart,
+    /// The replica's host has been unreachable for ten minutes.
+    ReplicaHostDown,
+    /// For ten minutes, so many hosts have been unreachable that too few would remain without this one.
+    QuorumAtRisk,
     /// A value added in a newer version.
     #[serde(other)]
     Unknown,

@@ -58,7 +58,7 @@ pub enum Problem {
         storages: Vec<String>,
         /// The names of the instances that have a disk on it.
         instances: Vec<String>,
-        /// Those among them that have no copy elsewhere: no replica, no backup and no other half of a mirror.
+        /// Those among them whose data no reachable replica, backup or other half of a mirror holds.
         unprotected: Vec<String>,
     },
     /// Disk requests of a running guest have failed within the last day.

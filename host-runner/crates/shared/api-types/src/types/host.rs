@@ -320,7 +320,7 @@ pub struct SetHostPower {
 }
 
 /// Resource usage of a host, sampled every two seconds.
-#[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema, TS)]
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize, ToSchema, TS)]
 pub struct HostUsage {
     /// Time of the sample, by the host's clock.
     pub sampled_at: Timestamp,

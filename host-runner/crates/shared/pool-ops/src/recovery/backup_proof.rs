@@ -1,11 +1,13 @@
 //! Whether a recovery has a backup to fall back on, and what restore tests and lock probes say about it.
 
+use std::collections::BTreeSet;
+
 use api::{Instance, LockedBackup, RestoreTest, RestoreTestOutcome, Timestamp};
 use uuid::Uuid;
 
 use super::ObservedHost;
 use super::model::PoolModel;
-use super::report::{BackupGap, BackupObstacle, BackupProof, RecoveryOutcome};
+use super::report::{BackupGap, BackupObstacle, BackupProof, KeyGap, RecoveryOutcome};
 
 /// Returns why an instance on `host` gets no backups that would outlive the host. `is_up` tells which others are up.
 pub fn find_obstacle(
@@ -19,14 +21,24 @@ pub fn find_obstacle(
 
     if model.selecting_jobs(id, instance).is_empty() {
         Some(BackupObstacle::NotScheduled)
+    } else if model.working_jobs(id, instance).is_empty() {
+        Some(BackupObstacle::TargetUnusable)
     } else if backups.is_on_own_disk {
         Some(BackupObstacle::SameDisk)
-    } else if model.working_jobs(id, instance).is_empty() || !host.backup_reach()?.is_within(is_up) {
-        Some(BackupObstacle::TargetUnusable)
+    } else if !host.backup_reach()?.is_within(is_up) {
+        Some(BackupObstacle::TargetDown)
     } else {
         last.filter(|last| last.taken_at.is_none() && last.problem.is_some())
             .map(|_| BackupObstacle::NeverSucceeded)
     }
+}
+
+/// Returns why the recovery key might not open the backups of the instances on `host`.
+pub fn find_key_gap(host: &ObservedHost, saved_keys: Option<&BTreeSet<String>>) -> Option<KeyGap> {
+    if saved_keys.is_some_and(|saved| host.recovery_keys().any(|key| !saved.contains(key))) {
+        return Some(KeyGap::Unconfirmed);
+    }
+    (host.backups.as_ref()?.needs_earlier_key).then_some(KeyGap::EarlierKey)
 }
 
 /// Assesses the backup of an instance on `host`. Returns `None` if the host reports none.

@@ -4,10 +4,12 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use api::protection_rules::RepositoryReach;
 use api::{
-    ApiRevision, Architecture, BackupDestination, BackupInfo, BackupSelection, HostInfo, InstanceProtection,
-    Mib, PoolChange, ProtectionLoss, ProtectionPreview, Safeguard, Timestamp,
+    ApiRevision, Architecture, BackupDestination, BackupInfo, BackupSelection, InstanceProtection, Mib,
+    PoolChange, ProtectionLoss, ProtectionPreview, Safeguard, Timestamp,
 };
 use uuid::Uuid;
+
+use super::ObservedHost;
 
 #[derive(Debug, Clone)]
 pub struct ModelInstance {
@@ -39,14 +41,15 @@ pub struct BackupPlan {
 pub struct PoolModel<'a> {
     pub members: BTreeSet<Uuid>,
     pub responding: Vec<Uuid>,
-    /// What the responding hosts report of themselves.
-    pub facts: BTreeMap<Uuid, &'a HostInfo>,
+    pub hosts: &'a [ObservedHost],
     pub instances: BTreeMap<Uuid, ModelInstance>,
     pub jobs: BTreeMap<Uuid, BackupPlan>,
     /// Newest first.
     pub restore_points: Vec<(BackupInfo, RepositoryReach)>,
     /// The instances whose off-site copies so far are on a disk of the host that the change removes.
     pub copied_only_to_removed_host: BTreeSet<Uuid>,
+    /// The public recovery keys whose private halves someone has confirmed to have. Only the console records that.
+    pub saved_keys: Option<BTreeSet<String>>,
 }
 
 fn loss(protection: &InstanceProtection, safeguard: Safeguard) -> ProtectionLoss {
@@ -129,12 +132,10 @@ impl PoolModel<'_> {
 
     /// Moves the replicas that another host could run. Which host gets them makes no difference to the protection.
     fn move_replicas_off(&mut self, drained: Uuid) {
-        let facts = &self.facts;
-        let moves_replicas = |host| {
-            facts
-                .get(&host)
-                .is_some_and(|info| info.revision() >= ApiRevision::V0_5)
-        };
+        let connected = self.hosts.iter().filter(|host| host.is_connected);
+        let facts = connected.map(|host| &host.info);
+        let moves_replicas =
+            |host| (facts.clone()).any(|info| info.id == host && info.revision() >= ApiRevision::V0_5);
 
         for instance in self.instances.values_mut() {
             // The drained host asks for the move, and the instance's host carries it out.
@@ -143,12 +144,11 @@ impl PoolModel<'_> {
                 continue;
             }
 
-            let is_open = |info: &&&HostInfo| info.draining != Some(true) && !info.witness;
             let others = facts
-                .values()
+                .clone()
                 .filter(|info| ![drained, instance.host].contains(&info.id));
             let new_host = others
-                .filter(is_open)
+                .filter(|info| info.draining != Some(true) && !info.witness)
                 .find(|info| info.could_run(instance.architecture, instance.memory));
             instance.replica_host = Some(new_host.map_or(drained, |info| info.id));
         }
@@ -316,12 +316,10 @@ impl PoolModel<'_> {
 
     /// Returns the active jobs that include an instance.
     pub(super) fn selecting_jobs(&self, id: Uuid, instance: &ModelInstance) -> Vec<&BackupPlan> {
-        let selects = |only: &BackupSelection| only.includes(id, instance.group.as_ref());
-
         self.jobs
             .values()
             .filter(|plan| !plan.is_paused && plan.host.is_none_or(|host| host == instance.host))
-            .filter(|plan| plan.selection.as_ref().is_none_or(selects))
+            .filter(|plan| BackupSelection::includes(plan.selection.as_ref(), id, instance.group.as_ref()))
             .collect()
     }
 
@@ -395,11 +393,12 @@ mod tests {
         PoolModel {
             members: [OWNER, STANDBY, VAULT, SPARE].into(),
             responding: vec![OWNER, STANDBY, VAULT, SPARE],
-            facts: BTreeMap::new(),
+            hosts: &[],
             instances: [(DB, db)].into(),
             jobs: [(JOB, job)].into(),
             restore_points: vec![(backup, RepositoryReach::Hosted(VAULT))],
             copied_only_to_removed_host: BTreeSet::new(),
+            saved_keys: None,
         }
     }
 

@@ -33,11 +33,12 @@ impl<'a> PoolModel<'a> {
         Self {
             members: hosts.iter().map(|host| host.info.id).chain(peers).collect(),
             responding: connected().map(|host| host.info.id).collect(),
-            facts: connected().map(|host| (host.info.id, &host.info)).collect(),
+            hosts,
             instances: instances.collect(),
             jobs: jobs(&statuses),
             restore_points: connected().flat_map(last_backups).collect(),
             copied_only_to_removed_host: BTreeSet::new(),
+            saved_keys: None,
         }
     }
 }

@@ -1,5 +1,7 @@
 //! The input to the recovery report: one host's last reported state.
 
+use std::collections::BTreeSet;
+use std::path::Path;
 use std::time::Duration;
 
 use api::client::{Client, RequestContext};
@@ -32,6 +34,9 @@ pub struct ObservedHost {
     pub replicas: Option<Vec<StoredReplica>>,
     /// The backups of the host's instances, if known.
     pub backups: Option<BackupStatus>,
+    /// The instances whose replicas' hosts have said that they could not start them. Only the host's own agent knows,
+    /// and so needs no report of those hosts.
+    pub refused_replicas: Option<BTreeSet<Uuid>>,
 }
 
 impl From<HostSnapshot> for ObservedHost {
@@ -48,11 +53,29 @@ impl From<HostSnapshot> for ObservedHost {
             instances: snapshot.instances,
             replicas: None,
             backups: None,
+            refused_replicas: None,
         }
     }
 }
 
 impl ObservedHost {
+    /// Returns a host as its own agent sees it. A host's capacity plays no part in its own failure.
+    pub fn own(info: HostInfo, instances: Vec<Instance>, refused_replicas: BTreeSet<Uuid>) -> Self {
+        Self {
+            id: info.id,
+            is_connected: true,
+            clock_ahead_s: 0,
+            info,
+            usage: HostUsage::default(),
+            images: Vec::new(),
+            on_demand_images: Vec::new(),
+            instances,
+            replicas: None,
+            backups: None,
+            refused_replicas: Some(refused_replicas),
+        }
+    }
+
     /// Asks the host for its replicas and backups.
     pub async fn query_copies(&mut self, client: &Client, context: &RequestContext) {
         let (replicas, backups) = tokio::join!(
@@ -66,6 +89,31 @@ impl ObservedHost {
     /// Returns how the host's notifications fare, if it has checked its health yet.
     pub fn notifications(&self) -> Option<&Notifications> {
         Some(&self.info.health.as_ref()?.notifications)
+    }
+
+    /// Returns the public keys with which backups are encrypted.
+    pub fn recovery_keys(&self) -> impl Iterator<Item = &String> {
+        self.backups.iter().flat_map(|status| {
+            let jobs = status.jobs.iter().flatten();
+            let own = status.keep.iter().map(|config| &config.recovery_key);
+            jobs.map(|status| &status.job.recovery_key).chain(own)
+        })
+    }
+
+    /// Returns whether the host's backups would be lost with one of its storages.
+    pub(super) fn keeps_backups_on(&self, name: &str) -> bool {
+        let Some(backups) = &self.backups else {
+            return false;
+        };
+        let storage = self.usage.storages.iter().find(|storage| storage.name == name);
+
+        let target = backups.destination().filter(|target| target.machine.is_none());
+        let is_inside = (target.zip(storage))
+            .is_some_and(|(target, storage)| Path::new(&target.folder).starts_with(&storage.path));
+        // The host does not say which of its own disks has the backups.
+        let is_remote =
+            storage.is_some_and(|storage| storage.source.is_some() || storage.kind == StorageKind::Ceph);
+        is_inside || (backups.is_on_own_disk && !is_remote)
     }
 
     /// Returns the hosts that the repository of this host's backups depends on. A folder on another file system is

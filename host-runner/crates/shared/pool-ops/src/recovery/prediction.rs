@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use api::failover_rules::{FAILOVER_DELAY, HEARTBEAT_INTERVAL, MISSING_MEMBER_GRACE, lost_writes_s};
 use api::protection_rules::ReplicaHostDrawbacks;
+use api::storage_choice::display_name;
 use api::{
     DiskSpec, HaState, HypervisorKind, Instance, InstanceProtection, InstanceReplication, ProtectionLoss,
     RunState, STORE_HOSTS_MIN, Safeguard, SyncState, Timestamp,
@@ -19,24 +20,27 @@ use uuid::Uuid;
 use super::capacity::Survivor;
 use super::cluster_health::ClusterHealth;
 use super::model::PoolModel;
-use super::report::{DataLoss, HostRecovery, InstanceRecovery, RecoveryFix, RecoveryGap, RecoveryOutcome};
+use super::report::{
+    BackupObstacle, DataLoss, Fallback, HostRecovery, InstanceRecovery, RecoveryFix, RecoveryGap,
+    RecoveryOutcome, StorageLoss,
+};
 use super::{ObservedHost, backup_proof};
 
-/// Predicts, for each connected host in turn, what would happen if it failed at `now`.
-pub fn forecast(hosts: &[ObservedHost], now: Timestamp) -> Vec<HostRecovery> {
-    let cluster = ClusterHealth::new(hosts);
-    let model = PoolModel::observe(hosts);
-    let protection = model.protection(None);
+impl PoolModel<'_> {
+    /// Predicts, for each connected host in turn, what would happen if it or one of its storages failed at `now`.
+    pub fn forecast(&self, now: Timestamp) -> Vec<HostRecovery> {
+        let cluster = ClusterHealth::new(self.hosts);
+        let protection = self.protection(None);
 
-    let connected = hosts.iter().filter(|host| host.is_connected);
-    connected
-        .map(|failed| HostFailure::new(hosts, &cluster, &model, failed, now).predict(&protection))
-        .collect()
+        let connected = self.hosts.iter().filter(|host| host.is_connected);
+        connected
+            .map(|failed| HostFailure::new(&cluster, self, failed, now).predict(&protection))
+            .collect()
+    }
 }
 
 /// One host's failure, played through.
 struct HostFailure<'a> {
-    hosts: &'a [ObservedHost],
     cluster: &'a ClusterHealth<'a>,
     model: &'a PoolModel<'a>,
     failed: &'a ObservedHost,
@@ -50,6 +54,7 @@ struct HostFailure<'a> {
 /// A complete replica.
 #[derive(Clone, Copy)]
 struct Replica<'a> {
+    agent_id: Uuid,
     /// Absent if the host is in the pool, but has not reported.
     host: Option<&'a ObservedHost>,
     taken_at: Timestamp,
@@ -60,7 +65,6 @@ type Assessment = (RecoveryOutcome, DataLoss, Option<RecoveryGap>);
 
 impl<'a> HostFailure<'a> {
     fn new(
-        hosts: &'a [ObservedHost],
         cluster: &'a ClusterHealth<'a>,
         model: &'a PoolModel<'a>,
         failed: &'a ObservedHost,
@@ -72,12 +76,11 @@ impl<'a> HostFailure<'a> {
         };
         Self {
             storages: BTreeMap::new(),
-            hosts,
             cluster,
             model,
             failed,
             failed_at: failed.local_time(now),
-            survivors: hosts.iter().filter(is_peer).map(Survivor::new).collect(),
+            survivors: model.hosts.iter().filter(is_peer).map(Survivor::new).collect(),
         }
     }
 
@@ -98,33 +101,97 @@ impl<'a> HostFailure<'a> {
         });
         let assessments: Vec<Assessment> = instances.iter().map(|instance| self.assess(instance)).collect();
         // Fixes come second, so that they count only on the capacity that the recovery leaves.
-        let instances =
-            instances
-                .into_iter()
-                .zip(assessments)
-                .map(|(instance, (outcome, data_loss, gap))| InstanceRecovery {
-                    instance: instance.id,
-                    outcome,
-                    storages: self.storages.remove(&instance.id).unwrap_or_default(),
-                    data_loss,
-                    fix: gap
-                        .as_ref()
-                        .and_then(|gap| self.choose_fix(instance, gap, data_loss)),
-                    gap,
-                    backup: (self.usable_backup(instance))
-                        .and_then(|_| backup_proof::assess(failed, instance, outcome)),
-                    backup_obstacle: backup_proof::find_obstacle(self.model, failed, instance.id, |host| {
-                        self.survives(host)
-                    }),
-                    locked_backup: backup_proof::newest_locked(self.hosts, instance.id, self.failed_at),
-                });
-        let instances: Vec<_> = instances.collect();
+        let assessed = instances.into_iter().zip(assessments);
+        let instances: Vec<_> = assessed
+            .map(|(instance, assessment)| self.describe(instance, assessment))
+            .collect();
+
         HostRecovery {
             host: failed.id,
             fenced: self.fenced_elsewhere(),
             backup_losses: self.backup_losses(before, &instances),
             goes_unnoticed: !self.is_noticed(),
+            key_gap: backup_proof::find_key_gap(failed, self.model.saved_keys.as_ref()),
             instances,
+        }
+    }
+
+    fn describe(&mut self, instance: &Instance, (outcome, data_loss, gap): Assessment) -> InstanceRecovery {
+        let failed = self.failed;
+        let obstacle =
+            backup_proof::find_obstacle(self.model, failed, instance.id, |host| self.survives(host));
+
+        let has_data = self.model.instances.contains_key(&instance.id);
+        let replica = (instance.copy.as_deref()).and_then(|copy| self.find_replica(instance, copy).ok());
+        let has_replica = replica.is_some_and(|replica| self.is_reachable(replica));
+
+        let disks = instance.spec.disks.iter().filter(|_| has_data);
+        let by_storage: BTreeMap<&str, &DiskSpec> = disks
+            .map(|disk| (display_name(disk.storage.as_deref()), disk))
+            .collect();
+        let storage_losses = by_storage.into_iter().map(|(storage, disk)| StorageLoss {
+            storage: storage.to_owned(),
+            data_loss: self.loss_with_storage(instance, disk, replica),
+        });
+
+        InstanceRecovery {
+            instance: instance.id,
+            outcome,
+            storage_losses: storage_losses.collect(),
+            storages: self.storages.remove(&instance.id).unwrap_or_default(),
+            data_loss,
+            fix: (gap.as_ref()).and_then(|gap| self.choose_fix(instance, gap, data_loss)),
+            gap,
+            fallback: (has_data && !has_replica).then(|| self.fallback(instance, obstacle)),
+            backup: (self.usable_backup(instance))
+                .and_then(|_| backup_proof::assess(failed, instance, outcome)),
+            backup_obstacle: obstacle,
+            locked_backup: backup_proof::newest_locked(self.model.hosts, instance.id, self.failed_at),
+        }
+    }
+
+    /// Returns what an instance would lose if the storage of `disk` failed, and its host stayed up.
+    fn loss_with_storage(
+        &self,
+        instance: &Instance,
+        disk: &DiskSpec,
+        replica: Option<Replica<'_>>,
+    ) -> DataLoss {
+        // A replica has no copy of a disk that the two hosts share.
+        let replica = replica.filter(|replica| !self.failed.is_on_ceph(disk) && !self.shares(*replica, disk));
+        if let Some(replica) = replica.filter(|replica| self.is_reachable(*replica)) {
+            return self.loss_with_replica(instance, replica);
+        }
+
+        let is_up = |host| host == self.failed.info.id || self.survives(host);
+        let is_backup_kept = !self
+            .failed
+            .keeps_backups_on(display_name(disk.storage.as_deref()));
+        let backup = self.backup_within(instance, is_up).filter(|_| is_backup_kept);
+        match self.loss_with_backup(instance, backup) {
+            DataLoss::Everything if replica.is_some() => DataLoss::Unknown,
+            data_loss => data_loss,
+        }
+    }
+
+    fn fallback(&self, instance: &Instance, obstacle: Option<BackupObstacle>) -> Fallback {
+        if self.is_on_shared_storage(instance) {
+            return Fallback::SharedStorage;
+        }
+        let Some(backups) = &self.failed.backups else {
+            return Fallback::Unknown;
+        };
+
+        let has_backup = self.backup_within(instance, |_| true).is_some();
+        if !has_backup && !backups.on_earlier_target.contains(&instance.id) {
+            return Fallback::Nothing;
+        }
+        match obstacle {
+            _ if has_backup && backups.is_on_own_disk => Fallback::OwnDisk,
+            _ if has_backup && self.usable_backup(instance).is_none() => Fallback::Unknown,
+            Some(BackupObstacle::NotScheduled | BackupObstacle::TargetUnusable) => Fallback::PastBackups,
+            _ if has_backup => Fallback::Backups,
+            _ => Fallback::EarlierTarget,
         }
     }
 
@@ -140,7 +207,7 @@ impl<'a> HostFailure<'a> {
     ) -> Vec<ProtectionLoss> {
         let new_host = |recovery: &InstanceRecovery| match recovery.outcome {
             RecoveryOutcome::Failover { host, .. } | RecoveryOutcome::ManualFailover { host } => {
-                let host = self.hosts.iter().find(|other| other.id == host)?;
+                let host = self.model.hosts.iter().find(|other| other.id == host)?;
                 Some((recovery.instance, host.info.id))
             }
             _ => None,
@@ -235,8 +302,38 @@ impl<'a> HostFailure<'a> {
         if is_missing {
             return Err(incomplete());
         }
-        let taken_at = location.taken_at;
-        Ok(Replica { host, taken_at })
+        Ok(Replica {
+            agent_id: location.machine,
+            host,
+            taken_at: location.taken_at,
+        })
+    }
+
+    /// Returns whether the replica's host is up, and it is known what that host could start.
+    fn is_reachable(&self, replica: Replica<'_>) -> bool {
+        let is_known = replica.host.is_some() || self.failed.refused_replicas.is_some();
+        is_known && self.failed.info.links.is_some() && self.survives(replica.agent_id)
+    }
+
+    fn shares(&self, replica: Replica<'_>, disk: &DiskSpec) -> bool {
+        (replica.host).is_some_and(|host| host.shared_storage(self.failed, disk).is_some())
+    }
+
+    /// Takes what the replica needs from its host, or returns that host's refusal.
+    fn start_replica(&mut self, instance: &Instance, host: Uuid) -> Result<(), Option<Refusal>> {
+        if let Some(survivor) = self
+            .survivors
+            .iter_mut()
+            .find(|survivor| survivor.host.id == host)
+        {
+            let storages = survivor.start_replica(self.failed, instance)?;
+            self.storages.insert(instance.id, storages);
+        }
+
+        match &self.failed.refused_replicas {
+            Some(refused) if refused.contains(&instance.id) => Err(None),
+            _ => Ok(()),
+        }
     }
 
     fn assess_with_replica(
@@ -247,37 +344,27 @@ impl<'a> HostFailure<'a> {
     ) -> Assessment {
         let failed = self.failed;
         let disks = &instance.spec.disks;
-        let is_shared = |disk| {
-            replica
-                .host
-                .is_some_and(|host| host.shared_storage(failed, disk).is_some())
-        };
-        let data_loss = if replication.sync == Some(SyncState::InSync) || disks.iter().all(is_shared) {
+        let shared_disks = disks.iter().filter(|disk| self.shares(replica, disk)).count();
+        let data_loss = if shared_disks == disks.len() {
             DataLoss::Nothing
         } else {
-            self.writes_since(replica.taken_at)
+            self.loss_with_replica(instance, replica)
         };
-        let Some(survivor) = self
-            .survivors
-            .iter_mut()
-            .find(|survivor| replica.host.is_some_and(|host| host.id == survivor.host.id))
-        else {
+        if !self.is_reachable(replica) {
             return match self.assess_without_replica(instance, RecoveryGap::ReplicaHostDown) {
                 // Without a backup, the replica is still there when its host returns.
                 (outcome, DataLoss::Everything | DataLoss::Unknown, gap) => (outcome, data_loss, gap),
                 from_backup => from_backup,
             };
-        };
-        let host = survivor.host.id;
+        }
+
+        let host = replica.host.map_or(replica.agent_id, |host| host.id);
         if !instance.wanted_running {
             return (RecoveryOutcome::Stopped, data_loss, replication_gap(replication));
         }
-        match survivor.start_replica(failed, instance) {
-            Ok(storages) => _ = self.storages.insert(instance.id, storages),
-            Err(refusal) => {
-                let gap = RecoveryGap::ReplicaCannotStart { host, refusal };
-                return (RecoveryOutcome::Down, data_loss, Some(gap));
-            }
+        if let Err(refusal) = self.start_replica(instance, host) {
+            let gap = RecoveryGap::ReplicaCannotStart { host, refusal };
+            return (RecoveryOutcome::Down, data_loss, Some(gap));
         }
         if let Some(gap) = self.ha_gap(replication) {
             return (RecoveryOutcome::ManualFailover { host }, data_loss, Some(gap));
@@ -291,8 +378,7 @@ impl<'a> HostFailure<'a> {
         // The others see the last heartbeat up to one interval after it was sent.
         let back_after_s = back_after_s(delay + HEARTBEAT_INTERVAL, instance);
         let is_on_qemu = (instance.engine.as_ref()).is_some_and(|engine| engine.kind == HypervisorKind::Qemu);
-        let could_be_synchronous =
-            !replication.is_synchronous() && is_on_qemu && !disks.iter().any(is_shared);
+        let could_be_synchronous = !replication.is_synchronous() && is_on_qemu && shared_disks == 0;
         let gap =
             replication_gap(replication).or(could_be_synchronous.then_some(RecoveryGap::IntervalReplication));
         (RecoveryOutcome::Failover { host, back_after_s }, data_loss, gap)
@@ -301,14 +387,10 @@ impl<'a> HostFailure<'a> {
     /// Falls back on the instance's last backup.
     fn assess_without_replica(&self, instance: &Instance, gap: RecoveryGap) -> Assessment {
         let backup = self.usable_backup(instance);
-        let is_kept = instance.spec.disks.iter().all(|disk| self.outlives_host(disk));
-        let data_loss = match backup {
-            _ if is_kept => DataLoss::KeptOnSharedStorage,
-            // A clock that was ahead has dated the backup, so its age is unknown.
-            Some(taken_at) if taken_at.unix_ms() - self.failed_at.unix_ms() > 3_600_000 => DataLoss::Unknown,
-            Some(taken_at) => self.writes_since(taken_at),
-            None if self.failed.backups.is_none() => DataLoss::Unknown,
-            None => DataLoss::Everything,
+        let data_loss = if self.is_on_shared_storage(instance) {
+            DataLoss::KeptOnSharedStorage
+        } else {
+            self.loss_with_backup(instance, backup)
         };
         match (instance.wanted_running, backup) {
             (true, Some(_)) => (RecoveryOutcome::Restore, data_loss, Some(gap)),
@@ -322,17 +404,45 @@ impl<'a> HostFailure<'a> {
         }
     }
 
-    /// Returns whether a disk of the failed host is on Ceph, or on a storage that another host has too.
-    fn outlives_host(&self, disk: &DiskSpec) -> bool {
-        let mut others = self.hosts.iter().filter(|host| host.id != self.failed.id);
-        self.failed.is_on_ceph(disk) || others.any(|host| host.shared_storage(self.failed, disk).is_some())
+    fn loss_with_replica(&self, instance: &Instance, replica: Replica<'_>) -> DataLoss {
+        match instance.copy.as_ref().and_then(|copy| copy.sync) {
+            Some(SyncState::InSync) => DataLoss::Nothing,
+            _ => self.writes_since(replica.taken_at),
+        }
+    }
+
+    fn loss_with_backup(&self, instance: &Instance, backup: Option<Timestamp>) -> DataLoss {
+        // No host checks whether an earlier target is still there.
+        let may_have_backup = (self.failed.backups.as_ref())
+            .is_none_or(|status| status.on_earlier_target.contains(&instance.id));
+
+        match backup {
+            // A clock that was ahead has dated the backup, so its age is unknown.
+            Some(taken_at) if taken_at.unix_ms() - self.failed_at.unix_ms() > 3_600_000 => DataLoss::Unknown,
+            Some(taken_at) => self.writes_since(taken_at),
+            None if may_have_backup => DataLoss::Unknown,
+            None => DataLoss::Everything,
+        }
+    }
+
+    /// Returns whether each disk is on Ceph, or on a storage that another host has too.
+    fn is_on_shared_storage(&self, instance: &Instance) -> bool {
+        instance.spec.disks.iter().all(|disk| {
+            let mut others = self.model.hosts.iter().filter(|host| host.id != self.failed.id);
+            self.failed.is_on_ceph(disk)
+                || others.any(|host| host.shared_storage(self.failed, disk).is_some())
+        })
     }
 
     /// Returns the time of the instance's last backup, unless that is stored on a disk or host that would be
     /// down.
     fn usable_backup(&self, instance: &Instance) -> Option<Timestamp> {
+        self.backup_within(instance, |host| self.survives(host))
+    }
+
+    fn backup_within(&self, instance: &Instance, is_up: impl Fn(Uuid) -> bool) -> Option<Timestamp> {
         let backups = self.failed.backups.as_ref()?;
-        if !self.failed.backup_reach()?.is_within(|host| self.survives(host)) {
+        if !self.failed.backup_reach()?.is_within(is_up) {
             return None;
         }
 
@@ -385,7 +495,7 @@ impl<'a> HostFailure<'a> {
             }
             RecoveryGap::ReplicaCannotStart { host, refusal } => {
                 self.replicate_elsewhere(instance).unwrap_or(match refusal {
-                    Refusal::InsufficientMemory { needed_mib, free_mib } => RecoveryFix::FreeMemory {
+                    Some(Refusal::InsufficientMemory { needed_mib, free_mib }) => RecoveryFix::FreeMemory {
                         host: *host,
                         memory_mib: needed_mib.saturating_sub(*free_mib),
                     },
@@ -449,7 +559,7 @@ impl<'a> HostFailure<'a> {
     }
 
     fn host_by_agent(&self, agent_id: Uuid) -> Option<&'a ObservedHost> {
-        self.hosts.iter().find(|host| host.info.id == agent_id)
+        self.model.hosts.iter().find(|host| host.info.id == agent_id)
     }
 
     fn writes_since(&self, copied_at: Timestamp) -> DataLoss {

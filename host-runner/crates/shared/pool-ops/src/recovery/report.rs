@@ -23,6 +23,20 @@ pub struct HostRecovery {
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     #[ts(as = "Option<bool>", optional)]
     pub goes_unnoticed: bool,
+    /// Why the recovery key might not open the backups of its instances.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[ts(optional)]
+    pub key_gap: Option<KeyGap>,
+}
+
+/// Why the recovery key might not open a backup.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, TS)]
+#[serde(rename_all = "snake_case")]
+pub enum KeyGap {
+    /// Nobody has confirmed that the key is saved.
+    Unconfirmed,
+    /// The key was replaced, and the backup still needs the earlier one.
+    EarlierKey,
 }
 
 /// What would happen to an instance if its host failed and did not return.
@@ -51,6 +65,48 @@ pub struct InstanceRecovery {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[ts(optional)]
     pub locked_backup: Option<LockedBackup>,
+    /// Absent if it has a replica on a host that is up, or has no data of its own.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[ts(optional)]
+    pub fallback: Option<Fallback>,
+    /// What it would lose if one of its storages failed instead of the host.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[ts(as = "Option<Vec<StorageLoss>>", optional)]
+    pub storage_losses: Vec<StorageLoss>,
+}
+
+impl InstanceRecovery {
+    /// Returns whether HA would restart the instance.
+    pub fn fails_over(&self) -> bool {
+        matches!(self.outcome, RecoveryOutcome::Failover { .. })
+    }
+}
+
+/// What an instance without a usable replica has instead.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, TS)]
+#[serde(rename_all = "snake_case")]
+pub enum Fallback {
+    /// All its disks outlive the host.
+    SharedStorage,
+    /// It has backups that outlive the host, and gets more.
+    Backups,
+    /// It has backups, and gets no more.
+    PastBackups,
+    /// Until the next run, its backups are only on an earlier target.
+    EarlierTarget,
+    /// Its backups are on a disk of its host.
+    OwnDisk,
+    /// Its host did not report its backups, or the host that stores them is down.
+    Unknown,
+    Nothing,
+}
+
+/// What the failure of one storage would cost an instance that has a disk on it.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, TS)]
+pub struct StorageLoss {
+    /// `default` is the local disk.
+    pub storage: String,
+    pub data_loss: DataLoss,
 }
 
 /// Why an instance gets no backups that would outlive its host.
@@ -61,8 +117,10 @@ pub enum BackupObstacle {
     NotScheduled,
     /// The target is a folder on the file system that holds the instances.
     SameDisk,
-    /// Its host is the target itself, or cannot reach the target.
+    /// Its host is the target itself, or cannot use the target.
     TargetUnusable,
+    /// The host that stores the backups is down.
+    TargetDown,
     /// Every attempt so far has failed.
     NeverSucceeded,
 }
@@ -128,7 +186,7 @@ pub enum DataLoss {
     RecentWrites { seconds: u32 },
     /// It has neither a replica nor a backup.
     Everything,
-    /// It has no replica, and its host did not report its backups.
+    /// It has no copy that is known to be within reach, but may have one.
     Unknown,
 }
 
@@ -144,8 +202,9 @@ pub enum RecoveryGap {
     ReplicationFailing,
     /// The replica's host is down, or is not in this desktop's pool.
     ReplicaHostDown,
-    /// The replica's host would refuse to start the instance, after starting those that come before it.
-    ReplicaCannotStart { host: Uuid, refusal: Refusal },
+    /// The replica's host would refuse to start the instance, after starting those that come before it. The
+    /// refusal is absent if that host has not reported its state.
+    ReplicaCannotStart { host: Uuid, refusal: Option<Refusal> },
     /// No other host could start a replacement for this service member.
     NoHostForMember,
     /// The instance is a stateful member, which its service neither replicates nor replaces.

@@ -5,13 +5,16 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use api::storage_choice::display_name;
-use api::{BackupStatus, Instance, MirrorMemberState, PhysicalDisk, PhysicalDiskState, Problem};
+use api::{Instance, MirrorMemberState, PhysicalDisk, PhysicalDiskState, Problem};
+use pool_ops::recovery::{DataLoss, InstanceRecovery, StorageLoss};
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 use uuid::Uuid;
 
 use crate::backup::BackupManager;
 use crate::compute::manager::InstanceManager;
+use crate::protection::assess_own_instances;
+use crate::replication::ReplicationManager;
 use crate::storage::physical::HealthReadings;
 use crate::sys::periodic::Periodic;
 
@@ -23,6 +26,7 @@ const HEALTH_AGE_MAX: Duration = Duration::from_secs(30 * 60);
 pub struct DiskMonitor {
     pub instances: Arc<InstanceManager>,
     pub backups: Arc<BackupManager>,
+    pub replication: Arc<ReplicationManager>,
     pub readings: Arc<HealthReadings>,
 }
 
@@ -54,7 +58,8 @@ impl DiskMonitor {
         }
 
         let (instances, _) = self.instances.registry.snapshot().await;
-        evaluate(&disks, &instances, &io_errors, &self.backups.status().await)
+        let assessed = assess_own_instances(&self.replication, &self.backups).await;
+        evaluate(&disks, &instances, &io_errors, &assessed)
     }
 }
 
@@ -62,12 +67,12 @@ fn evaluate(
     disks: &[PhysicalDisk],
     instances: &[Instance],
     io_errors: &BTreeMap<Uuid, BTreeSet<String>>,
-    backups: &BackupStatus,
+    assessed: &[(String, InstanceRecovery)],
 ) -> Vec<Problem> {
     let is_failing = |disk: &&PhysicalDisk| disk.health.state == PhysicalDiskState::Failing;
     let failing = disks.iter().filter(is_failing);
     let mut problems: Vec<_> = failing
-        .map(|disk| failing_disk(disk, disks, instances, backups))
+        .map(|disk| failing_disk(disk, disks, instances, assessed))
         .collect();
 
     for instance in instances {
@@ -86,7 +91,7 @@ fn failing_disk(
     disk: &PhysicalDisk,
     disks: &[PhysicalDisk],
     instances: &[Instance],
-    backups: &BackupStatus,
+    assessed: &[(String, InstanceRecovery)],
 ) -> Problem {
     let is_on_disk = |instance: &&Instance| {
         let mut storages = instance
@@ -96,7 +101,7 @@ fn failing_disk(
             .map(|disk| display_name(disk.storage.as_deref()));
         storages.any(|storage| disk.storages.iter().any(|name| name == storage))
     };
-    let affected: Vec<_> = instances.iter().filter(is_on_disk).collect();
+    let affected = instances.iter().filter(is_on_disk);
 
     let is_good_other_half = |other: &PhysicalDisk| {
         let halves = disk.mirror.as_ref().zip(other.mirror.as_ref());
@@ -106,17 +111,14 @@ fn failing_disk(
         is_complete && other.health.state != PhysicalDiskState::Failing
     };
     let is_mirrored = disks.iter().any(is_good_other_half);
-    let has_copy = |instance: &Instance| {
-        let has_replica = instance
-            .copy
-            .as_ref()
-            .is_some_and(|copy| copy.complete_replica().is_some());
-        let has_backup = (backups.instances.iter())
-            .any(|backup| backup.instance == instance.id && backup.taken_at.is_some());
-        is_mirrored || has_replica || (has_backup && !backups.is_on_own_disk)
+    let is_total = |loss: &StorageLoss| {
+        let has_no_copy = matches!(loss.data_loss, DataLoss::Everything | DataLoss::Unknown);
+        has_no_copy && !is_mirrored && disk.storages.contains(&loss.storage)
     };
+    let unprotected = assessed
+        .iter()
+        .filter(|(_, recovery)| recovery.storage_losses.iter().any(is_total));
 
-    let name = |instance: &&Instance| instance.spec.name.clone();
     Problem::DiskFailing {
         disk: disk.id.clone(),
         label: match &disk.model {
@@ -131,11 +133,7 @@ fn failing_disk(
             .filter(|finding| finding.is_failure())
             .collect(),
         storages: disk.storages.clone(),
-        instances: affected.iter().map(name).collect(),
-        unprotected: affected
-            .iter()
-            .filter(|instance| !has_copy(instance))
-            .map(name)
-            .collect(),
+        instances: affected.map(|instance| instance.spec.name.clone()).collect(),
+        unprotected: unprotected.map(|(name, _)| name.clone()).collect(),
     }
 }

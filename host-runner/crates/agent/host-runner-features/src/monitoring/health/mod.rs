@@ -65,7 +65,7 @@ pub struct HealthMonitor {
     pools: Arc<StoragePools>,
     notifier: Arc<Notifier>,
     network: Option<watch::Receiver<Vec<Problem>>>,
-    backups: Option<Arc<BackupManager>>,
+    backups: Option<(Arc<BackupManager>, Arc<ReplicationManager>)>,
     failover: Option<Arc<HaManager>>,
     replication: Option<watch::Receiver<Vec<Problem>>>,
     ups: Option<watch::Receiver<Vec<Problem>>>,
@@ -114,10 +114,10 @@ impl HealthMonitor {
         self,
         backups: &Arc<BackupManager>,
         failover: &Arc<HaManager>,
-        replication: &ReplicationManager,
+        replication: &Arc<ReplicationManager>,
     ) -> Self {
         Self {
-            backups: Some(Arc::clone(backups)),
+            backups: Some((Arc::clone(backups), Arc::clone(replication))),
             failover: Some(Arc::clone(failover)),
             replication: Some(replication.problems()),
             ..self
@@ -353,11 +353,11 @@ impl HealthMonitor {
     }
 
     async fn backup_problems(&self) -> Vec<Problem> {
-        let Some(backups) = &self.backups else {
+        let Some((backups, replication)) = &self.backups else {
             return Vec::new();
         };
         [
-            backups.coverage_problems().await,
+            Box::pin(crate::protection::coverage_problems(replication, backups)).await,
             backups.problems(),
             backups.restore_test_problems(),
         ]

@@ -12,7 +12,7 @@ mod tasks;
 #[cfg(test)]
 mod tests;
 
-use std::collections::HashMap;
+use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
 
 use api::{BackupStatus, HostInfo, HostUsage, Instance, Task, TaskKind, TaskState, Timestamp};
@@ -32,6 +32,8 @@ pub struct ScrapeInputs {
     pub usage: Option<HostUsage>,
     pub counters: Arc<UsageCounters>,
     pub instances: Vec<Instance>,
+    /// The instances whose replicas' hosts have said that they could not start them.
+    pub refused_replicas: BTreeSet<uuid::Uuid>,
     pub backups: BackupStatus,
     pub tasks: Vec<Task>,
     /// Number of tasks that have ended since the agent started.

@@ -1,14 +1,17 @@
 //! Metrics of what protects the instances' data: replication, HA and backups.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
-use api::{BackupStatus, InstanceReplication, SyncState, Timestamp};
+use api::{BackupStatus, HostInfo, InstanceReplication, SyncState, Timestamp};
+use pool_ops::recovery::{InstanceRecovery, ObservedHost, PoolModel};
 
 use super::exposition::{Exposition, object_labels};
 use super::{ScrapeInputs, instances};
 
 pub fn collect(out: &mut Exposition, inputs: &ScrapeInputs) {
     collect_replication(out, inputs);
+    collect_ha(out, inputs);
     collect_backups(out, &inputs.backups);
 }
 
@@ -37,10 +40,27 @@ fn collect_replication(out: &mut Exposition, inputs: &ScrapeInputs) {
         "Whether the last replication failed.",
         |replication| replication.problem.is_some(),
     );
+}
+
+fn collect_ha(out: &mut Exposition, inputs: &ScrapeInputs) {
+    let info = HostInfo::clone(&inputs.host);
+    let hosts = [ObservedHost::own(
+        info,
+        inputs.instances.clone(),
+        inputs.refused_replicas.clone(),
+    )];
+    let failures = PoolModel::observe(&hosts).forecast(inputs.now).into_iter();
+    let recoveries = failures.flat_map(|failure| failure.instances);
+    let failing_over = recoveries.filter(InstanceRecovery::fails_over);
+    let protected: BTreeSet<_> = failing_over.map(|recovery| recovery.instance).collect();
+
+    let instances = inputs.instances.iter();
+    let with_ha = instances.filter(|instance| instance.copy.as_ref().is_some_and(|copy| copy.failover));
+    let mut group = out.for_each(with_ha.map(|instance| (instances::labels(instance), instance)));
     group.gauge(
         "instance_ha_protected",
         "Whether HA would restart an instance that has it enabled.",
-        |replication| replication.failover.then_some(replication.is_guarded),
+        |instance| protected.contains(&instance.id),
     );
 }
 

@@ -35,6 +35,7 @@ fn inputs() -> ScrapeInputs {
             instances: instances.iter().map(|instance| (instance.id, counters)).collect(),
         }),
         instances,
+        refused_replicas: BTreeSet::new(),
         backups: fixture("backups"),
         tasks: fixture("tasks"),
         finished_tasks: HashMap::from([((TaskKind::Backup, TaskState::Failed), 2)]),
@@ -97,7 +98,6 @@ fn states_and_counts_reflect_the_host() {
             ),
             ("instance_state", r#"name="db",state="running""#, Some("1")),
             ("instance_state", r#"name="db",state="failed""#, Some("0")),
-            ("instance_ha_protected", DB, Some("1")),
             ("backup_overdue", DB, Some("1")),
             ("peer_up", "borea", Some("1")),
             ("peer_up", "cygnus", Some("0")),
@@ -137,6 +137,26 @@ fn what_is_not_measured_has_no_series() {
             ("storage_available_bytes", "nas", None),
         ],
     );
+}
+
+#[test]
+fn instance_is_protected_only_if_it_would_fail_over() {
+    let (replica_host, other_voter) = (0xb, 0xd);
+    let value = |down: Option<u128>, is_refused: bool| {
+        let mut inputs = inputs();
+        let host = Arc::make_mut(&mut inputs.host);
+        host.failover.as_mut().unwrap().silent = down.into_iter().map(uuid::Uuid::from_u128).collect();
+        for peer in &mut host.links.as_mut().unwrap().machines {
+            peer.state = api::PeerState::Up;
+        }
+        inputs.refused_replicas = is_refused.then_some(inputs.instances[0].id).into_iter().collect();
+        sample(&inputs, "instance_ha_protected", DB).unwrap()
+    };
+
+    assert_eq!(value(None, false), "1");
+    assert_eq!(value(None, true), "0");
+    assert_eq!(value(Some(replica_host), false), "0");
+    assert_eq!(value(Some(other_voter), false), "0");
 }
 
 #[test]
