@@ -183,10 +183,15 @@ fn too_large(bytes_max: usize) -> ErrorResponse {
     .into()
 }
 
-pub fn malformed(Malformed { field, reason }: Malformed) -> ApiError {
-    let message = format!("invalid request body: {reason}");
-    let error = ApiError::new(ErrorCode::MalformedRequest, message);
-    match field {
+pub fn malformed(cause: Malformed) -> ApiError {
+    let mut error = ApiError::new(
+        ErrorCode::MalformedRequest,
+        format!("invalid request body: {cause}"),
+    );
+    if cause.is_unknown_field() {
+        error = error.with("why", Malformed::UNKNOWN_FIELD);
+    }
+    match cause.field {
         Some(field) => error.with("field", field),
         None => error,
     }

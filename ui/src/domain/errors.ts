@@ -218,9 +218,7 @@ export function describeError(error: ApiError, i18n: MessageLookup): ErrorDescri
 }
 
 /** The part of a message key that follows the code. */
-function reasonOf({ code, message, details }: ApiError) {
-  // This is the only refusal of a request's form that points to another version. Released agents give it no `why`.
-  if (code === 'malformed_request' && message.startsWith('invalid request body: unknown field')) return 'unknown_field';
+function reasonOf({ details }: ApiError) {
   return details['why'] ?? details['field'] ?? details['resource'];
 }
 

@@ -188,7 +188,9 @@ describe('describeError', () => {
     const remedyOf = (message: string, details = {}) => describeError({ code: 'malformed_request', message, details }, english).remedy ?? '';
     const reasons = Object.keys(en).flatMap((key) => /^error\.malformed_request\.(.+)(?<!\.remedy)$/.exec(key)?.[1] ?? []);
 
-    expect(remedyOf('invalid request body: unknown field `force`', { field: 'force' })).toBe(en['error.malformed_request.unknown_field.remedy']);
+    expect(remedyOf('invalid request body: unknown field `force`', { field: 'force', why: 'unknown_field' })).toBe(
+      en['error.malformed_request.unknown_field.remedy'],
+    );
     expect(remedyOf('invalid source 192.0.2.7/24', { field: 'cidr' })).toBe('Invalid source 192.0.2.7/24.');
     expect(reasons.filter((why) => /version|upgrade/i.test(remedyOf('no', { why })))).toEqual(['unknown_field']);
   });

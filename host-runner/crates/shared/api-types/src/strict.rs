@@ -18,6 +18,16 @@ pub struct Malformed {
     pub reason: String,
 }
 
+impl Malformed {
+    /// The detail `why` of a refusal because of a field that the agent does not know.
+    pub const UNKNOWN_FIELD: &str = "unknown_field";
+
+    /// Returns whether the input has a field that this version does not know.
+    pub fn is_unknown_field(&self) -> bool {
+        self.reason.starts_with("unknown field")
+    }
+}
+
 /// Parses JSON and rejects unknown fields. Values are coerced as described in [`input::json`].
 ///
 /// # Errors

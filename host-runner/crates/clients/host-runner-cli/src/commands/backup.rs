@@ -158,7 +158,8 @@ async fn enable(
         recovery_key: Box::pin(key).await?,
         only,
     };
-    let enabled = agent.client.enable_backups(&agent.context, &config).await;
+    let context = agent.editing("", stored);
+    let enabled = agent.client.enable_backups(&context, &config).await;
     enabled.map_err(|err| agent.wrap_error(err))?;
     print_notice(&format!(
         "{} makes backups every {} h, and keeps {}",

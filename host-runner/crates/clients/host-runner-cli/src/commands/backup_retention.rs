@@ -88,7 +88,8 @@ pub(super) async fn expiry(common: &CommonArgs, args: &BackupExpiryArgs) -> Resu
         if unconfirmed > 0 {
             confirm(args.confirmation, &format!("let {older} expire"))?;
         }
-        let changed = agent.client.set_backup_expiry(&agent.context, expiry).await;
+        let context = agent.editing("", Some(&list.expiry));
+        let changed = agent.client.set_backup_expiry(&context, expiry).await;
         changed.map_err(|err| agent.wrap_error(err))?;
     } else if unconfirmed > 0 {
         print_notice(&format!(

@@ -92,7 +92,7 @@ async fn set_s3(common: &CommonArgs, args: SetS3TargetArgs) -> Result<(), Comman
         },
         secret_access_key: secret.map(|secret| secret.trim().to_owned()),
     };
-    Ok(save(&agent, id, &request).await?)
+    Ok(save(&agent, id, &request, current.as_ref()).await?)
 }
 
 async fn set_sftp(common: &CommonArgs, args: SetSftpTargetArgs) -> Result<ExitCode, CommandError> {
@@ -140,7 +140,7 @@ async fn set_sftp(common: &CommonArgs, args: SetSftpTargetArgs) -> Result<ExitCo
         spec: spec(Some(presented.key)),
         secret_access_key: None,
     };
-    save(&agent, id, &request).await?;
+    save(&agent, id, &request, current.as_ref()).await?;
     let key = agent.client.remote_target_key(&agent.context, id).await;
     print(&sanitize_line(
         &key.map_err(|err| agent.wrap_error(err))?.public_key,
@@ -148,8 +148,14 @@ async fn set_sftp(common: &CommonArgs, args: SetSftpTargetArgs) -> Result<ExitCo
     Ok(ExitCode::SUCCESS)
 }
 
-async fn save(agent: &AgentClient, id: Uuid, request: &SetRemoteTarget) -> Result<(), RequestError> {
-    let saved = agent.client.set_remote_target(&agent.context, id, request).await;
+async fn save(
+    agent: &AgentClient,
+    id: Uuid,
+    request: &SetRemoteTarget,
+    stored: Option<&RemoteTargetSpec>,
+) -> Result<(), RequestError> {
+    let context = agent.editing("/spec", stored);
+    let saved = agent.client.set_remote_target(&context, id, request).await;
     saved.map_err(|err| agent.wrap_error(err))?;
     print_notice("saved; check the connection with `millpondctl backup target test`");
     Ok(())
@@ -236,28 +242,36 @@ pub async fn run_offsite(common: &CommonArgs, command: OffsiteCommand) -> Result
     let candidates = jobs.iter().map(|job| (job.id, job.spec.name.as_str(), job));
     let job = find_by_name_or_id("backup job", "in this pool", candidates, &job.name)
         .map_err(RequestError::from)?;
+    let stored = stored_offsite_copy(&agent, job).await?;
     let copy = match settings {
-        Some(args) => Some(offsite_copy(&agent, job, args).await?),
+        Some(args) => Some(offsite_copy(&agent, job, stored.as_ref(), args).await?),
         None => None,
     };
+    let context = agent.editing("", stored.as_ref());
     let changed = agent
         .client
-        .set_offsite_copy(&agent.context, job.id, copy.as_ref())
+        .set_offsite_copy(&context, job.id, copy.as_ref())
         .await;
     print(&format_copies(changed.map_err(|err| agent.wrap_error(err))?))?;
     Ok(ExitCode::SUCCESS)
 }
 
+async fn stored_offsite_copy(
+    agent: &AgentClient,
+    job: &BackupJob,
+) -> Result<Option<OffsiteCopy>, RequestError> {
+    let status = agent.client.backups(&agent.context).await;
+    let jobs = status.map_err(|err| agent.wrap_error(err))?.jobs;
+    let listed = jobs.into_iter().flatten().find(|status| status.job.id == job.id);
+    Ok(listed.and_then(|status| Some(status.offsite?.copy)))
+}
+
 async fn offsite_copy(
     agent: &AgentClient,
     job: &BackupJob,
+    stored: Option<&OffsiteCopy>,
     args: &SetOffsiteArgs,
 ) -> Result<OffsiteCopy, RequestError> {
-    let status = agent.client.backups(&agent.context).await;
-    let jobs = status.map_err(|err| agent.wrap_error(err))?.jobs;
-    let listed = jobs.iter().flatten().find(|status| status.job.id == job.id);
-    let stored = listed.and_then(|status| Some(&status.offsite.as_ref()?.copy));
-
     let given_target = match &args.to {
         Some(folder) if folder.starts_with('/') => Some(BackupDestination {
             folder: folder.clone(),

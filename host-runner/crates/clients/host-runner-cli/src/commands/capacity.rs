@@ -66,11 +66,12 @@ async fn update(agent: &AgentClient, change: impl FnOnce(&mut Overcommit)) -> Re
         .host(&agent.context)
         .await
         .map_err(|err| agent.wrap_error(err))?;
+    let context = agent.editing("", host.overcommit.as_ref());
     let mut settings = host.overcommit.unwrap_or_default();
     change(&mut settings);
     agent
         .client
-        .set_overcommit(&agent.context, &settings)
+        .set_overcommit(&context, &settings)
         .await
         .map_err(|err| agent.wrap_error(err))?;
     print_notice(&format!("changed the settings of {}", agent.host_name()));

@@ -298,11 +298,13 @@ fn entry_label(address: Option<&SshAddress>) -> String {
     address.map_or_else(|| "local host".to_owned(), ToString::to_string)
 }
 
-/// The CLI sends only the routes and members of its own version. Agents have no code of their own for an unknown member.
+/// The CLI sends only the routes and members of its own version.
 fn is_from_older_agent(error: &api::ApiError) -> bool {
     match error.code {
         api::ErrorCode::NoSuchEndpoint => true,
-        api::ErrorCode::MalformedRequest => error.message.starts_with("invalid request body: unknown field"),
+        api::ErrorCode::MalformedRequest => {
+            error.details.get("why") == Some(&api::strict::Malformed::UNKNOWN_FIELD.into())
+        }
         _ => false,
     }
 }

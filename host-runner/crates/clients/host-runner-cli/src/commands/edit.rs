@@ -3,9 +3,9 @@
 
 use std::path::PathBuf;
 
+use api::ErrorCode;
 use api::client::RequestContext;
 use api::edit::Baseline;
-use api::{ApiRevision, ErrorCode};
 use serde::Serialize;
 
 use super::client::{AgentClient, RequestError};
@@ -16,10 +16,7 @@ impl AgentClient {
     /// Returns the context for an edit of `stored`, which the request has at a JSON pointer. What the command has not
     /// changed is then left out, so that it cannot undo what someone else changes in the same moment.
     pub(super) fn editing<T: Serialize>(&self, pointer: &str, stored: Option<&T>) -> RequestContext {
-        let keeps_omitted =
-            self.host_id() == self.entry_info().id && self.entry_info().revision() >= ApiRevision::V0_5;
-
-        match stored.filter(|_| keeps_omitted) {
+        match stored {
             Some(stored) => self.context.clone().with_baseline(Baseline::at(pointer, stored)),
             None => self.context.clone(),
         }

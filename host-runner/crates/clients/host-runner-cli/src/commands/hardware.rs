@@ -37,11 +37,9 @@ pub async fn run(common: &CommonArgs, command: HardwareCommand) -> Result<ExitCo
             let (agent, instance) = find_instance(common, &args.instance).await?;
             let latest =
                 (instance.pending_hardware).map_or_else(|| instance.spec.hardware_config(), |config| *config);
+            let context = agent.editing("", Some(&latest));
             let config = apply(&latest, &args.settings).map_err(RequestError::InvalidHardware)?;
-            let updated = agent
-                .client
-                .set_hardware(&agent.context, instance.id, &config)
-                .await;
+            let updated = agent.client.set_hardware(&context, instance.id, &config).await;
             let updated = updated.map_err(|err| agent.wrap_error(err))?;
             let name = &updated.spec.name;
             print_notice(&match &updated.pending_hardware {

@@ -148,20 +148,33 @@ fn only_port(instance: &Instance) -> Result<u16, RequestError> {
     }
 }
 
+fn settings_of(name: &NameStatus) -> PublishedName {
+    PublishedName {
+        target: name.target,
+        is_public: name.is_public,
+    }
+}
+
 /// Publishes a name for the LAN, or keeps its access if it exists. Returns its URL.
 async fn publish(agent: &AgentClient, label: &str, target: NameTarget) -> Result<String, RequestError> {
     let status = fetch(agent).await?;
     let label = label_of(&status, label);
-
-    // What takes over the name of a deleted instance has not been set up yet, and must not inherit its exposure.
-    let is_public = status
+    let stored = status
         .names
         .iter()
-        .any(|name| name.name == label && name.is_public && name.target.has_same_receiver(target));
+        .find(|name| name.name == label)
+        .map(settings_of);
+
+    // What takes over the name of a deleted instance has not been set up yet, and must not inherit its exposure.
+    let is_public = stored.is_some_and(|name| name.is_public && name.target.has_same_receiver(target));
 
     let published = agent
         .client
-        .publish_name(&agent.context, &label, &PublishedName { target, is_public })
+        .publish_name(
+            &agent.editing("", stored.as_ref()),
+            &label,
+            &PublishedName { target, is_public },
+        )
         .await;
     let settings = published.map_err(|err| agent.wrap_error(err))?.settings;
     if is_public {
@@ -208,7 +221,11 @@ async fn set_public(common: &CommonArgs, args: &NameArgs, is_public: bool) -> Re
     };
     let stored = agent
         .client
-        .publish_name(&agent.context, &name.name, &request)
+        .publish_name(
+            &agent.editing("", Some(&settings_of(&name))),
+            &name.name,
+            &request,
+        )
         .await;
     stored.map_err(|err| agent.wrap_error(err))?;
 

@@ -41,6 +41,7 @@ pub async fn run(common: &CommonArgs, command: ProxyCommand) -> Result<ExitCode,
             let agent = AgentClient::connect(common, &args.target).await?;
             let current = agent.client.proxy(&agent.context).await;
             let current = current.map_err(|err| agent.wrap_error(err))?;
+            let context = agent.editing("", current.as_ref());
             let url = current.as_ref().map(|proxy| proxy.url.clone());
             let current = current.unwrap_or_default();
 
@@ -60,7 +61,7 @@ pub async fn run(common: &CommonArgs, command: ProxyCommand) -> Result<ExitCode,
             };
             edit::check_login(settings.user.is_some(), settings.password.is_some())?;
 
-            let stored = agent.client.set_proxy(&agent.context, &settings).await;
+            let stored = agent.client.set_proxy(&context, &settings).await;
             stored.map_err(|err| agent.wrap_error(err))?;
             print_notice(&format!(
                 "the pool downloads images through {}",

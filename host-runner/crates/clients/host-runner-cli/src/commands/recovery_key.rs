@@ -153,8 +153,9 @@ pub(super) async fn replace(
     jobs.rotate_key(key.clone(), crate::sys::clock::now());
     publish_jobs(agent, &jobs).await?;
     for (host, mut config) in settings {
+        let context = host.editing("", Some(&config));
         config.recovery_key.clone_from(&key);
-        let enabled = host.client.enable_backups(&host.context, &config).await;
+        let enabled = host.client.enable_backups(&context, &config).await;
         enabled.map_err(|err| host.wrap_error(err))?;
     }
     print_notice("replaced the recovery key");

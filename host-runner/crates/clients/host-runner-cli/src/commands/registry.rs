@@ -24,11 +24,12 @@ pub async fn run(common: &CommonArgs, command: RegistryCommand) -> Result<ExitCo
         RegistryCommand::Set(args) => {
             let agent = AgentClient::connect(common, &args.registry.target).await?;
             let stored = agent.client.registries(&agent.context).await;
-            let registry = edit_registry(&args, stored.map_err(|err| agent.wrap_error(err))?)?;
+            let mut stored = stored.map_err(|err| agent.wrap_error(err))?.into_iter();
+            let stored = stored.find(|registry| registry.name == args.registry.name);
+            let context = agent.editing("", stored.as_ref());
+            let registry = edit_registry(&args, stored.unwrap_or_default())?;
 
-            let saved = agent
-                .client
-                .set_registry(&agent.context, &registry.name, &registry);
+            let saved = agent.client.set_registry(&context, &registry.name, &registry);
             saved.await.map_err(|err| agent.wrap_error(err))?;
             print_notice(&format!("saved the pool's settings for {}", registry.name));
         }
@@ -41,11 +42,7 @@ pub async fn run(common: &CommonArgs, command: RegistryCommand) -> Result<ExitCo
     Ok(ExitCode::SUCCESS)
 }
 
-fn edit_registry(args: &RegistrySetArgs, registries: Vec<Registry>) -> Result<Registry, CommandError> {
-    let name = &args.registry.name;
-    let stored = registries.into_iter().find(|registry| registry.name == *name);
-    let stored = stored.unwrap_or_default();
-
+fn edit_registry(args: &RegistrySetArgs, stored: Registry) -> Result<Registry, CommandError> {
     let password = (args.password_file.as_ref()).map(|file| text_file::read(file, FILE_BYTES_MAX));
     let password = password.transpose()?;
     let user = edit::optional(args.user.clone(), stored.user);
@@ -54,7 +51,7 @@ fn edit_registry(args: &RegistrySetArgs, registries: Vec<Registry>) -> Result<Re
     // Whoever names a CA expects TLS.
     let names_ca = args.ca_file.as_ref().is_some_and(|file| file.0.is_some());
     Ok(Registry {
-        name: name.clone(),
+        name: args.registry.name.clone(),
         user,
         password: password.map(|text| text.trim_end_matches(['\r', '\n']).to_owned()),
         ca_certificate: edit::file_contents(args.ca_file.as_ref(), stored.ca_certificate, FILE_BYTES_MAX)?,

@@ -119,8 +119,14 @@ async fn enable(common: &CommonArgs, args: ReplicationEnableArgs) -> Result<(), 
         every_minutes: every_minutes.unwrap_or(DEFAULT_INTERVAL_MINUTES),
         failover,
     };
-    let enabled =
-        (agent.client).enable_replication_with_options(&agent.context, located.instance.id, &request);
+    let stored = stored.map(|stored| ReplicationRequest {
+        machine: stored.machine,
+        every_minutes: stored.every_minutes,
+        failover: stored.failover,
+        storages: None,
+    });
+    let context = agent.editing("", stored.as_ref());
+    let enabled = (agent.client).enable_replication_with_options(&context, located.instance.id, &request);
     let mut current = enabled.await.map_err(|err| agent.wrap_error(err))?;
     let host = agent.name_of(machine);
     print_notice(&format!("replicating {name} to {host}"));

@@ -134,9 +134,11 @@ async fn set_schedule(
     let stored = agent.client.restore_test_schedules(&agent.context).await;
     let stored = stored.map_err(|err| agent.wrap_error(err))?.schedules;
     let stored = stored.iter().find(|entry| entry.job == job.id);
-    let schedule = options.map(|options| options.apply_to(stored.and_then(|entry| entry.schedule.as_ref())));
+    let stored = stored.and_then(|entry| entry.schedule.as_ref());
+    let schedule = options.map(|options| options.apply_to(stored));
 
-    let request = (agent.client).set_restore_test_schedule(&agent.context, job.id, schedule.as_ref());
+    let context = agent.editing("", stored);
+    let request = (agent.client).set_restore_test_schedule(&context, job.id, schedule.as_ref());
     request.await.map_err(|err| agent.wrap_error(err))?;
     let when = schedule.as_ref().map_or_else(|| "disabled".to_owned(), describe);
     print_notice(&format!("restore tests of {}: {when}", job.spec.name));

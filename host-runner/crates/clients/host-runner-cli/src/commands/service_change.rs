@@ -121,7 +121,7 @@ pub(super) async fn scale(
     let scale = changed_scale(service.spec.scale, args);
     let scaled = agent
         .client
-        .scale_service(&agent.context, service.id, scale)
+        .scale_service(&agent.editing("", Some(&service.spec.scale)), service.id, scale)
         .await;
     let service = scaled.map_err(|err| agent.wrap_error(err))?;
     let (name, min, max) = (&service.spec.name, scale.members_min, scale.members_max);

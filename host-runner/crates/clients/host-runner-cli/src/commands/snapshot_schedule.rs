@@ -40,9 +40,8 @@ pub async fn run(common: &CommonArgs, command: SnapshotScheduleCommand) -> Resul
                     keep: keep.unwrap_or(DEFAULT_KEEP),
                 };
 
-                let request = agent
-                    .client
-                    .set_snapshot_schedule(&agent.context, instance.id, &policy);
+                let context = agent.editing("", stored);
+                let request = agent.client.set_snapshot_schedule(&context, instance.id, &policy);
                 request.await.map_err(|err| agent.wrap_error(err))?;
                 let (name, schedule) = (instance.spec.name, describe(&policy.schedule));
                 print_notice(&format!(

@@ -97,6 +97,7 @@ async fn set_proxy(agent: &AgentClient, args: WebConsoleProxyArgs) -> Result<(),
     } else {
         let status = agent.client.web_console(&agent.context).await;
         let current = status.map_err(|err| agent.wrap_error(err))?.proxy;
+        let context = agent.editing("", current.as_ref());
 
         let port = args.port.or(current.as_ref().map(|proxy| proxy.port));
         let addresses = edit::required(
@@ -109,7 +110,7 @@ async fn set_proxy(agent: &AgentClient, args: WebConsoleProxyArgs) -> Result<(),
             port: port.unwrap_or(HTTPS_PORT),
             addresses,
         };
-        agent.client.set_web_console_proxy(&agent.context, &proxy).await
+        agent.client.set_web_console_proxy(&context, &proxy).await
     };
     stored.map_err(|err| agent.wrap_error(err))?;
 

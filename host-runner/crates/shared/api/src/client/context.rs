@@ -65,8 +65,7 @@ impl RequestContext {
         }
     }
 
-    /// Makes an edit omit the settings that are still as in `baseline`. Only for an agent of
-    /// [`V0_5`](crate::ApiRevision::V0_5) or later, because an older one would reset them.
+    /// Makes an edit omit the settings that are still as in `baseline`, unless the agent would reset them.
     #[must_use]
     pub fn with_baseline(self, baseline: Baseline) -> Self {
         Self {

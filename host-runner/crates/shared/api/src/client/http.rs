@@ -27,8 +27,8 @@ use super::call::{ApiCall, omit_member};
 use super::error_text::sanitize;
 use super::{BoxedStream, BrokenConnection, ClientError, Connector, RequestContext};
 use crate::{
-    ApiError, CONTRACT, CONTRACT_HEADER, ErrorCode, FieldVersions, HOSTS_PREFIX, POOL_API_PREFIX,
-    REQUEST_ID_HEADER,
+    ApiError, ApiRevision, CONTRACT, CONTRACT_HEADER, ErrorCode, FieldVersions, HOSTS_PREFIX,
+    POOL_API_PREFIX, REQUEST_ID_HEADER,
 };
 
 /// Further calls are queued. Event streams and consoles do not count towards this limit.
@@ -137,7 +137,9 @@ impl HttpTransport {
         context: &RequestContext,
         mut call: ApiCall,
     ) -> Result<Bytes, ClientError> {
-        if let Some(baseline) = context.baseline().filter(|_| call.is_edit) {
+        if let Some(baseline) = context.baseline().filter(|_| call.is_edit)
+            && Box::pin(self.keeps_omitted_settings(context)).await?
+        {
             call.rewrite(|body| baseline.omit_from(body))?;
         }
 
@@ -147,6 +149,18 @@ impl HttpTransport {
         };
         call.rewrite(|body| omit_member(body, member))?;
         self.call_once(context, &call).await
+    }
+
+    /// Returns false for an agent of the previous release, which resets the settings that an edit omits.
+    async fn keeps_omitted_settings(&self, context: &RequestContext) -> Result<bool, ClientError> {
+        #[derive(serde::Deserialize)]
+        struct Host {
+            api_revision: Option<ApiRevision>,
+        }
+
+        let call = ApiCall::new(&crate::operations::GET_HOST, "get the agent's version", &[]);
+        let host: Host = super::parse_response(call.operation, &self.call_once(context, &call).await?)?;
+        Ok(host.api_revision >= Some(ApiRevision::V0_5))
     }
 
     async fn call_once(&self, context: &RequestContext, call: &ApiCall) -> Result<Bytes, ClientError> {
@@ -403,6 +417,10 @@ async fn error_from_response(operation: &'static str, response: Response<Incomin
         Ok(body) => match serde_json::from_slice::<ApiError>(&body) {
             Ok(mut error) => {
                 error.message = sanitize(&error.message, MESSAGE_CHARS_MAX);
+                // The previous release tells this only in words.
+                if error.message.starts_with("invalid request body: unknown field") {
+                    error = error.with("why", crate::strict::Malformed::UNKNOWN_FIELD);
+                }
                 ClientError::Refused {
                     operation,
                     status: status.as_u16(),

@@ -152,6 +152,43 @@ async fn request_is_repeated_only_without_a_member_that_the_previous_release_can
 }
 
 #[tokio::test]
+async fn edit_omits_what_is_unchanged_only_for_an_agent_that_keeps_it() {
+    let stored = crate::WebConsoleProxy {
+        port: 443,
+        addresses: vec![[192, 0, 2, 1].into()],
+    };
+    let changed = crate::WebConsoleProxy {
+        port: 8443,
+        ..stored.clone()
+    };
+
+    for (revision, is_whole) in [
+        (crate::ApiRevision::V0_5, false),
+        (crate::ApiRevision::OLDEST_SUPPORTED, true),
+    ] {
+        let host = ok(&serde_json::json!({"api_revision": revision}).to_string());
+        let fixture = setup(&[&[&host, &http_response("204 No Content", "")]]);
+        let context = fixture
+            .context
+            .clone()
+            .with_baseline(crate::edit::Baseline::at("", &stored));
+
+        fixture
+            .client
+            .set_web_console_proxy(&context, &changed)
+            .await
+            .expect("edit is accepted");
+
+        let edit = &fixture.requests()[1];
+        assert_eq!(
+            (edit.contains("8443"), edit.contains("192.0.2.1")),
+            (true, is_whole),
+            "{edit}"
+        );
+    }
+}
+
+#[tokio::test]
 async fn sends_request_id_and_reuses_connection() {
     let fixture = setup(&[&[&ok("[]"), &ok("[]")]]);
     for _ in 0..2 {

@@ -126,13 +126,11 @@ async fn set_schedule(
     options: Option<&ScheduleArgs>,
 ) -> Result<(), CommandError> {
     let mut settings = app_of(instance)?.settings.clone();
+    let context = agent.editing("", Some(&settings));
     settings.schedule = options.map(|options| options.apply_to(settings.schedule.as_ref()));
     let when = (settings.schedule.as_ref()).map_or_else(|| "only on request".to_owned(), describe);
 
-    let configured = agent
-        .client
-        .configure_app(&agent.context, instance.id, &settings)
-        .await;
+    let configured = agent.client.configure_app(&context, instance.id, &settings).await;
     configured.map_err(|err| agent.wrap_error(err))?;
     print_notice(&format!("{} is updated {when}", instance.spec.name));
     Ok(())

@@ -44,7 +44,7 @@ pub(super) async fn run(common: &CommonArgs, command: PowerCommand) -> Result<()
         PowerCommand::Schedule(args) => set_schedule(common, args).await?,
         PowerCommand::Unschedule { target } => {
             let agent = connect(common, &target).await?;
-            let status = store(&agent, &PowerSchedule::default()).await?;
+            let status = store(&agent, &PowerSchedule::default(), None).await?;
             print_notice("removed the power schedule");
             warn_of_problems(&agent, &status);
         }
@@ -110,8 +110,13 @@ async fn fetch(agent: &AgentClient) -> Result<PoolPowerStatus, RequestError> {
     status.map_err(|err| agent.wrap_error(err))
 }
 
-async fn store(agent: &AgentClient, schedule: &PowerSchedule) -> Result<PoolPowerStatus, RequestError> {
-    let status = agent.client.set_power_schedule(&agent.context, schedule).await;
+async fn store(
+    agent: &AgentClient,
+    schedule: &PowerSchedule,
+    stored: Option<&PowerSchedule>,
+) -> Result<PoolPowerStatus, RequestError> {
+    let context = agent.editing("", stored);
+    let status = agent.client.set_power_schedule(&context, schedule).await;
     status.map_err(|err| agent.wrap_error(err))
 }
 
@@ -289,7 +294,8 @@ async fn set_schedule(common: &CommonArgs, args: PowerScheduleArgs) -> Result<()
         return Err(refusal(ErrorCode::MalformedRequest, message).into());
     }
 
-    show_status(&agent, store(&agent, &schedule).await?, args.output).await
+    let status = store(&agent, &schedule, Some(&earlier.schedule)).await?;
+    show_status(&agent, status, args.output).await
 }
 
 async fn show_status(
