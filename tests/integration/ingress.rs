@@ -47,6 +47,7 @@ async fn configure_gateway(
             port,
             hosts: Vec::new(),
             ports: Vec::new(),
+            field_versions: None,
         }
     };
     gateway.generation += 1;

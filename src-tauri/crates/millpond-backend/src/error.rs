@@ -87,6 +87,8 @@ pub enum AppError {
         "an ingress gateway needs a host whose instances have their own IP addresses, but no such host is reachable"
     )]
     NoIngressBackend,
+    #[error("cannot save the change: others keep changing the same settings; try again")]
+    Contended,
     /// The pool's hosts would have no address at which to reach an ingress gateway.
     #[error("the host has no known public address; add it by its public address")]
     NoPublicAddress,
@@ -343,7 +345,7 @@ impl AppError {
                 .with_code(ErrorCode::InstanceNotFound)
                 .with("id", id.to_string()),
             Self::NotConnected { .. } | Self::NoConnectedHost => self.with_code(ErrorCode::Unreachable),
-            Self::BatchRunning => self.with_code(ErrorCode::WrongState).with("why", "busy"),
+            Self::BatchRunning | Self::Contended => self.with_code(ErrorCode::WrongState).with("why", "busy"),
             Self::Batch(error) | Self::Unplanned(error) => error.clone(),
             Self::WakeOnLan(_) => self.with_code(ErrorCode::Unreachable).with("why", "wake"),
             Self::UploadFailed { .. } => self.with_code(ErrorCode::Unreachable).with("why", "file"),

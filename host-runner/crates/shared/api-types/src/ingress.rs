@@ -6,14 +6,14 @@
 //! A gateway is rented and may change hands at any time, so it is untrusted. It receives only what it needs
 //! to route packets, and the pool's hosts decide for themselves which packets to accept.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::net::{IpAddr, Ipv4Addr};
 
 use uuid::Uuid;
 
 use crate::{
-    ClusterConfig, HostInfo, INGRESS_GATEWAYS_MAX, INGRESS_PORTS_MAX, IngressBackend, IngressConfig,
-    IngressGateway, MEMBER_ADDRESSES_MAX, POOL_TEXT_CHARS_MAX,
+    Author, ClusterConfig, HostInfo, INGRESS_GATEWAYS_MAX, IngressBackend, IngressConfig, IngressGateway,
+    MEMBER_ADDRESSES_MAX, MergedByField, POOL_TEXT_CHARS_MAX, merge_copies,
 };
 
 /// Third octet of the hosts' addresses on the cluster network. Never assigned as a host number.
@@ -72,6 +72,19 @@ impl ClusterConfig {
         }
     }
 
+    /// [Records](MergedByField::record_edit) how each gateway has changed since `before`.
+    #[must_use]
+    pub fn with_gateway_edits(mut self, before: &Self, author: Author) -> Self {
+        for gateway in &mut self.doors {
+            let previous = before
+                .doors
+                .iter()
+                .find(|previous| previous.machine == gateway.machine);
+            gateway.record_if_edited(previous, author);
+        }
+        self
+    }
+
     /// Returns a copy in which ingress ports that targeted instance `from` target its replacement `to`.
     #[must_use]
     pub fn with_ingress_retargeted(&self, from: Uuid, to: Uuid) -> Self {
@@ -128,14 +141,14 @@ impl HostInfo {
     }
 }
 
-/// Merges two gateway lists. Of two entries for the same gateway, the greater one wins.
+/// Merges two gateway lists.
 pub(crate) fn merge(ours: &[IngressGateway], theirs: &[IngressGateway]) -> Vec<IngressGateway> {
-    let mut gateways: BTreeMap<Uuid, &IngressGateway> = BTreeMap::new();
-    for gateway in ours.iter().chain(theirs) {
-        let winner = gateways.entry(gateway.machine).or_insert(gateway);
-        *winner = (*winner).max(gateway);
-    }
-    assign_unique_numbers(gateways.into_values().cloned().collect())
+    let copies = ours.iter().chain(theirs).cloned();
+    assign_unique_numbers(merge_copies(
+        copies,
+        |gateway| gateway.machine,
+        IngressGateway::merged,
+    ))
 }
 
 /// Sorts the gateways and renumbers enabled ones whose number is invalid or already taken.
@@ -166,14 +179,12 @@ pub(crate) fn validate(gateways: &[IngressGateway]) -> Result<(), &'static str> 
             && !text.chars().any(char::is_control)
     };
     let is_valid = |gateway: &IngressGateway| {
-        let ports: BTreeSet<u16> = gateway.ports.iter().map(|port| port.port).collect();
         is_valid_text(&gateway.name)
             && gateway.key.len() == 44
             && gateway.key.is_ascii()
             && gateway.hosts.len() <= MEMBER_ADDRESSES_MAX
             && gateway.hosts.iter().all(|host| is_valid_text(host))
-            && gateway.ports.len() <= INGRESS_PORTS_MAX
-            && ports.len() == gateway.ports.len()
+            && gateway.is_within_limits()
             && gateway.ports.iter().all(|port| port.port != 0 && port.guest != 0)
     };
     let enabled = gateways.iter().filter(|gateway| !gateway.closed).count();
@@ -192,7 +203,7 @@ pub(crate) fn validate(gateways: &[IngressGateway]) -> Result<(), &'static str> 
 mod tests {
     use super::*;
     use crate::membership::JoiningHost;
-    use crate::{IngressPort, PeerConfig, PoolMember, Timestamp};
+    use crate::{ChangedObject, IngressPort, PeerConfig, PoolMember, Timestamp};
 
     fn test_gateway(host: u128, generation: u32, number: u32) -> IngressGateway {
         IngressGateway {
@@ -209,6 +220,7 @@ mod tests {
                 leads_to: Uuid::from_u128(7),
                 guest: 80,
             }],
+            field_versions: None,
         }
     }
 
@@ -277,6 +289,50 @@ mod tests {
         };
         let after = both.with_gateway(disabled);
         assert_eq!(both.merged(&after).enabled_gateways().count(), 1);
+    }
+
+    #[test]
+    fn simultaneous_changes_of_a_gateway_hold_or_are_reported() {
+        let before = pool().with_gateway(test_gateway(8, 1, 2));
+        let edit = |host, change: &dyn Fn(&mut IngressGateway)| {
+            let mut gateway = test_gateway(8, 2, 2);
+            change(&mut gateway);
+            let author = Author::person(Uuid::from_u128(host), Timestamp::default().next());
+            before.with_gateway(gateway).with_gateway_edits(&before, author)
+        };
+        let forward = |host, port, guest| {
+            let leads_to = Uuid::from_u128(7);
+            edit(host, &|gateway| {
+                gateway.ports.push(IngressPort {
+                    port,
+                    leads_to,
+                    guest,
+                });
+            })
+        };
+        let merge = |ours: &ClusterConfig, theirs: &ClusterConfig| {
+            let both = ours.merged(theirs);
+            assert_eq!(both, theirs.merged(ours));
+            assert_eq!(validate(&both.doors), Ok(()));
+
+            let ports: BTreeSet<u16> = both.doors[0].ports.iter().map(|forward| forward.port).collect();
+            let overruled = both.overruled_changes().into_iter().map(|change| change.object);
+            (Vec::from_iter(ports), overruled.collect::<Vec<_>>())
+        };
+
+        assert_eq!(
+            merge(&forward(1, 22, 22), &forward(2, 80, 80)),
+            (vec![22, 80, 443], vec![])
+        );
+        assert_eq!(
+            merge(&forward(1, 22, 22), &forward(2, 22, 2222)),
+            (vec![22, 443], vec![ChangedObject::Gateway])
+        );
+        let disabled = edit(2, &|gateway| gateway.set_settings(None));
+        assert_eq!(
+            merge(&forward(1, 22, 22), &disabled),
+            (vec![], vec![ChangedObject::Gateway])
+        );
     }
 
     #[test]

@@ -8,9 +8,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use uuid::Uuid;
 
 use crate::{
-    Author, ClusterConfig, HOST_NUMBER_MAX, HostSuspension, MEMBER_ADDRESSES_MAX, MergedByField,
-    OverruledChange, POOL_MEMBERS_MAX, POOL_TEXT_CHARS_MAX, PeerConfig, PoolAutomation, PoolMember,
-    PoolToken, STORE_HOSTS_MAX, TOKEN_GROUPS_MAX, TOKENS_MAX, Timestamp, ingress, merge_copies,
+    Author, ClusterConfig, HOST_NUMBER_MAX, HostSuspension, IngressGateway, MEMBER_ADDRESSES_MAX,
+    MergedByField, OverruledChange, POOL_MEMBERS_MAX, POOL_TEXT_CHARS_MAX, PeerConfig, PoolAutomation,
+    PoolMember, PoolToken, STORE_HOSTS_MAX, TOKEN_GROUPS_MAX, TOKENS_MAX, Timestamp, ingress, merge_copies,
 };
 
 /// Maximum length of a member's etcd certificate, in characters.
@@ -141,22 +141,17 @@ impl ClusterConfig {
     #[must_use]
     pub fn with_member_edits(mut self, before: &Self, author: Author) -> Self {
         for member in &mut self.members {
-            let previous = before.member(member.machine);
-            let is_unrecorded = |previous: &&PoolMember| {
-                previous.generation < member.generation && previous.field_versions == member.field_versions
-            };
-            if let Some(previous) = previous.filter(is_unrecorded) {
-                member.record_edit(previous, author);
-            }
+            member.record_if_edited(before.member(member.machine), author);
         }
         self
     }
 
-    /// Lists the changes of the automation and of members that simultaneous ones have overruled.
+    /// Lists the changes of the automation, of members and of gateways that simultaneous ones have overruled.
     pub fn overruled_changes(&self) -> Vec<OverruledChange> {
         let of_automation = self.upkeep.iter().flat_map(PoolAutomation::overruled_changes);
         let of_members = self.active_members().flat_map(PoolMember::overruled_changes);
-        of_automation.chain(of_members).collect()
+        let of_gateways = self.doors.iter().flat_map(IngressGateway::overruled_changes);
+        of_automation.chain(of_members).chain(of_gateways).collect()
     }
 
     /// Returns a copy without the [overruled changes](Self::overruled_changes).
@@ -165,6 +160,7 @@ impl ClusterConfig {
         let mut pool = self.clone();
         pool.upkeep.iter_mut().for_each(PoolAutomation::dismiss_overruled);
         pool.members.iter_mut().for_each(PoolMember::dismiss_overruled);
+        pool.doors.iter_mut().for_each(IngressGateway::dismiss_overruled);
         pool
     }
 
@@ -176,8 +172,10 @@ impl ClusterConfig {
             .iter_mut()
             .map(|automation| &mut automation.field_versions);
         let of_members = pool.members.iter_mut().map(|member| &mut member.field_versions);
+        let of_gateways = pool.doors.iter_mut().map(|gateway| &mut gateway.field_versions);
         of_automation
             .chain(of_members)
+            .chain(of_gateways)
             .for_each(|versions| *versions = None);
         pool
     }

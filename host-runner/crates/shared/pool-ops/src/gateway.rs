@@ -1,10 +1,13 @@
 //! Enables, changes and disables ingress gateways. Only a client can: the pool's hosts never contact a gateway's agent.
 
 use api::client::{Client, ClientError, RequestContext};
-use api::{ClusterConfig, IngressConfig, IngressGateway, IngressPort, IngressStatus};
+use api::{ClusterConfig, IngressConfig, IngressGateway, IngressPort, IngressStatus, MergedByField as _};
 use uuid::Uuid;
 
 use crate::membership::{WIREGUARD_RETRY, change_member};
+
+/// How often a change is sent while other clients' changes reach the same member first.
+const STORE_ATTEMPTS: usize = 32;
 
 /// A client's access to the cluster configuration of a pool.
 pub trait Members {
@@ -42,6 +45,8 @@ pub enum GatewayError<E> {
     NotAGateway,
     /// The pool has no address left for a gateway.
     NoAddress,
+    /// Other clients kept changing the gateway.
+    Contended,
 }
 
 /// Changes the gateway with the agent ID `id`. Without a connection to it, only the pool learns of the change.
@@ -66,24 +71,24 @@ pub async fn apply<M: Members>(
 
     let is_enabling = matches!(requested, GatewayChange::Enable { .. });
     let is_disabling = matches!(requested, GatewayChange::Disable);
-    let changed = match requested {
+    let pool = match requested {
         GatewayChange::Enable { name, endpoints } => {
             // The gateway first, because the pool needs its key. That can take minutes, so the pool is read again.
             let status = send_config(&pool).await?;
             let pool = members.fetch().await.map_err(GatewayError::Members)?;
-            Some(enable(&pool, id, name, endpoints, status))
+            let edit = |pool: &ClusterConfig| Some(enable(pool, id, &name, &endpoints, &status));
+            store(members, pool, id, edit).await?
         }
-        GatewayChange::SetPorts(ports) => change(&pool, id, |entry| entry.ports = ports),
-        GatewayChange::SetPort(port, forward) => change(&pool, id, |entry| {
-            entry.ports.retain(|other| other.port != port);
-            entry.ports.extend(forward);
-        }),
-        GatewayChange::Disable => disable(&pool, id),
+        GatewayChange::SetPorts(ports) => {
+            let edit = |pool: &ClusterConfig| change(pool, id, |entry| entry.ports.clone_from(&ports));
+            store(members, pool, id, edit).await?
+        }
+        GatewayChange::SetPort(port, forward) => {
+            let edit = |pool: &ClusterConfig| change(pool, id, |entry| set_port(entry, port, forward));
+            store(members, pool, id, edit).await?
+        }
+        GatewayChange::Disable => store(members, pool, id, |pool: &ClusterConfig| disable(pool, id)).await?,
     };
-
-    // A member can refuse the change, so the gateway opens no port before one has accepted it.
-    let changed = changed.ok_or(GatewayError::NotAGateway)?;
-    let pool = members.store(changed).await.map_err(GatewayError::Members)?;
 
     // A port must close even if a member is off, so that failure is reported last.
     let spread = members.spread(&pool).await;
@@ -96,6 +101,36 @@ pub async fn apply<M: Members>(
         _ => {}
     }
     spread.map_err(GatewayError::Members)
+}
+
+/// Has a member accept an edit of `pool`, and returns its configuration. It can refuse, so the gateway opens no port
+/// before that.
+async fn store<M: Members>(
+    members: &M,
+    pool: ClusterConfig,
+    id: Uuid,
+    edit: impl Fn(&ClusterConfig) -> Option<ClusterConfig>,
+) -> Result<ClusterConfig, GatewayError<M::Error>> {
+    let settings = |pool: &ClusterConfig| pool.doors.iter().find(|entry| entry.machine == id)?.settings();
+
+    // A member keeps what another client has stored since `pool` was read. The edit is then made again, on top of that.
+    let mut changed = edit(&pool).ok_or(GatewayError::NotAGateway)?;
+    for _ in 0..STORE_ATTEMPTS {
+        let stored = members.store(changed).await.map_err(GatewayError::Members)?;
+        changed = edit(&stored).ok_or(GatewayError::NotAGateway)?;
+        if settings(&changed) == settings(&stored) {
+            return Ok(stored);
+        }
+    }
+    Err(GatewayError::Contended)
+}
+
+/// Replaces, adds or removes the forward of one port. Doing so twice changes nothing more.
+fn set_port(entry: &mut IngressGateway, port: u16, forward: Option<IngressPort>) {
+    if forward.is_none_or(|forward| !entry.ports.contains(&forward)) {
+        entry.ports.retain(|other| other.port != port);
+        entry.ports.extend(forward);
+    }
 }
 
 /// Sends a gateway the little that it needs to know of the pool.
@@ -112,9 +147,9 @@ async fn configure(
 fn enable(
     pool: &ClusterConfig,
     id: Uuid,
-    name: String,
-    endpoints: Vec<String>,
-    status: IngressStatus,
+    name: &str,
+    endpoints: &[String],
+    status: &IngressStatus,
 ) -> ClusterConfig {
     // Members trust each other, so a gateway must not be one.
     let pool = change_member(pool, id, |member| member.left = true).unwrap_or_else(|| pool.clone());
@@ -124,11 +159,12 @@ fn enable(
         generation: previous.map_or(1, |entry| entry.generation.saturating_add(1)),
         closed: false,
         number: pool.gateway_number(id).unwrap_or_default(),
-        name,
-        key: status.key,
+        name: name.to_owned(),
+        key: status.key.clone(),
         port: status.port,
-        hosts: endpoints,
+        hosts: endpoints.to_vec(),
         ports: (previous.filter(|entry| !entry.closed)).map_or_else(Vec::new, |entry| entry.ports.clone()),
+        field_versions: previous.and_then(|entry| entry.field_versions.clone()),
     };
     pool.with_gateway(entry)
 }
@@ -144,6 +180,5 @@ fn change(pool: &ClusterConfig, id: Uuid, change: impl FnOnce(&mut IngressGatewa
 /// Returns the configuration in which a gateway is disabled, or `None` if the pool never had it.
 fn disable(pool: &ClusterConfig, id: Uuid) -> Option<ClusterConfig> {
     pool.doors.iter().find(|entry| entry.machine == id)?;
-    let close = |entry: &mut IngressGateway| (entry.closed, entry.ports) = (true, Vec::new());
-    Some(change(pool, id, close).unwrap_or_else(|| pool.clone()))
+    Some(change(pool, id, |entry| entry.set_settings(None)).unwrap_or_else(|| pool.clone()))
 }

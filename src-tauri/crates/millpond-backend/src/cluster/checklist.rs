@@ -159,7 +159,7 @@ async fn tested_hosts(app: &App, context: &RequestContext) -> Result<usize, AppE
 
     if reported > recorded {
         app.history()
-            .edit_shared_record(TESTED_HOSTS_RECORD, &reported)
+            .note_shared_record(TESTED_HOSTS_RECORD, &reported)
             .await?;
     }
     Ok(reported.max(recorded))

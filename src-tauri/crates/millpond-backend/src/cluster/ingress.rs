@@ -98,6 +98,7 @@ async fn apply(
         GatewayError::Members(error) => error,
         GatewayError::Gateway(err) => app.error_of_agent(gateway_id, err),
         GatewayError::NotAGateway => AppError::UnknownHost { id: gateway_id },
+        GatewayError::Contended => AppError::Contended,
         GatewayError::NoAddress => AppError::NoIngressBackend,
     })
 }

@@ -43,6 +43,7 @@ const MIGRATIONS: &[&str] = &[
     include_str!("migrations/0010_import_requests.sql"),
     include_str!("migrations/0011_shared_records.sql"),
     include_str!("migrations/0012_restorations.sql"),
+    include_str!("migrations/0013_field_versions.sql"),
 ];
 
 /// Program name and version recorded in the database.

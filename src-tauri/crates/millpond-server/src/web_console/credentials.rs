@@ -1,13 +1,13 @@
 //! A user's passkeys and password, as a pool record.
 //!
-//! Of two versions of a record, only one survives. Each used recovery code therefore has a record of its own as well,
-//! so that it stays used whatever another host has stored in the meantime.
+//! Each used recovery code has a record of its own, and stays listed with the password. Using one is therefore no
+//! change of the password, which could undo that of another host.
 
 use api::client::{Client, ClientError, RequestContext};
-use api::{PoolRecord, User};
+use api::{Author, PoolRecord, Timestamp, User};
 use millpond_backend::contract::PasskeySummary;
 use serde::{Deserialize, Serialize};
-use serde_json::json;
+use serde_json::{Value, json};
 use webauthn_rs::prelude::Passkey;
 
 use super::password::PasswordLogin;
@@ -29,8 +29,7 @@ pub(super) struct StoredCredentials {
     pub(super) credentials: Credentials,
     /// The recovery codes that were unused when the record was read.
     loaded_codes: Vec<String>,
-    key: String,
-    version: Option<i64>,
+    record: PoolRecord,
 }
 
 impl StoredCredentials {
@@ -63,44 +62,51 @@ impl StoredCredentials {
             user: found.user,
             loaded_codes: credentials.recovery_codes().to_vec(),
             credentials,
-            version: record.map(|record| record.version),
-            key,
+            record: record.cloned().unwrap_or_else(|| PoolRecord::absent(&key, 0)),
         }))
+    }
+
+    /// Returns the document to store.
+    fn to_value(&self) -> Value {
+        const CODES: &str = "/password/recovery_codes";
+        let mut value = json!(self.credentials);
+
+        let codes = self.credentials.recovery_codes();
+        let has_new_codes = codes.iter().any(|code| !self.loaded_codes.contains(code));
+        if !has_new_codes
+            && let Some((codes, listed)) = value.pointer_mut(CODES).zip(self.record.value.pointer(CODES))
+        {
+            codes.clone_from(listed);
+        }
+        value
     }
 
     /// Stores a change that the user has made.
     pub(super) async fn save(&self, agent: &Client) -> Result<(), ClientError> {
-        let record = PoolRecord::edited(
-            &self.key,
-            json!(self.credentials),
-            self.version,
-            millpond_backend::clock::now(),
-        );
-        agent
-            .set_credentials(&context_of(&self.user), self.user.id, &record)
-            .await
+        let context = context_of(&self.user);
+        let author = Author::person(agent.host(&context).await?.id, millpond_backend::clock::now());
+
+        let record = self.record.edited_by(author, self.to_value());
+        agent.set_credentials(&context, self.user.id, &record).await
     }
 
     /// Stores that a credential has been used. It loses against a change, so that signing in on a host that was cut
     /// off does not bring back a removed passkey.
     pub(super) async fn save_use(&self, agent: &Client) -> Result<(), ClientError> {
-        let record = PoolRecord::edited(
-            &self.key,
-            json!(self.credentials),
-            self.version,
-            api::Timestamp::default(),
-        );
+        let context = context_of(&self.user);
+        // Without a time, so that it also loses against a change through the previous release.
+        let author = Author::pool(agent.host(&context).await?.id, Timestamp::default());
+        let record = self.record.edited_by(author, self.to_value());
 
         let unused = self.credentials.recovery_codes();
         let used = self.loaded_codes.iter().filter(|digest| !unused.contains(digest));
         let now = millpond_backend::clock::now();
-        let marks =
-            used.map(|digest| PoolRecord::edited(&used_code_key(&self.key, digest), json!(true), None, now));
+        let marks = used.map(|digest| {
+            PoolRecord::edited(&used_code_key(&self.record.key, digest), json!(true), None, now)
+        });
 
         let records: Vec<_> = marks.chain([record]).collect();
-        agent
-            .merge_records(&context_of(&self.user), &records.into())
-            .await
+        agent.merge_records(&context, &records.into()).await
     }
 }
 

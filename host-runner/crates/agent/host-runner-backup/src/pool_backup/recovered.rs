@@ -292,8 +292,11 @@ impl RecoveredSettings {
                     .from
                     .iter()
                     .filter_map(BackupDestination::remote_target);
-                set.deleted
-                    .extend(replaced.map(|id| DeletedRemoteTarget { id, deleted_at: now }));
+                set.deleted.extend(replaced.map(|id| DeletedRemoteTarget {
+                    id,
+                    deleted_at: now,
+                    field_versions: None,
+                }));
             }
         }
         self.replace(Part::BackupTargets, sets);

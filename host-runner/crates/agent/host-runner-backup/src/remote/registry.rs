@@ -4,8 +4,8 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use api::{
-    ApiError, DeletedBackupJob, MergedByField as _, OffsiteCopy, OffsiteCopyRecord, OverruledChange,
-    RemoteTargetList, RemoteTargetRecord, RemoteTargetSet,
+    ApiError, DeletedBackupJob, Deletion, MergedByField as _, OffsiteCopy, OffsiteCopyRecord,
+    OverruledChange, RemoteTargetList, RemoteTargetRecord, RemoteTargetSet,
 };
 use serde::{Deserialize, Serialize};
 use sha2::{Digest as _, Sha256};
@@ -68,7 +68,8 @@ impl ReplicatedState for StoredTargets {
             .offsite_copies
             .iter()
             .flat_map(OffsiteCopyRecord::overruled_changes);
-        of_targets.chain(of_copies).collect()
+        let of_deleted = self.set.deleted.iter().flat_map(Deletion::overruled_changes);
+        of_targets.chain(of_copies).chain(of_deleted).collect()
     }
 
     fn dismiss_overruled(&mut self) {
@@ -80,6 +81,7 @@ impl ReplicatedState for StoredTargets {
             .offsite_copies
             .iter_mut()
             .for_each(OffsiteCopyRecord::dismiss_overruled);
+        self.set.deleted.iter_mut().for_each(Deletion::dismiss_overruled);
     }
 
     fn follow_pool(&mut self, pool: Uuid, is_alone: bool) {
@@ -253,7 +255,11 @@ mod tests {
 
         fn deletions(ids: &[Uuid], version: u32) -> RemoteTargetSet {
             let deleted_at = time_of(version);
-            let deleted = ids.iter().map(|&id| DeletedRemoteTarget { id, deleted_at });
+            let deleted = ids.iter().map(|&id| DeletedRemoteTarget {
+                id,
+                deleted_at,
+                field_versions: None,
+            });
             RemoteTargetSet {
                 deleted: deleted.collect(),
                 ..RemoteTargetSet::default()

@@ -2,12 +2,12 @@
 //!
 //! The settings end up in URLs and in ssh's configuration, so each is limited to characters that mean nothing there.
 
-use std::cmp::Reverse;
 use std::net::IpAddr;
 
 use api::{
-    BACKUP_JOB_NAME_CHARS_MAX, BACKUP_JOBS_MAX, DeletedRemoteTarget, MergedByField, OffsiteCopy,
-    REMOTE_TARGETS_MAX, RemoteTargetSet, RemoteTargetSpec, S3Bucket, SftpFolder, Timestamp, merge_copies,
+    BACKUP_JOB_NAME_CHARS_MAX, BACKUP_JOBS_MAX, DeletedRemoteTarget, DeletedVersions, MergedByField,
+    OffsiteCopy, REMOTE_TARGETS_MAX, RemoteTargetSet, RemoteTargetSpec, S3Bucket, SftpFolder, Timestamp,
+    apply_deletions, merge_copies,
 };
 use http_client::ServerTrust;
 use url::{Host, Url};
@@ -180,19 +180,16 @@ pub fn validate_offsite_copy(copy: &OffsiteCopy) -> Result<(), BackupError> {
 /// forgotten first.
 pub fn deletion(set: &RemoteTargetSet, id: Uuid, now: Timestamp) -> DeletedRemoteTarget {
     let after_others = set.deleted.iter().map(|deleted| deleted.deleted_at.next());
+    let record = set.targets.iter().find(|record| record.target.id == id);
     DeletedRemoteTarget {
         id,
         deleted_at: after_others.fold(now, Timestamp::max),
+        field_versions: Some(DeletedVersions::of(record)),
     }
 }
 
 /// Merges the valid parts of `other` into `set`. A deletion wins over every edit.
 pub fn merge(set: &mut RemoteTargetSet, mut other: RemoteTargetSet) {
-    set.deleted.extend(other.deleted);
-    set.deleted
-        .sort_by_key(|deleted| (deleted.id, deleted.deleted_at));
-    set.deleted.dedup_by_key(|deleted| deleted.id);
-
     other.targets.truncate(STORED_TARGETS_MAX);
     set.targets.extend(other.targets.into_iter().filter(|record| {
         validate(&record.target.spec, &record.secret)
@@ -201,17 +198,20 @@ pub fn merge(set: &mut RemoteTargetSet, mut other: RemoteTargetSet) {
             )
             .is_ok()
     }));
-    let deleted = &set.deleted;
-    (set.targets).retain(|record| deleted.iter().all(|deleted| deleted.id != record.target.id));
     set.targets = merge_copies(
         set.targets.drain(..),
         |record| record.target.id,
         MergedByField::merged,
     );
+
+    set.deleted.extend(other.deleted);
+    apply_deletions(
+        &mut set.deleted,
+        &mut set.targets,
+        |record| record.target.id,
+        DELETIONS_MAX,
+    );
     set.targets.truncate(STORED_TARGETS_MAX);
-    set.deleted
-        .sort_by_key(|deleted| (Reverse(deleted.deleted_at), deleted.id));
-    set.deleted.truncate(DELETIONS_MAX);
 
     let is_valid = |copy: &OffsiteCopy| validate_offsite_copy(copy).is_ok();
     other
@@ -348,6 +348,7 @@ pub(super) mod tests {
             deleted: vec![DeletedRemoteTarget {
                 id: Uuid::nil(),
                 deleted_at: Timestamp::default(),
+                field_versions: None,
             }],
             ..RemoteTargetSet::default()
         };

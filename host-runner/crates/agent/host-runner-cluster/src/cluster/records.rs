@@ -199,21 +199,19 @@ impl RecordStore {
         RecordSet { revision, records }
     }
 
-    /// Returns the record that would replace the stored one. A `null` deletes it.
+    /// Returns the record for a person's change of the stored one. A `null` deletes it.
     pub fn edit(&self, key: &str, value: Value) -> PoolRecord {
-        let (previous, now) = (self.latest(key), trusted_now());
-        let mut record = PoolRecord {
-            expires_at: previous.expires_at,
-            ..PoolRecord::edited(key, value, Some(previous.version), now)
-        };
-
-        if !record.fields().is_empty() {
-            record.record_edit(&previous, Author::person(self.host, now));
-        }
-        record
+        self.latest(key)
+            .edited_by(Author::person(self.host, trusted_now()), value)
     }
 
-    /// Returns a record that an agent writes by itself. It replaces the version that this host knows, but no
+    /// Like [`edit`](Self::edit), for what the pool writes by itself. It loses against a person's simultaneous change.
+    pub fn note(&self, key: &str, value: Value) -> PoolRecord {
+        self.latest(key)
+            .edited_by(Author::pool(self.host, trusted_now()), value)
+    }
+
+    /// Returns a record that every host derives from what it has. It replaces the version that this host knows, but no
     /// [edit](Self::edit) that it has yet to hear of. Of two hosts' successors to one version, the higher `rank` wins.
     pub fn successor(&self, key: &str, value: Value, rank: u32) -> PoolRecord {
         let known = self.latest(key).version.max(INHERITED_VERSION);

@@ -32,7 +32,7 @@ pub fn edit(records: &RecordStore, service: Uuid, pinned: &[PinnedImage]) -> Poo
     } else {
         json!(pinned)
     };
-    records.edit(&format!("{PREFIX}{service}"), value)
+    records.note(&format!("{PREFIX}{service}"), value)
 }
 
 /// Returns the versions that a host keeps even if none of its instances uses them.

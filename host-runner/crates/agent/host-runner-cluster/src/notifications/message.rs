@@ -488,4 +488,18 @@ mod tests {
         let message = NotificationMessage::new("<!channel>@here", &[failed("[x](http://x)")], &[]);
         assert!(!message.text.contains(['<', '@', '[', '>']), "{}", message.text);
     }
+
+    #[test]
+    fn names_of_overruled_changes_stay_text() {
+        let changes = vec![api::OverruledChange {
+            object: api::ChangedObject::Template,
+            name: "<b>@here</b>\n[x](y)\u{1b}`z`".to_owned(),
+            field: "title".to_owned(),
+            host: uuid::Uuid::nil(),
+            changed_at: api::Timestamp::default(),
+        }];
+
+        let text = describe_problem(&Problem::ChangesOverruled { changes });
+        assert!(text.contains("template bhere/bx(y)z (title)"), "{text}");
+    }
 }

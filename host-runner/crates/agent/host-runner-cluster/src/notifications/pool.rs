@@ -116,7 +116,7 @@ impl PoolNotifier {
             if !self.is_claimed_by_another(&key, host) {
                 claims.push(PoolRecord {
                     expires_at: Timestamp::from_unix_ms(trusted_now().unix_ms() + NOTICE_CLAIM_MS),
-                    ..self.mesh.records.edit(&key, json!(host))
+                    ..self.mesh.records.note(&key, json!(host))
                 });
                 let text = format!("{} {change}.", sanitize(&requester.replace('@', " at ")));
                 notices.push(ChangeNotice { key, text });
@@ -268,7 +268,7 @@ impl PoolNotifier {
     }
 
     async fn set_flag(&self, prefix: &str, host: Uuid, value: Value) {
-        self.publish(vec![self.mesh.records.edit(&format!("{prefix}{host}"), value)])
+        self.publish(vec![self.mesh.records.note(&format!("{prefix}{host}"), value)])
             .await;
     }
 

@@ -17,7 +17,7 @@ fn key_prefix(service: Uuid) -> String {
 
 /// Returns the record that makes a service wait for one member.
 pub fn awaiting(records: &RecordStore, service: Uuid, member: Uuid, name: &str) -> PoolRecord {
-    records.edit(&format!("{}{member}", key_prefix(service)), json!(name))
+    records.note(&format!("{}{member}", key_prefix(service)), json!(name))
 }
 
 /// Returns the records that make `services` wait for the members that a plan selects, and for no other of its instances.
@@ -31,7 +31,7 @@ pub fn changes(records: &RecordStore, services: &[Service], instances: &[Planned
             let key = format!("{}{}", key_prefix(service.id), member.id);
             let awaited = (member.is_selected && member.new_name.is_none()).then(|| member.name.clone());
             if records.get::<String>(&key) != awaited {
-                changes.push(records.edit(&key, json!(awaited)));
+                changes.push(records.note(&key, json!(awaited)));
             }
         }
     }
@@ -56,7 +56,7 @@ impl ServiceManager {
             if id.is_some_and(|id| self.is_outstanding(id, snapshots)) {
                 awaited = Some(name);
             } else {
-                ended.push(self.mesh.records.edit(&record.key, Value::Null));
+                ended.push(self.mesh.records.note(&record.key, Value::Null));
             }
         }
 

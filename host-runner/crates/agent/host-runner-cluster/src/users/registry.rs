@@ -5,8 +5,9 @@ use std::path::Path;
 use std::sync::Arc;
 
 use api::{
-    ApiError, Author, ErrorCode, MergedByField as _, OverruledChange, Quota, RemovedUser, SavedUser,
-    SecretDigest, SetUsers, Timestamp, USERS_MAX, User, UserRecord, UserRole, UserSet, UserSpec,
+    ApiError, Author, DeletedVersions, Deletion, ErrorCode, MergedByField as _, OverruledChange, Quota,
+    RemovedUser, SavedUser, SecretDigest, SetUsers, Timestamp, USERS_MAX, User, UserRecord, UserRole,
+    UserSet, UserSpec,
 };
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
@@ -76,15 +77,14 @@ impl ReplicatedState for StoredUsers {
     }
 
     fn overruled_changes(&self) -> Vec<OverruledChange> {
-        self.set
-            .users
-            .iter()
-            .flat_map(UserRecord::overruled_changes)
-            .collect()
+        let of_users = self.set.users.iter().flat_map(UserRecord::overruled_changes);
+        let of_removed = self.set.removed.iter().flat_map(Deletion::overruled_changes);
+        of_users.chain(of_removed).collect()
     }
 
     fn dismiss_overruled(&mut self) {
         self.set.users.iter_mut().for_each(UserRecord::dismiss_overruled);
+        self.set.removed.iter_mut().for_each(Deletion::dismiss_overruled);
     }
 
     fn follow_pool(&mut self, pool: Uuid, is_alone: bool) {
@@ -124,7 +124,7 @@ impl UserRegistry {
         let removed = set.removed.iter().filter(|removed| ids.contains(&removed.id));
         UserSet {
             users: users.cloned().collect(),
-            removed: removed.copied().collect(),
+            removed: removed.cloned().collect(),
         }
     }
 
@@ -246,7 +246,11 @@ impl UserRegistry {
     pub fn remove(&self, id: Uuid, now: Timestamp) -> Result<(), ApiError> {
         self.merge(UserSet {
             users: Vec::new(),
-            removed: vec![RemovedUser { id, removed_at: now }],
+            removed: vec![RemovedUser {
+                id,
+                removed_at: now,
+                field_versions: Some(DeletedVersions::of(self.record(id).as_ref())),
+            }],
         })
     }
 
@@ -449,7 +453,11 @@ mod tests {
 
         fn deletions(ids: &[Uuid], version: u32) -> UserSet {
             let removed_at = time_of(version);
-            let removed = ids.iter().map(|&id| RemovedUser { id, removed_at });
+            let removed = ids.iter().map(|&id| RemovedUser {
+                id,
+                removed_at,
+                field_versions: None,
+            });
             UserSet {
                 users: Vec::new(),
                 removed: removed.collect(),
@@ -478,7 +486,12 @@ mod tests {
         let user_bytes = serde_json::to_vec(&create_user(spec, removed_at).0)
             .unwrap()
             .len();
-        let removal_bytes = serde_json::to_vec(&RemovedUser { id, removed_at }).unwrap().len();
+        let removal = RemovedUser {
+            id,
+            removed_at,
+            field_versions: Some(DeletedVersions::default()),
+        };
+        let removal_bytes = serde_json::to_vec(&removal).unwrap().len();
         assert!(STORED_USERS_MAX * user_bytes + 10_000 * removal_bytes < api::CHUNK_BYTES_MAX);
     }
 }

@@ -78,7 +78,7 @@ impl UserManager {
         for (host, outcome) in outcomes {
             if let Err(cause) = outcome {
                 let mark = json!(Mark { cause, reporter });
-                marks.push(self.cluster_network.records.edit(&mark_key(host), mark));
+                marks.push(self.cluster_network.records.note(&mark_key(host), mark));
             }
         }
         log_failure(self.cluster_network.merge_records(marks).map(drop));

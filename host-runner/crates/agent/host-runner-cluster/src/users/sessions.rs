@@ -59,7 +59,7 @@ impl UserManager {
         earlier.sort_by_key(|session| std::cmp::Reverse(session.version));
         let oldest = earlier.iter().skip(SESSIONS_PER_USER_MAX - 1);
         let mut changes: Vec<PoolRecord> = oldest
-            .map(|session| records.edit(&session.key, Value::Null))
+            .map(|session| records.note(&session.key, Value::Null))
             .collect();
 
         for text in [&mut origin.address, &mut origin.user_agent] {
@@ -87,7 +87,7 @@ impl UserManager {
         };
         changes.push(PoolRecord {
             expires_at: Some(expires_at),
-            ..records.edit(&format!("{}{id}", prefix_of(&record)), json!(session))
+            ..records.note(&format!("{}{id}", prefix_of(&record)), json!(session))
         });
         self.cluster_network.publish(changes).await?;
         Ok(token)

@@ -409,6 +409,7 @@ mod tests {
                 port: 7766,
                 hosts: Vec::new(),
                 ports: (1..=u16::MAX).take(port_count).map(port).collect(),
+                field_versions: None,
             };
             let doors = (0..count).map(gateway).collect();
             merge_received(&own, &ClusterConfig { doors, ..own.clone() }, host_id).is_ok()

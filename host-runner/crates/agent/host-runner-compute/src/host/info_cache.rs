@@ -247,8 +247,11 @@ impl HostInfoCache {
             );
             return Err(MergeConfigError::Refused(error.with("action", "join")));
         }
-        let merged =
-            cluster_config::merge_received(&config, received, facts.id).map_err(MergeConfigError::Refused)?;
+
+        // Clients change a gateway by sending its next generation.
+        let received = received.clone().with_gateway_edits(&config, self.person());
+        let merged = cluster_config::merge_received(&config, &received, facts.id)
+            .map_err(MergeConfigError::Refused)?;
         let merged = cluster_config::settle(merged, &config, &self.tombstones)?;
         // A host that was removed reverts to a single-host pool, so that it can join another one.
         let merged = if merged.member(facts.id).is_some() {
@@ -292,7 +295,9 @@ impl HostInfoCache {
         let _guard = self.config_lock.lock().unwrap_or_else(PoisonError::into_inner);
         let facts = self.current();
         let config = self.probe.cluster_config(&facts)?;
-        let changed = change(&config).with_member_edits(&config, self.automatic());
+        let changed = change(&config)
+            .with_member_edits(&config, self.automatic())
+            .with_gateway_edits(&config, self.automatic());
         let changed = cluster_config::settle(changed, &config, &self.tombstones)?;
         if changed != config {
             self.probe.save_cluster_config(&changed)?;

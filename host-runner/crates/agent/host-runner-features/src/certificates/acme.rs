@@ -185,7 +185,7 @@ async fn register(mesh: &ClusterNetwork, request: &AcmeOrder) -> AcmeResult<Acco
         let thumbprint = account.key_thumbprint().to_owned();
         mesh.publish(vec![
             mesh.records
-                .edit(ACME_ACCOUNT, json!(AcmeAccount { key, thumbprint })),
+                .note(ACME_ACCOUNT, json!(AcmeAccount { key, thumbprint })),
         ])
         .await?;
     }

@@ -144,6 +144,22 @@ impl CertificateManager {
         Ok(self.warnings(id, &upload::check(id, text)?))
     }
 
+    /// Refuses a certificate in the spec of a service if it would refuse to upload it. The load balancer decides
+    /// about a text that cannot be parsed.
+    pub fn check_declared(&self, service: Uuid, text: &str) -> Result<(), ApiError> {
+        let Ok(issued) = IssuedCertificate::parse(text) else {
+            return Ok(());
+        };
+        let Some(warning) = self.warnings(service, &issued).pop() else {
+            return Ok(());
+        };
+
+        let message = format!(
+            "cannot save the service: browsers would reject its certificate, because {warning}; give another, or leave it out and use `millpondctl certificate set`"
+        );
+        Err(ApiError::new(ErrorCode::MalformedRequest, message).with("field", "certificate"))
+    }
+
     fn warnings(&self, id: Uuid, issued: &IssuedCertificate) -> Vec<CertificateWarning> {
         // The names under which clients reach a service are unknown.
         let records = &self.mesh.records;
@@ -252,7 +268,7 @@ impl CertificateManager {
         if PoolCertificate::read(&self.mesh.records, id).order.as_ref() != Some(&order) {
             return Ok(());
         }
-        let edit = |field, value| self.mesh.records.edit(&PoolCertificate::key(id, field), value);
+        let note = |field, value| self.mesh.records.note(&PoolCertificate::key(id, field), value);
         let message = match &issued {
             // As a failure, so that a wrong clock does not use up the authority's rate limit at once.
             Ok(issued) if issued.not_after < trusted_now() => {
@@ -262,11 +278,11 @@ impl CertificateManager {
         };
         tracing::info!(domains = ?order.domains, error = message, "ordered a certificate");
         let count = failure.map_or(1, |failure| failure.count.saturating_add(1));
-        let mut changes = vec![edit(
+        let mut changes = vec![note(
             "failure",
             json!(message.map(|message| OrderFailure { count, message })),
         )];
-        changes.extend(issued.map(|issued| edit("issued", json!(issued))));
+        changes.extend(issued.map(|issued| note("issued", json!(issued))));
         self.mesh.publish(changes).await
     }
 

@@ -95,7 +95,7 @@ impl Activities {
         });
         let record = |subject: &Uuid| PoolRecord {
             expires_at: Timestamp::from_unix_ms(trusted_now().unix_ms() + CLAIM_LIFETIME_MS),
-            ..self.mesh.records.edit(&key(*subject), json!(value))
+            ..self.mesh.records.note(&key(*subject), json!(value))
         };
         let records = subjects.iter().map(record).collect();
 

@@ -104,7 +104,8 @@ impl LabStore {
     }
 
     pub async fn set_file(&self, lab: &str, text: Option<&str>) -> Result<(), ApiError> {
-        self.set(&format!("{FILES_PREFIX}{lab}"), json!(text)).await
+        let file = self.0.records.edit(&format!("{FILES_PREFIX}{lab}"), json!(text));
+        self.0.publish(vec![file]).await
     }
 
     /// Returns each class that has a lab.
@@ -135,7 +136,7 @@ impl LabStore {
 
         let request = PoolRecord {
             expires_at: Timestamp::from_unix_ms(update.requested_at.unix_ms() + UPDATE_LIFETIME_MS),
-            ..self.0.records.edit(&update.key(), json!(update))
+            ..self.0.records.note(&update.key(), json!(update))
         };
         self.0.publish(vec![class, request]).await
     }
@@ -241,7 +242,7 @@ impl LabStore {
         let records = &self.0.records;
         values.retain(|(key, value)| records.get::<Value>(key).unwrap_or_default() != *value);
 
-        let edits = values.into_iter().map(|(key, value)| records.edit(&key, value));
-        self.0.publish(edits.collect()).await
+        let notes = values.into_iter().map(|(key, value)| records.note(&key, value));
+        self.0.publish(notes.collect()).await
     }
 }

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use api::{ApiError, ClusterConfig, OverruledChange, Problem};
+use api::{ApiError, ChangedObject, ClusterConfig, OverruledChange, Problem};
 use tokio::sync::watch;
 use tokio::time::sleep;
 use uuid::Uuid;
@@ -42,6 +42,21 @@ impl EditedStores {
 
         changes.retain(|change| reporter(&pool, change) == Some(this_host));
         changes.sort_by_key(|change| change.changed_at);
+
+        // Credentials know only the ID of their user.
+        for change in changes
+            .iter_mut()
+            .filter(|change| change.object == ChangedObject::Credentials)
+        {
+            if let Some(user) = self
+                .users
+                .registry
+                .filter(|user| user.id.to_string() == change.name)
+                .pop()
+            {
+                change.name = user.spec.name;
+            }
+        }
         (!changes.is_empty()).then_some(Problem::ChangesOverruled { changes })
     }
 
@@ -60,7 +75,7 @@ impl EditedStores {
     }
 }
 
-/// Every host knows of a change, and one reports it: that which has confirmed it, unless it has left the pool.
+/// Every host knows of a change, and one reports it: that which has confirmed it, if that is a member of the pool.
 fn reporter(pool: &ClusterConfig, change: &OverruledChange) -> Option<Uuid> {
     let member = pool.member(change.host).or_else(|| pool.active_members().next());
     member.map(|member| member.machine)

@@ -33,7 +33,7 @@ impl AddressRecord {
     }
 
     fn edit(&self, records: &RecordStore, domain: &str) -> PoolRecord {
-        records.edit(&format!("{RECORD_PREFIX}{domain}"), json!(self))
+        records.note(&format!("{RECORD_PREFIX}{domain}"), json!(self))
     }
 }
 

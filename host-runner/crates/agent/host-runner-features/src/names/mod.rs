@@ -312,8 +312,11 @@ impl NameManager {
     /// Returns the record that gives a name this filter, unless it has that.
     fn update_filter(&self, domain: &PoolDomain, label: &str, filter: &ClientFilter) -> Option<PoolRecord> {
         let wanted = Some(filter).filter(|filter| !filter.0.is_empty());
-        (domain.filters.get(label) != wanted)
-            .then(|| self.edit(&format!("{FILTERS_PREFIX}{label}"), json!(wanted)))
+        (domain.filters.get(label) != wanted).then(|| {
+            self.mesh
+                .records
+                .note(&format!("{FILTERS_PREFIX}{label}"), json!(wanted))
+        })
     }
 
     /// Passes changes of the firewall rules of this host's instances on to the load balancers.
@@ -337,6 +340,12 @@ impl NameManager {
     }
 
     pub async fn unpublish(&self, label: &str) -> Result<(), ApiError> {
+        self.withdraw(label, self.edit(&format!("{NAMES_PREFIX}{label}"), Value::Null))
+            .await
+    }
+
+    /// Stores the `deletion` of a name, and removes what goes with the name.
+    async fn withdraw(&self, label: &str, deletion: PoolRecord) -> Result<(), ApiError> {
         let Some(domain) = self.domain() else {
             return Ok(());
         };
@@ -344,7 +353,7 @@ impl NameManager {
             return Ok(());
         };
 
-        let mut changes = vec![self.edit(&format!("{NAMES_PREFIX}{label}"), Value::Null)];
+        let mut changes = vec![deletion];
         changes.extend(self.update_filter(&domain, label, &ClientFilter::default()));
         if name.target == NameTarget::WebConsole {
             changes.extend(console::detach(&self.mesh.records));
@@ -360,7 +369,11 @@ impl NameManager {
 
         for (label, name) in self.domain().into_iter().flat_map(|domain| domain.names) {
             if matches!(name.target, NameTarget::Service { id } if is_deleted(id)) {
-                self.unpublish(&label).await?;
+                let deletion = self
+                    .mesh
+                    .records
+                    .note(&format!("{NAMES_PREFIX}{label}"), Value::Null);
+                self.withdraw(&label, deletion).await?;
             }
         }
         Ok(())
@@ -407,7 +420,7 @@ impl NameManager {
             };
             let &(_, id) = successors.iter().find(|(origin, _)| *origin == id)?;
             let target = NameTarget::Instance { id, port, uses_tls };
-            Some(self.edit(
+            Some(self.mesh.records.note(
                 &format!("{NAMES_PREFIX}{label}"),
                 json!(PublishedName { target, ..*name }),
             ))

@@ -194,7 +194,11 @@ impl PowerManager {
         if is_of_use
             && stored.as_ref() != Some(report)
             && let Err(error) = self
-                .store(&format!("{HOSTS_PREFIX}{}", host.id), json!(report))
+                .store(
+                    self.mesh
+                        .records
+                        .note(&format!("{HOSTS_PREFIX}{}", host.id), json!(report)),
+                )
                 .await
         {
             tracing::debug!(%error, "cannot tell the pool how this host is woken; retrying");

@@ -199,7 +199,9 @@ impl PowerManager {
 
     async fn store_schedule(&self, mut schedule: PowerSchedule) -> Result<(), ApiError> {
         if schedule.wake.is_none() && schedule.shutdown.is_none() {
-            return self.store(SCHEDULE_KEY, serde_json::Value::Null).await;
+            return self
+                .store(self.mesh.records.edit(SCHEDULE_KEY, serde_json::Value::Null))
+                .await;
         }
 
         let pool = self.pool()?;
@@ -222,7 +224,8 @@ impl PowerManager {
                 .with("host", member.name.as_str()));
         }
 
-        self.store(SCHEDULE_KEY, json!(schedule)).await
+        self.store(self.mesh.records.edit(SCHEDULE_KEY, json!(schedule)))
+            .await
     }
 
     /// Has every host that is up wake `hosts`, whichever network they are on.
@@ -235,8 +238,12 @@ impl PowerManager {
         hosts.sort_unstable();
         hosts.dedup();
 
-        self.store(REQUEST_KEY, json!(PowerRequest::Wake { at, hosts }))
-            .await
+        self.store(
+            self.mesh
+                .records
+                .note(REQUEST_KEY, json!(PowerRequest::Wake { at, hosts })),
+        )
+        .await
     }
 
     /// Returns the hosts that are being woken at `time`, and have not answered yet.
@@ -252,10 +259,8 @@ impl PowerManager {
         call.hosts.iter().copied().filter(is_awaited).collect()
     }
 
-    async fn store(&self, key: &str, value: serde_json::Value) -> Result<(), ApiError> {
-        self.mesh
-            .publish(vec![self.mesh.records.edit(key, value)])
-            .await?;
+    async fn store(&self, record: api::PoolRecord) -> Result<(), ApiError> {
+        self.mesh.publish(vec![record]).await?;
         self.wake.notify_one();
         Ok(())
     }

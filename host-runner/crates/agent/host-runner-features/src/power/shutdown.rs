@@ -25,8 +25,12 @@ impl PowerManager {
         rules::check_members(hosts, &pool)?;
 
         // Otherwise the hosts that stay on might wake the others again.
-        self.store(REQUEST_KEY, json!(PowerRequest::Shutdown(now())))
-            .await?;
+        self.store(
+            self.mesh
+                .records
+                .note(REQUEST_KEY, json!(PowerRequest::Shutdown(now()))),
+        )
+        .await?;
 
         // A host that is off needs no quorum, and gives none.
         let off = self.mesh.unresponsive_peers().await;

@@ -10,7 +10,7 @@ use utoipa::ToSchema;
 use uuid::Uuid;
 
 use super::backup_job::{BackupDestination, BackupRetention, retained};
-use super::{ChangedObject, Field, FieldVersions, MergedByField, Timestamp};
+use super::{ChangedObject, DeletedVersions, Deletion, Field, FieldVersions, MergedByField, Timestamp};
 use crate::ApiError;
 
 /// Maximum number of remote targets that can be created in a pool.
@@ -317,12 +317,34 @@ impl fmt::Debug for RemoteTargetRecord {
 }
 
 /// The record of a deleted remote target.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct DeletedRemoteTarget {
     /// Target ID.
     pub id: Uuid,
     /// Time of the deletion.
     pub deleted_at: Timestamp,
+    /// What hosts need to report simultaneous changes. Clients leave it as it is.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schema(value_type = Option<Object>)]
+    pub field_versions: Option<DeletedVersions>,
+}
+
+impl Deletion for DeletedRemoteTarget {
+    fn id(&self) -> Uuid {
+        self.id
+    }
+
+    fn deleted_at(&self) -> Timestamp {
+        self.deleted_at
+    }
+
+    fn versions(&self) -> Option<&DeletedVersions> {
+        self.field_versions.as_ref()
+    }
+
+    fn versions_mut(&mut self) -> &mut Option<DeletedVersions> {
+        &mut self.field_versions
+    }
 }
 
 /// The latest change of a job's off-site copy.

@@ -1,5 +1,6 @@
 //! Ingress gateways, which forward public TCP ports to a pool's instances and services.
 
+use std::collections::BTreeSet;
 use std::net::Ipv4Addr;
 
 use serde::{Deserialize, Serialize};
@@ -7,7 +8,7 @@ use ts_rs::TS;
 use utoipa::ToSchema;
 use uuid::Uuid;
 
-use super::PeerState;
+use super::{ChangedObject, Field, FieldVersions, MergedByField, PeerState};
 
 /// Maximum number of enabled ingress gateways per pool.
 pub const INGRESS_GATEWAYS_MAX: usize = 16;
@@ -39,6 +40,72 @@ pub struct IngressGateway {
     pub hosts: Vec<String>,
     /// Forwarded ports.
     pub ports: Vec<IngressPort>,
+    /// What hosts need to merge simultaneous changes. Clients leave it as it is.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[ts(skip)]
+    #[schema(value_type = Option<Object>)]
+    pub field_versions: Option<FieldVersions>,
+}
+
+impl MergedByField for IngressGateway {
+    /// A disabled gateway counts as deleted.
+    type Settings = Option<Self>;
+
+    fn fields(&self) -> &'static [Field] {
+        const FIELDS: &[Field] = &[Field::REST, Field::at("/name"), Field::admitted("/ports")];
+        FIELDS
+    }
+
+    fn settings(&self) -> Self::Settings {
+        (!self.closed).then(|| Self {
+            generation: 0,
+            number: 0,
+            field_versions: None,
+            ..self.clone()
+        })
+    }
+
+    fn set_settings(&mut self, settings: Self::Settings) {
+        let Some(settings) = settings else {
+            (self.closed, self.ports) = (true, Vec::new());
+            return;
+        };
+        *self = Self {
+            generation: self.generation,
+            number: self.number,
+            field_versions: self.field_versions.take(),
+            ..settings
+        };
+    }
+
+    fn subject(&self) -> (ChangedObject, String) {
+        (ChangedObject::Gateway, self.name.clone())
+    }
+
+    fn whole_version(&self) -> i64 {
+        self.generation.into()
+    }
+
+    fn raise_version(&mut self) {
+        self.generation = self.generation.saturating_add(1);
+    }
+
+    fn rank(&self) -> impl Ord {
+        self
+    }
+
+    fn field_versions(&self) -> Option<&FieldVersions> {
+        self.field_versions.as_ref()
+    }
+
+    fn set_field_versions(&mut self, versions: FieldVersions) {
+        self.field_versions = Some(versions);
+    }
+
+    fn is_within_limits(&self) -> bool {
+        let distinct: BTreeSet<u16> = self.ports.iter().map(|forward| forward.port).collect();
+        self.ports.len() <= INGRESS_PORTS_MAX && distinct.len() == self.ports.len()
+    }
 }
 
 /// A TCP port that an ingress gateway forwards.

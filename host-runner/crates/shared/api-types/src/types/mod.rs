@@ -145,7 +145,8 @@ pub use download::{
 pub use elastic::{Hotplug, MemoryLoan, Overcommit, SizingAdvice, ThinProvisioning};
 pub use event::{Event, EventBody, EventCursor, HostSnapshot};
 pub use field_versions::{
-    Author, ChangedObject, Field, FieldVersions, MergedByField, OverruledChange, merge_copies,
+    Author, ChangedObject, DeletedVersions, Deletion, Field, FieldVersions, MergedByField, OverruledChange,
+    apply_deletions, merge_copies,
 };
 pub use firewall::{
     FIREWALL_COMMENT_CHARS_MAX, FIREWALL_GROUPS_MAX, FIREWALL_PORT_RANGES_MAX, FIREWALL_RULES_MAX, Firewall,

@@ -5,14 +5,26 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use utoipa::{IntoParams, ToSchema};
 
-use super::{ChangedObject, Field, FieldVersions, MergedByField, Timestamp};
+use super::{Author, ChangedObject, Field, FieldVersions, MergedByField, Timestamp};
 
 /// Maximum size of a record's key and value together.
 pub const RECORD_BYTES_MAX: usize = 256 << 10;
 
-/// The records that people edit, by the start of their keys. Any other is a fact that an agent has noted, or belongs to one
-/// client, and its later version replaces it.
-const SETTINGS: &[(&str, &[Field])] = &[
+const CREDENTIALS_PREFIX: &str = "accounts/";
+const TEMPLATES_PREFIX: &str = "shared/templates/";
+
+/// The fields of records, by the start of their keys. Any other record is one field.
+const FIELDS: &[(&str, &[Field])] = &[
+    (
+        CREDENTIALS_PREFIX,
+        &[
+            Field::REST,
+            Field::admitted("/passkeys"),
+            Field::at("/password").ranked_by(|password| i64::from(password.is_null())),
+            // All that signing in changes of a password. A one-time code that was used on any host stays used.
+            Field::at("/password/last_step").ranked_by(|step| step.as_i64().unwrap_or(0)),
+        ],
+    ),
     (
         "backup-locks/",
         &[Field::REST.ranked_by(|lock| lock["days"].as_i64().unwrap_or(0))],
@@ -26,9 +38,6 @@ const SETTINGS: &[(&str, &[Field])] = &[
         "image-shares/",
         &[Field::REST.ranked_by(|share| i64::from(share["is_withheld"] == true))],
     ),
-    ("labs/classes/", &[Field::REST]),
-    ("labs/files/", &[Field::REST]),
-    ("notifications/heartbeat", &[Field::REST]),
     ("notifications/mail-server", &[Field::REST, Field::at("/sender")]),
     (
         "notifications/targets/",
@@ -40,6 +49,18 @@ const SETTINGS: &[(&str, &[Field])] = &[
     ),
     ("proxy", &[Field::REST, Field::list("/exceptions")]),
     ("registries/", &[Field::REST, Field::list("/settings/mirrors")]),
+    (
+        "shared/settings",
+        &[
+            Field::REST,
+            Field::at("/placement"),
+            Field::list("/import_servers"),
+        ],
+    ),
+    (
+        TEMPLATES_PREFIX,
+        &[Field::REST, Field::at("/title"), Field::at("/name_prefix")],
+    ),
     ("web-console/proxy", &[Field::REST, Field::admitted("/addresses")]),
     (
         "web-console/settings",
@@ -78,8 +99,8 @@ impl MergedByField for PoolRecord {
     type Settings = Value;
 
     fn fields(&self) -> &'static [Field] {
-        let found = SETTINGS.iter().find(|(prefix, _)| self.key.starts_with(prefix));
-        found.map_or(&[], |(_, fields)| fields)
+        let found = FIELDS.iter().find(|(prefix, _)| self.key.starts_with(prefix));
+        found.map_or(&[Field::REST], |(_, fields)| fields)
     }
 
     fn settings(&self) -> Self::Settings {
@@ -91,7 +112,18 @@ impl MergedByField for PoolRecord {
     }
 
     fn subject(&self) -> (ChangedObject, String) {
-        (ChangedObject::PoolSetting, self.key.clone())
+        if let Some(id) = self.key.strip_prefix(TEMPLATES_PREFIX) {
+            let title = self.value["title"].as_str().unwrap_or(id);
+            return (ChangedObject::Template, title.to_owned());
+        }
+        match self
+            .key
+            .strip_prefix(CREDENTIALS_PREFIX)
+            .and_then(|rest| rest.split('/').next())
+        {
+            Some(user) => (ChangedObject::Credentials, user.to_owned()),
+            None => (ChangedObject::PoolSetting, self.key.clone()),
+        }
     }
 
     fn whole_version(&self) -> i64 {
@@ -117,7 +149,25 @@ impl MergedByField for PoolRecord {
 }
 
 impl PoolRecord {
-    /// Creates the record for an edit. It wins over the `previous` version even if the clock is behind.
+    /// Returns the next version of this record. A `null` deletes it.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn edited_by(&self, author: Author, value: Value) -> Self {
+        let mut record = Self {
+            expires_at: self.expires_at,
+            ..Self::edited(&self.key, value, Some(self.version), author.now)
+        };
+
+        // Most records are facts that only the pool writes, and a register would double their size. Without one the
+        // later fact wins, and a person's simultaneous edit still wins over both.
+        match FieldVersions::unrecorded(self, author).filter(|_| self.fields().len() == 1) {
+            Some(versions) => record.set_field_versions(versions),
+            None => record.record_edit(self, author),
+        }
+        record
+    }
+
+    /// Creates a record that replaces the `previous` version as a whole, even if the clock is behind.
     pub fn edited(key: &str, value: Value, previous: Option<i64>, now: Timestamp) -> Self {
         let version = now.unix_ms().max(previous.unwrap_or(0).saturating_add(1));
         Self {
@@ -140,9 +190,9 @@ impl PoolRecord {
         }
     }
 
-    /// Returns whether this record is later than `other`.
+    /// Returns whether merging this record into `other` would give that a later version.
     pub fn supersedes(&self, other: &Self) -> bool {
-        self != other && self.rank() > other.rank()
+        self != other && self.clone().merged(other.clone()).rank() > other.rank()
     }
 
     /// Returns the document, unless it is deleted or has another shape.

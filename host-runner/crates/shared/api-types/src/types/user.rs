@@ -1,14 +1,15 @@
 //! Named users with roles and quotas, and the rule by which hosts merge their copies of them.
 
-use std::cmp::Reverse;
-
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use ts_rs::TS;
 use utoipa::ToSchema;
 use uuid::Uuid;
 
-use super::{ChangedObject, Field, FieldVersions, MergedByField, Mib, Timestamp, merge_copies};
+use super::{
+    ChangedObject, DeletedVersions, Deletion, Field, FieldVersions, MergedByField, Mib, Timestamp,
+    apply_deletions, merge_copies,
+};
 use crate::{ApiError, ErrorCode};
 
 /// Maximum number of users that can be created in a pool.
@@ -331,12 +332,34 @@ impl UserRecord {
 }
 
 /// The record of a removed user.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct RemovedUser {
     /// User ID.
     pub id: Uuid,
     /// Time of the removal.
     pub removed_at: Timestamp,
+    /// What hosts need to report simultaneous changes. Clients leave it as it is.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schema(value_type = Option<Object>)]
+    pub field_versions: Option<DeletedVersions>,
+}
+
+impl Deletion for RemovedUser {
+    fn id(&self) -> Uuid {
+        self.id
+    }
+
+    fn deleted_at(&self) -> Timestamp {
+        self.removed_at
+    }
+
+    fn versions(&self) -> Option<&DeletedVersions> {
+        self.field_versions.as_ref()
+    }
+
+    fn versions_mut(&mut self) -> &mut Option<DeletedVersions> {
+        &mut self.field_versions
+    }
 }
 
 /// One host's copy of the pool's users. Body of `PATCH /v1/user-set`.
@@ -351,23 +374,16 @@ pub struct UserSet {
 impl UserSet {
     /// Merges another copy into this one. A removal wins over every edit.
     pub fn merge(&mut self, other: Self) {
-        self.removed.extend(other.removed);
-        self.removed
-            .sort_by_key(|removed| (removed.id, removed.removed_at));
-        self.removed.dedup_by_key(|removed| removed.id);
-
         let copies = self.users.drain(..).chain(other.users);
         self.users = merge_copies(copies, |record| record.user.id, UserRecord::merged);
-        self.users.retain(|record| {
-            let position = self
-                .removed
-                .binary_search_by_key(&record.user.id, |removed| removed.id);
-            position.is_err()
-        });
 
-        self.removed
-            .sort_by_key(|removed| (Reverse(removed.removed_at), removed.id));
-        self.removed.truncate(REMOVALS_MAX);
+        self.removed.extend(other.removed);
+        apply_deletions(
+            &mut self.removed,
+            &mut self.users,
+            |record| record.user.id,
+            REMOVALS_MAX,
+        );
     }
 }
 
@@ -458,6 +474,7 @@ mod tests {
             removed: vec![RemovedUser {
                 id: Uuid::nil(),
                 removed_at: at(2),
+                field_versions: None,
             }],
         };
         assert_eq!(

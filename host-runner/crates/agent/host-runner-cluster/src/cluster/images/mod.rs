@@ -253,13 +253,13 @@ impl PoolImages {
                 .map_or(!decision.replaced.is_empty(), |known| *known != decision)
             {
                 let key = names_prefix(self.architecture()) + name;
-                records.push(self.mesh.records.edit(&key, json!(decision)));
+                records.push(self.mesh.records.note(&key, json!(decision)));
             }
         }
         for (name, record) in catalog.pardons(self.host()) {
             if !additions.contains_key(name) {
                 let key = names_prefix(self.architecture()) + name;
-                records.push(self.mesh.records.edit(&key, json!(record)));
+                records.push(self.mesh.records.note(&key, json!(record)));
             }
         }
         records.extend(self.changed_list(&catalog, images, deleted));
@@ -315,7 +315,7 @@ impl PoolImages {
         let record = self
             .mesh
             .records
-            .edit(&format!("{HOSTS_PREFIX}{}", info.id), json!(list));
+            .note(&format!("{HOSTS_PREFIX}{}", info.id), json!(list));
         let is_fresh = record
             .expires_at
             .is_some_and(|end| end.unix_ms() - now.unix_ms() > LIST_LIFETIME_MS * 2 / 3);
@@ -360,7 +360,7 @@ impl PoolImages {
         for (architecture, catalog) in self.catalogs() {
             if catalog.has_name(name) {
                 let key = names_prefix(architecture) + name;
-                records.push(self.mesh.records.edit(&key, json!(catalog.decide(name, None))));
+                records.push(self.mesh.records.note(&key, json!(catalog.decide(name, None))));
             }
         }
 

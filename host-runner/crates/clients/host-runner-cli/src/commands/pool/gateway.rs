@@ -176,6 +176,7 @@ async fn apply(
         GatewayError::Members(error) => error,
         GatewayError::Gateway(err) => gateway.unwrap_or(agent).wrap_error(err),
         GatewayError::NotAGateway => not_a_gateway(),
+        GatewayError::Contended => refusal("others keep changing the gateway; try again"),
         GatewayError::NoAddress => refusal("the pool has no address left for a gateway"),
     })
 }

@@ -5,6 +5,7 @@
 //! person's wins over the pool's own, then the more restrictive, then the later. The others are kept as
 //! [overruled](OverruledChange) until someone dismisses them or sets the field again.
 
+mod deletion;
 mod field;
 mod list;
 mod register;
@@ -23,9 +24,10 @@ use ts_rs::TS;
 use utoipa::ToSchema;
 use uuid::Uuid;
 
+pub use self::deletion::{DeletedVersions, Deletion, apply_deletions};
 pub use self::field::Field;
 pub use self::register::Author;
-use self::register::Register;
+use self::register::{Register, Stamp};
 use super::Timestamp;
 
 /// What an entry remembers of the changes of its fields.
@@ -68,6 +70,12 @@ impl FieldVersions {
             base: entry.whole_version(),
             fields: BTreeMap::new(),
         })
+    }
+
+    /// Returns the versions that an entry keeps if `author` changes it without [recording](MergedByField::record_edit)
+    /// that, which only the pool may, and only as long as no person has edited it.
+    pub(super) fn unrecorded(entry: &impl MergedByField, author: Author) -> Option<Self> {
+        Some(Self::of(entry)).filter(|versions| author.is_automatic && versions.fields.is_empty())
     }
 
     fn join(&mut self, other: Self) {
@@ -153,6 +161,17 @@ pub trait MergedByField: Clone + PartialEq {
         self.set_field_versions(versions);
     }
 
+    /// [Records](Self::record_edit) an edit whose author has only raised the version of `previous`.
+    fn record_if_edited(&mut self, previous: Option<&Self>, author: Author) {
+        let is_unrecorded = |previous: &&Self| {
+            previous.whole_version() < self.whole_version()
+                && previous.field_versions() == self.field_versions()
+        };
+        if let Some(previous) = previous.filter(is_unrecorded) {
+            self.record_edit(previous, author);
+        }
+    }
+
     /// Merges two copies of an entry. Hosts that go on exchanging their results end with the same one.
     #[must_use]
     fn merged(self, other: Self) -> Self {
@@ -202,20 +221,7 @@ pub trait MergedByField: Clone + PartialEq {
 
     /// Lists the confirmed changes of people that are not in effect.
     fn overruled_changes(&self) -> Vec<OverruledChange> {
-        let mut changes = Vec::new();
-        for (pointer, register) in self.field_versions().iter().flat_map(|versions| &versions.fields) {
-            for stamp in register.overruled() {
-                let (object, name) = self.subject();
-                changes.push(OverruledChange {
-                    object,
-                    name,
-                    field: pointer.trim_start_matches('/').replace('/', "."),
-                    host: stamp.host,
-                    changed_at: Timestamp::from_unix_ms(stamp.at).unwrap_or_default(),
-                });
-            }
-        }
-        changes
+        list_changes(self, |register| register.overruled().collect())
     }
 
     /// Forgets the [overruled changes](Self::overruled_changes), on every host that this copy reaches.
@@ -229,6 +235,31 @@ pub trait MergedByField: Clone + PartialEq {
         self.set_field_versions(versions);
         self.raise_version();
     }
+}
+
+/// Describes the writes that `select` finds in each of an entry's registers.
+fn list_changes(
+    entry: &impl MergedByField,
+    select: impl Fn(&Register) -> Vec<Stamp>,
+) -> Vec<OverruledChange> {
+    let mut changes = Vec::new();
+    for (pointer, register) in entry
+        .field_versions()
+        .iter()
+        .flat_map(|versions| &versions.fields)
+    {
+        for stamp in select(register) {
+            let (object, name) = entry.subject();
+            changes.push(OverruledChange {
+                object,
+                name,
+                field: pointer.trim_start_matches('/').replace('/', "."),
+                host: stamp.host,
+                changed_at: Timestamp::from_unix_ms(stamp.at).unwrap_or_default(),
+            });
+        }
+    }
+    changes
 }
 
 fn settings_of(entry: &impl MergedByField) -> Value {
@@ -254,7 +285,7 @@ pub fn merge_copies<E, K: Ord>(
     merged.into_values().collect()
 }
 
-/// A confirmed change that is not in effect, because the same setting was changed through another host at that time.
+/// A confirmed change that is not in effect, because the same setting was changed or deleted elsewhere at that time.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema, TS)]
 pub struct OverruledChange {
     /// The kind of what was changed.
@@ -263,7 +294,7 @@ pub struct OverruledChange {
     pub name: String,
     /// The setting as the API names it, such as `quota.vcpus`. Empty for the settings that change only together.
     pub field: String,
-    /// ID of the host through which the change was made.
+    /// ID of the host or the desktop app through which the change was made.
     pub host: Uuid,
     /// When the change was made.
     pub changed_at: Timestamp,
@@ -271,19 +302,7 @@ pub struct OverruledChange {
 
 impl fmt::Display for OverruledChange {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let object = match self.object {
-            ChangedObject::User => "user",
-            ChangedObject::GroupFirewall => "the firewall of group",
-            ChangedObject::Service => "service",
-            ChangedObject::BackupJob => "backup job",
-            ChangedObject::BackupTarget => "backup target",
-            ChangedObject::OffsiteCopy => "the off-site copy of job",
-            ChangedObject::RestoreTests => "the restore tests of job",
-            ChangedObject::Host => "host",
-            ChangedObject::PoolSetting | ChangedObject::Unknown => "the pool's setting",
-        };
-
-        write!(f, "{object} {}", self.name)?;
+        write!(f, "{} {}", self.object, self.name)?;
         if !self.field.is_empty() {
             write!(f, " ({})", self.field)?;
         }
@@ -292,7 +311,7 @@ impl fmt::Display for OverruledChange {
 }
 
 /// What an [`OverruledChange`] belongs to.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, ToSchema, TS)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, ToSchema, TS)]
 #[serde(rename_all = "snake_case")]
 pub enum ChangedObject {
     /// A user.
@@ -311,9 +330,35 @@ pub enum ChangedObject {
     RestoreTests,
     /// A host.
     Host,
+    /// An ingress gateway.
+    Gateway,
+    /// An instance template.
+    Template,
+    /// The passkeys and the password of a user.
+    Credentials,
     /// A setting of the pool, named by the key of its record, or `automation`.
     PoolSetting,
     /// A value added in a newer version.
     #[serde(other)]
     Unknown,
+}
+
+impl fmt::Display for ChangedObject {
+    /// Writes the words that precede the object's name.
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match self {
+            Self::User => "user",
+            Self::GroupFirewall => "the firewall of group",
+            Self::Service => "service",
+            Self::BackupJob => "backup job",
+            Self::BackupTarget => "backup target",
+            Self::OffsiteCopy => "the off-site copy of job",
+            Self::RestoreTests => "the restore tests of job",
+            Self::Host => "host",
+            Self::Gateway => "ingress gateway",
+            Self::Template => "template",
+            Self::Credentials => "the credentials of user",
+            Self::PoolSetting | Self::Unknown => "the pool's setting",
+        })
+    }
 }

@@ -20,11 +20,11 @@ const REMOVALS_MAX: usize = 64;
 #[doc(hidden)]
 #[derive(Debug, Clone, Copy)]
 pub struct Author {
-    /// The host that stores the change first.
+    /// The host or the desktop app that stores the change first.
     pub host: Uuid,
     /// The time of the change.
     pub now: Timestamp,
-    is_automatic: bool,
+    pub(super) is_automatic: bool,
 }
 
 impl Author {
@@ -75,8 +75,8 @@ impl Write {
     fn precedence(&self, field: &Field) -> impl Ord + use<> {
         let strictness = (field.strictness)(&self.value);
         (
-            field.deletes(&self.value),
             !self.is_automatic,
+            field.deletes(&self.value),
             strictness,
             self.stamp,
         )
@@ -239,6 +239,17 @@ impl Register {
         let writes = self.writes.iter();
         let reported = writes.filter(|write| write.is_overruled && !write.is_automatic);
         reported.map(|write| write.stamp)
+    }
+
+    /// Returns the stamps of all writes that people have made.
+    pub fn of_people(&self) -> impl Iterator<Item = Stamp> {
+        let made = self.writes.iter().filter(|write| !write.is_automatic);
+        made.map(|write| write.stamp)
+    }
+
+    /// Returns the last write of each host that this copy has seen.
+    pub fn last_seen(&self) -> impl Iterator<Item = Stamp> {
+        self.seen.iter().map(|(&host, &at)| Stamp { at, host })
     }
 
     pub fn drop_overruled(&mut self) {

@@ -6,7 +6,7 @@ use serde_json::json;
 use super::*;
 use crate::{
     FIREWALL_RULES_MAX, Firewall, FirewallAction, FirewallDirection, FirewallRule, GroupFirewall, PoolRecord,
-    SecretDigest, User, UserRecord, UserRole, UserSpec, strict,
+    RemovedUser, SecretDigest, User, UserRecord, UserRole, UserSet, UserSpec, strict,
 };
 
 fn at(ms: i64) -> Timestamp {
@@ -217,6 +217,90 @@ fn deletion_wins_over_a_simultaneous_edit_and_forgets_the_secrets() {
     let elsewhere = edited(&again, person(2, 50), |value| value["public"] = json!(false));
     let here = edited(&again, person(1, 60), |value| value["session_hours"] = json!(2));
     assert_eq!(merged(&here, &elsewhere).value.get("port"), None);
+}
+
+#[test]
+fn removal_reports_only_the_changes_that_it_did_not_know_of_until_they_are_dismissed() {
+    let copy_with = |record| UserSet {
+        users: vec![record],
+        removed: Vec::new(),
+    };
+    let merge = |first: &UserSet, second: &UserSet| {
+        let [mut one_way, mut other_way] = [first.clone(), second.clone()];
+        one_way.merge(second.clone());
+        other_way.merge(first.clone());
+        assert_eq!(one_way, other_way);
+        one_way
+    };
+    let known = edited(&admin(), person(1, 30), |spec| spec.role = UserRole::Viewer);
+    let unknown = edited(&known, person(2, 20), |spec| spec.display_name = "Mei".to_owned());
+    let removal = UserSet {
+        users: Vec::new(),
+        removed: vec![RemovedUser {
+            id: Uuid::nil(),
+            removed_at: at(40),
+            field_versions: Some(DeletedVersions::of(Some(&known))),
+        }],
+    };
+    assert_eq!(merge(&removal, &copy_with(known)), removal);
+
+    let both = merge(&removal, &copy_with(unknown.clone()));
+    let changes = both.removed[0].overruled_changes();
+    let reported: Vec<_> = changes
+        .iter()
+        .map(|change| (change.name.as_str(), change.field.as_str()))
+        .collect();
+    assert_eq!((both.users.len(), reported), (0, vec![("mei", "display_name")]));
+    assert_eq!(merge(&both, &removal), both);
+
+    let mut dismissed = both.clone();
+    dismissed.removed[0].dismiss_overruled();
+    let stale = merge(&merge(&dismissed, &both), &copy_with(unknown));
+    assert_eq!(stale.removed[0].overruled_changes(), []);
+}
+
+#[test]
+fn pool_never_undoes_a_persons_edit_of_any_record() {
+    let pool = |host, ms| Author::pool(Uuid::from_u128(host), at(ms));
+
+    for key in ["certificates/1/issued", "domain/names/shop"] {
+        let noted = PoolRecord::absent(key, 0).edited_by(pool(1, 10), json!({"target": "first"}));
+        let chosen = noted.edited_by(person(1, 20), json!({"target": "chosen"}));
+        let later = noted.edited_by(pool(2, 30), json!({"target": "later"}));
+        let deleted = noted.edited_by(pool(2, 30), Value::Null);
+
+        for automatic in [&later, &deleted] {
+            let both = merged(&chosen, automatic);
+            assert_eq!((&both.value, overruled(&both)), (&chosen.value, vec![]), "{key}");
+        }
+        let earlier = noted.edited_by(pool(1, 20), json!({"target": "earlier"}));
+        assert_eq!(merged(&earlier, &later).value, later.value, "{key}");
+    }
+}
+
+#[test]
+fn signing_in_undoes_no_change_of_credentials_and_a_report_has_no_secret() {
+    let credentials = |passkeys: &[u32], hash: &str, step: u32| json!({"passkeys": passkeys, "password": {"hash": hash, "last_step": step}});
+    let signing_in = |host| Author::pool(Uuid::from_u128(host), Timestamp::default());
+    let absent = PoolRecord::absent("accounts/7/credentials/1", 0);
+    let first = absent.edited_by(person(1, 10), credentials(&[1, 2], "old", 1));
+
+    // Each side is used afterwards, and the one with the old password last.
+    let changed = first.edited_by(person(1, 20), credentials(&[2], "hunter2", 2));
+    let changed = changed.edited_by(signing_in(1), credentials(&[2], "hunter2", 3));
+    let cut_off = first.edited_by(person(2, 30), credentials(&[1, 2, 3], "old", 1));
+    let cut_off = cut_off.edited_by(signing_in(2), credentials(&[1, 2, 3], "old", 4));
+    let both = merged(&changed, &cut_off);
+    assert_eq!(
+        (&both.value, overruled(&both)),
+        (&credentials(&[2, 3], "hunter2", 4), vec![])
+    );
+
+    let other = first.edited_by(person(2, 30), credentials(&[1, 2], "other", 1));
+    assert_eq!(
+        json!(merged(&changed, &other).overruled_changes()),
+        json!([{"object": "credentials", "name": "7", "field": "password", "host": Uuid::from_u128(1), "changed_at": at(20)}])
+    );
 }
 
 #[test]
