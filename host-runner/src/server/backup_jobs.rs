@@ -11,6 +11,7 @@ use super::ApiState;
 use super::changes::Changes;
 use super::error::ErrorResponse;
 use super::extract::{PathId, RawBody, parse_json};
+use super::name_claims::Namespace;
 use crate::backup::BackupError;
 use crate::sys::spawn::SpawnBoxed as _;
 
@@ -43,14 +44,24 @@ pub async fn set(
     PathId(id): PathId,
     changes: Changes<SetBackupJob>,
 ) -> StatusResult {
-    let stored = api.backups.jobs().jobs.into_iter().find(|job| job.id == id);
-    let request = changes.apply_to(stored.map(|job| SetBackupJob {
-        spec: job.spec,
-        recovery_key: job.recovery_key,
-    }))?;
+    let stored = || {
+        let job = api.backups.jobs().jobs.into_iter().find(|job| job.id == id)?;
+        Some(SetBackupJob {
+            spec: job.spec,
+            recovery_key: job.recovery_key,
+        })
+    };
+    let name = |request: &SetBackupJob| request.spec.name.clone();
+    let (request, claim) = Namespace::BackupJobs
+        .claim_for(&api, &changes, stored, name)
+        .await?;
 
     let backups = Arc::clone(&api.backups);
-    apply(&api, Box::pin(async move { backups.set_job(id, request).await })).await
+    let change = async move {
+        let _claim = claim;
+        backups.set_job(id, request).await
+    };
+    apply(&api, Box::pin(change)).await
 }
 
 pub async fn delete(State(api): State<ApiState>, PathId(id): PathId) -> StatusResult {

@@ -13,6 +13,7 @@ use super::ApiState;
 use super::changes::Changes;
 use super::error::ErrorResponse;
 use super::extract::{JsonBody, PathId, RawBody, parse_json};
+use super::name_claims::Namespace;
 use crate::backup::{BackupError, BackupManager};
 use crate::sys::blocking::spawn_blocking_thread;
 
@@ -38,12 +39,17 @@ pub async fn set(
     PathId(id): PathId,
     changes: Changes<SetRemoteTarget>,
 ) -> Reply<BackupStatus> {
-    let targets = api.backups.remote_targets().targets;
-    let stored = targets.into_iter().find(|target| target.id == id);
-    let request = changes.apply_to(stored.map(|target| SetRemoteTarget {
-        spec: target.spec,
-        secret_access_key: None,
-    }))?;
+    let stored = || {
+        let mut targets = api.backups.remote_targets().targets.into_iter();
+        Some(SetRemoteTarget {
+            spec: targets.find(|target| target.id == id)?.spec,
+            secret_access_key: None,
+        })
+    };
+    let name = |request: &SetRemoteTarget| request.spec.name.clone();
+    let (request, _claim) = Namespace::BackupTargets
+        .claim_for(&api, &changes, stored, name)
+        .await?;
 
     run(&api, move |backups| backups.set_remote_target(id, request)).await?;
     Ok(Json(api.backups.status().await))

@@ -1,6 +1,5 @@
 //! Request bodies that change stored settings, by the rule in [`api::edit`].
 
-use std::collections::BTreeSet;
 use std::marker::PhantomData;
 
 use api::edit::{self, Editable};
@@ -48,7 +47,7 @@ impl<T: Editable> Changes<T> {
     /// Returns the settings that the request asks for.
     ///
     /// `stored` must be without secrets. Their owner keeps them only if they would not go to another server.
-    pub fn apply_to(self, stored: Option<T>) -> Result<T, ErrorResponse> {
+    pub fn apply_to(&self, stored: Option<T>) -> Result<T, ErrorResponse> {
         let Some(stored) = stored else {
             return parse_json(&self.body);
         };
@@ -59,19 +58,25 @@ impl<T: Editable> Changes<T> {
 }
 
 impl Changes<SetUsers> {
-    /// Returns the names of the users that the request adds or changes.
-    pub fn user_names(&self) -> Result<BTreeSet<String>, ErrorResponse> {
-        let request: Value = parse_json(&self.body)?;
-        let users = request["users"].as_array().into_iter().flatten();
+    pub fn parse(&self) -> Result<UserChanges, ErrorResponse> {
+        parse_json(&self.body).map(UserChanges)
+    }
+}
 
-        Ok(users
-            .map(|user| user["name"].as_str().unwrap_or_default().to_owned())
-            .collect())
+/// A request whose users are edits of their own.
+#[derive(Debug)]
+pub struct UserChanges(Value);
+
+impl UserChanges {
+    /// Returns the names of the users that the request adds or changes.
+    pub fn names(&self) -> impl Iterator<Item = &str> {
+        let users = self.0["users"].as_array().into_iter().flatten();
+        users.map(|user| user["name"].as_str().unwrap_or_default())
     }
 
     /// Returns the request with each of its users completed by the `stored` one of that name.
-    pub fn apply_to_users(self, stored: &[UserSpec]) -> Result<SetUsers, ErrorResponse> {
-        let mut request: Value = parse_json(&self.body)?;
+    pub fn apply_to(self, stored: &[UserSpec]) -> Result<SetUsers, ErrorResponse> {
+        let Self(mut request) = self;
         let users = request.get_mut("users").and_then(Value::as_array_mut);
 
         for user in users.into_iter().flatten() {

@@ -31,7 +31,7 @@ pub async fn set(
     changes: Changes<SetFirewall>,
 ) -> Result<Json<FirewallStatus>, ErrorResponse> {
     let current = api.instances.get(id).await?.spec.firewall().clone();
-    let mut request = edit_firewall(changes, Some(&current))?;
+    let mut request = edit_firewall(&changes, Some(&current))?;
     if !request.may_replace(&current) {
         return Err(InstanceError::FirewallChanged.into());
     }
@@ -73,7 +73,7 @@ pub async fn set_group(
     let cluster = &api.cluster_network;
     cluster.scope_group_firewalls().await?;
     let stored = cluster.group_firewalls.get(&group);
-    let request = edit_firewall(changes, stored.as_ref().map(|stored| &stored.firewall))?;
+    let request = edit_firewall(&changes, stored.as_ref().map(|stored| &stored.firewall))?;
 
     let saved = cluster
         .group_firewalls

@@ -238,7 +238,7 @@ pub async fn create(
 ) -> InstanceResult {
     // Should the instance change before the write, its generation refuses the request.
     let current = api.instances.get(id).await.ok();
-    let mut body = edit_spec(changes, current.as_ref())?;
+    let mut body = edit_spec(&changes, current.as_ref())?;
     if current.is_none() {
         (api.users.check_recycle_bin(body.spec.placement.group.as_deref())).await?;
     }

@@ -21,7 +21,7 @@ pub async fn set(
     PathId(id): PathId,
     changes: Changes<HardwareConfig>,
 ) -> InstanceResult {
-    let config = edit_hardware(changes, Some(&api.instances.get(id).await?))?;
+    let config = edit_hardware(&changes, Some(&api.instances.get(id).await?))?;
 
     let work = |instances: Arc<InstanceManager>| async move { instances.set_hardware(id, config).await };
     Ok((StatusCode::OK, Json(Box::pin(run_write(&api, work)).await?)))

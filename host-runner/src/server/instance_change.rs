@@ -42,9 +42,9 @@ impl InstanceChange {
         current: Option<&Instance>,
     ) -> Result<Self, ErrorResponse> {
         Ok(match (method, below_instance) {
-            (&Method::PUT, []) => Self::Put(Box::new(edit_spec(Changes::new(body.clone()), current)?.spec)),
+            (&Method::PUT, []) => Self::Put(Box::new(edit_spec(&Changes::new(body.clone()), current)?.spec)),
             (&Method::PUT, ["hardware"]) => {
-                Self::SetHardware(Box::new(edit_hardware(Changes::new(body.clone()), current)?))
+                Self::SetHardware(Box::new(edit_hardware(&Changes::new(body.clone()), current)?))
             }
             (&Method::DELETE, ["pending-hardware"]) => Self::DiscardHardware,
             (&Method::POST, ["snapshots", _, "clone"]) => Self::Clone(parse_json(body)?),
@@ -97,7 +97,7 @@ impl InstanceChange {
 
 /// Returns the request that creates an instance, or that changes `current`.
 pub fn edit_spec(
-    changes: Changes<CreateInstance>,
+    changes: &Changes<CreateInstance>,
     current: Option<&Instance>,
 ) -> Result<CreateInstance, ErrorResponse> {
     changes.apply_to(current.map(|current| CreateInstance {
@@ -109,7 +109,7 @@ pub fn edit_spec(
 
 /// Returns the hardware that a request asks for. It edits the pending changes, if there are any.
 pub fn edit_hardware(
-    changes: Changes<HardwareConfig>,
+    changes: &Changes<HardwareConfig>,
     current: Option<&Instance>,
 ) -> Result<HardwareConfig, ErrorResponse> {
     changes.apply_to(current.map(|current| {
@@ -120,7 +120,7 @@ pub fn edit_hardware(
 
 /// Returns the request that changes the `current` rules of an instance or a group.
 pub fn edit_firewall(
-    changes: Changes<SetFirewall>,
+    changes: &Changes<SetFirewall>,
     current: Option<&Firewall>,
 ) -> Result<SetFirewall, ErrorResponse> {
     changes.apply_to(current.map(|current| SetFirewall {
@@ -140,16 +140,16 @@ pub fn complete_body(
 ) -> Result<Bytes, ErrorResponse> {
     let request = match (method, below_instance) {
         (&Method::PUT, []) => {
-            let mut request = edit_spec(Changes::new(body), current)?;
+            let mut request = edit_spec(&Changes::new(body), current)?;
             if let Some(current) = current {
                 empty_removed_members(&mut request.spec, &current.spec);
             }
             edit::to_request(&request)
         }
-        (&Method::PUT, ["hardware"]) => edit::to_request(&edit_hardware(Changes::new(body), current)?),
+        (&Method::PUT, ["hardware"]) => edit::to_request(&edit_hardware(&Changes::new(body), current)?),
         (&Method::PUT, ["firewall"]) => {
             let rules = current.map(|instance| instance.spec.firewall());
-            edit::to_request(&edit_firewall(Changes::new(body), rules)?)
+            edit::to_request(&edit_firewall(&Changes::new(body), rules)?)
         }
         _ => return Ok(body),
     };

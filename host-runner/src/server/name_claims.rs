@@ -2,13 +2,14 @@
 //!
 //! A request claims the name at the reachable host with the lowest ID, then looks for it among the instances of all hosts,
 //! and releases it once its own instance exists. Hosts that cannot reach each other can still give a name twice.
-//! Users, services and published names are few, and a request [claims all of their kind](Namespace).
+//! Users, services, published names, backup jobs and targets are few, and a request [claims all of their kind](Namespace).
 
 use std::collections::HashMap;
 use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
 use api::client::{ClientError, RequestContext, Retry};
+use api::edit::Editable;
 use api::operations::{self, Operation};
 use api::{ApiError, ErrorCode, NameClaim, Presence, RestoreInstance, RestoreOptions, RunState, StartImport};
 use axum::body::{Body, Bytes};
@@ -17,10 +18,14 @@ use axum::http::StatusCode;
 use axum::http::request::Parts;
 use axum::middleware::Next;
 use axum::response::Response;
+use tokio::sync::oneshot;
+use tokio::time::timeout;
+use tokio_util::sync::{CancellationToken, DropGuard};
 use tracing::Instrument as _;
 use uuid::Uuid;
 
 use super::ApiState;
+use super::changes::Changes;
 use super::error::ErrorResponse;
 use super::extract::{JsonBody, parse_canonical_uuid, parse_json, read_operation_body};
 use super::instance_change::InstanceChange;
@@ -42,17 +47,23 @@ const PEER_TIMEOUT: Duration = Duration::from_secs(5);
 /// How long a claim lasts if the outcome of its request is unknown. It exceeds the time that a write can take.
 const CLAIM_TIMEOUT: Duration = Duration::from_secs(90);
 
-/// Waits for the requests that have claimed a namespace before, which take a few round trips each.
+/// Starts the name under which a namespace is claimed. No instance has such a name.
+const NAMESPACE_PREFIX: char = '/';
+/// How long the claim of a namespace outlasts its holder, who renews it.
+const NAMESPACE_LEASE: Duration = Duration::from_secs(6);
+const NAMESPACE_RENEWAL_INTERVAL: Duration = Duration::from_secs(1);
+/// Waits for the requests that have claimed a namespace before, which take a few round trips each, and for the
+/// lease of a holder that has died.
 const NAMESPACE_RETRY: Retry = Retry::attempts(400, Duration::from_millis(25));
 
-/// The claimed names, each with its instance and the time of the claim.
+/// The claimed names, each with its instance and the end of the claim.
 #[derive(Debug, Default)]
 pub struct NameClaims(Mutex<HashMap<String, (Uuid, Instant)>>);
 
 impl NameClaims {
     fn apply(&self, claim: &NameClaim, now: Instant) -> Result<(), ApiError> {
         let mut claims = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        claims.retain(|_, (_, since)| now.duration_since(*since) < CLAIM_TIMEOUT);
+        claims.retain(|_, (_, end)| now < *end);
         let name = claim.name.clone();
         if claims
             .get(&name)
@@ -63,7 +74,12 @@ impl NameClaims {
         if claim.is_released {
             claims.remove(&name);
         } else {
-            claims.insert(name, (claim.instance, now));
+            let lifetime = if name.starts_with(NAMESPACE_PREFIX) {
+                NAMESPACE_LEASE
+            } else {
+                CLAIM_TIMEOUT
+            };
+            claims.insert(name, (claim.instance, now + lifetime));
         }
         Ok(())
     }
@@ -177,55 +193,92 @@ pub enum Namespace {
     Users,
     Services,
     PublishedNames,
+    BackupJobs,
+    BackupTargets,
 }
 
 /// While this exists, no other request to a reachable host gives out a name in the namespace.
 #[derive(Debug)]
 pub struct NamespaceClaim {
-    api: ApiState,
-    claim: NameClaim,
+    _release: DropGuard,
 }
 
 impl Namespace {
-    /// Waits for this request's turn. It must see what the one before has stored: either that one has sent it to
-    /// all peers, or this one fetches it.
+    /// Waits until this request alone may give a name, and this host knows those that are taken.
     pub async fn claim(self, api: &ApiState) -> Result<NamespaceClaim, ApiError> {
         let (kind, object) = match self {
             Self::Users => ("users", "user"),
             Self::Services => ("services", "service"),
             Self::PublishedNames => ("names", "published name"),
+            Self::BackupJobs => ("backup-jobs", "backup job"),
+            Self::BackupTargets => ("backup-targets", "backup target"),
+        };
+        let claim = NameClaim {
+            name: format!("{NAMESPACE_PREFIX}{kind}"),
+            instance: Uuid::now_v7(),
+            is_released: false,
         };
 
-        // It exists before it is sent, so that a request which is cancelled meanwhile releases it too.
+        // The guard exists before the claim is sent, so that a request which is cancelled meanwhile releases it too.
+        let (ended, (grant, granted)) = (CancellationToken::new(), oneshot::channel());
         let held = NamespaceClaim {
-            api: api.clone(),
-            claim: NameClaim {
-                // No instance has such a name.
-                name: format!("/{kind}"),
-                instance: Uuid::now_v7(),
-                is_released: false,
-            },
+            _release: ended.clone().drop_guard(),
         };
-
-        let claimed = NAMESPACE_RETRY.run(|| send(api, &held.claim), |_| true).await;
-        claimed.map_err(|_| {
-            let message = format!(
-                "cannot add the {object}: another request that adds one has not ended; try again in {} seconds",
-                CLAIM_TIMEOUT.as_secs()
-            );
+        api.tasks.spawn_boxed(hold(api.clone(), claim, grant, ended));
+        granted.await.map_err(|_| {
+            let message =
+                format!("cannot save the {object}: another request that names one has not ended; try again");
             ApiError::new(ErrorCode::WrongState, message)
         })?;
+
+        match self {
+            Self::Services => Box::pin(api.cluster_network.fetch_services()).await,
+            Self::BackupJobs | Self::BackupTargets => Box::pin(api.backups.fetch_jobs_and_targets()).await,
+            // The request before has sent its change to all peers.
+            Self::Users | Self::PublishedNames => {}
+        }
         Ok(held)
+    }
+
+    /// Completes an edit from the `stored` settings. Claims the namespace if they are new, or get another `name`.
+    pub async fn claim_for<T: Editable, N: PartialEq>(
+        self,
+        api: &ApiState,
+        changes: &Changes<T>,
+        stored: impl Fn() -> Option<T>,
+        name: impl Fn(&T) -> N,
+    ) -> Result<(T, Option<NamespaceClaim>), ErrorResponse> {
+        // Any other change, such as withdrawing a name from the Internet, waits for no other host.
+        if let Some(current) = stored() {
+            let current_name = name(&current);
+            let request = changes.apply_to(Some(current))?;
+            if name(&request) == current_name {
+                return Ok((request, None));
+            }
+        }
+
+        // The settings may change during the wait.
+        let claim = self.claim(api).await?;
+        Ok((changes.apply_to(stored())?, Some(claim)))
     }
 }
 
-impl Drop for NamespaceClaim {
-    fn drop(&mut self) {
-        let (api, claim) = (self.api.clone(), self.claim.clone());
-        self.api
-            .tasks
-            .spawn_boxed(async move { release(&api, claim).await });
+/// Claims a namespace, and renews the claim until the request has `ended`.
+async fn hold(api: ApiState, claim: NameClaim, grant: oneshot::Sender<()>, ended: CancellationToken) {
+    // No request to the arbiter is cancelled, because it could then arrive after the release.
+    let claimed = NAMESPACE_RETRY.run(|| send(&api, &claim), |_| !ended.is_cancelled());
+    if claimed.await.is_err() {
+        return;
     }
+
+    let _cancelled = grant.send(());
+    while timeout(NAMESPACE_RENEWAL_INTERVAL, ended.cancelled())
+        .await
+        .is_err()
+    {
+        let _taken_over = send(&api, &claim).await;
+    }
+    release(&api, claim).await;
 }
 
 pub async fn release(api: &ApiState, claim: NameClaim) {
@@ -254,7 +307,7 @@ async fn check_unused_on_peers(api: &ApiState, claim: &NameClaim) -> Result<(), 
         .into_iter()
         .map(|(host, client)| async move {
             let (client, context) = (client.for_host(host), RequestContext::generate());
-            let request = tokio::time::timeout(PEER_TIMEOUT, client.instances_named(&context, &claim.name));
+            let request = timeout(PEER_TIMEOUT, client.instances_named(&context, &claim.name));
             Some((host, network.unless_off(host, request).await?.ok()?.ok()?))
         });
     let mut answered = Vec::new();
@@ -324,5 +377,25 @@ mod tests {
         assert!(!apply(2, false, now) && !apply(2, true, now));
         assert!(apply(1, true, now) && apply(2, false, now));
         assert!(apply(3, false, now + CLAIM_TIMEOUT));
+    }
+
+    #[test]
+    fn namespace_stays_claimed_only_while_its_holder_renews_it() {
+        let (claims, start) = (NameClaims::default(), Instant::now());
+        let claim = |holder, at| {
+            let claim = NameClaim {
+                name: format!("{NAMESPACE_PREFIX}users"),
+                instance: Uuid::from_u128(holder),
+                is_released: false,
+            };
+            claims.apply(&claim, at).is_ok()
+        };
+
+        let mut renewals = (0..200).map(|count| start + NAMESPACE_RENEWAL_INTERVAL * count);
+        assert!(renewals.all(|at| claim(1, at) && !claim(2, at + NAMESPACE_RENEWAL_INTERVAL)));
+        assert!(claim(
+            2,
+            start + NAMESPACE_RENEWAL_INTERVAL * 199 + NAMESPACE_LEASE
+        ));
     }
 }

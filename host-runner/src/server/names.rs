@@ -34,23 +34,21 @@ pub async fn publish(
     changes: Changes<PublishedName>,
 ) -> StatusResult {
     let stored = || {
-        api.names
+        let stored = api
+            .names
             .status()
             .names
             .into_iter()
-            .find(|name| name.name == label)
+            .find(|name| name.name == label)?;
+        Some(PublishedName {
+            target: stored.target,
+            is_public: stored.is_public,
+        })
     };
-
-    // Withdrawing a name from the Internet waits for no other host.
-    let _claim = match stored() {
-        Some(_) => None,
-        None => Some(Namespace::PublishedNames.claim(&api).await?),
-    };
-
-    let name = changes.apply_to(stored().map(|stored| PublishedName {
-        target: stored.target,
-        is_public: stored.is_public,
-    }))?;
+    // The name is in the path, so only a new one is claimed.
+    let (name, _claim) = Namespace::PublishedNames
+        .claim_for(&api, &changes, stored, |_| ())
+        .await?;
 
     Ok(Json(api.names.publish(&label, name).await?))
 }

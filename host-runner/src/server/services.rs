@@ -12,7 +12,7 @@ use super::changes::Changes;
 use super::error::ErrorResponse;
 use super::extract::{JsonBody, PathId, PathParts};
 use super::handlers::InstanceResult;
-use super::name_claims::{Namespace, NamespaceClaim};
+use super::name_claims::Namespace;
 
 pub async fn list(State(api): State<ApiState>) -> Json<Vec<Service>> {
     Json(api.services.list())
@@ -23,30 +23,32 @@ pub async fn set(
     PathId(id): PathId,
     changes: Changes<SetService>,
 ) -> Result<Json<Service>, ErrorResponse> {
-    let stored = || api.services.list().into_iter().find(|service| service.id == id);
-    let _claim = match stored() {
-        Some(_) => None,
-        None => Some(claim_names(&api).await?),
-    };
+    let find = || api.services.list().into_iter().find(|service| service.id == id);
+    let stored = || find().map(|Service { generation, spec, .. }| SetService { generation, spec });
+    let name_and_port = |request: &SetService| (request.spec.name.clone(), request.spec.port);
+    let (request, _claim) = Namespace::Services
+        .claim_for(&api, &changes, stored, name_and_port)
+        .await?;
 
-    let current = stored();
-    let request = changes.apply_to(current.as_ref().map(|current| SetService {
-        generation: current.generation,
-        spec: current.spec.clone(),
-    }))?;
+    // A stored certificate that has expired must not block other changes.
+    let current = find();
+    let stored_certificate = current
+        .as_ref()
+        .and_then(|current| current.spec.certificate.as_ref());
+    if let Some(text) = request
+        .spec
+        .certificate
+        .as_ref()
+        .filter(|text| stored_certificate != Some(text))
+    {
+        api.certificates.check_declared(id, text)?;
+    }
     check_agents_keep_member(&api, &request.spec, current.as_ref()).await?;
 
     let service = api.services.set(id, request).await;
     service
         .map(Json)
         .map_err(|error| ErrorResponse::from(error.to_api()))
-}
-
-/// Waits until this host alone may give a service its name and port, and knows those that are taken.
-pub async fn claim_names(api: &ApiState) -> Result<NamespaceClaim, ApiError> {
-    let claim = Namespace::Services.claim(api).await?;
-    Box::pin(api.cluster_network.fetch_services()).await;
-    Ok(claim)
 }
 
 /// Refuses new settings of the members that an agent of the pool would drop. Every agent has a copy of the service,

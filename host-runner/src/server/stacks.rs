@@ -8,14 +8,14 @@ use axum::http::StatusCode;
 use super::ApiState;
 use super::error::ErrorResponse;
 use super::extract::{JsonBody, PathText};
-use super::services::claim_names;
+use super::name_claims::Namespace;
 
 pub async fn set(
     State(api): State<ApiState>,
     PathText(name): PathText,
     JsonBody(request): JsonBody<SetStack>,
 ) -> Result<Json<StackPlan>, ErrorResponse> {
-    let _claim = claim_names(&api).await?;
+    let _claim = Namespace::Services.claim(&api).await?;
     let plan = api.services.set_stack(&name, &request).await;
     plan.map(Json)
         .map_err(|error| ErrorResponse::from(error.to_api()))

@@ -24,6 +24,8 @@ pub async fn set(
     State(api): State<ApiState>,
     changes: Changes<SetUsers>,
 ) -> Result<Json<Vec<SavedUser>>, ErrorResponse> {
+    let changes = changes.parse()?;
+
     // New users must not be mistaken for those of a pool that this host has just left.
     api.users.follow_pool();
     let stored = || -> Vec<UserSpec> {
@@ -33,13 +35,13 @@ pub async fn set(
 
     // A change of existing users, such as a demotion, waits for no other host.
     let known: BTreeSet<String> = stored().into_iter().map(|spec| spec.name).collect();
-    let _claim = if changes.user_names()?.is_subset(&known) {
+    let _claim = if changes.names().all(|name| known.contains(name)) {
         None
     } else {
         Some(Namespace::Users.claim(&api).await?)
     };
 
-    let request = changes.apply_to_users(&stored())?;
+    let request = changes.apply_to(&stored())?;
     let saved = api
         .users
         .registry

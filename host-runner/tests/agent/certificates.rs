@@ -46,6 +46,16 @@ async fn certificate_that_browsers_would_reject_needs_an_explicit_request() {
         assert!(error.message.contains(reason), "{error:?}");
     }
 
+    let service = json!({"generation": 1, "spec": {
+        "name": "web", "port": 8443, "member_port": 80, "certificate": expired,
+        "scale": {"members_min": 1, "members_max": 1},
+        "member": {"name": "web", "image": "absent", "vcpus": 1, "memory_mib": 128},
+    }});
+    let service_path = format!("/v1/services/{}", uuid::Uuid::now_v7());
+    let response = agent.call(Method::PUT, &service_path, service.to_string()).await;
+    let error = response.expect_error(StatusCode::BAD_REQUEST, ErrorCode::MalformedRequest);
+    assert!(error.message.contains("it expired on"), "{error:?}");
+
     let file = tempfile::NamedTempFile::new().unwrap();
     std::fs::write(&file, expired).unwrap();
     let command = format!("certificate set pool-domain --file {}", file.path().display());

@@ -6,7 +6,7 @@
 mod settings;
 
 use api::client::ForwardedRequest;
-use api::{OverruledChange, Problem};
+use api::{ChangedObject, OverruledChange, Problem};
 use futures::future::join_all;
 use rand::seq::SliceRandom as _;
 use rand::{RngExt as _, SeedableRng as _};
@@ -16,7 +16,7 @@ use support::{AgentOptions, ExecTarget, TestHost, wait_until_async};
 use tempfile::TempDir;
 use uuid::Uuid;
 
-use self::settings::{Request, SETTINGS, Setting, creations, request};
+use self::settings::{Request, SETTINGS, Setting, creations, gateway_creation, request};
 use crate::agent_host::AgentHost;
 use crate::cluster_setup::{CLUSTER_TIMEOUT, connect_pool};
 use crate::failover::set_link_state;
@@ -126,14 +126,30 @@ impl Pool {
         let names = setting.pointer.rsplit('/').filter(|name| !name.is_empty());
         let changes = names.fold(value, |inner, name| json!({name: inner}));
 
-        let outcome = self.send(host, &setting.object.edit(changes, &read)).await;
+        let edit = setting.object.edit(changes, &read, self.ids[host]);
+        let outcome = self.send(host, &edit).await;
         outcome
             .inspect_err(|refusal| eprintln!("host {host} refuses {}: {refusal}", setting.pointer))
             .is_ok()
     }
 
+    /// Passes the cluster configuration around as a desktop app does, because hosts do not gossip its gateways.
+    async fn relay_gateways(&self) -> Option<()> {
+        for host in 0..HOSTS {
+            let pool = self
+                .send(host, &request("GET", "/v1/pool", Value::Null))
+                .await
+                .ok()?;
+            let relayed = request("PUT", "/v1/pool", json!({"pool": pool}));
+            self.send((host + 1) % HOSTS, &relayed).await.ok()?;
+        }
+        Some(())
+    }
+
     /// Returns the value of each setting, if all hosts have the same.
     async fn agreed_values(&self) -> Option<Vec<Value>> {
+        self.relay_gateways().await?;
+
         let mut values = Vec::new();
         for setting in &SETTINGS {
             let copies = join_all((0..HOSTS).map(|host| self.read(host, setting))).await;
@@ -146,22 +162,25 @@ impl Pool {
         Some(values)
     }
 
+    async fn problems(&self) -> Vec<Problem> {
+        let hosts = join_all(self.hosts.iter().map(AgentHost::info)).await;
+        let health = hosts.into_iter().filter_map(|host| host.health);
+        health.flat_map(|health| health.problems).collect()
+    }
+
     async fn reported_changes(&self) -> Vec<OverruledChange> {
         let mut reported = Vec::new();
-        for host in &self.hosts {
-            for problem in host
-                .info()
-                .await
-                .health
-                .into_iter()
-                .flat_map(|health| health.problems)
-            {
-                if let Problem::ChangesOverruled { changes } = problem {
-                    reported.extend(changes);
-                }
+        for problem in self.problems().await {
+            if let Problem::ChangesOverruled { changes } = problem {
+                reported.extend(changes);
             }
         }
         reported
+    }
+
+    async fn confirm(&self, host: usize, request: &Request) -> Value {
+        let response = self.send(host, request).await;
+        response.unwrap_or_else(|refusal| panic!("{request:?}: {refusal}"))
     }
 
     fn filler(&self, host: usize) -> String {
@@ -256,9 +275,10 @@ async fn run_sequence(seed: u64) {
     let mut rng = ChaCha8Rng::seed_from_u64(seed);
     let mut pool = Pool::start().await;
     for creation in creations() {
-        let created = pool.send(0, &creation).await;
-        created.unwrap_or_else(|refusal| panic!("{creation:?}: {refusal}"));
+        pool.confirm(0, &creation).await;
     }
+    let config = pool.confirm(0, &request("GET", "/v1/pool", Value::Null)).await;
+    pool.confirm(0, &gateway_creation(config)).await;
     let known = wait_until_async("all hosts have the objects", CLUSTER_TIMEOUT, async || {
         pool.agreed_values().await
     });
@@ -292,15 +312,59 @@ async fn run_sequence(seed: u64) {
         }
     }
     assert_nothing_is_lost(&pool, &edits, seed).await;
+    dismiss_through_one_host(&pool).await;
 
-    let dismissed = pool
-        .send(0, &request("DELETE", "/v1/overruled-changes", Value::Null))
-        .await;
-    dismissed.expect("changes are dismissed");
+    assert_edits_of_deleted_objects_are_reported(&mut pool).await;
+}
+
+async fn dismiss_through_one_host(pool: &Pool) {
+    let dismissal = request("DELETE", "/v1/overruled-changes", Value::Null);
     let quiet = wait_until_async("no host reports a change", CLUSTER_TIMEOUT, async || {
+        // Again and again, because this host may have yet to hear of a report.
+        pool.confirm(0, &dismissal).await;
+        pool.relay_gateways().await?;
         pool.reported_changes().await.is_empty().then_some(())
     });
     quiet.await.expect("a dismissal reaches all hosts");
+}
+
+async fn assert_edits_of_deleted_objects_are_reported(pool: &mut Pool) {
+    const KINDS: [ChangedObject; 2] = [ChangedObject::User, ChangedObject::BackupTarget];
+    let users = pool
+        .confirm(0, &request("GET", "/v1/user-set", Value::Null))
+        .await;
+    let user = users["users"][0]["user"]["id"].as_str().expect("user exists");
+
+    pool.begin(Fault::Partition, 1);
+    for kind in KINDS {
+        let setting = SETTINGS.iter().find(|setting| setting.object.kind == kind);
+        assert!(
+            pool.edit(1, setting.expect("kind has a setting"), &json!("last"))
+                .await
+        );
+    }
+    // The target is in use until the job has gone.
+    for path in [
+        &format!("/v1/users/{user}"),
+        "/v1/backup-jobs/ID",
+        "/v1/backup-targets/ID",
+    ] {
+        pool.confirm(0, &request("DELETE", path, Value::Null)).await;
+    }
+    pool.end(Fault::Partition, 1);
+
+    let reported = wait_until_async("the edits are reported", CLUSTER_TIMEOUT, async || {
+        let mut kinds: Vec<_> = pool
+            .reported_changes()
+            .await
+            .iter()
+            .map(|change| change.object)
+            .collect();
+        kinds.sort();
+        (kinds == KINDS).then_some(())
+    });
+    reported.await.expect("hosts report what a partition has cost");
+    dismiss_through_one_host(pool).await;
 }
 
 async fn assert_nothing_is_lost(pool: &Pool, edits: &[Edit], seed: u64) {
@@ -334,19 +398,46 @@ async fn name_that_all_hosts_are_asked_for_at_once_is_given_once() {
             json!({"users": [{"name": "mei", "role": "owner"}]}),
         )
     };
-    let service = |_| {
+    let with_new_id = |collection: &str| {
         let creation = creations()
             .into_iter()
-            .find(|creation| creation.path.starts_with("/v1/services"));
+            .find(|creation| creation.path.starts_with(collection));
         Request {
-            path: format!("/v1/services/{}", Uuid::now_v7()),
-            ..creation.expect("a service is created")
+            path: format!("{collection}/{}", Uuid::now_v7()),
+            ..creation.expect("an object is created")
         }
     };
+    let service = |_| with_new_id("/v1/services");
+    let target = |_| with_new_id("/v1/backup-targets");
+    let job = |_| {
+        let creation = with_new_id("/v1/backup-jobs");
+        let job = &creation.body["jobs"][0];
+        request(
+            "PUT",
+            &creation.path,
+            json!({"spec": job["spec"], "recovery_key": job["recovery_key"]}),
+        )
+    };
+
+    // Services that exist under other names.
+    let mut renames = Vec::new();
+    for (number, host) in (0..6).zip((0..HOSTS).cycle()) {
+        let mut creation = service(number);
+        creation.body["spec"]["name"] = json!(format!("web{number}"));
+        pool.confirm(host, &creation).await;
+        renames.push(request(
+            "PUT",
+            &creation.path,
+            json!({"generation": 100, "spec": {"name": "shop"}}),
+        ));
+    }
 
     for requests in [
         (0..6).map(user).collect::<Vec<_>>(),
         (0..6).map(service).collect(),
+        (0..6).map(target).collect(),
+        (0..6).map(job).collect(),
+        renames,
     ] {
         let sent = requests.iter().zip((0..HOSTS).cycle());
         let outcomes = join_all(sent.map(|(request, host)| pool.send(host, request))).await;

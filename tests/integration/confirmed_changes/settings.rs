@@ -1,7 +1,8 @@
 //! The settings that the test edits, at least one of each gossiped store, and the requests for them.
 
-use api::ChangedObject;
+use api::{Author, ChangedObject, PoolRecord, Timestamp};
 use serde_json::{Value, json};
+use uuid::Uuid;
 
 const ID: &str = "0198c0de-0000-7000-8000-000000000001";
 /// A public key whose private half nobody needs.
@@ -15,13 +16,13 @@ pub struct Object {
     pub read: (&'static str, &'static str),
     /// The method and the path of an edit, with `ID` for the object's ID.
     write: (&'static str, &'static str),
-    /// Returns the body of an edit from the changed members and the object as it was read.
-    body: fn(Value, &Value) -> Value,
+    /// Returns the body of an edit from the changed members, the object as it was read, and the host.
+    body: fn(Value, &Value, Uuid) -> Value,
 }
 
 impl Object {
-    pub fn edit(&self, changes: Value, read: &Value) -> Request {
-        request(self.write.0, self.write.1, (self.body)(changes, read))
+    pub fn edit(&self, changes: Value, read: &Value, host: Uuid) -> Request {
+        request(self.write.0, self.write.1, (self.body)(changes, read, host))
     }
 }
 
@@ -40,7 +41,7 @@ pub struct Setting {
 impl Setting {
     /// Returns whether an edit adds an item, instead of replacing the value.
     pub fn is_list(&self) -> bool {
-        self.field == "rules"
+        ["rules", "passkeys", "ports"].contains(&self.field)
     }
 }
 
@@ -63,7 +64,7 @@ static USER: Object = Object {
     kind: ChangedObject::User,
     read: ("/v1/user-set", "/users/0/user/spec"),
     write: ("POST", "/v1/users"),
-    body: |mut changes, _| {
+    body: |mut changes, _, _| {
         changes["name"] = json!("mei");
         json!({"users": [changes], "update_existing": true})
     },
@@ -72,13 +73,13 @@ static FIREWALL: Object = Object {
     kind: ChangedObject::GroupFirewall,
     read: ("/v1/firewall-groups", "/0/firewall"),
     write: ("PUT", "/v1/firewall-groups/web"),
-    body: |changes, read| json!({"firewall": changes, "replaces": read}),
+    body: |changes, read, _| json!({"firewall": changes, "replaces": read}),
 };
 static SERVICE: Object = Object {
     kind: ChangedObject::Service,
     read: ("/v1/services", "/0"),
     write: ("PUT", "/v1/services/ID"),
-    body: |mut changes, read| {
+    body: |mut changes, read, _| {
         changes["generation"] = json!(read["generation"].as_u64().map(|generation| generation + 1));
         changes
     },
@@ -87,38 +88,72 @@ static JOB: Object = Object {
     kind: ChangedObject::BackupJob,
     read: ("/v1/backup-jobs", "/jobs/0/spec"),
     write: ("PUT", "/v1/backup-jobs/ID"),
-    body: |changes, _| json!({"spec": changes}),
+    body: |changes, _, _| json!({"spec": changes}),
 };
 static TARGET: Object = Object {
     kind: ChangedObject::BackupTarget,
     read: ("/v1/backup-targets", "/targets/0/spec"),
     write: ("PUT", "/v1/backup-targets/ID"),
-    body: |changes, _| json!({"spec": changes}),
+    body: |changes, _, _| json!({"spec": changes}),
 };
 static OFFSITE_COPY: Object = Object {
     kind: ChangedObject::OffsiteCopy,
     read: ("/v1/backups", "/jobs/0/offsite/copy"),
     write: ("PUT", "/v1/backup-jobs/ID/offsite-copy"),
-    body: |changes, _| changes,
+    body: |changes, _, _| changes,
 };
 static RESTORE_TESTS: Object = Object {
     kind: ChangedObject::RestoreTests,
     read: ("/v1/restore-test-schedules", "/schedules/0/schedule"),
     write: ("PUT", "/v1/backup-jobs/ID/restore-test"),
-    body: |changes, _| changes,
+    body: |changes, _, _| changes,
 };
 static MAIL_SERVER: Object = Object {
     kind: ChangedObject::PoolSetting,
     read: ("/v1/records?prefix=notifications/mail-server", "/records/0/value"),
     write: ("PUT", "/v1/notifications/mail-server"),
-    body: |changes, _| changes,
+    body: |changes, _, _| changes,
 };
 static AUTOMATION: Object = Object {
     kind: ChangedObject::PoolSetting,
     read: ("/v1/pool", "/upkeep"),
     write: ("PUT", "/v1/upkeep"),
-    body: |changes, _| changes,
+    body: |changes, _, _| changes,
 };
+static TEMPLATE: Object = Object {
+    kind: ChangedObject::Template,
+    read: ("/v1/records?prefix=shared/templates/", "/records/0"),
+    write: ("PATCH", "/v1/records"),
+    body: |changes, read, host| json!({"records": [edited_record(&changes, read, host)]}),
+};
+static CREDENTIALS: Object = Object {
+    kind: ChangedObject::Credentials,
+    read: ("/v1/records?prefix=accounts", "/records/0"),
+    write: ("PUT", "/v1/users/ID/credentials"),
+    body: |changes, read, host| json!(edited_record(&changes, read, host)),
+};
+static GATEWAY: Object = Object {
+    kind: ChangedObject::Gateway,
+    read: ("/v1/pool", ""),
+    write: ("PUT", "/v1/pool"),
+    body: |changes, read, _| {
+        let mut pool = read.clone();
+        let gateway = &mut pool["doors"][0];
+        gateway["generation"] = json!(gateway["generation"].as_u64().map(|generation| generation + 1));
+        gateway["ports"] = changes["doors"]["0"]["ports"].clone();
+        json!({"pool": pool})
+    },
+};
+
+/// Edits a record as the desktop app and the web console do.
+fn edited_record(changes: &Value, read: &Value, host: Uuid) -> PoolRecord {
+    let record: PoolRecord = serde_json::from_value(read.clone()).expect("record is valid");
+    let mut value = record.value.clone();
+    for (name, member) in changes["value"].as_object().into_iter().flatten() {
+        value[name] = member.clone();
+    }
+    record.edited_by(Author::person(host, Timestamp::default()), value)
+}
 
 const fn setting(
     object: &'static Object,
@@ -142,7 +177,7 @@ fn name(number: u64) -> Value {
     json!(format!("name-{number}"))
 }
 
-pub static SETTINGS: [Setting; 17] = [
+pub static SETTINGS: [Setting; 22] = [
     setting(&USER, "/display_name", "display_name", name),
     setting(&USER, "/role", "role", |number| {
         json!(
@@ -184,6 +219,26 @@ pub static SETTINGS: [Setting; 17] = [
     setting(&AUTOMATION, "/balance", "balance", |number| {
         json!(number % 2 == 0)
     }),
+    setting(&TEMPLATE, "/value/title", "title", name),
+    setting(
+        &TEMPLATE,
+        "/value/spec",
+        "",
+        |number| json!({"image": name(number)}),
+    ),
+    setting(&CREDENTIALS, "/value/passkeys", "passkeys", name),
+    setting(
+        &CREDENTIALS,
+        "/value/password",
+        "password",
+        |number| json!({"hash": name(number)}),
+    ),
+    setting(
+        &GATEWAY,
+        "/doors/0/ports",
+        "ports",
+        |number| json!({"port": 1 + number % 60_000, "leads_to": ID, "guest": 80}),
+    ),
 ];
 
 /// Returns the requests that create every object. None of them does any work, or reaches beyond its host.
@@ -205,6 +260,10 @@ pub fn creations() -> Vec<Request> {
         "scale": {"members_min": 1, "members_max": 2},
         "member": {"name": "web", "image": "absent", "vcpus": 1, "memory_mib": 128},
     });
+    let records = json!([
+        {"key": "shared/templates/web", "version": 1, "value": {"title": "Web"}},
+        {"key": format!("accounts/{ID}/credentials/1"), "version": 1, "value": {"passkeys": []}},
+    ]);
 
     vec![
         request(
@@ -240,5 +299,15 @@ pub fn creations() -> Vec<Request> {
             json!({"host": "127.0.0.1", "port": 1, "encryption": "starttls", "sender": "pool@example.org"}),
         ),
         request("PUT", "/v1/upkeep", json!({"balance": true})),
+        request("PATCH", "/v1/records", json!({"records": records})),
     ]
+}
+
+/// Returns the request that gives a pool a gateway without any address.
+pub fn gateway_creation(mut pool: Value) -> Request {
+    let key = format!("{}A=", "k".repeat(42));
+    pool["doors"] = json!([
+        {"machine": ID, "generation": 1, "number": 2, "name": "gate", "key": key, "port": 7766, "hosts": [], "ports": []}
+    ]);
+    request("PUT", "/v1/pool", json!({"pool": pool}))
 }

@@ -341,7 +341,7 @@ mod long {
         }
 
         fn target(&self) -> Value {
-            json!({"secret_access_key": self.secret, "spec": {"name": "Vault", "s3": {
+            json!({"secret_access_key": self.secret, "spec": {"name": format!("Vault {}", self.port), "s3": {
                 "endpoint": format!("https://127.0.0.1:{}", self.port), "bucket": "vault", "prefix": "lab/pool",
                 "access_key_id": "MILLPOND", "ca_certificate": fs::read_to_string(self.dir.path().join("cert.pem")).unwrap(),
             }}})

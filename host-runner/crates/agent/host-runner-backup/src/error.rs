@@ -109,6 +109,10 @@ pub enum BackupError {
     NoSuchTarget { id: Uuid },
     #[error("cannot create the backup target: a pool has at most {REMOTE_TARGETS_MAX}; delete one first")]
     TooManyTargets,
+    #[error("cannot save backup job {name}: another job has this name")]
+    JobNameTaken { name: String },
+    #[error("cannot save backup target {name}: another target has this name")]
+    TargetNameTaken { name: String },
     #[error("cannot {operation} backup target {target}: {user} uses it; give the job another target first")]
     TargetInUse {
         operation: &'static str,
@@ -298,7 +302,14 @@ impl BackupError {
             ApiError::new(ErrorCode::BackupFailed, format!("{message}; {remedy}")).with("remedy", remedy)
         };
         let because = |why: &str| ApiError::new(ErrorCode::BackupFailed, message.clone()).with("why", why);
+        let taken = |name: &str, why: &str| {
+            ApiError::new(ErrorCode::NameTaken, message.clone())
+                .with("name", name)
+                .with("why", why)
+        };
         match self {
+            Self::JobNameTaken { name } => taken(name, "backup_job"),
+            Self::TargetNameTaken { name } => taken(name, "backup_target"),
             Self::ResticNotInstalled => {
                 with_remedy(crate::sys::packages::install_remedy!("install it:", "restic"))
             }

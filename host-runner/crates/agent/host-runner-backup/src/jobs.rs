@@ -4,11 +4,11 @@
 //! coordinator, so a job needs no quorum and follows its instances through migration and failover.
 
 use std::collections::BTreeSet;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use api::client::{Client, ClientError, RequestContext};
 use api::{
-    ApiError, Author, BackupJob, BackupJobSet, BackupJobStatus, BackupRun, ClusterConfig, MergedByField as _,
+    ApiError, BackupJob, BackupJobSet, BackupJobStatus, BackupRun, ClusterConfig, MergedByField as _,
     OverruledChange, SetBackupJob,
 };
 use futures::future::join_all;
@@ -21,6 +21,9 @@ use crate::cluster::mesh::gossip::Gossip;
 use crate::cluster::replicated::ReplicatedState as _;
 use crate::state::registry::InstanceRecords;
 use crate::sys::clock::now;
+
+/// How long a request waits for the jobs and targets of the peers.
+const FETCH_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Returns whether a pool has a job. That of a single host leaves with the host, and returns with it.
 fn is_in_pool(job: &BackupJob, pool: &ClusterConfig, this_host: Uuid) -> bool {
@@ -43,7 +46,7 @@ impl BackupManager {
     /// Creates or changes a job.
     ///
     /// # Errors
-    /// Fails if the job is invalid or was deleted, or if it names a new target that this host cannot set up.
+    /// Fails if the job is invalid or was deleted, if its name is taken, or if it names a new target that this host cannot set up.
     pub async fn set_job(&self, id: Uuid, request: SetBackupJob) -> Result<(), BackupError> {
         job_rules::validate(&request.spec, &request.recovery_key)?;
         if self.job_registry.tombstones().contains(id) {
@@ -53,13 +56,16 @@ impl BackupManager {
         let target_guard = self.target_lock.lock().await;
         let mut jobs = self.jobs();
         job_rules::check_host(&jobs, id, &request.spec, self.replication.host_id())?;
+
+        // A job keeps its name even if another has it too.
+        let name = &request.spec.name;
+        let namesakes: Vec<_> = jobs.jobs.iter().filter(|job| job.spec.name == *name).collect();
+        if !namesakes.is_empty() && namesakes.iter().all(|job| job.id != id) {
+            return Err(BackupError::JobNameTaken { name: name.clone() });
+        }
+
         let is_known_target = jobs.jobs.iter().any(|job| job.spec.target == request.spec.target);
-        let changed = BackupJobSet::from(job_rules::edit(
-            &jobs,
-            id,
-            request,
-            Author::person(self.replication.host_id(), now()),
-        )?);
+        let changed = BackupJobSet::from(job_rules::edit(&jobs, id, request, self.host_info.person())?);
         for job in &changed.jobs {
             self.ensure_target_is_not_copy(job)?;
         }
@@ -328,6 +334,19 @@ impl BackupManager {
             .collect();
         let (fetched, ()) = tokio::join!(join_all(requests), Box::pin(self.fetch_catalogs(&peers)));
         self.merge_fetched_jobs(fetched.into_iter().flatten().collect())
+            .await;
+    }
+
+    /// Merges the remote targets and the jobs of the peers that answer at once, without waiting for the gossip.
+    pub async fn fetch_jobs_and_targets(&self) {
+        let fetch = |client, context| async move {
+            self.merge_fetched_jobs(vec![self.fetch_jobs_of(client, context).await?])
+                .await;
+            Ok(())
+        };
+        self.replication
+            .cluster_network()
+            .announce(FETCH_TIMEOUT, fetch)
             .await;
     }
 

@@ -32,7 +32,8 @@ impl BackupManager {
     /// Creates or changes a remote target without connecting to it: its server may be down, or open only for restores.
     ///
     /// # Errors
-    /// Fails if the settings are invalid, if the target was deleted, or if a target in use would lose its backups.
+    /// Fails if the settings are invalid, the name is taken or the target was deleted, or if a target in use would lose
+    /// its backups.
     pub fn set_remote_target(&self, id: Uuid, request: SetRemoteTarget) -> Result<(), BackupError> {
         let secret = self.secret_for(id, &request)?;
         let spec = request.spec;
@@ -54,6 +55,17 @@ impl BackupManager {
             }
             _ => {}
         }
+
+        let takes_name = old.is_none_or(|old| old.spec.name != spec.name);
+        if takes_name
+            && current
+                .targets
+                .iter()
+                .any(|other| other.target.spec.name == spec.name)
+        {
+            return Err(BackupError::TargetNameTaken { name: spec.name });
+        }
+
         let changed_at = after(old.map(|old| old.changed_at));
         let mut record = RemoteTargetRecord {
             target: RemoteTarget { id, spec, changed_at },
