@@ -188,7 +188,9 @@ it('shows an instance as not backed up on every page if its host cannot use the 
   await createJob(user);
   const { backups } = await session.platform.call('host_backups', { machine: fixtureId(1), action: { kind: 'look' } });
   const problem = { code: 'backup_failed', message: 'directory /mnt/nas does not exist on this host', details: {} } as const;
-  await overrideStatus(platform, { instances: backups?.instances ?? [], jobs: (backups?.jobs ?? []).map((job) => ({ ...job, problem })) });
+  const instances = backups?.instances ?? [];
+  const obstacles = Object.fromEntries(instances.map(({ instance }) => [instance, 'target_unusable'] as const));
+  await overrideStatus(platform, { instances, jobs: (backups?.jobs ?? []).map((job) => ({ ...job, problem })) }, { obstacles });
   expect(rowOf('By instance', 'files')).toHaveTextContent('Target unusable');
   expect(screen.getByText('This computer cannot use the target of job Nightly')).toBeVisible();
   expect(screen.getAllByText('Not backed up')[0]?.parentElement).toHaveTextContent('files');

@@ -153,6 +153,7 @@ const REQUIRED_KEYS: Readonly<Record<string, ((value: string) => readonly string
   BatchPreview: 'handled exhaustively in domain/batch',
   BootProgress: 'displayed as the phase of the instance',
   AppCommand: 'sent by the UI; not displayed',
+  Fallback: 'handled case by case in domain/unreplicated',
   FilterName: 'displayed through the refusals of the filter',
   HostAddress: 'each variant has its own presentation',
   HostFirewall: 'only determines whether the host offers to add its rules',
