@@ -276,7 +276,7 @@ fn read_firmware(settings: &mut Settings, draft: &mut Draft) -> Result<(), Forma
         draft.notes.blocked(
             ImportTopic::Definition,
             "encryption.keySafe",
-            "The VM is encrypted. Remove the encryption in VMware, or export the VM as an OVA.",
+            "The VM is encrypted. Remove the encryption in VMware first.",
         );
     }
     settings.0.retain(|key, _| {
