@@ -1620,7 +1620,7 @@ export type ChangedDefault = "instance_ports" | "service_ports" | "listeners" | 
 /**
  * What an [`OverruledChange`] belongs to.
  */
-export type ChangedObject = "user" | "group_firewall" | "service" | "backup_job" | "backup_target" | "offsite_copy" | "restore_tests" | "host" | "pool_setting" | "unknown";
+export type ChangedObject = "user" | "group_firewall" | "service" | "backup_job" | "backup_target" | "offsite_copy" | "restore_tests" | "host" | "gateway" | "template" | "credentials" | "pool_setting" | "unknown";
 
 /**
  * The subject of a chart.
@@ -6532,7 +6532,7 @@ page_sharing: boolean,
 thin: { [key in string]: ThinProvisioning }, };
 
 /**
- * A confirmed change that is not in effect, because the same setting was changed through another host at that time.
+ * A confirmed change that is not in effect, because the same setting was changed or deleted elsewhere at that time.
  */
 export type OverruledChange = { 
 /**
@@ -6548,7 +6548,7 @@ name: string,
  */
 field: string, 
 /**
- * ID of the host through which the change was made.
+ * ID of the host or the desktop app through which the change was made.
  */
 host: string, 
 /**
