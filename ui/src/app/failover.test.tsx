@@ -64,6 +64,17 @@ describe('the High availability page', () => {
     expect(await screen.findByRole('dialog', { name: 'Enable replication for files?' })).toBeVisible();
   });
 
+  it('calls nothing protected whose replica is on a host that is down', async () => {
+    const pool = threeHosts(true);
+    const machines = pool.machines.map((host) => (host.id === fixtureId(3) ? { ...host, link: UNREACHABLE } : host));
+    await openHaPage('two', { pool: { ...pool, machines, instances: pool.instances.filter(({ machine }) => machine !== fixtureId(3)) } });
+
+    const web = await findRow('Replication', /^web /);
+    await waitFor(() => expect(web).toHaveTextContent('Not in effect'));
+    expect(screen.getByText('of 2 eligible instances').parentElement).toHaveTextContent(/^0 of/);
+    expect(screen.getByText('Failover capacity').parentElement).toHaveTextContent('NoneToo few voters would remain');
+  });
+
   it('explains that HA needs three hosts', async () => {
     const pool = threeHosts(false);
     await openHaPage('two', { pool: { ...pool, machines: pool.machines.slice(0, 2) } });

@@ -153,6 +153,11 @@ export function missesFailover({ outcome }: InstanceRecovery): boolean {
   return verdictOf(outcome) === 'down' || verdictOf(outcome) === 'manual';
 }
 
+/** Returns the IDs of the instances that would not come back by themselves, whatever their settings say. */
+export function listMissedFailovers(report: readonly HostRecovery[]): ReadonlySet<string> {
+  return new Set(report.flatMap(({ instances }) => instances.filter(missesFailover).map(({ instance }) => instance)));
+}
+
 export function describeOutcome(outcome: RecoveryOutcome, nameOf: NameLookup, i18n: I18n): string {
   return i18n.t(`report.outcome.${outcome.kind}`, 'host' in outcome ? { host: nameOf(outcome.host) } : {});
 }

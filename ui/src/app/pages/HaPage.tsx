@@ -1,6 +1,7 @@
 import { useMemo } from 'react';
 
 import { IfSupported } from '../../components/IfSupported';
+import { listMissedFailovers } from '../../domain/recoveryReport';
 import { listReplicationEntries } from '../../domain/replicas';
 import { PoolFailbackSections } from '../../features/ha/FailbackSection';
 import { HaActions } from '../../features/ha/HaActions';
@@ -11,6 +12,7 @@ import { ReplicationTable } from '../../features/ha/ReplicationTable';
 import { ReplacementCard } from '../../features/replacement/ReplacementCard';
 import { useI18n } from '../../i18n/useI18n';
 import { Page } from '../../primitives/Page';
+import { useRecoveryReport } from '../../session/useRecoveryReport';
 import { useSampledPool } from '../../session/useSampledPool';
 
 /** High availability: quorum, failback, the recovery report and replication. */
@@ -18,17 +20,20 @@ export function HaPage() {
   const i18n = useI18n();
   const pool = useSampledPool();
   const entries = useMemo(() => listReplicationEntries(pool), [pool]);
+  const report = useRecoveryReport(entries.some(({ instance }) => instance.copy?.failover));
+  const missedFailovers = useMemo(() => listMissedFailovers(report ?? []), [report]);
+
   return (
     <Page title={i18n.t('nav.ha')} summary={<HaBadge pool={pool} />} actions={<HaActions pool={pool} entries={entries} />}>
       <HaNotices pool={pool} />
       <OutageNotices pool={pool} />
       <ReplacementCard />
-      <HaTiles pool={pool} entries={entries} />
+      <HaTiles pool={pool} entries={entries} missedFailovers={missedFailovers} />
       <PoolFailbackSections />
       <IfSupported feature="recovery_report">
         <RecoveryReport pool={pool} />
       </IfSupported>
-      <ReplicationTable pool={pool} entries={entries} />
+      <ReplicationTable pool={pool} entries={entries} missedFailovers={missedFailovers} />
     </Page>
   );
 }

@@ -60,15 +60,21 @@ export function HaNotices({ pool }: { pool: Pool }) {
   );
 }
 
+interface HaTilesProps {
+  pool: Pool;
+  entries: readonly ReplicationEntry[];
+  missedFailovers: ReadonlySet<string>;
+}
+
 /** Quorum, failover capacity, the share of protected instances and the oldest replica. */
-export function HaTiles({ pool, entries }: { pool: Pool; entries: readonly ReplicationEntry[] }) {
+export function HaTiles({ pool, entries, missedFailovers }: HaTilesProps) {
   const i18n = useI18n();
   const ha = summarizeHa(pool);
-  const protectedCount = ha?.protectedInstances.length ?? 0;
+  const protectedCount = ha?.protectedInstances.filter(({ id }) => !missedFailovers.has(id)).length ?? 0;
   return (
     <Tiles>
       <QuorumTile ha={ha} />
-      <CapacityTile pool={pool} />
+      <CapacityTile pool={pool} ha={ha} />
       <Tile
         label={i18n.t('ha.tile.protected')}
         detail={<Meter label={i18n.t('ha.tile.protected')} fraction={protectedCount / entries.length} warnsWhenFull={false} />}
@@ -99,11 +105,21 @@ function QuorumTile({ ha }: { ha: HaSummary | undefined }) {
   );
 }
 
-function CapacityTile({ pool }: { pool: Pool }) {
+function CapacityTile({ pool, ha }: { pool: Pool; ha: HaSummary | undefined }) {
   const i18n = useI18n();
   const nameOf = useNameLookup();
   const recovery = useSession().recovery((state) => state.report?.recovery);
   const label = i18n.t('ha.tile.capacity');
+
+  // Room on the other hosts is of no use without the quorum to start anything there.
+  if (ha && !ha.toleratesFailure) {
+    return (
+      <Tile label={label} detail={i18n.t('ha.tile.capacity.no_quorum')}>
+        <Status tone="warn">{i18n.t('ha.tile.none')}</Status>
+      </Tile>
+    );
+  }
+
   // The check is meaningless if some of the pool's hosts have not been added to the app.
   if (!recovery || recovery.verdict === 'not_judged' || unaddedPeerNames([...pool.hosts.values()]).length > 0)
     return <Tile label={label}>{i18n.t('ha.tile.capacity.unknown')}</Tile>;

@@ -110,7 +110,7 @@ export function HostFailureDetails({ pool, host, recovery }: { pool: Pool; host:
             rowId={({ instance }) => instance}
             columns={columns}
             initialSort={{ column: 'outcome', descending: false }}
-            empty={<EmptyState icon="instance" title={i18n.t('report.host.empty')} />}
+            empty={<EmptyState icon="instance" title={i18n.t(recovery.fenced.length > 0 ? 'report.host.empty.fences' : 'report.host.empty')} />}
           />
         </Card>
       }

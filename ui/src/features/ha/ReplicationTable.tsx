@@ -17,8 +17,14 @@ import { useSession } from '../../session';
 const SYNC_TONES = { disabled: 'plain', initial: 'accent', current: 'ok', late: 'warn', failing: 'no' } as const;
 const PROTECTION_TONES = { on: 'ok', pending: 'warn', off: 'plain' } as const;
 
+interface ReplicationTableProps {
+  pool: Pool;
+  entries: readonly ReplicationEntry[];
+  missedFailovers: ReadonlySet<string>;
+}
+
 /** Every instance that can be replicated, with the age of its replica and its HA protection. */
-export function ReplicationTable({ pool, entries }: { pool: Pool; entries: readonly ReplicationEntry[] }) {
+export function ReplicationTable({ pool, entries, missedFailovers }: ReplicationTableProps) {
   const i18n = useI18n();
   const now = useNow(10_000);
   const openDialog = useSession().view((state) => state.openDialog);
@@ -29,6 +35,7 @@ export function ReplicationTable({ pool, entries }: { pool: Pool; entries: reado
       const host = copy && findHostByAgentId(pool, (replica ?? copy).machine);
       return host ? namer.title(host) : copy ? i18n.t('migration.host.unknown') : '';
     };
+    const protectionOf = (entry: ReplicationEntry) => assessProtection(entry, missedFailovers);
     return [
       {
         id: 'instance',
@@ -83,7 +90,7 @@ export function ReplicationTable({ pool, entries }: { pool: Pool; entries: reado
         ),
       },
     ];
-  }, [i18n, pool, now, openDialog]);
+  }, [i18n, pool, now, openDialog, missedFailovers]);
   return (
     <Card title={i18n.t('ha.replication')} hint={i18n.t('ha.replication.line')}>
       <DataTable
@@ -98,8 +105,9 @@ export function ReplicationTable({ pool, entries }: { pool: Pool; entries: reado
   );
 }
 
-function protectionOf({ instance }: ReplicationEntry): keyof typeof PROTECTION_TONES {
+function assessProtection({ instance }: ReplicationEntry, missedFailovers: ReadonlySet<string>): keyof typeof PROTECTION_TONES {
   if (instance.copy?.failover !== true) return 'off';
+  if (missedFailovers.has(instance.id)) return 'pending';
   // HA registers an instance only while it runs.
   return failsOverAutomatically(instance) || !instance.wanted_running ? 'on' : 'pending';
 }

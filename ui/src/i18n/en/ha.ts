@@ -12,6 +12,7 @@ export const ha = {
   'ha.tile.capacity': 'Failover capacity',
   'ha.tile.capacity.enough': '1 host',
   'ha.tile.capacity.enough.line': 'The instances of any one host fit on the others',
+  'ha.tile.capacity.no_quorum': 'Too few voters would remain',
   'ha.tile.capacity.short': 'Insufficient',
   'ha.tile.capacity.unknown': 'Not checked',
   'ha.tile.protected': 'HA-protected',

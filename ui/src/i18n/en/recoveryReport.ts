@@ -26,6 +26,7 @@ export const recoveryReport = {
   'report.recovers_one': '1 instance recovers automatically',
   'report.recovers_other': '{{count}} instances recover automatically',
   'report.host.empty': 'This host has no instances',
+  'report.host.empty.fences': 'This host has no instances, but those of other hosts would stop',
   'report.simulate': 'Simulate failure',
   'report.outcome.failover': 'Restarts on {{host}}',
   'report.outcome.replaced': 'Replaced by its service',

@@ -15,6 +15,7 @@ export const ha: InWords<typeof english> = {
   'ha.tile.capacity': '故障转移容量',
   'ha.tile.capacity.enough': '1 台主机',
   'ha.tile.capacity.enough.line': '任一主机的实例均可由其他主机容纳',
+  'ha.tile.capacity.no_quorum': '剩余的投票主机将不足',
   'ha.tile.capacity.short': '不足',
   'ha.tile.capacity.unknown': '未检查',
   'ha.tile.protected': '受高可用保护',

@@ -29,6 +29,7 @@ export const recoveryReport: InWords<typeof english> = {
   'report.recovers_one': '{{count}} 个实例自动恢复',
   'report.recovers_other': '{{count}} 个实例自动恢复',
   'report.host.empty': '此主机上没有实例',
+  'report.host.empty.fences': '此主机上没有实例，但其他主机上的实例将会停止',
   'report.simulate': '模拟故障',
   'report.outcome.failover': '在 {{host}} 上重启',
   'report.outcome.replaced': '由所属服务替换',
