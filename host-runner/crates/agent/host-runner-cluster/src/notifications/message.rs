@@ -387,7 +387,7 @@ fn details(problem: &Problem) -> String {
         Problem::DefaultsChanged { changes } => super::upgrade_text::describe(changes),
         Problem::AgentErrors { errors } => format!("{errors} in the last 24 hours. See the agent's log for details."),
         Problem::MachineSilent { .. } => {
-            "Check its power and network connection. HA-protected instances restart automatically on another host.".to_owned()
+            "Check its power and network connection. While the pool has quorum, its HA-protected instances restart on other hosts.".to_owned()
         }
         Problem::ReplicationFailing { instances, reason, .. } => {
             format!("Affected: {}. Last error: {}.", list_names(instances), sanitize(reason))

@@ -133,7 +133,7 @@ async fn enable(common: &CommonArgs, args: ReplicationEnableArgs) -> Result<(), 
 
     if let Some(waiter) = Waiter::if_requested(args.wait) {
         current = Box::pin(wait_until_protected(&located, &waiter)).await?;
-        let protection = if failover { ", and HA protects it" } else { "" };
+        let protection = if failover { ", with failover enabled" } else { "" };
         print_notice(&format!("{host} has a complete replica of {name}{protection}"));
     }
     if args.output.json {
