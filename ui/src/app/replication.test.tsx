@@ -67,7 +67,7 @@ it('marks instances that already have a replica and preselects the others', asyn
 
 it('lists HA-protected instances by display name, in order', async () => {
   const failover: HaStatus = { state: 'ready', machines: HOSTS.map(({ number }) => fixtureId(900_000 + number)) };
-  const copy = { machine: fixtureId(900_001), every_minutes: 15, failover: true, is_guarded: true };
+  const copy = { machine: fixtureId(900_001), every_minutes: 15, failover: true, is_guarded: true, taken_at: new Date().toISOString() };
   const pool = buildPool(
     NETWORKED_HOSTS.map((sketch) => ({ ...sketch, failover })),
     [10, 9, 3].map((number) => ({ ...tiny(number, 2), copy })),
