@@ -41,7 +41,9 @@ pub async fn run(common: &CommonArgs, command: CertificateCommand) -> Result<Exi
 async fn set(common: &CommonArgs, args: CertificateSetArgs) -> Result<(), CommandError> {
     let (agent, id) = connect(common, &args.owner).await?;
     let stored = list(&agent).await?.into_iter().find(|status| status.id == id);
-    let stored = stored.and_then(|status| status.acme).unwrap_or_default();
+    let stored = stored.and_then(|status| status.acme);
+    let context = agent.editing("/acme", stored.as_ref());
+    let stored = stored.unwrap_or_default();
 
     // Let's Encrypt needs no root certificate of another authority.
     let directory = edit::optional(args.directory, stored.directory);
@@ -61,7 +63,7 @@ async fn set(common: &CommonArgs, args: CertificateSetArgs) -> Result<(), Comman
         request.force = Some(true);
     }
 
-    let stored = agent.client.set_certificate(&agent.context, id, &request).await;
+    let stored = agent.client.set_certificate(&context, id, &request).await;
     stored.map_err(|err| agent.wrap_error(err))?;
     if let Some(waiter) = Waiter::if_requested(args.wait) {
         let poll = async || match list(&agent).await?.into_iter().find(|status| status.id == id) {

@@ -16,10 +16,13 @@ impl AgentClient {
     /// Returns the context for an edit of `stored`, which the request has at a JSON pointer. What the command has not
     /// changed is then left out, so that it cannot undo what someone else changes in the same moment.
     pub(super) fn editing<T: Serialize>(&self, pointer: &str, stored: Option<&T>) -> RequestContext {
-        match stored {
-            Some(stored) => self.context.clone().with_baseline(Baseline::at(pointer, stored)),
-            None => self.context.clone(),
-        }
+        let context = self.context.clone();
+        let Some(stored) = stored else {
+            return context;
+        };
+
+        let revision = self.is_entry_host().then(|| self.entry_info().revision());
+        context.with_baseline(Baseline::at(pointer, stored), revision)
     }
 }
 

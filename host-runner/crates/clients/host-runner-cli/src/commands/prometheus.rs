@@ -4,7 +4,7 @@ use std::net::{Ipv4Addr, SocketAddr};
 use std::process::ExitCode;
 
 use api::client::ClientError;
-use api::{ApiError, ErrorCode, MetricsListenerStatus, prometheus_scrape_config};
+use api::{ApiError, EnableMetricsListener, ErrorCode, MetricsListenerStatus, prometheus_scrape_config};
 
 use super::client::{AgentClient, RequestError};
 use super::hosts::{partition, warn_skipped};
@@ -50,14 +50,21 @@ async fn enable(
     args: &PrometheusEnableArgs,
 ) -> Result<MetricsListenerStatus, ClientError> {
     let default = SocketAddr::from((Ipv4Addr::UNSPECIFIED, api::METRICS_PORT_DEFAULT));
-    let stored = fetch_listener(host).await?.address.unwrap_or(default);
-
+    let stored = fetch_listener(host).await?.address;
+    let current = stored.unwrap_or(default);
     let address = SocketAddr::new(
-        args.address.unwrap_or(stored.ip()),
-        args.port.unwrap_or(stored.port()),
+        args.address.unwrap_or(current.ip()),
+        args.port.unwrap_or(current.port()),
     );
+
+    // The request has `public` only if the command names it.
+    let stored = stored.map(|address| EnableMetricsListener {
+        address,
+        public: None,
+    });
+    let context = host.editing("", stored.as_ref());
     host.client
-        .enable_metrics_listener(&host.context, address, args.access.requested())
+        .enable_metrics_listener(&context, address, args.access.requested())
         .await
 }
 

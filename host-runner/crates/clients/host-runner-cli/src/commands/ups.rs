@@ -60,7 +60,11 @@ async fn set(common: &CommonArgs, args: UpsSetArgs) -> Result<(), CommandError> 
         settings,
         password: password.map(|text| text.trim_end_matches(['\r', '\n']).to_owned()),
     };
-    let context = agent.editing("/settings", stored);
+    let stored = current.map(|settings| SetUps {
+        settings,
+        password: None,
+    });
+    let context = agent.editing("", stored.as_ref());
     let status = agent.client.set_ups(&context, &request).await;
     let status = status.map_err(|err| agent.wrap_error(err))?;
     print_statuses(&[(agent, status)], args.status.output.json)

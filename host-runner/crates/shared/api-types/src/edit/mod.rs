@@ -83,7 +83,12 @@ pub fn to_request<T: Serialize>(settings: &T) -> serde_json::Result<Value> {
 /// The settings as a client has read them before it changes some. An edit that omits the others cannot undo what
 /// someone else has changed since.
 #[derive(Clone, Default, PartialEq, Eq)]
-pub struct Baseline(Vec<(String, Value)>);
+pub struct Baseline {
+    /// The value at each JSON pointer.
+    settings: Vec<(String, Value)>,
+    /// The pointers of each set of [inseparable](setting::INSEPARABLE) settings.
+    inseparable: Vec<Vec<String>>,
+}
 
 impl std::fmt::Debug for Baseline {
     /// Omits the settings, which may have secrets.
@@ -95,21 +100,41 @@ impl std::fmt::Debug for Baseline {
 impl Baseline {
     /// Describes the settings that a request has at a JSON pointer.
     pub fn at<T: Serialize>(pointer: &str, stored: &T) -> Self {
-        let mut members = Vec::new();
+        let mut baseline = Self::default();
         if let Ok(stored) = Setting::of(stored) {
-            stored.collect_members(pointer.to_owned(), &mut members);
+            stored.add_to(&mut baseline, pointer.to_owned());
         }
-        Self(members)
+        baseline
     }
 
-    /// Removes from a [request](to_request) what it does not change.
+    /// Removes from a [request](to_request) what it does not change, unless that is inseparable from what it does.
     pub fn omit_from(&self, request: &mut Value) {
-        for (pointer, stored) in &self.0 {
-            if request.pointer(pointer) == Some(stored) {
+        let (unchanged, changed): (Vec<_>, Vec<_>) = self
+            .settings
+            .iter()
+            .partition(|(pointer, stored)| request.pointer(pointer) == Some(stored));
+
+        let stated: Vec<_> = self
+            .inseparable
+            .iter()
+            .filter(|set| changed.iter().any(|(pointer, _)| contains(set, pointer)))
+            .collect();
+
+        for (pointer, stored) in unchanged {
+            // A switch that is on grants something, and stating it could undo its withdrawal.
+            if *stored == true || !stated.iter().any(|set| contains(set, pointer)) {
                 omit(request, pointer);
             }
         }
     }
+}
+
+/// Returns whether `pointer` leads to one of `settings`, or into it.
+fn contains(settings: &[String], pointer: &str) -> bool {
+    settings
+        .iter()
+        .filter_map(|setting| pointer.strip_prefix(setting.as_str()))
+        .any(|rest| rest.is_empty() || rest.starts_with('/'))
 }
 
 fn omit(request: &mut Value, pointer: &str) {

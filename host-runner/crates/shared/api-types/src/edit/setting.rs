@@ -5,15 +5,63 @@ use std::collections::BTreeMap;
 use serde::ser::{self, Impossible, Serialize, SerializeStruct, Serializer};
 use serde_json::{Map, Value};
 
+use super::Baseline;
+
 /// Members that an agent of the previous release refuses even as `null`, each with its struct. A request omits them
 /// while they are unset, so a client turns one off with an explicit value, such as `false`.
-pub(super) const NEW_MEMBERS: [(&str, &str); 6] = [
+pub(super) const NEW_MEMBERS: [(&str, &str); 10] = [
+    ("BackupConfig", "hourly"),
+    ("BackupConfig", "last"),
     ("BackupJobSpec", "host"),
+    ("BackupRetention", "hourly"),
+    ("BackupRetention", "last"),
     ("EnableMetricsListener", "public"),
     ("Firewall", "owner_policies"),
     ("ServiceSpec", "public"),
     ("SetCertificate", "force"),
     ("WebConsoleSettings", "public"),
+];
+
+/// Settings of which some decide who gets access or a secret, and the others to what, each set with its struct. An edit
+/// that changes one of a set states all, or it could combine with someone else's into what neither has asked for.
+pub(super) const INSEPARABLE: [(&str, &[&str]); 10] = [
+    ("AcmeOrder", &["directory", "directory_ca"]),
+    (
+        "DnsSettings",
+        &[
+            "provider",
+            "server",
+            "key_id",
+            "secret",
+            "directory",
+            "directory_ca",
+        ],
+    ),
+    (
+        "MailServer",
+        &[
+            "host",
+            "port",
+            "encryption",
+            "username",
+            "password",
+            "oauth2",
+            "ca_certificate",
+        ],
+    ),
+    (
+        "OidcSettings",
+        &["issuer", "client_id", "client_secret", "groups_claim", "roles"],
+    ),
+    ("ProxySettings", &["url", "user", "password"]),
+    ("PublishedName", &["target", "is_public"]),
+    ("Registry", &["user", "password", "ca_certificate", "plain_http"]),
+    ("S3Bucket", &["endpoint", "access_key_id", "ca_certificate"]),
+    (
+        "SetUps",
+        &["settings/server", "settings/port", "settings/user", "password"],
+    ),
+    ("SftpFolder", &["host", "port", "user", "host_key"]),
 ];
 
 /// The member that names the variant of an enum.
@@ -81,17 +129,21 @@ impl Setting {
         }
     }
 
-    /// Adds each setting that an edit can omit by itself, with its JSON pointer below `pointer`, as a request has it.
-    pub fn collect_members(self, pointer: String, found: &mut Vec<(String, Value)>) {
+    /// Adds each setting that an edit can omit, with its JSON pointer below `pointer`, as a request has it.
+    pub fn add_to(self, baseline: &mut Baseline, pointer: String) {
         match self {
-            Self::Optional(inner) => inner.collect_members(pointer, found),
+            Self::Optional(inner) => inner.add_to(baseline, pointer),
             // The members of an enum's variant go only together with its tag.
-            Self::Section(Section { members, .. }) if !members.contains_key(TAG) => {
+            Self::Section(Section { type_name, members }) if !members.contains_key(TAG) => {
+                for (_, paths) in INSEPARABLE.iter().filter(|(owner, _)| *owner == type_name) {
+                    let pointers = paths.iter().map(|path| format!("{pointer}/{path}"));
+                    baseline.inseparable.push(pointers.collect());
+                }
                 for (name, member) in members {
-                    member.collect_members(format!("{pointer}/{name}"), found);
+                    member.add_to(baseline, format!("{pointer}/{name}"));
                 }
             }
-            setting => found.push((pointer, setting.into_request())),
+            setting => baseline.settings.push((pointer, setting.into_request())),
         }
     }
 

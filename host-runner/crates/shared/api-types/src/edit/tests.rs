@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use serde_json::{Value, json};
 use utoipa::ToSchema;
 
-use super::setting::NEW_MEMBERS;
+use super::setting::{INSEPARABLE, NEW_MEMBERS};
 use super::*;
 use crate::strict;
 use crate::types::*;
@@ -374,4 +374,76 @@ fn edit_from_a_baseline_keeps_what_someone_else_has_changed() {
         super::merge(meanwhile, request).unwrap(),
         json!({"name": "mei", "display_name": "Mei", "role": "viewer", "quota": {"vcpus": 2, "instances": 1}})
     );
+}
+
+/// Returns what the agent stores if it has `meanwhile` by the time that the edit of `read` arrives.
+fn after_race<T: Editable>(read: &Value, edited: &Value, meanwhile: &Value) -> Value {
+    let mut request = to_request(&parse::<T>(edited).unwrap()).unwrap();
+    Baseline::at("", &parse::<T>(read).unwrap()).omit_from(&mut request);
+    apply::<T>(meanwhile, &request).unwrap()
+}
+
+#[test]
+fn name_is_public_only_for_the_target_that_was_exposed() {
+    let name = |id: u128, port: u16, is_public: bool| {
+        let id = uuid::Uuid::from_u128(id);
+        let target = json!({"kind": "instance", "id": id, "port": port, "uses_tls": false});
+        json!({"target": target, "is_public": is_public})
+    };
+    let race = after_race::<PublishedName>;
+    let (private, exposed, retargeted) = (name(1, 80, false), name(1, 80, true), name(2, 80, false));
+
+    assert_eq!(race(&private, &retargeted, &exposed), retargeted);
+    assert_eq!(race(&private, &exposed, &retargeted), exposed);
+    assert_eq!(race(&exposed, &name(1, 81, true), &private), name(1, 81, false));
+}
+
+#[test]
+fn password_goes_only_to_the_server_that_its_sender_has_seen() {
+    let ups = |name: &str, server: &str, password: Option<&str>| {
+        let settings = json!({"name": name, "server": server, "port": 3493, "user": "monitor"});
+        json!({"settings": settings, "password": password})
+    };
+
+    let stored = after_race::<SetUps>(
+        &ups("rack", "seen", None),
+        &ups("rack", "seen", Some("secret")),
+        &ups("renamed", "other", None),
+    );
+    assert_eq!(
+        (&stored["settings"]["name"], &stored["settings"]["server"]),
+        (&json!("renamed"), &json!("seen"))
+    );
+}
+
+#[test]
+fn inseparable_settings_exist() {
+    fn add<T: ToSchema>(schemas: &mut BTreeMap<String, Value>) {
+        schemas.insert(T::name().into_owned(), json!(T::schema()));
+    }
+
+    let mut schemas = BTreeMap::new();
+    for add_schema in [
+        add::<AcmeOrder>,
+        add::<DnsSettings>,
+        add::<MailServer>,
+        add::<OidcSettings>,
+        add::<ProxySettings>,
+        add::<PublishedName>,
+        add::<Registry>,
+        add::<S3Bucket>,
+        add::<SetUps>,
+        add::<SftpFolder>,
+    ] {
+        add_schema(&mut schemas);
+    }
+
+    for (owner, paths) in INSEPARABLE {
+        for member in paths.iter().filter_map(|path| path.split('/').next()) {
+            assert!(
+                schemas[owner]["properties"].get(member).is_some(),
+                "{owner}.{member}"
+            );
+        }
+    }
 }

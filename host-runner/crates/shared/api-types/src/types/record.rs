@@ -29,7 +29,11 @@ const FIELDS: &[(&str, &[Field])] = &[
         "backup-locks/",
         &[Field::REST.ranked_by(|lock| lock["days"].as_i64().unwrap_or(0))],
     ),
-    ("domain/names/", &[Field::REST, Field::permission("/is_public")]),
+    (
+        "domain/names/",
+        // One field, or a new target would inherit an exposure that was meant for the old one.
+        &[Field::REST.ranked_by(|name| i64::from(name["is_public"] != true))],
+    ),
     (
         "domain/settings",
         &[Field::REST, Field::at("/port"), Field::admitted("/lan_networks")],

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use uuid::Uuid;
 
+use crate::ApiRevision;
 use crate::edit::Baseline;
 
 /// Carries the request id that correlates a user action with the agent's log lines.
@@ -11,7 +12,7 @@ use crate::edit::Baseline;
 pub struct RequestContext {
     request_id: String,
     on_behalf_of: Option<String>,
-    baseline: Option<Arc<Baseline>>,
+    baseline: Option<Arc<(Baseline, Option<ApiRevision>)>>,
 }
 
 impl RequestContext {
@@ -65,16 +66,17 @@ impl RequestContext {
         }
     }
 
-    /// Makes an edit omit the settings that are still as in `baseline`, unless the agent would reset them.
+    /// Makes an edit omit the settings that are still as in `baseline`, unless the agent would reset them. That
+    /// depends on its `revision`, for which the client asks it if the caller does not know.
     #[must_use]
-    pub fn with_baseline(self, baseline: Baseline) -> Self {
+    pub fn with_baseline(self, baseline: Baseline, revision: Option<ApiRevision>) -> Self {
         Self {
-            baseline: Some(Arc::new(baseline)),
+            baseline: Some(Arc::new((baseline, revision))),
             ..self
         }
     }
 
-    pub(crate) fn baseline(&self) -> Option<&Baseline> {
+    pub(crate) fn baseline(&self) -> Option<&(Baseline, Option<ApiRevision>)> {
         self.baseline.as_deref()
     }
 

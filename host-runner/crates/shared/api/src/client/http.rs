@@ -137,10 +137,16 @@ impl HttpTransport {
         context: &RequestContext,
         mut call: ApiCall,
     ) -> Result<Bytes, ClientError> {
-        if let Some(baseline) = context.baseline().filter(|_| call.is_edit)
-            && Box::pin(self.keeps_omitted_settings(context)).await?
-        {
-            call.rewrite(|body| baseline.omit_from(body))?;
+        if let Some((baseline, known_revision)) = context.baseline().filter(|_| call.is_edit) {
+            let revision = match known_revision {
+                Some(revision) => Some(*revision),
+                None => Box::pin(self.fetch_revision(context)).await?,
+            };
+
+            // An agent of the previous release resets the settings that an edit omits.
+            if revision >= Some(ApiRevision::V0_5) {
+                call.rewrite(|body| baseline.omit_from(body))?;
+            }
         }
 
         let outcome = self.call_once(context, &call).await;
@@ -151,8 +157,7 @@ impl HttpTransport {
         self.call_once(context, &call).await
     }
 
-    /// Returns false for an agent of the previous release, which resets the settings that an edit omits.
-    async fn keeps_omitted_settings(&self, context: &RequestContext) -> Result<bool, ClientError> {
+    async fn fetch_revision(&self, context: &RequestContext) -> Result<Option<ApiRevision>, ClientError> {
         #[derive(serde::Deserialize)]
         struct Host {
             api_revision: Option<ApiRevision>,
@@ -160,7 +165,7 @@ impl HttpTransport {
 
         let call = ApiCall::new(&crate::operations::GET_HOST, "get the agent's version", &[]);
         let host: Host = super::parse_response(call.operation, &self.call_once(context, &call).await?)?;
-        Ok(host.api_revision >= Some(ApiRevision::V0_5))
+        Ok(host.api_revision)
     }
 
     async fn call_once(&self, context: &RequestContext, call: &ApiCall) -> Result<Bytes, ClientError> {

@@ -162,16 +162,24 @@ async fn edit_omits_what_is_unchanged_only_for_an_agent_that_keeps_it() {
         ..stored.clone()
     };
 
-    for (revision, is_whole) in [
-        (crate::ApiRevision::V0_5, false),
-        (crate::ApiRevision::OLDEST_SUPPORTED, true),
+    for (revision, is_known, is_whole) in [
+        (crate::ApiRevision::V0_5, false, false),
+        (crate::ApiRevision::V0_5, true, false),
+        (crate::ApiRevision::OLDEST_SUPPORTED, false, true),
+        (crate::ApiRevision::OLDEST_SUPPORTED, true, true),
     ] {
         let host = ok(&serde_json::json!({"api_revision": revision}).to_string());
-        let fixture = setup(&[&[&host, &http_response("204 No Content", "")]]);
+        let accepted = http_response("204 No Content", "");
+        let fixture = if is_known {
+            setup(&[&[&accepted]])
+        } else {
+            setup(&[&[&host, &accepted]])
+        };
+        let baseline = crate::edit::Baseline::at("", &stored);
         let context = fixture
             .context
             .clone()
-            .with_baseline(crate::edit::Baseline::at("", &stored));
+            .with_baseline(baseline, is_known.then_some(revision));
 
         fixture
             .client
@@ -179,7 +187,7 @@ async fn edit_omits_what_is_unchanged_only_for_an_agent_that_keeps_it() {
             .await
             .expect("edit is accepted");
 
-        let edit = &fixture.requests()[1];
+        let edit = &fixture.requests()[usize::from(!is_known)];
         assert_eq!(
             (edit.contains("8443"), edit.contains("192.0.2.1")),
             (true, is_whole),

@@ -260,6 +260,17 @@ fn removal_reports_only_the_changes_that_it_did_not_know_of_until_they_are_dismi
 }
 
 #[test]
+fn new_target_of_a_name_does_not_inherit_a_simultaneous_exposure() {
+    let name = |target: &str, is_public: bool| json!({"target": target, "is_public": is_public});
+    let known = PoolRecord::absent("domain/names/shop", 0).edited_by(person(1, 10), name("old", false));
+    let retargeted = known.edited_by(person(1, 20), name("new", false));
+    let exposed = known.edited_by(person(2, 30), name("old", true));
+
+    let both = merged(&retargeted, &exposed);
+    assert_eq!((&both.value, overruled(&both).len()), (&retargeted.value, 1));
+}
+
+#[test]
 fn pool_never_undoes_a_persons_edit_of_any_record() {
     let pool = |host, ms| Author::pool(Uuid::from_u128(host), at(ms));
 
