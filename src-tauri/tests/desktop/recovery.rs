@@ -484,6 +484,32 @@ fn failing_replication_is_a_gap_although_the_instance_fails_over() {
 }
 
 #[test]
+fn fix_is_to_start_a_host_that_is_off_even_without_its_report() {
+    let without_report = |mut hosts: Vec<ObservedHost>, off: usize| {
+        take_down(&mut hosts, off);
+        let host = hosts.remove(off).info.id;
+        for network in hosts.iter_mut().filter_map(|other| other.info.links.as_mut()) {
+            network.machines.push(ClusterPeer {
+                machine: host,
+                name: "off".to_owned(),
+                state: PeerState::Silent,
+            });
+        }
+        (hosts, Some(Fix::StartHost { host }))
+    };
+
+    // The host of the replica, and the third voter.
+    for off in [1, 2] {
+        let (hosts, fix) = without_report(ha_cluster(3), off);
+        assert_eq!(predict(&hosts, protected(1, 1024)).3, fix, "{off}");
+    }
+
+    let (hosts, fix) = without_report(cluster(3), 2);
+    let unguarded = replicated(|copy| copy.is_guarded = false);
+    assert_eq!(predict(&hosts, unguarded), manual(Gap::HaDisabled, fix));
+}
+
+#[test]
 fn backup_stands_in_while_the_replicas_host_is_down() {
     let mut hosts = ha_cluster(3);
     take_down(&mut hosts, 1);
@@ -525,6 +551,30 @@ fn backup_counts_only_if_its_target_survives() {
     assert_eq!(predict(&hosts, running(1, 1024)).1, DataLoss::Everything);
     hosts[0].backups = None;
     assert_eq!(predict(&hosts, running(1, 1024)).1, DataLoss::Unknown);
+}
+
+#[test]
+fn of_several_targets_the_newest_backup_that_survives_counts() {
+    let mut hosts = cluster(3);
+    back_up(&mut hosts, Some(2));
+    let repository = |target, is_on_own_disk, age_s| {
+        let last_backups = json!({running(1, 1).id.to_string(): seconds_ago(age_s)});
+        json!({"target": target, "is_on_own_disk": is_on_own_disk, "check": {"is_running": false}, "last_backups": last_backups})
+    };
+    let repositories = json!([
+        repository(json!({"folder": "/srv/backups"}), true, 60),
+        repository(json!({"machine": agent_id(2)}), false, BACKUP_AGE_S),
+        repository(json!({"folder": "/mnt/nas"}), false, 2 * BACKUP_AGE_S),
+    ]);
+    backups(&mut hosts).repositories = serde_json::from_value(repositories).unwrap();
+
+    assert_eq!(predict(&hosts, running(1, 1024)).1, BACKUP_LOSS);
+    take_down(&mut hosts, 2);
+    let seconds = 2 * BACKUP_AGE_S;
+    assert_eq!(
+        predict(&hosts, running(1, 1024)).1,
+        DataLoss::RecentWrites { seconds }
+    );
 }
 
 #[test]
@@ -1021,4 +1071,35 @@ async fn command_reports_on_the_live_pool_and_its_backups() {
             key_gap: None,
         }]
     );
+}
+
+/// The console evaluates a job while it is being edited, so it has its own copy of the rule, with the same cases.
+#[test]
+fn job_covers_the_instances_that_the_console_shows() {
+    #[derive(Debug, serde::Deserialize)]
+    struct Case {
+        job_host: Option<Uuid>,
+        selection: Option<api::BackupSelection>,
+        host: Uuid,
+        instance: Uuid,
+        group: Option<String>,
+        disks: usize,
+        is_covered: bool,
+    }
+
+    let cases = include_str!("../../../ui/src/domain/jobCoverage.cases.json");
+    for case in serde_json::from_str::<Vec<Case>>(cases).expect("cases are valid") {
+        let job = json!({
+            "name": "nightly", "schedule": {"start": "02:00", "time_zone": "UTC", "every_hours": 24},
+            "retention": {"daily": 1, "weekly": 0, "monthly": 0}, "target": {"folder": "/mnt"},
+            "host": case.job_host, "selection": case.selection,
+        });
+        let job: api::BackupJobSpec = serde_json::from_value(job).expect("job is valid");
+        let mut spec = running(1, 128).spec;
+        spec.disks.truncate(case.disks);
+        spec.placement.group.clone_from(&case.group);
+
+        let is_covered = job.covers_host(case.host) && job.selects(case.instance, &spec);
+        assert_eq!(is_covered, case.is_covered, "{case:?}");
+    }
 }

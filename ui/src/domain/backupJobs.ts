@@ -1,18 +1,8 @@
 // Combines the hosts' views of the backup jobs, and their parts of each run.
 
-import type {
-  BackupDestination,
-  BackupJob,
-  BackupJobSpec,
-  BackupRun,
-  BackupRunResult,
-  BackupSelection,
-  BackupStatus,
-  Instance,
-  PoolHost,
-} from '../api/generated/contract';
+import type { BackupDestination, BackupJob, BackupJobSpec, BackupRun, BackupRunResult, BackupSelection, Instance, PoolHost } from '../api/generated/contract';
 import type { BackupReports } from './backupCoverage';
-import { backupTargetOf, isSameTarget, listBackupHosts } from './backups';
+import { isSameTarget, listBackupHosts } from './backups';
 import { NO_INSTANCES, type Pool } from './pool';
 
 /** The result of a run for one instance, and the host that produced it. */
@@ -94,9 +84,13 @@ export function listPoolJobs(reports: BackupReports): readonly PoolJob[] {
   return jobs.sort((a, b) => a.job.spec.name.localeCompare(b.job.spec.name));
 }
 
-/** Whether a selection includes an instance. No selection includes all. */
+/** Starts the IDs of the self-test's instances. */
+const THROWAWAY_ID_PREFIX = '5e1f7e57-0000-80';
+
+/** Whether a selection includes an instance. No selection includes all of the user's. */
 export function isSelected(selection: BackupSelection | undefined, id: string, group: string | undefined): boolean {
-  return !selection || selection.instances.includes(id) || selection.groups.includes(group ?? '');
+  if (!selection) return !id.startsWith(THROWAWAY_ID_PREFIX);
+  return selection.instances.includes(id) || (group !== undefined && selection.groups.includes(group));
 }
 
 type JobScope = Pick<BackupJobSpec, 'host' | 'selection' | 'target'>;
@@ -106,7 +100,7 @@ export function runsOn({ host, target }: JobScope, agentId: string | undefined):
   return (host === undefined || host === agentId) && (target.machine === undefined || target.machine !== agentId);
 }
 
-/** Whether a job backs up an instance while it is on `host`. */
+/** Whether a job backs up an instance while it is on `host`. The agent's rule is tested with the same `jobCoverage.cases.json`. */
 export function jobCovers(job: JobScope, host: PoolHost, { id, spec }: Instance): boolean {
   return spec.disks.length > 0 && runsOn(job, host.host?.id) && isSelected(job.selection, id, spec.placement?.group ?? undefined);
 }
@@ -116,24 +110,10 @@ export function listCoveredInstances(spec: JobScope, pool: Pick<Pool, 'instances
   return (pool.instances.get(host.id) ?? NO_INSTANCES).filter((instance) => jobCovers(spec, host, instance));
 }
 
-/**
- * Returns the target that keeps a host from using `wanted`, because a host has only one. `previous` is the edited job's
- * target so far: the jobs that share it move along.
- */
-export function findConflictingTarget(
-  status: BackupStatus | undefined,
-  wanted: BackupDestination,
-  previous: BackupDestination | undefined,
-  otherJobs: readonly PoolJob[],
-): BackupDestination | undefined {
-  const inUse = backupTargetOf(status);
-  if (!inUse || isSameTarget(inUse, wanted)) return undefined;
-  // The target of the host's own job takes precedence.
-  if (status?.keep) return inUse;
-  if (previous && isSameTarget(inUse, previous)) return undefined;
-
-  // The edited job itself may have brought the host there, if someone else has changed it or the host could not follow it.
-  return otherJobs.some(({ job }) => isSameTarget(job.spec.target, inUse)) ? inUse : undefined;
+/** The targets of some jobs, each once. */
+export function listJobTargets(jobs: readonly PoolJob[]): readonly BackupDestination[] {
+  const targets = jobs.map(({ job }) => job.spec.target);
+  return targets.filter((target, index) => targets.findIndex((other) => isSameTarget(other, target)) === index);
 }
 
 /**

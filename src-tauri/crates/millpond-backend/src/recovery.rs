@@ -53,9 +53,8 @@ pub(crate) fn backup_obstacles(app: &App, id: Uuid, status: &BackupStatus) -> BT
         ..host
     });
 
-    let failures = PoolModel::observe(host.as_slice()).forecast(clock::now());
-    let recoveries = failures.into_iter().flat_map(|failure| failure.instances);
-    recoveries
+    PoolModel::observe(host.as_slice())
+        .forecast_instances(clock::now())
         .filter_map(|recovery| Some((recovery.instance, recovery.backup_obstacle?)))
         .collect()
 }

@@ -190,11 +190,7 @@ mod tests {
 
             let now = since + Duration::from_secs(minutes * 60);
             let mut status = ReplicationStatus::default();
-            status.ha_gap = HaGap::after(
-                HaGap::after(None, recovery.clone(), since).as_ref(),
-                recovery,
-                now,
-            );
+            status.ha_gap = HaGap::after(HaGap::after(None, &recovery, since).as_ref(), &recovery, now);
             let context = AlertContext {
                 statuses: &BTreeMap::from([(records[0].id, status)]),
                 pool_obstacle,

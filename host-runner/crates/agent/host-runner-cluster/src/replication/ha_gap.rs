@@ -1,12 +1,32 @@
 //! Which of the recovery report's gaps raise the alert that HA is unavailable, and how soon.
 
+use std::collections::BTreeSet;
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use api::HaObstacle;
+use api::{HaObstacle, HostInfo};
 use pool_ops::recovery::{InstanceRecovery, RecoveryGap, RecoveryOutcome};
+use uuid::Uuid;
+
+use crate::state::db::InstanceRecord;
 
 /// How long another host's outage may keep HA from working before an alert. Longer than its reboot.
 const OUTAGE_GRACE: Duration = Duration::from_secs(10 * 60);
+
+/// All that this host's gaps depend on. Time only changes how much data a failure would cost.
+#[derive(Debug)]
+pub struct ForecastInputs {
+    pub host: Arc<HostInfo>,
+    pub records: Vec<InstanceRecord>,
+    pub refused_replicas: BTreeSet<Uuid>,
+}
+
+/// The forecast for this host's instances, which holds until its inputs change.
+#[derive(Debug, Default)]
+pub struct LastForecast {
+    pub inputs: Option<ForecastInputs>,
+    pub recoveries: Vec<InstanceRecovery>,
+}
 
 /// Why HA would not restart an instance that should run, by the recovery report.
 #[derive(Debug, Clone)]
@@ -17,10 +37,10 @@ pub struct HaGap {
 }
 
 impl HaGap {
-    pub fn after(previous: Option<&Self>, recovery: InstanceRecovery, now: Instant) -> Option<Self> {
+    pub fn after(previous: Option<&Self>, recovery: &InstanceRecovery, now: Instant) -> Option<Self> {
         let is_exposed = !recovery.fails_over() && recovery.outcome != RecoveryOutcome::Stopped;
         Some(Self {
-            gap: recovery.gap.filter(|_| is_exposed)?,
+            gap: recovery.gap.clone().filter(|_| is_exposed)?,
             since: previous.map_or(now, |previous| previous.since),
         })
     }

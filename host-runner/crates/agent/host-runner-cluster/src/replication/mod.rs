@@ -38,6 +38,7 @@ mod images;
 mod jobs;
 mod live_migration_destination;
 mod live_migration_source;
+mod metadata_version;
 mod migration;
 mod migration_handover;
 mod mirror;
@@ -76,13 +77,13 @@ pub use self::adoption::check_kind_of_host;
 pub use self::error::ReplicationError;
 pub use self::images::LocalFiles;
 pub use self::promotion::{AssignedFailover, HaCoordinator};
-pub use self::replica_layout::disks_with_file;
+pub use self::replica_layout::{ReplicaLayout, disks_with_file};
 pub use self::replica_store::{BACKUP_METADATA_FILE, ReplicaStore};
 pub use self::transfer::PinnedCheckpoint;
 
 use self::alerts::{AlertContext, QUORUM_GRACE, find_problems};
 use self::claims::ClaimTable;
-use self::ha_gap::HaGap;
+use self::ha_gap::{ForecastInputs, HaGap, LastForecast};
 use self::jobs::ReplicationStatus;
 use self::mirror::{ActiveExports, ActiveMirrors};
 use self::ownership::{OfferVerdict, evaluate_offer};
@@ -394,6 +395,7 @@ impl ReplicationManager {
             let reconcile = async {
                 let mut publisher = ManifestPublisher::default();
                 let mut had_quorum_at = Instant::now();
+                let mut forecast = LastForecast::default();
                 let mut schedule = Periodic::fixed_delay(RECONCILE_INTERVAL, &cancel);
                 while schedule.next_pass_or(self.wake.notified()).await {
                     let clone_all = |records: &InstanceRecords| {
@@ -407,7 +409,7 @@ impl ReplicationManager {
                     if self.has_quorum() || !self.is_ha_enabled() {
                         had_quorum_at = Instant::now();
                     }
-                    self.update_ha_gaps(&records).await;
+                    self.update_ha_gaps(&records, &mut forecast).await;
                     self.update_problems(&records, had_quorum_at.elapsed());
                 }
             };
@@ -498,7 +500,7 @@ impl ReplicationManager {
             .intent
             .replication
             .as_ref()
-            .filter(|_| !record.intent.deleting && !record.is_moving_disk())
+            .filter(|_| !record.intent.deleting && !record.has_reserved_disks())
         {
             self.maintain_replica(&record, job).await;
         }
@@ -527,7 +529,7 @@ impl ReplicationManager {
         ObservedHost::own(info, instances, self.refused_replicas())
     }
 
-    async fn update_ha_gaps(&self, records: &[InstanceRecord]) {
+    async fn update_ha_gaps(&self, records: &[InstanceRecord], forecast: &mut LastForecast) {
         let mut jobs = records.iter().flat_map(|record| &record.intent.replication);
         if !jobs.any(|job| job.settings.failover) {
             self.statuses()
@@ -536,10 +538,22 @@ impl ReplicationManager {
             return;
         }
 
-        let hosts = [self.observe_host().await];
-        let failures = PoolModel::observe(&hosts).forecast(now());
+        let (host, refused_replicas) = (self.host_info.current(), self.refused_replicas());
+        let is_current = forecast.inputs.as_ref().is_some_and(|inputs| {
+            inputs.host == host && inputs.records == records && inputs.refused_replicas == refused_replicas
+        });
+        if !is_current {
+            let hosts = [self.observe_host().await];
+            forecast.recoveries = PoolModel::observe(&hosts).forecast_instances(now()).collect();
+            forecast.inputs = Some(ForecastInputs {
+                host,
+                records: records.to_vec(),
+                refused_replicas,
+            });
+        }
+
         let mut statuses = self.statuses();
-        for recovery in failures.into_iter().flat_map(|failure| failure.instances) {
+        for recovery in &forecast.recoveries {
             if let Some(status) = statuses.get_mut(&recovery.instance) {
                 status.ha_gap = HaGap::after(status.ha_gap.as_ref(), recovery, Instant::now());
             }
@@ -763,7 +777,7 @@ fn check_transferable(record: &InstanceRecord) -> Result<(), InstanceError> {
     if record.active_migration().is_some() {
         return Err(InstanceError::Migrating);
     }
-    crate::compute::manager::check_not_moving_disk(record)?;
+    crate::compute::manager::check_disks_not_reserved(record)?;
     (record.pending_spec().iter().chain([&record.spec]))
         .try_for_each(crate::compute::hardware_rules::check_not_tied_to_host)
 }

@@ -37,6 +37,13 @@ impl PoolModel<'_> {
             .map(|failed| HostFailure::new(&cluster, self, failed, now).predict(&protection))
             .collect()
     }
+
+    /// Predicts, for each instance of a connected host, what would happen if that host failed at `now`.
+    pub fn forecast_instances(&self, now: Timestamp) -> impl Iterator<Item = InstanceRecovery> + use<> {
+        self.forecast(now)
+            .into_iter()
+            .flat_map(|failure| failure.instances)
+    }
 }
 
 /// One host's failure, played through.
@@ -164,10 +171,11 @@ impl<'a> HostFailure<'a> {
         }
 
         let is_up = |host| host == self.failed.info.id || self.survives(host);
-        let is_backup_kept = !self
-            .failed
-            .keeps_backups_on(display_name(disk.storage.as_deref()));
-        let backup = self.backup_within(instance, is_up).filter(|_| is_backup_kept);
+        let storage = display_name(disk.storage.as_deref());
+        let backup = self.last_backup_in(instance, |repository| {
+            self.failed.reach_of(repository).is_within(is_up)
+                && !self.failed.is_on_storage(repository, storage)
+        });
         match self.loss_with_backup(instance, backup) {
             DataLoss::Everything if replica.is_some() => DataLoss::Unknown,
             data_loss => data_loss,
@@ -182,12 +190,13 @@ impl<'a> HostFailure<'a> {
             return Fallback::Unknown;
         };
 
-        let has_backup = self.backup_within(instance, |_| true).is_some();
+        let has_backup = self.last_backup_in(instance, |_| true).is_some();
+        let off_disk = self.last_backup_in(instance, |repository| !repository.is_on_own_disk);
         if !has_backup && !backups.on_earlier_target.contains(&instance.id) {
             return Fallback::Nothing;
         }
         match obstacle {
-            _ if has_backup && backups.is_on_own_disk => Fallback::OwnDisk,
+            _ if has_backup && off_disk.is_none() => Fallback::OwnDisk,
             _ if has_backup && self.usable_backup(instance).is_none() => Fallback::Unknown,
             Some(BackupObstacle::NotScheduled | BackupObstacle::TargetUnusable) => Fallback::PastBackups,
             _ if has_backup => Fallback::Backups,
@@ -437,17 +446,22 @@ impl<'a> HostFailure<'a> {
     /// Returns the time of the instance's last backup, unless that is stored on a disk or host that would be
     /// down.
     fn usable_backup(&self, instance: &Instance) -> Option<Timestamp> {
-        self.backup_within(instance, |host| self.survives(host))
+        self.last_backup_in(instance, |repository| {
+            self.failed
+                .reach_of(repository)
+                .is_within(|host| self.survives(host))
+        })
     }
 
-    fn backup_within(&self, instance: &Instance, is_up: impl Fn(Uuid) -> bool) -> Option<Timestamp> {
-        let backups = self.failed.backups.as_ref()?;
-        if !self.failed.backup_reach()?.is_within(is_up) {
-            return None;
-        }
-
-        let mut statuses = backups.instances.iter();
-        statuses.find(|status| status.instance == instance.id)?.taken_at
+    fn last_backup_in(
+        &self,
+        instance: &Instance,
+        is_usable: impl Fn(&api::RepositoryStatus) -> bool,
+    ) -> Option<Timestamp> {
+        let usable = self.failed.repositories().into_iter().filter(is_usable);
+        usable
+            .filter_map(|repository| repository.last_backups.get(&instance.id).copied())
+            .max()
     }
 
     /// Returns why HA would not start a replica that is otherwise ready.
@@ -469,7 +483,8 @@ impl<'a> HostFailure<'a> {
         gap: &RecoveryGap,
         data_loss: DataLoss,
     ) -> Option<RecoveryFix> {
-        let add_host = RecoveryFix::AddHosts { count: 1 };
+        // A host that the pool has is a smaller change than a new one.
+        let add_host = self.start_peer().unwrap_or(RecoveryFix::AddHosts { count: 1 });
         Some(match gap {
             RecoveryGap::StatefulMember if data_loss == DataLoss::Everything => RecoveryFix::EnableBackups,
             RecoveryGap::StatefulMember
@@ -504,9 +519,9 @@ impl<'a> HostFailure<'a> {
             }
             RecoveryGap::HaDisabled => match STORE_HOSTS_MIN.saturating_sub(self.cluster.up_count()) {
                 0 => RecoveryFix::EnableHa,
-                missing => RecoveryFix::AddHosts {
+                missing => self.start_peer().unwrap_or(RecoveryFix::AddHosts {
                     count: u32::try_from(missing).unwrap_or(u32::MAX),
-                },
+                }),
             },
             RecoveryGap::NoQuorum => {
                 let mut missing = self.cluster.missing_hosts();
@@ -524,8 +539,21 @@ impl<'a> HostFailure<'a> {
     }
 
     fn start_host(&self, agent_id: Uuid) -> Option<RecoveryFix> {
-        let host = self.host_by_agent(agent_id)?.id;
+        // A client that keeps no state has no report of a host that is off.
+        let is_down = self.model.members.contains(&agent_id) && !self.cluster.is_up(agent_id);
+        let reported = self.host_by_agent(agent_id).map(|host| host.id);
+
+        let host = reported.or(is_down.then_some(agent_id))?;
         Some(RecoveryFix::StartHost { host })
+    }
+
+    /// Proposes to bring back a peer that is down, unless it is known to run no instances.
+    fn start_peer(&self) -> Option<RecoveryFix> {
+        let is_witness = |peer| self.host_by_agent(peer).is_some_and(|host| host.info.witness);
+        let peers = &self.failed.info.links.as_ref()?.machines;
+
+        let mut peers = peers.iter().map(|peer| peer.machine);
+        self.start_host(peers.find(|peer| !self.cluster.is_up(*peer) && !is_witness(*peer))?)
     }
 
     /// Tries `start` on the survivors, those with the least drawbacks and the most free memory first, and returns the

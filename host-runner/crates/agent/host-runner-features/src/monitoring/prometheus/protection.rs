@@ -49,8 +49,7 @@ fn collect_ha(out: &mut Exposition, inputs: &ScrapeInputs) {
         inputs.instances.clone(),
         inputs.refused_replicas.clone(),
     )];
-    let failures = PoolModel::observe(&hosts).forecast(inputs.now).into_iter();
-    let recoveries = failures.flat_map(|failure| failure.instances);
+    let recoveries = PoolModel::observe(&hosts).forecast_instances(inputs.now);
     let failing_over = recoveries.filter(InstanceRecovery::fails_over);
     let protected: BTreeSet<_> = failing_over.map(|recovery| recovery.instance).collect();
 
