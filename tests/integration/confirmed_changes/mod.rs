@@ -315,6 +315,7 @@ async fn run_sequence(seed: u64) {
     dismiss_through_one_host(&pool).await;
 
     assert_edits_of_deleted_objects_are_reported(&mut pool).await;
+    assert_name_given_twice_is_reported(&mut pool).await;
 }
 
 async fn dismiss_through_one_host(pool: &Pool) {
@@ -329,7 +330,11 @@ async fn dismiss_through_one_host(pool: &Pool) {
 }
 
 async fn assert_edits_of_deleted_objects_are_reported(pool: &mut Pool) {
-    const KINDS: [ChangedObject; 2] = [ChangedObject::User, ChangedObject::BackupTarget];
+    const KINDS: [ChangedObject; 3] = [
+        ChangedObject::User,
+        ChangedObject::BackupJob,
+        ChangedObject::BackupTarget,
+    ];
     let users = pool
         .confirm(0, &request("GET", "/v1/user-set", Value::Null))
         .await;
@@ -365,6 +370,25 @@ async fn assert_edits_of_deleted_objects_are_reported(pool: &mut Pool) {
     });
     reported.await.expect("hosts report what a partition has cost");
     dismiss_through_one_host(pool).await;
+}
+
+async fn assert_name_given_twice_is_reported(pool: &mut Pool) {
+    let users = json!({"users": [{"name": "twin", "role": "viewer"}]});
+    pool.begin(Fault::Partition, 1);
+    for host in [0, 1] {
+        pool.confirm(host, &request("POST", "/v1/users", users.clone()))
+            .await;
+    }
+    pool.end(Fault::Partition, 1);
+
+    let expected = Problem::DuplicateNames {
+        object: api::NamedObject::User,
+        names: vec!["twin".to_owned()],
+    };
+    let reported = wait_until_async("the name is reported", CLUSTER_TIMEOUT, async || {
+        pool.problems().await.contains(&expected).then_some(())
+    });
+    reported.await.expect("a host reports the two users");
 }
 
 async fn assert_nothing_is_lost(pool: &Pool, edits: &[Edit], seed: u64) {

@@ -237,6 +237,10 @@ function describeProblem(problem: OwnProblem, locale: string): ProblemDescriptio
           values: { name: field ? `${name} (${field})` : name },
         })),
       };
+    case 'duplicate_names': {
+      const values = { names: formatList(problem.names, locale) };
+      return createProblem(`${kind} ${problem.object}`, { key: `problem.duplicate_names.${problem.object}` }, { key: 'problem.duplicate_names.line', values });
+    }
     case 'defaults_changed':
       return {
         ...createProblem(kind, { key: 'problem.defaults_changed' }, { key: 'problem.defaults_changed.line' }),

@@ -140,6 +140,7 @@ export const MANUAL_BY_PROBLEM: AddressTable<ProblemKind> = {
   service_degraded: 'troubleshooting.html#services',
   ledger_damaged: 'formats.html#instance-database',
   changes_overruled: 'hosts.html#simultaneous-changes',
+  duplicate_names: 'hosts.html#simultaneous-changes',
   defaults_changed: 'CHANGELOG.html#changed-defaults',
   revocation_unconfirmed: 'users.html#revocation',
   state_file_damaged: 'formats.html#state-files',

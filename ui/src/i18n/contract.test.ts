@@ -104,6 +104,7 @@ const REQUIRED_KEYS: Readonly<Record<string, ((value: string) => readonly string
   RemoteTargetFault: (fault) => [`backup_targets.fault.${fault}`, `backup_targets.fault.${fault}.remedy`],
   ChangedDefault: (change) => [`problem.defaults_changed.${change}`],
   ChangedObject: (object) => [`problem.changes_overruled.${object}`],
+  NamedObject: (object) => [`problem.duplicate_names.${object}`],
   CheckKind: (kind) => [`self_test.check.${kind}`, `self_test.remedy.${kind}`],
   ContainerState: (state) => [`container.state.${state}`],
   RestartPolicy: (policy) => (policy === 'unknown' ? [] : [`container.restart.${policy}`]),

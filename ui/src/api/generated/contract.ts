@@ -244,7 +244,7 @@ export type ApiRevision = number;
  * names the host that has the instance. A command on a service or stack can name any host that knows the
  * service or stack.
  */
-export type AppCommand = { "name": "window_open", "args": Record<symbol, never> } | { "name": "pool_get", "args": Record<symbol, never> } | { "name": "templates_list", "args": Record<symbol, never> } | { "name": "template_save", "args": { title: string, request: InstanceRequest, } } | { "name": "template_remove", "args": { id: string, } } | { "name": "template_export", "args": { id: string, } } | { "name": "template_file_get", "args": { id: string, } } | { "name": "template_file_parse", "args": { name: string, base64: string, } } | { "name": "template_read", "args": { 
+export type AppCommand = { "name": "window_open", "args": Record<symbol, never> } | { "name": "pool_get", "args": Record<symbol, never> } | { "name": "templates_list", "args": Record<symbol, never> } | { "name": "template_save", "args": { title: string, request: InstanceRequest, } } | { "name": "template_remove", "args": { id: string, } } | { "name": "template_export", "args": { id: string, with_scripts: boolean, } } | { "name": "template_file_get", "args": { id: string, with_scripts: boolean, } } | { "name": "template_file_parse", "args": { name: string, base64: string, } } | { "name": "template_read", "args": { 
 /**
  * Path on this computer.
  */
@@ -709,7 +709,7 @@ is_joined: boolean, };
 /**
  * An operation on a host's backups, or on the pool's backup jobs by way of that host.
  */
-export type BackupAction = { "kind": "look" } | { "kind": "new_key" } | { "kind": "run" } | { "kind": "retry" } | { "kind": "save_job", id: string, spec: BackupJobSpec, } | { "kind": "delete_job", id: string, } | { "kind": "run_job", id: string, } | { "kind": "list_runs", id: string, } | { "kind": "save_target", id: string, target: SetRemoteTarget, } | { "kind": "delete_target", id: string, } | { "kind": "set_target_lock", id: string, days?: number, } | { "kind": "test_target", id: string, target: SetRemoteTarget, } | { "kind": "get_target_key", id: string, } | { "kind": "set_offsite_copy", job: string, copy?: OffsiteCopy, } | { "kind": "test_restore", instance: string, } | { "kind": "list_restore_tests", instance: string, } | { "kind": "schedule_restore_tests", job: string, schedule?: Schedule, } | { "kind": "list_restore_points" } | { "kind": "pin_restore_point", backup: string, is_pinned: boolean, } | { "kind": "delete_restore_point", backup: string, } | { "kind": "set_expiry", expiry: BackupExpiry, } | { "kind": "check" } | { "kind": "remove_damaged" } | { "kind": "restore", order: RestoreOptions, } | { "kind": "again" } | { "kind": "restore_pool", request: PoolRestoreRequest, };
+export type BackupAction = { "kind": "look" } | { "kind": "new_key" } | { "kind": "run" } | { "kind": "back_up_instance", instance: string, target: BackupDestination, } | { "kind": "retry" } | { "kind": "save_job", id: string, spec: BackupJobSpec, } | { "kind": "delete_job", id: string, } | { "kind": "run_job", id: string, } | { "kind": "list_runs", id: string, } | { "kind": "save_target", id: string, target: SetRemoteTarget, } | { "kind": "delete_target", id: string, } | { "kind": "set_target_lock", id: string, days?: number, } | { "kind": "test_target", id: string, target: SetRemoteTarget, } | { "kind": "get_target_key", id: string, } | { "kind": "set_offsite_copy", job: string, copy?: OffsiteCopy, } | { "kind": "test_restore", instance: string, } | { "kind": "list_restore_tests", instance: string, } | { "kind": "schedule_restore_tests", job: string, schedule?: Schedule, } | { "kind": "list_restore_points" } | { "kind": "pin_restore_point", backup: string, is_pinned: boolean, } | { "kind": "delete_restore_point", backup: string, } | { "kind": "set_expiry", expiry: BackupExpiry, } | { "kind": "check" } | { "kind": "remove_damaged" } | { "kind": "restore", order: RestoreOptions, } | { "kind": "again" } | { "kind": "restore_pool", request: PoolRestoreRequest, };
 
 /**
  * Result of a [`BackupAction`]: the host's backup status, or the outcome of setting a new recovery key.
@@ -1099,6 +1099,14 @@ back_after_s: number | null, gap: BackupGap | null, };
  */
 export type BackupRetention = { 
 /**
+ * Number of latest backups. Absent means 0.
+ */
+last?: number, 
+/**
+ * Number of hours for which the last backup is retained. Absent means 0.
+ */
+hourly?: number, 
+/**
  * Number of days.
  */
 daily: number, 
@@ -1237,6 +1245,10 @@ remote_targets?: Array<RemoteTarget>,
  * The locks of the remote targets.
  */
 target_locks?: Array<TargetLockStatus>, 
+/**
+ * The host's repositories, one at each target that it backs up to.
+ */
+repositories?: Array<RepositoryStatus>, 
 /**
  * Where the host writes its backups. Absent if it has no target.
  */
@@ -2610,7 +2622,7 @@ error: ApiError | null, };
  *
  * Agent, connection and desktop errors share one enum, so that the UI translates them in one place.
  */
-export type ErrorCode = "malformed_request" | "body_too_large" | "invalid_name" | "out_of_range" | "no_such_endpoint" | "instance_not_found" | "snapshot_not_found" | "task_not_found" | "backup_session_not_found" | "image_not_found" | "image_corrupt" | "image_in_use" | "no_image" | "download_failed" | "name_taken" | "stale_generation" | "conflicting_spec" | "wrong_state" | "shutdown_timed_out" | "restart_required" | "insufficient_memory" | "insufficient_disk" | "too_many_vcpus" | "no_engine" | "placement_rule" | "engine_failed" | "guest_panicked" | "port_taken" | "disk_full" | "events_lost" | "timed_out" | "internal" | "unreachable" | "host_key_unknown" | "host_key_changed" | "authentication_failed" | "passphrase_needed" | "bad_local_file" | "agent_missing" | "version_mismatch" | "protocol_violation" | "machine_not_found" | "machine_known" | "another_agent" | "storage_lost" | "storage_unfit" | "storage_in_use" | "ceph_failed" | "mount_failed" | "disk_move_failed" | "notification_failed" | "power_failed" | "update_failed" | "replacement_failed" | "self_test_failed" | "guest_agent_failed" | "app_failed" | "container_failed" | "pull_failed" | "ups_failed" | "link_failed" | "no_network" | "copy_failed" | "backup_failed" | "import_failed" | "export_failed" | "may_run_elsewhere" | "not_allowed" | "user_not_found" | "lab_not_found" | "quota_exceeded" | "storage" | "cancelled" | "unknown";
+export type ErrorCode = "malformed_request" | "body_too_large" | "invalid_name" | "out_of_range" | "no_such_endpoint" | "instance_not_found" | "snapshot_not_found" | "task_not_found" | "backup_session_not_found" | "image_not_found" | "image_corrupt" | "image_in_use" | "no_image" | "download_failed" | "name_taken" | "stale_generation" | "conflicting_spec" | "wrong_state" | "shutdown_timed_out" | "restart_required" | "insufficient_memory" | "insufficient_disk" | "too_many_vcpus" | "no_engine" | "placement_rule" | "engine_failed" | "guest_panicked" | "port_taken" | "disk_full" | "events_lost" | "timed_out" | "internal" | "unreachable" | "host_key_unknown" | "host_key_changed" | "authentication_failed" | "passphrase_needed" | "bad_local_file" | "agent_missing" | "version_mismatch" | "protocol_violation" | "machine_not_found" | "machine_known" | "another_agent" | "storage_lost" | "restore_incomplete" | "storage_unfit" | "storage_in_use" | "ceph_failed" | "mount_failed" | "disk_move_failed" | "notification_failed" | "power_failed" | "update_failed" | "replacement_failed" | "self_test_failed" | "guest_agent_failed" | "app_failed" | "container_failed" | "pull_failed" | "ups_failed" | "link_failed" | "no_network" | "copy_failed" | "backup_failed" | "import_failed" | "export_failed" | "may_run_elsewhere" | "not_allowed" | "user_not_found" | "lab_not_found" | "quota_exceeded" | "storage" | "cancelled" | "unknown";
 
 /**
  * How an instance or a replica leaves a storage pool.
@@ -2624,6 +2636,10 @@ storages: Array<string>, } | { "kind": "migrate",
  * ID of the destination host.
  */
 host: string, } | { "kind": "move_replica", 
+/**
+ * The target of each disk that moves, in order.
+ */
+storages: Array<string>, } | { "kind": "move_deleted", 
 /**
  * The target of each disk that moves, in order.
  */
@@ -2642,7 +2658,7 @@ export type EvacuationPlan = {
  */
 storages: Array<string>, 
 /**
- * One entry for each instance and each replica that has a disk on them.
+ * One entry for each instance and each replica that has a disk on them, and for each deleted instance that can move.
  */
 steps: Array<EvacuationStep>, 
 /**
@@ -2650,7 +2666,7 @@ steps: Array<EvacuationStep>,
  */
 images_mib: Mib, 
 /**
- * The names of the instances in the recycle bin that have a disk on them. They are not moved.
+ * The names of the instances in the recycle bin that have a disk on them, and for which no other storage pool has room.
  */
 deleted: Array<string>, };
 
@@ -4601,6 +4617,10 @@ recovered?: FailoverRecord,
  */
 restored?: Restoration, 
 /**
+ * Present while its data is still being restored from a backup.
+ */
+restoring?: RestoreStatus, 
+/**
  * Port forwards whose requested host ports were in use on this host during a failover. The host chose
  * other ports and removed the fixed ones from the spec. Cleared on the next start.
  */
@@ -6263,6 +6283,11 @@ name: string, };
 /**
  * A project, and a name for its instance.
  */
+/**
+ * A kind of object whose names are unique in the pool.
+ */
+export type NamedObject = "instance" | "user" | "service" | "backup_job" | "backup_target" | "unknown";
+
 export type NamedProject = { name: string, project: AppProject, };
 
 /**
@@ -7398,7 +7423,7 @@ link?: PeerConfig,
  */
 asleep?: HostSuspension, 
 /**
- * When another host took this one's place. A desktop app that managed it then does not add it again.
+ * When another host took this one's place.
  */
 replaced_at?: Timestamp, };
 
@@ -8138,7 +8163,15 @@ cause: UnconfirmedCause, } | { "kind": "changes_overruled",
 /**
  * The changes, oldest first.
  */
-changes: Array<OverruledChange>, } | { "kind": "defaults_changed", 
+changes: Array<OverruledChange>, } | { "kind": "duplicate_names", 
+/**
+ * The kind of the objects.
+ */
+object: NamedObject, 
+/**
+ * The names, in alphabetical order.
+ */
+names: Array<string>, } | { "kind": "defaults_changed", 
 /**
  * The changes that affect something on this host.
  */
@@ -8896,6 +8929,11 @@ problem?: ApiError,
 damage?: RepositoryDamage, };
 
 /**
+ * A host's repository at one target.
+ */
+export type RepositoryStatus = { target: BackupDestination, is_on_own_disk: boolean, check: RepositoryCheck, prune_problem?: ApiError, last_backups: { [key in string]: string }, };
+
+/**
  * Damage that a check found in a backup repository.
  */
 export type RepositoryDamage = { 
@@ -8938,6 +8976,8 @@ stranded: number, };
  * When a container's process is started again after it has exited. Otherwise the instance stops.
  */
 export type RestartPolicy = "always" | "on_failure" | "never" | "unknown";
+
+export type RestoreStatus = { target: string, percent?: number, problem?: ApiError, };
 
 /**
  * A rollback or a restore, which gave an instance the data of an earlier time.
@@ -10990,7 +11030,7 @@ export type TaskAction = "cancel" | "retry" | "dismiss";
 /**
  * The operation that a task performs.
  */
-export type TaskKind = "image_download" | "image_upload" | "image_save" | "disk_copy" | "disk_move" | "replication" | "migration" | "pool_move" | "pool_arrival" | "backup" | "restore" | "backup_browse" | "offsite_copy" | "restore_test" | "snapshot" | "plan" | "rolling_update" | "host_replacement" | "quorum_recovery" | "vm_import" | "vm_export" | "self_test" | "app_deployment" | "image_copy" | "storage_evacuation" | "retention" | "instance_edit" | "batch" | "unknown";
+export type TaskKind = "image_download" | "image_upload" | "image_save" | "disk_copy" | "disk_move" | "replication" | "migration" | "pool_move" | "pool_arrival" | "backup" | "restore" | "backup_browse" | "offsite_copy" | "restore_test" | "snapshot" | "plan" | "rolling_update" | "host_replacement" | "quorum_recovery" | "vm_import" | "vm_export" | "self_test" | "app_deployment" | "image_copy" | "storage_evacuation" | "instance_edit" | "batch" | "unknown";
 
 /**
  * The merged tasks of the connected hosts.

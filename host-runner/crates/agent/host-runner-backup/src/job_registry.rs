@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use api::{BACKUP_JOBS_MAX, BackupJob, BackupJobSet, MergedByField as _, OverruledChange};
+use api::{BACKUP_JOBS_MAX, BackupJob, BackupJobSet, Deletion, MergedByField as _, OverruledChange};
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
@@ -82,15 +82,14 @@ impl ReplicatedState for StoredJobs {
     }
 
     fn overruled_changes(&self) -> Vec<OverruledChange> {
-        self.set
-            .jobs
-            .iter()
-            .flat_map(BackupJob::overruled_changes)
-            .collect()
+        let of_jobs = self.set.jobs.iter().flat_map(BackupJob::overruled_changes);
+        let of_deleted = self.set.deleted.iter().flat_map(Deletion::overruled_changes);
+        of_jobs.chain(of_deleted).collect()
     }
 
     fn dismiss_overruled(&mut self) {
         self.set.jobs.iter_mut().for_each(BackupJob::dismiss_overruled);
+        self.set.deleted.iter_mut().for_each(Deletion::dismiss_overruled);
     }
 
     /// A host that has left a pool keeps its jobs while it is alone, so that its instances are still backed up.
@@ -120,6 +119,7 @@ mod tests {
         let deleted = DeletedBackupJob {
             id: Uuid::nil(),
             deleted_at: Timestamp::default(),
+            field_versions: None,
         };
         let set = BackupJobSet {
             deleted: vec![deleted],
@@ -178,7 +178,11 @@ mod tests {
 
         fn deletions(ids: &[Uuid], version: u32) -> BackupJobSet {
             let deleted_at = time_of(version);
-            let deleted = ids.iter().map(|&id| DeletedBackupJob { id, deleted_at });
+            let deleted = ids.iter().map(|&id| DeletedBackupJob {
+                id,
+                deleted_at,
+                field_versions: None,
+            });
             BackupJobSet {
                 deleted: deleted.collect(),
                 ..BackupJobSet::default()

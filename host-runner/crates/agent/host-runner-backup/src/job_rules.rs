@@ -1,8 +1,10 @@
-//! Pure rules of backup jobs: validation, edits, which target a host uses, and which runs are open.
+//! Pure rules of backup jobs: validation, edits, which targets a host uses, and which runs are open.
+
+use std::path::Path;
 
 use api::{
-    Author, BACKUP_JOB_NAME_CHARS_MAX, BACKUP_JOBS_MAX, BackupJob, BackupJobSet, BackupJobSpec,
-    MergedByField as _, SetBackupJob, Timestamp,
+    Author, BACKUP_JOB_NAME_CHARS_MAX, BACKUP_JOBS_MAX, BackupDestination, BackupJob, BackupJobSet,
+    BackupJobSpec, MergedByField as _, SetBackupJob, Timestamp,
 };
 use uuid::Uuid;
 
@@ -101,14 +103,13 @@ pub fn check_host(
     })
 }
 
-/// Returns the jobs that a request creates or changes. A host has one repository, so the pool's jobs that shared a
-/// target move to the new one together. The job of a single host neither moves them nor moves with them.
+/// Returns the job as a request creates or changes it.
 pub fn edit(
     current: &BackupJobSet,
     id: Uuid,
     request: SetBackupJob,
     author: Author,
-) -> Result<Vec<BackupJob>, BackupError> {
+) -> Result<BackupJob, BackupError> {
     if current.deleted.iter().any(|deleted| deleted.id == id) {
         return Err(BackupError::NoSuchJob { id });
     }
@@ -121,39 +122,33 @@ pub fn edit(
         requested_at: None,
         field_versions: None,
     };
+    job.spec.retention = job.spec.retention.normalized();
+
+    // Under two spellings, such as with a final slash, one repository would pass for two.
+    let mut targets = current.jobs.iter().map(|other| &other.spec.target);
+    let is_same_place = |other: &&BackupDestination| {
+        other.machine == job.spec.target.machine
+            && Path::new(&other.folder) == Path::new(&job.spec.target.folder)
+    };
+    if let Some(known) = targets.find(is_same_place) {
+        job.spec.target.clone_from(known);
+    }
+
     let Some(old) = current.jobs.iter().find(|old| old.id == id) else {
         // A host can always have its job, so that the limit loses no settings of an earlier release.
         let pool_jobs = current.jobs.iter().filter(|other| other.spec.host.is_none());
         if job.spec.host.is_none() && pool_jobs.count() >= BACKUP_JOBS_MAX {
             return Err(BackupError::TooManyJobs);
         }
-        return Ok(vec![job]);
+        return Ok(job);
     };
     job.changed_at = old.changed_at;
     if old.spec.schedule == job.spec.schedule && !old.spec.is_paused {
         job.scheduled_since = old.scheduled_since;
     }
-    let mut changed = Vec::new();
-    if old.spec.target != job.spec.target && job.spec.host.is_none() {
-        for other in current
-            .jobs
-            .iter()
-            .filter(|other| other.id != id && other.spec.target == old.spec.target)
-            .filter(|other| other.spec.host.is_none())
-        {
-            let mut moved = other.clone();
-            moved.spec.target.clone_from(&job.spec.target);
-            changed.push(moved);
-        }
-    }
-    changed.push(job);
-    for job in &mut changed {
-        job.mark_changed(author.now);
-        if let Some(previous) = current.jobs.iter().find(|previous| previous.id == job.id) {
-            job.record_edit(previous, author);
-        }
-    }
-    Ok(changed)
+    job.mark_changed(author.now);
+    job.record_edit(old, author);
+    Ok(job)
 }
 
 /// Returns whether a job selects an instance on a host that it applies to.
@@ -166,27 +161,60 @@ pub fn applies_to(job: &BackupJob, host: Uuid) -> bool {
     job.spec.covers_host(host) && job.spec.target.machine != Some(host)
 }
 
-/// Chooses the target of a host from the jobs that apply to it. Its own job decides. Without one, the host keeps
-/// its target and its recovery key while any job names them, so that a new job cannot redirect the backups of the others.
-pub fn choose_target(
+/// Returns the targets of some jobs, each once.
+pub fn targets_of<'a>(jobs: impl IntoIterator<Item = &'a BackupJob>) -> Vec<BackupDestination> {
+    let mut targets = Vec::new();
+    for job in jobs {
+        if !targets.contains(&job.spec.target) {
+            targets.push(job.spec.target.clone());
+        }
+    }
+    targets
+}
+
+/// Returns the repositories that a host needs for the `jobs` that apply to it. It sets one up for its own job or for
+/// the first selected instance, and keeps it while any job names the target.
+pub fn wanted_targets(
     jobs: &[BackupJob],
-    current: Option<&TargetConfig>,
+    current: &[TargetConfig],
     has_instances: impl Fn(&BackupJob) -> bool,
+) -> Vec<TargetConfig> {
+    let is_set_up = |job: &BackupJob| current.iter().any(|config| config.destination == job.spec.target);
+    let needed = jobs
+        .iter()
+        .filter(|job| is_set_up(job) || job.spec.host.is_some() || has_instances(job));
+
+    let targets = targets_of(needed);
+    targets
+        .iter()
+        .filter_map(|target| config_for(jobs, target, current))
+        .collect()
+}
+
+/// Chooses the recovery key of a host's repository. The host's own job decides. Without one, the `current` key stays
+/// while any job has it, so that a new job cannot take the backups of the others away from their key.
+pub fn config_for(
+    jobs: &[BackupJob],
+    target: &BackupDestination,
+    current: &[TargetConfig],
 ) -> Option<TargetConfig> {
-    let own = jobs.iter().find(|job| job.spec.host.is_some());
-    let unchanged = || {
-        jobs.iter()
-            .find(|job| current == Some(&TargetConfig::from_job(job)))
-    };
-    let rekeyed = || {
-        jobs.iter()
-            .find(|job| current.is_some_and(|current| current.destination == job.spec.target))
-    };
-    let first_needed = || jobs.iter().find(|job| has_instances(job));
+    let candidates = || jobs.iter().filter(|job| job.spec.target == *target);
+
+    let own = candidates().find(|job| job.spec.host.is_some());
+    let unchanged = || candidates().find(|job| current.contains(&TargetConfig::from_job(job)));
     own.or_else(unchanged)
-        .or_else(rekeyed)
-        .or_else(first_needed)
+        .or_else(|| candidates().next())
         .map(TargetConfig::from_job)
+}
+
+/// Returns the targets that a request for an instance's backup can mean if it names none.
+pub fn default_targets(jobs: &[BackupJob], record: &InstanceRecord) -> Vec<BackupDestination> {
+    let of_instance = targets_of(jobs.iter().filter(|job| selects(job, record)));
+    if of_instance.is_empty() {
+        targets_of(jobs)
+    } else {
+        of_instance
+    }
 }
 
 /// Returns whether a job was scheduled at a start time. A job that was saved under a clock far in the future counts
@@ -231,7 +259,7 @@ pub fn overdue_before(job: &BackupJob, now: Timestamp) -> Option<Timestamp> {
 
 #[cfg(test)]
 pub(super) mod tests {
-    use api::{BackupDestination, BackupRetention, DeletedBackupJob, Schedule};
+    use api::{BackupRetention, DeletedBackupJob, Schedule};
 
     use super::*;
     use crate::state::testing::record;
@@ -248,6 +276,8 @@ pub(super) mod tests {
             host: None,
             selection: None,
             retention: BackupRetention {
+                last: None,
+                hourly: None,
                 daily: 7,
                 weekly: 0,
                 monthly: 0,
@@ -288,13 +318,8 @@ pub(super) mod tests {
             jobs,
             ..BackupJobSet::default()
         };
-        edit(
-            &current,
-            id,
-            SetBackupJob { spec, recovery_key },
-            Author::person(Uuid::nil(), now),
-        )
-        .unwrap()
+        let author = Author::person(Uuid::nil(), now);
+        vec![edit(&current, id, SetBackupJob { spec, recovery_key }, author).unwrap()]
     }
 
     #[test]
@@ -335,41 +360,52 @@ pub(super) mod tests {
     }
 
     #[test]
-    fn jobs_that_share_a_target_move_together_even_if_the_clock_is_behind() {
-        let jobs = vec![job(1, "/a"), job(2, "/a"), job(3, "/other")];
-        let changed = edit_first(jobs, hour(0), |spec| spec.target.folder = "/b".to_owned());
-        assert_eq!(
-            changed.iter().map(|job| job.id.as_u128()).collect::<Vec<_>>(),
-            [2, 1]
-        );
-        assert!(
-            changed
-                .iter()
-                .all(|job| job.spec.target.folder == "/b" && job.changed_at > hour(1))
-        );
+    fn edit_wins_even_if_the_clock_is_behind_and_spells_a_known_target_alike() {
+        let jobs = vec![job(1, "/a"), job(2, "/b")];
+        let changed = edit_first(jobs, hour(0), |spec| spec.target.folder = "/b/".to_owned()).remove(0);
+        assert_eq!(changed.spec.target.folder, "/b");
+        assert!(changed.changed_at > hour(1));
     }
 
     #[test]
-    fn job_of_a_single_host_changes_its_target_alone() {
-        let moved = |jobs: [BackupJob; 3]| -> Vec<u128> {
-            let changed = edit_first(jobs.into(), hour(2), |spec| spec.target.folder = "/b".to_owned());
-            changed.iter().map(|job| job.id.as_u128()).collect()
-        };
-
-        assert_eq!(moved([host_job(1, "/a"), host_job(2, "/a"), job(3, "/a")]), [1]);
-        assert_eq!(moved([job(1, "/a"), host_job(2, "/a"), job(3, "/a")]), [3, 1]);
+    fn count_of_zero_is_not_passed_on_to_0_4_0_agents() {
+        let changed = edit_first(vec![job(1, "/a")], hour(2), |spec| {
+            spec.retention.last = Some(0);
+            spec.retention.hourly = Some(0);
+        });
+        assert_eq!(changed[0].spec.retention, job(1, "/a").spec.retention);
     }
 
     #[test]
-    fn job_of_a_single_host_applies_only_there_and_decides_its_target() {
-        let jobs = [job(1, "/a"), host_job(2, "/b")];
+    fn job_of_a_single_host_applies_only_there_and_decides_the_key_of_its_target() {
+        let mut jobs = [job(1, "/a"), host_job(2, "/a")];
+        jobs[1].recovery_key = "own".to_owned();
         let [shared, own] = jobs.each_ref().map(TargetConfig::from_job);
 
         assert_eq!(
             [2, 3].map(|host| applies_to(&jobs[1], Uuid::from_u128(host))),
             [true, false]
         );
-        assert_eq!(choose_target(&jobs, Some(&shared), |_| false), Some(own));
+        assert_eq!(wanted_targets(&jobs, &[shared], |_| false), [own]);
+    }
+
+    #[test]
+    fn request_without_a_target_means_those_of_the_jobs_that_select_the_instance() {
+        let [selected, other] = [1, 2].map(|_| record(512, 16));
+        let mut jobs = [job(1, "/a"), job(2, "/b"), job(3, "/b")];
+        for (job, id) in jobs.iter_mut().zip([Uuid::nil(), selected.id, selected.id]) {
+            job.spec.selection = Some(api::BackupSelection {
+                instances: vec![id],
+                groups: Vec::new(),
+            });
+        }
+
+        let folders = |record: &InstanceRecord| -> Vec<String> {
+            let targets = default_targets(&jobs, record).into_iter();
+            targets.map(|target| target.folder).collect()
+        };
+        assert_eq!(folders(&selected), ["/b"]);
+        assert_eq!(folders(&other), ["/a", "/b"]);
     }
 
     #[test]
@@ -415,6 +451,7 @@ pub(super) mod tests {
         let deleted = vec![DeletedBackupJob {
             id,
             deleted_at: hour(2),
+            field_versions: None,
         }];
         let current = BackupJobSet {
             deleted,
@@ -430,20 +467,17 @@ pub(super) mod tests {
     }
 
     #[test]
-    fn host_keeps_its_target_while_a_job_names_it() {
-        let mut jobs = [job(1, "/a"), job(2, "/b")];
-        let [first, second] = jobs.each_ref().map(TargetConfig::from_job);
-        assert_eq!(choose_target(&jobs, None, |_| false), None);
-        assert_eq!(choose_target(&jobs, None, |_| true), Some(first));
-        assert_eq!(
-            choose_target(&jobs, Some(&second), |_| true).as_ref(),
-            Some(&second)
-        );
-        jobs[1].recovery_key = "rotated".to_owned();
-        assert_eq!(
-            choose_target(&jobs, Some(&second), |_| true),
-            Some(TargetConfig::from_job(&jobs[1]))
-        );
+    fn host_has_one_repository_per_needed_target_and_keeps_it_while_a_job_names_it() {
+        let mut jobs = [job(1, "/a"), job(2, "/b"), job(3, "/b")];
+        jobs[1].recovery_key = "of a newer job".to_owned();
+        let [first, newer, second] = jobs.each_ref().map(TargetConfig::from_job);
+        let current = [second.clone()];
+
+        assert!(wanted_targets(&jobs, &[], |_| false).is_empty());
+        assert_eq!(wanted_targets(&jobs, &current, |_| false), current);
+        assert_eq!(wanted_targets(&jobs, &current, |_| true), [first, second]);
+        assert_eq!(wanted_targets(&jobs[..2], &current, |_| false), [newer]);
+        assert!(wanted_targets(&jobs[..1], &current, |_| false).is_empty());
     }
 
     #[test]

@@ -238,6 +238,9 @@ fn summary(problem: &Problem) -> String {
         Problem::LedgerDamaged { .. } => "the instance database is damaged".to_owned(),
         Problem::RevocationUnconfirmed { .. } => "a revocation is not confirmed".to_owned(),
         Problem::ChangesOverruled { .. } => "confirmed changes are not in effect".to_owned(),
+        Problem::DuplicateNames { object, .. } => {
+            format!("several {} have the same name", plural_of(*object))
+        }
         Problem::DefaultsChanged { .. } => "the upgrade has changed defaults".to_owned(),
         Problem::AgentErrors { .. } => "the agent has logged errors".to_owned(),
         Problem::MachineSilent { machine: host } => format!("{} is unreachable", sanitize(host)),
@@ -384,6 +387,7 @@ fn details(problem: &Problem) -> String {
         }
         Problem::RevocationUnconfirmed { hosts, cause } => format!("{}: {}.", list_names(hosts), cause.explanation()),
         Problem::ChangesOverruled { changes } => format!("Changes that were made through another host at the same time have overruled these: {}. Check the settings, then run `millpondctl pool dismiss-overruled`.", list_names(&changes.iter().map(ToString::to_string).collect::<Vec<_>>())),
+        Problem::DuplicateNames { names, .. } => format!("Given more than once: {}. Rename or delete all but one; commands accept an ID instead of the name.", list_names(names)),
         Problem::DefaultsChanged { changes } => super::upgrade_text::describe(changes),
         Problem::AgentErrors { errors } => format!("{errors} in the last 24 hours. See the agent's log for details."),
         Problem::MachineSilent { .. } => {
@@ -453,6 +457,17 @@ fn describe_failing_disk(
 
     sentences.push("Evacuate and replace it on the host's Disks tab.".to_owned());
     sentences.join(" ")
+}
+
+fn plural_of(object: api::NamedObject) -> &'static str {
+    match object {
+        api::NamedObject::Instance => "instances",
+        api::NamedObject::User => "users",
+        api::NamedObject::Service => "services",
+        api::NamedObject::BackupJob => "backup jobs",
+        api::NamedObject::BackupTarget => "backup targets",
+        api::NamedObject::Unknown => "objects",
+    }
 }
 
 #[cfg(test)]

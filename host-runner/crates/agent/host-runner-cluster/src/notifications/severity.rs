@@ -61,6 +61,7 @@ pub(super) fn severity_of(problem: &Problem) -> NotificationSeverity {
             ..
         }
         | Problem::ChangesOverruled { .. }
+        | Problem::DuplicateNames { .. }
         | Problem::DefaultsChanged { .. }
         | Problem::ReplicationFailing { .. }
         | Problem::ReplicationLate { .. }

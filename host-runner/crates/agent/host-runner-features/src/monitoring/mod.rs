@@ -2,6 +2,7 @@
 //! Prometheus exporter.
 
 pub mod backup_changes;
+mod duplicate_names;
 pub mod health;
 pub mod history;
 pub mod incidents;

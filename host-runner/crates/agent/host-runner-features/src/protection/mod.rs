@@ -5,8 +5,7 @@ use std::time::Duration;
 
 use api::client::RequestContext;
 use api::{
-    ApiError, Architecture, ErrorCode, HostSnapshot, Mib, PeerState, PoolChange, Presence, Problem,
-    ProtectionPreview,
+    ApiError, Architecture, ErrorCode, HostSnapshot, Mib, PoolChange, Presence, Problem, ProtectionPreview,
 };
 use futures::future::join_all;
 use pool_ops::recovery::{BackupObstacle, InstanceRecovery, ModelInstance, ObservedHost, PoolModel};
@@ -35,9 +34,8 @@ pub async fn assess_own_instances(
     let targets = model.jobs.values().filter_map(|job| job.target.machine);
     (model.members).extend(targets.filter(|host| replication.is_configured_peer(*host)));
 
-    let failures = model.forecast(now()).into_iter();
-    let recoveries = failures.flat_map(|failure| failure.instances);
-    recoveries
+    model
+        .forecast_instances(now())
         .filter_map(|recovery| Some((model.instances.get(&recovery.instance)?.name.clone(), recovery)))
         .collect()
 }
@@ -61,11 +59,9 @@ pub async fn coverage_problems(replication: &ReplicationManager, backups: &Backu
     problems
 }
 
-/// Of the reachable hosts, only that with the lowest ID reports them, so that they are notified once.
 fn lost_instances_to_report(replication: &ReplicationManager) -> Vec<String> {
     let network = replication.cluster_network();
-    let peers = network.peers_in_state(PeerState::Up);
-    if peers.iter().any(|peer| *peer < replication.host_id()) {
+    if !network.reports_for_pool() {
         return Vec::new();
     }
 

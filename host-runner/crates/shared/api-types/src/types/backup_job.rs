@@ -1,7 +1,5 @@
 //! Backup jobs: pool-wide definitions, the rule by which hosts merge them, and the history of their runs.
 
-use std::cmp::Reverse;
-
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use ts_rs::TS;
@@ -9,7 +7,10 @@ use utoipa::openapi::{RefOr, Schema};
 use utoipa::{PartialSchema, ToSchema};
 use uuid::Uuid;
 
-use super::{ChangedObject, Field, FieldVersions, MergedByField, Mib, Timestamp, merge_copies};
+use super::{
+    ChangedObject, DeletedVersions, Deletion, Field, FieldVersions, MergedByField, Mib, Timestamp,
+    apply_deletions, merge_copies,
+};
 use crate::{ApiError, Schedule};
 
 /// Maximum number of backup jobs that can be created in a pool, besides the job of each single host.
@@ -21,19 +22,50 @@ const DELETIONS_MAX: usize = 1_000;
 /// Number of replaced recovery keys that are remembered for hosts that were offline.
 const REPLACED_KEYS_MAX: usize = 1_000;
 
-/// Retention policy: the number of days, weeks and months for which the last backup is retained.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, ToSchema, TS)]
+/// Retention policy. A backup is retained if any of the counts includes it.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema, TS)]
 pub struct BackupRetention {
-    /// Number of days.
+    /// Number of latest backups. Absent means 0.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[ts(optional)]
+    pub last: Option<u32>,
+    /// Number of hours for which the last backup is retained. Absent means 0.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[ts(optional)]
+    pub hourly: Option<u32>,
+    /// Number of days for which the last backup is retained.
     pub daily: u32,
-    /// Number of weeks.
+    /// Number of weeks for which the last backup is retained.
     pub weekly: u32,
-    /// Number of months.
+    /// Number of months for which the last backup is retained.
     pub monthly: u32,
 }
 
+impl BackupRetention {
+    /// Returns the numbers of latest, hourly, daily, weekly and monthly backups.
+    pub fn counts(self) -> [u32; 5] {
+        let [last, hourly] = [self.last, self.hourly].map(Option::unwrap_or_default);
+        [last, hourly, self.daily, self.weekly, self.monthly]
+    }
+
+    /// Returns whether it counts latest or hourly backups, which a 0.4.0 agent would prune.
+    pub fn counts_within_a_day(self) -> bool {
+        self.last.max(self.hourly) > Some(0)
+    }
+
+    /// Omits the optional counts that are 0, because a 0.4.0 agent refuses a request that names them.
+    #[must_use]
+    pub fn normalized(self) -> Self {
+        Self {
+            last: self.last.filter(|count| *count > 0),
+            hourly: self.hourly.filter(|count| *count > 0),
+            ..self
+        }
+    }
+}
+
 /// Where backups are written: a directory, a remote target, or a host.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema, TS)]
+#[derive(Debug, Clone, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, ToSchema, TS)]
 pub struct BackupDestination {
     /// Directory on each host, where another disk or a network share is mounted, or `target:ID` for a remote
     /// target. Empty if the target is a host.
@@ -81,8 +113,7 @@ pub struct BackupJobSpec {
     pub schedule: Schedule,
     /// ID of the only host that runs the job. Absent means that the job follows its instances to every host.
     ///
-    /// A host has at most one such job, and uses its target in preference to those of other jobs. The job is created on
-    /// that host, and this member cannot be changed.
+    /// A host has at most one such job. The job is created on that host, and this member cannot be changed.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[ts(optional)]
     pub host: Option<Uuid>,
@@ -92,7 +123,7 @@ pub struct BackupJobSpec {
     pub selection: Option<BackupSelection>,
     /// How long the backups of scheduled runs are retained.
     pub retention: BackupRetention,
-    /// Where the backups are written. Jobs without a `host` that have the same target change it together.
+    /// Where the backups are written.
     pub target: BackupDestination,
     /// A paused job runs only on request, and prunes nothing.
     #[serde(default)]
@@ -156,6 +187,8 @@ impl MergedByField for BackupJob {
             Field::at("/schedule"),
             Field::list("/selection/instances"),
             Field::list("/selection/groups"),
+            Field::at("/retention/last").ranked_by(retained),
+            Field::at("/retention/hourly").ranked_by(retained),
             Field::at("/retention/daily").ranked_by(retained),
             Field::at("/retention/weekly").ranked_by(retained),
             Field::at("/retention/monthly").ranked_by(retained),
@@ -224,12 +257,34 @@ impl BackupJob {
 }
 
 /// The record of a deleted backup job.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct DeletedBackupJob {
     /// Job ID.
     pub id: Uuid,
     /// Time of the deletion.
     pub deleted_at: Timestamp,
+    /// What hosts need to report simultaneous changes. Clients leave it as it is.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schema(value_type = Option<Object>)]
+    pub field_versions: Option<DeletedVersions>,
+}
+
+impl Deletion for DeletedBackupJob {
+    fn id(&self) -> Uuid {
+        self.id
+    }
+
+    fn deleted_at(&self) -> Timestamp {
+        self.deleted_at
+    }
+
+    fn versions(&self) -> Option<&DeletedVersions> {
+        self.field_versions.as_ref()
+    }
+
+    fn versions_mut(&mut self) -> &mut Option<DeletedVersions> {
+        &mut self.field_versions
+    }
 }
 
 /// The latest replacement of the recovery key. It is merged apart from the jobs, so that no edit can undo it.
@@ -364,6 +419,7 @@ impl BackupJobSet {
         DeletedBackupJob {
             id,
             deleted_at: after_others.fold(now, Timestamp::max),
+            field_versions: Some(DeletedVersions::of(self.jobs.iter().find(|job| job.id == id))),
         }
     }
 
@@ -396,23 +452,12 @@ impl BackupJobSet {
 
     /// Merges another copy into this one. A deletion wins over every edit.
     pub fn merge(&mut self, other: Self) {
-        self.deleted.extend(other.deleted);
-        self.deleted
-            .sort_by_key(|deleted| (deleted.id, deleted.deleted_at));
-        self.deleted.dedup_by_key(|deleted| deleted.id);
-
         self.jobs.extend(other.jobs);
         self.merge_key_rotation(other.key_rotation);
-        self.jobs.retain(|job| {
-            self.deleted
-                .binary_search_by_key(&job.id, |deleted| deleted.id)
-                .is_err()
-        });
         self.jobs = merge_copies(self.jobs.drain(..), |job| job.id, BackupJob::merged);
 
-        self.deleted
-            .sort_by_key(|deleted| (Reverse(deleted.deleted_at), deleted.id));
-        self.deleted.truncate(DELETIONS_MAX);
+        self.deleted.extend(other.deleted);
+        apply_deletions(&mut self.deleted, &mut self.jobs, |job| job.id, DELETIONS_MAX);
     }
 }
 
@@ -506,6 +551,8 @@ mod tests {
             host: None,
             selection: None,
             retention: BackupRetention {
+                last: None,
+                hourly: None,
                 daily: 7,
                 weekly: 0,
                 monthly: 0,
@@ -535,6 +582,7 @@ mod tests {
         let deleted = DeletedBackupJob {
             id: Uuid::from_u128(id),
             deleted_at: at(deleted_ms),
+            field_versions: None,
         };
         BackupJobSet {
             deleted: vec![deleted],

@@ -304,6 +304,14 @@ pub enum Problem {
         /// The changes, oldest first.
         changes: Vec<OverruledChange>,
     },
+    /// Several objects of one kind have the same name, as when hosts that were cut off from each other both gave it.
+    /// One host of the pool reports this.
+    DuplicateNames {
+        /// The kind of the objects.
+        object: NamedObject,
+        /// The names, in alphabetical order.
+        names: Vec<String>,
+    },
     /// An upgrade has changed defaults that existing objects relied on. `DELETE /v1/upgrade-notice` dismisses it.
     DefaultsChanged {
         /// The changes that affect something on this host.
@@ -447,6 +455,7 @@ impl Problem {
             | Self::RestoreTestFailed { id, .. } => id.to_string(),
             Self::RevocationUnconfirmed { cause, .. } => format!("revocation {cause:?}"),
             Self::HaUnavailable { cause, .. } => format!("{cause:?}"),
+            Self::DuplicateNames { object, .. } => format!("{object:?}"),
             Self::MemoryPressure { .. }
             | Self::MemoryOvercommitted { .. }
             | Self::ImagesNotCopied { .. }
@@ -468,6 +477,25 @@ impl Problem {
             | Self::Unknown => String::new(),
         }
     }
+}
+
+/// A kind of object whose names are unique in the pool.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, ToSchema, TS)]
+#[serde(rename_all = "snake_case")]
+pub enum NamedObject {
+    /// An instance.
+    Instance,
+    /// A user.
+    User,
+    /// A service.
+    Service,
+    /// A backup job.
+    BackupJob,
+    /// A remote backup target.
+    BackupTarget,
+    /// A value added in a newer version.
+    #[serde(other)]
+    Unknown,
 }
 
 /// Health of a host.

@@ -88,8 +88,8 @@ pub use audit::{AuditAction, AuditEntry, AuditPage, AuditQuery};
 pub use backup::{
     BACKUP_INTERVAL_HOURS_MAX, BACKUP_RETENTION_MAX, BackupConfig, BackupInfo, BackupLocation,
     BackupProgress, BackupStatus, DesktopTemplates, FailedRestore, HostedRepository, InstanceBackup,
-    RecoveryKey, RepositoryCheck, RepositoryDamage, RestoreAllResponse, RestoreBackup, RestoreOptions,
-    RestoreRequest,
+    RecoveryKey, RepositoryCheck, RepositoryDamage, RepositoryStatus, RestoreAllResponse, RestoreBackup,
+    RestoreOptions, RestoreRequest, RestoreStatus, StartBackup,
 };
 pub use backup_files::{
     BACKUP_CHUNK_BYTES, BackupChunk, BackupDownload, BackupEntry, BackupEntryKind, BackupListing,
@@ -161,8 +161,8 @@ pub use hardware::{
     ScsiController,
 };
 pub use health::{
-    ChangedDefault, DefaultChange, Health, NOTIFICATION_TARGET_CHARS_MAX, NotificationTarget, Notifications,
-    Problem,
+    ChangedDefault, DefaultChange, Health, NOTIFICATION_TARGET_CHARS_MAX, NamedObject, NotificationTarget,
+    Notifications, Problem,
 };
 pub use history::{
     HistoryTransfer, InstanceEvent, InstanceEventKind, InstanceHistory, InstanceTask, Restoration,

@@ -367,6 +367,19 @@ impl ClusterNetwork {
         }
     }
 
+    /// Returns the names of the pool's services.
+    pub fn service_names(&self) -> Vec<String> {
+        let services = self.services.list().into_iter().filter(|service| !service.ended);
+        services.map(|service| service.spec.name).collect()
+    }
+
+    /// Returns whether this is the reachable host with the lowest ID, which alone reports what concerns the whole pool.
+    pub fn reports_for_pool(&self) -> bool {
+        let this_host = self.host_info.current().id;
+        let peers = self.peers_in_state(api::PeerState::Up);
+        peers.iter().all(|peer| *peer >= this_host)
+    }
+
     /// Merges the services of the peers that answer at once, without waiting for their announcements.
     pub async fn fetch_services(&self) {
         let fetch = |client: Client, context| async move {
