@@ -336,6 +336,9 @@ pub struct InstanceMigrateArgs {
     pub allow_restart: bool,
 
     #[command(flatten)]
+    pub confirmation: ConfirmArgs,
+
+    #[command(flatten)]
     pub wait: WaitArgs,
 }
 
