@@ -1,7 +1,6 @@
 //! `lab`: saves labs, gives them to classes, and shows the students' results.
 
 use std::process::ExitCode;
-use std::time::{Duration, Instant};
 
 use api::{
     AssignLab, CaptureLab, ClassLab, ErrorCode, LAB_FILE_BYTES_MAX, Lab, LabAction, LabCapacity,
@@ -17,7 +16,6 @@ use super::{CommandError, print, print_notice, refusal, text_file};
 use crate::args::{CommonArgs, ConfirmArgs, LabAssignArgs, LabCommand, TargetArgs, WaitArgs};
 
 const NAMES_SHOWN_MAX: usize = 10;
-const POLL_PAUSE_MAX: Duration = Duration::from_secs(3);
 
 fn target(command: &LabCommand) -> &TargetArgs {
     match command {
@@ -259,17 +257,8 @@ async fn wait_for_class(
     class: &str,
     waiter: Waiter,
 ) -> Result<Vec<LabStudent>, RequestError> {
-    let started_at = Instant::now();
-    let poll = async || {
-        let class = find_class(agent, class).await?;
-        if !class.is_updating {
-            return Ok(Some(class));
-        }
-
-        // Each look surveys the pool, so a long wait looks less often.
-        tokio::time::sleep((started_at.elapsed() / 4).min(POLL_PAUSE_MAX)).await;
-        Ok(None)
-    };
+    let poll = async || Ok(Some(find_class(agent, class).await?).filter(|class| !class.is_updating));
+    let waiter = waiter.for_pool_survey();
     Ok(waiter.until("the students' copies", poll).await?.students)
 }
 

@@ -15,6 +15,7 @@ use crate::args::WaitArgs;
 /// Between these bounds, the interval is a tenth of the time waited so far, which is the most that polling adds to it.
 const POLL_INTERVAL_MIN: Duration = Duration::from_millis(50);
 const POLL_INTERVAL_MAX: Duration = Duration::from_millis(500);
+const SURVEY_INTERVAL_MAX: Duration = Duration::from_secs(3);
 /// How long a host may stay unreachable. Its agent may be restarting, after which it resumes its work.
 const RECONNECT_TIMEOUT: Duration = Duration::from_secs(60);
 
@@ -52,6 +53,7 @@ impl KnownTasks {
 pub(super) struct Waiter {
     started_at: Instant,
     timeout: Option<Duration>,
+    poll_interval_max: Duration,
 }
 
 impl Waiter {
@@ -59,6 +61,15 @@ impl Waiter {
         Self {
             started_at: Instant::now(),
             timeout,
+            poll_interval_max: POLL_INTERVAL_MAX,
+        }
+    }
+
+    /// Lets the interval grow further, for a poll that makes the agent ask all other hosts.
+    pub(super) fn for_pool_survey(self) -> Self {
+        Self {
+            poll_interval_max: SURVEY_INTERVAL_MAX,
+            ..self
         }
     }
 
@@ -108,7 +119,7 @@ impl Waiter {
             }
 
             let interval = first_poll_at.elapsed() / 10;
-            tokio::time::sleep(interval.clamp(POLL_INTERVAL_MIN, POLL_INTERVAL_MAX)).await;
+            tokio::time::sleep(interval.clamp(POLL_INTERVAL_MIN, self.poll_interval_max)).await;
         }
     }
 
