@@ -195,6 +195,10 @@ it('adds a user with a quota, and keeps the instances of a removed user by defau
   await fill('User name', 'adalovelace');
   expect(await screen.findByText('Another user has this name.', { selector: 'small' })).toBeVisible();
   await fill('User name', 'Mei');
+  // An operator creates nothing that a quota could limit.
+  fireEvent.change(screen.getByLabelText('Role'), { target: { value: 'operator' } });
+  expect(screen.queryByLabelText('Memory (GiB)')).toBeNull();
+  fireEvent.change(screen.getByLabelText('Role'), { target: { value: 'owner' } });
   await fill('Memory (GiB)', '1,5');
   await press('Add user');
   await press('Done');

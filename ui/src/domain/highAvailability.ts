@@ -49,6 +49,9 @@ export function summarizeHa(pool: Pick<Pool, 'hosts' | 'instances'>): HaSummary 
   const voters = [...pool.hosts.values()].filter(isVoter);
   const missing = voters.filter(({ link }) => link.state !== 'connected');
   const isMajorityMissing = preferred.failover.state === 'cut_off' && missing.length * 2 > preferred.failover.machines.length;
+  // The hosts notice a failure before this app's connection times out, so the failed host's last report may be among them.
+  const silent = new Set(reports.flatMap(({ failover }) => failover.silent ?? []));
+  const available = voters.filter(({ link, host }) => link.state === 'connected' && host !== null && !silent.has(host.id));
   const instances = [...pool.instances.values()].flat();
   return {
     state: preferred.failover.state,
@@ -56,7 +59,7 @@ export function summarizeHa(pool: Pick<Pool, 'hosts' | 'instances'>): HaSummary 
     voterCount: preferred.failover.machines.length,
     missingVoters: isMajorityMissing ? missing : [],
     withoutQuorum: reports.filter(({ failover }) => lacksQuorum(failover)).map(({ host }) => host),
-    toleratesFailure: (voters.length - missing.length - 1) * 2 > preferred.failover.machines.length,
+    toleratesFailure: (available.length - 1) * 2 > preferred.failover.machines.length,
     error: preferred.failover.trouble ?? reports.find(({ failover }) => failover.trouble !== undefined)?.failover.trouble,
     protectedInstances: instances.filter(failsOverAutomatically),
   };

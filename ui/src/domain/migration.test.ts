@@ -137,8 +137,17 @@ it('tolerates a host failure only if a majority of voters would remain', () => {
   // One of the three hosts is already unreachable.
   expect(summarizeHa(poolFromSnapshot(haScene))?.toleratesFailure).toBe(false);
   const [connected] = haScene.machines.filter(({ link }) => link.state === 'connected');
-  const hosts = haScene.machines.map((host) => ({ ...host, link: connected?.link ?? host.link }));
-  expect(summarizeHa(poolFromSnapshot({ ...haScene, machines: hosts }))?.toleratesFailure).toBe(true);
+  const toleratesFailure = (silent: string[]) => {
+    const machines = haScene.machines.map((member) => ({
+      ...member,
+      link: connected?.link ?? member.link,
+      host: member.host?.failover ? { ...member.host, failover: { ...member.host.failover, silent } } : member.host,
+    }));
+    return summarizeHa(poolFromSnapshot({ ...haScene, machines }))?.toleratesFailure;
+  };
+  expect(toleratesFailure([])).toBe(true);
+  // The app's connection outlasts the host.
+  expect(toleratesFailure(connected?.host?.failover?.machines.slice(0, 1) ?? [])).toBe(false);
 });
 
 it('ignores a replica on a host that has left the pool', () => {

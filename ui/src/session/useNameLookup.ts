@@ -21,6 +21,9 @@ export function useNameLookup(hypotheticalHosts = NO_HYPOTHETICAL_HOSTS): NameLo
       const { pool } = session.pool.getState();
       const host = pool.hosts.get(id);
       if (host) return createHostNamer(i18n).within(host);
+      // A host that was never added to this app is known to its peers.
+      const peer = [...pool.hosts.values()].flatMap((other) => other.host?.links?.machines ?? []).find(({ machine }) => machine === id);
+      if (peer) return peer.name;
       return hypotheticalHosts.find((candidate) => candidate.id === id)?.name ?? currentInstanceLabel(pool, id, id);
     },
     [session, i18n, hypotheticalHosts],

@@ -1,7 +1,7 @@
 import { useMemo } from 'react';
 
 import { IfSupported } from '../../components/IfSupported';
-import { listMissedFailovers } from '../../domain/recoveryReport';
+import { listMissedFailovers, RECOVERY_REPORT_INTERVAL_MS } from '../../domain/recoveryReport';
 import { listReplicationEntries } from '../../domain/replicas';
 import { PoolFailbackSections } from '../../features/ha/FailbackSection';
 import { HaActions } from '../../features/ha/HaActions';
@@ -12,7 +12,8 @@ import { ReplicationTable } from '../../features/ha/ReplicationTable';
 import { ReplacementCard } from '../../features/replacement/ReplacementCard';
 import { useI18n } from '../../i18n/useI18n';
 import { Page } from '../../primitives/Page';
-import { useRecoveryReport } from '../../session/useRecoveryReport';
+import { useSession } from '../../session';
+import { useQuery } from '../../session/useQuery';
 import { useSampledPool } from '../../session/useSampledPool';
 
 /** High availability: quorum, failback, the recovery report and replication. */
@@ -20,8 +21,9 @@ export function HaPage() {
   const i18n = useI18n();
   const pool = useSampledPool();
   const entries = useMemo(() => listReplicationEntries(pool), [pool]);
-  const report = useRecoveryReport(entries.some(({ instance }) => instance.copy?.failover));
-  const missedFailovers = useMemo(() => listMissedFailovers(report ?? []), [report]);
+  const report = useQuery('recovery_report', useSession().supports('recovery_report') ? {} : undefined, RECOVERY_REPORT_INTERVAL_MS);
+  const current = report.error ? undefined : report.data;
+  const missedFailovers = useMemo(() => listMissedFailovers(current ?? []), [current]);
 
   return (
     <Page title={i18n.t('nav.ha')} summary={<HaBadge pool={pool} />} actions={<HaActions pool={pool} entries={entries} />}>
@@ -31,7 +33,7 @@ export function HaPage() {
       <HaTiles pool={pool} entries={entries} missedFailovers={missedFailovers} />
       <PoolFailbackSections />
       <IfSupported feature="recovery_report">
-        <RecoveryReport pool={pool} />
+        <RecoveryReport pool={pool} report={report} />
       </IfSupported>
       <ReplicationTable pool={pool} entries={entries} missedFailovers={missedFailovers} />
     </Page>

@@ -1,4 +1,5 @@
 import type { PoolHost } from '../../api/generated/contract';
+import { listHostProblems } from '../../domain/health';
 import type { Message } from '../../domain/message';
 import { countHostsByHealth } from '../../domain/placement';
 import { useI18n } from '../../i18n/useI18n';
@@ -20,7 +21,7 @@ export function PoolStatus() {
     ? ['no', { key: 'app.lost' }]
     : alerts.length > 0
       ? [alerts.some((alert) => alert.tone === 'no') ? 'no' : 'warn', { key: 'attention.alerts', values: { count: alerts.length } }]
-      : describeHosts([...observation.pool.hosts.values()]);
+      : describeHosts([...observation.pool.hosts.values()], i18n.locale);
   return (
     <div className={styles.status} role="status">
       <button type="button" onClick={() => showAlerts(session)}>
@@ -31,11 +32,18 @@ export function PoolStatus() {
 }
 
 /** The status of a pool that has no alerts. */
-function describeHosts(hosts: readonly PoolHost[]): readonly [Tone, Message] {
+function describeHosts(hosts: readonly PoolHost[], locale: string): readonly [Tone, Message] {
   const { total, asleep, restarts } = countHostsByHealth(hosts);
   if (total === 0) return ['plain', { key: 'health.none' }];
   if (hosts.some(({ link }) => link.state === 'connecting')) return ['plain', { key: 'health.connecting' }];
   if (restarts > 0) return ['plain', { key: 'health.restarts', values: { count: restarts } }];
   if (asleep > 0) return ['plain', { key: 'health.asleep', values: { count: asleep } }];
+
+  // A problem that can wait raises no alert, but its host is not healthy either.
+  const problems = hosts.map((host) => listHostProblems(host, locale).filter(({ canWait }) => canWait)).filter((found) => found.length > 0);
+  if (problems.length > 0) {
+    const isReboot = problems.flat().every(({ kind }) => kind === 'restart_pending');
+    return ['plain', { key: isReboot ? 'health.reboot_required' : 'health.minor_problems', values: { count: problems.length } }];
+  }
   return ['ok', { key: 'health.healthy', values: { count: total } }];
 }

@@ -5,11 +5,10 @@ import { EditDialog } from '../../components/EditDialog';
 import { ProtectionNotice } from '../../components/ProtectionLosses';
 import { ScheduleField } from '../../components/ScheduleField';
 import type { BackupReports } from '../../domain/backupCoverage';
-import { findConflictingTarget, listCoveredInstances, listJobHosts, listPoolJobs } from '../../domain/backupJobs';
+import { listCoveredInstances, listJobHosts, listPoolJobs } from '../../domain/backupJobs';
 import {
   backupTargetOf,
   describeIncompleteForm,
-  formatBackupTarget,
   isSameTarget,
   listBackupHosts,
   listBackupPeers,
@@ -73,7 +72,8 @@ function JobForm({ job, fallbackHost, reports }: { job: BackupJob | undefined; f
   const otherJobs = listPoolJobs(reports).filter((other) => other.job.id !== id);
   const [spec, setSpec] = useState<BackupJobSpec>(() => {
     const [targetInUse] = [...otherJobs.map((other) => other.job.spec.target), ...[...reports.values()].flatMap(({ status }) => backupTargetOf(status) ?? [])];
-    const name = otherJobs.every((other) => other.job.spec.host !== undefined) ? i18n.t('backup_jobs.name.default') : '';
+    const proposal = i18n.t('backup_jobs.name.default');
+    const name = otherJobs.every((other) => other.job.spec.host !== undefined && other.job.spec.name !== proposal) ? proposal : '';
     return job?.spec ?? { name, schedule: defaultSchedule(), retention: RETENTION_PRESETS.months, target: targetInUse ?? { folder: '' }, is_paused: false };
   });
   const result = { ...spec, name: spec.name.trim(), target: normalizeTarget(spec.target) };
@@ -96,14 +96,6 @@ function JobForm({ job, fallbackHost, reports }: { job: BackupJob | undefined; f
 
   const namesOf = (list: readonly PoolHost[]) => formatNameList(list.map(createHostNamer(i18n).within), i18n);
   const offline = hosts.filter(isCovered).filter(({ link }) => link.state !== 'connected');
-  // The job of a single host changes its target alone, and its target takes precedence there.
-  const poolJobs = spec.host === undefined ? otherJobs.filter((other) => other.job.spec.host === undefined) : [];
-  const movedJobs =
-    job && !isSameTarget(job.spec.target, result.target) ? poolJobs.filter((other) => isSameTarget(other.job.spec.target, job.spec.target)) : [];
-  const conflicts = (spec.host === undefined ? jobHosts.filter(hasInstances) : []).flatMap((member) => {
-    const inUse = findConflictingTarget(reports.get(member.id)?.status, result.target, job?.spec.target, poolJobs);
-    return inUse ? [{ member, inUse }] : [];
-  });
 
   const hasNewTarget = job !== undefined && !isSameTarget(job.spec.target, result.target);
   const protection = useProtectionPreview(hasNewTarget ? { job_targets: { [id]: result.target } } : undefined, { host: host.id, delayMs: PREVIEW_DELAY_MS });
@@ -170,30 +162,8 @@ function JobForm({ job, fallbackHost, reports }: { job: BackupJob | undefined; f
         value={spec.target}
         onChange={(target) => setSpec({ ...spec, target })}
       />
-      {hasNewTarget && (
-        <Notice tone="warn">
-          {i18n.join(
-            i18n.t('backup_jobs.target.changed'),
-            movedJobs.length > 0
-              ? i18n.t('backup_jobs.target.shared', {
-                  jobs: formatNameList(
-                    movedJobs.map((other) => other.job.spec.name),
-                    i18n,
-                  ),
-                })
-              : undefined,
-          )}
-        </Notice>
-      )}
+      {hasNewTarget && <Notice tone="warn">{i18n.t('backup_jobs.target.changed')}</Notice>}
       <ProtectionNotice preview={protection} />
-      {conflicts[0] && (
-        <Notice tone="warn">
-          {i18n.t('backup_jobs.target.conflict', {
-            hosts: namesOf(conflicts.map(({ member }) => member)),
-            target: formatBackupTarget(pool, reports, conflicts[0].inUse, i18n),
-          })}
-        </Notice>
-      )}
       <ScheduleField value={spec.schedule} onChange={(schedule) => setSpec({ ...spec, schedule })} />
       <RetentionField value={spec.retention} onChange={(retention) => setSpec({ ...spec, retention })} />
       {offline.length > 0 && <p>{i18n.t('backup_jobs.offline', { hosts: namesOf(offline) })}</p>}

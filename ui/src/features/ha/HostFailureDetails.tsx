@@ -219,7 +219,8 @@ function FixButton({ pool, fix, ids }: { pool: Pool; fix: RecoveryFix; ids: read
     case 'enable_ha':
       return button(i18n.t('ha.enable'), () => openDialog({ kind: 'enable_ha' }));
     case 'start_host':
-      return button(i18n.t('report.open.host'), () => navigate({ page: 'host', id: fix.host }));
+      // A host that was never added to this app has no page.
+      return pool.hosts.has(fix.host) && button(i18n.t('report.open.host'), () => navigate({ page: 'host', id: fix.host }));
     case 'free_memory':
       return button(i18n.t('report.open.instances'), () => navigate({ page: 'host', id: fix.host, tab: 'instances' }));
     case 'add_hosts':

@@ -1,31 +1,24 @@
 import { useMemo, useState } from 'react';
 
-import type { PoolHost } from '../../api/generated/contract';
+import type { HostRecovery, PoolHost } from '../../api/generated/contract';
 import { DataTable, type Column } from '../../components/DataTable';
 import { describeError } from '../../domain/errors';
 import { createHostNamer } from '../../domain/displayNames';
 import type { Pool } from '../../domain/pool';
-import {
-  findWorstFailure,
-  lossSeverity,
-  RECOVERY_REPORT_INTERVAL_MS,
-  RECOVERY_VERDICTS,
-  summarizeHostRecovery,
-  type HostRecoverySummary,
-} from '../../domain/recoveryReport';
+import { findWorstFailure, lossSeverity, RECOVERY_VERDICTS, summarizeHostRecovery, type HostRecoverySummary } from '../../domain/recoveryReport';
 import { useI18n } from '../../i18n/useI18n';
 import { Button } from '../../primitives/Button';
 import { Card, EmptyState, Status } from '../../primitives/Page';
-import { useQuery } from '../../session/useQuery';
+import type { Query } from '../../session/useQuery';
 import { CompromiseReport } from './CompromiseReport';
 import styles from './Ha.module.css';
 import { HostFailureDetails } from './HostFailureDetails';
 import { BackAfter, DataLossCell, VERDICT_TONES } from './RecoveryCells';
 
 /** What would happen if each host failed now. The details are those of the chosen host, initially the worst. */
-export function RecoveryReport({ pool }: { pool: Pool }) {
+export function RecoveryReport({ pool, report }: { pool: Pool; report: Query<readonly HostRecovery[]> }) {
   const i18n = useI18n();
-  const { data, error, reload } = useQuery('recovery_report', {}, RECOVERY_REPORT_INTERVAL_MS);
+  const { data, error, reload } = report;
   const [chosenId, choose] = useState<string>();
   const summaries = useMemo(() => {
     // A prediction that cannot be refreshed is withdrawn, because the user would take it for the current one.

@@ -49,6 +49,9 @@ export function UserDialog({ user }: { user: User | undefined }) {
       setBusy(false);
     }
   };
+  // Viewers and operators create nothing, so a quota would only seem to limit them.
+  const hasLimit = (fields: UserForm) => QUOTA_LIMITS.some((limit) => fields[limit] !== '');
+  const showsQuota = form.role === 'owner' || form.role === 'admin' || hasLimit(form) || hasLimit(toUserForm(user?.spec));
   const role = ROLES.find((candidate) => candidate === form.role);
   return (
     <EditDialog
@@ -95,21 +98,23 @@ export function UserDialog({ user }: { user: User | undefined }) {
         onValue={(className) => change({ className })}
       />
       <EndDateField day={form.endDay} isInvalid={isEndInvalid} onDay={(endDay) => change({ endDay })} />
-      <fieldset className={styles.quota}>
-        <legend>{i18n.t('users.quota')}</legend>
-        <p>{i18n.t('users.quota.hint')}</p>
-        {QUOTA_LIMITS.map((limit) => (
-          <Field
-            key={limit}
-            label={i18n.t(`users.quota.${limit}`)}
-            inputMode="decimal"
-            placeholder={i18n.t('users.quota.unlimited')}
-            problem={parseLimit(form, limit) === null ? i18n.t('users.quota.invalid') : undefined}
-            value={form[limit]}
-            onValue={(text) => change({ [limit]: text })}
-          />
-        ))}
-      </fieldset>
+      {showsQuota && (
+        <fieldset className={styles.quota}>
+          <legend>{i18n.t('users.quota')}</legend>
+          <p>{i18n.t('users.quota.hint')}</p>
+          {QUOTA_LIMITS.map((limit) => (
+            <Field
+              key={limit}
+              label={i18n.t(`users.quota.${limit}`)}
+              inputMode="decimal"
+              placeholder={i18n.t('users.quota.unlimited')}
+              problem={parseLimit(form, limit) === null ? i18n.t('users.quota.invalid') : undefined}
+              value={form[limit]}
+              onValue={(text) => change({ [limit]: text })}
+            />
+          ))}
+        </fieldset>
+      )}
     </EditDialog>
   );
 }

@@ -39,7 +39,7 @@ export const ha = {
   'ha.few':
     'If a host fails, you restart its instances manually from their replicas. Automatic failover needs three hosts in the cluster network, so that two remain for quorum.',
   'ha.enable': 'Enable HA…',
-  'ha.ready': 'HA is enabled. If a host fails, its HA-protected instances restart from their replicas on other hosts within 30 seconds.',
+  'ha.ready': 'HA is enabled. If a host fails, its HA-protected instances restart from their replicas on other hosts within 30 seconds, plus their boot time.',
   'ha.preparing': 'Setting up HA. This takes a few minutes on hosts that need to install etcd.',
   'ha.cut_off': 'No quorum on {{hosts}}. HA-protected instances there are fenced (stopped) before they fail over.',
   'ha.lost': 'The cluster has no quorum: {{hosts}} are unreachable. HA-protected instances are fenced (stopped) until quorum returns.',
@@ -74,7 +74,7 @@ export const ha = {
   'ha.shared': 'Both hosts share {{storage}}, so a failover loses no writes.',
   'ha.protect.bulk': 'HA: fail over automatically if their host fails',
   'ha.protect': 'HA: fail over automatically if its host fails',
-  'ha.protect.hint': 'Failover takes up to 30 seconds and works while this app is closed.',
+  'ha.protect.hint': 'Failover takes up to 30 seconds plus the boot time, and works while this app is closed.',
   'ha.protect.off': 'Enable HA for the pool first.',
   'ha.protect.few': 'HA needs three hosts in the cluster network, so that two remain for quorum.',
   'ha.protected': 'HA-protected: fails over automatically if {{host}} fails.',

@@ -19,7 +19,7 @@ export const incidents = {
   'incident.export.json': 'Export JSON',
   'incident.empty': 'No incidents',
   'incident.empty.line': 'While HA is enabled, the hosts record each host failure here, even if the app is closed.',
-  'incident.expected': 'Unless it recovers, HA restarts {{names}} on another host within 30 seconds.',
+  'incident.expected': 'Unless it recovers, HA restarts {{names}} on another host within 30 seconds, plus the boot time.',
   'incident.instance.waiting': '{{name}} is waiting to fail over to {{host}}.',
   'incident.instance.starting': '{{name}} is starting on {{host}}.',
   'incident.instance.failed_over': '{{name}} was recovered on {{host}}.',

@@ -22,7 +22,7 @@ export const incidents: InWords<typeof english> = {
   'incident.export.json': '导出 JSON',
   'incident.empty': '没有故障事件',
   'incident.empty.line': '启用高可用后，即使应用已关闭，各主机也会在此记录每次主机故障。',
-  'incident.expected': '如果未能恢复，高可用将在 30 秒内在其他主机上重启 {{names}}。',
+  'incident.expected': '如果未能恢复，高可用将在 30 秒内（另加开机时间）在其他主机上重启 {{names}}。',
   'incident.instance.waiting': '{{name}} 正在等待故障转移到 {{host}}。',
   'incident.instance.starting': '{{name}} 正在 {{host}} 上启动。',
   'incident.instance.failed_over': '{{name}} 已在 {{host}} 上恢复。',
